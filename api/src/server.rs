@@ -76,6 +76,7 @@ pub(super) struct Shared {
 }
 
 /// The API server.
+#[derive(Clone)]
 pub struct ApiServer {
     tls: TlsAcceptor,
     shared: Arc<Shared>,
@@ -100,11 +101,15 @@ impl ApiServer {
 
     /// Serves until `shutdown` completes, then gives requests in flight [`Limits::grace`] to finish. Both
     /// futures are boxed so that the server is compiled only in this crate.
-    pub fn serve(self, listener: TcpListener, shutdown: BoxFuture<'static, ()>) -> BoxFuture<'static, ()> {
-        Box::pin(self.serve_until(listener, shutdown))
+    pub fn serve(
+        self,
+        listener: impl Into<Arc<TcpListener>>,
+        shutdown: BoxFuture<'static, ()>,
+    ) -> BoxFuture<'static, ()> {
+        Box::pin(self.serve_until(listener.into(), shutdown))
     }
 
-    async fn serve_until(self, listener: TcpListener, mut shutdown: BoxFuture<'static, ()>) {
+    async fn serve_until(self, listener: Arc<TcpListener>, mut shutdown: BoxFuture<'static, ()>) {
         let router = router(self.shared.clone());
         let peers = Arc::new(Peers::default());
         let (stop, stopping) = watch::channel(false);
@@ -112,7 +117,7 @@ impl ApiServer {
         loop {
             tokio::select! {
                 () = &mut shutdown => break,
-                // Reaps finished connections.
+                // A panic ends only its connection: a client must not be able to have the server given up.
                 Some(_) = connections.join_next() => {}
                 accepted = listener.accept() => {
                     let Some((stream, permit, peer)) = self.admit(accepted, &peers).await else { continue };

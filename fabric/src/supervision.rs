@@ -16,5 +16,10 @@ mod task;
 pub use child::{ChildContext, ChildSpec, StartError};
 pub use restart::{Action, ChildIndex, Input, Intensity, Policy, RestartCore, RestartOn, Strategy, Ticket};
 pub use slot::{ChildRef, ChildSlot};
-pub use supervisor::{Event, EventKind, Observer, Supervisor, SupervisorHandle, SupervisorSpec, Tree};
-pub use task::{OwnedTask, consumer_child, server_child, spawn_bounded, task_child};
+pub use supervisor::{
+    Event, EventKind, Observer, Supervisor, SupervisorHandle, SupervisorSpec, Tree, subtree,
+};
+pub use task::{
+    OwnedTask, ScopedTask, TaskGroup, consumer_child, loop_child, server_child, spawn_after, spawn_bounded,
+    task_child,
+};

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use codeco_fabric::clock::boot_now;
 use codeco_node_agent::replica::{ReplicaPhase, RuntimeEventKind, StartError};
-use codeco_node_agent::runtime::{ProcessRuntime, Runtime};
+use codeco_node_agent::runtime::Runtime;
 use codeco_protocol::units::Micros;
 use codeco_protocol::workload::{PartitionPolicy, RestartPolicy, Workload};
 use rustix::process::{Pid, Signal, kill_process, kill_process_group, test_kill_process};
@@ -31,7 +31,7 @@ fn fenced(service: &str, text: &str) -> Workload {
 #[tokio::test]
 async fn agent_part() {
     let Some(folder) = std::env::var_os(AGENT_FOLDER) else { return };
-    let (runtime, mut events) = ProcessRuntime::connect(options(folder.as_ref())).await.unwrap();
+    let (runtime, mut events) = connect(options(folder.as_ref())).await;
     runtime.extend_lease(boot_now() + LEASE).await.unwrap();
     for workload in [fenced("fenced", FOREVER), script("autonomous", FOREVER)] {
         let id = workload.replica.clone();
@@ -226,7 +226,7 @@ async fn idle_guard_exits_by_itself() {
     let node = Node::new();
     // This path is too long for a unix socket address, which must not matter.
     let folder = node.folder.path().join("x".repeat(120));
-    let (runtime, events) = ProcessRuntime::connect(options(&folder)).await.unwrap();
+    let (runtime, events) = connect(options(&folder)).await;
     let guards = || {
         let all = std::fs::read_dir("/proc").unwrap().flatten();
         let args = all.filter_map(|entry| std::fs::read(entry.path().join("cmdline")).ok());

@@ -10,7 +10,7 @@ mod support;
 
 use codeco_fabric::clock::boot_now;
 use codeco_node_agent::replica::{Exit, LogsError, ReplicaPhase, RuntimeEventKind, StartError, StopError};
-use codeco_node_agent::runtime::{ProcessRuntime, Runtime};
+use codeco_node_agent::runtime::Runtime;
 use codeco_protocol::checkpoint::{Checkpoint, Reference};
 use codeco_protocol::units::Micros;
 use codeco_protocol::workload::{PartitionPolicy, RestartPolicy};
@@ -284,11 +284,11 @@ async fn killed_copy_leaves_no_checkpoint() {
 async fn checkpoint_follows_a_moved_state_folder() {
     let node = Node::new();
     let (before, after) = (node.folder.path().join("before"), node.folder.path().join("after"));
-    let (older, _events) = ProcessRuntime::connect(options(&before)).await.unwrap();
+    let (older, _events) = connect(options(&before)).await;
     older.start(script("web", FOREVER)).await.unwrap();
     std::fs::rename(&before, &after).unwrap();
 
-    let (runtime, _events) = ProcessRuntime::connect(options(&after)).await.unwrap();
+    let (runtime, _events) = connect(options(&after)).await;
     assert_eq!(runtime.list().await.unwrap().len(), 1, "the guard that runs is taken over");
     runtime.extend_lease(boot_now() + Micros::from_secs(600)).await.unwrap();
     let text =

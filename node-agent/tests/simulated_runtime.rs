@@ -13,6 +13,7 @@ use support::*;
 #[tokio::test]
 async fn simulated_replica_is_ready_after_its_delay_and_stops_with_proof() {
     let (runtime, mut events) = SimulatedRuntime::new(SimulatedOptions::default());
+    tokio::spawn(runtime.simulate());
     let started = runtime.now();
     let workload = script("web", "");
     runtime.start(workload.clone()).await.unwrap();
@@ -32,6 +33,7 @@ async fn simulated_replica_is_ready_after_its_delay_and_stops_with_proof() {
 #[tokio::test]
 async fn simulated_fenced_replica_ends_with_the_lease_and_the_autonomous_one_does_not() {
     let (runtime, mut events) = SimulatedRuntime::new(SimulatedOptions::default());
+    tokio::spawn(runtime.simulate());
     let mut fenced = script("fenced", "");
     fenced.spec.partition = PartitionPolicy::Fence;
     assert!(matches!(runtime.start(fenced.clone()).await, Err(StartError::NoLease { .. })));

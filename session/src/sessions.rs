@@ -353,6 +353,15 @@ impl Sessions {
         }
     }
 
+    /// Waits until the node server or the facade has ended, after which no session opens.
+    pub async fn ended(&self) {
+        // Without a timeout, a wait cannot fail.
+        tokio::select! {
+            _ = self.server.wait(None) => {}
+            _ = self.facade.wait(None) => {}
+        }
+    }
+
     /// Closes all sessions, then the node server and the facade.
     pub async fn stop(&self) {
         for session in self.shared.table.all() {

@@ -1,5 +1,5 @@
-//! Checks the rules of ARCHITECTURE.md that the compiler cannot: layers of crates, pure cores, comments,
-//! links.
+//! Checks the rules of ARCHITECTURE.md that the compiler cannot: layers of crates, pure cores, supervised
+//! tasks, comments, links.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -95,6 +95,51 @@ fn cores_use_no_clock_socket_file_or_thread_of_the_standard_library() {
     assert!(!lines_where(&root().join("transport"), uses_one).is_empty(), "the check finds them in a shell");
     for folder in ["placement", "membership", "learning"] {
         assert_eq!(lines_where(&root().join(folder), uses_one), [""; 0]);
+    }
+}
+
+/// The files that may start a task or thread themselves, each with the reason.
+const MAY_SPAWN: [(&str, &str); 3] = [
+    ("fabric/src/supervision/task.rs", "it holds the supervised ways to start a task"),
+    ("fabric/src/process/drill.rs", "a thread reaps the helper that ends a pause"),
+    ("node-agent/src/guard", "the guard is a process of its own, without actors"),
+];
+
+/// Returns the lines of a source file, up to its tests, that start a task or thread which nothing supervises.
+fn bare_spawns(source: &str) -> Vec<&str> {
+    let bare = [
+        "tokio::spawn",
+        "task::spawn(",
+        "task::spawn;",
+        "task::spawn_local",
+        "runtime.spawn(",
+        "current().spawn(",
+        "thread::spawn",
+        "thread::Builder",
+    ];
+    let product = source.split("#[cfg(test)]\nmod tests {").next().unwrap_or(source);
+    let code = product.lines().map(str::trim).filter(|line| !line.starts_with("//"));
+    code.filter(|line| bare.iter().any(|call| line.contains(call))).collect()
+}
+
+#[test]
+fn hub_and_agent_start_no_task_outside_their_trees() {
+    let spawns_in = |path: &Path| {
+        let sources = if path.is_dir() { files(path, "rs") } else { vec![path.to_owned()] };
+        let mut found = Vec::new();
+        for file in sources.into_iter().filter(|file| !file.ends_with("tests.rs")) {
+            let source = std::fs::read_to_string(&file).unwrap();
+            found.extend(bare_spawns(&source).into_iter().map(|line| (file.clone(), line.to_owned())));
+        }
+        found
+    };
+    for (path, reason) in MAY_SPAWN {
+        assert!(!spawns_in(&root().join(path)).is_empty(), "the check finds one in {path}: {reason}");
+    }
+    for package in ["fabric", "api", "actors", "node-agent", "hub"] {
+        let mut found = spawns_in(&root().join(package).join("src"));
+        found.retain(|(file, _)| !MAY_SPAWN.iter().any(|(path, _)| file.starts_with(root().join(path))));
+        assert_eq!(found, [], "start these with fabric/src/supervision/task.rs");
     }
 }
 

@@ -12,6 +12,8 @@ use codeco_protocol::units::MicroJoules;
 use codeco_tests::{FakeKepler, Fleet, FleetShape, Lease, cluster};
 use codeco_tests::{KUBERNETES, Story, story};
 
+use crate::supervision::panic_at_every_actor;
+
 pub(crate) const STORIES: &[Story] = &[
     story!(api_server_rejects_invalid_manifests_with_precise_errors, members: 3).needs(&KUBERNETES),
     story!(applications_from_kubectl_run_and_survive_an_api_server_outage, members: 10).needs(&KUBERNETES),
@@ -194,7 +196,7 @@ fn replicas_run_as_pods_beside_foreign_pods_and_survive_agent_restarts() {
     let shape = FleetShape { clusters: 1, ..SHAPE };
     let cluster = Arc::new(cluster);
     let keplers = [1, 2, 3].map(|node| kepler(Arc::clone(&cluster), format!("node-{node}")));
-    let mut fleet = Fleet::start_placed(shape, false, |local| {
+    let mut fleet = Fleet::start_placed(shape, true, |local| {
         local.run_pods("edge-1", &kubeconfig);
         for (agent, kepler) in keplers.iter().enumerate() {
             // The first agent is given Kepler's address. The others must find its pod.
@@ -238,6 +240,16 @@ fn replicas_run_as_pods_beside_foreign_pods_and_survive_agent_restarts() {
     fleet.local.wait_agent(1).unwrap();
     cluster.kubectl(&wait, "").unwrap();
     assert_eq!(pods(&cluster), running);
+
+    // Every actor panics once, on the hub and on a node with pods. The rest of the story needs them to work.
+    let node = format!("edge-1/{}", running[0].2);
+    for (member, one_of_its_actors) in
+        [("hub", "hub/acm/kubernetes/controller"), (&node, "agent/runtime/pods")]
+    {
+        let paths = panic_at_every_actor(&fleet, member, |_| {});
+        assert!(paths.iter().any(|path| path == one_of_its_actors), "{paths:?}");
+        assert_eq!(pods(&cluster), running);
+    }
 
     // A pod that a user deletes is replaced.
     cluster.kubectl(&["delete", "pod", &running[0].0], "").unwrap();

@@ -69,6 +69,7 @@ fn main() -> ExitCode {
             thanos::STORIES,
             channels::faults::STORIES,
             channels::links::STORIES,
+            channels::panics::STORIES,
             channels::everyday::STORIES,
             traffic::STORIES,
             identity::STORIES,

@@ -4,14 +4,56 @@
 use std::collections::BTreeSet;
 
 use crate::stage::{Stage, until, workspace};
-use codeco_console::local::{self, RuntimeKind};
-use codeco_tests::{Story, story};
+use codeco_console::local::{self, Api, RuntimeKind};
+use codeco_protocol::api::{ActorState, ActorView};
+use codeco_tests::{Fleet, Story, story};
 use serde_json::Value;
 
 pub(crate) const STORIES: &[Story] = &[
     story!(actor_that_panics_once_is_restarted_without_disturbing_replicas, members: 5).in_first_tier(),
     story!(actor_that_keeps_panicking_makes_its_process_not_ready, members: 5),
 ];
+
+/// Returns a client of the hub alone. The fleet's own turns to an agent when the hub's API restarts, and stays there.
+pub(crate) fn hub_api(fleet: &Fleet) -> Api {
+    Api::new(&fleet.local.access().unwrap(), Vec::new()).unwrap()
+}
+
+/// Returns the actors of a member by path, once all run and `is_expected` holds for one.
+fn running_actors(fleet: &Fleet, member: &str, is_expected: impl Fn(&ActorView) -> bool) -> Vec<ActorView> {
+    let hub = hub_api(fleet);
+    until(&format!("all actors of {member} to run"), || {
+        let mut actors: Vec<ActorView> = hub.list("actors")?;
+        actors.retain(|actor| actor.member == member);
+        actors.sort_by(|one, other| one.name.split('/').cmp(other.name.split('/')));
+        let all_run = actors.iter().all(|actor| actor.state == ActorState::Running);
+        if all_run && actors.iter().any(&is_expected) { Ok(actors) } else { Err(format!("{actors:#?}")) }
+    })
+}
+
+/// Makes each actor of a member panic, and waits until it is back. Calls `check` after the root and after each of
+/// its subtrees. A supervisor comes before its children, so that its restart hides no fault of theirs. Returns
+/// the paths.
+pub(crate) fn panic_at_every_actor(fleet: &Fleet, member: &str, mut check: impl FnMut(&str)) -> Vec<String> {
+    let mut actors = running_actors(fleet, member, |_| true);
+    let paths: Vec<String> = actors.iter().map(|actor| actor.name.clone()).collect();
+    let subtree_of = |path: &str| path.split('/').take(2).collect::<Vec<_>>().join("/");
+    for subtree in paths.chunk_by(|one, other| subtree_of(one) == subtree_of(other)) {
+        for path in subtree {
+            let before = actors.iter().find(|actor| actor.name == *path).unwrap().restarts;
+            fleet.codeco(&["fault", "panic", path, "--member", member]).unwrap();
+            actors = running_actors(fleet, member, |actor| {
+                actor.name == *path && actor.restarts > before && actor.last_error.is_some()
+            });
+        }
+        check(&subtree[0]);
+    }
+    // No actor has failed for another reason, such as the absence of its neighbour.
+    for actor in running_actors(fleet, member, |_| true) {
+        assert_eq!(actor.last_error.as_deref(), Some("a fault was injected"), "{member}: {}", actor.name);
+    }
+    paths
+}
 
 /// An actor's row in `codeco get actors`. Fails if its member is unreachable, as it is after a restart of its
 /// links until it has redialled.

@@ -5,14 +5,14 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use codeco_api::{ApiTokens, EndpointView};
 use codeco_fabric::peers::SharedState;
-use codeco_fabric::process::{IntervalBounds, Member, change_driven_child, periodic_child};
+use codeco_fabric::process::{Cadence, IntervalBounds, Member, Routine, periodic_child, routine_child};
 use codeco_fabric::supervision::{ChildSpec, Policy};
-use codeco_protocol::gossip::{Fact, FactKey};
+use codeco_protocol::gossip::{ApiTokenFact, Fact, FactKey};
 use codeco_protocol::ids::MemberId;
 use futures::FutureExt as _;
-use parking_lot::Mutex;
 
 /// Interval between checks of the tokens.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -59,8 +59,7 @@ pub fn publish_api_address(member: &Member, address: SocketAddr) {
 }
 
 /// Returns the hub's actor that publishes the hashes of its tokens whenever they change.
-#[must_use]
-pub fn tokens_child(member: &Arc<Member>, tokens: &Arc<ApiTokens>, policy: Policy) -> ChildSpec {
+pub(super) fn tokens_child(member: &Arc<Member>, tokens: &Arc<ApiTokens>, policy: Policy) -> ChildSpec {
     let (member, tokens) = (Arc::clone(member), Arc::clone(tokens));
     periodic_child("tokens", policy, POLL_INTERVAL, move || {
         member.shared_state.publish_fact(&FactKey::ApiTokens, Fact::ApiTokens(tokens.facts()));
@@ -69,38 +68,39 @@ pub fn tokens_child(member: &Arc<Member>, tokens: &Arc<ApiTokens>, policy: Polic
 }
 
 /// Returns the node's actor that stores the token hashes that each hub publishes over its own connection.
-#[must_use]
-pub fn token_sync_child(member: &Arc<Member>, tokens: &Arc<ApiTokens>, policy: Policy) -> ChildSpec {
-    let (member, tokens) = (Arc::clone(member), Arc::clone(tokens));
+pub(super) fn token_sync_child(member: &Arc<Member>, tokens: &Arc<ApiTokens>, policy: Policy) -> ChildSpec {
     let intervals = IntervalBounds { min: POLL_INTERVAL, max: IDLE_POLL_INTERVAL };
-    // The hashes that were last written to disk.
-    let last_stored = Arc::new(Mutex::new(Vec::new()));
-    change_driven_child(
-        "tokens",
-        policy,
-        intervals,
-        vec![member.shared_state.subscribe_fleet_changes()],
-        move || {
-            let published: Vec<(MemberId, Vec<_>)> = member.shared_state.with_views(|views| {
-                let hubs =
-                    views.iter().filter_map(|view| Some((view.identity.id, view.api_tokens()?.to_vec())));
-                hubs.collect()
-            });
-            let (tokens, last_stored) = (Arc::clone(&tokens), Arc::clone(&last_stored));
-            async move {
-                if *last_stored.lock() == published {
-                    return Ok(());
-                }
-                let received = published.clone();
-                let write = tokio::task::spawn_blocking(move || {
-                    received.iter().try_for_each(|(hub, facts)| tokens.set_hub_tokens(*hub, facts))
-                });
-                // The first error is a failure of the task, the second a failure of the write.
-                write.await.map_err(|e| e.to_string())?.map_err(|e| e.to_string())?;
-                *last_stored.lock() = published;
-                Ok(())
-            }
-            .boxed()
-        },
-    )
+    let cadence = Cadence::OnChange(intervals, vec![member.shared_state.subscribe_fleet_changes()]);
+    let sync = TokenSync { member: Arc::clone(member), tokens: Arc::clone(tokens), stored: Vec::new() };
+    routine_child("tokens", policy, cadence, move || sync.clone())
+}
+
+#[derive(Clone)]
+struct TokenSync {
+    member: Arc<Member>,
+    tokens: Arc<ApiTokens>,
+    /// The hashes that were last written to disk, by hub.
+    stored: Vec<(MemberId, Vec<ApiTokenFact>)>,
+}
+
+#[async_trait]
+impl Routine for TokenSync {
+    async fn run(&mut self) -> Result<(), String> {
+        let published: Vec<(MemberId, Vec<_>)> = self.member.shared_state.with_views(|views| {
+            let hubs = views.iter().filter_map(|view| Some((view.identity.id, view.api_tokens()?.to_vec())));
+            hubs.collect()
+        });
+        if self.stored == published {
+            return Ok(());
+        }
+        let tokens = Arc::clone(&self.tokens);
+        let received = published.clone();
+        let write = tokio::task::spawn_blocking(move || {
+            received.iter().try_for_each(|(hub, facts)| tokens.set_hub_tokens(*hub, facts))
+        });
+        // The first error is a failure of the task, the second a failure of the write.
+        write.await.map_err(|e| e.to_string())?.map_err(|e| e.to_string())?;
+        self.stored = published;
+        Ok(())
+    }
 }

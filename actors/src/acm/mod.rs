@@ -6,6 +6,7 @@
 //!
 //! | module | concept |
 //! |---|---|
+//! | `tree` | the subtree of actors, [`Acm`] |
 //! | [`access`] | API access on members that issue no tokens |
 //! | [`answers`] | a member's answers to API requests |
 //! | [`doctor`] | a member's checks of itself |
@@ -33,3 +34,6 @@ pub mod managed_clusters;
 pub mod metrics;
 pub mod orders;
 pub mod serve;
+mod tree;
+
+pub use tree::Acm;

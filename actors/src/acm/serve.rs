@@ -1,4 +1,4 @@
-//! Starts a member's API server and turns its refusals into events and metrics.
+//! The actor of a member's API server, and the one that turns its refusals into events.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,52 +9,66 @@ use codeco_api::{
 };
 use codeco_fabric::evidence::NewEvent;
 use codeco_fabric::process::{Member, Metric, catalog};
+use codeco_fabric::supervision::{ChildSpec, Policy, loop_child, server_child};
 use codeco_protocol::api::EventType;
 use codeco_transport::identity::CredentialsSlot;
+use futures::FutureExt as _;
 use tokio::net::TcpListener;
-use tokio::sync::{mpsc, watch};
-use tokio::task::JoinHandle;
+use tokio::sync::{Mutex, mpsc};
 
 /// Time after a reported refusal in which its repeats are collected, with a margin.
 const REPEATS_FOLLOW: Duration = Duration::from_secs(70);
 
-/// Serves the API on `listener` until `stop` becomes true. `slot` holds the member's current certificate.
-/// Each refusal (a request or connection that is turned away) is counted and becomes an event.
-///
-/// # Errors
-/// If TLS cannot be set up, which is a bug.
-pub fn serve_api(
+/// Time that requests in flight get when the server stops.
+const STOP_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The parts of a member's API.
+pub struct ApiParts {
+    /// The bound socket, which is kept across restarts.
+    pub listener: TcpListener,
+    /// The member's current certificate.
+    pub slot: Arc<CredentialsSlot>,
+    /// The source of answers.
+    pub fleet: Arc<dyn Fleet>,
+    /// The identity provider, if people can sign in at this member.
+    pub provider: Option<Arc<dyn IdentityProvider>>,
+}
+
+/// Returns the actors `refusals` and `api`, and the counts of refusals: requests or connections that are
+/// turned away.
+pub(super) fn api_children(
     member: &Arc<Member>,
-    listener: TcpListener,
-    slot: Arc<CredentialsSlot>,
-    fleet: Arc<dyn Fleet>,
-    tokens: Arc<ApiTokens>,
-    provider: Option<Arc<dyn IdentityProvider>>,
-    mut stop: watch::Receiver<bool>,
-) -> Result<(JoinHandle<()>, Arc<Refusals>), rustls::Error> {
+    tokens: &Arc<ApiTokens>,
+    parts: ApiParts,
+) -> Result<([ChildSpec; 2], Arc<Refusals>), rustls::Error> {
     let (refusals, reports) = Refusals::new();
     let refusals = Arc::new(refusals);
-    tokio::spawn(report_api_refusals(reports, Arc::clone(&refusals), Arc::clone(member)));
     let access = Access {
-        tokens,
+        tokens: Arc::clone(tokens),
         own: member.shared_state.own.id,
         clock: member.shared_state.transport.clock().clone(),
         audit: Arc::clone(&member.audit),
-        provider,
+        provider: parts.provider,
     };
     let server = ApiServer::new(
-        tls_config(slot)?,
-        fleet,
+        tls_config(parts.slot)?,
+        parts.fleet,
         access,
         Arc::clone(&refusals),
         Limits::default(),
         member.full_name(),
     );
-    let stopped = async move {
-        // A dropped sender also stops the server.
-        let _ = stop.wait_for(|stop| *stop).await;
-    };
-    Ok((tokio::spawn(server.serve(listener, Box::pin(stopped))), refusals))
+    let listener = Arc::new(parts.listener);
+    let api = server_child("api", Policy::default(), move |stop| {
+        server.clone().serve(Arc::clone(&listener), stop.cancelled_owned().boxed()).map(Ok)
+    });
+    let reports = Arc::new(Mutex::new(reports));
+    let counts = Arc::clone(&refusals);
+    let member = Arc::clone(member);
+    let reporter = loop_child("refusals", move || {
+        report_api_refusals(Arc::clone(&reports), Arc::clone(&counts), Arc::clone(&member))
+    });
+    Ok(([reporter, api.stop_timeout(STOP_TIMEOUT)], refusals))
 }
 
 /// Returns the number of refusals by reason.
@@ -68,10 +82,11 @@ pub fn refusals_metric(refusals: &Refusals) -> Metric {
 
 /// Emits an event for each new refusal. Repeats within a minute only increase the event's count.
 async fn report_api_refusals(
-    mut reports: mpsc::Receiver<RefusalReport>,
+    reports: Arc<Mutex<mpsc::Receiver<RefusalReport>>>,
     refusals: Arc<Refusals>,
     member: Arc<Member>,
 ) {
+    let mut reports = reports.lock().await;
     let emit = |refusal: RefusalReport, times: u64| {
         let token_suffix = refusal.name.as_deref().map_or(String::new(), |name| format!(" as {name}"));
         let event = NewEvent {

@@ -8,21 +8,23 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use codeco_api::alto::{History, Network};
 use codeco_fabric::clock::{boot_now, wall_now};
+use codeco_fabric::cores::shell::CoreMessage;
 use codeco_fabric::peers::SharedState;
-use codeco_fabric::process::{IntervalBounds, Member, change_driven_child};
+use codeco_fabric::process::{Cadence, IntervalBounds, Member, Routine, routine_child};
 use codeco_fabric::supervision::{ChildSpec, Policy};
 use codeco_membership::network::{LinkState, Netma, PeerSample};
+use codeco_placement::ledger::LedgerInput;
 use codeco_protocol::api::LinkView;
 use codeco_protocol::coordinate::Coordinate;
 use codeco_protocol::ids::MemberId;
 use codeco_protocol::units::{BootTime, Micros};
-use futures::FutureExt as _;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
-use super::channels::serve_subscription;
+use crate::swm::LedgerRef;
 
 /// Interval between samples; shorter when a connection has opened or closed.
 const SAMPLE_INTERVAL: IntervalBounds =
@@ -37,7 +39,7 @@ pub enum NetworkUpdate {
     Coordinate(Coordinate),
 }
 
-/// This process's measurements of the network. Outlives restarts of its actor.
+/// This process's measurements of the network. A restart of its actor renews all but the history.
 pub struct NetworkMonitor {
     shared_state: Arc<SharedState>,
     core: Mutex<Netma>,
@@ -60,9 +62,7 @@ impl NetworkMonitor {
     }
 
     fn new(shared_state: Arc<SharedState>) -> Self {
-        // The seed is the lower half of the member's id.
-        let seed = u64::try_from(shared_state.own.id.0 & u128::from(u64::MAX)).unwrap_or(0);
-        let core = Mutex::new(Netma::new(seed, boot_now()));
+        let core = Mutex::new(new_core(&shared_state));
         Self { shared_state, core, history: Mutex::default(), exposed: Default::default() }
     }
 
@@ -127,39 +127,57 @@ impl NetworkMonitor {
     }
 }
 
-/// Returns the actor as a supervised child.
-///
-/// The own coordinate is gossiped at most once per `pace` times the number of links; the probe period is a
-/// good value for `pace`. `on_update` receives the updates for this process. An update that it drops is made
-/// up for at the next change.
-pub fn netma_child(
-    monitor: &Arc<NetworkMonitor>,
-    policy: Policy,
-    pace: Micros,
-    on_update: impl Fn(NetworkUpdate) + Send + Sync + 'static,
-) -> ChildSpec {
-    monitor.core().set_pace(pace);
-    monitor.shared_state.copies_server.get_or_init(|| {
-        |shared_state, peer, send, receive| serve_subscription(shared_state, peer, send, receive).boxed()
-    });
+/// Returns the actor `measuring`. It gossips the own coordinate at most once per `pace` times the number of
+/// links, and tells the `ledger`, which reports to the lead.
+pub(super) fn measuring_child(member: &Member, pace: Micros, ledger: Option<LedgerRef>) -> ChildSpec {
+    let monitor = NetworkMonitor::of(member);
     let unfinished = watch::Sender::new(0);
     let triggers = vec![monitor.shared_state.subscribe_link_changes(), unfinished.subscribe()];
-    let (shared_monitor, shared_callback) = (Arc::clone(monitor), Arc::new(on_update));
-    change_driven_child("netma", policy, SAMPLE_INTERVAL, triggers, move || {
-        let (tick_monitor, callback) = (Arc::clone(&shared_monitor), Arc::clone(&shared_callback));
-        let unfinished = unfinished.clone();
-        async move {
-            // Round trips in a crowd measure the members' queues and not their links.
-            let is_crowded = tick_monitor.shared_state.is_crowded();
-            if !is_crowded {
-                tick_monitor.sample().into_iter().for_each(|update| callback(update));
-            }
-            if is_crowded || tick_monitor.core().has_new_links() {
-                // A resting actor would spread the first probes over minutes.
-                unfinished.send_modify(|count| *count += 1);
-            }
-            Ok(())
-        }
-        .boxed()
+    routine_child("measuring", Policy::default(), Cadence::OnChange(SAMPLE_INTERVAL, triggers), move || {
+        let mut core = new_core(&monitor.shared_state);
+        core.set_pace(pace);
+        *monitor.core() = core;
+        Measuring { monitor: Arc::clone(&monitor), ledger: ledger.clone(), unfinished: unfinished.clone() }
     })
+}
+
+fn new_core(shared_state: &SharedState) -> Netma {
+    // The seed is the lower half of the member's id.
+    let seed = u64::try_from(shared_state.own.id.0 & u128::from(u64::MAX)).unwrap_or(0);
+    Netma::new(seed, boot_now())
+}
+
+struct Measuring {
+    monitor: Arc<NetworkMonitor>,
+    ledger: Option<LedgerRef>,
+    /// Changed to get another run soon.
+    unfinished: watch::Sender<u64>,
+}
+
+impl Measuring {
+    fn report(&self, update: NetworkUpdate) {
+        let Some(ledger) = &self.ledger else { return };
+        let input = match update {
+            NetworkUpdate::RoundTrips(list) => LedgerInput::RoundTrips(list),
+            NetworkUpdate::Coordinate(coordinate) => LedgerInput::Coordinate(coordinate),
+        };
+        // The next change makes up for an update that is dropped.
+        let _ = ledger.try_send(CoreMessage::Input(input));
+    }
+}
+
+#[async_trait]
+impl Routine for Measuring {
+    async fn run(&mut self) -> Result<(), String> {
+        // Round trips in a crowd measure the members' queues and not their links.
+        let is_crowded = self.monitor.shared_state.is_crowded();
+        if !is_crowded {
+            self.monitor.sample().into_iter().for_each(|update| self.report(update));
+        }
+        if is_crowded || self.monitor.core().has_new_links() {
+            // A resting actor would spread the first probes over minutes.
+            self.unfinished.send_modify(|count| *count += 1);
+        }
+        Ok(())
+    }
 }

@@ -78,8 +78,13 @@ pub(super) async fn start(
     let (lead, lead_ref) = lead_child(&member, cluster, policy)?;
     shared_state.router.set_cores(Cores { ledger: None, elector: Some(lead_ref), home: Some(home_ref) });
     shared_state.inspector.get_or_init(|| site);
-    let tree =
-        member.supervise(SupervisorSpec::new("site", Strategy::OneForOne, vec![home, lead, links])).await?;
+    let tree = member
+        .supervise(SupervisorSpec::new(
+            "site",
+            Strategy::OneForOne,
+            vec![member.reports.clone(), home, lead, links],
+        ))
+        .await?;
     member.publish_readiness();
     Ok(tree)
 }

@@ -242,7 +242,7 @@ fn panic(session: &mut Session<'_>, object: &[String], member: String, times: u3
     // The object is always an actor, so a bare name is accepted.
     let actor = match object {
         // A single word that does not begin with a kind, such as `actor/`, is the bare name.
-        [word] if Kind::parse(word.split('/').next().unwrap_or(word)).is_err() => word.clone(),
+        [word] if word.split_once('/').is_none_or(|(first, _)| Kind::parse(first).is_err()) => word.clone(),
         words => name_of(words, Kind::Actor)?,
     };
     let request = PanicRequest { member, actor, times };

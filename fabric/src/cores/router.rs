@@ -24,10 +24,12 @@ use parking_lot::RwLock;
 
 use super::shell::CoreMessage;
 use crate::rules::RulesStore;
-use crate::supervision::ChildRef;
+use crate::supervision::{ChildRef, spawn_bounded};
 
 /// Timeout of a remote call.
 const CALL_TIMEOUT: Duration = Duration::from_millis(1_000);
+/// Life of the task that sends a batch. It lies far beyond the call's timeout, which counts the loss.
+const SEND_DEADLINE: Duration = Duration::from_secs(60);
 /// Time that a core has to answer a remote call; shorter than the caller's timeout.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(800);
 /// Maximum number of batches in flight. Further ones are dropped, and the cores resend them.
@@ -212,7 +214,7 @@ impl ControlRouter {
     pub fn send(&self, to: MemberId, messages: Vec<ControlMessage>) {
         let Some(myself) = self.myself.upgrade() else { return };
         if to == self.own.id {
-            tokio::spawn(async move {
+            spawn_bounded(SEND_DEADLINE, async move {
                 // `false`: answers are not awaited; the cores send them as messages of their own.
                 myself.deliver(&myself.own.clone(), messages, false).await;
             });
@@ -226,11 +228,10 @@ impl ControlRouter {
                 self.counters.lost.fetch_add(1, Ordering::Relaxed);
                 continue;
             }
-            let myself = Arc::clone(&myself);
-            tokio::spawn(async move {
-                myself.call(to, batch).await;
+            let myself = scopeguard::guard(Arc::clone(&myself), |myself| {
                 myself.in_flight.fetch_sub(1, Ordering::AcqRel);
             });
+            spawn_bounded(SEND_DEADLINE, async move { myself.call(to, batch).await });
         }
     }
 

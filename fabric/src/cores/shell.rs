@@ -25,7 +25,7 @@ use super::{router::ControlRouter, trace};
 use crate::clock::{Alarm, boot_now};
 use crate::journal::Journal;
 use crate::mailbox::{CallError, Tracked};
-use crate::supervision::{ChildRef, ChildSpec, Policy};
+use crate::supervision::{ChildRef, ChildSpec, OwnedTask, Policy};
 
 /// Name and version of this software, recorded in journal headers.
 pub const WRITER: &str = concat!("codeco ", env!("CARGO_PKG_VERSION"));
@@ -267,13 +267,14 @@ impl<C: Core> CoreActor<C> {
 
 impl<C: Core> Actor for CoreActor<C> {
     type Msg = Tracked<CoreMessage<C>>;
-    type State = CoreState<C>;
-    type Arguments = ();
+    /// The task is the timer.
+    type State = (CoreState<C>, OwnedTask);
+    type Arguments = ChildRef<CoreMessage<C>>;
 
     async fn pre_start(
         &self,
-        _myself: ActorRef<Self::Msg>,
-        (): Self::Arguments,
+        myself: ActorRef<Self::Msg>,
+        own_ref: Self::Arguments,
     ) -> Result<Self::State, ActorProcessingErr> {
         let RestoredCore { core, journal, mut outputs, inputs } = (self.restore)().await?;
         let now = boot_now();
@@ -282,14 +283,15 @@ impl<C: Core> Actor for CoreActor<C> {
             state.feed(now, input, &mut outputs);
         }
         self.commit_outputs(&mut state, now, outputs, None)?;
-        Ok(state)
+        let timer = OwnedTask::spawn(myself.get_cell(), "timer", tick(own_ref, Arc::clone(&self.alarm)));
+        Ok((state, timer))
     }
 
     async fn handle(
         &self,
         _myself: ActorRef<Self::Msg>,
         message: Self::Msg,
-        state: &mut Self::State,
+        (state, _): &mut Self::State,
     ) -> Result<(), ActorProcessingErr> {
         let message = message.open();
         if state.core.has_long_work(boot_now()) {
@@ -312,25 +314,18 @@ pub fn core_child<C: Core>(
     router: Arc<ControlRouter>,
     effects: Arc<dyn Effects<C>>,
 ) -> (ChildSpec, ChildRef<CoreMessage<C>>) {
-    let alarm = Arc::new(Alarm::default());
-    let make = {
-        let alarm = Arc::clone(&alarm);
-        move || {
-            let actor = CoreActor {
-                restore: Arc::clone(&restore),
-                router: Arc::clone(&router),
-                effects: Arc::clone(&effects),
-                alarm: Arc::clone(&alarm),
-            };
-            (actor, ())
-        }
-    };
-    let (spec, child) = ChildSpec::tracked(C::NAME, policy, MAILBOX_MAX, make);
-    tokio::spawn(tick(child.clone(), alarm));
-    (spec, child)
+    ChildSpec::tracked_with_ref(C::NAME, policy, MAILBOX_MAX, move |own_ref| {
+        let actor = CoreActor {
+            restore: Arc::clone(&restore),
+            router: Arc::clone(&router),
+            effects: Arc::clone(&effects),
+            alarm: Arc::default(),
+        };
+        (actor, own_ref)
+    })
 }
 
-/// Wakes the actor at each alarm, until the actor has stopped permanently.
+/// Wakes the actor at each alarm.
 async fn tick<C: Core>(child: ChildRef<CoreMessage<C>>, alarm: Arc<Alarm>) {
     while let Some(running) = child.running().await {
         alarm.wait(Duration::from_millis(2), Duration::from_secs(60)).await;

@@ -15,7 +15,9 @@ use codeco_protocol::ids::{Identity, MemberId};
 use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::wire;
 use codeco_session::Binding;
-use codeco_transport::{ConnectionEnd, PeerConnection, RecvStream, RefusalReason, SendStream, StreamKind};
+use codeco_transport::{
+    CloseReason, ConnectionEnd, PeerConnection, RecvStream, RefusalReason, SendStream, StreamKind,
+};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
@@ -25,7 +27,7 @@ use super::links::LinksMessage;
 use super::probes::{self, ProbeLane};
 use super::shared_state::{LearnError, SharedState};
 use crate::clock::boot_now;
-use crate::supervision::ChildRef;
+use crate::supervision::{ChildRef, TaskGroup};
 
 /// The gossip stream of a peer that sends heartbeats is considered hung after this long.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
@@ -70,15 +72,23 @@ pub(super) async fn run(
     outbox_receiver: mpsc::Receiver<Outgoing>,
     lane: Arc<ProbeLane>,
 ) {
-    let mut tasks = JoinSet::new();
+    let tasks = TaskGroup::default();
     tasks.spawn(send_gossip(Arc::clone(&shared_state), Arc::clone(&connection), outbox_receiver));
     tasks.spawn(probes::receive(Arc::clone(&shared_state), Arc::clone(&connection), lane, links.clone()));
     tasks.spawn(serve_streams(Arc::clone(&shared_state), Arc::clone(&connection), links.clone(), outbox));
     if role == SessionRole::Open {
         tasks.spawn(open_session(Arc::clone(&shared_state), Arc::clone(&connection)));
     }
-    let end = connection.closed().await;
-    tasks.abort_all();
+    let end = tokio::select! {
+        end = connection.closed() => end,
+        // A connection without one of its tasks looks healthy and is not. Its peer dials again.
+        panic = tasks.failure() => {
+            tracing::error!(peer = %connection.identity(), panic, "a task of a connection failed; closing it");
+            connection.close(CloseReason::Dropped);
+            connection.closed().await
+        }
+    };
+    drop(tasks);
     let (member, stable_id) = (connection.identity().id, connection.stable_id());
     send_to_links_actor(&links, LinksMessage::Ended { member, stable_id, end }).await;
 }

@@ -22,7 +22,6 @@ use codeco_transport::identity::ExpectedPeer;
 use codeco_transport::{CloseReason, ConnectError, ConnectionEnd, PeerConnection, RefusalReason};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::sync::mpsc;
-use tokio_util::task::AbortOnDropHandle;
 
 use super::link::{self, SessionRole};
 use super::probes::{self, ProbeLane};
@@ -30,7 +29,7 @@ use super::routes::{RouteKind, Routes};
 use super::shared_state::{PeerLink, SharedState};
 use crate::clock::{Alarm, boot_now};
 use crate::mailbox::Tracked;
-use crate::supervision::{ChildRef, ChildSlot, ChildSpec, Policy, StartError};
+use crate::supervision::{ChildRef, ChildSpec, OwnedTask, Policy, TaskGroup};
 use dialling::Target;
 use upkeep::MissingSession;
 
@@ -151,6 +150,8 @@ struct LinksActor {
     config: LinksConfig,
     myself: ChildRef<LinksMessage>,
     alarm: Arc<Alarm>,
+    /// The tasks of connections and dials. They outlast a restart, so that it ends no lease.
+    connections: TaskGroup,
 }
 
 struct LinksState {
@@ -171,7 +172,7 @@ struct LinksState {
     followed_lead: Option<MemberId>,
     /// Members with which a session is needed but not open.
     missing: BTreeMap<MemberId, MissingSession>,
-    tasks: Vec<AbortOnDropHandle<()>>,
+    tasks: Vec<OwnedTask>,
 }
 
 /// The actor as a supervised child.
@@ -181,24 +182,21 @@ pub fn links_child(
     config: LinksConfig,
     policy: Policy,
 ) -> (ChildSpec, ChildRef<LinksMessage>) {
-    let slot = Arc::new(ChildSlot::new("links"));
-    let child = slot.child_ref();
-    let myself = child.clone();
-    let alarm = Arc::new(Alarm::default());
     shared_state.keep_neighbours(config.neighbours);
-    let doubting = child.clone();
-    shared_state.sessions.on_timeout(move |peer| drop(doubting.try_send(LinksMessage::Doubt(peer.id))));
-    let spec = ChildSpec::new("links", policy, move |context| {
-        let (shared_state, alarm) = (Arc::clone(&shared_state), Arc::clone(&alarm));
-        let actor = LinksActor { shared_state, config: config.clone(), myself: myself.clone(), alarm };
-        let slot = Arc::clone(&slot);
-        async move {
-            let (actor, _) =
-                Actor::spawn_linked(None, actor, (), context.supervisor).await.map_err(StartError::from)?;
-            slot.fill(crate::mailbox::TrackedRef::new(actor.clone(), context.entry, MAILBOX_MAX));
-            Ok(actor.get_cell())
-        }
+    let sessions = shared_state.sessions.clone();
+    let connections = TaskGroup::default();
+    let (spec, child) = ChildSpec::tracked_with_ref("links", policy, MAILBOX_MAX, move |myself| {
+        let actor = LinksActor {
+            shared_state: Arc::clone(&shared_state),
+            config: config.clone(),
+            myself,
+            alarm: Arc::default(),
+            connections: connections.clone(),
+        };
+        (actor, ())
     });
+    let doubting = child.clone();
+    sessions.on_timeout(move |peer| drop(doubting.try_send(LinksMessage::Doubt(peer.id))));
     (spec, child)
 }
 
@@ -209,7 +207,7 @@ impl Actor for LinksActor {
 
     async fn pre_start(
         &self,
-        _myself: ActorRef<Self::Msg>,
+        myself: ActorRef<Self::Msg>,
         (): (),
     ) -> Result<Self::State, ActorProcessingErr> {
         let cluster = self.shared_state.own.cluster().cloned();
@@ -236,12 +234,16 @@ impl Actor for LinksActor {
             let identity = linked.connection.identity().clone();
             membership.handle(now, MembershipInput::Connected(identity), &mut Vec::new());
         }
+        let (shared_state, own_ref) = (&self.shared_state, &self.myself);
+        let cell = || myself.get_cell();
         let tasks = vec![
-            AbortOnDropHandle::new(tokio::spawn(accept(Arc::clone(&self.shared_state), self.myself.clone()))),
-            AbortOnDropHandle::new(tokio::spawn(dialling::follow_hubs(hub_changes, self.myself.clone()))),
-            AbortOnDropHandle::new(tokio::spawn(tick(self.myself.clone(), Arc::clone(&self.alarm)))),
-            AbortOnDropHandle::new(tokio::spawn(watch(Arc::clone(&self.shared_state), self.myself.clone()))),
-            AbortOnDropHandle::new(tokio::spawn(Arc::clone(&self.shared_state).run_paced_flush())),
+            // This one also ends with the transport's loop that accepts connections.
+            OwnedTask::spawn(cell(), "accepting", accept(Arc::clone(shared_state), own_ref.clone())),
+            OwnedTask::spawn(cell(), "hubs", dialling::follow_hubs(hub_changes, own_ref.clone())),
+            OwnedTask::spawn(cell(), "timer", tick(own_ref.clone(), Arc::clone(&self.alarm))),
+            OwnedTask::spawn(cell(), "changes", watch(Arc::clone(shared_state), own_ref.clone())),
+            OwnedTask::spawn(cell(), "flushing", Arc::clone(shared_state).run_paced_flush()),
+            OwnedTask::watch_group(cell(), &self.connections),
         ];
         let rng = fastrand::Rng::with_seed(self.config.seed);
         let mut state = LinksState {
@@ -430,7 +432,7 @@ impl LinksActor {
             outbox_receiver,
             Arc::clone(&probes),
         );
-        let tasks = Arc::new(AbortOnDropHandle::new(tokio::spawn(task)));
+        let tasks = Arc::new(self.connections.spawn_scoped(task));
         let linked = PeerLink { connection: Arc::clone(&connection), outbox, probes, tasks };
         state.released.remove(&identity.id);
         if let Some(old) = self.shared_state.set_link(identity.id, Some(linked)) {

@@ -53,7 +53,7 @@ pub struct PeerLink {
     pub(super) outbox: mpsc::Sender<Outgoing>,
     pub(super) probes: Arc<super::probes::ProbeLane>,
     /// The connection's tasks; aborted when the last reference is dropped.
-    pub tasks: Arc<tokio_util::task::AbortOnDropHandle<()>>,
+    pub tasks: Arc<crate::supervision::ScopedTask>,
 }
 
 /// The state that the actors of a process share: own facts, views of other members, liveness and connections.

@@ -13,11 +13,12 @@ use codeco_transport::{Impairment, Peers};
 use rustix::process::{Signal, getpid, kill_process};
 
 use crate::peers::SharedState;
+use crate::supervision::spawn_after;
 
 /// Maximum length of a pause, so that a member resumes even if the operator forgets it.
 pub const PAUSE_SECONDS_MAX: u32 = 600;
 /// Delay before a fault takes effect, so that the reply is still sent.
-const FAULT_DELAY: Duration = Duration::from_millis(150);
+pub(super) const FAULT_DELAY: Duration = Duration::from_millis(150);
 
 /// A fault of a member.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -69,9 +70,11 @@ pub(super) fn inject(shared_state: &Arc<SharedState>, fault: Fault) -> Result<()
             tracing::warn!(?peers, ?impairment, seconds, "a network fault was requested");
             impairment.check(&peers, duration).map_err(|e| e.to_string())?;
             let shared_state = Arc::clone(shared_state);
-            after_delay(move || match shared_state.transport.impair(peers, impairment, duration) {
-                Ok(()) => tracing::warn!(seconds, "the bad network is in force"),
-                Err(error) => tracing::warn!(%error, "the fault was not applied"),
+            spawn_after(FAULT_DELAY, move || {
+                match shared_state.transport.impair(peers, impairment, duration) {
+                    Ok(()) => tracing::warn!(seconds, "the bad network is in force"),
+                    Err(error) => tracing::warn!(%error, "the fault was not applied"),
+                }
             });
             Ok(())
         }
@@ -80,21 +83,14 @@ pub(super) fn inject(shared_state: &Arc<SharedState>, fault: Fault) -> Result<()
         }
         Fault::Pause { seconds } => {
             wake_later(seconds).map_err(|e| format!("cannot arrange for the end of the pause: {e}"))?;
-            after_delay(|| signal(Signal::STOP));
+            spawn_after(FAULT_DELAY, || signal(Signal::STOP));
             Ok(())
         }
         Fault::Kill => {
-            after_delay(|| signal(Signal::KILL));
+            spawn_after(FAULT_DELAY, || signal(Signal::KILL));
             Ok(())
         }
     }
-}
-
-fn after_delay(fault: impl FnOnce() + Send + 'static) {
-    tokio::spawn(async move {
-        tokio::time::sleep(FAULT_DELAY).await;
-        fault();
-    });
 }
 
 fn signal(signal: Signal) {

@@ -60,6 +60,8 @@ impl Faults {
             return Err(format!("times: found {times}, expected 1 to {TIMES_MAX}"));
         }
         spawn_bounded(RUNNING_TIMEOUT * times, async move {
+            // The actor may be the one that carries the answer to this request.
+            tokio::time::sleep(drill::FAULT_DELAY).await;
             for _ in 0..times {
                 panic_once(&entry).await;
             }

@@ -20,34 +20,53 @@ use super::metrics::{Samples, classic, render};
 use super::readiness::Readiness;
 use crate::http::Limits;
 use crate::http::Peers;
+use crate::supervision::{ChildSpec, loop_child};
 
-/// Serves until `shutdown` resolves. Both futures are boxed so that the server is compiled only in this
-/// crate.
-pub fn serve_health(
-    listener: TcpListener,
-    readiness: Readiness,
-    samples: Samples,
-    shutdown: BoxFuture<'static, ()>,
-) -> BoxFuture<'static, ()> {
-    let router = Router::new()
-        .route("/healthz", get(|| async { "ok\n" }))
-        .route("/readyz", get(move || ready(readiness.clone())))
-        .route("/metrics", get(move |headers: HeaderMap| metrics(samples.clone(), headers)));
-    serve_within(listener, router, Limits::default(), shutdown).boxed()
+/// The server of a bound socket, which it keeps across restarts.
+#[derive(Clone)]
+pub struct HealthServer {
+    listener: Arc<TcpListener>,
+    router: Router,
+}
+
+impl HealthServer {
+    /// Creates the server; connections wait until it serves.
+    #[must_use]
+    pub fn new(listener: TcpListener, readiness: Readiness, samples: Samples) -> Self {
+        let router = Router::new()
+            .route("/healthz", get(|| async { "ok\n" }))
+            .route("/readyz", get(move || ready(readiness.clone())))
+            .route("/metrics", get(move |headers: HeaderMap| metrics(samples.clone(), headers)));
+        Self { listener: Arc::new(listener), router }
+    }
+
+    /// Returns the actor `health`.
+    #[must_use]
+    pub fn child(&self) -> ChildSpec {
+        let server = self.clone();
+        loop_child("health", move || server.serve())
+    }
+
+    /// Serves during the `steps` that a process takes after its tree has stopped.
+    pub async fn serve_during(&self, steps: impl Future<Output = ()>) {
+        tokio::select! {
+            () = steps => {}
+            () = self.serve() => {}
+        }
+    }
+
+    /// Never ends. Boxed so that the server is compiled only in this crate.
+    fn serve(&self) -> BoxFuture<'static, ()> {
+        serve_within(Arc::clone(&self.listener), self.router.clone(), Limits::default()).boxed()
+    }
 }
 
 /// Serves with the API's limits on connections, because the port needs no token and is open to a whole
 /// cluster.
-async fn serve_within(
-    listener: TcpListener,
-    router: Router,
-    limits: Limits,
-    mut shutdown: BoxFuture<'static, ()>,
-) {
+async fn serve_within(listener: Arc<TcpListener>, router: Router, limits: Limits) {
     let (peers, mut connections) = (Arc::new(Peers::default()), JoinSet::new());
     loop {
         let accepted = tokio::select! {
-            () = &mut shutdown => return,
             Some(_) = connections.join_next() => continue,
             accepted = listener.accept() => accepted,
         };
@@ -111,7 +130,7 @@ mod tests {
     async fn last_is_closed(limits: Limits, count: usize) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        tokio::spawn(serve_within(listener, Router::new(), limits, std::future::pending().boxed()));
+        tokio::spawn(serve_within(Arc::new(listener), Router::new(), limits));
         let mut streams = Vec::new();
         for _ in 0..count {
             let mut stream = TcpStream::connect(address).await.unwrap();

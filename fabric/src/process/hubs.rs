@@ -4,6 +4,7 @@
 //! It is looked up in the background, at the start and after a failed dial: an agent neither waits for DNS nor
 //! asks it while connected.
 
+use std::convert::Infallible;
 use std::fmt;
 use std::net::SocketAddr;
 use std::str::FromStr;
@@ -12,9 +13,12 @@ use std::time::Duration;
 
 use codeco_protocol::backoff::{Backoff, Retries};
 use codeco_protocol::units::Micros;
+use futures::FutureExt as _;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, watch};
+
+use crate::supervision::{ChildSpec, loop_child};
 
 /// Timeout of one lookup.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -99,7 +103,7 @@ pub struct Hubs {
 }
 
 impl Hubs {
-    /// Names have no address until [`Self::start_lookups`].
+    /// Names have no address until [`Self::look_up`] runs.
     #[must_use]
     pub fn new(given: &[HubAddress]) -> Self {
         let hub = |given: &HubAddress| {
@@ -112,11 +116,23 @@ impl Hubs {
         Self { hubs: given.iter().map(hub).collect(), changes: watch::Sender::default() }
     }
 
-    /// Keeps the names resolved to addresses that a socket at `listen` can dial.
-    pub fn start_lookups(&self, listen: SocketAddr) {
-        for hub in self.hubs.iter().filter(|hub| matches!(hub.given, HubAddress::Named(..))) {
-            tokio::spawn(follow_name(Arc::clone(hub), listen, self.changes.clone()));
-        }
+    /// Keeps the names resolved to addresses that a socket at `listen` can dial. Never returns.
+    pub async fn look_up(self, listen: SocketAddr) -> Infallible {
+        let lookups = self.named().map(|hub| follow_name(Arc::clone(hub), listen, self.changes.clone()));
+        futures::future::join_all(lookups.collect::<Vec<_>>()).await;
+        std::future::pending().await
+    }
+
+    /// Returns the actor `hub-names`, which runs [`Self::look_up`], if a hub is given by name.
+    #[must_use]
+    pub fn child(&self, listen: SocketAddr) -> Option<ChildSpec> {
+        self.named().next()?;
+        let hubs = self.clone();
+        Some(loop_child("hub-names", move || hubs.clone().look_up(listen).map(drop)))
+    }
+
+    fn named(&self) -> impl Iterator<Item = &Arc<Hub>> {
+        self.hubs.iter().filter(|hub| matches!(hub.given, HubAddress::Named(..)))
     }
 
     /// Returns the addresses to dial now.
@@ -149,6 +165,10 @@ impl Hubs {
 async fn follow_name(hub: Arc<Hub>, listen: SocketAddr, changes: watch::Sender<()>) {
     let name = hub.given.to_string();
     let mut lookups = Retries::new(PAUSE);
+    // An address from an earlier run stays until it fails: a lookup would turn to the next.
+    if hub.current().is_ok() {
+        hub.dial_failed.notified().await;
+    }
     loop {
         let found = match tokio::time::timeout(LOOKUP_TIMEOUT, tokio::net::lookup_host(&name)).await {
             Ok(found) => found.map(Iterator::collect).map_err(|error| error.to_string()),

@@ -16,20 +16,21 @@ use codeco_protocol::token::Term;
 use codeco_protocol::units::WallTime;
 use codeco_session::{Sessions, StartError};
 use codeco_transport::identity::{Credentials, JoinHandler, RenewHandler, Trust, TrustClock};
-use codeco_transport::{BindError, CloseReason, Limits, Refusal, RefusalReason, Transport, TransportConfig};
+use codeco_transport::{BindError, CloseReason, Limits, Transport, TransportConfig};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use super::metrics::Metric;
 use super::readiness::Readiness;
+use super::reports;
 use crate::cores::router::ControlRouter;
 use crate::evidence::{AuditEntry, AuditTrail, DecisionLog, EventLog, NewEvent};
 use crate::mailbox::{ActorState, Introspection};
 use crate::peers::{Components, SharedState};
 use crate::process::catalog;
 use crate::rules::RulesStore;
-use crate::supervision::{Event, EventKind, Supervisor, SupervisorHandle, SupervisorSpec, Tree};
+use crate::supervision::{ChildSpec, Event, EventKind, Supervisor, SupervisorHandle, SupervisorSpec, Tree};
 
 /// Maximum size of a control message; the largest is the report of a full node.
 const SESSION_MESSAGE_MAX: usize = 1 << 20;
@@ -104,6 +105,8 @@ pub struct Member {
     pub dial_out_only: bool,
     /// The components' state.
     pub components: Components,
+    /// The subtree that reports on connections and sessions, for the root of its tree.
+    pub reports: ChildSpec,
     fact: Mutex<MemberFact>,
     names: Mutex<BTreeMap<AppUid, AppName>>,
 }
@@ -193,8 +196,7 @@ impl Member {
             term: Term::default(),
             pid: std::process::id(),
         };
-        tokio::spawn(report_refusals(refusal_receiver, events.clone()));
-        tokio::spawn(report_sessions(session_events, events.clone()));
+        let reports = reports::child(&events, refusal_receiver, session_events, &shared_state.sessions);
         let member = Self {
             name: config.name,
             state: config.state,
@@ -205,6 +207,7 @@ impl Member {
             decisions,
             audit,
             components: Components::default(),
+            reports,
             actors,
             readiness,
             fact: Mutex::new(fact),
@@ -438,45 +441,6 @@ fn message_refused(from: &Identity, description: &str) -> NewEvent {
         object_kind: "Member",
         object: from.to_string().trim_start_matches('/').to_owned(),
         message: format!("sent {description}"),
-    }
-}
-
-/// Logs each refused connection once, with its reason, and emits an event for it.
-async fn report_refusals(mut refused: mpsc::Receiver<Refusal>, events: EventLog) {
-    while let Some(refusal) = refused.recv().await {
-        if refusal.reason == RefusalReason::EndedByPeer {
-            // The peer refused the connection and reports that itself. Usually it was one of two simultaneous
-            // connections.
-            tracing::debug!(%refusal, "connection ended by its other side");
-            continue;
-        }
-        events.record(NewEvent {
-            kind: EventType::Warning,
-            reason: "ConnectionRefused",
-            object_kind: "Peer",
-            object: refusal.peer.ip().to_string(),
-            message: format!("{}: {}", refusal.reason.as_str(), refusal.detail),
-        });
-    }
-}
-
-async fn report_sessions(mut sessions: mpsc::Receiver<codeco_session::Event>, events: EventLog) {
-    while let Some(event) = sessions.recv().await {
-        match event {
-            codeco_session::Event::Up(peer) => tracing::debug!(%peer, "actor session up"),
-            codeco_session::Event::Down(peer, reason) => {
-                tracing::debug!(%peer, %reason, "actor session down");
-            }
-            codeco_session::Event::Refused(peer, reason) => {
-                events.record(NewEvent {
-                    kind: EventType::Warning,
-                    reason: "SessionRefused",
-                    object_kind: "Peer",
-                    object: peer.to_string().trim_start_matches('/').to_owned(),
-                    message: format!("its actor session was refused: {reason}"),
-                });
-            }
-        }
     }
 }
 

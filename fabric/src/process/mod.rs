@@ -15,6 +15,7 @@ mod periodic;
 mod profile;
 mod readiness;
 mod relays;
+mod reports;
 
 pub use config::{
     ConfigError, addresses, in_family_of, load_file, parse_address, parse_listen, resolve_options,
@@ -23,7 +24,7 @@ pub use config::{
 pub use daemon::{DaemonOptions, LogFormat, run_daemon};
 pub use drill::{AffectedPeers, Fault, PAUSE_SECONDS_MAX};
 pub use faults::Faults;
-pub use health::serve_health;
+pub use health::HealthServer;
 pub use hubs::{HubAddress, Hubs};
 pub use identity::{IdentityState, TrustUpdater};
 pub use member::{Member, MemberConfig, MemberError};

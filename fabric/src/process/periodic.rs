@@ -1,6 +1,6 @@
 //! An actor that does one piece of work again and again, by the clock or after changes.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
@@ -98,19 +98,15 @@ type MakeRoutine = Box<dyn Fn() -> Box<dyn Routine> + Send + Sync>;
 
 // Not generic, so that the actor and its timers are compiled once here instead of for every routine.
 fn routine_spec(name: &str, policy: Policy, cadence: Cadence, make: MakeRoutine) -> ChildSpec {
-    let own_ref = Arc::new(OnceLock::new());
-    let actor = Periodic { cadence, own_ref: Arc::clone(&own_ref) };
-    let (spec, child) = ChildSpec::tracked(name, policy, TICKS_MAX, move || (actor.clone(), make()));
-    own_ref.get_or_init(|| child);
-    spec
+    let make = move |own_ref| (Periodic { cadence: cadence.clone(), own_ref }, make());
+    ChildSpec::tracked_with_ref(name, policy, TICKS_MAX, make).0
 }
 
 struct Tick;
 
-#[derive(Clone)]
 struct Periodic {
     cadence: Cadence,
-    own_ref: Arc<OnceLock<ChildRef<Tick>>>,
+    own_ref: ChildRef<Tick>,
 }
 
 struct PeriodicState {
@@ -129,7 +125,7 @@ impl Actor for Periodic {
         mut routine: Self::Arguments,
     ) -> Result<PeriodicState, ActorProcessingErr> {
         routine.run().await?;
-        let own_ref = self.own_ref.get().ok_or("started before its reference was set")?.clone();
+        let own_ref = self.own_ref.clone();
         let timer = OwnedTask::spawn(myself.get_cell(), "timer", keep_time(self.cadence.clone(), own_ref));
         Ok(PeriodicState { routine, _timer: timer })
     }

@@ -78,13 +78,28 @@ impl ChildSpec {
         M: Send + 'static,
         F: Fn() -> (A, A::Arguments) + Send + Sync + 'static,
     {
+        Self::tracked_with_ref(name, policy, mailbox_limit, move |_| make())
+    }
+
+    /// Like [`Self::tracked`], for an actor whose own tasks send it messages: `make` gets the reference.
+    pub fn tracked_with_ref<A, M, F>(
+        name: &str,
+        policy: Policy,
+        mailbox_limit: u64,
+        make: F,
+    ) -> (Self, ChildRef<M>)
+    where
+        A: Actor<Msg = Tracked<M>>,
+        M: Send + 'static,
+        F: Fn(ChildRef<M>) -> (A, A::Arguments) + Send + Sync + 'static,
+    {
         let slot = Arc::new(ChildSlot::new(name));
         let child_ref = slot.child_ref();
         let make = Arc::new(make);
         let spec = Self::new(name, policy, move |context| {
             let (slot, make) = (Arc::clone(&slot), Arc::clone(&make));
             async move {
-                let (actor, arguments) = make();
+                let (actor, arguments) = make(slot.child_ref());
                 let (actor, _) = Actor::spawn_linked(None, actor, arguments, context.supervisor).await?;
                 slot.fill(TrackedRef::new(actor.clone(), context.entry, mailbox_limit));
                 Ok(actor.get_cell())

@@ -115,6 +115,12 @@ impl SupervisorSpec {
     }
 }
 
+/// Returns a supervisor of independent children, as a child with the default policy.
+#[must_use]
+pub fn subtree(name: &str, children: Vec<ChildSpec>) -> ChildSpec {
+    SupervisorSpec::new(name, Strategy::OneForOne, children).into_child(Policy::default())
+}
+
 /// A running tree.
 #[derive(Debug)]
 pub struct SupervisorHandle {

@@ -1,5 +1,5 @@
 //! The ways to run a task, none of which lets it outlive its supervision: as a child of a supervisor, as a part
-//! of an actor, or with a deadline.
+//! of an actor, in a group that an actor watches, or with a deadline.
 
 use std::any::Any;
 use std::panic::AssertUnwindSafe;
@@ -9,7 +9,8 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef};
-use tokio::sync::{Mutex, mpsc};
+use tokio::sync::{Mutex, Notify, mpsc};
+use tokio::task::{AbortHandle, JoinSet};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -33,6 +34,13 @@ impl OwnedTask {
         Self::watch(work.map(Ok).boxed(), move |reason| owner.stop(Some(format!("{name}: {reason}"))))
     }
 
+    /// Stops `owner` when a task of `group` panics.
+    #[must_use]
+    pub fn watch_group(owner: ActorCell, group: &TaskGroup) -> Self {
+        let group = group.clone();
+        Self::watch(async move { Err(group.failure().await) }.boxed(), move |text| owner.stop(Some(text)))
+    }
+
     fn watch(work: Work, on_end: impl FnOnce(String) + Send + 'static) -> Self {
         Self(AbortOnDropHandle::new(tokio::spawn(async move {
             on_end(match AssertUnwindSafe(work).catch_unwind().await {
@@ -47,6 +55,92 @@ impl OwnedTask {
 fn panic_text(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<String>().map(String::as_str).or_else(|| panic.downcast_ref().copied());
     text.unwrap_or("its task panicked").to_owned()
+}
+
+/// Tasks that come and go, such as one for each connection. An actor watches the group, and fails if one of
+/// them panics. They end at the latest with the last clone of the group.
+#[derive(Debug, Clone, Default)]
+pub struct TaskGroup {
+    tasks: Arc<parking_lot::Mutex<JoinSet<()>>>,
+    failure: Arc<Failure>,
+}
+
+/// The first panic that no watcher has taken yet.
+#[derive(Debug, Default)]
+struct Failure {
+    text: parking_lot::Mutex<Option<String>>,
+    happened: Notify,
+}
+
+impl TaskGroup {
+    /// Runs `work` to its end.
+    pub fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
+        self.spawn_boxed(work.boxed());
+    }
+
+    /// Runs `work` for as long as the result is kept.
+    #[must_use]
+    pub fn spawn_scoped(&self, work: impl Future<Output = ()> + Send + 'static) -> ScopedTask {
+        ScopedTask(self.spawn_boxed(work.boxed()))
+    }
+
+    fn spawn_boxed(&self, work: BoxFuture<'static, ()>) -> AbortHandle {
+        let failure = Arc::clone(&self.failure);
+        let mut tasks = self.tasks.lock();
+        while tasks.try_join_next().is_some() {}
+        tasks.spawn(async move {
+            if let Err(panic) = AssertUnwindSafe(work).catch_unwind().await {
+                failure.text.lock().get_or_insert_with(|| panic_text(&*panic));
+                failure.happened.notify_one();
+            }
+        })
+    }
+
+    /// Waits for a task to panic, and returns the text. The other tasks run on, also when the watcher restarts.
+    pub async fn failure(&self) -> String {
+        loop {
+            let text = self.failure.text.lock().take();
+            match text {
+                Some(text) => return text,
+                None => self.failure.happened.notified().await,
+            }
+        }
+    }
+
+    /// Runs `work` as the owner of the tasks: they all end with it.
+    ///
+    /// # Errors
+    /// The text of a task's panic.
+    pub async fn own(&self, work: impl Future<Output = ()>) -> Result<(), String> {
+        let _abort = scopeguard::guard((), |()| self.tasks.lock().abort_all());
+        tokio::select! {
+            () = work => Ok(()),
+            text = self.failure() => Err(text),
+        }
+    }
+}
+
+/// A task of a [`TaskGroup`] that ends when this is dropped.
+#[derive(Debug)]
+pub struct ScopedTask(AbortHandle);
+
+impl ScopedTask {
+    /// Returns `true` if the task has ended.
+    #[must_use]
+    pub fn is_finished(&self) -> bool {
+        self.0.is_finished()
+    }
+}
+
+impl Drop for ScopedTask {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+/// Calls `action` once after `delay`.
+pub fn spawn_after(delay: Duration, action: impl FnOnce() + Send + 'static) {
+    tokio::spawn(tokio::time::sleep(delay).map(|()| action()));
 }
 
 /// Runs `work` in the background, and drops it after `deadline`. For one request, write or attempt.
@@ -68,6 +162,14 @@ where
     })
 }
 
+/// Like [`task_child`] with the default policy, for a loop that has no error of its own.
+pub fn loop_child<F>(name: &str, start: impl Fn() -> F + Send + Sync + 'static) -> ChildSpec
+where
+    F: Future<Output = ()> + Send + 'static,
+{
+    task_child(name, Policy::default(), move || start().map(Ok))
+}
+
 /// Like [`task_child`], for work that finishes what it has begun: a stop cancels the token, and waits for the
 /// future's end until the child's stop timeout.
 pub fn server_child<F>(
@@ -84,13 +186,12 @@ where
 /// Returns an actor that passes each item of `queue` to `consume`. Items wait in the queue during a restart.
 pub fn consumer_child<T: Send + 'static>(
     name: &str,
-    policy: Policy,
     queue: mpsc::Receiver<T>,
     consume: impl Fn(T) + Send + Sync + 'static,
 ) -> ChildSpec {
     let queue = Arc::new(Mutex::new(queue));
     let consume = Arc::new(consume);
-    task_child(name, policy, move || {
+    loop_child(name, move || {
         let queue = Arc::clone(&queue);
         let consume = Arc::clone(&consume);
         async move {
@@ -99,7 +200,7 @@ pub fn consumer_child<T: Send + 'static>(
                 consume(item);
             }
             // Senders go only when the process stops, and a restart would not bring them back.
-            std::future::pending().await
+            std::future::pending::<()>().await;
         }
     })
 }
@@ -150,5 +251,35 @@ impl Actor for TaskActor {
         // The task reports its own panic, and has no other result.
         let _ = (&mut state.task.0).await;
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::sync::oneshot;
+
+    use super::*;
+
+    /// Starts a task that never ends by itself. The receiver fails once it is dropped.
+    fn endless(group: &TaskGroup) -> oneshot::Receiver<()> {
+        let (alive, dropped) = oneshot::channel();
+        group.spawn(async move {
+            let _alive = alive;
+            std::future::pending::<()>().await;
+        });
+        dropped
+    }
+
+    #[tokio::test]
+    async fn panic_in_a_group_reaches_its_watcher_and_only_an_owner_ends_the_other_tasks() {
+        let group = TaskGroup::default();
+        let mut other = endless(&group);
+        group.spawn(async { panic!("first") });
+        assert_eq!(group.failure().await, "first");
+        assert_eq!(other.try_recv(), Err(oneshot::error::TryRecvError::Empty));
+
+        group.spawn(async { panic!("second") });
+        assert_eq!(group.own(std::future::pending()).await, Err("second".to_owned()));
+        assert!(other.await.is_err());
     }
 }

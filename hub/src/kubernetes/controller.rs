@@ -15,11 +15,12 @@ use codeco_api::fleet::Fleet;
 use codeco_fabric::clock::{boot_now, wall_now};
 use codeco_fabric::kubernetes::WatchBackoff;
 use codeco_fabric::kubernetes::lease::{self, Candidacy, LeaseExpiry};
+use codeco_fabric::supervision::{ChildSpec, Policy, TaskGroup, server_child, subtree, task_child};
 use codeco_protocol::api::{AppPhase, AppView, ReplicaView, rfc3339};
 use codeco_protocol::ids::{AppName, MemberId, Namespace};
 use codeco_protocol::units::{BootTime, Micros};
-use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
+use futures::{FutureExt as _, StreamExt as _};
 use kube::api::{Api, DynamicObject};
 use kube::runtime::WatchStreamExt as _;
 use kube::runtime::watcher::{self, Event, watcher};
@@ -36,8 +37,8 @@ use crate::fleet::Filter;
 const RECONCILE_INTERVAL: Duration = Duration::from_millis(500);
 /// Maximum back-off between attempts to restart the watch.
 const WATCH_BACKOFF_MAX: Duration = Duration::from_secs(3);
-/// Delay before the controller restarts after a failure.
-const RESTART_DELAY: Duration = Duration::from_secs(1);
+/// Time that a stopping hub takes to release the Lease. Otherwise the next hub waits for it to expire.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum number of objects that are reconciled at once.
 const CONCURRENT_OBJECTS_MAX: usize = 8;
 /// Maximum number of objects served.
@@ -124,14 +125,10 @@ struct Controller {
 }
 
 impl Server {
-    /// Serves until `stopped` becomes true. The controller restarts after a failure, which is safe because
-    /// all its state comes from the cluster and the fleet.
-    pub(crate) async fn keep_serving(
-        self,
-        expiry_sender: watch::Sender<Option<BootTime>>,
-        stopped: watch::Receiver<bool>,
-    ) {
-        let lease_expiry = expiry_sender.subscribe();
+    /// Returns the subtree `kubernetes`: `lease` competes for the Lease and tells `expiry`, and `controller` serves
+    /// the objects. Both may restart at any time, because their state comes from the cluster and the fleet.
+    pub(crate) fn subtree(self, expiry: watch::Sender<Option<BootTime>>) -> ChildSpec {
+        let lease_expiry = expiry.subscribe();
         let candidacy = Candidacy {
             name: LEASE.to_owned(),
             holder: self.hub_id.to_string(),
@@ -139,34 +136,33 @@ impl Server {
             duration_seconds: LEASE_SECONDS,
             impact: "new Kubernetes applications are not claimed",
         };
-        let lease = lease::keep(self.client.clone(), candidacy, expiry_sender, stopped.clone());
-        tokio::join!(lease, self.run_with_restarts(lease_expiry, stopped));
-    }
-
-    async fn run_with_restarts(self, lease_expiry: LeaseExpiry, stopped: watch::Receiver<bool>) {
-        loop {
-            let mut stop_signal = stopped.clone();
-            let task = tokio::spawn(serve(self.clone(), lease_expiry.clone(), async move {
-                // A dropped sender also stops the controller.
-                let _ = stop_signal.wait_for(|stop| *stop).await;
-            }));
-            let ended = task.await;
-            // `has_changed` fails if the sender was dropped.
-            if *stopped.borrow() || stopped.has_changed().is_err() {
-                return;
+        let client = self.client.clone();
+        let lease = server_child("lease", Policy::default(), move |stop| {
+            let (release, released) = watch::channel(false);
+            let keeping = lease::keep(client.clone(), candidacy.clone(), expiry.clone(), released);
+            let releasing = async move {
+                stop.cancelled().await;
+                release.send_replace(true);
+            };
+            futures::future::join(keeping, releasing).map(|_| Ok(()))
+        });
+        let controller = task_child("controller", Policy::default(), move || {
+            let server = self.clone();
+            let lease_expiry = lease_expiry.clone();
+            async move {
+                let tasks = TaskGroup::default();
+                tasks.own(serve(server, lease_expiry, &tasks)).await
             }
-            tracing::error!(?ended, "serving the applications of Kubernetes ended; beginning anew");
-            tokio::time::sleep(RESTART_DELAY).await;
-        }
+        });
+        subtree("kubernetes", vec![lease.stop_timeout(RELEASE_TIMEOUT), controller])
     }
 }
 
-async fn serve(server: Server, lease_expiry: LeaseExpiry, stopped: impl Future<Output = ()>) {
+async fn serve(server: Server, lease_expiry: LeaseExpiry, tasks: &TaskGroup) {
     let api: Api<DynamicObject> = Api::all_with(server.client.clone(), &resource());
     let events = watcher(api, watcher::Config::default()).backoff(WatchBackoff::within(WATCH_BACKOFF_MAX));
     let mut events = std::pin::pin!(events);
-    let mut stopped = std::pin::pin!(stopped);
-    let recorder = AppEventRecorder::new(server.client.clone());
+    let recorder = AppEventRecorder::new(server.client.clone(), tasks);
     let mut controller =
         Controller { server, lease_expiry, recorder, objects: BTreeMap::new(), relisted: None };
     let mut ticks = tokio::time::interval(RECONCILE_INTERVAL);
@@ -174,7 +170,6 @@ async fn serve(server: Server, lease_expiry: LeaseExpiry, stopped: impl Future<O
     let mut is_watch_failing = false;
     loop {
         tokio::select! {
-            () = &mut stopped => return,
             event = events.next() => match event {
                 Some(Ok(event)) => {
                     is_watch_failing = false;

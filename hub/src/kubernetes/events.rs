@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use codeco_actors::acm::answers::ASKING_FOR_BIDS;
+use codeco_fabric::supervision::TaskGroup;
 use codeco_protocol::api::{ReplicaPhase, ReplicaView};
 use k8s_openapi::api::core::v1::ObjectReference;
 use k8s_openapi::api::events::v1::Event;
@@ -81,9 +82,9 @@ pub(super) fn events_since(
 pub(super) struct AppEventRecorder(mpsc::Sender<(String, Event)>);
 
 impl AppEventRecorder {
-    pub(super) fn new(client: Client) -> Self {
+    pub(super) fn new(client: Client, tasks: &TaskGroup) -> Self {
         let (queue, mut events) = mpsc::channel::<(String, Event)>(QUEUE_LEN);
-        tokio::spawn(async move {
+        tasks.spawn(async move {
             while let Some((namespace, event)) = events.recv().await {
                 let api: Api<Event> = Api::namespaced(client.clone(), &namespace);
                 if let Err(error) = api.create(&PostParams::default(), &event).await {

@@ -11,7 +11,7 @@ use codeco_fabric::clock::wall_now;
 use codeco_fabric::evidence::NewEvent;
 use codeco_fabric::mailbox::Tracked;
 use codeco_fabric::process::Member;
-use codeco_fabric::supervision::{ChildRef, ChildSpec, Policy};
+use codeco_fabric::supervision::{ChildRef, ChildSpec, OwnedTask, Policy};
 use codeco_protocol::api::EventType;
 use codeco_protocol::gossip::{Fact, FactKey, LoadFact, ModelFact};
 use codeco_protocol::ids::MemberId;
@@ -44,11 +44,15 @@ struct LearnerActor {
 
 impl Actor for LearnerActor {
     type Msg = Tracked<LearnerMessage>;
-    /// `None` only while a slice of work is running, and after one that failed.
-    type State = Option<Box<Learner>>;
-    type Arguments = ();
+    /// The learner and the timer. The learner is absent only during a slice of work, and after one that failed.
+    type State = (Option<Box<Learner>>, OwnedTask);
+    type Arguments = ChildRef<LearnerMessage>;
 
-    async fn pre_start(&self, _: ActorRef<Self::Msg>, (): ()) -> Result<Self::State, ActorProcessingErr> {
+    async fn pre_start(
+        &self,
+        myself: ActorRef<Self::Msg>,
+        own_ref: Self::Arguments,
+    ) -> Result<Self::State, ActorProcessingErr> {
         let saved = load_model(&self.model_path).unwrap_or_else(|error| {
             // Models are only advisory, so continue: a new one will be trained.
             tracing::warn!(%error, "ignoring the saved model");
@@ -57,14 +61,15 @@ impl Actor for LearnerActor {
         if let Some(fact) = &saved {
             self.publish_model(fact.clone());
         }
-        Ok(Some(Box::new(Learner::new(self.config.clone(), saved))))
+        let timer = OwnedTask::spawn(myself.get_cell(), "timer", tick(own_ref, self.config.step_ms));
+        Ok((Some(Box::new(Learner::new(self.config.clone(), saved))), timer))
     }
 
     async fn handle(
         &self,
         _: ActorRef<Self::Msg>,
         message: Self::Msg,
-        state: &mut Self::State,
+        (state, _): &mut Self::State,
     ) -> Result<(), ActorProcessingErr> {
         let past = match message.open() {
             LearnerMessage::Tick => Vec::new(),
@@ -162,29 +167,26 @@ pub fn learner_child(
     model_path: PathBuf,
     policy: Policy,
 ) -> (ChildSpec, ChildRef<LearnerMessage>) {
-    let period = Duration::from_millis(u64::from(config.step_ms / POLLS_PER_STEP).clamp(20, 1_000));
     let member = Arc::clone(member);
     // The mailbox holds at most 4 messages.
-    let (spec, child) = ChildSpec::tracked("learner", policy, 4, move || {
-        (
-            LearnerActor {
-                config: config.clone(),
-                member: Arc::clone(&member),
-                model_path: model_path.clone(),
-                polled: Mutex::new((Instant::now(), 0)),
-            },
-            (),
-        )
-    });
-    let tick_target = child.clone();
-    tokio::spawn(async move {
-        let mut ticks = tokio::time::interval(period);
-        ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
-        loop {
-            ticks.tick().await;
-            // If the learner is busy, this tick is dropped and the next one makes up for it.
-            let _ = tick_target.try_send(LearnerMessage::Tick);
-        }
-    });
-    (spec, child)
+    ChildSpec::tracked_with_ref("learner", policy, 4, move |own_ref| {
+        let actor = LearnerActor {
+            config: config.clone(),
+            member: Arc::clone(&member),
+            model_path: model_path.clone(),
+            polled: Mutex::new((Instant::now(), 0)),
+        };
+        (actor, own_ref)
+    })
+}
+
+async fn tick(learner: ChildRef<LearnerMessage>, step_ms: u32) {
+    let period = Duration::from_millis(u64::from(step_ms / POLLS_PER_STEP).clamp(20, 1_000));
+    let mut ticks = tokio::time::interval(period);
+    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
+    loop {
+        ticks.tick().await;
+        // If the learner is busy, this tick is dropped and the next one makes up for it.
+        let _ = learner.try_send(LearnerMessage::Tick);
+    }
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use codeco_fabric::kubernetes::WatchBackoff;
+use codeco_fabric::supervision::TaskGroup;
 use codeco_protocol::ocm::ADDON;
 use futures::{FutureExt as _, StreamExt as _};
 use kube::api::{Api, ApiResource, DeleteParams, DynamicObject, ListParams, Patch, PatchParams};
@@ -126,7 +127,7 @@ pub(super) struct Watch {
 
 impl Watch {
     /// Watches the first of `versions` that the server has.
-    fn start(client: &Client, versions: &'static [Kind], config: Config) -> Self {
+    fn start(client: &Client, versions: &'static [Kind], config: Config, tasks: &TaskGroup) -> Self {
         let writer = Writer::<DynamicObject>::new(versions[0].resource());
         let watch = Self { store: writer.as_reader(), problem: Arc::default() };
         let (client, problem) = (client.clone(), Arc::clone(&watch.problem));
@@ -136,7 +137,7 @@ impl Watch {
                 tracing::warn!(problem = text, "cannot watch Open Cluster Management; retrying");
             }
         };
-        tokio::spawn(async move {
+        tasks.spawn(async move {
             let mut candidates = versions.iter().cycle().map(|kind| kind.resource());
             let resource = loop {
                 let Some(resource) = candidates.next() else { return };
@@ -185,16 +186,18 @@ pub(super) struct Watches {
 }
 
 impl Watches {
-    pub(super) fn start(client: &Client) -> Self {
+    /// Starts the watches, which last as long as `tasks`.
+    pub(super) fn start(client: &Client, tasks: &TaskGroup) -> Self {
         Self {
-            clusters: Watch::start(client, &[MANAGED_CLUSTER], Config::default()),
-            decisions: Watch::start(client, &[PLACEMENT_DECISION], Config::default()),
+            clusters: Watch::start(client, &[MANAGED_CLUSTER], Config::default(), tasks),
+            decisions: Watch::start(client, &[PLACEMENT_DECISION], Config::default(), tasks),
             addons: Watch::start(
                 client,
                 &ADDONS,
                 Config::default().fields(&format!("metadata.name={ADDON}")),
+                tasks,
             ),
-            works: Watch::start(client, &[WORK], Config::default().labels(HUB_LABEL)),
+            works: Watch::start(client, &[WORK], Config::default().labels(HUB_LABEL), tasks),
         }
     }
 

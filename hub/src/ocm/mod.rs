@@ -27,9 +27,11 @@ use codeco_fabric::clock::boot_now;
 use codeco_fabric::evidence::NewEvent;
 use codeco_fabric::kubernetes::lease::LeaseExpiry;
 use codeco_fabric::process::Member;
+use codeco_fabric::supervision::{ChildSpec, Policy, TaskGroup, task_child};
 use codeco_protocol::api::EventType;
 use kube::Client;
 
+use crate::kubernetes::Server;
 use api::Watches;
 use clusters::Labels;
 pub(crate) use works::{Deliveries, Delivery};
@@ -57,18 +59,31 @@ pub(crate) fn restore_labels(member: &Member) -> Result<bool, String> {
     Ok(saved.map(|saved| member.shared_state.components.get::<ManagedClusters>().set(saved)).is_some())
 }
 
+/// Waits for OCM's labels and saves them, for a hub that has none saved.
+///
+/// # Errors
+/// OCM's objects cannot be listed in time.
+pub(crate) async fn fetch_labels(client: Client, member: Arc<Member>) -> Result<(), String> {
+    let watches = TaskGroup::default();
+    let mut addon = Addon::start(client, member, &watches);
+    addon.watches.wait_until_listed(FIRST_LIST_MAX).await?;
+    addon.update_labels()
+}
+
+/// Returns the actor `ocm`. Each start lists OCM's objects anew, and nothing changes until it has.
+pub(crate) fn child(server: Server, member: Arc<Member>, home: HomeRef, lease: LeaseExpiry) -> ChildSpec {
+    task_child("ocm", Policy::default(), move || {
+        let watches = TaskGroup::default();
+        let addon = Addon::start(server.client.clone(), Arc::clone(&member), &watches);
+        let serving =
+            addon.serve(Arc::clone(&server.fleet), home.clone(), lease.clone(), server.deliveries.clone());
+        async move { watches.own(serving).await }
+    })
+}
+
 impl Addon {
-    /// Starts the watches. Without saved labels, waits for OCM's.
-    ///
-    /// # Errors
-    /// OCM's objects cannot be listed in time.
-    pub(crate) async fn start(client: Client, member: Arc<Member>, has_labels: bool) -> Result<Self, String> {
-        let mut addon = Self { watches: Watches::start(&client), client, member, labels: Labels::default() };
-        if !has_labels {
-            addon.watches.wait_until_listed(FIRST_LIST_MAX).await?;
-            addon.update_labels()?;
-        }
-        Ok(addon)
+    fn start(client: Client, member: Arc<Member>, watches: &TaskGroup) -> Self {
+        Self { watches: Watches::start(&client, watches), client, member, labels: Labels::default() }
     }
 
     fn update_labels(&mut self) -> Result<(), String> {
@@ -87,9 +102,9 @@ impl Addon {
         Ok(())
     }
 
-    /// Serves for as long as the process lives. Of several hubs, the holder of the Lease writes tokens and scores,
+    /// Never returns. Of several hubs, the holder of the Lease writes tokens and scores,
     /// and each delivers its own applications.
-    pub(crate) async fn serve(
+    async fn serve(
         mut self,
         fleet: Arc<dyn Fleet>,
         home: HomeRef,

@@ -9,7 +9,7 @@ use codeco_fabric::clock::wall_now;
 use codeco_fabric::evidence::NewEvent;
 use codeco_fabric::monitoring::Server;
 use codeco_fabric::process::Member;
-use codeco_fabric::supervision::ChildRef;
+use codeco_fabric::supervision::{ChildRef, ChildSpec, loop_child};
 use codeco_protocol::api::EventType;
 
 use super::HubConfig;
@@ -18,8 +18,21 @@ use crate::learner::{LearnerMessage, read_past_load};
 /// Bounds on the time between two readings, which is otherwise a load step.
 const READ_EVERY: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(300));
 
-/// Reads for as long as the process lives.
-pub(super) async fn keep_reading(
+/// Returns the actor `history`, if the hub has a Prometheus.
+pub(super) fn child(
+    config: &HubConfig,
+    member: &Arc<Member>,
+    learner: Option<ChildRef<LearnerMessage>>,
+) -> Option<ChildSpec> {
+    let server = config.prometheus.clone()?;
+    let config = config.clone();
+    let member = Arc::clone(member);
+    Some(loop_child("history", move || {
+        keep_reading(server.clone(), config.clone(), Arc::clone(&member), learner.clone())
+    }))
+}
+
+async fn keep_reading(
     server: Server,
     config: HubConfig,
     member: Arc<Member>,

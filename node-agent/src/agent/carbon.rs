@@ -4,21 +4,22 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use async_trait::async_trait;
 use codeco_actors::mdm::energy::{Intensity, read_intensities};
+use codeco_actors::swm::ElectorRef;
 use codeco_fabric::clock::{boot_now, wall_now};
 use codeco_fabric::cores::shell::CoreMessage;
 use codeco_fabric::evidence::NewEvent;
 use codeco_fabric::monitoring::Server;
-use codeco_fabric::process::{ConfigError, Member, periodic_child};
-use codeco_fabric::supervision::{ChildRef, ChildSpec, Policy};
-use codeco_placement::election::elector::{Elector, ElectorInput};
+use codeco_fabric::process::{Cadence, ConfigError, Member, Routine, routine_child};
+use codeco_fabric::supervision::{ChildSpec, Policy};
+use codeco_placement::election::elector::ElectorInput;
 use codeco_protocol::api::EventType;
 use codeco_protocol::carbon::{CarbonForecast, INTENSITY_MAX};
 use codeco_protocol::demands::REGION_LABEL;
 use codeco_protocol::gossip::{Fact, FactKey};
 use codeco_protocol::text;
 use codeco_protocol::units::{BootTime, Micros, WallTime};
-use futures::FutureExt as _;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::options::{AgentConfig, AgentOptions};
@@ -200,26 +201,48 @@ impl Carbon {
     pub(super) fn child(
         self: &Arc<Self>,
         member: &Arc<Member>,
-        elector: &ChildRef<CoreMessage<Elector>>,
-        (period, policy): (Duration, Policy),
+        elector: &ElectorRef,
+        period: Duration,
     ) -> Option<ChildSpec> {
         self.source.as_ref()?;
-        let (carbon, member, elector) = (Arc::clone(self), Arc::clone(member), elector.clone());
-        let is_started = Arc::new(std::sync::atomic::AtomicBool::new(false));
-        let work = move || {
-            let (carbon, member, elector) = (Arc::clone(&carbon), Arc::clone(&member), elector.clone());
-            let refreshing = tokio::task::spawn_blocking(move || {
-                if let Some(forecast) = carbon.refresh(&member) {
-                    // A restarting elector gets the next one.
-                    let _ = elector.try_send(CoreMessage::Input(ElectorInput::Carbon(forecast)));
-                }
-            });
-            // The first run is part of the agent's start, which must not wait for a server that is cut off.
-            let waits = is_started.swap(true, std::sync::atomic::Ordering::Relaxed);
-            async move { if waits { refreshing.await.map_err(|error| error.to_string()) } else { Ok(()) } }
-                .boxed()
+        let fresh = CarbonRoutine {
+            carbon: Arc::clone(self),
+            member: Arc::clone(member),
+            elector: elector.clone(),
+            is_first_run: true,
         };
-        Some(periodic_child("carbon", policy, period.min(POLL_MAX), work))
+        Some(routine_child("carbon", Policy::default(), Cadence::Every(period.min(POLL_MAX)), move || {
+            // The values outlast a restart, because the source may be out of reach.
+            let mut state = fresh.carbon.state();
+            *state = State { intensity: state.intensity.take(), ..State::default() };
+            fresh.clone()
+        }))
+    }
+}
+
+#[derive(Clone)]
+struct CarbonRoutine {
+    carbon: Arc<Carbon>,
+    member: Arc<Member>,
+    elector: ElectorRef,
+    is_first_run: bool,
+}
+
+#[async_trait]
+impl Routine for CarbonRoutine {
+    async fn run(&mut self) -> Result<(), String> {
+        let Self { carbon, member, elector, .. } = self.clone();
+        let refreshing = tokio::task::spawn_blocking(move || {
+            if let Some(forecast) = carbon.refresh(&member) {
+                // A restarting elector gets the next one.
+                let _ = elector.try_send(CoreMessage::Input(ElectorInput::Carbon(forecast)));
+            }
+        });
+        // The first run is part of the actor's start, which must not wait for a server that is cut off.
+        if std::mem::take(&mut self.is_first_run) {
+            return Ok(());
+        }
+        refreshing.await.map_err(|error| error.to_string())
     }
 }
 

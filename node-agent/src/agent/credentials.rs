@@ -83,11 +83,11 @@ pub(super) async fn enrol(config: &AgentConfig, clock: &TrustClock) -> Result<Cr
     // `founds` is `true` if the token makes this node the first voter of its cluster.
     let (credentials, founds) = join(config, clock, &token, &key).await?;
     // The node has a new identity, so any journals in the state folder belong to a previous member.
-    super::swm::set_journals_aside(&config.state).map_err(EnrolError::PreviousJournals)?;
+    codeco_actors::swm::set_journals_aside(&config.state).map_err(EnrolError::PreviousJournals)?;
     if founds {
         // Found the electorate before saving the certificate: a node with a certificate never joins again, so
         // a crash in between would leave the cluster without an electorate.
-        super::swm::found_electorate(&config.state, credentials.identity().id)?;
+        codeco_actors::swm::found_electorate(&config.state, credentials.identity().id)?;
     }
     credentials.save_certificates(&certificate_path)?;
     tracing::info!(identity = %credentials.identity(), "joined");

@@ -8,29 +8,30 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use codeco_actors::mdm::energy::{
     Accounts, BODY_MAX, EnergyThrottle, Meter, MeteredReplica, NodeConsumption, PodName, PowerRange, Reading,
     power_at, read_kepler,
 };
 use codeco_actors::pdlc::sampler::Sampler;
+use codeco_actors::swm::LedgerRef;
 use codeco_fabric::clock::{boot_now, wall_now};
 use codeco_fabric::cores::shell::CoreMessage;
 use codeco_fabric::http::client::{self, Proxy};
-use codeco_fabric::process::{ConfigError, Member, Metric, catalog, periodic_child};
+use codeco_fabric::process::{Cadence, ConfigError, Metric, Routine, catalog, routine_child};
 use codeco_fabric::supervision::{ChildSpec, Policy};
 use codeco_placement::ledger::LedgerInput;
 use codeco_protocol::atomic_file::{self, Durability};
 use codeco_protocol::gossip::{AccountsFact, AppEnergy, EnergyFact, EnergySource, Fact, FactKey};
 use codeco_protocol::units::{BootTime, Micros, MilliCpu, MilliWatts};
 use codeco_protocol::wire::{self, WireMessage as _};
-use futures::FutureExt as _;
 use parking_lot::Mutex;
 
+use super::accounts;
 use super::carbon::Carbon;
 use super::options::{AgentConfig, RuntimeKind};
 use super::rapl::{self, Registers};
 use super::workloads::Workloads;
-use super::{LedgerRef, accounts};
 use crate::replica::RunningReplica;
 use crate::runtime::kubernetes::{KubernetesRuntime, pod_name};
 
@@ -437,41 +438,59 @@ fn load_meter(path: &Path) -> Result<Meter, String> {
 pub(super) fn energy_child(
     config: &AgentConfig,
     energy: &Arc<Energy>,
-    member: &Arc<Member>,
     workloads: &Arc<Workloads>,
     ledger: &LedgerRef,
-    policy: Policy,
 ) -> ChildSpec {
-    let (energy, member, workloads) = (Arc::clone(energy), Arc::clone(member), Arc::clone(workloads));
-    let ledger = ledger.clone();
-    periodic_child("energy", policy, config.energy.period, move || {
-        let (energy, member, workloads) = (Arc::clone(&energy), Arc::clone(&member), Arc::clone(&workloads));
-        let ledger = ledger.clone();
-        async move {
-            // Skip this sample if the running replicas are unknown. The next sample covers the gap.
-            let Ok(running) = workloads.runtime.list().await else { return Ok(()) };
-            let running = running.iter().filter(|replica| !replica.phase.is_ended());
-            let replicas = running.map(|replica| energy.to_metered(replica)).collect();
-            let capacity = member.fact().node.map_or(energy.capacity, |node| node.capacity.cpu);
-            let shared = Arc::clone(&energy);
-            let sampling = tokio::task::spawn_blocking(move || shared.sample(replicas, capacity));
-            if let Some((fact, accounts)) = sampling.await.map_err(|e| e.to_string())? {
-                if let Some(accounts) = accounts {
-                    member
-                        .shared_state
-                        .publish_sample(&FactKey::Accounts, Fact::Accounts(Box::new(accounts)));
-                }
-                member.shared_state.publish_sample(&FactKey::Energy, Fact::Energy(Box::new(fact)));
-            }
-            let range = energy.state.lock().reported_range;
-            if let Some((idle, full)) = range {
-                // A restarting ledger misses this message and gets the next one.
-                let _ = ledger.try_send(CoreMessage::Input(LedgerInput::Power(idle, full)));
-            }
-            Ok(())
-        }
-        .boxed()
+    let fresh = EnergyRoutine {
+        energy: Arc::clone(energy),
+        workloads: Arc::clone(workloads),
+        ledger: ledger.clone(),
+    };
+    let load_replay = config.load_replay.clone();
+    routine_child("energy", Policy::default(), Cadence::Every(config.energy.period), move || {
+        // The totals outlast a restart: they are published counters, and must not fall back to the last save.
+        let mut state = fresh.energy.state.lock();
+        state.range = PowerRange::default();
+        state.throttle = EnergyThrottle::default();
+        state.sampler = Sampler::new(load_replay.clone());
+        state.saved_at = None;
+        state.power = None;
+        fresh.clone()
     })
+}
+
+#[derive(Clone)]
+struct EnergyRoutine {
+    energy: Arc<Energy>,
+    workloads: Arc<Workloads>,
+    ledger: LedgerRef,
+}
+
+#[async_trait]
+impl Routine for EnergyRoutine {
+    async fn run(&mut self) -> Result<(), String> {
+        let Self { energy, workloads, ledger } = &*self;
+        let member = &workloads.member;
+        // Skip this sample if the running replicas are unknown. The next sample covers the gap.
+        let Ok(running) = workloads.runtime.list().await else { return Ok(()) };
+        let running = running.iter().filter(|replica| !replica.phase.is_ended());
+        let replicas = running.map(|replica| energy.to_metered(replica)).collect();
+        let capacity = member.fact().node.map_or(energy.capacity, |node| node.capacity.cpu);
+        let shared = Arc::clone(energy);
+        let sampling = tokio::task::spawn_blocking(move || shared.sample(replicas, capacity));
+        if let Some((fact, accounts)) = sampling.await.map_err(|e| e.to_string())? {
+            if let Some(accounts) = accounts {
+                member.shared_state.publish_sample(&FactKey::Accounts, Fact::Accounts(Box::new(accounts)));
+            }
+            member.shared_state.publish_sample(&FactKey::Energy, Fact::Energy(Box::new(fact)));
+        }
+        let range = energy.state.lock().reported_range;
+        if let Some((idle, full)) = range {
+            // A restarting ledger misses this message and gets the next one.
+            let _ = ledger.try_send(CoreMessage::Input(LedgerInput::Power(idle, full)));
+        }
+        Ok(())
+    }
 }
 
 #[cfg(test)]

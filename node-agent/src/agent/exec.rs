@@ -6,6 +6,7 @@ use std::ffi::OsString;
 use std::process::Stdio;
 use std::time::Duration;
 
+use codeco_fabric::supervision::TaskGroup;
 use codeco_protocol::api::ExecView;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::io::AsyncReadExt as _;
@@ -37,7 +38,7 @@ impl Sessions {
 
     /// Starts the command line `words`, and returns a view that holds only the new session id. The program
     /// must exit when its standard input closes.
-    pub(super) fn start(&self, words: &[OsString]) -> Result<ExecView, String> {
+    pub(super) fn start(&self, words: &[OsString], tasks: &TaskGroup) -> Result<ExecView, String> {
         let mut sessions = self.lock();
         sessions.retain(|_, requests| !requests.is_closed());
         let (program, arguments) = words.split_first().ok_or("there is no command")?;
@@ -49,7 +50,7 @@ impl Sessions {
         let child = command.spawn().map_err(|error| format!("the command cannot be started: {error}"))?;
         let (session, (requests, request_receiver)) = (fastrand::u32(..), mpsc::channel(1));
         sessions.insert(session, requests);
-        tokio::spawn(serve(session, child, request_receiver));
+        tasks.spawn(serve(session, child, request_receiver));
         Ok(ExecView { session, ..ExecView::default() })
     }
 

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use codeco_actors::acm::doctor::check_up;
 use codeco_actors::netma::NetworkMonitor;
+use codeco_actors::swm::Rebalancer;
 use codeco_fabric::cores::shell::{CoreMessage, ask};
 use codeco_fabric::evidence::NewEvent;
 use codeco_fabric::peers::{InspectRequest, Inspector, LinksMessage};
 use codeco_fabric::process::{Faults, Member};
-use codeco_fabric::supervision::ChildRef;
+use codeco_fabric::supervision::{ChildRef, spawn_after};
 use codeco_placement::election::elector::{Elector, ElectorInput};
 use codeco_placement::lead::Lead;
 use codeco_placement::ledger::{LedgerInput, Maintenance};
@@ -17,9 +18,9 @@ use codeco_protocol::api::{EventType, ExecStep, LogMark};
 use codeco_protocol::ids::{ClusterName, Identity, MemberId, ReplicaId};
 use codeco_protocol::token::Term;
 
-use super::rebalancing::Rebalancer;
 use super::workloads::Workloads;
 use crate::replica::RunningReplica;
+use crate::scheduler::LeadScheduler;
 
 pub(super) struct AgentInspector {
     pub(super) member: Arc<Member>,
@@ -31,6 +32,7 @@ pub(super) struct AgentInspector {
     pub(super) elector: ChildRef<CoreMessage<Elector>>,
     pub(super) links: ChildRef<LinksMessage>,
     pub(super) rebalancer: Arc<Rebalancer>,
+    pub(super) scheduler: Option<Arc<LeadScheduler>>,
     // The commands that operators run in replicas.
     pub(super) sessions: super::exec::Sessions,
     /// Notified when this node must stop permanently.
@@ -148,7 +150,7 @@ impl Inspector for AgentInspector {
 impl AgentInspector {
     /// Returns the shadow report, which compares CODECO's placements with those of another scheduler.
     fn shadow(&self) -> Result<Vec<u8>, String> {
-        let scheduler = self.workloads.lead_scheduler.get().ok_or("does not run Kubernetes pods")?;
+        let scheduler = self.scheduler.as_ref().ok_or("does not run Kubernetes pods")?;
         let shadow = scheduler.shadow().ok_or("has observed no pods of others yet")?;
         serde_json::to_vec(&shadow).map_err(|e| e.to_string())
     }
@@ -185,10 +187,7 @@ impl AgentInspector {
             message: "an operator is stopping it permanently".to_owned(),
         });
         let leave_requested = Arc::clone(&self.leave_requested);
-        tokio::spawn(async move {
-            tokio::time::sleep(LEAVE_DELAY).await;
-            leave_requested.notify_one();
-        });
+        spawn_after(LEAVE_DELAY, move || leave_requested.notify_one());
         Ok(Vec::new())
     }
 
@@ -274,7 +273,7 @@ impl AgentInspector {
                     object,
                     message,
                 });
-                self.sessions.start(&command_line)?
+                self.sessions.start(&command_line, &self.workloads.tasks)?
             }
         };
         serde_json::to_vec(&view).map_err(|e| e.to_string())

@@ -58,10 +58,10 @@ impl Exporter {
     }
 
     /// Returns the actors of remote write, if it is on.
-    pub(super) fn children(&self, policy: Policy) -> impl Iterator<Item = ChildSpec> {
+    pub(super) fn children(&self) -> impl Iterator<Item = ChildSpec> {
         self.remote_write
             .iter()
-            .flat_map(move |writer| writer.children(&self.member, self.samples(None), policy))
+            .flat_map(move |writer| writer.children(&self.member, self.samples(None), Policy::default()))
     }
 
     /// Returns the function that collects all metrics.

@@ -131,7 +131,7 @@ impl Renewals {
             own: credentials.identity().clone(),
             cluster: credentials.identity().cluster().cloned(),
             hubs: config.hubs.clone(),
-            peers: super::watch::remembered_peers(config),
+            peers: codeco_actors::swm::remembered_peers(&config.state, &config.peers),
             trust_updater: TrustUpdater::new(&trust_path, trust.version()),
             clock,
             clock_file,

@@ -5,16 +5,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use codeco_fabric::cores::shell::{CoreMessage, ask};
-use codeco_fabric::supervision::ChildRef;
-use codeco_placement::election::elector::Elector;
+use codeco_actors::swm::{ElectorRef, ElectorStatus, Swm};
+use codeco_fabric::cores::shell::ask;
+use codeco_fabric::supervision::{ChildSpec, loop_child};
 use codeco_placement::lead::Lead;
 use kube::Client;
 use kube::api::{Api, ApiResource, DynamicObject};
 use kube::core::GroupVersionKind;
 use serde_json::{Value, json};
 
-use super::watch::ElectorStatus;
 use crate::kubernetes::call::patch_or_create;
 
 /// The name of the object and of its network implementation.
@@ -50,12 +49,15 @@ fn spec_of(lead: &Lead) -> Value {
     })
 }
 
-/// Keeps the object in the agents' namespace up to date while this agent leads. Never returns.
-pub(super) async fn maintain(
-    client: Client,
-    status: Arc<ElectorStatus>,
-    elector: ChildRef<CoreMessage<Elector>>,
-) {
+/// Returns the actor `topology`, which keeps the object in the agents' namespace up to date while this agent
+/// leads.
+pub(super) fn child(client: Client, swm: &Swm) -> ChildSpec {
+    let status = swm.watcher.elector_status();
+    let elector = swm.elector.clone();
+    loop_child("topology", move || maintain(client.clone(), Arc::clone(&status), elector.clone()))
+}
+
+async fn maintain(client: Client, status: Arc<ElectorStatus>, elector: ElectorRef) {
     let kind = GroupVersionKind::gvk("qos-scheduler.siemens.com", "v1alpha1", "NetworkTopology");
     let resource = ApiResource::from_gvk_with_plural(&kind, "networktopologies");
     let (objects, mut written) =

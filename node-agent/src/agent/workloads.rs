@@ -17,7 +17,7 @@ use codeco_fabric::cores::shell::{CoreMessage, InputBatcher};
 use codeco_fabric::evidence::NewEvent;
 use codeco_fabric::mailbox::Tracked;
 use codeco_fabric::process::Member;
-use codeco_fabric::supervision::{ChildRef, ChildSpec, Policy};
+use codeco_fabric::supervision::{ChildRef, ChildSpec, OwnedTask, Policy, TaskGroup};
 use codeco_placement::ledger::{Ledger, LedgerInput, RuntimeFact};
 use codeco_protocol::api::EventType;
 use codeco_protocol::checkpoint::Reference;
@@ -27,11 +27,10 @@ use codeco_protocol::units::{BootTime, WallTime};
 use codeco_protocol::workload::Workload;
 use parking_lot::{Mutex, MutexGuard};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
-use tokio::sync::{Notify, watch};
+use tokio::sync::Notify;
 
 use crate::replica::{ReplicaPhase, StartError, StopError};
-use crate::runtime::{DesiredServices, NodeCapacity, Runtime};
-use crate::scheduler::LeadScheduler;
+use crate::runtime::Runtime;
 use probation::Probation;
 use wanted::{DesiredCopies, StartGate};
 
@@ -44,6 +43,8 @@ const START_TRIES: u32 = 20;
 const BACKOFF_FACTOR_MAX: u32 = 8;
 /// Maximum number of concurrent starts.
 const STARTS_MAX: usize = 16;
+/// Capacity of the actor's mailbox.
+const MAILBOX_MAX: u64 = 4_096;
 
 /// Messages of the workloads actor.
 #[derive(Debug)]
@@ -76,11 +77,9 @@ pub(super) struct Workloads {
     pub(super) ledger: OnceLock<ChildRef<CoreMessage<Ledger>>>,
     /// Runtime inputs that are batched for the ledger.
     ledger_inputs: InputBatcher<Ledger>,
-    capacity: OnceLock<watch::Receiver<NodeCapacity>>,
-    /// The services that need network names.
-    pub(super) names: OnceLock<watch::Sender<Option<DesiredServices>>>,
-    /// The scheduler that the lead runs in a Kubernetes cluster.
-    pub(super) lead_scheduler: OnceLock<LeadScheduler>,
+    /// Starts, stops and operators' commands in progress. They outlast a restart of the actor: a start that is
+    /// dropped halfway may leave a copy that is listed and never runs.
+    pub(super) tasks: TaskGroup,
     runs: Mutex<BTreeMap<ReplicaId, RunStatus>>,
     // The copies that should run. Each has a gate: a lock that is held while the copy is being started.
     wanted: DesiredCopies,
@@ -101,9 +100,7 @@ impl Workloads {
             member,
             ledger: OnceLock::new(),
             ledger_inputs: InputBatcher::default(),
-            capacity: OnceLock::new(),
-            names: OnceLock::new(),
-            lead_scheduler: OnceLock::new(),
+            tasks: TaskGroup::default(),
             runs: Mutex::default(),
             wanted: DesiredCopies::default(),
             probation_started: Notify::new(),
@@ -265,6 +262,10 @@ impl Workloads {
 
     /// Stops a copy, retrying until the stop is confirmed, and then reports it to the ledger.
     async fn stop(self: Arc<Self>, replica: ReplicaId, token: Token, gate: Option<StartGate>) {
+        // The entry also goes with a panic, or the ledger's next order would be taken for a repeat.
+        let entry = scopeguard::guard((replica.clone(), token), |stop| {
+            self.stops.lock().remove(&stop);
+        });
         if let Some(gate) = gate {
             // Wait for any start in progress.
             let _start_lock = gate.lock().await;
@@ -282,7 +283,7 @@ impl Workloads {
             self.checkpoint(&replica, token).await.map_or(RuntimeFact::Stopped, RuntimeFact::Checkpointed);
         self.forget(&replica, token);
         // Remove the entry before reporting, so that a repeated stop order gets its own answer.
-        self.stops.lock().remove(&(replica.clone(), token));
+        drop(entry);
         self.report_to_ledger(&replica, token, fact).await;
     }
 
@@ -304,31 +305,6 @@ impl Workloads {
             None
         })
     }
-
-    /// Returns the node's capacity as reported by the runtime, or `None` if the runtime does not report it.
-    pub(super) fn reported_capacity(&self) -> Option<NodeCapacity> {
-        self.capacity.get().map(|capacity| capacity.borrow().clone())
-    }
-
-    /// Forwards each change in the node's capacity, foreign usage and taints to the ledger.
-    pub(super) fn forward_capacity(self: &Arc<Self>, mut capacity: watch::Receiver<NodeCapacity>) {
-        // Set once: there is one runtime.
-        let _ = self.capacity.set(capacity.clone());
-        let shared = Arc::clone(self);
-        tokio::spawn(async move {
-            while capacity.changed().await.is_ok() {
-                let inputs = capacity_inputs(capacity.borrow_and_update().clone());
-                if let Some(ledger) = shared.ledger.get()
-                    && let Some(running) = ledger.running().await
-                {
-                    for input in inputs {
-                        // If the ledger fails now, it reads the current value when it restarts.
-                        let _ = running.send(CoreMessage::Input(input));
-                    }
-                }
-            }
-        });
-    }
 }
 
 /// Returns the fact to report to the ledger when all attempts to start a copy were refused.
@@ -340,36 +316,31 @@ fn refused_start_fact(refusal: &StartError) -> RuntimeFact {
     }
 }
 
-/// Converts a node's capacity and taints to ledger inputs.
-pub(super) fn capacity_inputs(node_capacity: NodeCapacity) -> [LedgerInput; 2] {
-    let NodeCapacity { capacity, foreign, taints } = node_capacity;
-    [LedgerInput::Capacity { capacity, foreign }, LedgerInput::Taints(taints)]
-}
-
 struct WorkloadsActor {
     shared: Arc<Workloads>,
 }
 
 impl Actor for WorkloadsActor {
     type Msg = Tracked<WorkloadsMessage>;
-    type State = ();
+    /// The watcher of [`Workloads::tasks`].
+    type State = OwnedTask;
     type Arguments = ();
 
-    async fn pre_start(&self, _: ActorRef<Self::Msg>, (): ()) -> Result<(), ActorProcessingErr> {
-        Ok(())
+    async fn pre_start(&self, myself: ActorRef<Self::Msg>, (): ()) -> Result<OwnedTask, ActorProcessingErr> {
+        Ok(OwnedTask::watch_group(myself.get_cell(), &self.shared.tasks))
     }
 
     async fn handle(
         &self,
         _: ActorRef<Self::Msg>,
         message: Self::Msg,
-        (): &mut (),
+        _: &mut OwnedTask,
     ) -> Result<(), ActorProcessingErr> {
         match message.open() {
             WorkloadsMessage::Start(workload) => {
                 self.shared.wanted.add(&workload.replica, workload.token);
                 let shared = Arc::clone(&self.shared);
-                tokio::spawn(async move {
+                self.shared.tasks.spawn(async move {
                     let mut next = shared.start(workload, 0).await;
                     while let Some((workload, tries)) = next {
                         tokio::time::sleep(RETRY * tries.clamp(1, BACKOFF_FACTOR_MAX)).await;
@@ -382,7 +353,7 @@ impl Actor for WorkloadsActor {
                 // Register here and not in the spawned task: only the first stop order gets the gate, which
                 // it needs to wait for a start in progress.
                 if self.shared.register_stop(&replica, token) {
-                    tokio::spawn(Arc::clone(&self.shared).stop(replica, token, gate));
+                    self.shared.tasks.spawn(Arc::clone(&self.shared).stop(replica, token, gate));
                 }
             }
             WorkloadsMessage::Lease(until) => {
@@ -395,14 +366,10 @@ impl Actor for WorkloadsActor {
     }
 }
 
-/// Builds the actor as a supervised child.
-pub(super) fn workloads_child(
-    shared: &Arc<Workloads>,
-    policy: Policy,
-) -> (ChildSpec, ChildRef<WorkloadsMessage>) {
+/// Returns the actor `workloads`.
+pub(super) fn workloads_child(shared: &Arc<Workloads>) -> (ChildSpec, ChildRef<WorkloadsMessage>) {
     let shared = Arc::clone(shared);
-    // The mailbox holds 4,096 messages.
-    ChildSpec::tracked("workloads", policy, 4_096, move || {
+    ChildSpec::tracked("workloads", Policy::default(), MAILBOX_MAX, move || {
         (WorkloadsActor { shared: Arc::clone(&shared) }, ())
     })
 }

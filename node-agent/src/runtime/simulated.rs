@@ -41,8 +41,6 @@ impl Default for SimulatedOptions {
 #[derive(Debug)]
 pub struct SimulatedRuntime {
     shared: Arc<Shared>,
-    /// Dropped with the runtime, which stops its background task.
-    _alive: oneshot::Sender<()>,
 }
 
 #[derive(Debug)]
@@ -76,11 +74,10 @@ enum ContainerTransition {
 }
 
 impl SimulatedRuntime {
-    /// Creates an empty runtime and its event receiver. Must be called within a tokio runtime.
+    /// Creates an empty runtime and its event receiver. Its time passes while [`Self::simulate`] runs.
     #[must_use]
     pub fn new(options: SimulatedOptions) -> (Self, mpsc::Receiver<RuntimeEvent>) {
         let (events, event_queue) = mpsc::channel(EVENT_QUEUE_LEN);
-        let (alive, dropped) = oneshot::channel();
         let shared = Arc::new(Shared {
             options,
             boot_origin: boot_now(),
@@ -89,8 +86,12 @@ impl SimulatedRuntime {
             state: Mutex::default(),
             changed: Notify::new(),
         });
-        tokio::spawn(run(Arc::clone(&shared), dropped));
-        (Self { shared, _alive: alive }, event_queue)
+        (Self { shared }, event_queue)
+    }
+
+    /// Returns the work that advances the replicas as time passes. It never ends.
+    pub fn simulate(&self) -> impl Future<Output = ()> + Send + use<> {
+        run(Arc::clone(&self.shared))
     }
 
     /// Returns this runtime's boot time, which follows tokio's clock.
@@ -100,8 +101,7 @@ impl SimulatedRuntime {
     }
 }
 
-/// Background task that advances the replicas as time passes.
-async fn run(shared: Arc<Shared>, mut dropped: oneshot::Receiver<()>) {
+async fn run(shared: Arc<Shared>) {
     loop {
         let deadline = shared.pass_time();
         let wait = async {
@@ -113,7 +113,6 @@ async fn run(shared: Arc<Shared>, mut dropped: oneshot::Receiver<()>) {
         tokio::select! {
             () = wait => {}
             () = shared.changed.notified() => {}
-            _ = &mut dropped => return,
         }
     }
 }

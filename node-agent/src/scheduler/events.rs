@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::time::Duration;
 
+use codeco_fabric::supervision::TaskGroup;
 use codeco_placement::pods::{Choice, PodSpec};
 use k8s_openapi::api::core::v1::{ObjectReference, Pod};
 use kube::Client;
@@ -61,9 +62,9 @@ pub(super) fn assigned(node: &str, why: &str) -> String {
 }
 
 impl PodEventWriter {
-    pub(super) fn new(client: Client) -> Self {
+    pub(super) fn new(client: Client, tasks: &TaskGroup) -> Self {
         let (sender, queue) = mpsc::channel(EVENTS_MAX);
-        tokio::spawn(write(client, queue));
+        tasks.spawn(write(client, queue));
         Self { queue: sender, last_reasons: BTreeMap::new() }
     }
 

@@ -8,11 +8,13 @@
 //! A Kubernetes `Lease` object records the lead and its term. A deposed lead that has not noticed yet finds
 //! out from it, and stops placing and preempting pods.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use codeco_fabric::clock::boot_now;
 use codeco_fabric::kubernetes::WatchBackoff;
 use codeco_fabric::kubernetes::lease::{self, Candidacy};
+use codeco_fabric::supervision::{ChildSpec, loop_child};
 use codeco_protocol::api::{EdgeClusterSpec, EdgeClusterStatus, ShadowReport, ShadowView, StatusCondition};
 use codeco_protocol::authority::Authority;
 use codeco_protocol::gossip::ClusterFact;
@@ -24,7 +26,7 @@ use kube::core::GroupVersionKind;
 use kube::runtime::WatchStreamExt as _;
 use kube::runtime::watcher::{self, Event, watcher};
 use serde_json::json;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Mutex, mpsc, watch};
 
 use super::watches::WATCH_BACKOFF_MAX;
 use super::{CapacityHold, SCHEDULER_NAMES, SchedulerOptions};
@@ -37,7 +39,7 @@ const LEASE_SECONDS: i32 = 40;
 /// Capacity of the queue of holds. A hold is capacity reserved for a replica whose pod may not exist yet.
 const HOLDS_MAX: usize = 4_096;
 
-/// A handle to the task that runs the scheduler while this agent is the lead.
+/// A handle to the actor that runs the scheduler while this agent is the lead.
 #[derive(Debug)]
 pub struct LeadScheduler {
     fact: watch::Sender<Option<ClusterFact>>,
@@ -54,14 +56,17 @@ struct EdgeClusterState {
 }
 
 impl LeadScheduler {
-    /// Starts the task. It stays idle until this agent becomes the lead.
+    /// Returns the handle and its actor, which is idle until this agent becomes the lead.
     #[must_use]
-    pub fn open(client: Client) -> Self {
+    pub fn new(client: Client) -> (Self, ChildSpec) {
         let (fact, leadership) = watch::channel(None);
         let (holds, hold_receiver) = mpsc::channel(HOLDS_MAX);
         let (reports, shadow) = watch::channel(None);
-        tokio::spawn(run_while_leading(client, leadership, hold_receiver, reports));
-        Self { fact, holds, shadow }
+        let hold_receiver = Arc::new(Mutex::new(hold_receiver));
+        let child = loop_child("scheduler", move || {
+            run_while_leading(client.clone(), leadership.clone(), Arc::clone(&hold_receiver), reports.clone())
+        });
+        (Self { fact, holds, shadow }, child)
     }
 
     /// Sets the cluster's state while this agent is the lead, or `None` when it is not.
@@ -93,9 +98,11 @@ impl LeadScheduler {
 async fn run_while_leading(
     client: Client,
     mut leadership: watch::Receiver<Option<ClusterFact>>,
-    mut holds: mpsc::Receiver<CapacityHold>,
+    holds: Arc<Mutex<mpsc::Receiver<CapacityHold>>>,
     shadow_view: watch::Sender<Option<ShadowView>>,
 ) {
+    let mut holds = holds.lock().await;
+    shadow_view.send_replace(None);
     // Each round serves one term, until the term changes or the leadership ends.
     while let Ok(fact) = leadership.wait_for(Option::is_some).await.map(|fact| fact.clone()) {
         let Some(fact) = fact else { continue };

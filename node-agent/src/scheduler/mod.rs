@@ -23,6 +23,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use codeco_fabric::clock::boot_now;
+use codeco_fabric::supervision::TaskGroup;
 use codeco_placement::pods::{Amounts, COMMON, Choice, NodeSpec, PodSpec, Queue, Scheduler, Shadow};
 use codeco_protocol::api::{LabelCondition, ShadowReport};
 use codeco_protocol::authority::Authority;
@@ -136,6 +137,8 @@ struct Shell {
     /// Holds whose pods have not appeared yet, with their expiry.
     holds: BTreeMap<String, BootTime>,
     tasks: JoinSet<TaskResult>,
+    /// The tasks without a result: preemptions, and the writer of events.
+    writes: TaskGroup,
     events: PodEventWriter,
     /// True if a change may have made waiting pods schedulable.
     should_retry: bool,
@@ -162,8 +165,10 @@ async fn run_until(
     mut stopped: BoxFuture<'_, ()>,
 ) {
     let mut watches = Watches::new(&client);
+    let writes = TaskGroup::default();
     let mut shell = Shell {
-        events: PodEventWriter::new(client.clone()),
+        events: PodEventWriter::new(client.clone(), &writes),
+        writes,
         client,
         options,
         scheduler: Scheduler::default(),
@@ -192,8 +197,10 @@ async fn run_until(
             change = watches.next() => shell.on_cluster_event(change),
             Some(done) = shell.tasks.join_next() => match done {
                 Ok(done) => shell.on_task_result(done),
-                Err(error) => tracing::error!(%error, "a task of the scheduler failed"),
+                // Its pod would wait forever. A scheduler that starts anew lists it again.
+                Err(error) => panic!("a task of the scheduler failed: {error}"),
             },
+            text = shell.writes.failure() => panic!("a write of the scheduler failed: {text}"),
             Some(hold) = holds.recv() => shell.hold(&hold),
             () = tokio::time::sleep(sleep_for) => {}
             _ = reports.tick() => {
@@ -391,7 +398,7 @@ impl Shell {
     fn preempt(&mut self, pod: &PodSpec, victim: &Arc<PodSpec>) {
         self.events.preempted(victim, pod);
         let (client, victim) = (self.client.clone(), Arc::clone(victim));
-        tokio::spawn(async move {
+        self.writes.spawn(async move {
             // Errors are only logged: the waiting pod triggers another preemption if needed.
             if let Err(error) = writes::preempt(client, &victim).await {
                 tracing::info!(pod = victim.name, %error, "a pod was not preempted");

@@ -31,6 +31,13 @@ pub struct Node {
 
 pub type Events = mpsc::Receiver<RuntimeEvent>;
 
+/// Connects to a guard, and keeps the link up until the runtime is dropped.
+pub async fn connect(options: ProcessOptions) -> (ProcessRuntime, Events) {
+    let (runtime, events) = ProcessRuntime::connect(options).await.unwrap();
+    tokio::spawn(runtime.keep_linked());
+    (runtime, events)
+}
+
 impl Node {
     pub fn new() -> Self {
         Self { folder: tempfile::tempdir().unwrap() }
@@ -41,7 +48,7 @@ impl Node {
     }
 
     pub async fn connect(&self) -> (ProcessRuntime, Events) {
-        ProcessRuntime::connect(self.options()).await.unwrap()
+        connect(self.options()).await
     }
 
     /// Returns the guard processes of this node.

@@ -59,6 +59,19 @@ impl LabFleet {
     /// # Errors
     /// [`TestError`].
     pub fn start_with(plan: &LabPlan, agent_args: &[&str]) -> Result<Self, TestError> {
+        Self::start_placed(plan, |local| {
+            (0..local.agents().len()).for_each(|agent| local.add_agent_args(agent, agent_args));
+        })
+    }
+
+    /// Like `start`, but `configure` may give the members further arguments before they start.
+    ///
+    /// # Errors
+    /// [`TestError`].
+    pub fn start_placed(
+        plan: &LabPlan,
+        configure: impl FnOnce(&mut codeco_console::local::LocalFleet),
+    ) -> Result<Self, TestError> {
         let mut lab = Lab::new(plan.seed)?;
         lab.add(Place::Hub)?;
         let agents = plan.shape.clusters * plan.shape.nodes;
@@ -75,7 +88,7 @@ impl LabFleet {
         // The `false` leaves the product's own fault injection off.
         let fleet = Fleet::start_placed(plan.shape, false, |local| {
             clock_folder = local.hub_state().with_file_name("clocks");
-            (0..local.agents().len()).for_each(|agent| local.add_agent_args(agent, agent_args));
+            configure(local);
             prepared = prepare(&lab, plan, &clock_folder, local);
         });
         prepared?;

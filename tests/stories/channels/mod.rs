@@ -6,6 +6,7 @@
 pub(crate) mod everyday;
 pub(crate) mod faults;
 pub(crate) mod links;
+pub(crate) mod panics;
 
 use std::fs;
 use std::path::PathBuf;

@@ -11,17 +11,18 @@ use std::time::{Duration, Instant};
 use codeco_fabric::clock::boot_now;
 use codeco_fabric::cores::shell::ask;
 use codeco_fabric::peers::SharedState;
+use codeco_fabric::supervision::{ChildSpec, Policy, ScopedTask, TaskGroup, task_child};
 use codeco_membership::{Liveness, View};
 use codeco_protocol::channels::{Host, NODES_LISTED_MAX, ServiceKey, Serving};
 use codeco_protocol::gossip::{Fact, FactKey, ReplicaFact};
 use codeco_protocol::ids::{ClusterName, Identity, MemberId};
 use codeco_protocol::messages::HeldPhase;
 use codeco_transport::{PROTOCOL_CHANNELS, PeerConnection};
+use futures::FutureExt as _;
 use parking_lot::{Mutex, MutexGuard};
-use tokio::sync::watch;
-use tokio_util::task::AbortOnDropHandle;
+use tokio::sync::{Notify, watch};
 
-use super::subscription::subscribe;
+use super::subscription::{self, subscribe};
 
 /// The shortest pause between two rounds. A slow round is followed by a pause of ten times its length.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
@@ -47,13 +48,14 @@ struct State {
     watched: BTreeMap<(ServiceKey, Reach), watch::Sender<Latest>>,
     /// The latest answers of each source. Those of a lost one stay until a hub answers again.
     answers: BTreeMap<Identity, Lists>,
-    is_running: bool,
 }
 
 /// The services whose hosts this member follows. It costs nothing while there are none.
 #[derive(Default)]
 pub(super) struct Finder {
     state: Mutex<State>,
+    /// Notified when the first service is watched.
+    needed: Notify,
 }
 
 impl Finder {
@@ -73,22 +75,41 @@ impl Finder {
 pub(super) fn watch_hosts(shared_state: &Arc<SharedState>, key: ServiceKey, reach: Reach) -> Hosts {
     let finder = shared_state.components.get::<Finder>();
     let mut state = finder.state();
-    let hosts = state.watched.entry((key, reach)).or_default().subscribe();
-    if !std::mem::replace(&mut state.is_running, true) {
-        tokio::spawn(run(Arc::clone(shared_state)));
+    if state.watched.is_empty() {
+        finder.needed.notify_one();
     }
+    let hosts = state.watched.entry((key, reach)).or_default().subscribe();
     if hosts.borrow().is_none() {
         shared_state.copy_changes.notify_one();
     }
     hosts
 }
 
-async fn run(shared_state: Arc<SharedState>) {
+/// Returns the actor `finder`, and lets the member serve the subscriptions of its peers.
+pub(crate) fn finder_child(shared_state: &Arc<SharedState>) -> ChildSpec {
+    shared_state.copies_server.get_or_init(|| {
+        |shared_state, peer, send, receive| subscription::serve(shared_state, peer, send, receive).boxed()
+    });
+    let shared_state = Arc::clone(shared_state);
+    task_child("finder", Policy::default(), move || {
+        let shared_state = Arc::clone(&shared_state);
+        async move {
+            let subscriptions = TaskGroup::default();
+            loop {
+                subscriptions.own(run(Arc::clone(&shared_state), &subscriptions)).await?;
+                shared_state.components.get::<Finder>().needed.notified().await;
+            }
+        }
+    })
+}
+
+/// Keeps the lists up to date until no service is watched.
+async fn run(shared_state: Arc<SharedState>, subscriptions: &TaskGroup) {
     let finder = shared_state.components.get::<Finder>();
     let (mut fleet, mut own) = (shared_state.subscribe_fleet_changes(), shared_state.subscribe_own_facts());
     let wanted = watch::Sender::new(BTreeSet::new());
     // The subscriptions, by the id of their connection.
-    let mut tasks: BTreeMap<usize, AbortOnDropHandle<()>> = BTreeMap::new();
+    let mut tasks: BTreeMap<usize, ScopedTask> = BTreeMap::new();
     loop {
         let keys: Vec<(ServiceKey, Reach)> = {
             let mut state = finder.state();
@@ -107,7 +128,7 @@ async fn run(shared_state: Arc<SharedState>) {
         for source in &sources {
             tasks.entry(source.stable_id()).or_insert_with(|| {
                 let task = subscribe(Arc::clone(&shared_state), Arc::clone(source), wanted.subscribe());
-                AbortOnDropHandle::new(tokio::spawn(task))
+                subscriptions.spawn_scoped(task)
             });
         }
         let began = Instant::now();

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use codeco_fabric::supervision::spawn_bounded;
 use codeco_protocol::api::BandwidthView;
 use codeco_protocol::channels::{Agent, Answer, Host, Opening, Serving};
 use codeco_protocol::ids::MemberId;
@@ -72,7 +73,7 @@ impl Channels {
             _ => *latest = Some(Measurement { peer, result: None }),
         }
         let channels = Arc::clone(self);
-        tokio::spawn(async move {
+        spawn_bounded(2 * DEADLINE, async move {
             let result = timeout(DEADLINE, channels.send_trains(&agent)).await;
             let result = result.unwrap_or_else(|_| Err("it did not answer in time".to_owned()));
             let done = Measurement { peer, result: Some((Instant::now(), result)) };

@@ -28,6 +28,7 @@ use std::time::Duration;
 use codeco_fabric::evidence::NewEvent;
 use codeco_fabric::peers::SharedState;
 use codeco_fabric::process::Member;
+use codeco_fabric::supervision::{self, ChildSpec, Policy, TaskGroup, loop_child, task_child};
 use codeco_protocol::api::{EventType, ReceiverView, TrafficStatus};
 use codeco_protocol::channels::{Agent, Host, ServiceKey, Serving};
 use codeco_protocol::ids::{Identity, MemberId};
@@ -35,12 +36,12 @@ use codeco_protocol::units::BitsPerSecond;
 use codeco_transport::{ConnectError, Path, Trunk};
 use parking_lot::{Mutex, MutexGuard};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, watch};
 
+pub(super) use finder::finder_child;
 use line::{Line, Reservation};
 pub use receiving::Receivers;
 pub use sending::Route;
-pub(crate) use subscription::serve as serve_subscription;
 pub use udp::{UdpEnd, receive_datagram};
 
 /// Maximum number of flows of one agent.
@@ -74,7 +75,6 @@ struct Lines {
     dialled: BTreeMap<(MemberId, Option<Reservation>), Dial>,
     /// All open lines, by the id of their connection.
     open: BTreeMap<usize, Arc<Line>>,
-    has_upkeep: bool,
 }
 
 /// An agent's lines to other agents. Without flows it has no timer and sends nothing.
@@ -86,6 +86,12 @@ pub struct Channels {
     /// Marked when a dial has ended.
     dialled: watch::Sender<()>,
     flows: Arc<Semaphore>,
+    /// The trunks that other agents have dialled. They wait here during a restart.
+    trunks: tokio::sync::Mutex<mpsc::Receiver<Trunk>>,
+    /// The tasks of lines and of the flows that arrive on them.
+    tasks: TaskGroup,
+    /// Notified when the first line opens.
+    line_opened: Notify,
     measurement: Mutex<Option<measuring::Measurement>>,
 }
 
@@ -99,31 +105,47 @@ fn raise_descriptor_limit(wanted: u64) -> u64 {
 }
 
 impl Channels {
-    /// Begins to accept the lines of other agents.
+    /// Creates the lines of a member, which work while their [`Self::subtree`] runs.
     #[must_use]
-    pub fn start(member: Arc<Member>, receivers: Arc<dyn Receivers>, capacities: Capacities) -> Arc<Self> {
+    pub fn new(member: Arc<Member>, receivers: Arc<dyn Receivers>, capacities: Capacities) -> Arc<Self> {
         // A flow between two copies on this node takes two descriptors.
         let descriptors = raise_descriptor_limit(2 * FLOWS_MAX + DESCRIPTORS_KEPT);
         let flows = (descriptors.saturating_sub(DESCRIPTORS_KEPT) / 2).min(FLOWS_MAX);
-        let mut trunks = member.shared_state.transport.accept_trunks();
-        let channels = Arc::new(Self {
+        let trunks = member.shared_state.transport.accept_trunks();
+        Arc::new(Self {
             member,
             receivers,
             capacities,
             lines: Mutex::default(),
             dialled: watch::Sender::new(()),
             flows: Arc::new(Semaphore::new(usize::try_from(flows).unwrap_or(0))),
+            trunks: tokio::sync::Mutex::new(trunks),
+            tasks: TaskGroup::default(),
+            line_opened: Notify::new(),
             measurement: Mutex::default(),
+        })
+    }
+
+    /// Returns the subtree `channels`: the actors `lines` and `upkeep`, and the one that takes local senders in.
+    #[must_use]
+    pub fn subtree(self: &Arc<Self>, entrances: ChildSpec) -> ChildSpec {
+        let channels = Arc::clone(self);
+        let lines = task_child("lines", Policy::default(), move || {
+            let channels = Arc::clone(&channels);
+            async move { channels.tasks.own(channels.accept()).await }
         });
-        let accepting = Arc::clone(&channels);
-        tokio::spawn(async move {
-            while let Some(trunk) = trunks.recv().await {
-                if accepting.lines().open.len() < 2 * LINES_MAX {
-                    tokio::spawn(Arc::clone(&accepting).run_accepted(trunk));
-                }
+        let channels = Arc::clone(self);
+        let upkeep = loop_child("upkeep", move || Arc::clone(&channels).keep_up());
+        supervision::subtree("channels", vec![lines, upkeep, entrances])
+    }
+
+    async fn accept(self: &Arc<Self>) {
+        let mut trunks = self.trunks.lock().await;
+        while let Some(trunk) = trunks.recv().await {
+            if self.lines().open.len() < 2 * LINES_MAX {
+                self.tasks.spawn(Arc::clone(self).run_accepted(trunk));
             }
-        });
-        channels
+        }
     }
 
     /// Takes the place of one flow.
@@ -156,11 +178,10 @@ impl Channels {
         self.lines.lock()
     }
 
-    /// Returns the open lines, or `None` if the upkeep must end for want of any.
+    /// Returns the open lines, or `None` if the upkeep must rest for want of any.
     fn lines_or_rest(&self) -> Option<Vec<Arc<Line>>> {
-        let mut lines = self.lines();
-        lines.has_upkeep = !lines.open.is_empty();
-        lines.has_upkeep.then(|| lines.open.values().cloned().collect())
+        let lines = self.lines();
+        (!lines.open.is_empty()).then(|| lines.open.values().cloned().collect())
     }
 
     /// Returns the paths that may lead to a peer: its address, and the relays of this member.
@@ -186,31 +207,34 @@ impl Channels {
             return Dial::Failed(format!("this agent sends to {LINES_MAX} nodes already"));
         }
         lines.dialled.insert(key.clone(), Dial::Pending);
-        let (channels, agent) = (Arc::clone(self), agent.clone());
-        tokio::spawn(async move {
-            let set = |dial: Option<Dial>| {
-                match dial {
-                    Some(dial) => channels.lines().dialled.insert(key.clone(), dial),
-                    None => channels.lines().dialled.remove(&key),
-                };
+        drop(lines);
+        let agent = agent.clone();
+        // The line is forgotten however its task ends, so that the next flow dials again.
+        let forgotten = key.clone();
+        let channels = scopeguard::guard(Arc::clone(self), move |channels| {
+            channels.lines().dialled.remove(&forgotten);
+            channels.dialled.send_replace(());
+        });
+        self.tasks.spawn(async move {
+            let set = |dial: Dial| {
+                channels.lines().dialled.insert(key.clone(), dial);
                 channels.dialled.send_replace(());
             };
             match channels.dial(&agent).await {
                 Ok(trunk) => {
                     let line = Line::new(trunk, Some(agent));
-                    set(Some(Dial::Done(Arc::clone(&line))));
+                    set(Dial::Done(Arc::clone(&line)));
                     channels.run(&line, std::future::pending()).await;
                     if line.trunk.status().silent_for.is_none() {
-                        set(Some(Dial::Failed("it has refused the connection".to_owned())));
+                        set(Dial::Failed("it has refused the connection".to_owned()));
                         tokio::time::sleep(REDIAL_PAUSE).await;
                     }
                 }
                 Err(why) => {
-                    set(Some(Dial::Failed(why)));
+                    set(Dial::Failed(why));
                     tokio::time::sleep(REDIAL_PAUSE).await;
                 }
             }
-            set(None);
         });
         Dial::Pending
     }
@@ -244,16 +268,22 @@ impl Channels {
         line.trunk.probe();
         {
             let mut lines = self.lines();
-            lines.open.insert(id, Arc::clone(line));
-            if !std::mem::replace(&mut lines.has_upkeep, true) {
-                tokio::spawn(Arc::clone(self).keep_up());
+            if lines.open.is_empty() {
+                self.line_opened.notify_one();
             }
+            lines.open.insert(id, Arc::clone(line));
         }
+        // A restart drops this future, and the flows at both ends must then learn that their line is gone.
+        let _close = scopeguard::guard((), |()| {
+            self.lines().open.remove(&id);
+            if line.trunk.quic().close_reason().is_none() {
+                line.trunk.quic().close(0_u32.into(), b"");
+            }
+        });
         tokio::select! {
             () = line.read_datagrams() => {}
             () = work => {}
         }
-        self.lines().open.remove(&id);
     }
 
     fn receiver_view(&self, host: &Host, reservation: Option<Reservation>) -> ReceiverView {

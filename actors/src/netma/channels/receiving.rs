@@ -49,7 +49,7 @@ impl Channels {
         let senders = Arc::new(Senders::default());
         while let Ok((send, receive)) = line.trunk.quic().accept_bi().await {
             let (channels, line, senders) = (Arc::clone(self), Arc::clone(line), Arc::clone(&senders));
-            tokio::spawn(async move { channels.serve_stream(&line, &senders, send, receive).await });
+            self.tasks.spawn(async move { channels.serve_stream(&line, &senders, send, receive).await });
         }
     }
 

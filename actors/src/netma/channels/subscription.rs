@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use codeco_fabric::peers::SharedState;
+use codeco_fabric::supervision::{TaskGroup, spawn_bounded};
 use codeco_protocol::channels::{HostList, SERVICES_WATCHED_MAX, ServiceKey, Subscription};
 use codeco_transport::{PeerConnection, RecvStream, SendStream, StreamKind, read_frame, write_frame};
 use tokio::sync::{Mutex, watch};
-use tokio_util::task::AbortOnDropHandle;
 
-use super::finder::{Finder, Reach, watch_hosts};
+use super::finder::{Finder, Hosts, Reach, watch_hosts};
 
 /// Deadline for writing one message.
 const WRITE_DEADLINE: Duration = Duration::from_secs(30);
@@ -48,7 +48,7 @@ pub(super) async fn subscribe(
 }
 
 /// Serves the subscription of a peer.
-pub(crate) async fn serve(
+pub(super) async fn serve(
     shared_state: &Arc<SharedState>,
     peer: &PeerConnection,
     send: SendStream,
@@ -56,28 +56,38 @@ pub(crate) async fn serve(
 ) {
     let is_of_cluster = !shared_state.own.is_hub() && peer.identity().cluster() == shared_state.own.cluster();
     let reach = if is_of_cluster { Reach::Fleet } else { Reach::Views };
-    let (send, mut tasks) = (Arc::new(Mutex::new(send)), BTreeMap::new());
-    while let Ok(Subscription(keys)) = read_frame(&mut receive, SILENCE_MAX).await {
-        tasks.retain(|key, _| keys.contains(key));
-        for key in keys.into_iter().take(SERVICES_WATCHED_MAX) {
-            tasks.entry(key.clone()).or_insert_with(|| {
-                let (mut hosts, send) = (watch_hosts(shared_state, key.clone(), reach), Arc::clone(&send));
-                hosts.mark_changed();
-                AbortOnDropHandle::new(tokio::spawn(async move {
-                    while hosts.changed().await.is_ok() {
-                        let mut send = Arc::clone(&send).lock_owned().await;
-                        let Some(list) = hosts.borrow_and_update().clone() else { continue };
-                        let list = HostList(key.clone(), list.to_vec());
-                        // A task of its own finishes the message, even if this service is dropped meanwhile.
-                        let write = tokio::spawn(async move {
-                            if write_frame(&mut send, &list, WRITE_DEADLINE).await.is_err() {
-                                let _ = send.reset(0_u32.into());
-                            }
-                        });
-                        let _ = write.await;
-                    }
-                }))
-            });
+    let send = Arc::new(Mutex::new(send));
+    let group = TaskGroup::default();
+    let follow = async {
+        let mut tasks = BTreeMap::new();
+        while let Ok(Subscription(keys)) = read_frame(&mut receive, SILENCE_MAX).await {
+            tasks.retain(|key, _| keys.contains(key));
+            for key in keys.into_iter().take(SERVICES_WATCHED_MAX) {
+                tasks.entry(key.clone()).or_insert_with(|| {
+                    let hosts = watch_hosts(shared_state, key.clone(), reach);
+                    group.spawn_scoped(send_lists(key, hosts, Arc::clone(&send)))
+                });
+            }
         }
+    };
+    // The stream closes either way, and the peer then subscribes again.
+    if let Err(panic) = group.own(follow).await {
+        tracing::error!(peer = %peer.identity(), panic, "a subscription failed");
+    }
+}
+
+/// Sends the hosts of a service, and again after each change.
+async fn send_lists(key: ServiceKey, mut hosts: Hosts, send: Arc<Mutex<SendStream>>) {
+    hosts.mark_changed();
+    while hosts.changed().await.is_ok() {
+        let mut send = Arc::clone(&send).lock_owned().await;
+        let Some(list) = hosts.borrow_and_update().clone() else { continue };
+        let list = HostList(key.clone(), list.to_vec());
+        // A task of its own finishes the message, even if this service is dropped meanwhile.
+        spawn_bounded(2 * WRITE_DEADLINE, async move {
+            if write_frame(&mut send, &list, WRITE_DEADLINE).await.is_err() {
+                let _ = send.reset(0_u32.into());
+            }
+        });
     }
 }

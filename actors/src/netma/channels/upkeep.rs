@@ -49,7 +49,15 @@ struct UplinkUse {
 }
 
 impl Channels {
+    /// Tends the lines whenever there are any. Never returns.
     pub(super) async fn keep_up(self: Arc<Self>) {
+        loop {
+            self.keep_up_open_lines().await;
+            self.line_opened.notified().await;
+        }
+    }
+
+    async fn keep_up_open_lines(&self) {
         let (mut last, mut others, mut others_at) = (boot_now(), UplinkUse::default(), BootTime(0));
         while let Some(lines) = self.lines_or_rest() {
             let now = boot_now();

@@ -202,7 +202,7 @@ impl LinksActor {
             contacts += usize::from(!target.is_pinned());
             let (shared_state, myself) = (Arc::clone(&self.shared_state), self.myself.clone());
             let (target_address, way) = (*address, attempt.way);
-            tokio::spawn(async move {
+            self.connections.spawn(async move {
                 let message = match shared_state.dial(attempt).await {
                     Ok(connection) => LinksMessage::Dialled(target_address, Box::new(connection)),
                     Err(error) => LinksMessage::DialFailed { target: target_address, way, error },
@@ -256,7 +256,7 @@ impl LinksActor {
     /// member is reported as unreached.
     fn dial_or_report_unreached(&self, member: MemberId, attempt: Option<DialAttempt>) {
         let (shared_state, myself) = (Arc::clone(&self.shared_state), self.myself.clone());
-        tokio::spawn(async move {
+        self.connections.spawn(async move {
             let way = attempt.as_ref().map(|attempt| attempt.way);
             let connected = match attempt {
                 Some(attempt) => shared_state.dial(attempt).await.ok(),

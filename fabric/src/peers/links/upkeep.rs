@@ -132,7 +132,7 @@ impl LinksActor {
                 && !self.shared_state.sessions.is_up(&identity)
             {
                 let task = link::run_session(Arc::clone(&self.shared_state), Arc::clone(&linked.connection));
-                tokio::spawn(task);
+                self.connections.spawn(task);
             }
         }
     }
@@ -171,7 +171,7 @@ impl LinksActor {
                 >= Backoff::with_doublings(delay, SESSION_TRIES_MAX).delay(missing.tries)
             {
                 *missing = MissingSession { since: now, tries: missing.tries + 1 };
-                tokio::spawn(link::run_session(Arc::clone(&self.shared_state), connection));
+                self.connections.spawn(link::run_session(Arc::clone(&self.shared_state), connection));
             }
         }
     }

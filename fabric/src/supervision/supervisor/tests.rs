@@ -359,15 +359,10 @@ async fn task_is_started_anew_after_its_own_panic_and_after_an_injected_one() {
     let mut tree = TreeBuilder::new();
     let (queue, items) = mpsc::channel(4);
     let log = tree.log.0.clone();
-    tree.children.push(super::super::consumer_child(
-        "reader",
-        Policy::default(),
-        items,
-        move |item: &str| {
-            assert_ne!(item, "poison", "cannot read it");
-            log.send(item.to_owned()).unwrap();
-        },
-    ));
+    tree.children.push(super::super::consumer_child("reader", items, move |item: &str| {
+        assert_ne!(item, "poison", "cannot read it");
+        log.send(item.to_owned()).unwrap();
+    }));
     let supervisor = tree.start(Strategy::OneForOne).await;
     for item in ["one", "poison", "two"] {
         queue.send(item).await.unwrap();

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use codeco_actors::netma::channels::{UdpEnd, receive_datagram};
+use codeco_fabric::supervision::ScopedTask;
 use codeco_protocol::channels::FlowKind;
 use tokio::net::{TcpListener, TcpSocket, UdpSocket};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
@@ -30,7 +31,9 @@ pub(super) struct Entrance {
     pub(super) ip: IpAddr,
     /// The ports for TCP and for UDP.
     pub(super) ports: (u16, u16),
-    _tasks: JoinSet<()>,
+    tcp: Arc<TcpListener>,
+    udp: Arc<UdpSocket>,
+    tasks: Vec<ScopedTask>,
 }
 
 impl Entrance {
@@ -42,17 +45,25 @@ impl Entrance {
             let (tcp, udp) = (tcp.listen(BACKLOG)?, std::net::UdpSocket::bind(address)?);
             udp.set_nonblocking(true)?;
             let (tcp_at, udp_at) = (tcp.local_addr()?, udp.local_addr()?);
-            let mut tasks = JoinSet::new();
-            tasks.spawn(accept(Arc::clone(carrier), door.clone(), tcp, tcp_at));
-            tasks.spawn(receive(
-                Arc::clone(carrier),
-                door.clone(),
-                Arc::new(UdpSocket::from_std(udp)?),
-                udp_at,
-            ));
-            Ok(Self { ip: address.ip(), ports: (tcp_at.port(), udp_at.port()), _tasks: tasks })
+            Ok(Self {
+                ip: address.ip(),
+                ports: (tcp_at.port(), udp_at.port()),
+                tcp: Arc::new(tcp),
+                udp: Arc::new(UdpSocket::from_std(udp)?),
+                tasks: Vec::new(),
+            })
         };
-        open().map_err(|error| format!("cannot listen on {address}: {error}"))
+        let mut entrance = open().map_err(|error| format!("cannot listen on {address}: {error}"))?;
+        entrance.serve(carrier, door);
+        Ok(entrance)
+    }
+
+    /// Starts the tasks that read the sockets, in place of any earlier ones.
+    pub(super) fn serve(&mut self, carrier: &Arc<Carrier>, door: &Door) {
+        let at = |port| SocketAddr::new(self.ip, port);
+        let accepting = accept(Arc::clone(carrier), door.clone(), Arc::clone(&self.tcp), at(self.ports.0));
+        let receiving = receive(Arc::clone(carrier), door.clone(), Arc::clone(&self.udp), at(self.ports.1));
+        self.tasks = vec![carrier.tasks.spawn_scoped(accepting), carrier.tasks.spawn_scoped(receiving)];
     }
 }
 
@@ -79,14 +90,15 @@ impl Carrier {
     }
 }
 
-async fn accept(carrier: Arc<Carrier>, door: Door, listener: TcpListener, local: SocketAddr) {
+async fn accept(carrier: Arc<Carrier>, door: Door, listener: Arc<TcpListener>, local: SocketAddr) {
     loop {
         let Ok((connection, peer)) = listener.accept().await else {
             tokio::time::sleep(ACCEPT_PAUSE).await;
             continue;
         };
+        let tasks = &carrier.tasks;
         let (carrier, door) = (Arc::clone(&carrier), door.clone());
-        tokio::spawn(async move {
+        tasks.spawn(async move {
             // A refusal is a reset, which no client takes for an empty answer.
             let _ = rustix::net::sockopt::set_socket_linger(&connection, Some(Duration::ZERO));
             if let Some((sender, _permit)) = carrier.admit(&door, FlowKind::Tcp, (peer, local)).await {
@@ -101,7 +113,11 @@ async fn receive(carrier: Arc<Carrier>, door: Door, socket: Arc<UdpSocket>, loca
     loop {
         let (payload, peer) = tokio::select! {
             Some(ended) = flows.join_next() => {
-                ended.iter().for_each(|peer| drop(queues.remove(peer)));
+                match ended {
+                    Ok(peer) => drop(queues.remove(&peer)),
+                    Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+                    Err(_) => {}
+                }
                 continue;
             }
             received = receive_datagram(&socket) => match received {

@@ -9,12 +9,11 @@ use codeco_protocol::channels::{FlowKind, Outlet, ServiceKey};
 use codeco_protocol::ids::{AppUid, Identity, Namespace, ReplicaId, ServiceName};
 use codeco_protocol::token::Token;
 use codeco_protocol::workload::Workload;
-use tokio::sync::watch;
 
 use super::Sender;
 use crate::agent::workloads::Workloads;
+use crate::runtime::KubernetesRuntime;
 use crate::runtime::process::callers::{Callers, Suspect, socket_of};
-use crate::runtime::{ChannelSlices, KubernetesRuntime};
 
 /// The port of a process's first channel. A receiver's own port would collide with a receiver on this machine.
 const FIRST_PORT: u16 = 7_410;
@@ -43,7 +42,6 @@ pub(in crate::agent) enum Ground {
     Pods {
         runtime: Arc<KubernetesRuntime>,
         own_address: Option<IpAddr>,
-        slices: watch::Sender<ChannelSlices>,
     },
 }
 

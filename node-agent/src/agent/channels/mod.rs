@@ -20,6 +20,7 @@ use std::time::Duration;
 
 use codeco_actors::netma::channels::{Capacities, Channels, Route};
 use codeco_fabric::process::Member;
+use codeco_fabric::supervision::{ChildSpec, Policy, TaskGroup, task_child};
 use codeco_placement::ledger::Ledger;
 use codeco_protocol::api::TrafficView;
 use codeco_protocol::channels::{Outlet, ServiceKey, Serving};
@@ -65,22 +66,33 @@ pub(super) struct Carrier {
     state: Mutex<State>,
     /// Notified when the senders have changed.
     changed: Notify,
+    /// The tasks of entrances and of their connections.
+    tasks: TaskGroup,
 }
 
 impl Carrier {
-    pub(super) fn start(member: &Arc<Member>, ground: Ground, capacities: Capacities) -> Arc<Self> {
+    pub(super) fn new(member: &Arc<Member>, ground: Ground, capacities: Capacities) -> Arc<Self> {
         let ground = Arc::new(ground);
         let copies = Arc::new(Copies::new(Arc::clone(&ground)));
-        let carrier = Arc::new(Self {
-            channels: Channels::start(Arc::clone(member), Arc::clone(&copies) as _, capacities),
+        Arc::new(Self {
+            channels: Channels::new(Arc::clone(member), Arc::clone(&copies) as _, capacities),
             own: member.shared_state.own.clone(),
             ground,
             copies,
             state: Mutex::default(),
             changed: Notify::new(),
-        });
-        tokio::spawn(Arc::clone(&carrier).keep_open());
-        carrier
+            tasks: TaskGroup::default(),
+        })
+    }
+
+    /// Returns the subtree `channels`. A restart of its actor `entrances` resets the connections of local
+    /// senders, and keeps the sockets at which they connect.
+    pub(super) fn subtree(self: &Arc<Self>) -> ChildSpec {
+        let carrier = Arc::clone(self);
+        self.channels.subtree(task_child("entrances", Policy::default(), move || {
+            let carrier = Arc::clone(&carrier);
+            async move { carrier.tasks.own(carrier.keep_open()).await }
+        }))
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -152,7 +164,10 @@ impl Carrier {
     }
 
     /// Opens the entrances that are needed later, and announces those of pods. Never returns.
-    async fn keep_open(self: Arc<Self>) {
+    async fn keep_open(self: &Arc<Self>) {
+        for (door, entrance) in &mut self.state().entrances {
+            entrance.serve(self, door);
+        }
         loop {
             let (are_open, is_announced) = (self.open_entrances(), self.announce());
             let pause = if is_announced { OPEN_INTERVAL_IDLE } else { OPEN_INTERVAL };
@@ -165,7 +180,7 @@ impl Carrier {
 
     /// Points Services at the entrances of pods. Returns `false` while the pod of a sender is not created yet.
     fn announce(&self) -> bool {
-        let Ground::Pods { runtime, slices, .. } = &*self.ground else { return true };
+        let Ground::Pods { runtime, .. } = &*self.ground else { return true };
         let (state, mut wanted, mut is_complete) = (self.state(), ChannelSlices::new(), true);
         for (door, entrance) in &state.entrances {
             let Door::Service(namespace, name, port) = door else { continue };
@@ -180,7 +195,7 @@ impl Carrier {
             }
         }
         wanted.retain(|_, slice| !slice.owners.is_empty());
-        slices.send_if_modified(|slices| std::mem::replace(slices, wanted) != *slices);
+        runtime.wanted_slices().send_if_modified(|slices| std::mem::replace(slices, wanted) != *slices);
         is_complete
     }
 

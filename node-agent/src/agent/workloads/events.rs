@@ -5,16 +5,28 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use codeco_fabric::clock::boot_now;
+use codeco_fabric::supervision::{ChildSpec, loop_child};
 use codeco_placement::ledger::RuntimeFact;
 use codeco_protocol::api::EventType;
-use tokio::sync::mpsc;
+use tokio::sync::{Mutex, mpsc};
 
 use super::Workloads;
 use crate::replica::{RuntimeEvent, RuntimeEventKind};
 
 impl Workloads {
-    /// Forwards runtime events until the channel closes.
-    pub(in crate::agent) async fn forward_events(self: Arc<Self>, mut reports: mpsc::Receiver<RuntimeEvent>) {
+    /// Returns the actor `events`. An event that it has taken is lost when it fails, so the ledger must restart
+    /// with it and list the copies anew.
+    pub(in crate::agent) fn events_child(
+        self: &Arc<Self>,
+        reports: mpsc::Receiver<RuntimeEvent>,
+    ) -> ChildSpec {
+        let workloads = Arc::clone(self);
+        let reports = Arc::new(Mutex::new(reports));
+        loop_child("events", move || Arc::clone(&workloads).forward_events(Arc::clone(&reports)))
+    }
+
+    async fn forward_events(self: Arc<Self>, reports: Arc<Mutex<mpsc::Receiver<RuntimeEvent>>>) {
+        let mut reports = reports.lock().await;
         loop {
             let next_probation_end = self.runs().values().filter_map(|run| run.probation.until).min();
             let wait =
@@ -24,6 +36,7 @@ impl Workloads {
                 biased;
                 event = reports.recv() => match event {
                     Some(event) => self.handle_event(event).await,
+                    // The guard is gone or serves another agent. The failures then make this one not ready.
                     None => return,
                 },
                 // A new probation only makes the loop compute `wait` again.

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use codeco_fabric::clock::boot_now;
+use codeco_fabric::supervision::{ChildSpec, loop_child};
 use codeco_membership::{Liveness, View};
 use codeco_protocol::ids::AppUid;
 use codeco_protocol::messages::{HeldPhase, RunPhase};
@@ -24,13 +25,19 @@ const REFRESH_INTERVAL: Duration = Duration::from_millis(250);
 pub(super) type HostsByApp = BTreeMap<AppUid, String>;
 
 impl Workloads {
-    /// Keeps the hosts files up to date as replicas move. Never returns.
-    pub(in crate::agent) async fn maintain_hosts(self: Arc<Self>) {
+    /// Returns the actor `hosts-files`, which keeps them up to date as replicas move, if the runtime uses any.
+    pub(in crate::agent) fn hosts_child(self: &Arc<Self>) -> Option<ChildSpec> {
+        self.runtime.hosts_folder()?;
+        let workloads = Arc::clone(self);
+        Some(loop_child("hosts-files", move || Arc::clone(&workloads).maintain_hosts()))
+    }
+
+    async fn maintain_hosts(self: Arc<Self>) {
         loop {
-            self.peer_copy_started.notified().await;
             while self.write_hosts().await {
                 tokio::time::sleep(REFRESH_INTERVAL).await;
             }
+            self.peer_copy_started.notified().await;
         }
     }
 

@@ -68,7 +68,7 @@ impl Guard {
             );
         };
         let (runtime, events) = ProcessRuntime::connect(options).await.map_err(|error| error.to_string())?;
-        let listed = runtime.list().await.map_err(|error| error.to_string())?;
+        let listed = runtime.while_linked(runtime.list()).await.map_err(|error| error.to_string())?;
         Ok((Self { runtime, margin, lease_until: AtomicU64::new(0) }, events, listed))
     }
 
@@ -184,25 +184,29 @@ impl Shared {
         Ok(())
     }
 
-    /// Forwards the guard's reports of killed pods as lease expiries.
-    pub(super) async fn forward_guard_events(self: Arc<Self>, mut events: mpsc::Receiver<RuntimeEvent>) {
-        while let Some(RuntimeEvent { replica, token, kind }) = events.recv().await {
-            // A guard that has lost its state kills unknown pods, which is equivalent to lease expiry.
-            if !matches!(kind, RuntimeEventKind::LeaseExpired | RuntimeEventKind::Lost { .. }) {
-                continue;
-            }
-            let mut state = self.state();
-            match state.guarded.registered.get_mut(&replica) {
-                Some((registered, may_run)) if *registered == token => *may_run = false,
-                _ => continue,
-            }
-            if let Some(run) = state.runs.get_mut(&replica).filter(|run| run.replica.workload.token == token)
-            {
-                run.replica.phase = ReplicaPhase::LeaseExpired;
-            }
-            drop(state);
-            self.emit(&replica, token, RuntimeEventKind::LeaseExpired);
+    /// Keeps up the link to the guard, if there is one.
+    pub(super) async fn keep_guard_linked(self: Arc<Self>) {
+        if let Ok(guard) = &self.guard {
+            guard.runtime.keep_linked().await;
         }
+    }
+
+    /// Forwards the guard's report of a killed pod as a lease expiry.
+    pub(super) fn on_guard_event(&self, RuntimeEvent { replica, token, kind }: RuntimeEvent) {
+        // A guard that has lost its state kills unknown pods, which is equivalent to lease expiry.
+        if !matches!(kind, RuntimeEventKind::LeaseExpired | RuntimeEventKind::Lost { .. }) {
+            return;
+        }
+        let mut state = self.state();
+        match state.guarded.registered.get_mut(&replica) {
+            Some((registered, may_run)) if *registered == token => *may_run = false,
+            _ => return,
+        }
+        if let Some(run) = state.runs.get_mut(&replica).filter(|run| run.replica.workload.token == token) {
+            run.replica.phase = ReplicaPhase::LeaseExpired;
+        }
+        drop(state);
+        self.emit(&replica, token, RuntimeEventKind::LeaseExpired);
     }
 
     /// Schedules the restart of an exited container: after a back-off, deletes its pod so that a new one is
@@ -224,7 +228,7 @@ impl Shared {
         self.emit(&replica, token, RuntimeEventKind::Exited { container: container.clone(), exit });
         self.emit(&replica, token, RuntimeEventKind::Restarting { container, delay });
         let (shared, workload, uid) = (Arc::clone(self), workload.clone(), pod.metadata.uid.clone());
-        tokio::spawn(async move {
+        self.cleanups.spawn(async move {
             tokio::time::sleep(delay.to_duration()).await;
             let is_same_pod_present = || {
                 let state = shared.state();

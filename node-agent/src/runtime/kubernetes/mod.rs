@@ -41,6 +41,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use codeco_fabric::supervision::{ChildSpec, Policy, TaskGroup, consumer_child, loop_child, task_child};
 use codeco_protocol::checkpoint::Reference;
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::resources::Resources;
@@ -52,7 +53,7 @@ use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::api::{Api, DeleteParams, ListParams, LogParams, Preconditions};
 use kube::{Client, ResourceExt as _};
 use parking_lot::Mutex;
-use tokio::sync::{Semaphore, mpsc, oneshot, watch};
+use tokio::sync::{Semaphore, mpsc, watch};
 
 use crate::kubernetes::call::{CallError, call};
 use crate::replica::{LogsError, RunningReplica, RuntimeEvent, StartError, StopError, Unavailable};
@@ -97,8 +98,10 @@ pub struct KubernetesRuntime {
     shared: Arc<Shared>,
     capacity: watch::Receiver<NodeCapacity>,
     labels: Vec<(String, String)>,
-    /// Dropped with the runtime, which stops the watch.
-    _alive: oneshot::Sender<()>,
+    /// The actor that takes the guard's events, if there is a guard.
+    guard_events: Option<ChildSpec>,
+    services: watch::Sender<Option<DesiredServices>>,
+    slices: watch::Sender<ChannelSlices>,
 }
 
 struct Shared {
@@ -113,6 +116,8 @@ struct Shared {
     capacity: watch::Sender<NodeCapacity>,
     write_permits: Semaphore,
     namespaces: create::NamespaceUids,
+    /// Deletions and confirmations, each retried until it is done. They outlast a restart of the watch.
+    cleanups: TaskGroup,
 }
 
 impl std::fmt::Debug for Shared {
@@ -139,7 +144,6 @@ impl KubernetesRuntime {
         let node_object =
             call(Api::<Node>::all(client.clone()).get(node)).await.map_err(|e| failed(e.to_string()))?;
         let (events, event_queue) = mpsc::channel(EVENT_QUEUE_LEN);
-        let (alive, dropped) = oneshot::channel();
         let (guard, guard_events, guarded) = match Guard::connect(guard_settings).await {
             Ok((guard, events, guarded)) => (Ok(guard), Some(events), guarded),
             Err(reason) => (Err(reason), None, Vec::new()),
@@ -155,6 +159,7 @@ impl KubernetesRuntime {
             capacity: capacity_sender,
             write_permits: Semaphore::new(WRITES_MAX),
             namespaces: create::NamespaceUids::default(),
+            cleanups: TaskGroup::default(),
         });
         shared.state().guarded = GuardedReplicas::of(&guarded);
         let on_this_node = ListParams::default().fields(&format!("spec.nodeName={node}"));
@@ -163,18 +168,42 @@ impl KubernetesRuntime {
         running.items.iter().for_each(|pod| shared.on_pod_applied(pod));
         shared.recover_orphaned_runs(guarded);
         shared.on_node_changed(Some(&node_object));
-        let watched = Arc::clone(&shared);
-        tokio::spawn(async move {
-            tokio::select! {
-                () = pod_watch::follow(Arc::clone(&watched), dropped) => {}
-                () = watched.explain_stuck_pods() => {}
-            }
-        });
-        if let Some(events) = guard_events {
-            tokio::spawn(Arc::clone(&shared).forward_guard_events(events));
-        }
         let labels = node_object.labels().clone().into_iter().collect();
-        Ok((Self { shared, capacity: capacity_updates, labels, _alive: alive }, event_queue))
+        let guard_events = guard_events.map(|events| {
+            let shared = Arc::clone(&shared);
+            consumer_child("guard-events", events, move |event| shared.on_guard_event(event))
+        });
+        let runtime = Self {
+            shared,
+            capacity: capacity_updates,
+            labels,
+            guard_events,
+            services: watch::Sender::default(),
+            slices: watch::Sender::default(),
+        };
+        Ok((runtime, event_queue))
+    }
+
+    /// Returns the actors that keep the runtime working.
+    #[must_use]
+    pub fn children(&self) -> Vec<ChildSpec> {
+        let mut children = Vec::new();
+        if self.shared.guard.is_ok() {
+            let shared = Arc::clone(&self.shared);
+            children.push(loop_child("guard", move || Arc::clone(&shared).keep_guard_linked()));
+        }
+        children.extend(self.guard_events.clone());
+        let shared = Arc::clone(&self.shared);
+        children.push(task_child("pods", Policy::default(), move || Arc::clone(&shared).watch_pods()));
+        let client = self.client();
+        let wanted = self.services.subscribe();
+        children.push(loop_child("services", move || desired::maintain(client.clone(), wanted.clone())));
+        let shared = Arc::clone(&self.shared);
+        let wanted = self.slices.subscribe();
+        children.push(loop_child("slices", move || {
+            slices::maintain(shared.client.clone(), shared.node.clone(), wanted.clone())
+        }));
+        children
     }
 
     /// Returns a receiver for the node's capacity.
@@ -183,17 +212,16 @@ impl KubernetesRuntime {
         self.capacity.clone()
     }
 
-    /// Maintains a Kubernetes Service and a disruption budget for each wanted service while this agent is the lead.
-    pub fn maintain_services(&self, wanted: watch::Receiver<Option<DesiredServices>>) {
-        tokio::spawn(desired::maintain(self.shared.client.clone(), wanted));
+    /// Returns the services that get a Kubernetes Service and a disruption budget; `None` unless this agent leads.
+    #[must_use]
+    pub fn wanted_services(&self) -> &watch::Sender<Option<DesiredServices>> {
+        &self.services
     }
 
-    /// Maintains this node's `EndpointSlice`s as the result is told.
+    /// Returns the `EndpointSlice`s that this node is to have.
     #[must_use]
-    pub fn maintain_slices(&self) -> watch::Sender<ChannelSlices> {
-        let (sender, wanted) = watch::channel(ChannelSlices::new());
-        tokio::spawn(slices::maintain(self.client(), self.shared.node.clone(), wanted));
-        sender
+    pub fn wanted_slices(&self) -> &watch::Sender<ChannelSlices> {
+        &self.slices
     }
 
     /// Returns the pod of a run, once the API server has reported it.
@@ -236,6 +264,15 @@ impl KubernetesRuntime {
 }
 
 impl Shared {
+    /// Follows the node and its pods. A watch begins with a full listing, so a restart misses nothing.
+    async fn watch_pods(self: Arc<Self>) -> Result<(), String> {
+        tokio::select! {
+            () = pod_watch::follow(Arc::clone(&self)) => Ok(()),
+            () = self.explain_stuck_pods() => Ok(()),
+            panic = self.cleanups.failure() => Err(panic),
+        }
+    }
+
     /// Sends a write request, subject to the concurrency limit.
     async fn write<T>(&self, request: impl Future<Output = Result<T, kube::Error>>) -> Result<T, CallError> {
         let _permit = self.write_permits.acquire().await;

@@ -23,7 +23,6 @@ use kube::api::Api;
 use kube::runtime::WatchStreamExt as _;
 use kube::runtime::watcher::{self, Event, watcher};
 use parking_lot::MutexGuard;
-use tokio::sync::oneshot;
 
 use super::fenced::{GuardedReplicas, guarded_pod_name, is_fenced};
 use super::{Shared, node, pods};
@@ -154,8 +153,8 @@ impl PodRun {
     }
 }
 
-/// Watches the node and its pods until the runtime is dropped.
-pub(super) async fn follow(shared: Arc<Shared>, mut dropped: oneshot::Receiver<()>) {
+/// Watches the node and its pods.
+pub(super) async fn follow(shared: Arc<Shared>) {
     let pod_filter = watcher::Config::default().fields(&format!("spec.nodeName={}", shared.node));
     let pods = watcher(Api::<Pod>::all(shared.client.clone()), pod_filter)
         .backoff(WatchBackoff::within(WATCH_BACKOFF_MAX));
@@ -194,7 +193,6 @@ pub(super) async fn follow(shared: Arc<Shared>, mut dropped: oneshot::Receiver<(
                 Some(Err(error)) => Some(error),
                 None => return,
             },
-            _ = &mut dropped => return,
         };
         if let Some(error) = failed
             && !std::mem::replace(&mut has_warned, true)
@@ -414,7 +412,7 @@ impl Shared {
 
     fn remove_run_when_confirmed(self: &Arc<Self>, replica: ReplicaId, token: Token, uid: String) {
         let shared = Arc::clone(self);
-        tokio::spawn(async move {
+        self.cleanups.spawn(async move {
             while let Err(error) = shared.confirm_stopped(&replica, token).await {
                 tracing::warn!(%replica, %error, "its pod is gone, and whether anything of it still runs is unknown; asking again");
                 tokio::time::sleep(CLEANUP_RETRY).await;
@@ -487,7 +485,7 @@ impl Shared {
     fn delete_in_background(self: &Arc<Self>, pod: &Pod, run: Option<(ReplicaId, Token)>) {
         let (shared, name, uid) = (Arc::clone(self), pod.name_any(), pod.uid());
         let namespace = pod.namespace().unwrap_or_default();
-        tokio::spawn(async move {
+        self.cleanups.spawn(async move {
             loop {
                 let should_retry = run.as_ref().is_none_or(|(replica, token)| {
                     let state = shared.state();

@@ -100,8 +100,10 @@ impl Link {
         }
     }
 
-    pub(super) async fn run(mut self) {
-        let mut result = self.ask_for_list().await;
+    pub(super) async fn run(&mut self) {
+        // An earlier run may have been dropped in the middle of a message, so its connection is of no use.
+        let has_run = self.request_count > 0;
+        let mut result = if has_run { Ok(self.reconnect().await) } else { self.ask_for_list().await };
         loop {
             match result {
                 Ok(Next::Continue) => {}

@@ -9,8 +9,10 @@ mod reconcile;
 mod shutdown;
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::ffi::OsString;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -79,13 +81,15 @@ pub struct ProcessRuntime {
     state_folder: PathBuf,
     shim_command: Vec<OsString>,
     commands: mpsc::Sender<Command>,
+    /// `None` once the guard has shut down or another agent has taken it over.
+    link: Arc<tokio::sync::Mutex<Option<Link>>>,
     /// The grace period of each known replica.
     graces: Mutex<BTreeMap<ReplicaId, Micros>>,
 }
 
 impl ProcessRuntime {
     /// Connects to the guard of the state folder, or starts one. Replicas that are already running appear in
-    /// [`list`](Runtime::list), but produce no events.
+    /// [`list`](Runtime::list), but produce no events. Requests wait until [`Self::keep_linked`] runs.
     ///
     /// # Errors
     /// [`ConnectError`].
@@ -98,8 +102,31 @@ impl ProcessRuntime {
         let (commands, command_queue) = mpsc::channel(COMMAND_QUEUE_LEN);
         let (events, event_queue) = mpsc::channel(EVENT_QUEUE_LEN);
         let (state_folder, shim_command) = (options.state_folder.clone(), options.shim_command.clone());
-        tokio::spawn(Link::new(options, guard, command_queue, events).run());
-        Ok((Self { state_folder, shim_command, commands, graces: Mutex::default() }, event_queue))
+        let link = Arc::new(tokio::sync::Mutex::new(Some(Link::new(options, guard, command_queue, events))));
+        Ok((Self { state_folder, shim_command, commands, link, graces: Mutex::default() }, event_queue))
+    }
+
+    /// Returns the work that carries requests and events. It never ends, and may be dropped at any point: its
+    /// successor connects anew and reports what was missed.
+    pub fn keep_linked(&self) -> impl Future<Output = Infallible> + Send + use<> {
+        let link = Arc::clone(&self.link);
+        async move {
+            let mut link = link.lock().await;
+            if let Some(link) = link.as_mut() {
+                link.run().await;
+            }
+            // Dropping the link fails all requests, as they have nowhere to go.
+            *link = None;
+            std::future::pending().await
+        }
+    }
+
+    /// Carries `request` while no actor does: before the tree has started, or after it has stopped.
+    pub async fn while_linked<T>(&self, request: impl Future<Output = T>) -> T {
+        tokio::select! {
+            answer = request => answer,
+            never = self.keep_linked() => match never {},
+        }
     }
 
     /// Shuts the guard down. With `stop_all`, every replica is stopped first, each with its grace period.

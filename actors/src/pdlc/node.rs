@@ -6,26 +6,24 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use codeco_actors::pdlc::sampler::Sampler;
-use codeco_actors::pdlc::store::{HistoryFile, load_model, save_model};
+use async_trait::async_trait;
 use codeco_fabric::clock::{boot_now, wall_now};
 use codeco_fabric::cores::shell::CoreMessage;
 use codeco_fabric::evidence::NewEvent;
-use codeco_fabric::process::{Member, periodic_child};
-use codeco_fabric::supervision::{ChildRef, ChildSpec, Policy};
+use codeco_fabric::process::{Cadence, Member, Routine, routine_child};
+use codeco_fabric::supervision::{ChildSpec, Policy, subtree};
 use codeco_learning::evaluator::{EvaluatorNote, ForecastEvaluator, Learning, NodeLoadSummary};
 use codeco_learning::history::{FINE_PER_STEP, History, LoadSample, SlotWrite, thousandths};
-use codeco_placement::election::elector::{Elector, ElectorInput};
+use codeco_placement::election::elector::ElectorInput;
 use codeco_placement::ranking::advice::Advice;
 use codeco_protocol::api::EventType;
 use codeco_protocol::gossip::{Fact, FactKey, LoadFact, ModelFact};
 use codeco_protocol::ids::{ClusterName, MemberId};
 use codeco_protocol::units::{Micros, WallTime};
-use futures::FutureExt as _;
-use parking_lot::Mutex;
 
-use super::options::AgentConfig;
-use super::watch::{AgentWatcher, ElectorStatus};
+use super::sampler::Sampler;
+use super::store::{HistoryFile, load_model, save_model};
+use crate::swm::{ElectorRef, ElectorStatus, Swm};
 
 /// Minimum interval between polls.
 const POLL_MIN: Duration = Duration::from_millis(20);
@@ -36,29 +34,32 @@ const ADVICE_POLLS: u64 = 4;
 /// Minimum validity of advice, so that a busy machine is not mistaken for a dead forecaster.
 const ADVICE_MIN: Micros = Micros::from_secs(3);
 
-type ElectorRef = ChildRef<CoreMessage<Elector>>;
+/// The settings of PDLC on a node.
+#[derive(Debug, Clone)]
+pub struct NodeConfig {
+    /// The node's cluster.
+    pub cluster: ClusterName,
+    /// The use that is made of forecasts.
+    pub learning: Learning,
+    /// Length of one step of the load history, in milliseconds.
+    pub load_step_ms: u32,
+    /// A file from which the load is read in place of measuring it.
+    pub load_replay: Option<PathBuf>,
+}
 
-/// Builds the PDLC actors: one measures the load, and one makes and evaluates forecasts while this node is
-/// the lead.
-pub(super) fn children(
-    config: &AgentConfig,
-    cluster: &ClusterName,
-    member: &Arc<Member>,
-    watcher: &AgentWatcher,
-    elector: &ElectorRef,
-    policy: Policy,
-) -> Vec<ChildSpec> {
-    let evaluator = ForecastEvaluator::new(config.learning, cluster.clone(), config.load_step_ms, wall_now());
-    let elector = elector.clone();
-    let pdlc = pdlc_child(config, evaluator, member, watcher.elector_status(), elector, policy);
-    if config.learning == Learning::Off {
-        // This actor then only publishes that learning is off, while this node is the lead.
-        return vec![pdlc];
-    }
-    vec![load_child(config, member, policy), pdlc]
+/// Returns the subtree `pdlc` of a node: `load` measures, and `forecasts` advises while this node is the lead.
+#[must_use]
+pub fn node_subtree(config: &NodeConfig, member: &Arc<Member>, swm: &Swm) -> ChildSpec {
+    // Without learning, `forecasts` only publishes that it is off.
+    let load = (config.learning != Learning::Off).then(|| load_child(config.clone(), Arc::clone(member)));
+    subtree(
+        "pdlc",
+        load.into_iter().chain([forecasts_child(config.clone(), Arc::clone(member), swm)]).collect(),
+    )
 }
 
 struct LoadRecorder {
+    member: Arc<Member>,
     sampler: Sampler,
     history: History,
     file: Option<HistoryFile>,
@@ -70,8 +71,8 @@ struct LoadRecorder {
 }
 
 impl LoadRecorder {
-    fn new(config: &AgentConfig) -> Self {
-        let path = config.state.join("load-history");
+    fn new(config: &NodeConfig, member: Arc<Member>) -> Self {
+        let path = member.state.join("load-history");
         let (file, history) = match HistoryFile::open(&path, config.load_step_ms) {
             Ok((file, history)) => (Some(file), history),
             Err(error) => {
@@ -80,6 +81,7 @@ impl LoadRecorder {
             }
         };
         Self {
+            member,
             sampler: Sampler::new(config.load_replay.clone()),
             history,
             file,
@@ -90,10 +92,10 @@ impl LoadRecorder {
     }
 
     /// Takes a sample. Returns the load summary if it has changed since it was last published.
-    fn sample(&mut self, now: WallTime, member: &Member) -> Option<LoadFact> {
+    fn sample(&mut self, now: WallTime) -> Option<LoadFact> {
         let measured = self.sampler.sample(self.history.step_of(now));
         if let Some((cpu, memory)) = measured.and_then(|(c, m)| Some((thousandths(c)?, thousandths(m)?))) {
-            let (promised_cpu, promised_memory) = reserved_shares(member).unwrap_or_default();
+            let (promised_cpu, promised_memory) = reserved_shares(&self.member).unwrap_or_default();
             let sample = LoadSample { cpu, memory, promised_cpu, promised_memory };
             self.unsaved.extend(self.history.add(now, sample));
             let step = self.history.step_of(now);
@@ -120,23 +122,22 @@ fn reserved_shares(member: &Member) -> Option<(u16, u16)> {
     Some((cpu, share(node.capacity.memory.as_f64(), node.free.memory.as_f64())?))
 }
 
-fn load_child(config: &AgentConfig, member: &Arc<Member>, policy: Policy) -> ChildSpec {
+#[async_trait]
+impl Routine for LoadRecorder {
+    async fn run(&mut self) -> Result<(), String> {
+        // Blocking is acceptable: reads of /proc and writes to the page cache are short.
+        if let Some(fact) = self.sample(wall_now()) {
+            self.member.shared_state.publish_sample(&FactKey::Load, Fact::Load(Box::new(fact)));
+        }
+        Ok(())
+    }
+}
+
+fn load_child(config: NodeConfig, member: Arc<Member>) -> ChildSpec {
     // `FINE_PER_STEP` is the number of samples in one step.
     let period = Duration::from_millis(u64::from(config.load_step_ms) / FINE_PER_STEP).max(POLL_MIN);
-    let (recorder, member) = (Arc::new(Mutex::new(LoadRecorder::new(config))), Arc::clone(member));
-    periodic_child("load", policy, period, move || {
-        let (recorder, member) = (Arc::clone(&recorder), Arc::clone(&member));
-        async move {
-            // Blocking is acceptable: reads of /proc and writes to the page cache are short, and the lock is
-            // uncontended.
-            let changed = recorder.lock().sample(wall_now(), &member);
-            if let Some(fact) = changed {
-                member.shared_state.publish_sample(&FactKey::Load, Fact::Load(Box::new(fact)));
-            }
-            Ok(())
-        }
-        .boxed()
-    })
+    let make = move || LoadRecorder::new(&config, Arc::clone(&member));
+    routine_child("load", Policy::default(), Cadence::Every(period), make)
 }
 
 /// The newest model known to this node, either published by a hub or loaded from disk.
@@ -174,46 +175,55 @@ impl ModelStore {
     }
 }
 
-/// Builds the actor that fetches the newest model and, while this node is the lead, sends it advice. The
-/// elector is the core that runs the lead.
-fn pdlc_child(
-    config: &AgentConfig,
-    evaluator: ForecastEvaluator,
-    member: &Arc<Member>,
-    elector_status: Arc<ElectorStatus>,
-    elector: ElectorRef,
-    policy: Policy,
-) -> ChildSpec {
+fn forecasts_child(config: NodeConfig, member: Arc<Member>, swm: &Swm) -> ChildSpec {
     let step = Duration::from_millis(config.load_step_ms.into());
     let period = (step / 4).clamp(POLL_MIN, POLL_MAX);
-    let is_off = config.learning == Learning::Off;
-    let validity_us = Micros::from(period).0 * ADVICE_POLLS;
-    let state = Arc::new(Mutex::new((evaluator, ModelStore::open(&config.state.join("model")))));
-    let member = Arc::clone(member);
-    periodic_child("pdlc", policy, period, move || {
-        let (state, member, elector) = (Arc::clone(&state), Arc::clone(&member), elector.clone());
-        let is_lead = elector_status.leading_term().is_some();
-        async move {
-            let mut state = state.lock();
-            let (evaluator, store) = &mut *state;
-            let model = if is_off { None } else { store.refresh(&member) };
-            if is_lead {
-                let advice = advise(evaluator, model.as_ref(), &member, validity_us.max(ADVICE_MIN.0));
-                // A restarting elector decides without advice until the next poll.
-                let _ = elector.try_send(CoreMessage::Input(ElectorInput::Advice(advice)));
-                let _ = elector
-                    .try_send(CoreMessage::Input(ElectorInput::Clock(codeco_fabric::clock::wall_now())));
-            } else {
-                // Another node is the lead and publishes this cluster's gate: the verdict on whether to use
-                // the model.
-                member.shared_state.publish(|state| {
-                    state.remove(&FactKey::Gate);
-                });
-            }
-            Ok(())
-        }
-        .boxed()
+    let elector = swm.elector.clone();
+    let elector_status = swm.watcher.elector_status();
+    routine_child("forecasts", Policy::default(), Cadence::Every(period), move || Forecasts {
+        evaluator: ForecastEvaluator::new(
+            config.learning,
+            config.cluster.clone(),
+            config.load_step_ms,
+            wall_now(),
+        ),
+        store: (config.learning != Learning::Off).then(|| ModelStore::open(&member.state.join("model"))),
+        validity_us: (Micros::from(period).0 * ADVICE_POLLS).max(ADVICE_MIN.0),
+        member: Arc::clone(&member),
+        elector: elector.clone(),
+        elector_status: Arc::clone(&elector_status),
     })
+}
+
+/// Fetches the newest model and, while this node is the lead, sends advice to the elector, which runs the lead.
+struct Forecasts {
+    member: Arc<Member>,
+    elector: ElectorRef,
+    elector_status: Arc<ElectorStatus>,
+    evaluator: ForecastEvaluator,
+    /// `None` if learning is off.
+    store: Option<ModelStore>,
+    validity_us: u64,
+}
+
+#[async_trait]
+impl Routine for Forecasts {
+    async fn run(&mut self) -> Result<(), String> {
+        let model = self.store.as_mut().and_then(|store| store.refresh(&self.member));
+        if self.elector_status.leading_term().is_some() {
+            let advice = advise(&mut self.evaluator, model.as_ref(), &self.member, self.validity_us);
+            // A restarting elector decides without advice until the next poll.
+            let _ = self.elector.try_send(CoreMessage::Input(ElectorInput::Advice(advice)));
+            let _ = self.elector.try_send(CoreMessage::Input(ElectorInput::Clock(wall_now())));
+        } else {
+            // Another node is the lead and publishes this cluster's gate: the verdict on whether to use the
+            // model.
+            self.member.shared_state.publish(|state| {
+                state.remove(&FactKey::Gate);
+            });
+        }
+        Ok(())
+    }
 }
 
 /// Feeds the nodes' loads to the evaluator, publishes its verdict on the model, and returns advice for the

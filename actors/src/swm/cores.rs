@@ -2,7 +2,6 @@
 //! the core that takes part in elections, and runs the lead while this node is elected. A note is a core's
 //! output that becomes an event for users.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -11,17 +10,13 @@ use codeco_fabric::cores::shell::{Effects, Restore, RestoredCore, WRITER};
 use codeco_fabric::evidence::NewEvent;
 use codeco_fabric::journal::Journal;
 use codeco_fabric::process::Member;
-use codeco_fabric::supervision::ChildRef;
 use codeco_placement::election::elector::{
     Elector, ElectorConfig, ElectorInput, ElectorNote, ElectorOutput, founding_journal,
 };
 use codeco_placement::election::electorate::{Electorate, Voter};
-use codeco_placement::facts::{
-    LeadDigest, PublishedCopies, RunDetails, brake_fact, cluster_fact, electorate_fact,
-};
+use codeco_placement::facts::{LeadDigest, PublishedCopies, brake_fact, cluster_fact, electorate_fact};
 use codeco_placement::lead::{Lead, LeadConfig, LeadNote, LeadOutput};
 use codeco_placement::ledger::{Ledger, LedgerConfig, LedgerInput, LedgerNote, LedgerOutput, Maintenance};
-use codeco_placement::ranking::decision::Decision;
 use codeco_protocol::api::EventType;
 use codeco_protocol::demands::{ARCH_LABEL, architecture};
 use codeco_protocol::gossip::{Fact, FactKey};
@@ -30,24 +25,20 @@ use codeco_protocol::journal::JournalError;
 use codeco_protocol::messages::NodeFacts;
 use codeco_protocol::token::Term;
 use codeco_protocol::units::{BootTime, Micros, WallTime};
-use codeco_protocol::workload::WorkloadSpec;
 use futures::FutureExt as _;
 use parking_lot::Mutex;
 
-use super::options::AgentConfig;
+use super::LocalNode;
+use super::SwmConfig;
 use super::presence::PresenceFeed;
 use super::rebalancing::PLAN_WITHIN;
 use super::watch::ElectorStatus;
-use super::workloads::{Workloads, WorkloadsMessage, capacity_inputs};
-use crate::runtime::DesiredService;
-use crate::runtime::NodeCapacity;
-use crate::scheduler::CapacityHold;
 
 /// Restores the ledger from its journal, the node's capacity and the runtime's list of replicas.
 pub(super) fn restore_ledger(
-    config: &AgentConfig,
+    config: &SwmConfig,
     member: &Arc<Member>,
-    workloads: &Arc<Workloads>,
+    node: &Arc<dyn LocalNode>,
     find_lead: Arc<dyn Fn() -> Option<codeco_protocol::ids::MemberId> + Send + Sync>,
 ) -> Restore<Ledger> {
     let path = config.state.join("ledger.journal");
@@ -60,22 +51,19 @@ pub(super) fn restore_ledger(
         lease: config.lease,
         first_nonce: 0,
     };
-    let (capacity, workloads) = (config.capacity.clone(), Arc::clone(workloads));
+    let node = Arc::clone(node);
     let presence = PresenceFeed::new(config, member);
     Arc::new(move || {
-        let (path, workloads, find_lead) = (path.clone(), Arc::clone(&workloads), Arc::clone(&find_lead));
+        let (path, node, find_lead) = (path.clone(), Arc::clone(&node), Arc::clone(&find_lead));
         let mut ledger_config = ledger_config.clone();
-        let (capacity, presence) = (capacity.clone(), Arc::clone(&presence));
+        let presence = presence.clone();
         async move {
             // Nonces number the requests. Deriving the first from the time since boot sets it apart from
             // those of earlier lives.
             ledger_config.first_nonce = boot_now().0 << 8;
             let opened = open(path).await?;
             let (ledger, outputs) = Ledger::recover(ledger_config, &opened.records, Incarnation::random());
-            let node_capacity =
-                workloads.reported_capacity().unwrap_or(NodeCapacity { capacity, ..NodeCapacity::default() });
-            let mut inputs = Vec::from(capacity_inputs(node_capacity));
-            inputs.extend(workloads.startup_inputs(&ledger).await?);
+            let mut inputs = node.startup_inputs(&ledger).await?;
             inputs.push(LedgerInput::Presence(presence.current()));
             inputs.extend(find_lead().map(LedgerInput::LeadIs));
             Ok(RestoredCore { core: ledger, journal: opened.journal, outputs, inputs })
@@ -85,11 +73,11 @@ pub(super) fn restore_ledger(
 }
 
 /// File name of the elector's journal in the state folder.
-pub(super) const ELECTION_JOURNAL: &str = "election.journal";
+const ELECTION_JOURNAL: &str = "election.journal";
 
 /// Restores the elector.
 pub(super) fn restore_elector(
-    config: &AgentConfig,
+    config: &SwmConfig,
     member: &Arc<Member>,
     cluster: &ClusterName,
 ) -> Restore<Elector> {
@@ -107,7 +95,7 @@ pub(super) fn restore_elector(
     let presence = PresenceFeed::new(config, member);
     let member = Arc::clone(member);
     Arc::new(move || {
-        let (path, lead_config, presence) = (path.clone(), lead_config.clone(), Arc::clone(&presence));
+        let (path, lead_config, presence) = (path.clone(), lead_config.clone(), presence.clone());
         let member = Arc::clone(&member);
         async move {
             let opened = open(path).await?;
@@ -131,7 +119,10 @@ pub(super) fn restore_elector(
 
 /// Moves aside the election and home journals that an earlier member left in the folder. The ledger journal
 /// stays, because it lists the copies to stop.
-pub(super) fn set_journals_aside(folder: &std::path::Path) -> std::io::Result<()> {
+///
+/// # Errors
+/// A journal cannot be renamed.
+pub fn set_journals_aside(folder: &std::path::Path) -> std::io::Result<()> {
     for name in [ELECTION_JOURNAL, "home.journal"].into_iter().filter(|name| folder.join(name).exists()) {
         std::fs::rename(folder.join(name), folder.join(format!("{name}.former")))?;
     }
@@ -140,7 +131,10 @@ pub(super) fn set_journals_aside(folder: &std::path::Path) -> std::io::Result<()
 
 /// Writes the journal of a member that founds its cluster's electorate, replacing any journal from an earlier
 /// life.
-pub(super) fn found_electorate(folder: &std::path::Path, own: MemberId) -> Result<(), JournalError> {
+///
+/// # Errors
+/// The journal cannot be written.
+pub fn found_electorate(folder: &std::path::Path, own: MemberId) -> Result<(), JournalError> {
     let voter = Voter { member: own, incarnation: Incarnation::random() };
     let mut opened = Journal::open(&folder.join(ELECTION_JOURNAL), WRITER)?;
     opened.journal.compact(&founding_journal(voter, Vec::new()), WRITER)
@@ -155,7 +149,7 @@ async fn open<R: codeco_protocol::wire::WireMessage + Send + 'static>(
 }
 
 /// Returns the standard node labels, overridden and extended by the configured ones.
-fn node_labels(config: &AgentConfig) -> Vec<(String, String)> {
+fn node_labels(config: &SwmConfig) -> Vec<(String, String)> {
     let mut labels = vec![
         (codeco_protocol::demands::HOSTNAME_LABEL.to_owned(), config.name.to_string()),
         ("kubernetes.io/os".to_owned(), std::env::consts::OS.to_owned()),
@@ -171,31 +165,16 @@ fn node_labels(config: &AgentConfig) -> Vec<(String, String)> {
 /// Carries out the ledger's outputs and publishes its state.
 pub(super) struct LedgerEffects {
     pub(super) member: Arc<Member>,
-    pub(super) workloads: Arc<Workloads>,
-    pub(super) actor: ChildRef<WorkloadsMessage>,
-    pub(super) carrier: Arc<super::channels::Carrier>,
+    pub(super) node: Arc<dyn LocalNode>,
     pub(super) published: Mutex<PublishedCopies>,
-}
-
-impl LedgerEffects {
-    fn send_to_workloads(&self, message: WorkloadsMessage) {
-        // If the actor has failed, its supervisor also restarts the ledger, which then repeats its orders.
-        let _ = self.actor.send(message);
-    }
 }
 
 impl Effects<Ledger> for LedgerEffects {
     fn carry_out(&self, output: LedgerOutput) {
         match output {
-            LedgerOutput::Start(mut workload) => {
-                self.carrier.prepare(&workload.replica, workload.token, &workload.spec);
-                self.carrier.add_variables(&mut workload);
-                self.send_to_workloads(WorkloadsMessage::Start(workload));
-            }
-            LedgerOutput::Stop { replica, token } => {
-                self.send_to_workloads(WorkloadsMessage::Stop(replica, token));
-            }
-            LedgerOutput::LeaseUntil(until) => self.send_to_workloads(WorkloadsMessage::Lease(until)),
+            LedgerOutput::Start(workload) => self.node.start(workload),
+            LedgerOutput::Stop { replica, token } => self.node.stop(replica, token),
+            LedgerOutput::LeaseUntil(until) => self.node.extend_lease(until),
             LedgerOutput::Note(note) => self.member.events.record(ledger_note(&self.member, note)),
             LedgerOutput::Journal(_) | LedgerOutput::Send { .. } => {}
         }
@@ -217,12 +196,9 @@ impl Effects<Ledger> for LedgerEffects {
             fact.not_ready = (!reasons.is_empty()).then(|| reasons.join("; "));
         });
         let mut published = self.published.lock();
-        let updates = published.updates(ledger, |replica, token| {
-            let run = self.workloads.run_of(replica, token)?;
-            Some(RunDetails { message: run.message, pid: run.pid, restarts: run.restarts, since: run.since })
-        });
+        let updates = published.updates(ledger, |replica, token| self.node.run_details(replica, token));
         if !updates.is_empty() {
-            self.carrier.follow(ledger);
+            self.node.on_copies_changed(ledger);
         }
         for fact in updates.iter().filter_map(|(_, fact)| fact.as_ref()) {
             self.member.learn_app(fact.replica.app, &fact.app);
@@ -304,7 +280,7 @@ pub(super) struct ElectorEffects {
     pub(super) elector_status: Arc<ElectorStatus>,
     /// Boot time and wall time at which the current brake engaged.
     pub(super) braked: Mutex<Option<(BootTime, WallTime)>>,
-    pub(super) workloads: Arc<Workloads>,
+    pub(super) node: Arc<dyn LocalNode>,
     /// Wakes the rebalancer: its value changes while replicas on drained nodes wait for a plan.
     pub(super) drained: tokio::sync::watch::Sender<u64>,
     /// The time of the last publication, and its digest: a cheap summary of the lead's state, for detecting
@@ -320,7 +296,7 @@ impl Effects<Elector> for ElectorEffects {
     fn carry_out(&self, output: ElectorOutput) {
         match output {
             ElectorOutput::Lead(LeadOutput::Decided(decision)) => {
-                self.hold_capacity(&decision);
+                self.node.on_decision(&decision);
                 self.member.decisions.append(&decision);
             }
             ElectorOutput::Lead(LeadOutput::Note(note)) => {
@@ -360,10 +336,7 @@ impl Effects<Elector> for ElectorEffects {
             // This node is not the lead, so it withdraws everything that a lead publishes.
             None => {
                 *self.published.lock() = None;
-                self.update_service_names(None);
-                if let Some(scheduler) = self.workloads.lead_scheduler.get() {
-                    scheduler.set(None);
-                }
+                self.node.on_not_leading();
                 self.member.shared_state.publish(|state| {
                     for key in &FactKey::OF_A_LEAD {
                         state.remove(key);
@@ -375,79 +348,12 @@ impl Effects<Elector> for ElectorEffects {
 }
 
 impl ElectorEffects {
-    /// Holds the capacity reserved for a replica, so that foreign pods are not scheduled into it.
-    fn hold_capacity(&self, decision: &Decision) {
-        let (Some(scheduler), Some(node), Some(token)) =
-            (self.workloads.lead_scheduler.get(), &decision.chosen, decision.token)
-        else {
-            return;
-        };
-        let (replica, resources) = (decision.replica.clone(), decision.resources.clone());
-        scheduler.hold(CapacityHold { node: node.clone(), replica, token, resources });
-    }
-
-    /// Updates the services that need network names and disruption budgets. A lead that is not ready yet has incomplete knowledge
-    /// and counts as no lead.
-    fn update_service_names(&self, lead: Option<&Lead>) {
-        let Some(names) = self.workloads.names.get() else { return };
-        let lead = lead.filter(|lead| lead.is_ready());
-        let Some(lead) = lead else {
-            names.send_if_modified(|current| current.take().is_some());
-            return;
-        };
-        // For each service: its newest specification, its replicas, and how many of them may be evicted.
-        let mut services: BTreeMap<_, (&WorkloadSpec, u32, u32)> = BTreeMap::new();
-        for (replica, m) in lead.mandates() {
-            let key = (&m.context.namespace, &m.context.name, &replica.service);
-            let (spec, replicas, evictable) = services.entry(key).or_insert((&m.spec, 0, u32::MAX));
-            if m.spec.generation > spec.generation {
-                *spec = &m.spec;
-            }
-            // A job ends, and a replica that belongs to its node goes with it.
-            *replicas += u32::from(!m.recalled && !m.spec.is_job() && m.spec.each().is_none());
-            *evictable = m.spec.evictable().min(*evictable);
-        }
-        let wanted = || {
-            services
-                .iter()
-                .map(|(key, (spec, replicas, evictable))| (*key, *spec, replicas.saturating_sub(*evictable)))
-        };
-        names.send_if_modified(|current| {
-            // Generations are compared, to avoid cloning the pod specs when nothing has changed.
-            let is_unchanged = current.as_ref().is_some_and(|current| {
-                let known = current
-                    .iter()
-                    .map(|((n, a, s), known)| ((n, a, s), known.generation, known.min_available));
-                known.eq(wanted().map(|(key, spec, min_available)| (key, spec.generation, min_available)))
-            });
-            if !is_unchanged {
-                let desired = wanted().map(|((n, a, s), spec, min_available)| {
-                    let (generation, pod_spec) = (spec.generation, spec.pod_spec_json.clone());
-                    (
-                        (n.clone(), a.clone(), s.clone()),
-                        DesiredService {
-                            generation,
-                            pod_spec,
-                            min_available,
-                            outlets: spec.channel_ends().outlets,
-                        },
-                    )
-                });
-                *current = Some(desired.collect());
-            }
-            !is_unchanged
-        });
-    }
-
     fn publish(&self, lead: &Lead, elector: &Elector, now: BootTime) {
-        self.update_service_names(Some(lead));
         for (replica, mandate) in lead.mandates() {
             self.member.learn_app(replica.app, &mandate.context.name);
         }
         let fact = cluster_fact(&self.cluster, &self.name, &self.labels, lead);
-        if let Some(scheduler) = self.workloads.lead_scheduler.get() {
-            scheduler.set(Some(&fact).filter(|fact| fact.ready));
-        }
+        self.node.on_leading(lead, &fact);
         let shared_state = &self.member.shared_state;
         let before = shared_state.own_fact(&FactKey::Cluster);
         let has_same_term_and_readiness = matches!(&before, Some(Fact::Cluster(known)) if (known.term, known.ready) == (fact.term, fact.ready));

@@ -3,35 +3,34 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use async_trait::async_trait;
 use codeco_fabric::cores::shell::CoreMessage;
 use codeco_fabric::evidence::NewEvent;
 use codeco_fabric::peers::LinksObserver;
-use codeco_fabric::process::{IntervalBounds, Member, change_driven_child};
-use codeco_fabric::supervision::{ChildRef, ChildSpec, Policy};
+use codeco_fabric::process::{Cadence, IntervalBounds, Member, Routine, routine_child};
+use codeco_fabric::supervision::{ChildSpec, Policy};
 use codeco_membership::Liveness;
-use codeco_placement::election::elector::{Elector, ElectorInput};
+use codeco_placement::election::elector::ElectorInput;
 use codeco_placement::election::electorate::Electorate;
 use codeco_placement::facts::{gossiped_electorate, gossiped_term};
-use codeco_placement::ledger::{Ledger, LedgerInput};
+use codeco_placement::ledger::LedgerInput;
 use codeco_protocol::api::EventType;
 use codeco_protocol::atomic_file::{self, Durability};
 use codeco_protocol::ids::{ClusterName, Identity, MemberId, NodeName};
 use codeco_protocol::token::Term;
-use futures::FutureExt as _;
 use parking_lot::Mutex;
 
-use super::options::AgentConfig;
 use super::presence::PresenceFeed;
+use super::{ElectorRef, LedgerRef, SwmConfig};
 
 /// Maximum number of remembered peer addresses.
 const PEERS_MAX: usize = 1_024;
 const PEERS_FILE: &str = "peers.json";
 
 /// Reacts to membership changes and determines the cluster's lead.
-pub(super) struct AgentWatcher {
+pub struct AgentWatcher {
     member: Arc<Member>,
     cluster: ClusterName,
     name: NodeName,
@@ -50,7 +49,7 @@ struct HighestTerm {
 /// The state of this process's elector, the core that takes part in elections. Other actors read from it the
 /// term in which it is leading, and its peers.
 #[derive(Debug, Default)]
-pub(super) struct ElectorStatus(Mutex<(Option<Term>, Vec<MemberId>)>);
+pub struct ElectorStatus(Mutex<(Option<Term>, Vec<MemberId>)>);
 
 impl ElectorStatus {
     /// Sets the term in which the elector is leading, and its peers: the members whose votes it may need, or
@@ -62,7 +61,8 @@ impl ElectorStatus {
         changed
     }
 
-    pub(super) fn leading_term(&self) -> Option<Term> {
+    /// Returns the term in which this node leads its cluster.
+    pub fn leading_term(&self) -> Option<Term> {
         self.0.lock().0
     }
 
@@ -72,7 +72,7 @@ impl ElectorStatus {
 }
 
 impl AgentWatcher {
-    pub(super) fn new(config: &AgentConfig, cluster: &ClusterName, member: &Arc<Member>) -> Self {
+    pub(super) fn new(config: &SwmConfig, cluster: &ClusterName, member: &Arc<Member>) -> Self {
         Self {
             member: Arc::clone(member),
             cluster: cluster.clone(),
@@ -84,7 +84,7 @@ impl AgentWatcher {
     }
 
     /// Returns the shared status of this process's elector.
-    pub(super) fn elector_status(&self) -> Arc<ElectorStatus> {
+    pub fn elector_status(&self) -> Arc<ElectorStatus> {
         Arc::clone(&self.elector_status)
     }
 
@@ -94,10 +94,11 @@ impl AgentWatcher {
     }
 }
 
-/// Returns the configured peers and those saved by the agent's last run.
-pub(super) fn remembered_peers(config: &AgentConfig) -> Vec<SocketAddr> {
-    let mut peers = config.peers.clone();
-    if let Ok(text) = std::fs::read_to_string(config.state.join(PEERS_FILE))
+/// Returns the `configured` peers and those that the agent's last run saved in the folder `state`.
+#[must_use]
+pub fn remembered_peers(state: &std::path::Path, configured: &[SocketAddr]) -> Vec<SocketAddr> {
+    let mut peers = configured.to_vec();
+    if let Ok(text) = std::fs::read_to_string(state.join(PEERS_FILE))
         && let Ok(saved) = serde_json::from_str::<Vec<SocketAddr>>(&text)
     {
         peers.extend(saved.into_iter().take(PEERS_MAX));
@@ -193,57 +194,59 @@ impl LinksObserver for AgentWatcher {
 /// electorate and the fleet's rules to the elector.
 pub(super) fn follow_lead(
     watcher: &Arc<AgentWatcher>,
-    member: &Arc<Member>,
-    presence: Arc<PresenceFeed>,
-    ledger: &ChildRef<CoreMessage<Ledger>>,
-    elector: &ChildRef<CoreMessage<Elector>>,
-    policy: Policy,
+    presence: PresenceFeed,
+    ledger: &LedgerRef,
+    elector: &ElectorRef,
 ) -> ChildSpec {
-    let (watcher, member) = (Arc::clone(watcher), Arc::clone(member));
-    let (ledger, elector) = (ledger.clone(), elector.clone());
-    let last_sent = Arc::new(Mutex::new(None));
-    let interval = IntervalBounds { min: Duration::from_millis(50), max: Duration::from_secs(1) };
-    let triggers = vec![member.shared_state.subscribe_fleet_changes()];
-    let rules_sent = AtomicU64::new(0);
-    change_driven_child("follow-lead", policy, interval, triggers, move || {
+    let intervals = IntervalBounds { min: Duration::from_millis(50), max: Duration::from_secs(1) };
+    let cadence = Cadence::OnChange(intervals, vec![watcher.member.shared_state.subscribe_fleet_changes()]);
+    let fresh = LeadFollower {
+        watcher: Arc::clone(watcher),
+        ledger: ledger.clone(),
+        elector: elector.clone(),
+        presence,
+        sent_rules: 0,
+        sent_electorate: None,
+    };
+    routine_child("follow-lead", Policy::default(), cadence, move || fresh.clone())
+}
+
+/// It remembers a value only once a core has taken it, so that a failed send is repeated in the next round.
+#[derive(Clone)]
+struct LeadFollower {
+    watcher: Arc<AgentWatcher>,
+    ledger: LedgerRef,
+    elector: ElectorRef,
+    presence: PresenceFeed,
+    sent_rules: u64,
+    sent_electorate: Option<(Term, Electorate)>,
+}
+
+#[async_trait]
+impl Routine for LeadFollower {
+    async fn run(&mut self) -> Result<(), String> {
+        let member = &self.watcher.member;
+        let tell_elector = |input| self.elector.try_send(CoreMessage::Input(input)).is_ok();
+        let tell_ledger = |input| self.ledger.try_send(CoreMessage::Input(input)).is_ok();
         let version = member.rules().version();
-        if rules_sent.load(Ordering::Relaxed) != version
-            && elector.try_send(CoreMessage::Input(ElectorInput::Rules(member.rules().get()))).is_ok()
+        if self.sent_rules != version && tell_elector(ElectorInput::Rules(member.rules().get())) {
+            self.sent_rules = version;
+        }
+        self.presence.update(&self.ledger, &self.elector);
+        let lead = self.watcher.lead();
+        if let Some(lead) = lead {
+            member.shared_state.router.set_lead(lead);
+        }
+        if member.fact().lead != lead && lead.is_none_or(|lead| tell_ledger(LedgerInput::LeadIs(lead))) {
+            member.update(|fact| fact.lead = lead);
+        }
+        let gossiped = self.watcher.electorate();
+        if self.sent_electorate != gossiped
+            && let Some((term, electorate)) = gossiped.clone()
+            && tell_elector(ElectorInput::GossipedElectorate { term, electorate })
         {
-            rules_sent.store(version, Ordering::Relaxed);
+            self.sent_electorate = gossiped;
         }
-        presence.update(&ledger, &elector);
-        let (watcher, member) = (Arc::clone(&watcher), Arc::clone(&member));
-        let (ledger, elector, last_sent) = (ledger.clone(), elector.clone(), Arc::clone(&last_sent));
-        async move {
-            let lead = watcher.lead();
-            if let Some(lead) = lead {
-                member.shared_state.router.set_lead(lead);
-            }
-            // Record a new lead only once the ledger has been notified, so that a failed send is retried in
-            // the next round.
-            if member.fact().lead != lead
-                && lead
-                    .is_none_or(|lead| ledger.try_send(CoreMessage::Input(LedgerInput::LeadIs(lead))).is_ok())
-            {
-                member.update(|fact| fact.lead = lead);
-            }
-            let electorate = watcher.electorate();
-            let mut sent = last_sent.lock();
-            // A changed electorate is sent to the elector, and is remembered only if sending succeeds.
-            if *sent != electorate
-                && let Some((term, voters)) = electorate.clone()
-                && elector
-                    .try_send(CoreMessage::Input(ElectorInput::GossipedElectorate {
-                        term,
-                        electorate: voters,
-                    }))
-                    .is_ok()
-            {
-                *sent = electorate;
-            }
-            Ok(())
-        }
-        .boxed()
-    })
+        Ok(())
+    }
 }

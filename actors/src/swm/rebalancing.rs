@@ -49,7 +49,7 @@ enum PlanReason {
 }
 
 /// Computes and starts rebalancing plans, one at a time.
-pub(super) struct Rebalancer {
+pub struct Rebalancer {
     member: Arc<Member>,
     cluster: ClusterName,
     // The core that runs the lead while this node is elected.
@@ -58,6 +58,7 @@ pub(super) struct Rebalancer {
     /// Initial state of the trigger, which decides when automatic moves are due and allowed. It is restored
     /// whenever this node is not the lead.
     initial: RebalanceTrigger,
+    /// It outlasts a restart of the actor, which must not refill the hour's budget of moves.
     current: Mutex<RebalanceTrigger>,
 }
 
@@ -191,7 +192,10 @@ impl Rebalancer {
     }
 
     /// Searches for at most `moves` moves, and starts them if `apply` is set.
-    pub(super) async fn rebalance(&self, apply: bool, moves: u32) -> Result<RebalanceView, String> {
+    ///
+    /// # Errors
+    /// The reason why no plan was made or begun, for the user.
+    pub async fn rebalance(&self, apply: bool, moves: u32) -> Result<RebalanceView, String> {
         // Holding this lock keeps other searches out.
         let lock = tokio::time::timeout(2 * SEARCH_BUDGET, self.current.lock()).await;
         let _guard = lock.map_err(|_| "other plans are being made")?;

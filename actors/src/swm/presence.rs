@@ -9,23 +9,23 @@ use codeco_placement::election::elector::{Elector, ElectorInput};
 use codeco_placement::ledger::{Ledger, LedgerInput};
 use codeco_placement::presence::{Presence, REST_INTERVAL, REST_INTERVAL_METERED};
 use codeco_protocol::units::Micros;
-use parking_lot::Mutex;
 
-use super::options::AgentConfig;
+use super::SwmConfig;
 
 /// The source of this member's presence.
+#[derive(Clone)]
 pub(super) struct PresenceFeed {
     member: Arc<Member>,
     interval: Micros,
     /// The presence that both cores have received.
-    sent: Mutex<Presence>,
+    sent: Presence,
 }
 
 impl PresenceFeed {
-    pub(super) fn new(config: &AgentConfig, member: &Arc<Member>) -> Arc<Self> {
+    pub(super) fn new(config: &SwmConfig, member: &Arc<Member>) -> Self {
         let is_metered = config.membership.period == MembershipProfile::Metered.config().period;
         let interval = if is_metered { REST_INTERVAL_METERED } else { REST_INTERVAL };
-        Arc::new(Self { member: Arc::clone(member), interval, sent: Mutex::default() })
+        Self { member: Arc::clone(member), interval, sent: Presence::default() }
     }
 
     /// Returns the current presence. A core that starts takes it from here.
@@ -38,16 +38,15 @@ impl PresenceFeed {
 
     /// Sends the presence if it has changed. A failed send is repeated in the next call.
     pub(super) fn update(
-        &self,
+        &mut self,
         ledger: &ChildRef<CoreMessage<Ledger>>,
         elector: &ChildRef<CoreMessage<Elector>>,
     ) {
         let presence = self.current();
-        let mut sent = self.sent.lock();
-        if *sent != presence {
+        if self.sent != presence {
             let to_ledger = ledger.try_send(CoreMessage::Input(LedgerInput::Presence(presence.clone())));
             let to_elector = elector.try_send(CoreMessage::Input(ElectorInput::Presence(presence.clone())));
-            *sent = if to_ledger.is_ok() && to_elector.is_ok() { presence } else { Presence::default() };
+            self.sent = if to_ledger.is_ok() && to_elector.is_ok() { presence } else { Presence::default() };
         }
     }
 }

@@ -1,0 +1,216 @@
+//! This node as SWM sees it: passes the decisions of ledger and lead to the runtime and the channels.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use codeco_actors::swm::{LocalNode, NodeActors};
+use codeco_fabric::cores::shell::CoreMessage;
+use codeco_fabric::supervision::{ChildRef, loop_child};
+use codeco_placement::facts::RunDetails;
+use codeco_placement::lead::Lead;
+use codeco_placement::ledger::{Ledger, LedgerInput};
+use codeco_placement::ranking::decision::Decision;
+use codeco_protocol::gossip::ClusterFact;
+use codeco_protocol::ids::ReplicaId;
+use codeco_protocol::resources::Resources;
+use codeco_protocol::token::Token;
+use codeco_protocol::units::BootTime;
+use codeco_protocol::workload::{Workload, WorkloadSpec};
+use tokio::sync::{mpsc, watch};
+
+use super::channels::Carrier;
+use super::workloads::{Workloads, WorkloadsMessage, workloads_child};
+use crate::replica::RuntimeEvent;
+use crate::runtime::{DesiredService, KubernetesRuntime, NodeCapacity};
+use crate::scheduler::{CapacityHold, LeadScheduler};
+
+/// The node of this agent.
+pub(super) struct Node {
+    workloads: Arc<Workloads>,
+    actor: ChildRef<WorkloadsMessage>,
+    carrier: Arc<Carrier>,
+    declared_capacity: Resources,
+    kubernetes: Option<Kubernetes>,
+}
+
+/// The parts that only a node of Kubernetes has.
+struct Kubernetes {
+    runtime: Arc<KubernetesRuntime>,
+    scheduler: Arc<LeadScheduler>,
+}
+
+impl Node {
+    /// Returns the node and its actors. `events` are those of the runtime.
+    pub(super) fn new(
+        workloads: &Arc<Workloads>,
+        events: mpsc::Receiver<RuntimeEvent>,
+        carrier: &Arc<Carrier>,
+        declared_capacity: Resources,
+        kubernetes: Option<&Arc<KubernetesRuntime>>,
+    ) -> (Self, NodeActors) {
+        let (workloads_actor, actor) = workloads_child(workloads);
+        let mut actors = NodeActors {
+            before_ledger: vec![workloads_actor, workloads.events_child(events)],
+            independent: Vec::from_iter(workloads.hosts_child()),
+        };
+        let kubernetes = kubernetes.map(|runtime| {
+            let (scheduler, scheduler_actor) = LeadScheduler::new(runtime.client());
+            let capacity = runtime.watch_capacity();
+            let workloads = Arc::clone(workloads);
+            let forward = move || forward_capacity(capacity.clone(), Arc::clone(&workloads));
+            actors.independent.extend([loop_child("capacity", forward), scheduler_actor]);
+            Kubernetes { runtime: Arc::clone(runtime), scheduler: Arc::new(scheduler) }
+        });
+        let workloads = Arc::clone(workloads);
+        (Self { workloads, actor, carrier: Arc::clone(carrier), declared_capacity, kubernetes }, actors)
+    }
+
+    /// Returns the scheduler that the lead runs in a Kubernetes cluster.
+    pub(super) fn scheduler(&self) -> Option<Arc<LeadScheduler>> {
+        self.kubernetes.as_ref().map(|kubernetes| Arc::clone(&kubernetes.scheduler))
+    }
+
+    fn send(&self, message: WorkloadsMessage) {
+        // If the actor has failed, its supervisor also restarts the ledger, which then repeats its orders.
+        let _ = self.actor.send(message);
+    }
+}
+
+#[async_trait]
+impl LocalNode for Node {
+    async fn startup_inputs(&self, ledger: &Ledger) -> Result<Vec<LedgerInput>, String> {
+        let capacity = match &self.kubernetes {
+            Some(kubernetes) => kubernetes.runtime.watch_capacity().borrow().clone(),
+            None => NodeCapacity { capacity: self.declared_capacity.clone(), ..NodeCapacity::default() },
+        };
+        let mut inputs = Vec::from(capacity_inputs(capacity));
+        inputs.extend(self.workloads.startup_inputs(ledger).await?);
+        Ok(inputs)
+    }
+
+    fn start(&self, mut workload: Workload) {
+        self.carrier.prepare(&workload.replica, workload.token, &workload.spec);
+        self.carrier.add_variables(&mut workload);
+        self.send(WorkloadsMessage::Start(workload));
+    }
+
+    fn stop(&self, replica: ReplicaId, token: Token) {
+        self.send(WorkloadsMessage::Stop(replica, token));
+    }
+
+    fn extend_lease(&self, until: BootTime) {
+        self.send(WorkloadsMessage::Lease(until));
+    }
+
+    fn run_details(&self, replica: &ReplicaId, token: Token) -> Option<RunDetails> {
+        let run = self.workloads.run_of(replica, token)?;
+        Some(RunDetails { message: run.message, pid: run.pid, restarts: run.restarts, since: run.since })
+    }
+
+    fn on_copies_changed(&self, ledger: &Ledger) {
+        self.carrier.follow(ledger);
+    }
+
+    /// Holds the capacity reserved for a replica, so that foreign pods are not scheduled into it.
+    fn on_decision(&self, decision: &Decision) {
+        let (Some(kubernetes), Some(node), Some(token)) =
+            (&self.kubernetes, &decision.chosen, decision.token)
+        else {
+            return;
+        };
+        kubernetes.scheduler.hold(CapacityHold {
+            node: node.clone(),
+            replica: decision.replica.clone(),
+            token,
+            resources: decision.resources.clone(),
+        });
+    }
+
+    fn on_leading(&self, lead: &Lead, fact: &ClusterFact) {
+        if let Some(kubernetes) = &self.kubernetes {
+            kubernetes.update_service_names(Some(lead));
+            kubernetes.scheduler.set(Some(fact).filter(|fact| fact.ready));
+        }
+    }
+
+    fn on_not_leading(&self) {
+        if let Some(kubernetes) = &self.kubernetes {
+            kubernetes.update_service_names(None);
+            kubernetes.scheduler.set(None);
+        }
+    }
+}
+
+impl Kubernetes {
+    /// Updates the services that need network names and disruption budgets. A lead that is not ready yet has incomplete knowledge
+    /// and counts as no lead.
+    fn update_service_names(&self, lead: Option<&Lead>) {
+        let names = self.runtime.wanted_services();
+        let lead = lead.filter(|lead| lead.is_ready());
+        let Some(lead) = lead else {
+            names.send_if_modified(|current| current.take().is_some());
+            return;
+        };
+        // For each service: its newest specification, its replicas, and how many of them may be evicted.
+        let mut services: BTreeMap<_, (&WorkloadSpec, u32, u32)> = BTreeMap::new();
+        for (replica, m) in lead.mandates() {
+            let key = (&m.context.namespace, &m.context.name, &replica.service);
+            let (spec, replicas, evictable) = services.entry(key).or_insert((&m.spec, 0, u32::MAX));
+            if m.spec.generation > spec.generation {
+                *spec = &m.spec;
+            }
+            // A job ends, and a replica that belongs to its node goes with it.
+            *replicas += u32::from(!m.recalled && !m.spec.is_job() && m.spec.each().is_none());
+            *evictable = m.spec.evictable().min(*evictable);
+        }
+        let wanted = || {
+            services
+                .iter()
+                .map(|(key, (spec, replicas, evictable))| (*key, *spec, replicas.saturating_sub(*evictable)))
+        };
+        names.send_if_modified(|current| {
+            // Generations are compared, to avoid cloning the pod specs when nothing has changed.
+            let is_unchanged = current.as_ref().is_some_and(|current| {
+                let known = current
+                    .iter()
+                    .map(|((n, a, s), known)| ((n, a, s), known.generation, known.min_available));
+                known.eq(wanted().map(|(key, spec, min_available)| (key, spec.generation, min_available)))
+            });
+            if !is_unchanged {
+                let desired = wanted().map(|((n, a, s), spec, min_available)| {
+                    let (generation, pod_spec) = (spec.generation, spec.pod_spec_json.clone());
+                    (
+                        (n.clone(), a.clone(), s.clone()),
+                        DesiredService {
+                            generation,
+                            pod_spec,
+                            min_available,
+                            outlets: spec.channel_ends().outlets,
+                        },
+                    )
+                });
+                *current = Some(desired.collect());
+            }
+            !is_unchanged
+        });
+    }
+}
+
+/// Sends the ledger the node's capacity, foreign usage and taints, and again after each change.
+async fn forward_capacity(mut capacity: watch::Receiver<NodeCapacity>, workloads: Arc<Workloads>) {
+    let Some(ledger) = workloads.ledger.get() else { return };
+    capacity.mark_changed();
+    while capacity.changed().await.is_ok() {
+        let Some(running) = ledger.running().await else { return };
+        let latest = capacity.borrow_and_update().clone();
+        for input in capacity_inputs(latest) {
+            // If the ledger fails now, it reads the current value when it restarts.
+            let _ = running.send(CoreMessage::Input(input));
+        }
+    }
+}
+
+fn capacity_inputs(NodeCapacity { capacity, foreign, taints }: NodeCapacity) -> [LedgerInput; 2] {
+    [LedgerInput::Capacity { capacity, foreign }, LedgerInput::Taints(taints)]
+}

@@ -1,0 +1,151 @@
+//! Starts the runtime that the agent is configured with, and returns its actors.
+
+use std::sync::Arc;
+
+use codeco_fabric::evidence::NewEvent;
+use codeco_fabric::process::Member;
+use codeco_fabric::supervision::{ChildSpec, loop_child, subtree};
+use codeco_protocol::api::EventType;
+use futures::FutureExt as _;
+use tokio::sync::mpsc;
+
+use super::channels::Ground;
+use super::workloads::Workloads;
+use super::{AgentConfig, AgentError, Helpers, RuntimeKind};
+use crate::replica::RuntimeEvent;
+use crate::runtime::{
+    GuardSettings, KubernetesRuntime, ProcessOptions, ProcessRuntime, Runtime, SimulatedOptions,
+    SimulatedRuntime,
+};
+
+/// The concrete runtime, for the steps that the `Runtime` trait does not cover.
+pub(super) enum RuntimeHandle {
+    Simulated(Arc<SimulatedRuntime>),
+    Kubernetes(Arc<KubernetesRuntime>),
+    Process(Arc<ProcessRuntime>),
+}
+
+impl RuntimeHandle {
+    /// Connects to the runtime. Returns it with its events.
+    pub(super) async fn connect(
+        config: &AgentConfig,
+        helpers: Helpers,
+    ) -> Result<(Self, mpsc::Receiver<RuntimeEvent>), AgentError> {
+        let folder = config.state.join("guard");
+        match config.runtime {
+            RuntimeKind::Simulated => {
+                let (runtime, events) = SimulatedRuntime::new(SimulatedOptions::default());
+                Ok((Self::Simulated(Arc::new(runtime)), events))
+            }
+            RuntimeKind::Kubernetes => {
+                let guard = config.cri_socket.clone().map(|socket| {
+                    let mut options =
+                        ProcessOptions::new(folder, config.name.clone(), helpers.guard, Vec::new());
+                    options.cri = Some(socket);
+                    GuardSettings { options, margin: config.lease.margin }
+                });
+                let (runtime, events) =
+                    KubernetesRuntime::connect(&config.kubeconfig, config.name.as_str(), guard).await?;
+                Ok((Self::Kubernetes(Arc::new(runtime)), events))
+            }
+            RuntimeKind::Process => {
+                std::fs::create_dir_all(&folder).map_err(|e| AgentError::State {
+                    path: folder.display().to_string(),
+                    detail: e.to_string(),
+                })?;
+                let options = ProcessOptions::new(folder, config.name.clone(), helpers.guard, helpers.shim);
+                let (runtime, events) = ProcessRuntime::connect(options).await?;
+                Ok((Self::Process(Arc::new(runtime)), events))
+            }
+        }
+    }
+
+    pub(super) fn runtime(&self) -> Arc<dyn Runtime> {
+        match self {
+            Self::Simulated(runtime) => Arc::clone(runtime) as _,
+            Self::Kubernetes(runtime) => Arc::clone(runtime) as _,
+            Self::Process(runtime) => Arc::clone(runtime) as _,
+        }
+    }
+
+    pub(super) fn kubernetes(&self) -> Option<&Arc<KubernetesRuntime>> {
+        match self {
+            Self::Kubernetes(runtime) => Some(runtime),
+            Self::Simulated(_) | Self::Process(_) => None,
+        }
+    }
+
+    /// Returns the subtree `runtime`.
+    pub(super) fn subtree(&self) -> ChildSpec {
+        let children = match self {
+            Self::Simulated(runtime) => {
+                let runtime = Arc::clone(runtime);
+                vec![loop_child("simulation", move || runtime.simulate())]
+            }
+            Self::Kubernetes(runtime) => runtime.children(),
+            Self::Process(runtime) => {
+                let runtime = Arc::clone(runtime);
+                vec![loop_child("guard", move || runtime.keep_linked().map(drop))]
+            }
+        };
+        subtree("runtime", children)
+    }
+
+    /// Returns the runtime as channels need it.
+    pub(super) fn ground(&self, config: &AgentConfig, workloads: &Arc<Workloads>) -> Ground {
+        match self {
+            Self::Simulated(_) => Ground::Simulated,
+            Self::Process(_) => {
+                Ground::Processes { workloads: Arc::clone(workloads), callers: Default::default() }
+            }
+            Self::Kubernetes(runtime) => {
+                Ground::Pods { runtime: Arc::clone(runtime), own_address: config.pod_ip }
+            }
+        }
+    }
+
+    /// Completes the configuration with what the runtime knows of the node, and reports what it cannot do here.
+    pub(super) fn describe_node(&self, config: &mut AgentConfig, member: &Member) {
+        let object = config.name.to_string();
+        let record = |kind, reason, message| {
+            member.events.record(NewEvent { kind, reason, object_kind: "Node", object, message });
+        };
+        match self {
+            Self::Simulated(_) => {}
+            Self::Kubernetes(runtime) => {
+                // Configured labels take precedence over the Kubernetes node's labels.
+                let is_new = |key: &String| !config.labels.iter().any(|(configured, _)| configured == key);
+                let labels: Vec<_> =
+                    runtime.labels().iter().filter(|(key, _)| is_new(key)).cloned().collect();
+                config.labels.extend(labels);
+                // An unfenced node cannot stop copies when its lease expires, so it takes no `fence` replicas.
+                if let Some(reason) = runtime.unfenced_reason() {
+                    config.traits.unfenced = true;
+                    record(
+                        EventType::Warning,
+                        "Unfenced",
+                        format!("takes no replicas that may run once only: {reason}"),
+                    );
+                }
+            }
+            Self::Process(_) => {
+                if let Err(why) = crate::guard::probe_namespaces() {
+                    let message = format!(
+                        "cannot make PID namespaces ({why}; that needs CAP_SYS_ADMIN): exits are proven by counting \
+                         descendants, and children of a replica outlive it if its init and the guard are killed together"
+                    );
+                    record(EventType::Normal, "NoPidNamespaces", message);
+                }
+            }
+        }
+    }
+
+    /// Stops the replicas that are processes, and their guard. For use after the tree has stopped.
+    pub(super) async fn stop_processes(&self) {
+        if let Self::Process(runtime) = self
+            && let Err(error) = runtime.while_linked(runtime.shutdown(true)).await
+        {
+            tracing::warn!(%error, "not every replica is proven to be stopped");
+        }
+    }
+}

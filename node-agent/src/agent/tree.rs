@@ -1,0 +1,229 @@
+//! The agent's tree of actors. Each component builds its own subtree; this file hands it its part of the
+//! configuration and of the node.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use codeco_actors::acm::Acm;
+use codeco_actors::acm::access::publish_api_address;
+use codeco_actors::acm::answers::MemberFleet;
+use codeco_actors::acm::orders::OrderGate;
+use codeco_actors::acm::serve::ApiParts;
+use codeco_actors::netma::channels::Capacities;
+use codeco_actors::swm::{AgentWatcher, LocalNode, Swm, SwmConfig, remembered_peers};
+use codeco_actors::{mdm, netma, pdlc};
+use codeco_api::{ApiTokens, Refusals};
+use codeco_fabric::cores::router::Cores;
+use codeco_fabric::peers::{LinksConfig, LinksObserver, links_child};
+use codeco_fabric::process::{Faults, HealthServer, IntervalBounds, Member, change_driven_child};
+use codeco_fabric::supervision::{ChildSpec, Policy, Strategy, SupervisorSpec};
+use codeco_protocol::ids::ClusterName;
+use futures::FutureExt as _;
+use tokio::net::TcpListener;
+use tokio::sync::{Notify, mpsc};
+
+use super::channels::Carrier;
+use super::energy::{Energy, energy_child};
+use super::inspector::AgentInspector;
+use super::metrics::Exporter;
+use super::node::Node;
+use super::renewal::Renewals;
+use super::runtime::RuntimeHandle;
+use super::workloads::Workloads;
+use super::{AgentConfig, AgentError, RuntimeKind, exec, topology};
+use crate::replica::RuntimeEvent;
+
+/// Name of the file with the hashes of the API tokens that hubs have issued.
+const TOKENS_FILE: &str = "hub-tokens.json";
+
+pub(super) struct AgentTree {
+    pub(super) root: SupervisorSpec,
+    pub(super) health: HealthServer,
+    /// Notified when an operator asks this node to stop permanently.
+    pub(super) leave_requested: Arc<Notify>,
+}
+
+/// Binds the agent's TCP ports and builds its tree. Call it once: it fills the member's references to actors.
+pub(super) async fn build(
+    config: &AgentConfig,
+    cluster: &ClusterName,
+    member: &Arc<Member>,
+    runtime: &RuntimeHandle,
+    events: mpsc::Receiver<RuntimeEvent>,
+    renewals: &Arc<Renewals>,
+) -> Result<AgentTree, AgentError> {
+    let http = TcpListener::bind(config.http)
+        .await
+        .map_err(|source| AgentError::Http { address: config.http, source })?;
+    let tokens = open_tokens(config)?;
+    let faults = Faults::new(config.faults, member);
+    let kubernetes = runtime.kubernetes();
+    let workloads = Workloads::new(runtime.runtime(), Arc::clone(member));
+    let energy = Energy::open(config, kubernetes.cloned());
+    let capacities = Capacities { link: config.traits.link, uplink: config.uplink };
+    let carrier = Carrier::new(member, runtime.ground(config, &workloads), capacities);
+
+    let (node, node_actors) = Node::new(&workloads, events, &carrier, config.capacity.clone(), kubernetes);
+    let scheduler = node.scheduler();
+    let swm =
+        Swm::new(&swm_config(config, cluster), member, &(Arc::new(node) as Arc<dyn LocalNode>), node_actors);
+
+    let mut connectors = vec![energy_child(config, &energy, &workloads, &swm.ledger)];
+    connectors.extend(energy.carbon.child(member, &swm.elector, config.energy.period));
+    let mdm = mdm::subtree(member, host_config(config, &workloads), &swm.ledger, connectors);
+
+    let mut network = vec![carrier.subtree()];
+    network.extend(kubernetes.map(|runtime| topology::child(runtime.client(), &swm)));
+    let netma = netma::subtree(member, config.membership.period, Some(swm.ledger.clone()), network);
+
+    let pdlc = pdlc::node_subtree(&pdlc_config(config, cluster), member, &swm);
+
+    let mut acm = Acm::new(member, &tokens);
+    let refusals = add_api(&mut acm, config, member, faults.clone()).await?;
+
+    let exporter = Exporter::open(config, member, acm.home.clone(), energy, Arc::clone(&carrier))?;
+    let health = HealthServer::new(http, member.readiness.clone(), exporter.samples(refusals));
+    let links_config = links_config(config, member, &swm);
+    let (links, links_ref) = links_child(Arc::clone(&member.shared_state), links_config, Policy::default());
+
+    let leave_requested = Arc::new(Notify::new());
+    let inspector = AgentInspector {
+        sessions: exec::Sessions::default(),
+        carrier,
+        member: Arc::clone(member),
+        workloads: Arc::clone(&workloads),
+        cluster: cluster.clone(),
+        faults,
+        elector: swm.elector.clone(),
+        links: links_ref,
+        rebalancer: swm.rebalancer,
+        scheduler,
+        leave_requested: Arc::clone(&leave_requested),
+    };
+    let gate = OrderGate { member: Arc::clone(member), tokens, inner: inspector };
+    member.shared_state.inspector.get_or_init(|| Arc::new(gate));
+    member.hubs.get_or_init(|| config.hubs.clone());
+    workloads.ledger.get_or_init(|| swm.ledger.clone());
+    let router = &member.shared_state.router;
+    if let Some(clusters) = &config.accept_homes {
+        router.accept_homes_only_in(clusters.clone());
+    }
+    router.set_cores(Cores {
+        ledger: Some(swm.ledger),
+        elector: Some(swm.elector),
+        home: Some(acm.home.clone()),
+    });
+
+    // Children stop from the last to the first: the API before what serves it, and health after all.
+    let mut children = vec![health.child(), member.reports.clone()];
+    children.extend(config.hubs.child(config.listen));
+    children.extend([links, identity_child(renewals, member, &swm.watcher), runtime.subtree()]);
+    children.extend([mdm, netma, swm.child, pdlc]);
+    children.extend(exporter.children());
+    children.push(acm.into_child());
+    Ok(AgentTree {
+        root: SupervisorSpec::new("agent", Strategy::OneForOne, children),
+        health,
+        leave_requested,
+    })
+}
+
+fn open_tokens(config: &AgentConfig) -> Result<Arc<ApiTokens>, AgentError> {
+    let path = config.state.join(TOKENS_FILE);
+    let opened = ApiTokens::open_cache(&path).map(Arc::new);
+    opened.map_err(|e| AgentError::State { path: path.display().to_string(), detail: e.to_string() })
+}
+
+/// Binds and adds the API, if it has an address. Returns its counts of refusals.
+async fn add_api(
+    acm: &mut Acm,
+    config: &AgentConfig,
+    member: &Arc<Member>,
+    faults: Faults,
+) -> Result<Option<Arc<Refusals>>, AgentError> {
+    let Some(address) = config.api else { return Ok(None) };
+    let failed = |detail| AgentError::Api { address, detail };
+    let listener = TcpListener::bind(address).await.map_err(|e| failed(e.to_string()))?;
+    publish_api_address(member, config.api_advertise.or(listener.local_addr().ok()).unwrap_or(address));
+    // Only a hub has a registrar, which admits members, and a certificate authority.
+    let fleet = MemberFleet {
+        member: Arc::clone(member),
+        home: acm.home.clone(),
+        registrar: None,
+        faults,
+        authority: None,
+    };
+    let slot = member.shared_state.transport.credentials_slot();
+    let parts = ApiParts { listener, slot, fleet: Arc::new(fleet), provider: None };
+    acm.add_api(parts).map(Some).map_err(|e| failed(e.to_string()))
+}
+
+fn swm_config(config: &AgentConfig, cluster: &ClusterName) -> SwmConfig {
+    SwmConfig {
+        state: config.state.clone(),
+        name: config.name.clone(),
+        cluster: cluster.clone(),
+        labels: config.labels.clone(),
+        cluster_labels: config.cluster_labels.clone(),
+        power: config.power,
+        traits: config.traits,
+        uplink: config.uplink,
+        lease: config.lease,
+        membership: config.membership,
+        restart_grace: config.restart_grace,
+        moves_per_second: config.moves_per_second,
+        moves_per_hour: config.moves_per_hour,
+        rebalance_every: config.rebalance_every,
+    }
+}
+
+fn host_config(config: &AgentConfig, workloads: &Workloads) -> mdm::HostConfig {
+    mdm::HostConfig {
+        runtime: format!("{:?}", config.runtime).to_lowercase(),
+        sets_limits: workloads.runtime.sets_limits(),
+        data_sources: config.data_sources.clone(),
+        declared_capacity: (config.runtime != RuntimeKind::Kubernetes).then(|| config.capacity.clone()),
+    }
+}
+
+fn pdlc_config(config: &AgentConfig, cluster: &ClusterName) -> pdlc::NodeConfig {
+    pdlc::NodeConfig {
+        cluster: cluster.clone(),
+        learning: config.learning,
+        load_step_ms: config.load_step_ms,
+        load_replay: config.load_replay.clone(),
+    }
+}
+
+fn links_config(config: &AgentConfig, member: &Member, swm: &Swm) -> LinksConfig {
+    LinksConfig {
+        hubs: config.hubs.clone(),
+        peers: remembered_peers(&config.state, &config.peers),
+        relays: config.relays.clone(),
+        observer: Arc::clone(&swm.watcher) as Arc<dyn LinksObserver>,
+        membership: config.membership,
+        neighbours: config.neighbours,
+        seed: member.seed(),
+    }
+}
+
+/// Builds the actor that renews the certificate and keeps the trust list up to date.
+fn identity_child(renewals: &Arc<Renewals>, member: &Arc<Member>, watcher: &Arc<AgentWatcher>) -> ChildSpec {
+    let (renewals, member, watcher) = (Arc::clone(renewals), Arc::clone(member), Arc::clone(watcher));
+    let intervals = IntervalBounds { min: Duration::from_millis(250), max: Duration::from_secs(1) };
+    let triggers = vec![
+        member.shared_state.subscribe_fleet_changes(),
+        member.shared_state.subscribe_certificate_changes(),
+    ];
+    change_driven_child("identity", Policy::default(), intervals, triggers, move || {
+        let (renewals, member, watcher) = (Arc::clone(&renewals), Arc::clone(&member), Arc::clone(&watcher));
+        async move {
+            let lead = watcher.lead();
+            // The lead may also certify the nodes of its cluster, because no other member could while the
+            // hubs are unreachable.
+            let may_issue = lead == Some(member.shared_state.own.id);
+            renewals.tick(&member, lead, may_issue).await
+        }
+        .boxed()
+    })
+}
