@@ -252,7 +252,8 @@ fn replicas_run_as_pods_beside_foreign_pods_and_survive_agent_restarts() {
     }
 
     // A pod that a user deletes is replaced.
-    cluster.kubectl(&["delete", "pod", &running[0].0], "").unwrap();
+    // Its successor has its name, and kubectl may take that for the old pod and wait forever.
+    cluster.kubectl(&["delete", "pod", "--wait=false", &running[0].0], "").unwrap();
     let replaced = fleet.until("the pod is replaced", |_| {
         let now = pods(&cluster);
         // Field 1 of a pod's tuple is its uid.
