@@ -194,7 +194,11 @@ fn routes_and_metrics_of_every_release_answer() {
         !is_refused
     };
     assert!(!exists("GET", "/api/v1/nothing") && !exists("DELETE", "/api/v1/nodes"));
-    for route in RELEASES.map(|release| released(release, "routes.txt")).concat().lines() {
+    let listed = RELEASES.map(|release| released(release, "routes.txt")).concat();
+    let mut routes = Vec::from_iter(listed.lines().collect::<BTreeSet<_>>());
+    // This request replaces the authority that `request` trusts, so it comes last.
+    routes.sort_by_key(|route| *route == "POST /api/v1/ca/rotate");
+    for route in routes {
         let (method, path) = route.split_once(' ').unwrap();
         assert!(exists(method, &path.replace("{index}", "0").replace(['{', '}'], "")), "{route}");
     }
