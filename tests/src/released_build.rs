@@ -6,6 +6,13 @@ use std::process::{Command, Stdio};
 /// Names the folder that keeps the programs between runs.
 const FOLDER_VARIABLE: &str = "CODECO_RELEASED_PROGRAMS";
 
+/// The settings of today's profile `dev` that releases lack. With others, all dependencies are compiled again.
+const TODAYS_PROFILE: [&str; 3] = [
+    r#"profile.dev.package."*".debug-assertions=false"#,
+    r#"profile.dev.package."*".overflow-checks=false"#,
+    "profile.dev.package.codeco-solver.opt-level=0",
+];
+
 /// A program of a released version.
 #[derive(Debug)]
 pub struct ReleasedProgram {
@@ -64,6 +71,7 @@ impl ReleasedProgram {
         // The `cargo` on the path is rustup's, which pins one compiler for all dependencies.
         run(Command::new("cargo")
             .args(["build", "--quiet", "--locked", self.selection, "--bin", self.name])
+            .args(TODAYS_PROFILE.iter().flat_map(|setting| ["--config", setting]))
             .env("CARGO_TARGET_DIR", &target)
             .env("CARGO_BUILD_BUILD_DIR", intermediates)
             .envs([("CARGO_INCREMENTAL", "0"), ("CARGO_PROFILE_DEV_DEBUG", "false")])
