@@ -15,7 +15,7 @@ mod ridge;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use codeco_hub::learner::{Example, Training, TrainingConfig};
+use codeco_hub::learner::{CAN_TRAIN, Example, Training, TrainingConfig};
 use codeco_learning::baseline::{BASELINES, baselines};
 use codeco_learning::forecaster::Forecaster;
 use codeco_learning::gate::{GateDecision, Round, TrackRecord};
@@ -69,6 +69,9 @@ struct Series {
 
 /// Runs the benchmark.
 pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Error> {
+    if !CAN_TRAIN {
+        return Err("this benchmark trains a model: build it with its default features".into());
+    }
     let series = read_all(data_folder(options.data.as_deref())?)?;
     let train: Vec<Example> =
         series.iter().flat_map(|each_series| each_series.train.iter().copied()).collect();

@@ -10,7 +10,7 @@ use codeco_protocol::gossip::{HORIZON, LoadFact, WINDOW};
 use codeco_protocol::ids::MemberId;
 
 /// Maximum number of examples; the oldest are dropped first. About 4 MiB.
-pub(super) const EXAMPLES_MAX: usize = 20_000;
+pub const EXAMPLES_MAX: usize = 20_000;
 /// Maximum number of nodes whose summaries are used.
 const NODES_MAX: usize = 4_096;
 

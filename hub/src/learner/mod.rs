@@ -7,6 +7,8 @@
 
 mod actor;
 mod dataset;
+#[cfg(feature = "training")]
+mod gradients;
 mod past;
 mod training;
 
@@ -20,10 +22,12 @@ use codeco_protocol::gossip::{LearnerFact, ModelFact};
 use codeco_protocol::units::WallTime;
 
 pub use actor::{LearnerMessage, learner_child};
-pub use dataset::{Dataset, Example};
+pub use dataset::{Dataset, EXAMPLES_MAX, Example};
 pub use past::{PastLoad, read_past_load};
 pub use training::{Training, TrainingConfig};
 
+/// False in a build without burn, which a first start leaves out. Its learner only collects examples.
+pub const CAN_TRAIN: bool = cfg!(feature = "training");
 /// Minimum number of examples before training starts.
 pub const EXAMPLES_MIN: usize = 300;
 /// The newest examples, one in this many, are held out for validation.
@@ -97,6 +101,10 @@ impl Learner {
 
     /// Starts a training run if there are enough new examples.
     fn begin(&mut self) {
+        if !CAN_TRAIN {
+            self.activity = "does not train: this build lacks the feature `training`".to_owned();
+            return;
+        }
         let (stored, total_added) = (self.dataset.len(), self.dataset.total_added());
         if stored < EXAMPLES_MIN {
             // Round the count, so that the status is not gossiped again for every example.
@@ -183,6 +191,3 @@ pub fn mean_losses(model: &Forecaster, examples: &[Example]) -> (f64, [Option<f6
     });
     (total_loss / count, baseline_losses)
 }
-
-#[cfg(test)]
-mod tests;

@@ -7,19 +7,19 @@
 
 use std::sync::Arc;
 
-use burn_tensor::activation::{relu, softplus};
-use burn_tensor::{Device, Tensor, TensorData};
 use codeco_learning::forecaster::{self, Forecaster, HIDDEN, OUTPUTS, PARTS};
 use codeco_learning::input::INPUTS;
 use codeco_learning::loss::quantile;
 use codeco_protocol::gossip::HORIZON;
 
 use super::dataset::Example;
+#[cfg(feature = "training")]
+use super::gradients::gradients;
 use super::mean_losses;
 
 /// Shapes of the trained parts, in the order of [`PARTS`]: linear layer, its bias, hidden layer, its bias,
 /// output layer. The sixth part, the calibration, holds offsets of the P95 that `finish` computes.
-const SHAPES: [[usize; 2]; 5] =
+pub(super) const SHAPES: [[usize; 2]; 5] =
     [[INPUTS, OUTPUTS], [1, OUTPUTS], [INPUTS, HIDDEN], [1, HIDDEN], [HIDDEN, OUTPUTS]];
 /// Maximum number of examples on which progress is measured.
 const VALIDATION_SAMPLE_MAX: usize = 600;
@@ -112,28 +112,12 @@ impl Training {
     }
 
     fn step(&mut self) {
-        let device = Device::flex().autodiff();
-        let batch = self.config.batch;
-        let picked: Vec<usize> = (0..batch).map(|_| self.rng.usize(..self.inputs.len())).collect();
-        let gather = |read: &dyn Fn(usize) -> Vec<f32>| {
-            picked.iter().flat_map(|index| read(*index)).collect::<Vec<f32>>()
-        };
-        let x = tensor(gather(&|index| self.inputs[index].to_vec()), [batch, INPUTS], &device);
-        let y = tensor(gather(&|index| self.targets[index].to_vec()), [batch, HORIZON], &device);
-        let parts: [Tensor<2>; 5] = std::array::from_fn(|part| {
-            tensor(self.parts[part].clone(), SHAPES[part], &device).require_grad()
-        });
-        let [linear, bias, hidden, hidden_bias, output] = parts.clone();
-        let units = relu(x.clone().matmul(hidden) + hidden_bias);
-        let out = x.matmul(linear) + bias + units.matmul(output);
-        let p50 = out.clone().slice([0..batch, 0..HORIZON]);
-        // The second half of the outputs is a positive margin, so the P95 is never below the median.
-        let p95 = p50.clone() + softplus(out.slice([0..batch, HORIZON..OUTPUTS]), 1.0);
-        let loss = pinball(0.5, y.clone(), p50) + pinball(0.95, y, p95);
-        let gradients = loss.backward();
+        let picked: Vec<usize> =
+            (0..self.config.batch).map(|_| self.rng.usize(..self.inputs.len())).collect();
+        let inputs = picked.iter().flat_map(|index| self.inputs[*index]).collect();
+        let targets = picked.iter().flat_map(|index| self.targets[*index]).collect();
         let rate = self.rate();
-        for (part, tensor) in parts.iter().enumerate() {
-            let gradient = tensor.grad(&gradients).and_then(|g| g.into_data().try_to_vec::<f32>().ok());
+        for (part, gradient) in gradients(&self.parts, inputs, targets).into_iter().enumerate() {
             if let Some(gradient) = gradient {
                 self.adam(part, &gradient, rate);
             }
@@ -198,15 +182,10 @@ impl Training {
     }
 }
 
-fn tensor(values: Vec<f32>, shape: [usize; 2], device: &Device) -> Tensor<2> {
-    Tensor::from_data(TensorData::new(values, shape), device)
-}
-
-/// Returns the pinball loss of the quantile `q`: a forecast that is too low costs `q` per unit, one that is
-/// too high `1 - q`.
-fn pinball(q: f32, actual: Tensor<2>, forecast: Tensor<2>) -> Tensor<1> {
-    let above = actual - forecast;
-    (relu(above.clone()).mul_scalar(q) + relu(-above).mul_scalar(1.0 - q)).mean()
+/// A build without burn has no gradients, so its weights stay as they are; see [`super::CAN_TRAIN`].
+#[cfg(not(feature = "training"))]
+fn gradients(_: &[Vec<f32>; 5], _: Vec<f32>, _: Vec<f32>) -> [Option<Vec<f32>>; 5] {
+    Default::default()
 }
 
 /// Returns the training target: the actual load minus the moving average of the past load, divided by its

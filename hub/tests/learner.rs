@@ -1,9 +1,11 @@
 //! Tests of the hub's learner.
+#![allow(clippy::unwrap_used)]
 
-use codeco_protocol::gossip::{HORIZON, LoadFact, LoadSeries, WINDOW};
+use codeco_hub::learner::{Dataset, EXAMPLES_MAX, Learner, LearnerConfig, Training, TrainingConfig};
+use codeco_learning::forecaster::Forecaster;
+use codeco_protocol::gossip::{HORIZON, LoadFact, LoadSeries, ModelFact, WINDOW};
 use codeco_protocol::ids::MemberId;
-
-use super::*;
+use codeco_protocol::units::WallTime;
 
 const STEP_MS: u32 = 1_000;
 
@@ -46,6 +48,7 @@ fn train_until_published(learner: &mut Learner, from: u64, versions_seen: u64) -
 }
 
 #[test]
+#[cfg_attr(not(feature = "training"), ignore = "full tier: .ci/run")]
 fn learner_beats_the_baselines_on_periodic_load_and_is_deterministic() {
     let mut first = learner(7);
     // Feed load from step 1,000 on; the highest model version seen so far is 4.
@@ -61,6 +64,17 @@ fn learner_beats_the_baselines_on_periodic_load_and_is_deterministic() {
     // The same seed gives the same weights, and another seed different ones.
     assert_eq!(train_until_published(&mut learner(7), 1_000, 4).checksum, fact.checksum);
     assert_ne!(train_until_published(&mut learner(8), 1_000, 4).checksum, fact.checksum);
+}
+
+#[test]
+#[cfg(not(feature = "training"))]
+fn learner_without_burn_publishes_nothing_and_says_why() {
+    let mut learner = learner(7);
+    for newest in 1_000..1_400 {
+        learner.dataset().add_summary(MemberId(1), &fact(1, newest));
+        assert!(learner.work(WallTime(newest), 0).is_none());
+    }
+    assert!(learner.status().activity.contains("lacks the feature `training`"));
 }
 
 #[test]
@@ -82,13 +96,14 @@ fn dataset_ignores_repeated_and_invalid_summaries_and_stays_bounded() {
     let before = dataset.len();
     dataset.add_summary(MemberId(1), &fact(1, 1_100));
     assert_eq!(dataset.len(), before);
-    for newest in 2_000..2_000 + dataset::EXAMPLES_MAX as u64 {
+    for newest in 2_000..2_000 + EXAMPLES_MAX as u64 {
         dataset.add_summary(MemberId(1), &fact(1, newest));
     }
-    assert_eq!(dataset.len(), dataset::EXAMPLES_MAX);
+    assert_eq!(dataset.len(), EXAMPLES_MAX);
 }
 
 #[test]
+#[cfg_attr(not(feature = "training"), ignore = "full tier: .ci/run")]
 fn training_does_not_grow_in_memory() {
     let resident = || {
         let status = std::fs::read_to_string("/proc/self/statm").unwrap();
