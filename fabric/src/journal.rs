@@ -207,7 +207,7 @@ fn with_copy(mut error: JournalError, bytes: &[u8]) -> JournalError {
         match aside::keep(path, aside::Kind::Damaged, bytes) {
             Ok(kept) => *copy = Some(kept),
             Err(error) => {
-                tracing::warn!(journal = %path.display(), %error, "no copy of a refused journal is kept")
+                tracing::warn!(journal = %path.display(), %error, "no copy of a refused journal is kept");
             }
         }
     }

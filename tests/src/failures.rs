@@ -66,9 +66,10 @@ fn problems(page: &str) -> Vec<String> {
             }
         }
     }
-    // All other links must point to existing files.
+    // All other links must point to existing files. `layout.rs` checks their sections.
     for (_, target) in links(page).into_iter().filter(|(_, target)| !target.ends_with(".rs")) {
-        if !docs().join(target).exists() {
+        let file = target.split_once('#').map_or(target, |(file, _)| file);
+        if !docs().join(file).exists() {
             errors.push(format!("{target} does not exist"));
         }
     }

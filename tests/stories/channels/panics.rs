@@ -71,7 +71,7 @@ fn every_actor_of_a_busy_fleet_comes_back_and_no_replica_stops() {
     let before = processes(fleet);
 
     let http_of =
-        |node: &str| fleet.local.agents().iter().find(|it| it.name.to_string() == node).unwrap().http();
+        |node: &str| fleet.local.agents().iter().find(|it| it.name == node).unwrap().http();
     let members = [
         ("hub".to_owned(), fleet.local.hub_http(), &other, "hub/pdlc/learner"),
         (format!("edge-1/{lead}"), http_of(&lead), &lead, "agent/netma/channels/lines"),
