@@ -13,8 +13,10 @@ use codeco_tests::{WAIT_TIMEOUT, program};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-pub(crate) const STORIES: &[Story] =
-    &[story!(dev_fleet_stops_cleanly_and_restarts_unchanged, members: 5).in_first_tier()];
+pub(crate) const STORIES: &[Story] = &[
+    story!(dev_fleet_stops_cleanly_and_restarts_unchanged, members: 5).in_first_tier(),
+    story!(dev_names_a_damaged_journal_and_runs_once_it_is_moved_away, members: 2),
+];
 
 /// A running `codeco dev`.
 struct Dev {
@@ -192,4 +194,34 @@ fn dev_fleet_stops_cleanly_and_restarts_unchanged() {
     dev.signal(Signal::INT);
     assert!(dev.child.wait().unwrap().success());
     wait_until_no_process_is_left(folder.path());
+}
+
+fn dev_names_a_damaged_journal_and_runs_once_it_is_moved_away() {
+    let folder = tempfile::tempdir().unwrap();
+    let state = folder.path().join("state");
+    let dev = || {
+        let mut command = Command::new(program());
+        command.args(["dev", "--once", "--clusters", "1", "--nodes", "1", "--state"]).arg(&state);
+        command.env("CODECO_CONFIG", folder.path().join("contexts.yaml")).output().unwrap()
+    };
+    let first = dev();
+    assert!(first.status.success(), "{first:?}");
+    let journal = state.join("hub/home.journal");
+    let mut bytes = std::fs::read(&journal).unwrap();
+    // The third byte of the first batch's length.
+    bytes[codeco_protocol::journal::HEADER_LEN + 2] ^= 1;
+    std::fs::write(&journal, &bytes).unwrap();
+
+    let refused = dev();
+    let error = String::from_utf8_lossy(&refused.stderr);
+    assert!(!refused.status.success(), "{refused:?}");
+    for part in ["hub cannot get ready", "home.journal.damaged-", "docs/restore.md"] {
+        assert!(error.contains(part), "{error}");
+    }
+    assert!(!error.contains("panicked"), "{error}");
+    assert_eq!(std::fs::read(&journal).unwrap(), bytes);
+
+    std::fs::remove_file(&journal).unwrap();
+    let last = dev();
+    assert!(last.status.success(), "{last:?}");
 }

@@ -38,6 +38,9 @@ impl HistoryFile {
         let history = match bytes.strip_prefix(header.as_slice()) {
             Some(rings) => History::restore(step_ms, rings),
             None => {
+                if !bytes.is_empty() {
+                    tracing::warn!(file = %path.display(), "the load history has another step length or is damaged; it starts anew");
+                }
                 file.set_len(0)?;
                 file.write_all_at(&header, 0)?;
                 file.set_len((HEADER_LEN + RINGS_LEN) as u64)?;

@@ -32,8 +32,8 @@ pub(crate) use ports::free_tcp;
 use ports::{AgentPorts, HubPorts, Ports};
 pub use ports::{PORTS, PORTS_FROM, free_address};
 pub use process::describe;
+use process::{GivenUp, try_reap, wait_ready};
 pub(crate) use process::{Process, stop_all};
-use process::{try_reap, wait_ready};
 
 /// Timeout for a process to become ready. Long enough for a hundred processes starting on two cores.
 const READY_DEADLINE: Duration = Duration::from_secs(90);
@@ -100,6 +100,16 @@ pub enum LocalError {
         name: String,
         /// Result of the last readiness probe.
         why: String,
+        /// Path of its log.
+        log: PathBuf,
+    },
+    /// An actor of a process keeps failing, so waiting would not help.
+    #[error("{name} cannot get ready; its log {log} says:\n{cause}")]
+    Failing {
+        /// Name of the process.
+        name: String,
+        /// The line of the log that names the cause.
+        cause: String,
         /// Path of its log.
         log: PathBuf,
     },
@@ -274,12 +284,12 @@ impl LocalFleet {
     pub fn start(&mut self) -> Result<Duration, LocalError> {
         let began = Instant::now();
         self.start_hub()?;
-        self.wait_hub()?;
+        self.await_hub(GivenUp::Fails)?;
         for index in 0..self.agents.len() {
             self.start_agent(index)?;
         }
         for index in 0..self.agents.len() {
-            self.wait_agent(index)?;
+            self.await_agent(index, GivenUp::Fails)?;
         }
         Ok(began.elapsed())
     }
@@ -310,9 +320,13 @@ impl LocalFleet {
     /// # Errors
     /// [`LocalError`].
     pub fn wait_hub(&mut self) -> Result<(), LocalError> {
+        self.await_hub(GivenUp::Waits)
+    }
+
+    fn await_hub(&mut self, given_up: GivenUp) -> Result<(), LocalError> {
         let log = self.log_path("hub");
         let http = self.hub_http();
-        wait_ready("hub", http, &log, self.hub.as_mut())
+        wait_ready("hub", http, &log, self.hub.as_mut(), given_up)
     }
 
     /// Starts one agent, with a join token if it has no certificate yet. Does not wait.
@@ -385,10 +399,14 @@ impl LocalFleet {
     /// # Errors
     /// [`LocalError`].
     pub fn wait_agent(&mut self, index: usize) -> Result<(), LocalError> {
+        self.await_agent(index, GivenUp::Waits)
+    }
+
+    fn await_agent(&mut self, index: usize, given_up: GivenUp) -> Result<(), LocalError> {
         let agent = &mut self.agents[index];
         let name = format!("{}-{}", agent.cluster, agent.name);
         let log = self.options.state.join("logs").join(format!("{name}.log"));
-        wait_ready(&name, agent.http(), &log, agent.process.as_mut())
+        wait_ready(&name, agent.http(), &log, agent.process.as_mut(), given_up)
     }
 
     /// Returns `true` if the agent founds its cluster's electorate: it is the cluster's first agent, and no

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::process::{Child, ChildStdin, ExitStatus};
 use std::time::{Duration, Instant};
 
+use codeco_fabric::process::GIVEN_UP;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::http::get;
@@ -64,12 +65,22 @@ pub fn describe(status: ExitStatus) -> String {
     }
 }
 
+/// The meaning, for one who waits for a process, of an actor that the process has given up on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum GivenUp {
+    /// At the start of a fleet nobody mends the cause meanwhile.
+    Fails,
+    /// The cause may be gone when the actor is retried.
+    Waits,
+}
+
 /// Polls `/readyz` until it succeeds, the process exits or the deadline passes.
 pub(super) fn wait_ready(
     name: &str,
     http: SocketAddr,
     log: &Path,
     process: Option<&mut Process>,
+    given_up: GivenUp,
 ) -> Result<(), LocalError> {
     let deadline = Instant::now() + READY_DEADLINE;
     let mut process = process;
@@ -83,11 +94,24 @@ pub(super) fn wait_ready(
             let tail = tail(log);
             return Err(LocalError::Ended { name: name.into(), status, log: log.into(), tail });
         }
+        if given_up == GivenUp::Fails && why.contains(GIVEN_UP) {
+            return Err(LocalError::Failing {
+                name: name.into(),
+                cause: last_given_up(log, why),
+                log: log.into(),
+            });
+        }
         if Instant::now() > deadline {
             return Err(LocalError::NotReady { name: name.into(), why, log: log.into() });
         }
         std::thread::sleep(Duration::from_millis(5));
     }
+}
+
+/// Returns the latest line of a log about an actor that was given up, which has the cause; else `otherwise`.
+fn last_given_up(log: &Path, otherwise: String) -> String {
+    let text = std::fs::read_to_string(log).unwrap_or_default();
+    text.lines().rfind(|line| line.contains(GIVEN_UP)).map_or(otherwise, str::to_owned)
 }
 
 /// Returns the last eight lines of a log.

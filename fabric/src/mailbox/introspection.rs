@@ -16,7 +16,7 @@ const RATE_SPAN_MIN: Duration = Duration::from_millis(500);
 /// Maximum span over which a rate is computed.
 const RATE_SPAN_MAX: Duration = Duration::from_secs(60);
 /// Longest error text kept, in characters.
-const ERROR_LEN_MAX: usize = 500;
+const ERROR_LEN_MAX: usize = 1_000;
 
 /// The lifecycle state of an actor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -240,7 +240,7 @@ impl ActorEntry {
         self.status.lock().state = state;
     }
 
-    /// Stores the cause of a failure, truncated to 500 characters.
+    /// Stores the cause of a failure, truncated to 1,000 characters.
     pub fn set_error(&self, error: &str) {
         self.status.lock().last_error = Some(error.chars().take(ERROR_LEN_MAX).collect());
     }

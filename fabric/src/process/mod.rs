@@ -31,5 +31,5 @@ pub use member::{Member, MemberConfig, MemberError};
 pub use metrics::{Metric, MetricKind, MetricSpec, Samples, fleet_name, render, with_external_labels};
 pub use periodic::{Cadence, IntervalBounds, Routine, change_driven_child, periodic_child, routine_child};
 pub use profile::MembershipProfile;
-pub use readiness::Readiness;
+pub use readiness::{GIVEN_UP, Readiness};
 pub use relays::RelayStatus;

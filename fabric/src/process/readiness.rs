@@ -7,6 +7,9 @@ use parking_lot::Mutex;
 
 use crate::mailbox::Introspection;
 
+/// The end of the reason that `/readyz` gives for an actor that keeps failing.
+pub const GIVEN_UP: &str = "is given up on";
+
 /// The readiness conditions of a process. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Readiness {
@@ -38,8 +41,7 @@ impl Readiness {
     pub fn reasons(&self) -> Vec<String> {
         let unmet = self.unmet_reasons.lock();
         let conditions = unmet.iter().map(|(name, why)| format!("{name}: {why}"));
-        let given_up =
-            self.actors.given_up().into_iter().map(|actor| format!("actor {actor} is given up on"));
+        let given_up = self.actors.given_up().into_iter().map(|actor| format!("actor {actor} {GIVEN_UP}"));
         conditions.chain(given_up).collect()
     }
 }

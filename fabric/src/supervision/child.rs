@@ -20,7 +20,11 @@ pub struct StartError(pub String);
 
 impl From<ractor::SpawnErr> for StartError {
     fn from(error: ractor::SpawnErr) -> Self {
-        Self(error.to_string())
+        match error {
+            // ractor calls it a panic also if the actor has returned an error.
+            ractor::SpawnErr::StartupFailed(cause) => Self(cause.to_string()),
+            other => Self(other.to_string()),
+        }
     }
 }
 

@@ -70,8 +70,7 @@ fn every_actor_of_a_busy_fleet_comes_back_and_no_replica_stops() {
     let traffic = pair.begin(&json!(["who_again"]));
     let before = processes(fleet);
 
-    let http_of =
-        |node: &str| fleet.local.agents().iter().find(|it| it.name == node).unwrap().http();
+    let http_of = |node: &str| fleet.local.agents().iter().find(|it| it.name == node).unwrap().http();
     let members = [
         ("hub".to_owned(), fleet.local.hub_http(), &other, "hub/pdlc/learner"),
         (format!("edge-1/{lead}"), http_of(&lead), &lead, "agent/netma/channels/lines"),
