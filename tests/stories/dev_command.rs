@@ -16,6 +16,7 @@ use serde_json::Value;
 pub(crate) const STORIES: &[Story] = &[
     story!(dev_fleet_stops_cleanly_and_restarts_unchanged, members: 5).in_first_tier(),
     story!(dev_names_a_damaged_journal_and_runs_once_it_is_moved_away, members: 2),
+    story!(hub_runs_although_its_log_cannot_be_written, members: 1),
 ];
 
 /// A running `codeco dev`.
@@ -224,4 +225,15 @@ fn dev_names_a_damaged_journal_and_runs_once_it_is_moved_away() {
     std::fs::remove_file(&journal).unwrap();
     let last = dev();
     assert!(last.status.success(), "{last:?}");
+}
+
+fn hub_runs_although_its_log_cannot_be_written() {
+    let folder = tempfile::tempdir().unwrap();
+    let any_port = format!("{}:0", codeco_tests::host());
+    let mut hub = Command::new(program());
+    hub.args(["hub", "--exit-with-stdin", "--listen", &any_port, "--api", &any_port, "--http", &any_port]);
+    hub.arg("--state").arg(folder.path()).stdin(Stdio::null());
+    let full_disk = std::fs::OpenOptions::new().write(true).open("/dev/full").unwrap();
+    let status = hub.stderr(full_disk).status().unwrap();
+    assert!(status.success(), "{status}");
 }

@@ -11,6 +11,7 @@ use serde_json::Value;
 
 pub(crate) const STORIES: &[Story] = &[
     story!(actor_that_panics_once_is_restarted_without_disturbing_replicas, members: 5).in_first_tier(),
+    story!(node_without_the_link_to_its_guard_loses_its_replicas, members: 4),
     story!(actor_that_keeps_panicking_makes_its_process_not_ready, members: 5),
 ];
 
@@ -170,6 +171,29 @@ fn actor_that_keeps_panicking_makes_its_process_not_ready() {
     }
 }
 
+fn node_without_the_link_to_its_guard_loses_its_replicas() {
+    let stage = Stage::new(1, 3, RuntimeKind::Process);
+    let manifest = "
+apiVersion: codeco.he-codeco.eu/v1alpha1
+kind: CodecoApp
+metadata: {name: db}
+spec:
+  codecoapp-msspec:
+    - serviceName: db
+      podspec: {terminationGracePeriodSeconds: 1, containers: [{name: db, image: none, command: [sleep, '600']}]}
+  placement: {replicas: 1, partitionPolicy: fence}
+";
+    stage.run_with(&["apply", "-f", "-"], manifest).ok();
+    // Each value is `CLUSTER/NODE TOKEN`.
+    let node = || stage.replicas_ready().values().next().unwrap().split_once(' ').unwrap().0.to_owned();
+    let before = node();
+    panic_until_given_up(&stage, &before, "guard");
+    until(&format!("the replica to leave {before}"), || {
+        let now = node();
+        if now == before { Err(now) } else { Ok(()) }
+    });
+}
+
 /// Makes an actor panic until its supervisor gives up, and checks how that is reported.
 fn panic_until_given_up(stage: &Stage, member: &str, name: &str) {
     let object = format!("actor/{name}");
@@ -196,4 +220,6 @@ fn panic_until_given_up(stage: &Stage, member: &str, name: &str) {
     });
     let described = stage.run(&["describe", &format!("node/{member}")]).ok();
     assert!(described.contains(&format!("actor {path} is given up on")), "{described}");
+    let doctor = stage.run(&["doctor"]).stdout;
+    assert!(doctor.contains(&format!("actor {path}")), "{doctor}");
 }

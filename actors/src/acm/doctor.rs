@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use codeco_fabric::clock::wall_now;
+use codeco_fabric::mailbox::{ActorReport, ActorState};
 use codeco_fabric::process::{Member, RelayStatus};
 use codeco_protocol::api::{CheckUp, CheckView, LinkStatus, Verdict};
 use codeco_protocol::units::{Bytes, WallTime};
@@ -48,6 +49,7 @@ pub async fn check_up(member: &Arc<Member>) -> CheckUp {
         check.next = Some("check the name, and the DNS servers of this node".to_owned());
         check
     }));
+    checks.extend(check_actors(member));
     checks.extend(own_port);
     checks.extend(check_links(member));
     checks.extend(RelayStatus::of(member).check());
@@ -55,6 +57,19 @@ pub async fn check_up(member: &Arc<Member>) -> CheckUp {
     // The task is cancelled only when the process is ending.
     checks.extend(disk.unwrap_or_default());
     CheckUp { now: wall_now(), checks }
+}
+
+/// Returns a failed check for each actor that its supervisor has given up.
+fn check_actors(member: &Member) -> Vec<CheckView> {
+    let given_up = member.actors.list().into_iter().filter(|actor| actor.state == ActorState::GivenUp);
+    let check = |actor: ActorReport| {
+        let cause = actor.last_error.unwrap_or_default();
+        let mut check =
+            CheckView::new(format!("actor {}", actor.name), Verdict::Failed, "restarted it", cause);
+        check.next = Some("mend the cause; the actor is retried every half minute".to_owned());
+        check
+    };
+    given_up.map(check).collect()
 }
 
 /// Checks that a hub is reachable: by the existing connection, or else with a UDP probe.

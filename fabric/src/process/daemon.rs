@@ -69,7 +69,12 @@ type Work<'a> = Box<dyn FnOnce(BoxFuture<'static, ()>) -> LocalBoxFuture<'a, Res
 fn run_boxed(options: &DaemonOptions, work: Work<'_>) -> Result<(), String> {
     let log = options.log.as_deref().unwrap_or(LOG_DEFAULT);
     let filter = EnvFilter::try_new(log).map_err(|e| format!("--log {log:?}: {e}"))?;
-    let builder = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
+    // A full disk or a closed pipe must cost only the line. The subscriber would report it with `eprintln!`, which
+    // panics when standard error cannot be written.
+    let builder = tracing_subscriber::fmt()
+        .with_env_filter(filter)
+        .with_writer(std::io::stderr)
+        .log_internal_errors(false);
     match options.log_format.unwrap_or_default() {
         LogFormat::Text => builder.with_ansi(std::io::stderr().is_terminal()).init(),
         LogFormat::Json => builder.json().flatten_event(true).init(),

@@ -416,7 +416,9 @@ impl SupervisorState {
     }
 
     fn emit(&self, child: ChildIndex, kind: EventKind) {
-        (self.tree.observer)(Event { child: self.children[child.0].entry.name().to_owned(), kind });
+        let event = Event { child: self.children[child.0].entry.name().to_owned(), kind };
+        // A report that fails would fail again in each supervisor above, and end the tree.
+        let _ = std::panic::catch_unwind(AssertUnwindSafe(|| (self.tree.observer)(event)));
     }
 }
 

@@ -75,20 +75,30 @@ impl RuntimeHandle {
         }
     }
 
-    /// Returns the subtree `runtime`.
-    pub(super) fn subtree(&self) -> ChildSpec {
+    /// Returns the actor that keeps the link to the guard. The ledger must not run without it: the node would
+    /// renew leases that no longer reach its copies, and keep replicas that the guard has ended.
+    pub(super) fn guard_link(&self) -> Option<ChildSpec> {
+        match self {
+            Self::Simulated(_) => None,
+            Self::Kubernetes(runtime) => runtime.guard_link(),
+            Self::Process(runtime) => {
+                let runtime = Arc::clone(runtime);
+                Some(loop_child("guard", move || runtime.keep_linked().map(drop)))
+            }
+        }
+    }
+
+    /// Returns the subtree `runtime`, if the runtime has actors besides the link to its guard.
+    pub(super) fn subtree(&self) -> Option<ChildSpec> {
         let children = match self {
             Self::Simulated(runtime) => {
                 let runtime = Arc::clone(runtime);
                 vec![loop_child("simulation", move || runtime.simulate())]
             }
             Self::Kubernetes(runtime) => runtime.children(),
-            Self::Process(runtime) => {
-                let runtime = Arc::clone(runtime);
-                vec![loop_child("guard", move || runtime.keep_linked().map(drop))]
-            }
+            Self::Process(_) => return None,
         };
-        subtree("runtime", children)
+        Some(subtree("runtime", children))
     }
 
     /// Returns the runtime as channels need it.

@@ -63,7 +63,11 @@ pub(super) async fn build(
     let capacities = Capacities { link: config.traits.link, uplink: config.uplink };
     let carrier = Carrier::new(member, runtime.ground(config, &workloads), capacities);
 
-    let (node, node_actors) = Node::new(&workloads, events, &carrier, config.capacity.clone(), kubernetes);
+    let (node, mut node_actors) =
+        Node::new(&workloads, events, &carrier, config.capacity.clone(), kubernetes);
+    if let Some(link) = runtime.guard_link() {
+        node_actors.before_ledger.insert(0, link);
+    }
     let scheduler = node.scheduler();
     let swm =
         Swm::new(&swm_config(config, cluster), member, &(Arc::new(node) as Arc<dyn LocalNode>), node_actors);
@@ -117,7 +121,8 @@ pub(super) async fn build(
     // Children stop from the last to the first: the API before what serves it, and health after all.
     let mut children = vec![health.child(), member.reports.clone()];
     children.extend(config.hubs.child(config.listen));
-    children.extend([links, identity_child(renewals, member, &swm.watcher), runtime.subtree()]);
+    children.extend([links, identity_child(renewals, member, &swm.watcher)]);
+    children.extend(runtime.subtree());
     children.extend([mdm, netma, swm.child, pdlc]);
     children.extend(exporter.children());
     children.push(acm.into_child());

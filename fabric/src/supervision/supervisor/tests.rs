@@ -381,3 +381,18 @@ async fn task_is_started_anew_after_its_own_panic_and_after_an_injected_one() {
     assert_eq!(entry.report().counters.restarts, 2);
     supervisor.stop().await;
 }
+
+#[tokio::test]
+async fn observer_that_panics_does_not_end_the_tree() {
+    let mut tree = TreeBuilder::new();
+    let ann = tree.worker("ann");
+    let spec = tree.spec("root", Strategy::OneForOne);
+    let observer = Arc::new(|_| panic!("the log cannot be written"));
+    let supervisor =
+        Supervisor::start(spec, Tree { actors: tree.list.clone(), observer, seed: 7 }).await.unwrap();
+    assert_eq!(instance_number(&ann).await, 1);
+    ann.send(Order::Panic).unwrap();
+    ann.current().unwrap().actor().get_cell().wait(Some(EVENT_TIMEOUT)).await.unwrap();
+    assert_eq!(instance_number(&ann).await, 2);
+    supervisor.stop().await;
+}

@@ -187,12 +187,7 @@ impl KubernetesRuntime {
     /// Returns the actors that keep the runtime working.
     #[must_use]
     pub fn children(&self) -> Vec<ChildSpec> {
-        let mut children = Vec::new();
-        if self.shared.guard.is_ok() {
-            let shared = Arc::clone(&self.shared);
-            children.push(loop_child("guard", move || Arc::clone(&shared).keep_guard_linked()));
-        }
-        children.extend(self.guard_events.clone());
+        let mut children = Vec::from_iter(self.guard_events.clone());
         let shared = Arc::clone(&self.shared);
         children.push(task_child("pods", Policy::default(), move || Arc::clone(&shared).watch_pods()));
         let client = self.client();
@@ -204,6 +199,13 @@ impl KubernetesRuntime {
             slices::maintain(shared.client.clone(), shared.node.clone(), wanted.clone())
         }));
         children
+    }
+
+    /// Returns the actor that keeps the link to the guard, if the node has one.
+    pub(crate) fn guard_link(&self) -> Option<ChildSpec> {
+        let shared = Arc::clone(&self.shared);
+        let link = move || Arc::clone(&shared).keep_guard_linked();
+        self.shared.guard.is_ok().then(|| loop_child("guard", link))
     }
 
     /// Returns a receiver for the node's capacity.
