@@ -14,6 +14,8 @@ pub const WAIT_TIMEOUT: Duration = Duration::from_secs(180);
 /// starts kubectl would take the CPU from the fleet.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// Bound of the pause that grows with the wait. Most polls start a program, and most of a story is waiting.
+const PATIENT_PAUSE_MAX: Duration = Duration::from_millis(400);
 
 thread_local! {
     static IN_POLL: Cell<bool> = const { Cell::new(false) };
@@ -54,9 +56,14 @@ pub fn until<T>(what: &str, mut poll: impl FnMut() -> Result<T, String>) -> Resu
                 let (what, logs) = (what.to_owned(), String::new());
                 return Err(TestError::Timeout { what, seconds: WAIT_TIMEOUT.as_secs(), last, logs });
             }
-            Err(_) => std::thread::sleep((poll_start.elapsed() * 2).clamp(PAUSE_MIN, PAUSE_MAX)),
+            Err(_) => std::thread::sleep(pause(poll_start.elapsed(), began.elapsed())),
         }
     }
+}
+
+fn pause(poll: Duration, waited: Duration) -> Duration {
+    let patient = (waited / 4).min(PATIENT_PAUSE_MAX);
+    (poll * 2).max(patient).clamp(PAUSE_MIN, PAUSE_MAX)
 }
 
 #[cfg(test)]
