@@ -5,6 +5,9 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::mpsc;
+use std::thread::JoinHandle;
+use std::time::Duration;
 
 use codeco_console::kubernetes::{Cluster, Tools};
 use codeco_console::local::free_address;
@@ -18,6 +21,9 @@ pub const IMAGE: &str = "codeco.test/box:1";
 /// Required programs and their packages.
 const PROGRAMS: [(&str, &str); 4] =
     [("containerd", "containerd"), ("runc", "runc"), ("ctr", "containerd"), ("busybox", "busybox-static")];
+
+/// Longest time for which a service stays down.
+const RESTART_PAUSE: Duration = Duration::from_secs(1);
 
 /// Folder of the CNI plugins in Debian's package.
 const CNI_PLUGINS: &str = "/usr/lib/cni";
@@ -50,18 +56,44 @@ pub struct Containers {
 #[derive(Debug)]
 pub struct RealNode {
     /// Declared first, so that the kubelet ends before the runtime.
-    _kubelet: KillOnDrop,
+    _kubelet: Service,
     containers: Containers,
 }
 
-/// A process that is killed on drop.
+/// A program that is started again when it ends, as a node's init system does. It is killed on drop.
+///
+/// The kubelet needs that: without control groups for pods it can panic while a pod is deleted
+/// (kubernetes/kubernetes#137993).
 #[derive(Debug)]
-struct KillOnDrop(Child);
+struct Service {
+    stop: mpsc::Sender<()>,
+    keeper: Option<JoinHandle<()>>,
+}
 
-impl Drop for KillOnDrop {
+impl Service {
+    fn start(program: PathBuf, arguments: Vec<String>, folder: PathBuf) -> Result<Self, TestError> {
+        let mut process = spawn(&program, &arguments, &folder)?;
+        let (stop, stopped) = mpsc::channel();
+        let keeper = std::thread::spawn(move || {
+            while stopped.recv_timeout(RESTART_PAUSE) == Err(mpsc::RecvTimeoutError::Timeout) {
+                let Ok(Some(status)) = process.try_wait() else { continue };
+                println!("{} ended ({status}) and starts again", program.display());
+                match spawn(&program, &arguments, &folder) {
+                    Ok(next) => process = next,
+                    Err(error) => println!("{error}"),
+                }
+            }
+            let _ = process.kill();
+            let _ = process.wait();
+        });
+        Ok(Self { stop, keeper: Some(keeper) })
+    }
+}
+
+impl Drop for Service {
     fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
+        let _ = self.stop.send(());
+        let _ = self.keeper.take().map(JoinHandle::join);
     }
 }
 
@@ -245,14 +277,14 @@ impl RealNode {
             "evictionHard": { "memory.available": "1Mi" },
         });
         let settings = write(&folder, "kubelet.json", &settings.to_string())?;
-        let arguments = [
+        let arguments = vec![
             format!("--config={}", settings.display()),
             format!("--kubeconfig={}", cluster.kubeconfig().display()),
             format!("--root-dir={root}/kubelet"),
             format!("--cert-dir={root}/kubelet/pki"),
             format!("--hostname-override={name}"),
         ];
-        let kubelet = KillOnDrop(spawn(&tools.program("kubelet"), &arguments, &folder)?);
+        let kubelet = Service::start(tools.program("kubelet"), arguments, folder.clone())?;
         until("the kubelet says that its node is ready", || {
             // The output equals the ready message only if the node also has no taints.
             let path = "-o=jsonpath={.status.conditions[?(@.type==\"Ready\")].message}{.spec.taints}";
@@ -288,7 +320,7 @@ fn write(folder: &Path, name: &str, text: &str) -> Result<PathBuf, TestError> {
 fn spawn(program: &Path, arguments: &[String], folder: &Path) -> Result<Child, TestError> {
     let name = program.file_name().unwrap_or_default().to_string_lossy();
     let path = folder.join(format!("{name}.log"));
-    let log = fs::File::create(&path).map_err(TestError::file(&path))?;
+    let log = fs::File::options().create(true).append(true).open(&path).map_err(TestError::file(&path))?;
     let errors = log.try_clone().map_err(TestError::file(&path))?;
     let mut command = Command::new("setpriv");
     command.args(["--pdeathsig", "KILL"]).arg(program).args(arguments);
