@@ -78,6 +78,8 @@ fn greenness_profile_follows_measured_energy_but_latency_profile_does_not() {
     let keplers = [FakeKepler::drawing(400.0).unwrap(), FakeKepler::drawing(4.0).unwrap()];
     for (agent, kepler) in keplers.iter().enumerate() {
         fleet.local.kill_agent(agent);
+        // A declaration yields only to measurements at different loads, which a busy machine never gives.
+        fleet.local.omit_agent_option(agent, "--power-watts");
         fleet.local.add_agent_args(agent, ["--kepler", &*kepler.url(), "--energy-ms", "200"]);
         fleet.local.start_agent(agent).unwrap();
     }

@@ -137,6 +137,8 @@ pub struct LocalAgent {
     launcher: Vec<OsString>,
     /// Extra arguments for this agent only.
     arguments: Vec<OsString>,
+    /// Usual options that this agent does not get.
+    omitted_options: Vec<&'static str>,
     process: Option<Process>,
 }
 
@@ -229,6 +231,7 @@ impl LocalFleet {
                     host: IpAddr::V4(Ipv4Addr::LOCALHOST),
                     launcher: Vec::new(),
                     arguments: Vec::new(),
+                    omitted_options: Vec::new(),
                     process: None,
                 });
             }
@@ -259,6 +262,11 @@ impl LocalFleet {
     /// Adds arguments for one agent. Call before starting the agent.
     pub fn add_agent_args(&mut self, index: usize, arguments: impl IntoIterator<Item: Into<OsString>>) {
         self.agents[index].arguments.extend(arguments.into_iter().map(Into::into));
+    }
+
+    /// Leaves out one of the options that every local agent gets, from this agent's next start on.
+    pub fn omit_agent_option(&mut self, index: usize, option: &'static str) {
+        self.agents[index].omitted_options.push(option);
     }
 
     /// Adds an argument for the hub. Call before starting the hub.
@@ -374,7 +382,8 @@ impl LocalFleet {
         arguments.push("agent".into());
         // An agent's own arguments replace these, except that hubs add up.
         let is_replaced = |flag: &str| flag != "--hub" && agent.arguments.iter().any(|own| own == flag);
-        for (flag, value) in pairs.into_iter().filter(|(flag, _)| !is_replaced(flag)) {
+        let is_wanted = |flag: &str| !is_replaced(flag) && !agent.omitted_options.contains(&flag);
+        for (flag, value) in pairs.into_iter().filter(|(flag, _)| is_wanted(flag)) {
             arguments.extend([flag.into(), value]);
         }
         for label in cluster_labels(&agent.cluster, in_cloud) {
