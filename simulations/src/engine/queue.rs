@@ -120,12 +120,18 @@ impl<T> Queue<T> {
         self.current.pop().map(|Reverse(entry)| (entry.at, entry.event))
     }
 
-    /// Advances by one slot, or straight to the first far event if the wheel is empty. Returns `false` if no
-    /// event is left or that slot lies beyond `last`.
+    /// Returns the first slot of the wheel that holds an event. Far events lie beyond all of its slots.
+    fn next_filled_slot(&mut self) -> u64 {
+        let end = self.slot + SLOTS;
+        (self.slot + 1..end).find(|slot| !self.bucket(*slot).is_empty()).unwrap_or(end)
+    }
+
+    /// Advances to the next slot that holds an event. Returns `false` if no event is left or that slot lies
+    /// beyond `last`.
     fn advance(&mut self, last: u64) -> bool {
         let far = self.far.peek().map(|Reverse(entry)| entry.slot());
         let next = match far {
-            _ if self.in_wheel > 0 => self.slot + 1,
+            _ if self.in_wheel > 0 => self.next_filled_slot(),
             Some(far) => far,
             None => return false,
         };
