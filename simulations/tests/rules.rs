@@ -25,32 +25,32 @@ fn assert_rule_is_needed(rule: Rule, chore: Chore, invariant: Invariant, first: 
 
 #[test]
 fn copied_disk_runs_twice_unless_the_earlier_life_is_waited_out() {
-    assert_rule_is_needed(Rule::EarlierLifeIsWaitedOut, Chore::CopiedDisk, Invariant::Single, 16);
+    assert_rule_is_needed(Rule::EarlierLifeIsWaitedOut, Chore::CopiedDisk, Invariant::Single, 32);
 }
 
 #[test]
 fn clone_without_a_journal_runs_twice_unless_it_is_waited_out() {
-    assert_rule_is_needed(Rule::UnseenEndIsWaitedOut, Chore::CopiedDisk, Invariant::Single, 48);
+    assert_rule_is_needed(Rule::UnseenEndIsWaitedOut, Chore::CopiedDisk, Invariant::Single, 352);
 }
 
 #[test]
 fn lost_site_runs_twice_unless_a_cold_start_asks() {
-    assert_rule_is_needed(Rule::ColdStartAsks, Chore::LostSite, Invariant::Single, 179);
+    assert_rule_is_needed(Rule::ColdStartAsks, Chore::LostSite, Invariant::Single, 195);
 }
 
 #[test]
 fn shortened_lease_runs_twice_unless_the_longest_lease_applies() {
-    assert_rule_is_needed(Rule::LongestLeaseCounts, Chore::ChangedLease, Invariant::Single, 1_345);
+    assert_rule_is_needed(Rule::LongestLeaseCounts, Chore::ChangedLease, Invariant::Single, 2_641);
 }
 
 #[test]
 fn shortened_lease_makes_two_leads_unless_the_longest_vote_counts() {
-    assert_rule_is_needed(Rule::LongestVoteCounts, Chore::ChangedLease, Invariant::OneLead, 17);
+    assert_rule_is_needed(Rule::LongestVoteCounts, Chore::ChangedLease, Invariant::OneLead, 193);
 }
 
 #[test]
 fn changed_policy_runs_twice_unless_the_copy_keeps_its_own() {
-    assert_rule_is_needed(Rule::PolicyOfTheCopyCounts, Chore::ChangedPolicy, Invariant::Single, 98);
+    assert_rule_is_needed(Rule::PolicyOfTheCopyCounts, Chore::ChangedPolicy, Invariant::Single, 1_330);
 }
 
 #[test]
@@ -65,15 +65,15 @@ fn second_home_stays_forever_unless_the_later_home_yields() {
 
 #[test]
 fn restored_home_revives_deleted_apps_unless_it_asks_its_keepers() {
-    assert_rule_is_needed(Rule::HomeAsksKeepers, Chore::HomeBackup, Invariant::Deleted, 37);
+    assert_rule_is_needed(Rule::HomeAsksKeepers, Chore::HomeBackup, Invariant::Deleted, 149);
 }
 
 #[test]
 fn restored_home_without_keepers_runs_twice_unless_it_hears_the_leads() {
-    assert_rule_is_needed(Rule::HomeHearsLeads, Chore::HomeBackupAlone, Invariant::Single, 630);
+    assert_rule_is_needed(Rule::HomeHearsLeads, Chore::HomeBackupAlone, Invariant::Single, 662);
 }
 
 #[test]
 fn restored_home_with_a_late_site_runs_twice_without_a_roll_call() {
-    assert_rule_is_needed(Rule::HomeCallsTheRoll, Chore::HomeBackupAlone, Invariant::Single, 1_046);
+    assert_rule_is_needed(Rule::HomeCallsTheRoll, Chore::HomeBackupAlone, Invariant::Single, 1_286);
 }
