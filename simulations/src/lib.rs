@@ -15,8 +15,10 @@
 
 mod engine;
 pub mod fleet;
+mod generator;
 pub mod membership;
 pub mod schedules;
 
 pub use engine::invariant::{Invariant, Violation};
 pub use engine::memory::peak_megabytes;
+pub use generator::Drawn;

@@ -9,6 +9,7 @@ mod classes;
 pub mod codes;
 mod edge_cluster;
 mod error;
+mod fields;
 mod fleet_rules;
 mod load;
 mod locate;
@@ -39,6 +40,7 @@ pub use classes::{
 pub use codes::ErrorCode;
 pub use edge_cluster::{EdgeClusterSpec, EdgeClusterStatus, StatusCondition};
 pub use error::ManifestError;
+pub use fields::manifest_fields;
 pub use fleet_rules::{
     FleetRules, Grant, RULES_BYTES_MAX, RULES_KIND, SignInRule, TOKEN_NAMESPACES_MAX, is_private_url,
 };

@@ -6,12 +6,23 @@ use std::process::ExitCode;
 use std::time::Instant;
 
 use clap::Parser;
-use codeco_simulations::schedules::{run, run_seeds};
+use codeco_simulations::schedules::{Draw, Survey};
+
+/// Number of seeds that are printed for each kind of violation.
+const FINDINGS_SHOWN: usize = 8;
+/// Number of characters that are printed for each of them.
+const DETAIL_MAX: usize = 400;
 
 /// Run seeded fault schedules against ledger, lead and home in virtual time, checking the invariants at every
 /// step. The same seed gives byte-identical events.
 #[derive(Debug, Parser)]
 struct Arguments {
+    /// The family of schedules.
+    #[arg(long, value_enum, default_value_t)]
+    draw: Draw,
+    /// Go on after a failure, and print the number and the first seeds of each kind of violation.
+    #[arg(long, conflicts_with = "seed")]
+    keep_going: bool,
     /// Seeds to run, as `FIRST..END` (END is excluded).
     #[arg(long, default_value = "0..1000", value_parser = parse_range)]
     seeds: Range<u64>,
@@ -33,10 +44,22 @@ fn parse_range(text: &str) -> Result<Range<u64>, String> {
     if range.is_empty() { Err(error()) } else { Ok(range) }
 }
 
+fn print_survey(survey: &Survey, seed_count: u64) -> ExitCode {
+    for (invariant, findings) in &survey.findings {
+        println!("{:>12}  {invariant}", findings.len());
+        for finding in findings.iter().take(FINDINGS_SHOWN) {
+            println!("{:>12}  seed {}: {:.DETAIL_MAX$}", "", finding.seed, finding.detail);
+        }
+    }
+    let failed: usize = survey.findings.values().map(Vec::len).sum();
+    println!("{failed} of {seed_count} seeds failed");
+    if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
     if let Some(seed) = arguments.seed {
-        return match run(seed, arguments.trace) {
+        return match arguments.draw.run(seed, arguments.trace) {
             Ok(outcome) => {
                 print!("{}", outcome.counts);
                 println!("digest {:016x}", outcome.digest);
@@ -52,10 +75,16 @@ fn main() -> ExitCode {
     let threads = arguments.threads.unwrap_or(cores);
     let seed_count = arguments.seeds.end - arguments.seeds.start;
     let began = Instant::now();
-    match run_seeds(arguments.seeds, threads, &|_| {}) {
+    if arguments.keep_going {
+        return print_survey(&arguments.draw.survey(arguments.seeds, threads), seed_count);
+    }
+    match arguments.draw.run_seeds(arguments.seeds, threads, &|_| {}) {
         Ok(batch) => {
             let seconds = began.elapsed().as_secs_f64();
             print!("{}", batch.counts);
+            if arguments.draw == Draw::Manifests {
+                print!("{}", batch.drawn);
+            }
             println!("digest {:016x}", batch.digest);
             #[allow(clippy::cast_precision_loss)]
             let rate = seed_count as f64 / seconds;
@@ -65,7 +94,7 @@ fn main() -> ExitCode {
             let slowest = batch.slowest.0 as f64 / 1e6;
             println!("slowest to converge: {slowest:.1} s of virtual time, seed {}", batch.slowest.1);
             // These kinds of event should have occurred in some seed, but did not.
-            let missing = batch.counts.missing();
+            let missing = batch.missing();
             if !missing.is_empty() {
                 eprintln!("never happened, so nothing is proven about it: {}", missing.join(", "));
                 return ExitCode::FAILURE;

@@ -3,7 +3,7 @@
 use std::fmt;
 
 /// An invariant of the protocol. I1 to I8 number the main ones; several variants may check parts of one.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Invariant {
     /// I1: a node never promises more than its capacity minus the known use of foreign pods.
     Promises,
@@ -40,6 +40,30 @@ pub enum Invariant {
     HandOver,
     /// The extensions of a specification reach its node, although no member knows them.
     Extensions,
+    /// The fencing token of a place never falls.
+    Tokens,
+    /// A job that has finished or failed runs again only on an order.
+    Once,
+    /// Each scheduled time is completed at most once.
+    Times,
+    /// The last scheduled time is completed at least once.
+    Owed,
+    /// Two runs of one replica never overlap.
+    Overlap,
+    /// A run is neither moved nor cut off by a change.
+    RunsToItsEnd,
+    /// A replica with data changes its node only on its owner's word, after a loss, or with an event.
+    Data,
+    /// A change keeps to its waves and to the maintenance windows.
+    Waves,
+    /// New rules and changed settings stop no copy.
+    Unchanged,
+    /// Nothing is placed in a drained cluster.
+    Drained,
+    /// At rest, a lead and its nodes have their home's specification.
+    Agreement,
+    /// Once faults and orders stop, no copy is started again and again.
+    Rest,
     /// No replica of a missing node is moved while most nodes are missing.
     Brakes,
     /// A view of a member matches that member's facts in its current life.
@@ -79,6 +103,18 @@ impl fmt::Display for Invariant {
                 "hand-over: the next copy is told what the last one has left, and never that it is fresh if it is not"
             }
             Self::Extensions => "extensions: what a member does not know, it passes on unchanged",
+            Self::Tokens => "tokens: the fencing token of a place never falls",
+            Self::Once => "jobs: one that has finished or failed runs again only on an order",
+            Self::Times => "jobs: each scheduled time is completed at most once",
+            Self::Owed => "jobs: the last scheduled time is completed at least once",
+            Self::Overlap => "jobs: two runs of one replica never overlap",
+            Self::RunsToItsEnd => "jobs: a run is neither moved nor cut off by a change",
+            Self::Data => "data: a replica leaves it only on its owner's word, after a loss, or with an event",
+            Self::Waves => "waves: a change keeps to its waves and to the maintenance windows",
+            Self::Unchanged => "I6: new rules and changed settings stop no copy",
+            Self::Drained => "drains: nothing is placed in a drained cluster",
+            Self::Agreement => "I8: at rest, a lead and its nodes have their home's specification",
+            Self::Rest => "I8: once faults and orders stop, no copy is started again and again",
             Self::Brakes => "brakes: of what a lead misses nothing is moved while most of it is missing",
             Self::Views => "views: what is known of a member is what it says in its present life",
             Self::Bounded => "bounds: no queue and no journal grows without end",

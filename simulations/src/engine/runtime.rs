@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use codeco_placement::ledger::RuntimeFact;
 use codeco_protocol::checkpoint::Reference;
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::token::Token;
@@ -19,23 +20,42 @@ pub(crate) enum State {
     Ready,
 }
 
+/// The way in which a job's process has ended by itself.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Exit {
+    Success,
+    Failure,
+}
+
+impl Exit {
+    /// Returns the report to the ledger.
+    pub(crate) fn fact(self) -> RuntimeFact {
+        match self {
+            Self::Success => RuntimeFact::Finished,
+            Self::Failure => RuntimeFact::Failed,
+        }
+    }
+}
+
 #[derive(Debug, Clone)]
 pub(crate) struct Process {
     pub(crate) id: u64,
     pub(crate) workload: Workload,
     pub(crate) state: State,
     pub(crate) stopping: bool,
+    /// The runtime lists a job that has ended until it is stopped or the machine reboots.
+    pub(crate) exit: Option<Exit>,
 }
 
 impl Process {
-    /// Returns `true` once the process has started, ready or not.
+    /// Returns `true` from the start of the process until its end, ready or not.
     pub(crate) fn runs(&self) -> bool {
-        self.state != State::Pending
+        self.state != State::Pending && self.exit.is_none()
     }
 
     /// Returns `true` if the process is a serving copy of the replica.
     pub(crate) fn serves(&self, replica: &ReplicaId) -> bool {
-        self.state == State::Ready && !self.stopping && self.workload.replica == *replica
+        self.state == State::Ready && self.runs() && !self.stopping && self.workload.replica == *replica
     }
 
     /// Returns `true` if the copy has the `fence` partition policy.
@@ -64,7 +84,8 @@ impl Runtime {
         }
         self.started += 1;
         let id = self.started;
-        self.processes.insert(key, Process { id, workload, state: State::Pending, stopping: false });
+        self.processes
+            .insert(key, Process { id, workload, state: State::Pending, stopping: false, exit: None });
         Some(id)
     }
 

@@ -16,6 +16,8 @@ use codeco_protocol::messages::ControlMessage;
 use crate::engine::invariant::{Invariant, Violation, check};
 use crate::fleet::invariants::{check_links, check_promises, check_reservations};
 use crate::schedules::event::Event;
+use crate::schedules::manifests::Seat;
+use crate::schedules::schedule::Draw;
 use crate::schedules::world::World;
 
 /// Probability that a process crashes partway through the outputs of a step, while faults are enabled.
@@ -24,7 +26,7 @@ const CRASH_AMID_OUTPUTS: f64 = 0.001;
 impl World {
     /// Returns the number of outputs after which the process crashes, or `None` if it survives.
     fn crash_point(&mut self, outputs: usize) -> Option<usize> {
-        let dies = self.faults_active && outputs > 0 && self.rng.f64() < CRASH_AMID_OUTPUTS;
+        let dies = self.is_stormy() && outputs > 0 && self.rng.f64() < CRASH_AMID_OUTPUTS;
         dies.then(|| self.rng.usize(0..=outputs))
     }
 
@@ -102,6 +104,9 @@ impl World {
                 }
                 LedgerOutput::Stop { replica, token } => {
                     self.check_stop(node, &replica, token)?;
+                    if self.draw == Draw::Manifests {
+                        self.check_copy_stops(node, &replica, token)?;
+                    }
                     // `None`: already stopping. `Some(true)`: a running process takes time to stop.
                     // `Some(false)`: nothing runs.
                     let delay = match self.nodes[node].runtime.stop(&replica, token) {
@@ -241,6 +246,9 @@ impl World {
                         if let LeadRecord::Checkpoint { replica, reference, given_to: next, .. } = record {
                             self.oracle.on_checkpoint_journalled(replica, reference.as_str(), *next);
                         }
+                        if let LeadRecord::WaitedOut { node, .. } = record {
+                            self.note_waited_out(*node);
+                        }
                         if !matches!(record, LeadRecord::Mandated { .. }) {
                             self.log.line(self.now, format_args!("lead {own_id:?} journals {record:?}"));
                         }
@@ -271,6 +279,9 @@ impl World {
                 }
                 ElectorOutput::Lead(LeadOutput::Note(note)) => {
                     self.count_lead_note(node, cluster, &note)?;
+                    if self.draw == Draw::Manifests {
+                        self.note_lead_event(&note);
+                    }
                     self.log.line(self.now, format_args!("lead {own_id:?} notes {note:?}"));
                 }
                 ElectorOutput::Lead(_) => {}
@@ -371,6 +382,9 @@ impl World {
             match output {
                 HomeOutput::Journal(record) => {
                     self.check_home_record(&record)?;
+                    if self.draw == Draw::Manifests {
+                        self.note_home_record(Seat::First, &record)?;
+                    }
                     self.oracle.on_home_record(&record);
                     match &record {
                         HomeRecord::HandedBack { replica, mandate }

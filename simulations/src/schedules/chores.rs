@@ -225,7 +225,7 @@ impl World {
         Ok(())
     }
 
-    fn lose_site(&mut self, cluster: usize) -> Result<(), Violation> {
+    pub(crate) fn lose_site(&mut self, cluster: usize) -> Result<(), Violation> {
         self.switch_off(cluster)?;
         if self.rng.bool() {
             // The site's power returns before its uplink does.

@@ -53,6 +53,7 @@ impl World {
     /// Revises some verdicts of a node, and tells its cores.
     pub(crate) fn detect(&mut self, node: usize) -> Result<(), Violation> {
         let peers = self.nodes_of(self.nodes[node].cluster);
+        let is_stormy = self.is_stormy();
         let Some(detector) = &mut self.detector else { return Ok(()) };
         let seen = detector.seen.entry(node).or_default();
         for peer in peers {
@@ -60,7 +61,7 @@ impl World {
             let is_alive = host.ledger.is_some()
                 && (elector.elector.is_some() || detector.overlooks_electors)
                 && !self.network.is_cut(peer, node);
-            let errs = self.faults_active && detector.rng.f64() < detector.error_rate;
+            let errs = is_stormy && detector.rng.f64() < detector.error_rate;
             let verdict =
                 if peer == node || is_alive != errs { Seen::Alive(host.life) } else { Seen::Silent };
             if detector.rng.u8(..3) == 0 {

@@ -45,6 +45,11 @@ pub(crate) enum Event {
         node: usize,
         process: u64,
     },
+    // A job's process ends by itself.
+    ProcessEnds {
+        node: usize,
+        process: u64,
+    },
     ProcessStops {
         node: usize,
         replica: ReplicaId,
@@ -90,6 +95,11 @@ pub(crate) enum Event {
         node: usize,
     },
     Fault,
+    // A restart or a cut, in a schedule that draws manifests.
+    Outage,
+    ClockJumps,
+    // The cores are told the time, and the homes the state of the nodes and of each other.
+    Gossip,
     // The next step of the schedule's operator action.
     Chore,
     Heal {

@@ -12,12 +12,19 @@ use codeco_protocol::units::{Bytes, MilliCpu};
 use crate::engine::clock::Clock;
 use crate::engine::invariant::Violation;
 use crate::schedules::event::Event;
+use crate::schedules::manifests::Weather;
+use crate::schedules::schedule::Draw;
 use crate::schedules::world::World;
 
 impl World {
+    /// Returns `true` while every kind of fault occurs.
+    pub(crate) fn is_stormy(&self) -> bool {
+        self.faults_active && self.setting.weather == Weather::Storm
+    }
+
     /// Injects one random fault and schedules the next.
     pub(crate) fn inject_fault(&mut self) -> Result<(), Violation> {
-        if !self.faults_active {
+        if !self.is_stormy() {
             return Ok(());
         }
         let delay = self.rng.u64(100_000..3_000_000);
@@ -166,10 +173,15 @@ impl World {
         self.log.line(self.now, format_args!("faults end"));
         self.faults_active = false;
         self.network.end_faults();
-        for cluster in 0..self.clusters.len() {
-            self.set_cluster_drained(cluster, false)?;
+        match self.draw {
+            Draw::Workloads => {
+                for cluster in 0..self.clusters.len() {
+                    self.set_cluster_drained(cluster, false)?;
+                }
+                self.open_all_nodes()?;
+            }
+            Draw::Manifests => self.clear_obstacles()?,
         }
-        self.open_all_nodes()?;
         self.compare_snapshots()?;
         self.after(1_000_000, Event::Inspect);
         Ok(())

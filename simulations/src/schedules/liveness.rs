@@ -8,16 +8,18 @@ use codeco_placement::election::elector::Elector;
 use codeco_placement::home::{App, ServiceSpec};
 use codeco_placement::rules::attempt::Stage;
 use codeco_protocol::ids::ReplicaId;
-use codeco_protocol::messages::HeldPhase;
+use codeco_protocol::messages::{HeldPhase, RunPhase};
 use codeco_protocol::token::Token;
 
 use crate::engine::runtime::State;
 use crate::schedules::world::World;
 
 impl World {
-    /// Describes the first thing that has not converged. Returns `None` if everything has.
-    pub(crate) fn find_unconverged(&self) -> Option<String> {
-        let Some(home) = &self.home.home else { return Some("the home is down".into()) };
+    /// Describes a process that is down or a cluster without a settled lead, if there is one.
+    pub(crate) fn unconverged_members(&self) -> Option<String> {
+        if self.home.home.is_none() {
+            return Some("the home is down".into());
+        }
         if self.nodes.iter().any(|host| host.ledger.is_none()) {
             return Some("an agent is down".into());
         }
@@ -33,8 +35,16 @@ impl World {
                 return Some(problem);
             }
         }
+        None
+    }
+
+    /// Describes the first thing that has not converged. Returns `None` if everything has.
+    pub(crate) fn find_unconverged(&self) -> Option<String> {
+        if let Some(problem) = self.unconverged_members() {
+            return Some(problem);
+        }
         let mut running = self.running_copies();
-        for (uid, app) in home.apps() {
+        for (uid, app) in self.home.home.as_ref()?.apps() {
             if app.deleting {
                 return Some(format!("{uid:?} is still being deleted: {:?}", app.replicas));
             }
@@ -194,12 +204,15 @@ impl World {
     }
 
     /// Describes a leftover commit, unfinished stop or mandate, if there is one.
-    fn leftovers(&self) -> Option<String> {
+    pub(crate) fn leftovers(&self) -> Option<String> {
         for host in &self.nodes {
             let running: Vec<_> =
                 host.runtime.processes().map(|p| (&p.workload.replica, p.workload.token)).collect();
             for (replica, entry) in host.ledger.as_ref()?.entries() {
                 match entry.slot.held {
+                    // A job that has ended has no process after a reboot.
+                    Some((_, HeldPhase::Committed))
+                        if matches!(entry.run, RunPhase::Finished | RunPhase::Failed) => {}
                     Some((token, HeldPhase::Committed)) if !running.contains(&(replica, token)) => {
                         return Some(format!(
                             "{:?} holds {replica} {token} and does not run it",
@@ -213,10 +226,9 @@ impl World {
                 }
             }
         }
-        let home = self.home.home.as_ref()?;
         for (index, host) in self.clusters.iter().enumerate() {
             for (replica, mandate) in self.lead_of(index)?.1.mandates() {
-                let at_home = home.apps().find(|(uid, _)| *uid == replica.app).and_then(|(_, app)| {
+                let at_home = self.app(replica.app).and_then(|app| {
                     app.replicas.get(&(replica.service.clone(), replica.index))?.mandate.as_ref()
                 });
                 let agrees = at_home.is_some_and(|m| m.id == mandate.mandate && m.cluster == host.name);

@@ -5,6 +5,8 @@
 //! The network loses, repeats and delays messages, and cuts links.
 //!
 //! The invariants are checked at every step. Then the faults stop, and everything must converge.
+//!
+//! There are two families of schedules, which [`Draw`] names.
 
 mod apps;
 mod carry;
@@ -15,6 +17,7 @@ mod event;
 mod faults;
 mod hosts;
 mod liveness;
+mod manifests;
 mod moves;
 mod network;
 mod oracle;
@@ -26,5 +29,5 @@ mod world;
 
 pub use chores::Chore;
 pub use counts::Counts;
-pub use schedule::{Failure, Outcome, run};
-pub use seeds::{Batch, run_seeds};
+pub use schedule::{Draw, Failure, Outcome, run};
+pub use seeds::{Batch, Finding, Survey, run_seeds};

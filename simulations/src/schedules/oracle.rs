@@ -69,16 +69,25 @@ pub(crate) struct Oracle {
     acknowledged_at_commit: BTreeMap<(ReplicaId, Token), Option<Token>>,
     /// The copy that writes each checkpoint reference.
     checkpoint_authors: BTreeMap<(ReplicaId, String), Token>,
+    /// Applications whose copies may rightly run twice or be stopped, because they have had two homes at once
+    /// or start without asking theirs. They must only converge.
+    pub(crate) excused: BTreeSet<AppUid>,
+    /// Replicas that a lead has ever stopped because their home was silent.
+    pub(crate) suspended: BTreeSet<ReplicaId>,
 }
 
 impl Oracle {
     pub(crate) fn on_home_record(&mut self, record: &HomeRecord) {
         match record {
             HomeRecord::Applied { app, spec, .. } => {
+                self.wanted
+                    .retain(|(uid, name), _| uid != app || spec.services.iter().any(|s| s.name == *name));
                 for service in &spec.services {
                     self.generations.insert((*app, service.name.clone()), service.spec.generation);
-                    let budget = (service.replicas, service.max_unavailable);
-                    self.wanted.insert((*app, service.name.clone()), budget);
+                    let (replicas, budget) = self.wanted.entry((*app, service.name.clone())).or_default();
+                    *replicas = service.replicas;
+                    // A lead may still use a permission that it got under a larger budget.
+                    *budget = service.max_unavailable.max(*budget);
                 }
                 // A replica that was scaled away counts as a new one if it is wanted again.
                 let stopped = std::mem::take(&mut self.stopped_while_serving);
@@ -244,6 +253,19 @@ impl Oracle {
         last.map_or((false, false), |last| (last.1 != *node, last.0 != cluster))
     }
 
+    pub(crate) fn is_recalled(&self, replica: &ReplicaId, mandate: MandateId) -> bool {
+        self.recalled.contains(&(replica.clone(), mandate))
+    }
+
+    pub(crate) fn is_unwanted(&self, replica: &ReplicaId, mandate: MandateId) -> bool {
+        self.unwanted.contains(&(replica.clone(), mandate))
+    }
+
+    /// Returns `true` if a home has ever given up a cluster that had the replica.
+    pub(crate) fn was_ever_lost(&self, replica: &ReplicaId) -> bool {
+        self.lost.iter().any(|(lost, _)| lost == replica)
+    }
+
     fn is_returned(&self, replica: &ReplicaId, mandate: MandateId) -> bool {
         self.returned.contains(&(replica.clone(), mandate))
     }
@@ -295,6 +317,9 @@ impl World {
         replica: &ReplicaId,
         token: Token,
     ) -> Result<(), Violation> {
+        if self.oracle.excused.contains(&replica.app) {
+            return Ok(());
+        }
         let mut workloads =
             self.nodes[node].runtime.processes().filter(|process| process.needs_lease()).map(|p| &p.workload);
         let Some(started) =
@@ -349,6 +374,7 @@ impl World {
         let is_unknown_to_home = self.chores.kind == Some(Chore::SiteSnapshot)
             || self.oracle.written_off.contains(&(replica.clone(), token.mandate));
         let may_return = self.chores.home_is_alone
+            || self.oracle.excused.contains(&replica.app)
             || (is_unknown_to_home && spec.partition == PartitionPolicy::Autonomous);
         let is_new = previous.is_none() && !may_return;
         check(!is_new || !self.oracle.removed.contains(&replica.app), Invariant::Deleted, || {
@@ -364,12 +390,16 @@ impl World {
         let HomeRecord::HandedBack { replica, mandate } = record else { return Ok(()) };
         for host in &self.nodes {
             let running = fenced_copies(host, replica).find(|token| token.mandate <= *mandate);
-            check(running.is_none(), Invariant::Returned, || {
-                format!(
-                    "{replica} mandate {} is back, and runs on {:?}: {running:?}",
-                    mandate.0, host.config.id
-                )
-            })?;
+            check(
+                running.is_none() || self.oracle.excused.contains(&replica.app),
+                Invariant::Returned,
+                || {
+                    format!(
+                        "{replica} mandate {} is back, and runs on {:?}: {running:?}",
+                        mandate.0, host.config.id
+                    )
+                },
+            )?;
         }
         Ok(())
     }
@@ -387,6 +417,10 @@ impl World {
             _ => return Ok(()),
         };
         for (replica, token) in orders {
+            if self.oracle.excused.contains(&replica.app) || self.oracle.suspended.contains(&replica) {
+                self.oracle.ordered.insert((replica, token));
+                continue;
+            }
             let placed = self.electors[node]
                 .elector
                 .as_ref()
@@ -432,7 +466,7 @@ impl World {
             .nodes
             .iter()
             .flat_map(|host| host.runtime.processes())
-            .filter(|process| process.serves(replica))
+            .filter(|process| process.serves(replica) && !process.workload.spec.is_job())
             .map(|p| p.workload.token)
             .collect();
         let unwanted = self.oracle.unwanted.contains(&(replica.clone(), token.mandate));
@@ -461,8 +495,10 @@ impl World {
     /// Invariant I6: a node stops a running copy only on a lead's order.
     pub(crate) fn check_stop(&self, node: usize, replica: &ReplicaId, token: Token) -> Result<(), Violation> {
         let host = &self.nodes[node];
-        let runs =
-            host.runtime.processes().any(|p| p.workload.replica == *replica && p.workload.token == token);
+        let runs = host
+            .runtime
+            .processes()
+            .any(|p| p.exit.is_none() && p.workload.replica == *replica && p.workload.token == token);
         let ordered = self.oracle.ordered.contains(&(replica.clone(), token));
         check(!runs || ordered, Invariant::Stops, || {
             format!("{:?} stops {replica} {token}, which no lead ordered", host.config.id)

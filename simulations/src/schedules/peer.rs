@@ -4,7 +4,9 @@
 //! A chore is the special operator action that a run tests. A site is a cluster, and times are in
 //! microseconds.
 
-use codeco_placement::home::{Claim, ClusterFacts, Home, HomeConfig, HomeInput, HomeOutput, PeerOverview};
+use codeco_placement::home::{
+    Claim, ClusterFacts, Home, HomeConfig, HomeInput, HomeOutput, HomeRecord, PeerOverview,
+};
 use codeco_protocol::ids::{AppUid, MemberId};
 use codeco_protocol::token::ORIGIN;
 use codeco_protocol::units::WallTime;
@@ -12,6 +14,8 @@ use codeco_protocol::units::WallTime;
 use crate::engine::invariant::Violation;
 use crate::schedules::chores::Chore;
 use crate::schedules::hosts::member_id;
+use crate::schedules::manifests::Seat;
+use crate::schedules::schedule::Draw;
 use crate::schedules::world::World;
 
 /// Time for which the two homes get no gossip about each other after both have the same applications.
@@ -35,7 +39,7 @@ fn accepted_by(home: &Home) -> Vec<(AppUid, u64)> {
 }
 
 /// Returns a home's state as gossip would report it.
-fn gossip_view_of(id: MemberId, home: &Home) -> PeerOverview {
+pub(crate) fn gossip_view_of(id: MemberId, home: &Home) -> PeerOverview {
     // A claim says that this home owns an application of that name; `holders` lists who keeps which backup.
     let claims = home.apps().map(|(uid, app)| {
         let (namespace, name) = (app.spec.context.namespace.clone(), app.spec.context.name.clone());
@@ -60,23 +64,36 @@ impl World {
         self.peer = Some(PeerHome { id, home, isolated_until: 0, accepted: None });
     }
 
-    pub(crate) fn feed_peer(&mut self, input: HomeInput) {
+    pub(crate) fn feed_peer(&mut self, input: HomeInput) -> Result<(), Violation> {
         let (now, mut out) = (self.read_clock(self.home_machine()), Vec::new());
-        let Some(PeerHome { id, home, .. }) = &mut self.peer else { return };
+        let Some(PeerHome { id, home, .. }) = &mut self.peer else { return Ok(()) };
         let id = *id;
         home.handle(now, input, &mut out);
-        self.execute_peer_outputs(id, out);
+        self.execute_peer_outputs(id, out)
     }
 
-    fn execute_peer_outputs(&mut self, id: MemberId, out: Vec<HomeOutput>) {
+    pub(crate) fn execute_peer_outputs(
+        &mut self,
+        id: MemberId,
+        out: Vec<HomeOutput>,
+    ) -> Result<(), Violation> {
         for output in out {
             match output {
-                HomeOutput::Journal(record) => self.oracle.on_home_record(&record),
+                HomeOutput::Journal(record) => {
+                    if self.draw == Draw::Manifests {
+                        if !matches!(record, HomeRecord::Applied { .. }) {
+                            self.log.line(self.now, format_args!("peer journals {record:?}"));
+                        }
+                        self.note_home_record(Seat::Second, &record)?;
+                    }
+                    self.oracle.on_home_record(&record);
+                }
                 HomeOutput::Send { to, message } => self.send_as(id, self.home_machine(), to, &message),
                 HomeOutput::Note(note) => self.log.line(self.now, format_args!("peer notes {note:?}")),
                 HomeOutput::Decided(_) => {}
             }
         }
+        Ok(())
     }
 
     /// Feeds the clusters' facts to the second home, and each home's state to the other.
@@ -88,8 +105,8 @@ impl World {
             (peer_view, home_view) = (PeerOverview::default(), PeerOverview::default());
         }
         self.feed_home(HomeInput::Keepers(vec![peer.id]))?;
-        self.feed_peer(HomeInput::Clusters(clusters.to_vec()));
-        self.feed_peer(HomeInput::Peers(home_view));
+        self.feed_peer(HomeInput::Clusters(clusters.to_vec()))?;
+        self.feed_peer(HomeInput::Peers(home_view))?;
         self.feed_home(HomeInput::Peers(peer_view))
     }
 
@@ -112,7 +129,7 @@ impl World {
                 spec.context.uid = AppUid(uid.0 | 1 << 124);
                 self.counts.second_homes += u64::from(peer.home.apply(now, wall, spec, &mut out).is_ok());
             }
-            self.execute_peer_outputs(id, out);
+            self.execute_peer_outputs(id, out)?;
             return Ok(true);
         }
         self.counts.restored_homes += 1;

@@ -13,9 +13,10 @@ use codeco_protocol::units::BootTime;
 use codeco_protocol::workload::Workload;
 
 use crate::engine::invariant::{Invariant, Violation, check};
-use crate::engine::runtime::State;
+use crate::engine::runtime::{Exit, Process, State};
 use crate::schedules::event::Event;
 use crate::schedules::hosts::ElectorHost;
+use crate::schedules::schedule::Draw;
 use crate::schedules::world::World;
 
 impl World {
@@ -81,18 +82,19 @@ impl World {
         let (capacity, foreign) = (host.capacity.clone(), host.foreign.clone());
         let running: Vec<Workload> =
             host.runtime.processes().map(|process| process.workload.clone()).collect();
-        let ready: Vec<_> = host
-            .runtime
-            .processes()
-            .filter(|process| process.state == State::Ready)
-            .map(|process| (process.workload.replica.clone(), process.workload.token))
-            .collect();
+        let report_of = |process: &Process| {
+            let ready = (process.state == State::Ready).then_some(RuntimeFact::Ready);
+            let fact = process.exit.map(Exit::fact).or(ready)?;
+            let Workload { replica, token, .. } = &process.workload;
+            Some(LedgerInput::Runtime { replica: replica.clone(), token: *token, fact })
+        };
+        let reports: Vec<_> = host.runtime.processes().filter_map(report_of).collect();
         self.log.line(self.now, format_args!("{:?} agent starts", self.nodes[node].config.id));
         self.execute_ledger_outputs(node, out)?;
         self.feed_ledger(node, LedgerInput::Capacity { capacity, foreign })?;
         self.feed_ledger(node, LedgerInput::Listed(running))?;
-        for (replica, token) in ready {
-            self.feed_ledger(node, LedgerInput::Runtime { replica, token, fact: RuntimeFact::Ready })?;
+        for report in reports {
+            self.feed_ledger(node, report)?;
         }
         if !self.faults_active {
             self.set_maintenance(node, Maintenance::Open)?;
@@ -164,6 +166,9 @@ impl World {
         // Term numbers are seeded from the clock. Elections take almost no time here, so the unit is only 10
         // ms.
         self.electors[node].config.first_term = self.now / 10_000;
+        if self.draw == Draw::Manifests {
+            self.set_boot_time(node);
+        }
         let host = &mut self.electors[node];
         host.config.first_nonce = first_nonce;
         let restored = Elector::recover(host.config.clone(), &host.disk, fresh, now);
@@ -172,6 +177,9 @@ impl World {
         host.elector = Some(elector);
         self.log.line(self.now, format_args!("{:?} elector starts", self.nodes[node].config.id));
         self.execute_elector_outputs(node, out)?;
+        if self.draw == Draw::Manifests {
+            self.tell_rules(node)?;
+        }
         self.feed_elector(node, ElectorInput::Tick)
     }
 
@@ -234,7 +242,7 @@ impl World {
                     app.replicas.get(&key).into_iter().flat_map(|r| r.mandate.iter().chain(&r.lost));
                 uid == replica.app && held.any(|m| m.id == *mandate && m.offers.offered_to >= Some(*term))
             });
-            check(survived, Invariant::Durable, || {
+            check(survived || self.oracle.excused.contains(&replica.app), Invariant::Durable, || {
                 format!("home offered {replica} mandate {} to {term}; after a restart: {home:?}", mandate.0)
             })?;
         }

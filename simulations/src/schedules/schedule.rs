@@ -6,6 +6,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use crate::engine::invariant::{Invariant, Violation};
 use crate::engine::log::{EventLog, fold};
+use crate::generator::Drawn;
 use crate::schedules::chores::Chore;
 use crate::schedules::counts::Counts;
 use crate::schedules::event::Event;
@@ -22,21 +23,66 @@ const CHECK_INTERVAL: u64 = 500_000;
 /// Number of consecutive checks that must pass.
 const CHECKS_REQUIRED: u32 = 6;
 
+/// The further duration of the orders with [`Draw::Manifests`], so that changes follow each other.
+const MORE_ORDERS_FOR: u64 = 8_000_000;
+
+/// A family of schedules, named after what its users apply.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, clap::ValueEnum)]
+pub enum Draw {
+    /// Plain servers, amid all faults and an operator's work on disks and backups.
+    #[default]
+    Workloads,
+    /// Manifests with every field of the application model, and every order.
+    Manifests,
+}
+
+impl Draw {
+    /// Runs this family's schedule of `seed`. With `trace`, every event is printed.
+    ///
+    /// # Errors
+    /// [`Failure`] with the violated invariant and the last events.
+    pub fn run(self, seed: u64, trace: bool) -> Result<Outcome, Box<Failure>> {
+        run_with(self, seed, EventLog::new(trace))
+    }
+
+    /// Like [`Draw::run`], but faster because it formats no log text. A failure thus has no last events.
+    ///
+    /// # Errors
+    /// [`Failure`] with the violated invariant.
+    pub fn search(self, seed: u64) -> Result<Outcome, Box<Failure>> {
+        run_with(self, seed, EventLog::without_text())
+    }
+
+    /// Returns the command that replays this family's schedule of `seed`.
+    #[must_use]
+    pub fn replay_command(self, seed: u64) -> String {
+        let option = match self {
+            Self::Workloads => "",
+            Self::Manifests => " --draw manifests",
+        };
+        format!("codeco simulate schedules{option} --seed {seed} --trace")
+    }
+}
+
 /// The result of a run without violations.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Outcome {
     /// Digest of the event log and of all disks.
     pub digest: u64,
     /// Event counters.
     pub counts: Counts,
+    /// The fields and orders that were drawn; none with [`Draw::Workloads`].
+    pub drawn: Drawn,
     /// Virtual time from the end of faults until everything had converged, in microseconds.
     pub converged_after_us: u64,
 }
 
 /// A failed run.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("seed {seed}: {violation}\nlast events:\n{}\nreplay: codeco simulate schedules --seed {seed} --trace", .tail.join("\n"))]
+#[error("seed {seed}: {violation}\nlast events:\n{}\nreplay: {}", .tail.join("\n"), .draw.replay_command(*.seed))]
 pub struct Failure {
+    /// The run's family.
+    pub draw: Draw,
     /// The run's seed.
     pub seed: u64,
     /// The violated invariant.
@@ -45,37 +91,38 @@ pub struct Failure {
     pub tail: Vec<String>,
 }
 
-/// Runs the schedule of `seed`. With `trace`, every event is printed.
+/// Runs the schedule of `seed` in the family [`Draw::Workloads`]. With `trace`, every event is printed.
 ///
 /// # Errors
 /// [`Failure`] with the violated invariant and the last events.
 pub fn run(seed: u64, trace: bool) -> Result<Outcome, Box<Failure>> {
-    run_with(seed, EventLog::new(trace))
+    Draw::Workloads.run(seed, trace)
 }
 
-/// Like [`run`], but faster because it formats no log text. A failing schedule is run again with the text.
-pub(crate) fn search(seed: u64) -> Result<Outcome, Box<Failure>> {
-    run_with(seed, EventLog::without_text()).map_err(|failure| run(seed, false).err().unwrap_or(failure))
-}
-
-fn run_with(seed: u64, log: EventLog) -> Result<Outcome, Box<Failure>> {
-    let mut world = World::new(seed, log);
-    world.prepare_chore(Chore::for_seed(seed));
+fn run_with(draw: Draw, seed: u64, log: EventLog) -> Result<Outcome, Box<Failure>> {
+    let mut world = World::new(draw, seed, log);
+    match draw {
+        Draw::Workloads => world.prepare_chore(Chore::for_seed(seed)),
+        Draw::Manifests => world.draw_setting(),
+    }
     let result = catch_unwind(AssertUnwindSafe(|| run_to_convergence(&mut world)));
     let violation = match result {
         Ok(Ok(converged_after_us)) => {
             let digest = digest(&world);
-            return Ok(Outcome { digest, counts: world.counts, converged_after_us });
+            return Ok(Outcome { digest, counts: world.counts, drawn: world.drawn, converged_after_us });
         }
         Ok(Err(violation)) => violation,
         Err(panic) => Violation::of_panic(&*panic),
     };
-    Err(Box::new(Failure { seed, violation, tail: world.log.into_tail() }))
+    Err(Box::new(Failure { draw, seed, violation, tail: world.log.into_tail() }))
 }
 
 /// Runs until the fleet has converged. Returns the microseconds from the end of faults until then.
 fn run_to_convergence(world: &mut World) -> Result<u64, Violation> {
     let mut faults_end = world.rng.u64(8_000_000..30_000_000) + world.chores.extra_fault_time();
+    if world.draw == Draw::Manifests {
+        faults_end += MORE_ORDERS_FOR;
+    }
     world.begin(faults_end);
     let mut passed_checks = 0;
     while let Some((now, event)) = world.queue.pop(u64::MAX) {
@@ -88,11 +135,9 @@ fn run_to_convergence(world: &mut World) -> Result<u64, Violation> {
         if world.chores.home_is_alone && now > faults_end + ALONE_FOR {
             return Ok(0);
         }
-        match world.find_unconverged().or_else(|| world.unconverged_homes()) {
+        match inspect(world)? {
             None => passed_checks += 1,
-            Some(problem) if now > faults_end + CONVERGES_WITHIN => {
-                return Err(Violation::of(Invariant::Converges, problem));
-            }
+            Some(problem) if now > faults_end + CONVERGES_WITHIN => return Err(problem),
             Some(_) => passed_checks = 0,
         }
         if passed_checks == CHECKS_REQUIRED {
@@ -106,6 +151,20 @@ fn run_to_convergence(world: &mut World) -> Result<u64, Violation> {
         world.after(CHECK_INTERVAL, Event::Inspect);
     }
     Err(Violation::of(Invariant::Converges, "the event queue ran empty"))
+}
+
+/// Returns the first thing that has not converged yet, if there is one.
+fn inspect(world: &mut World) -> Result<Option<Violation>, Violation> {
+    Ok(match world.draw {
+        Draw::Workloads => {
+            let problem = world.find_unconverged().or_else(|| world.unconverged_homes());
+            problem.map(|problem| Violation::of(Invariant::Converges, problem))
+        }
+        Draw::Manifests => {
+            world.clear_obstacles()?;
+            world.check_rest().err()
+        }
+    })
 }
 
 fn digest(world: &World) -> u64 {

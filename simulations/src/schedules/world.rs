@@ -1,6 +1,6 @@
 //! The world of one schedule (a seeded run with faults), and its event dispatch.
 //!
-//! It has two clusters and one home. An elector is a node's election core and contains the lead. A summary is
+//! It has two or three clusters and one home. An elector is a node's election core and contains the lead. A summary is
 //! a lead's report on its cluster to the home. Times are in microseconds.
 
 use std::collections::BTreeMap;
@@ -23,20 +23,24 @@ use crate::engine::invariant::{Invariant, Violation, check};
 use crate::engine::log::EventLog;
 use crate::engine::queue::Queue;
 use crate::engine::runtime::{Runtime, State};
+use crate::generator::{Drawn, is_broken};
 use crate::schedules::apps::Users;
 use crate::schedules::chores::ChoreState;
 use crate::schedules::counts::Counts;
 use crate::schedules::detector::Detector;
 use crate::schedules::event::Event;
 use crate::schedules::hosts::{ClusterHost, ElectorHost, HomeHost, NodeHost, member_id};
+use crate::schedules::manifests::{History, Setting};
 use crate::schedules::network::Network;
 use crate::schedules::oracle::Oracle;
 use crate::schedules::peer::PeerHome;
+use crate::schedules::schedule::Draw;
 
 /// The age at which a summary no longer shows that its lead is reachable.
 const SUMMARY_AGE_MAX: u64 = 3_000_000;
 
 pub(crate) struct World {
+    pub(crate) draw: Draw,
     pub(crate) rng: fastrand::Rng,
     pub(crate) now: u64,
     /// Boxed, because a message is large and the queue moves its entries.
@@ -64,15 +68,24 @@ pub(crate) struct World {
     pub(crate) detector: Option<Detector>,
     // The machine of each member.
     pub(crate) machines: BTreeMap<MemberId, usize>,
+    // The next three fields are in use only with `Draw::Manifests`.
+    pub(crate) setting: Setting,
+    pub(crate) history: History,
+    pub(crate) drawn: Drawn,
 }
 
 impl World {
-    pub(crate) fn new(seed: u64, log: EventLog) -> Self {
+    pub(crate) fn new(draw: Draw, seed: u64, log: EventLog) -> Self {
         let mut rng = fastrand::Rng::with_seed(seed);
         let lease = LeaseConfig::default();
         let (mut nodes, mut electors, mut machines) = (Vec::new(), Vec::new(), BTreeMap::new());
         let mut clusters = Vec::new();
-        for cluster in 0..2 {
+        // Waves and the home's brake need three clusters.
+        let (cluster_count, sizes) = match draw {
+            Draw::Workloads => (2, 2..=4),
+            Draw::Manifests => (3, 1..=3),
+        };
+        for cluster in 0..cluster_count {
             clusters.push(ClusterHost {
                 name: cluster_name(cluster),
                 summaries: 0,
@@ -81,7 +94,7 @@ impl World {
             });
             // Some clusters replace a silent voter quickly.
             let lost_after = if rng.bool() { Micros::from_secs(6) } else { Micros::from_secs(90) };
-            for index in 0..rng.u32(2..=4) {
+            for index in 0..rng.u32(sizes.clone()) {
                 // Node ids start at 0x10 in the first cluster and at 0x20 in the second. The home's id is 1.
                 let number = 0x10 * (cluster + 1) + index;
                 machines.insert(member_id(number), nodes.len());
@@ -107,6 +120,7 @@ impl World {
             offered: BTreeMap::new(),
         };
         Self {
+            draw,
             network: Network::new(&mut rng),
             rng,
             now: 0,
@@ -126,6 +140,9 @@ impl World {
             chores: ChoreState::default(),
             peer: None,
             detector: Detector::for_seed(seed),
+            setting: Setting::default(),
+            history: History::default(),
+            drawn: Drawn::default(),
         }
     }
 
@@ -219,6 +236,7 @@ impl World {
             Event::AgentStart { .. } | Event::ElectorStart { .. } | Event::HomeStart { .. } => Ok(()),
             Event::ProcessStarts { node, process } => self.process_starts(node, process),
             Event::ProcessReady { node, process } => self.process_ready(node, process),
+            Event::ProcessEnds { node, process } => self.process_ends(node, process),
             Event::ProcessStops { node, replica, token } => self.process_stops(node, replica, token),
             Event::GuardFires { node, boot } => self.guard_fires(node, boot),
             Event::GuardKills { node, boot } => self.guard_kills(node, boot),
@@ -231,10 +249,17 @@ impl World {
                 self.refresh_clusters()
             }
             Event::Detect { node } => self.detect(node),
+            Event::User if self.draw == Draw::Manifests => self.give_an_order(),
             Event::User => self.user_request(),
             Event::ReleaseBrake { node } => self.release_brake(node),
             Event::Chore => self.step_chore(),
             Event::Fault => self.inject_fault(),
+            Event::Outage => self.cause_outage(),
+            Event::ClockJumps => {
+                self.jump_clocks();
+                Ok(())
+            }
+            Event::Gossip => self.gossip(),
             Event::Heal { from, to } => {
                 self.network.heal(from, to);
                 Ok(())
@@ -265,14 +290,16 @@ impl World {
                 if to == self.home.config.id {
                     return self.feed_home(input);
                 }
-                self.feed_peer(input);
-                Ok(())
+                self.feed_peer(input)
             }
             Addressee::Ledger | Addressee::Lead | Addressee::Home | Addressee::Nobody => Ok(()),
         }
     }
 
     fn process_starts(&mut self, node: usize, id: u64) -> Result<(), Violation> {
+        if self.draw == Draw::Manifests && self.refuse_without_claim(node, id)? {
+            return Ok(());
+        }
         let now = self.read_clock(node);
         let runtime = &mut self.nodes[node].runtime;
         let lease_holds = runtime.lease_holds(now);
@@ -281,7 +308,9 @@ impl World {
         };
         let (replica, token) = (process.workload.replica.clone(), process.workload.token);
         let spec = &process.workload.spec;
-        check(spec.extensions == super::apps::extensions_of(&spec.app), Invariant::Extensions, || {
+        let is_intact =
+            self.draw == Draw::Manifests || spec.extensions == super::apps::extensions_of(&spec.app);
+        check(is_intact, Invariant::Extensions, || {
             format!("{replica} {token} starts with {:?}", spec.extensions)
         })?;
         // `None` unless it is a `fence` copy; the inner option is the checkpoint that it received.
@@ -294,8 +323,14 @@ impl World {
         process.state = State::Running;
         self.log.line(self.now, format_args!("{:?} runs {replica} {token}", self.nodes[node].config.id));
         self.check_started(node, &replica, token)?;
+        if self.draw == Draw::Manifests {
+            self.on_copy_started(node, id)?;
+        }
         // Checkpoints are not checked after a restore, which may have lost the newest ones.
-        if let Some(checkpoint) = checkpoint.filter(|_| !self.chores.disk_restored) {
+        let has_checkpoints = !self.chores.disk_restored
+            && !self.oracle.excused.contains(&replica.app)
+            && !self.history.without_checkpoints.contains(&(replica.app, replica.service.clone()));
+        if let Some(checkpoint) = checkpoint.filter(|_| has_checkpoints) {
             self.counts.handed_over +=
                 u64::from(checkpoint.as_ref().is_some_and(|checkpoint| checkpoint.fresh));
             self.oracle.check_checkpoint(&replica, token, checkpoint.as_ref())?;
@@ -309,6 +344,9 @@ impl World {
         let Some(process) = self.nodes[node].runtime.by_id(id).filter(|process| process.runs()) else {
             return Ok(());
         };
+        if is_broken(&process.workload.spec) {
+            return Ok(());
+        }
         process.state = State::Ready;
         self.oracle.on_serving(&process.workload.replica);
         let (replica, token) = (process.workload.replica.clone(), process.workload.token);
@@ -456,14 +494,20 @@ impl World {
             reachable: now - sent < SUMMARY_AGE_MAX,
             ..facts.clone()
         });
-        let list: Vec<_> = list.collect();
-        self.gossip_with_peer(&list)?;
+        let mut list: Vec<_> = list.collect();
+        match self.draw {
+            Draw::Workloads => self.gossip_with_peer(&list)?,
+            Draw::Manifests => {
+                self.describe_clusters(&mut list);
+                self.feed_peer(HomeInput::Clusters(list.clone()))?;
+            }
+        }
         self.feed_home(HomeInput::Clusters(list))
     }
 }
 
 fn cluster_name(cluster: u32) -> ClusterName {
-    let name = if cluster == 0 { "east" } else { "west" };
+    let name = ["east", "west", "north"][cluster as usize];
     ClusterName::new(name).unwrap_or_else(|_| unreachable!("a literal RFC 1123 label"))
 }
 

@@ -1,0 +1,142 @@
+//! The ways in which people change a manifest, their mistakes included.
+
+use std::collections::BTreeMap;
+
+use codeco_placement::home::ServiceSpec;
+use codeco_protocol::api::{
+    CodecoApp, DisruptionBudget, Partition, Placement, PlacementRules, Rollout, load_manifests,
+};
+use codeco_protocol::workload::WorkloadSpec;
+
+use super::sites::TIER_LABEL;
+use super::{Dice, Focus, Generator, listed};
+
+/// The image of a version that never becomes ready, or fails if it is a job.
+const BROKEN_IMAGE: &str = "broken:";
+/// A misspelt label, which no node or cluster has.
+const SLIP: &str = "dsik";
+
+listed! {
+    /// A kind of change of one service.
+    Change {
+        Version,
+        BadVersion,
+        /// A selector that matches nothing.
+        Slip,
+        /// A selector that matches other places.
+        Selector,
+        /// A request for which few nodes have room.
+        Size,
+        /// Another partition policy.
+        Policy,
+        /// Another section `rollout`, or none, which must replace no copy.
+        Settings,
+        /// A manifest that has only the name in common with the last one.
+        Rewrite,
+    }
+}
+
+fn placement(manifest: &mut CodecoApp) -> &mut Placement {
+    manifest.spec.placement.get_or_insert_with(Placement::default)
+}
+
+fn rules(manifest: &mut CodecoApp, service: usize) -> &mut PlacementRules {
+    let name = manifest.spec.services[service].service_name.clone();
+    placement(manifest).services.entry(name).or_default()
+}
+
+fn selector(label: &str, value: &str) -> BTreeMap<String, String> {
+    BTreeMap::from([(label.to_owned(), value.to_owned())])
+}
+
+impl Generator {
+    /// Changes a manifest at random. The result may break a rule of the reader, as a user's edit may.
+    pub(crate) fn change(&self, manifest: &mut CodecoApp, rng: &mut fastrand::Rng) -> Change {
+        let change = if rng.chance(20) { Change::Version } else { rng.pick(Change::ALL) };
+        let service = rng.usize(..manifest.spec.services.len());
+        let container = &mut manifest.spec.services[service].pod_spec.containers[0];
+        match change {
+            Change::Version => container.image = Some(format!("app:{}", rng.u16(..))),
+            Change::BadVersion => container.image = Some(format!("{BROKEN_IMAGE}{}", rng.u16(..))),
+            Change::Size => {
+                container.resources.limits.clear();
+                container
+                    .resources
+                    .requests
+                    .insert("cpu".to_owned(), rng.pick(&["200m", "1400m"]).to_owned());
+            }
+            Change::Slip if rng.bool() => {
+                rules(manifest, service).node_selector = Some(selector(SLIP, "ssd"))
+            }
+            Change::Slip => rules(manifest, service).cluster_selector = Some(selector(SLIP, "edge")),
+            Change::Selector if rng.bool() => {
+                rules(manifest, service).node_selector = Some(selector("disk", rng.pick(&["ssd", "hdd"])));
+            }
+            Change::Selector => {
+                let tier = rng.pick(&["edge", "core"]);
+                rules(manifest, service).cluster_selector = Some(selector(TIER_LABEL, tier));
+            }
+            Change::Policy => {
+                let rules = rules(manifest, service);
+                let policy = rng.pick(&[Partition::Fence, Partition::Autonomous]);
+                let budget = if policy == Partition::Fence { 1 } else { rng.u32(0..=1) };
+                rules.partition_policy = Some(policy);
+                rules.disruption_budget = Some(DisruptionBudget { max_unavailable: Some(budget) });
+            }
+            Change::Settings if rng.chance(30) => placement(manifest).rollout = None,
+            Change::Settings => {
+                let with_waves = Self { focus: Focus::Waves, ..self.clone() };
+                let mut other = with_waves.manifest(&manifest.metadata.name, rng);
+                placement(manifest).rollout = placement(&mut other).rollout.take();
+            }
+            Change::Rewrite => *manifest = self.manifest(&manifest.metadata.name, rng),
+        }
+        change
+    }
+}
+
+/// Reads a manifest that a home has stored.
+pub(crate) fn read_stored(json: &[u8]) -> CodecoApp {
+    match load_manifests("stored.json", &String::from_utf8_lossy(json)) {
+        Ok(mut manifests) => manifests.remove(0),
+        Err(errors) => unreachable!("the reader refuses what it has accepted: {errors:?}"),
+    }
+}
+
+/// Sets the number of replicas of a random service, as `codeco scale` does. A service with `each` has none.
+pub(crate) fn scale(manifest: &mut CodecoApp, rng: &mut fastrand::Rng) {
+    let service = rng.usize(..manifest.spec.services.len());
+    let name = manifest.spec.services[service].service_name.clone();
+    if placement(manifest).rules_for(&name).each.is_none() {
+        rules(manifest, service).replicas = Some(rng.u32(0..=4));
+    }
+}
+
+/// Returns the manifest that `codeco rollback` applies: the earlier one, in waves if either has them.
+pub(crate) fn roll_back(mut earlier: CodecoApp, mut present: CodecoApp) -> CodecoApp {
+    let rollout = placement(&mut earlier).rollout.take().or(placement(&mut present).rollout.take());
+    placement(&mut earlier).rollout = rollout.map(|rollout| Rollout { emergency: None, ..rollout });
+    earlier
+}
+
+/// Returns `true` for the workload of [`Change::BadVersion`].
+pub(crate) fn is_broken(spec: &WorkloadSpec) -> bool {
+    spec.containers.iter().any(|container| container.image.starts_with(BROKEN_IMAGE))
+}
+
+/// Returns `true` if a service has a bad version or a slip.
+pub(crate) fn is_mistaken(service: &ServiceSpec) -> bool {
+    let mut labels = service.node_selector.iter().chain(&service.cluster_selector);
+    is_broken(&service.spec) || labels.any(|(label, _)| label == SLIP)
+}
+
+/// Takes bad versions and slips out of a manifest.
+pub(crate) fn mend(manifest: &mut CodecoApp) {
+    for container in manifest.spec.services.iter_mut().flat_map(|service| &mut service.pod_spec.containers) {
+        container.image = container.image.as_ref().map(|image| image.replace(BROKEN_IMAGE, "app:"));
+    }
+    for rules in placement(manifest).services.values_mut() {
+        rules.node_selector.take_if(|labels| labels.contains_key(SLIP));
+        rules.cluster_selector.take_if(|labels| labels.contains_key(SLIP));
+    }
+}

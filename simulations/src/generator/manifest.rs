@@ -1,0 +1,276 @@
+//! Draws manifests as YAML, from every field of the application model.
+
+use std::fmt::{self, Display};
+
+use codeco_protocol::api::{API_VERSION, CodecoApp, KIND, load_manifests};
+
+use super::sites::{CLAIM, OCM_PLACEMENT, TIER_LABEL};
+use super::{Dice, listed};
+
+/// The namespace of all drawn applications.
+pub(crate) const NAMESPACE: &str = "default";
+/// Maximum number of texts drawn for one manifest. The reader refuses some for their conflicting rules.
+const TRIES_MAX: usize = 64;
+/// The chance of a field that seldom decides anything, in per cent.
+const SELDOM: u32 = 8;
+
+listed! {
+    /// The part of the model that most manifests of one run use, so that its features meet each other.
+    Focus {
+        Anything,
+        Places,
+        Jobs,
+        Data,
+        Waves,
+    }
+}
+
+/// A YAML mapping in flow style.
+#[derive(Default)]
+struct Mapping(Vec<String>);
+
+impl Mapping {
+    fn set(&mut self, key: &str, value: impl Display) {
+        self.0.push(format!("{key}: {value}"));
+    }
+
+    /// Sets `key` to one of `values` with the given probability.
+    fn draw(&mut self, rng: &mut fastrand::Rng, percent: u32, key: &str, values: &[&str]) {
+        if rng.chance(percent) {
+            self.set(key, rng.pick(values));
+        }
+    }
+}
+
+impl Display for Mapping {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{{{}}}", self.0.join(", "))
+    }
+}
+
+/// The choices for a service on which several of its fields depend.
+struct Shape {
+    is_job: bool,
+    has_data: bool,
+    is_green: bool,
+    each: Option<&'static str>,
+}
+
+/// Draws the manifests of one run.
+#[derive(Debug, Clone)]
+pub(crate) struct Generator {
+    pub(crate) focus: Focus,
+    /// A cluster and one of its nodes, which `values` name.
+    pub(crate) cluster: String,
+    pub(crate) node: String,
+}
+
+impl Generator {
+    /// Draws a manifest that the reader accepts.
+    pub(crate) fn manifest(&self, name: &str, rng: &mut fastrand::Rng) -> CodecoApp {
+        let mut refusals = Vec::new();
+        for _ in 0..TRIES_MAX {
+            match load_manifests("drawn.yaml", &self.text(name, rng)) {
+                Ok(mut manifests) => return manifests.remove(0),
+                Err(errors) => refusals = errors,
+            }
+        }
+        unreachable!("the reader refuses every drawn manifest: {refusals:?}")
+    }
+
+    /// Returns the chance of a feature that belongs to `focus`, in per cent.
+    fn chance_of(&self, focus: Focus) -> u32 {
+        match (self.focus, focus) {
+            (own, _) if own == focus => 90,
+            (Focus::Anything, _) | (_, Focus::Places) | (Focus::Places, Focus::Waves) => 30,
+            _ => SELDOM,
+        }
+    }
+
+    fn text(&self, name: &str, rng: &mut fastrand::Rng) -> String {
+        let mut metadata = Mapping::default();
+        metadata.set("name", name);
+        metadata.draw(rng, 50, "namespace", &[NAMESPACE]);
+        metadata.draw(rng, SELDOM, "labels", &["{team: blue}"]);
+        metadata.draw(rng, SELDOM, "annotations", &["{note: drawn}"]);
+        let mut spec = intents(name, rng);
+        let is_green = rng.chance(20);
+        if is_green {
+            spec.set("performanceProfile", "Greenness");
+        } else {
+            spec.draw(rng, 40, "performanceProfile", &["Resilience", "Latency", "Cost", "Balanced"]);
+        }
+        let names: &[&str] = if rng.chance(30) { &["s", "t"] } else { &["s"] };
+        let mut services = Vec::new();
+        let mut placement = Mapping::default();
+        let mut rules_by_service = Mapping::default();
+        for service_name in names {
+            let shape = Shape {
+                is_job: rng.chance(self.chance_of(Focus::Jobs)),
+                has_data: rng.chance(self.chance_of(Focus::Data)),
+                is_green,
+                each: rng.chance(self.chance_of(Focus::Places)).then(|| rng.pick(&["node", "cluster"])),
+            };
+            let mut service = Mapping::default();
+            service.set("serviceName", service_name);
+            service.set("podspec", pod(&shape, rng));
+            if *service_name == "t" && rng.chance(50) {
+                service.set("serviceChannels", format_args!("[{}]", channel(name, rng)));
+            }
+            services.push(service.to_string());
+            let rules = self.rules(&shape, rng);
+            if names.len() == 1 && rng.chance(70) {
+                placement = rules;
+            } else {
+                rules_by_service.set(service_name, rules);
+            }
+        }
+        placement.set("services", rules_by_service);
+        placement.draw(rng, 15, "adoptAfter", &["2s"]);
+        if rng.chance(self.chance_of(Focus::Waves)) {
+            placement.set("rollout", rollout(rng));
+        }
+        spec.set("codecoapp-msspec", format_args!("[{}]", services.join(", ")));
+        spec.set("placement", placement);
+        format!("apiVersion: {API_VERSION}\nkind: {KIND}\nmetadata: {metadata}\nspec: {spec}\n")
+    }
+
+    fn rules(&self, shape: &Shape, rng: &mut fastrand::Rng) -> Mapping {
+        let mut rules = Mapping::default();
+        match shape.each {
+            Some(each) => rules.set("each", each),
+            None => rules.draw(rng, 85, "replicas", &["1", "2", "3", "3"]),
+        }
+        if rng.chance(15) {
+            let mut values = Mapping::default();
+            values.set(&self.cluster, "{SITE: one}");
+            if shape.each == Some("node") {
+                values.set(&format!("{}/{}", self.cluster, self.node), "{SITE: two}");
+            }
+            rules.set("values", values);
+        }
+        if shape.is_job {
+            // These are due once in a run, again and again, and never.
+            rules.draw(rng, 60, "schedule", &["'0 22 * * *'", "'0 22 * * *'", "'@every 7s'", "'@daily'"]);
+        }
+        match (shape.is_green, shape.is_job) {
+            (true, true) => rules.draw(rng, 50, "startWithin", &["5s"]),
+            (true, false) => rules.draw(rng, 50, "followCarbon", &["true", "false"]),
+            (false, _) => {}
+        }
+        rules.draw(rng, SELDOM, "minReady", &["500ms"]);
+        rules.draw(rng, SELDOM, "ocmPlacement", &[OCM_PLACEMENT]);
+        rules.draw(rng, 20, "clusterSelector", &[&format!("{{{TIER_LABEL}: edge}}")]);
+        rules.draw(rng, 20, "nodeSelector", &["{disk: ssd}"]);
+        rules.draw(rng, SELDOM, "residency", &["[eu]", "[eu, us]"]);
+        rules.draw(rng, 20, "spread", &["{maxPerNode: 1}", "{maxPerCluster: 1}", "{maxPerZone: 2}"]);
+        rules.draw(rng, 60, "partitionPolicy", &["fence", "fence", "autonomous"]);
+        rules.draw(rng, 25, "lostAfter", &["3s", "8s"]);
+        rules.draw(rng, 25, "onReconnect", &["keepOriginal", "keepNewest", "longestRunning", "bestScore"]);
+        rules.draw(rng, SELDOM, "coldStart", &["askHome", "alone"]);
+        let budgets = ["{maxUnavailable: 0}", "{maxUnavailable: 1}", "{maxUnavailable: 2}"];
+        rules.draw(rng, 35, "disruptionBudget", &budgets);
+        rules
+    }
+}
+
+fn intents(name: &str, rng: &mut fastrand::Rng) -> Mapping {
+    let mut spec = Mapping::default();
+    spec.draw(rng, SELDOM, "appName", &[name]);
+    spec.draw(rng, 25, "qosClass", &["Gold", "Silver", "BestEffort"]);
+    spec.draw(rng, SELDOM, "securityClass", &["High", "Good", "Medium", "Low", "None"]);
+    spec.draw(rng, SELDOM, "complianceClass", &["High", "Medium", "Low"]);
+    spec.draw(rng, SELDOM / 2, "appEnergyLimit", &["'10'", "'80'"]);
+    spec.draw(rng, 40, "appFailureTolerance", &["High", "High", "Medium", "Low"]);
+    spec
+}
+
+fn pod(shape: &Shape, rng: &mut fastrand::Rng) -> Mapping {
+    let mut container = Mapping::default();
+    container.set("name", "main");
+    container.set("image", format_args!("'app:{}'", rng.u16(..)));
+    container.draw(rng, SELDOM, "command", &["[serve]"]);
+    container.draw(rng, SELDOM, "args", &["[quietly]"]);
+    container.draw(rng, SELDOM, "workingDir", &["/srv"]);
+    let variables =
+        ["[{name: MODE, value: fast}]", "[{name: KEY, valueFrom: {secretKeyRef: {name: keys, key: a}}}]"];
+    container.draw(rng, 20, "env", &variables);
+    let ports = ["[{containerPort: 80, name: web}]", "[{containerPort: 80, hostPort: 8080}]"];
+    container.draw(rng, 20, "ports", &ports);
+    let kind = rng.pick(&["requests", "requests", "limits"]);
+    container.set("resources", format_args!("{{{kind}: {{cpu: {}m, memory: 32Mi}}}}", rng.u32(1..=4) * 100));
+    if shape.has_data {
+        container.set("volumeMounts", "[{name: data, mountPath: /data}]");
+    }
+    let mut pod = Mapping::default();
+    pod.set("containers", format_args!("[{container}]"));
+    // A simulated copy takes up to one and a half seconds to stop.
+    pod.set("terminationGracePeriodSeconds", 2);
+    if shape.is_job {
+        pod.set("restartPolicy", rng.pick(&["Never", "OnFailure"]));
+    } else {
+        pod.draw(rng, SELDOM, "restartPolicy", &["Always"]);
+    }
+    if shape.has_data {
+        let claim = format!("[{{name: data, persistentVolumeClaim: {{claimName: {CLAIM}}}}}]");
+        let folder = "[{name: data, hostPath: {path: /srv/data, type: DirectoryOrCreate}}]";
+        pod.set("volumes", rng.pick(&[claim.as_str(), claim.as_str(), folder]));
+    } else {
+        pod.draw(rng, SELDOM, "volumes", &["[{name: scratch, emptyDir: {}}]"]);
+    }
+    pod.draw(rng, SELDOM, "nodeSelector", &["{disk: ssd}"]);
+    pod.draw(rng, SELDOM, "schedulerName", &["default-scheduler"]);
+    pod
+}
+
+/// Draws a channel to the service `s`. Simulated links carry about a hundred bits a second.
+fn channel(app: &str, rng: &mut fastrand::Rng) -> Mapping {
+    let mut receiver = Mapping::default();
+    receiver.set("serviceName", "s");
+    receiver.draw(rng, 30, "appName", &[app, "another"]);
+    receiver.draw(rng, 60, "port", &["80", "81"]);
+    let mut settings = Mapping::default();
+    if rng.chance(30) {
+        settings.set("frameSize", "'5'");
+        settings.set("sendInterval", "1s");
+    } else {
+        settings.set(rng.pick(&["minBandwidth", "bandwidth"]), "'40'");
+    }
+    settings.draw(rng, 30, "maxDelay", &["20ms"]);
+    let mut channel = Mapping::default();
+    channel.set("otherService", receiver);
+    channel.set("advancedChannelSettings", settings);
+    channel.draw(rng, 50, "channelName", &["link"]);
+    channel.draw(rng, 70, "serviceClass", &["ASSURED", "BESTEFFORT"]);
+    channel
+}
+
+fn rollout(rng: &mut fastrand::Rng) -> Mapping {
+    let mut rollout = Mapping::default();
+    rollout.set("waves", rng.pick(&["[1]", "[1]", "[1, 2]", "[30%, 100%]", "[{group: canary}]"]));
+    // The default of a minute would outlast a run.
+    rollout.set("soak", rng.pick(&["2s", "5s"]));
+    rollout.draw(rng, 60, "progressDeadline", &["6s", "15s"]);
+    rollout.draw(rng, 25, "maxFailures", &["0", "1"]);
+    rollout.draw(rng, 15, "emergency", &["leak"]);
+    rollout
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::generator::Drawn;
+
+    #[test]
+    fn every_field_of_the_schema_is_drawn() {
+        let mut rng = fastrand::Rng::with_seed(1);
+        let mut drawn = Drawn::default();
+        let generator = Generator { focus: Focus::Anything, cluster: "east".into(), node: "n10".into() };
+        for _ in 0..400 {
+            drawn.count_fields(&generator.manifest("alpha", &mut rng));
+        }
+        let mut missing = drawn.missing();
+        missing.retain(|label| label.starts_with("field "));
+        assert_eq!(missing, Vec::<String>::new(), "draw these, and let an invariant judge their effect");
+    }
+}

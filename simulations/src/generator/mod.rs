@@ -1,0 +1,35 @@
+//! Draws what people give to a fleet: manifests, changes of them, and orders.
+//!
+//! A manifest is drawn as text and read by the code of `codeco apply`, so the cores get what users can write
+//! and nothing else. [`Drawn`] counts every field and order, because a search proves nothing about those that
+//! it never drew.
+
+mod changes;
+mod dice;
+mod drawn;
+mod manifest;
+mod orders;
+pub(crate) mod sites;
+
+pub(crate) use changes::{Change, is_broken, is_mistaken, mend, read_stored, roll_back, scale};
+pub(crate) use dice::Dice;
+pub use drawn::Drawn;
+pub(crate) use drawn::Sight;
+pub(crate) use manifest::{Focus, Generator, NAMESPACE};
+pub(crate) use orders::Order;
+
+/// Declares an enum together with the list `ALL`, which thus cannot miss a variant.
+macro_rules! listed {
+    ($(#[$doc:meta])* $name:ident { $($(#[$variant_doc:meta])* $variant:ident,)* }) => {
+        $(#[$doc])*
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+        pub(crate) enum $name {
+            $($(#[$variant_doc])* $variant,)*
+        }
+
+        impl $name {
+            pub(crate) const ALL: &[Self] = &[$(Self::$variant,)*];
+        }
+    };
+}
+use listed;

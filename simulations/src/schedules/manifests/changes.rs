@@ -1,0 +1,204 @@
+//! The invariants about a change: it keeps its budget, its waves and the windows, and one of settings alone
+//! stops nothing. Times are in microseconds.
+//!
+//! Faults and other orders stop copies too. So a change is watched only in calm weather, from a service at rest
+//! until the next order that may move its copies.
+
+use std::collections::BTreeSet;
+
+use codeco_placement::home::ServiceSpec;
+use codeco_placement::ledger::Maintenance;
+use codeco_protocol::api::{CodecoApp, Quantity as _, SOAK_DEFAULT, WINDOW_LABEL, Window};
+use codeco_protocol::ids::AppUid;
+use codeco_protocol::units::{Micros, WallTime};
+use codeco_protocol::workload::Workload;
+
+use super::history::{Place, Spot};
+use super::{Seat, Weather};
+use crate::engine::invariant::{Invariant, Violation, check};
+use crate::generator::Sight;
+use crate::schedules::world::World;
+
+/// Time after an order within which the moves that it causes have begun.
+const MOVES_BEGIN_WITHIN: u64 = 4_000_000;
+
+/// A service whose copies all serve its present workload.
+pub(super) struct AtRest {
+    service: ServiceSpec,
+    /// The place of each copy, with its cluster.
+    serving: Vec<(Spot, usize)>,
+}
+
+/// The limits of the change that a service is going through.
+#[derive(Debug)]
+pub(super) struct Watch {
+    /// The places that served before the change, each with its cluster.
+    serving: Vec<(Spot, usize)>,
+    /// The limits; `None` if the change must stop nothing.
+    limits: Option<Limits>,
+}
+
+#[derive(Debug)]
+struct Limits {
+    budget: usize,
+    is_budget_per_cluster: bool,
+    /// The number of clusters that the change may reach until `first_wave_until`.
+    first_wave: usize,
+    first_wave_until: u64,
+    /// The clusters whose window was closed when the change was applied.
+    closed: BTreeSet<usize>,
+    reached: BTreeSet<usize>,
+}
+
+impl World {
+    /// Ends all watches, because an order may move any copy.
+    pub(super) fn note_disturbance(&mut self) {
+        self.history.watches.clear();
+        self.history.disturbed_at = Some(self.now);
+    }
+
+    fn is_undisturbed(&self) -> bool {
+        self.setting.weather == Weather::Calm
+            && self.history.disturbed_at.is_none_or(|at| at + MOVES_BEGIN_WITHIN < self.now)
+            && self.history.drained.is_empty()
+            && (0..self.nodes.len()).all(|node| self.maintenance_of(node) != Some(Maintenance::Draining))
+    }
+
+    /// Returns those services of an application whose next change can be watched.
+    pub(super) fn services_at_rest(&self, seat: Seat, uid: AppUid) -> Vec<AtRest> {
+        let Some(home) = self.home_at(seat).filter(|_| self.is_undisturbed()) else { return Vec::new() };
+        let at_rest = |service: &ServiceSpec| {
+            let progress = home.progress(uid, &service.name);
+            let copies = self.copies().filter(|(_, process)| {
+                process.workload.replica.app == uid && process.workload.replica.service == service.name
+            });
+            let copies: Vec<_> = copies.collect();
+            let is_at_rest = !progress.is_under_way()
+                && progress.current == progress.wanted
+                && copies.len() == progress.wanted as usize
+                && copies.iter().all(|(_, process)| process.serves(&process.workload.replica));
+            let serving = copies.iter().map(|(node, process)| {
+                (self.place_of(*node, &process.workload).spot, self.nodes[*node].cluster)
+            });
+            is_at_rest.then(|| AtRest { service: service.clone(), serving: serving.collect() })
+        };
+        let services =
+            home.app(uid).filter(|app| !app.deleting).into_iter().flat_map(|app| &app.spec.services);
+        services
+            .filter(|service| !service.spec.is_job() && !service.spec.follows_carbon())
+            .filter_map(at_rest)
+            .collect()
+    }
+
+    /// Begins to watch the services that were at rest before `manifest` was applied.
+    pub(super) fn watch_change(&mut self, uid: AppUid, manifest: &CodecoApp, at_rest: &[AtRest]) {
+        self.history.watches.retain(|(app, _), _| *app != uid);
+        for AtRest { service: before, serving } in at_rest {
+            let services = self.app(uid).into_iter().flat_map(|app| &app.spec.services);
+            let mut same_kind =
+                services.filter(|after| !after.spec.is_job() && after.spec.each() == before.spec.each());
+            let Some(after) = same_kind.find(|after| after.name == before.name) else { continue };
+            let mut serving = serving.clone();
+            serving.retain(|(spot, _)| !matches!(spot, Spot::Index(index) if *index >= after.replicas));
+            let is_changed = after.spec.generation != before.spec.generation;
+            let limits = is_changed.then(|| self.limits_of(manifest, before, after));
+            if limits.as_ref().is_some_and(|limits| limits.first_wave_until > self.now) {
+                self.drawn.count_sight(Sight::WaveWatched);
+            }
+            self.drawn.count_sight(Sight::ChangeWatched);
+            self.history.watches.insert((uid, before.name.clone()), Watch { serving, limits });
+        }
+    }
+
+    fn limits_of(&self, manifest: &CodecoApp, before: &ServiceSpec, after: &ServiceSpec) -> Limits {
+        let rollout = manifest.spec.placement.as_ref().and_then(|placement| placement.rollout.as_ref());
+        let first_wave = rollout.and_then(|rollout| rollout.waves.first());
+        let soak = rollout.and_then(|rollout| Micros::parse_quantity(rollout.soak.as_ref()?).ok());
+        // New replicas get the new version at once, and their clusters fill waves.
+        let has_waves = first_wave.is_some() && after.replicas <= before.replicas;
+        let obeys_windows =
+            rollout.is_none_or(|rollout| rollout.emergency.is_none()) && !self.setting.do_clocks_jump;
+        Limits {
+            budget: after.max_unavailable as usize,
+            is_budget_per_cluster: first_wave.is_some() && after.spec.each().is_some(),
+            // The only group has one cluster.
+            first_wave: first_wave.and_then(|wave| wave.size(self.clusters.len())).unwrap_or(1),
+            first_wave_until: if has_waves { self.now + soak.unwrap_or(SOAK_DEFAULT).0 } else { 0 },
+            closed: (0..self.clusters.len())
+                .filter(|cluster| obeys_windows && self.is_closed(*cluster))
+                .collect(),
+            reached: BTreeSet::new(),
+        }
+    }
+
+    /// Returns `true` if a cluster's maintenance window is closed.
+    fn is_closed(&self, cluster: usize) -> bool {
+        let window = self.setting.cluster_labels[cluster].get(WINDOW_LABEL);
+        // The home's time may lag by the error of its last reading.
+        let moments = [0, 1_000].map(|lag_ms| WallTime(self.true_wall().0 - lag_ms));
+        window
+            .and_then(|text| text.parse::<Window>().ok())
+            .is_some_and(|window| moments.iter().all(|moment| !window.is_open(*moment)))
+    }
+
+    /// Begins to watch all services at rest, because new rules stop nothing.
+    pub(super) fn watch_new_rules(&mut self) {
+        let mut watches = Vec::new();
+        for (seat, uid, _) in self.apps() {
+            for AtRest { service, serving } in self.services_at_rest(seat, uid) {
+                watches.push(((uid, service.name), Watch { serving, limits: None }));
+            }
+        }
+        self.note_disturbance();
+        self.history.watches.extend(watches);
+    }
+
+    /// Checks the stop of a server's copy against the limits of its change.
+    pub(super) fn check_watched_stop(&mut self, node: usize, workload: &Workload) -> Result<(), Violation> {
+        let Workload { replica, token, .. } = workload;
+        let place = self.place_of(node, workload);
+        let cluster = self.nodes[node].cluster;
+        let key = (replica.app, replica.service.clone());
+        let Some(watch) =
+            self.history.watches.get(&key).filter(|watch| watch.serving.contains(&(place.spot, cluster)))
+        else {
+            return Ok(());
+        };
+        let Some(limits) = &watch.limits else {
+            return Err(Violation::of(Invariant::Unchanged, format!("{replica} {token} is stopped")));
+        };
+        check(!limits.closed.contains(&cluster) || !self.is_closed(cluster), Invariant::Waves, || {
+            format!("{replica} {token} is stopped in cluster {cluster}, whose window is closed")
+        })?;
+        let mut reached = limits.reached.clone();
+        reached.insert(cluster);
+        check(
+            reached.len() <= limits.first_wave || self.now >= limits.first_wave_until,
+            Invariant::Waves,
+            || format!("{replica} {token} is stopped; the first wave has reached the clusters {reached:?}"),
+        )?;
+        let sharing =
+            watch.serving.iter().filter(|(_, other)| !limits.is_budget_per_cluster || *other == cluster);
+        let places = sharing.map(|(spot, _)| Place { spot: *spot, ..place.clone() });
+        let down: Vec<Place> = places.filter(|other| self.is_down(other, workload)).collect();
+        // A place that the change takes away has no successor to wait for.
+        let budget = if self.is_wanted(&place) { limits.budget } else { limits.budget.max(1) };
+        check(down.len() <= budget, Invariant::Budget, || {
+            format!("{replica} {token} is stopped; the budget is {budget}, and down are {down:?}")
+        })?;
+        if let Some(limits) = self.history.watches.get_mut(&key).and_then(|watch| watch.limits.as_mut()) {
+            limits.reached = reached;
+        }
+        Ok(())
+    }
+
+    /// Returns `true` if a place will not serve once `stopped` stops. One that is no longer wanted counts until
+    /// its copy is gone.
+    fn is_down(&self, place: &Place, stopped: &Workload) -> bool {
+        let serves = self.copies_at(place).any(|(_, process)| {
+            let copy = &process.workload;
+            process.serves(&copy.replica) && (&copy.replica, copy.token) != (&stopped.replica, stopped.token)
+        });
+        !serves && (self.is_wanted(place) || self.copies_at(place).next().is_some())
+    }
+}

@@ -1,0 +1,153 @@
+//! The life of a copy on its node, and the invariants about places and data. Times are in microseconds.
+
+use codeco_placement::ledger::{LedgerInput, RuntimeFact};
+use codeco_protocol::ids::ReplicaId;
+use codeco_protocol::messages::{Rejection, RunPhase};
+use codeco_protocol::token::Token;
+use codeco_protocol::workload::{PartitionPolicy, Workload, WorkloadSpec};
+
+use super::history::Place;
+use crate::engine::invariant::{Invariant, Violation, check};
+use crate::engine::runtime::Process;
+use crate::generator::{Sight, sites};
+use crate::schedules::event::Event;
+use crate::schedules::world::World;
+
+pub(super) fn has_claim(spec: &WorkloadSpec) -> bool {
+    spec.pod_spec_json.contains("\"persistentVolumeClaim\"")
+}
+
+pub(super) fn has_data(spec: &WorkloadSpec) -> bool {
+    has_claim(spec) || spec.pod_spec_json.contains("\"hostPath\"")
+}
+
+impl World {
+    /// Returns the copies that have not ended, each with its node.
+    pub(super) fn copies(&self) -> impl Iterator<Item = (usize, &Process)> {
+        self.nodes.iter().enumerate().flat_map(|(node, host)| {
+            host.runtime
+                .processes()
+                .filter(|process| process.exit.is_none())
+                .map(move |process| (node, process))
+        })
+    }
+
+    /// Returns the copies of a place that have not ended, each with its node.
+    pub(super) fn copies_at<'a>(&'a self, place: &'a Place) -> impl Iterator<Item = (usize, &'a Process)> {
+        self.copies().filter(move |(node, process)| self.place_of(*node, &process.workload) == *place)
+    }
+
+    /// Refuses a copy whose claim the node lacks, as a runtime does. Returns `true` if it did.
+    pub(crate) fn refuse_without_claim(&mut self, node: usize, id: u64) -> Result<bool, Violation> {
+        let runtime = &mut self.nodes[node].runtime;
+        let Some(workload) = runtime.by_id(id).map(|process| &process.workload) else { return Ok(false) };
+        if workload.spec.schedule().is_none() {
+            self.history.last_started = Some(workload.replica.clone());
+        }
+        if !has_claim(&workload.spec) || self.setting.claims.contains(&node) {
+            return Ok(false);
+        }
+        let replica = workload.replica.clone();
+        let token = workload.token;
+        runtime.remove(&replica, token);
+        self.log
+            .line(self.now, format_args!("{:?} lacks the claim of {replica}", self.nodes[node].config.id));
+        let fact = RuntimeFact::Rejected(Rejection::NoVolume(format!("no claim {}", sites::CLAIM)));
+        self.feed_ledger(node, LedgerInput::Runtime { replica, token, fact })?;
+        Ok(true)
+    }
+
+    /// Checks a copy that has just started, and schedules its end if it is a job.
+    pub(crate) fn on_copy_started(&mut self, node: usize, id: u64) -> Result<(), Violation> {
+        let Some(workload) = self.nodes[node].runtime.by_id(id).map(|process| process.workload.clone())
+        else {
+            return Ok(());
+        };
+        if workload.spec.is_job() {
+            let duration = self.rng.u64(300_000..5_000_000);
+            self.after(duration, Event::ProcessEnds { node, process: id });
+        }
+        if self.oracle.excused.contains(&workload.replica.app) {
+            return Ok(());
+        }
+        let place = self.place_of(node, &workload);
+        if workload.spec.partition == PartitionPolicy::Fence {
+            self.check_fenced_place(&place, &workload)?;
+        }
+        if workload.spec.is_job() {
+            self.check_run_starts(node, &place, &workload)?;
+        }
+        self.check_data(node, &place, &workload)
+    }
+
+    /// Checks that a place has one `fence` copy, and that its token does not fall.
+    fn check_fenced_place(&mut self, place: &Place, workload: &Workload) -> Result<(), Violation> {
+        let fenced = self.copies_at(place).filter(|(_, process)| process.runs() && process.needs_lease());
+        let copies: Vec<_> = fenced.map(|(node, process)| (node, process.workload.replica.index)).collect();
+        check(copies.len() == 1, Invariant::Single, || {
+            format!("{place:?} runs as (node, index) {copies:?}")
+        })?;
+        let token = workload.token;
+        let highest = self.history.tokens.insert(place.clone(), token).unwrap_or(token);
+        check(highest <= token, Invariant::Tokens, || {
+            format!("{place:?} starts with {token} after {highest}")
+        })
+    }
+
+    /// Notes the nodes of the copies with data that their homes know to be ready.
+    pub(super) fn note_data_nodes(&mut self) {
+        let is_reported = |copy: &Workload| {
+            let key = (copy.replica.service.clone(), copy.replica.index);
+            let held = self.app(copy.replica.app).and_then(|app| app.replicas.get(&key)?.mandate.as_ref());
+            held.filter(|held| held.phase == Some(RunPhase::Ready) && !held.recalling)
+                .and_then(|held| held.accepted.as_ref())
+                .is_some_and(|(.., token)| *token == copy.token)
+        };
+        let ready = self.copies().filter(|(_, process)| {
+            !process.stopping && has_data(&process.workload.spec) && is_reported(&process.workload)
+        });
+        let nodes: Vec<_> =
+            ready.map(|(node, process)| (self.place_of(node, &process.workload), node)).collect();
+        self.history.data_nodes.extend(nodes);
+    }
+
+    /// Checks that a replica with data starts on the node on which it was ready last.
+    fn check_data(&mut self, node: usize, place: &Place, workload: &Workload) -> Result<(), Violation> {
+        if !has_data(&workload.spec) {
+            self.history.data_nodes.remove(place);
+            return Ok(());
+        }
+        self.drawn.count_sight(Sight::CopyWithDataStarted);
+        let replica = &workload.replica;
+        let Some(last) = self.history.data_nodes.get(place).copied().filter(|last| *last != node) else {
+            return Ok(());
+        };
+        self.history.data_nodes.remove(place);
+        // A selector that excludes the node is its owner's word.
+        let is_sent_away = self.service_of(replica).is_none_or(|service| !self.is_selected(last, service));
+        check(is_sent_away || self.may_be_given_up(last, replica), Invariant::Data, || {
+            format!("{replica} {} starts on node {node}, and its data is on node {last}", workload.token)
+        })
+    }
+
+    /// Checks the order to stop a copy, before the runtime obeys it.
+    pub(crate) fn check_copy_stops(
+        &mut self,
+        node: usize,
+        replica: &ReplicaId,
+        token: Token,
+    ) -> Result<(), Violation> {
+        let copy = self.nodes[node]
+            .runtime
+            .processes()
+            .find(|process| process.workload.replica == *replica && process.workload.token == token);
+        let Some(process) = copy.filter(|process| process.runs() && !process.stopping).cloned() else {
+            return Ok(());
+        };
+        match process.workload.spec.is_job() {
+            _ if self.oracle.excused.contains(&replica.app) => Ok(()),
+            true => self.check_run_stops(node, &process.workload),
+            false => self.check_watched_stop(node, &process.workload),
+        }
+    }
+}

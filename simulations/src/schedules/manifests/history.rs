@@ -1,0 +1,155 @@
+//! What has happened to places, runs and data, as far as the invariants need to know it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use codeco_placement::home::{AppSpec, HomeRecord};
+use codeco_placement::lead::LeadNote;
+use codeco_protocol::api::{ColdStart, Each};
+use codeco_protocol::ids::{AppUid, ClusterName, MemberId, ReplicaId, ServiceName};
+use codeco_protocol::token::Token;
+use codeco_protocol::units::WallTime;
+use codeco_protocol::workload::Workload;
+
+use super::Seat;
+use super::changes::Watch;
+use super::runs::{EndedRun, OwedRun};
+use crate::engine::invariant::{Invariant, Violation, check};
+use crate::generator::Sight;
+use crate::schedules::world::World;
+
+/// What tells a service's replicas apart for their users: the index, or with `each` the cluster or node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Spot {
+    Index(u32),
+    Cluster(usize),
+    Node(usize),
+}
+
+/// A replica as its users know it.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Place {
+    pub(super) app: AppUid,
+    pub(super) service: ServiceName,
+    pub(super) spot: Spot,
+}
+
+/// The history of one schedule.
+#[derive(Debug, Default)]
+pub(crate) struct History {
+    /// The true time at which each application was first applied.
+    pub(super) created: BTreeMap<AppUid, WallTime>,
+    /// The highest token with which a `fence` copy has started.
+    pub(super) tokens: BTreeMap<Place, Token>,
+    /// The node on which a replica with data was ready last.
+    pub(super) data_nodes: BTreeMap<Place, usize>,
+    pub(super) ended: BTreeMap<(ReplicaId, Token), EndedRun>,
+    pub(super) owed: BTreeMap<ReplicaId, OwedRun>,
+    /// The number of orders that may each run an application's jobs once more.
+    pub(super) runs_ordered: BTreeMap<AppUid, usize>,
+    pub(super) watches: BTreeMap<(AppUid, ServiceName), Watch>,
+    /// The time of the last order that may move any copy.
+    pub(super) disturbed_at: Option<u64>,
+    /// The drains that each home has journalled.
+    pub(super) drained: BTreeSet<(Seat, ClusterName)>,
+    pub(super) ever_drained: BTreeSet<usize>,
+    /// The nodes that a lead has ever waited out.
+    pub(super) ever_lost: BTreeSet<MemberId>,
+    /// The applications that have ever had `coldStart: alone`.
+    pub(super) starting_alone: BTreeSet<AppUid>,
+    /// The services that have ever been a job or had `each`. Their indices do not name one line of copies.
+    pub(crate) without_checkpoints: BTreeSet<(AppUid, ServiceName)>,
+    /// A copy that was ordered to start since the last inspection, other than a scheduled run.
+    pub(super) last_started: Option<ReplicaId>,
+}
+
+impl World {
+    pub(super) fn place_of(&self, node: usize, workload: &Workload) -> Place {
+        let spot = match workload.spec.each() {
+            None => Spot::Index(workload.replica.index),
+            Some(Each::Cluster) => Spot::Cluster(self.nodes[node].cluster),
+            Some(Each::Node) => Spot::Node(node),
+        };
+        Place { app: workload.replica.app, service: workload.replica.service.clone(), spot }
+    }
+
+    /// Notes a home's decision, and checks that it places nothing in a cluster that it drains.
+    pub(crate) fn note_home_record(&mut self, seat: Seat, record: &HomeRecord) -> Result<(), Violation> {
+        match record {
+            HomeRecord::Applied { app, spec, .. } => self.note_applied(*app, spec),
+            HomeRecord::ClusterDrained { cluster, drained: true } => {
+                self.history.drained.insert((seat, cluster.clone()));
+            }
+            HomeRecord::ClusterDrained { cluster, drained: false } => {
+                self.history.drained.remove(&(seat, cluster.clone()));
+            }
+            HomeRecord::Mandated { replica, cluster, .. } if !self.oracle.excused.contains(&replica.app) => {
+                check(!self.history.drained.contains(&(seat, cluster.clone())), Invariant::Drained, || {
+                    format!("{replica} gets a mandate for {cluster}")
+                })?;
+            }
+            HomeRecord::Adopted { app, .. } | HomeRecord::Restored { app, .. } if seat == Seat::Second => {
+                // Both homes may act until they meet, and the changes of the first are lost.
+                self.drawn.count_sight(Sight::HomeReplaced);
+                self.oracle.excused.insert(*app);
+            }
+            HomeRecord::Lost { replica, mandate, .. } => self.note_lost_runs(replica, *mandate),
+            HomeRecord::Pinned { replica, .. } => {
+                self.history.owed.remove(replica);
+            }
+            // A run that finds no room moves to another cluster, and waits there for its next time.
+            HomeRecord::HandedBack { replica, mandate } if !self.oracle.is_recalled(replica, *mandate) => {
+                self.history.owed.remove(replica);
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn note_applied(&mut self, app: AppUid, spec: &AppSpec) {
+        let history = &mut self.history;
+        for service in &spec.services {
+            if service.spec.settings.cold_start == ColdStart::Alone {
+                history.starting_alone.insert(app);
+            }
+            if service.spec.is_job() || service.spec.each().is_some() {
+                history.without_checkpoints.insert((app, service.name.clone()));
+            }
+        }
+        let service_of = |name: &ServiceName| spec.services.iter().find(|service| service.name == *name);
+        // A replica that is taken away and wanted again is a new one.
+        let remains = |place: &Place| {
+            place.app != app
+                || service_of(&place.service).is_some_and(|service| match place.spot {
+                    Spot::Index(index) => index < service.replicas,
+                    Spot::Cluster(_) => service.spec.each() == Some(Each::Cluster),
+                    Spot::Node(_) => service.spec.each() == Some(Each::Node),
+                })
+        };
+        history.data_nodes.retain(|place, _| remains(place));
+        history.tokens.retain(|place, _| remains(place));
+        history.ended.values_mut().filter(|run| !remains(&run.place)).for_each(EndedRun::forget);
+        history.owed.retain(|replica, owed| {
+            replica.app != app
+                || service_of(&replica.service).is_some_and(|service| {
+                    service.spec.schedule() == Some(owed.schedule)
+                        && (replica.index < service.replicas || service.spec.each().is_some())
+                })
+        });
+    }
+
+    pub(crate) fn note_waited_out(&mut self, node: MemberId) {
+        self.history.ever_lost.insert(node);
+    }
+
+    /// Notes an event of a lead.
+    pub(crate) fn note_lead_event(&mut self, note: &LeadNote) {
+        if let LeadNote::HomeLost(replica) | LeadNote::AwaitsHome(replica) = note {
+            self.oracle.suspended.insert(replica.clone());
+        }
+    }
+
+    /// Returns `true` if the fleet may have given a copy up for lost, with its node or with its cluster.
+    pub(super) fn may_be_given_up(&self, node: usize, replica: &ReplicaId) -> bool {
+        self.history.ever_lost.contains(&self.nodes[node].config.id) || self.oracle.was_ever_lost(replica)
+    }
+}

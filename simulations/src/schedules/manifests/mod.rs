@@ -1,0 +1,18 @@
+//! The schedules that draw manifests: their users write real manifests, and their operators give every order.
+//!
+//! They share the world and the invariants of all schedules. These modules add wall clocks, labels, jobs that
+//! end and a second home, and the invariants about places, runs, data and changes.
+
+mod changes;
+mod copies;
+mod history;
+mod homes;
+mod orders;
+mod rest;
+mod room;
+mod runs;
+mod setting;
+
+pub(crate) use history::History;
+pub(crate) use homes::Seat;
+pub(crate) use setting::{Setting, Weather};

@@ -1,0 +1,201 @@
+//! The runs of jobs, and the invariants about them. Wall times are in milliseconds.
+//!
+//! A job may run twice if it ends while its node is cut off. So an end counts only once its home has heard of it.
+
+use codeco_placement::ledger::LedgerInput;
+use codeco_protocol::ids::ReplicaId;
+use codeco_protocol::messages::RunPhase;
+use codeco_protocol::schedule::Schedule;
+use codeco_protocol::token::{MandateId, Token};
+use codeco_protocol::units::WallTime;
+use codeco_protocol::workload::{RestartPolicy, Workload};
+
+use super::history::Place;
+use super::setting::CLOCK_ERROR_MAX_MS;
+use crate::engine::invariant::{Invariant, Violation, check};
+use crate::engine::runtime::Exit;
+use crate::generator::{Dice, Sight, is_broken};
+use crate::schedules::world::World;
+
+/// The most by which a lead's time differs from its wall clock, because its boot clock drifts between readings.
+const DRIFT_MS: u64 = 200;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Knowledge {
+    Unreported,
+    Reported,
+    /// The fleet may rightly have forgotten the run.
+    Forgotten,
+}
+
+/// A run that has ended by itself.
+#[derive(Debug)]
+pub(super) struct EndedRun {
+    pub(super) place: Place,
+    pub(super) generation: u64,
+    schedule: Option<Schedule>,
+    exit: Exit,
+    knowledge: Knowledge,
+}
+
+impl EndedRun {
+    pub(super) fn forget(&mut self) {
+        self.knowledge = Knowledge::Forgotten;
+    }
+}
+
+/// The next scheduled time of a replica that a cluster has accepted.
+#[derive(Debug)]
+pub(super) struct OwedRun {
+    pub(super) schedule: Schedule,
+    pub(super) due: WallTime,
+}
+
+impl World {
+    /// Ends a job's process, unless it is being stopped. With `OnFailure` the runtime retries until it succeeds.
+    pub(crate) fn process_ends(&mut self, node: usize, id: u64) -> Result<(), Violation> {
+        let process = self.nodes[node].runtime.by_id(id);
+        let Some(process) = process.filter(|process| process.runs() && !process.stopping) else {
+            return Ok(());
+        };
+        let spec = &process.workload.spec;
+        let fails = spec.restart == RestartPolicy::Never && (is_broken(spec) || self.rng.chance(25));
+        let exit = if fails { Exit::Failure } else { Exit::Success };
+        process.exit = Some(exit);
+        let workload = process.workload.clone();
+        self.drawn.count_sight(if fails { Sight::RunFailed } else { Sight::RunCompleted });
+        let run = EndedRun {
+            place: self.place_of(node, &workload),
+            generation: workload.spec.generation,
+            schedule: workload.spec.schedule(),
+            exit,
+            knowledge: Knowledge::Unreported,
+        };
+        let Workload { replica, token, .. } = workload;
+        self.log.line(
+            self.now,
+            format_args!("{:?} ends {replica} {token}: {exit:?}", self.nodes[node].config.id),
+        );
+        self.history.ended.insert((replica.clone(), token), run);
+        // Runs never overlap, so one that lasts until a scheduled time stands for it.
+        if self.history.owed.get(&replica).is_some_and(|owed| owed.due.0 <= self.true_wall().0 + DRIFT_MS) {
+            self.history.owed.remove(&replica);
+        }
+        self.feed_ledger(node, LedgerInput::Runtime { replica, token, fact: exit.fact() })
+    }
+
+    /// Notes the ends that the homes have heard of, and the next times of the jobs that clusters have accepted.
+    pub(super) fn note_reported_runs(&mut self) {
+        let soon = WallTime(self.true_wall().0 + DRIFT_MS);
+        let mut reported = Vec::new();
+        let mut owed = Vec::new();
+        for (_, uid, app) in self.apps() {
+            for ((name, index), entry) in &app.replicas {
+                let Some(held) = &entry.mandate else { continue };
+                let Some((generation, _, token)) = &held.accepted else { continue };
+                let replica = ReplicaId { app: uid, service: name.clone(), index: *index };
+                if matches!(held.phase, Some(RunPhase::Finished | RunPhase::Failed)) {
+                    reported.push((replica.clone(), *token));
+                }
+                let spec = self.service_of(&replica).map(|service| &service.spec);
+                let schedule =
+                    spec.filter(|spec| spec.generation == *generation).and_then(|spec| spec.schedule());
+                // The lead's clock decides, so with clocks that jump no time is surely owed.
+                if let Some(schedule) = schedule.filter(|_| !held.recalling && !self.setting.do_clocks_jump) {
+                    owed.extend(schedule.next_after(soon).map(|due| (replica, OwedRun { schedule, due })));
+                }
+            }
+        }
+        for copy in reported {
+            if let Some(run) =
+                self.history.ended.get_mut(&copy).filter(|run| run.knowledge == Knowledge::Unreported)
+            {
+                run.knowledge = Knowledge::Reported;
+            }
+        }
+        for (replica, run) in owed {
+            self.history.owed.entry(replica).or_insert(run);
+        }
+    }
+
+    /// Notes that a cluster was lost with a replica. Only the success of a job without a schedule outlives that.
+    pub(super) fn note_lost_runs(&mut self, replica: &ReplicaId, mandate: MandateId) {
+        self.history.owed.remove(replica);
+        for ((id, token), run) in &mut self.history.ended {
+            if id == replica
+                && token.mandate <= mandate
+                && (run.schedule.is_some() || run.exit == Exit::Failure)
+            {
+                run.forget();
+            }
+        }
+    }
+
+    /// Checks that a run that has just started overlaps no other, and repeats none.
+    pub(super) fn check_run_starts(
+        &mut self,
+        node: usize,
+        place: &Place,
+        workload: &Workload,
+    ) -> Result<(), Violation> {
+        let Workload { replica, token, spec } = workload;
+        if spec.schedule().is_some() {
+            self.drawn.count_sight(Sight::ScheduledRunStarted);
+        }
+        let is_stray = self.may_be_given_up(node, replica);
+        for (other_node, other) in self.copies_at(place).filter(|(_, other)| other.workload.token != *token) {
+            // An `autonomous` copy that is cut off keeps running beside its replacement.
+            let may_overlap = is_stray || self.may_be_given_up(other_node, &other.workload.replica);
+            check(!other.runs() || !other.workload.spec.is_job() || may_overlap, Invariant::Overlap, || {
+                format!("{replica} {token} starts beside {} on node {other_node}", other.workload.token)
+            })?;
+        }
+        let reported = self
+            .history
+            .ended
+            .iter()
+            .filter(|(_, run)| run.place == *place && run.knowledge == Knowledge::Reported);
+        let earlier: Vec<(Token, &EndedRun)> = reported.map(|((_, token), run)| (*token, run)).collect();
+        if is_stray && earlier.iter().any(|(other, _)| other > token) {
+            // A node that was given up has obeyed a late order.
+            return Ok(());
+        }
+        let repeated = earlier.iter().find(|(other, run)| {
+            other == token || (spec.schedule().is_none() && run.generation >= spec.generation)
+        });
+        check(repeated.is_none(), Invariant::Once, || {
+            format!("{replica} {token} starts after {repeated:?}")
+        })?;
+        let Some(schedule) = spec.schedule() else { return Ok(()) };
+        let completed = earlier.iter().filter(|(_, run)| run.schedule == Some(schedule)).count();
+        let allowed =
+            self.times_due(replica, schedule) + self.history.runs_ordered.get(&replica.app).unwrap_or(&0);
+        check(completed < allowed, Invariant::Times, || {
+            format!("{replica} {token} starts after {completed} runs, and {allowed} were due or ordered")
+        })
+    }
+
+    /// Counts the scheduled times since an application was created, by any clock that is about right.
+    fn times_due(&self, replica: &ReplicaId, schedule: Schedule) -> usize {
+        let error =
+            DRIFT_MS + if self.setting.do_clocks_jump { CLOCK_ERROR_MAX_MS.unsigned_abs() } else { 0 };
+        let created = self.history.created.get(&replica.app).map_or(0, |created| created.0 - error);
+        let times =
+            std::iter::successors(schedule.next_after(WallTime(created)), |time| schedule.next_after(*time));
+        times.take_while(|time| time.0 <= self.true_wall().0 + error).count()
+    }
+
+    /// Checks that a run is cut off only by a restart, or if its replica, its node or its cluster is taken away.
+    pub(super) fn check_run_stops(&self, node: usize, workload: &Workload) -> Result<(), Violation> {
+        let Workload { replica, token, .. } = workload;
+        let host = &self.nodes[node];
+        let is_excused = self.oracle.is_unwanted(replica, token.mandate)
+            || self.history.runs_ordered.contains_key(&replica.app)
+            || host.drained
+            || self.history.ever_drained.contains(&host.cluster)
+            || self.oracle.preempted.contains(&(replica.clone(), *token))
+            || self.oracle.suspended.contains(replica)
+            || self.may_be_given_up(node, replica);
+        check(is_excused, Invariant::RunsToItsEnd, || format!("{replica} {token} is stopped on node {node}"))
+    }
+}

@@ -1,0 +1,223 @@
+//! The surroundings of the cores: labels, claims, wall clocks and outages. Times are in microseconds, and wall
+//! times in milliseconds.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use codeco_placement::election::elector::ElectorInput;
+use codeco_placement::home::ClusterFacts;
+use codeco_protocol::api::FleetRules;
+use codeco_protocol::carbon::CarbonForecast;
+use codeco_protocol::demands::{HOSTNAME_LABEL, Level, ZONE_LABEL};
+use codeco_protocol::ids::MemberId;
+use codeco_protocol::units::{Bytes, MilliWatts, WallTime};
+
+use crate::engine::invariant::Violation;
+use crate::generator::{Dice, Focus, Generator, Order, Sight, sites};
+use crate::schedules::event::Event;
+use crate::schedules::world::World;
+
+/// Largest error of a wall clock that is about right.
+pub(super) const CLOCK_ERROR_MAX_MS: i64 = 8_000;
+/// The error of a wall clock that was never set: thirty days and five hours behind.
+const UNSET_CLOCK_MS: i64 = -(30 * 24 + 5) * 3_600_000;
+/// Time between two readings of the wall clock that an agent gives to its elector.
+const CLOCK_PERIOD: u64 = 5_000_000;
+/// Time between two rounds of gossip about nodes and homes.
+const GOSSIP_PERIOD: u64 = 500_000;
+
+/// The faults of a schedule. Some promises hold only without faults, and a storm hides their breach.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) enum Weather {
+    /// Nothing fails.
+    Calm,
+    /// Now and then a machine restarts or a cluster is cut off.
+    Outages,
+    /// Every kind of fault occurs.
+    #[default]
+    Storm,
+}
+
+/// The surroundings of one schedule.
+#[derive(Debug)]
+pub(crate) struct Setting {
+    pub(crate) weather: Weather,
+    pub(super) generator: Generator,
+    /// The orders to draw from.
+    pub(super) orders: Vec<Order>,
+    pub(super) apps_created: u32,
+    /// The labels of each cluster, before the rules correct them.
+    pub(super) cluster_labels: Vec<BTreeMap<String, String>>,
+    /// The nodes that have the volume claim.
+    pub(super) claims: BTreeSet<usize>,
+    pub(super) rules: Option<Arc<FleetRules>>,
+    /// The nodes that an operator has forgotten, and that have not come back.
+    pub(super) forgotten: BTreeSet<MemberId>,
+    pub(super) do_clocks_jump: bool,
+    /// The error of each machine's wall clock that has one.
+    pub(super) clock_errors_ms: BTreeMap<usize, i64>,
+    started_at: WallTime,
+    /// The time at which the faults and orders ended.
+    pub(super) ended_at: Option<WallTime>,
+}
+
+impl Default for Setting {
+    fn default() -> Self {
+        Self {
+            weather: Weather::default(),
+            generator: Generator { focus: Focus::Anything, cluster: String::new(), node: String::new() },
+            orders: Vec::new(),
+            apps_created: 0,
+            cluster_labels: Vec::new(),
+            claims: BTreeSet::new(),
+            rules: None,
+            forgotten: BTreeSet::new(),
+            do_clocks_jump: false,
+            clock_errors_ms: BTreeMap::new(),
+            started_at: WallTime(0),
+            ended_at: None,
+        }
+    }
+}
+
+impl World {
+    /// Draws the surroundings, and queues their first events.
+    pub(crate) fn draw_setting(&mut self) {
+        let rng = &mut self.rng;
+        let focus = rng.pick(Focus::ALL);
+        self.setting = Setting {
+            weather: rng.pick(&[Weather::Calm, Weather::Outages, Weather::Storm]),
+            generator: Generator {
+                focus,
+                cluster: self.clusters[0].name.to_string(),
+                node: self.nodes[0].config.name.to_string(),
+            },
+            orders: Order::draw_mix(focus, rng),
+            cluster_labels: (0..self.clusters.len()).map(|index| sites::cluster_labels(index, rng)).collect(),
+            do_clocks_jump: rng.chance(30),
+            started_at: WallTime(sites::EVENING.0 - rng.u64(8_000..24_000)),
+            ..Setting::default()
+        };
+        let claim_percent = rng.pick(&[25, 60, 100]);
+        for (node, host) in self.nodes.iter_mut().enumerate() {
+            let config = &mut host.config;
+            config.labels.push((HOSTNAME_LABEL.to_owned(), config.name.to_string()));
+            config.labels.push((ZONE_LABEL.to_owned(), format!("zone-{}", node % 2)));
+            config.power = Some((MilliWatts(20_000), MilliWatts(rng.u64(50..200) * 1_000)));
+            config.traits.security = rng.chance(80).then_some(Level::High);
+            config.traits.compliance = config.traits.security;
+            config.traits.cost = Some(rng.u64(10..100));
+            host.capacity.memory = Bytes(8 << 30);
+            if rng.chance(claim_percent) {
+                self.setting.claims.insert(node);
+            }
+        }
+        if self.rng.chance(35) {
+            self.start_peer();
+        }
+        if self.setting.weather != Weather::Storm {
+            self.network.end_faults();
+        }
+        if self.setting.weather != Weather::Calm {
+            self.after(5_000_000, Event::Outage);
+        }
+        if self.setting.do_clocks_jump {
+            self.after(3_000_000, Event::ClockJumps);
+        }
+        self.after(GOSSIP_PERIOD, Event::Gossip);
+    }
+
+    /// Returns the time that a right wall clock shows.
+    pub(super) fn true_wall(&self) -> WallTime {
+        WallTime(self.setting.started_at.0 + self.now / 1_000)
+    }
+
+    /// Returns the time that a machine's wall clock shows.
+    pub(super) fn wall_of(&self, machine: usize) -> WallTime {
+        let error = self.setting.clock_errors_ms.get(&machine).copied().unwrap_or(0);
+        WallTime(self.true_wall().0.saturating_add_signed(error))
+    }
+
+    /// Gives an elector that is about to start the time of its machine's boot, as its agent would.
+    pub(crate) fn set_boot_time(&mut self, node: usize) {
+        self.electors[node].config.lead.booted =
+            WallTime(self.wall_of(node).0 - self.read_clock(node).0 / 1_000);
+    }
+
+    /// Gives an elector that has just started the fleet's rules.
+    pub(crate) fn tell_rules(&mut self, node: usize) -> Result<(), Violation> {
+        self.feed_elector(node, ElectorInput::Rules(self.setting.rules.clone()))
+    }
+
+    /// Adds the labels and the carbon intensity to the summaries of clusters.
+    pub(crate) fn describe_clusters(&self, list: &mut [ClusterFacts]) {
+        for facts in list {
+            let Some(cluster) = self.clusters.iter().position(|host| host.name == facts.name) else {
+                continue;
+            };
+            facts.labels = self.setting.cluster_labels[cluster].clone();
+            if let Some(rules) = &self.setting.rules {
+                rules.correct_labels(&facts.name, &mut facts.labels);
+            }
+            facts.carbon = Some(Arc::new(CarbonForecast::constant([600, 300, 50][cluster % 3])));
+        }
+    }
+
+    /// Tells the cores what gossip and their own machines would, and notes what the homes know.
+    pub(crate) fn gossip(&mut self) -> Result<(), Violation> {
+        self.after(GOSSIP_PERIOD, Event::Gossip);
+        if self.now.is_multiple_of(CLOCK_PERIOD) {
+            for node in 0..self.nodes.len() {
+                self.feed_elector(node, ElectorInput::Clock(self.wall_of(node)))?;
+            }
+        }
+        self.inform_homes()?;
+        self.note_reported_runs();
+        self.note_data_nodes();
+        Ok(())
+    }
+
+    /// Sets the wall clocks of a random cluster, or that of the homes.
+    pub(crate) fn jump_clocks(&mut self) {
+        if !self.faults_active {
+            return;
+        }
+        let delay = self.rng.u64(1_000_000..6_000_000);
+        self.after(delay, Event::ClockJumps);
+        self.drawn.count_sight(Sight::ClockJumped);
+        let small = self.rng.i64(-CLOCK_ERROR_MAX_MS..=CLOCK_ERROR_MAX_MS);
+        let cluster = self.rng.usize(..=self.clusters.len());
+        let mut machines = self.nodes_of(cluster);
+        let mut error = self.rng.pick(&[0, small, UNSET_CLOCK_MS]);
+        if machines.is_empty() {
+            machines.push(self.home_machine());
+            error = small;
+        }
+        self.log.line(self.now, format_args!("the clocks of machines {machines:?} are off by {error} ms"));
+        self.setting.clock_errors_ms.extend(machines.into_iter().map(|machine| (machine, error)));
+    }
+
+    /// Restarts a machine or a process, or cuts a cluster off from the homes.
+    pub(crate) fn cause_outage(&mut self) -> Result<(), Violation> {
+        if !self.faults_active {
+            return Ok(());
+        }
+        let delay = self.rng.u64(2_000_000..9_000_000);
+        self.after(delay, Event::Outage);
+        let node = self.rng.usize(..self.nodes.len());
+        match self.rng.u8(..8) {
+            0..=2 => self.reboot(node),
+            3 => self.crash_agent(node),
+            4 => self.crash_home(),
+            _ => {
+                let span = self.rng.u64(3_000_000..25_000_000);
+                let cluster = self.nodes[node].cluster;
+                self.log.line(self.now, format_args!("cluster {cluster} is cut off for {span} µs"));
+                for node in self.nodes_of(cluster) {
+                    self.cut_both_ways(node, self.home_machine(), span);
+                }
+                Ok(())
+            }
+        }
+    }
+}
