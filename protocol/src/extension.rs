@@ -36,6 +36,8 @@ pub mod numbers {
 
     registry! {
         // 1 to 999: facts and control messages.
+        /// A field of an offer and of its answer: [`crate::messages::Rollback`].
+        ROLLBACK = 30;
 
         // 1000 to 1999: specifications and journal records.
 

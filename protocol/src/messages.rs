@@ -6,6 +6,7 @@
 mod extended;
 mod filter_reasons;
 mod refusals;
+mod rollback;
 mod routing;
 
 use bincode::{Decode, Encode};
@@ -26,6 +27,7 @@ use crate::workload::{ChannelSpec, WorkloadSpec};
 pub use extended::Extended;
 pub use filter_reasons::{FilterReason, Shortage, watts};
 pub use refusals::{Refusal, Rejection};
+pub use rollback::Rollback;
 pub use routing::Addressee;
 
 /// Maximum number of messages in one batch.

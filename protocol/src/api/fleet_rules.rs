@@ -343,7 +343,9 @@ impl FleetRules {
         self.of_cluster(cluster).is_some_and(|rule| rule.accept_homes.matches(home.as_str()))
     }
 
-    fn sets_label(&self, key: &str) -> bool {
+    /// Returns `true` if the rules set this label for any cluster, so that no cluster can declare it itself.
+    #[must_use]
+    pub fn sets_label(&self, key: &str) -> bool {
         self.clusters.iter().any(|rule| rule.labels.contains_key(key))
     }
 

@@ -96,7 +96,7 @@ fn elector(
 /// - An offer is granted only as far as is possible at that moment, and a timeout may allow more.
 /// - A lead without its lease ignores messages, but may regain the lease by removing a voter.
 pub(crate) fn clone_before_step(core: &Elector, now: BootTime, input: &ElectorInput) -> Option<Elector> {
-    let is_offer = matches!(input, ElectorInput::Message { message: ControlMessage::Offer { .. }, .. });
+    let is_offer = matches!(input, ElectorInput::Message { message, .. } if matches!(message.plain(), ControlMessage::Offer { .. }));
     (is_offer || (core.elected_lead().is_some() && !core.is_leading(now))).then(|| core.clone())
 }
 

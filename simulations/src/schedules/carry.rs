@@ -270,7 +270,7 @@ impl World {
                     };
                     // The answer may be about a mandate that has been handed back since. It was true when the
                     // lead produced it.
-                    if let ControlMessage::Accepted { replica, mandate, .. } = &message
+                    if let ControlMessage::Accepted { replica, mandate, .. } = message.plain()
                         && has_mandate(replica)
                     {
                         self.clusters[cluster].accepted_mandates.insert((replica.clone(), *mandate));
@@ -401,7 +401,7 @@ impl World {
                     self.home.disk.push(record);
                 }
                 HomeOutput::Send { to, message } => {
-                    if let ControlMessage::Offer { replica, mandate, term, .. } = &message {
+                    if let ControlMessage::Offer { replica, mandate, term, .. } = message.plain() {
                         let highest_term =
                             self.home.offered.entry((replica.clone(), *mandate)).or_insert(*term);
                         *highest_term = (*highest_term).max(*term);

@@ -2,10 +2,11 @@
 
 use codeco_protocol::checkpoint::Checkpoint;
 use codeco_protocol::election::{ElectionMessage, Position};
+use codeco_protocol::extension::Extensions;
 use codeco_protocol::ids::MemberId;
 use codeco_protocol::messages::{
     BackupAnswer, BidLine, ClosedReason, ControlBatch, ControlMessage, Demand, DrainOutlook, FilterReason,
-    HeldBrief, HeldPhase, HeldReplica, Refusal, ReplacePolicy, ReportOrder, RunPhase, Shortage,
+    HeldBrief, HeldPhase, HeldReplica, Refusal, ReplacePolicy, ReportOrder, Rollback, RunPhase, Shortage,
 };
 use codeco_protocol::token::MandateId;
 use codeco_protocol::units::{BitsPerSecond, Micros, MilliWatts};
@@ -152,6 +153,10 @@ pub(crate) fn control() -> Vec<ControlMessage> {
         M::Extension(unknown_extension()),
         M::RequestBackup { app: APP }.with_fields(unknown_extensions()),
     ];
+    let takes_a_rollback = |message: &&M| matches!(message, M::Offer { .. } | M::Accepted { .. });
+    let rollback = Extensions::of(&Rollback { restored: 1, newest: 3 });
+    let plain: Vec<M> = messages.iter().filter(takes_a_rollback).cloned().collect();
+    messages.extend(plain.into_iter().map(|message| message.with_fields(rollback.clone())));
     messages.extend(election().into_iter().map(M::Election));
     messages
 }

@@ -95,7 +95,7 @@ impl World {
         for output in others {
             match output {
                 HomeOutput::Send { to, message } => {
-                    if let ControlMessage::Offer { replica, mandate, term, .. } = &message {
+                    if let ControlMessage::Offer { replica, mandate, term, .. } = message.plain() {
                         // Remember the highest term to which each mandate was offered.
                         let offered = &mut self.machines[host].offered;
                         let highest_term = offered.entry((replica.clone(), *mandate)).or_insert(*term);

@@ -202,7 +202,7 @@ impl World {
         self.check_known(host, message)?;
         let cluster = self.machines[host].cluster().unwrap_or(0);
         // Collect the copies that the message orders to stop. An `Accepted` stops none and is only recorded.
-        let orders: Vec<(ReplicaId, Token)> = match message {
+        let orders: Vec<(ReplicaId, Token)> = match message.plain() {
             ControlMessage::Close { replica, token, .. } => vec![(replica.clone(), *token)],
             ControlMessage::LeaseGrant { revoke, .. } if revoke.is_empty() => return Ok(()),
             ControlMessage::LeaseGrant { revoke, .. } => revoke.clone(),
