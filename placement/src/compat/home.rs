@@ -6,13 +6,19 @@ use bincode::error::{DecodeError, EncodeError};
 use bincode::{Decode, Encode};
 use codeco_protocol::api::CodecoApp;
 use codeco_protocol::compat::workload::may_confuse_variables;
+use codeco_protocol::ids::{AppUid, ReplicaId, ServiceName};
 use codeco_protocol::token::MandateId;
 
-use crate::home::{AppSpec, HomeRecord, Pick};
+use crate::home::{AppSpec, HomeRecord, Mark, Pick};
 
 /// A mandate id that is never assigned. A `Rolling` record with it stands for `Finished`, because keepers of
 /// 0.1.0 refuse a backup with a kind of record that they do not know.
 const FINISHED: MandateId = MandateId(0);
+/// A `Rolling` record with a mandate id from here on stands for `Marked`. Releases assign no such id, and
+/// skip the record. For [`Mark::Restored`], the id's excess over this one is the first generation.
+const MARKS: u64 = 1 << 63;
+const DESELECTED: MandateId = MandateId(u64::MAX);
+const UNDATED: MandateId = MandateId(u64::MAX - 1);
 
 plain_layout!(HomeRecord {
     0 => Applied { app, epoch, generation, spec, created },
@@ -47,6 +53,9 @@ plain_layout!(HomeRecord {
 
 impl Encode for HomeRecord {
     fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
+        if let Self::Marked { app, mark } = self {
+            return mark_as_rolling(*app, mark)?.encode_plain(encoder);
+        }
         let Self::Finished { replica, generation } = self else { return self.encode_plain(encoder) };
         let pick = Some(Pick { generation: *generation, stop_first: false });
         Self::Rolling { replica: replica.clone(), mandate: FINISHED, pick }.encode_plain(encoder)
@@ -59,12 +68,39 @@ impl<Context> Decode<Context> for HomeRecord {
             Self::Rolling { replica, mandate: FINISHED, pick: Some(pick) } => {
                 Self::Finished { replica, generation: pick.generation }
             }
+            Self::Rolling { replica, mandate, pick: Some(pick) } if mandate.0 >= MARKS => {
+                Self::Marked { app: replica.app, mark: mark_from_rolling(replica, mandate, pick.generation) }
+            }
             other => other,
         })
     }
 }
 
 bincode::impl_borrow_decode!(HomeRecord);
+
+fn mark_as_rolling(app: AppUid, mark: &Mark) -> Result<HomeRecord, EncodeError> {
+    let (service, index, mandate, generation) = match mark {
+        Mark::Undated => {
+            let any = ServiceName::new("any").map_err(|error| EncodeError::OtherString(error.to_string()))?;
+            (any, 0, UNDATED, 0)
+        }
+        Mark::Deselected { service, index, generation } => (service.clone(), *index, DESELECTED, *generation),
+        Mark::Restored { service, generations } => {
+            (service.clone(), 0, MandateId(MARKS | generations.start()), *generations.end())
+        }
+    };
+    let pick = Some(Pick { generation, stop_first: false });
+    Ok(HomeRecord::Rolling { replica: ReplicaId { app, service, index }, mandate, pick })
+}
+
+fn mark_from_rolling(replica: ReplicaId, mandate: MandateId, generation: u64) -> Mark {
+    let ReplicaId { service, index, .. } = replica;
+    match mandate {
+        UNDATED => Mark::Undated,
+        DESELECTED => Mark::Deselected { service, index, generation },
+        MandateId(id) => Mark::Restored { service, generations: id - MARKS..=generation },
+    }
+}
 
 impl<Context> Decode<Context> for AppSpec {
     fn decode<D: Decoder<Context = Context>>(decoder: &mut D) -> Result<Self, DecodeError> {

@@ -8,7 +8,7 @@ use codeco_protocol::ids::{AppUid, MemberId, ReplicaId, ServiceName};
 use codeco_protocol::token::{Attempt, Epoch, MandateId, Term, Token};
 use codeco_protocol::units::{Micros, WallTime};
 
-use crate::home::{AppSpec, HomeRecord};
+use crate::home::{AppSpec, HomeRecord, Mark};
 use crate::lead::{Hold, LeadRecord};
 use crate::spec::app_spec;
 
@@ -64,6 +64,21 @@ fn newer_records_of_a_lead_are_stored_as_records_about_pseudo_nodes() {
 fn finished_job_is_stored_as_a_rollout_of_mandate_zero() {
     let finished = HomeRecord::Finished { replica: replica(), generation: 6 };
     assert_stored_as(&finished, &(ROLLING, replica(), MandateId(0), Some((6_u64, false))));
+}
+
+#[test]
+fn marks_are_stored_as_rollouts_of_mandates_that_no_release_gives() {
+    let ReplicaId { app, service, index } = replica();
+    let first = ReplicaId { index: 0, ..replica() };
+    let any = ReplicaId { service: ServiceName::new("any").unwrap(), ..first.clone() };
+    for (mark, replica, mandate, generation) in [
+        (Mark::Undated, any, u64::MAX - 1, 0_u64),
+        (Mark::Deselected { service: service.clone(), index, generation: 6 }, replica(), u64::MAX, 6),
+        (Mark::Restored { service, generations: 3..=5 }, first, (1 << 63) + 3, 5),
+    ] {
+        let released = (ROLLING, replica, MandateId(mandate), Some((generation, false)));
+        assert_stored_as(&HomeRecord::Marked { app, mark }, &released);
+    }
 }
 
 /// Returns an application whose container has the variable `CODECO_EACH=node`.

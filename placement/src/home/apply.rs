@@ -104,6 +104,7 @@ impl Home {
             }
             let epoch = self.first_epoch(wall);
             self.record(HomeRecord::Applied { app: uid, epoch, generation: 1, spec, created: wall }, out);
+            self.mark_if_undated(uid, out);
             if let Some(app) = self.apps.get_mut(&uid) {
                 app.new_until = now + super::name_conflicts::NEW_FOR;
             }
@@ -196,12 +197,13 @@ impl Home {
     pub(super) fn is_unwanted(
         &self,
         app: &App,
-        (service, index): &(ServiceName, u32),
+        key @ (service, index): &(ServiceName, u32),
         replica: &HomeReplica,
         held: &HomeMandate,
     ) -> bool {
         !app.wants(service, *index)
             || replica.pin.as_ref().is_some_and(|pin| pin.excludes(held))
+            || self.is_move_abandoned(app, key, held)
             // A finished job can leave a drained cluster without finding another one.
             || (self.drained.contains(&held.cluster) && app.has_finished(service, *index))
     }
@@ -319,7 +321,10 @@ pub(super) fn assign_generations(app: &App, spec: &mut AppSpec, generation: u64)
                 || receivers(&spec.context.channels, &service.name)
                     != receivers(&app.spec.context.channels, &service.name)
                 || opens_a_port(service, &app.spec.context.channels, &spec.context.channels);
-            if service.spec != before.spec || has_new_selectors(service) || leader_moves || channels_changed {
+            // The regions of a service with `each` select its places, and only a rollout takes places away.
+            let has_new_places = service.spec.each().is_some() && service.regions != before.regions;
+            let may_move = has_new_selectors(service) || leader_moves || has_new_places;
+            if service.spec != before.spec || may_move || channels_changed {
                 service.spec.generation = generation;
             }
         }

@@ -302,6 +302,7 @@ impl Home {
         let reasons =
             if chosen.is_none() { filter_reasons(&ranking, &demand.replica, bidding) } else { Vec::new() };
         let retry_max = self.stretched(RETRY_MAX);
+        let starts_successor_first = self.may_start_successor_first(app, key);
         let decision = self.decision(app, &demand.replica, ranking, chosen.clone());
         // A round that asked every cluster ends the roll call, unless it has a veto: a cluster was silent or
         // reported a conflict.
@@ -334,15 +335,18 @@ impl Home {
         entry.reported_waiting = None;
         entry.retry_delay = Micros(0);
         out.push(HomeOutput::Decided(Box::new(decision)));
-        if let Some(mandate) = current_mandate {
-            // Another cluster would take the replica: recall the mandate, and reassign it once it is
-            // returned.
-            entry.next_try = now;
-            self.record(HomeRecord::Recalling { replica: demand.replica, mandate }, out);
-            return;
-        }
         // Mandate ids start at 1.
         let mandate = MandateId(entry.next_mandate.max(1));
+        if let Some(old) = current_mandate {
+            entry.next_try = now;
+            let replica = demand.replica.clone();
+            if !starts_successor_first {
+                // Another cluster would take the replica: recall the mandate, and reassign it once it is
+                // returned.
+                return self.record(HomeRecord::Recalling { replica, mandate: old }, out);
+            }
+            self.record(HomeRecord::Lost { replica, mandate: old, recalled: false }, out);
+        }
         self.record(HomeRecord::Mandated { replica: demand.replica, mandate, cluster }, out);
     }
 

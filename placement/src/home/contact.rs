@@ -270,6 +270,7 @@ impl Home {
         let is_replacement_silent = contact.is_some_and(|(contact, limit)| now >= contact.silent_at(limit));
         let original_stays = match policy {
             _ if is_replacement_silent => true,
+            _ if self.drained.contains(&original.cluster) => false,
             OnReconnect::KeepOriginal => true,
             OnReconnect::KeepNewest => false,
             // An original that was placed again during the partition (its token changed) has lost its head

@@ -5,8 +5,9 @@
 //! the stop grace period are the mandate's *bounds*. A *generation* is the version number of a specification.
 
 use codeco_protocol::checkpoint::Checkpoint;
+use codeco_protocol::extension::Extensions;
 use codeco_protocol::ids::{AppUid, ClusterName, NodeName, ReplicaId};
-use codeco_protocol::messages::{ControlMessage, DrainOutlook, Refusal, RunPhase};
+use codeco_protocol::messages::{ControlMessage, DrainOutlook, Refusal, Rollback, RunPhase};
 use codeco_protocol::token::{MandateId, Term, Token};
 use codeco_protocol::units::{BitsPerSecond, BootTime, Micros};
 
@@ -32,6 +33,8 @@ pub(super) struct AcceptedReport {
     pub(super) order: (Term, u64),
     // Bandwidth granted to the copy on the cluster's connection to other clusters.
     pub(super) uplink: BitsPerSecond,
+    /// The rollback that the lead has followed.
+    pub(super) rollback: Option<Rollback>,
 }
 
 impl Home {
@@ -163,13 +166,19 @@ impl Home {
         let is_lost = app
             .replica(&replica.service, replica.index)
             .is_some_and(|r| r.lost.iter().any(|l| l.id == mandate));
+        let key = (replica.service.clone(), replica.index);
+        let current = app.replicas.get(&key).and_then(|entry| entry.mandate.as_ref()).filter(|_| !is_lost);
+        if current.is_some_and(|held| self.is_move_abandoned(app, &key, held)) {
+            return;
+        }
+        let rollback = current.and_then(|held| app.unconfirmed_rollback(service, held));
         // Only the current mandate's copy may be replaced; the offer for a lost mandate just asks for its
         // state.
         // `replace` is the lead's permission to replace the copy in a rollout, and `replaces` is that copy's
         // token.
         let (replace, replaces) = if is_lost { Default::default() } else { self.replace_permission(replica) };
         let mut spec = service.spec.clone();
-        spec.generation = app.offered_generation(service, replica);
+        spec.generation = self.offered_generation(app, service, replica);
         // The node that the replica is pinned to, if any.
         let node =
             app.replica(&replica.service, replica.index).and_then(|entry| entry.pin.as_ref()?.target().1);
@@ -194,7 +203,7 @@ impl Home {
             context: app.spec.context.clone(),
             replace,
             replaces,
-            rules: self.rules_for(app, &(replica.service.clone(), replica.index), service, facts),
+            rules: self.rules_for(app, &key, service, facts),
         };
         let (limit, grace) = (service.spec.lost_after, service.spec.stop_grace);
         let current_bounds = (held_limit, held_grace);
@@ -217,6 +226,7 @@ impl Home {
         }
         #[cfg(debug_assertions)]
         self.check_offer(&message);
+        let message = message.with_fields(rollback.as_ref().map_or(Extensions::NONE, Extensions::of));
         out.push(HomeOutput::Send { to: lead, message });
     }
 
@@ -236,9 +246,12 @@ impl Home {
         cluster: &ClusterName,
         mandate: MandateId,
         replica: &ReplicaId,
-        report: AcceptedReport,
+        mut report: AcceptedReport,
         out: &mut Vec<HomeOutput>,
     ) {
+        if let Some(newest) = self.forgotten_rollback(replica, report.rollback) {
+            report.accepted.0 = newest;
+        }
         let (next_poll, stretch) = (self.next_poll(now, replica), self.poll_interval().0 / ASK_AGAIN.0);
         let Some(held) = self.mandate_mut(replica, mandate) else { return };
         // Ignore a report from another cluster, or one that a later report has overtaken.
@@ -264,9 +277,9 @@ impl Home {
             let note = |node: &NodeName| HomeNote::Accepted(replica.clone(), cluster.clone(), node.clone());
             out.extend(held.node().map(note).map(HomeOutput::Note));
         }
-        // Reset the bounds only if no later lead was sent an offer: that lead might still use an earlier
-        // specification.
+        // A later lead that was sent an offer might still use an earlier specification.
         if held.offers.offered_to <= Some(report.order.0) {
+            held.confirmed_rollback = report.rollback.or(held.confirmed_rollback);
             self.reset_bounds(replica, mandate, generation, out);
         }
         if report.run == RunPhase::Finished {
@@ -283,9 +296,13 @@ impl Home {
         generation: u64,
         out: &mut Vec<HomeOutput>,
     ) {
-        let services = self.apps.get(&replica.app).map_or(&[][..], |app| app.spec.services.as_slice());
-        let Some(service) = services.iter().find(|s| s.name == replica.service) else { return };
-        if !self.apps.get(&replica.app).is_some_and(|app| app.is_up_to_date(service, generation)) {
+        let Some(app) = self.apps.get(&replica.app) else { return };
+        let Some(service) = app.service(&replica.service) else { return };
+        let Some(entry) = app.replica(&replica.service, replica.index) else { return };
+        let mut mandates = entry.mandate.iter().chain(&entry.lost);
+        let is_unconfirmed =
+            mandates.any(|held| held.id == mandate && app.unconfirmed_rollback(service, held).is_some());
+        if is_unconfirmed || !app.is_up_to_date(service, generation) {
             return;
         }
         let (limit, grace) = (service.spec.lost_after, service.spec.stop_grace);

@@ -19,6 +19,7 @@ mod bidding;
 mod brake;
 mod constraints;
 mod contact;
+mod deselection;
 mod fleet_rules;
 mod history;
 mod index;
@@ -28,15 +29,19 @@ mod invariants;
 mod jobs;
 mod keepers;
 mod mandates;
+mod marks;
+mod moving_out;
 mod name_conflicts;
 mod pacing;
 mod passes;
 mod peers;
 mod pins;
 mod plan;
+mod progress;
 mod record;
 mod rest;
 mod roll_call;
+mod rollback;
 mod rollout;
 mod sampling;
 mod shifting;
@@ -57,7 +62,7 @@ use codeco_protocol::demands::ClusterTraits;
 use codeco_protocol::ids::{
     AppName, AppUid, ClusterName, MemberId, Namespace, NodeName, ReplicaId, ServiceName,
 };
-use codeco_protocol::messages::{ControlMessage, DrainOutlook, Refusal, RunPhase};
+use codeco_protocol::messages::{ControlMessage, DrainOutlook, Refusal, Rollback, RunPhase};
 use codeco_protocol::resources::Resources;
 use codeco_protocol::token::{Epoch, MandateId, Term, Token};
 use codeco_protocol::units::{BootTime, Micros, WallTime};
@@ -77,12 +82,14 @@ pub use backups::{AppBackup, AppRecords, KEEPERS, ReportedCopy};
 pub use constraints::UplinkShare;
 pub use index::ChangeMark;
 pub use inquiry::INQUIRY_MAX;
-pub use name_conflicts::Claim;
+pub use marks::Mark;
+pub use name_conflicts::{Claim, ClockState};
 pub use peers::{AppsVersion, PeerChanges, PeerOverview};
 pub use pins::{Pin, ReportedNode};
 pub use plan::{PLANS_MAX, Plan, PlanAction, PlanEntry};
+pub use progress::{Progress, RolloutWait};
 pub use record::HomeRecord;
-pub use rollout::{Pick, Progress};
+pub use rollout::Pick;
 pub use take_over::TakeOverError;
 pub use waves::WaveNote;
 
@@ -290,6 +297,8 @@ pub struct HomeMandate {
     pub token_before_loss: Option<Token>,
     /// Term and sequence number of the lead's latest report.
     report_order: Option<(Term, u64)>,
+    /// The latest rollback that the lead has confirmed.
+    confirmed_rollback: Option<Rollback>,
     /// The replica's reserved bandwidth on the cluster's connection to other clusters.
     pub uplink: UplinkShare,
     /// The state of moves to cleaner electricity.
@@ -317,6 +326,7 @@ impl HomeMandate {
             token_before_loss: None,
             shift: shifting::Shift::default(),
             report_order: None,
+            confirmed_rollback: None,
             uplink: UplinkShare::default(),
             next_send: BootTime(0),
             ask_again: BootTime(0),
@@ -340,6 +350,7 @@ pub struct HomeReplica {
     pub lost: Vec<HomeMandate>,
     /// The node or cluster that the replica is pinned to, if its service runs one replica on each.
     pub pin: Option<Pin>,
+    absence: Option<pins::Absence>,
     /// The last generation under which the replica finished.
     finished: Option<u64>,
     /// The reason why the replica is not placed.
@@ -429,7 +440,10 @@ pub struct App {
     /// The application counts as newly created until this time.
     new_until: BootTime,
     /// Rollouts that are waiting for a new copy, by service.
-    stalls: BTreeMap<ServiceName, rollout::Stall>,
+    stalls: BTreeMap<ServiceName, progress::Stall>,
+    restored: BTreeMap<ServiceName, rollback::Restored>,
+    /// True if the application was created while its home did not know the time.
+    is_undated: bool,
     waves: waves::Waves,
     extensions: JournalledExtensions,
 }
@@ -477,6 +491,7 @@ pub struct Home {
     extensions: JournalledExtensions,
     nodes: pins::Nodes,
     wall: waves::WallClock,
+    clock_state: ClockState,
     /// Time of the next search for copies that should move to cleaner electricity.
     next_shift: BootTime,
     fleet_rules: Option<std::sync::Arc<codeco_protocol::api::FleetRules>>,
@@ -519,6 +534,7 @@ impl Home {
             history: history::History::default(),
             nodes: pins::Nodes::new(),
             wall: waves::WallClock::default(),
+            clock_state: ClockState::Known,
             next_shift: BootTime(0),
             fleet_rules: None,
             next_inquiry: BootTime(0),
@@ -583,6 +599,7 @@ impl Home {
         if let Some(contact) = self.contacts.get_mut(cluster) {
             contact.on_message(now);
         }
+        let (message, fields) = message.into_parts();
         // Each message counts only if its sender is the lead of the term that it names.
         match message {
             M::Bid { request, term, lines, .. } if term.owner == from => {
@@ -596,7 +613,10 @@ impl Home {
                     out,
                 );
                 let accepted = (generation, node, token);
-                let report = AcceptedReport { accepted, run, leaving, order: (term, number), uplink };
+                // A confirmation that cannot be read is none, so the home keeps asking for it.
+                let rollback = fields.get().unwrap_or_default();
+                let report =
+                    AcceptedReport { accepted, run, leaving, order: (term, number), uplink, rollback };
                 self.handle_accepted(now, cluster, mandate, &replica, report, out);
             }
             M::Declined { term, mandate, replica, reason, .. } if term.owner == from => {

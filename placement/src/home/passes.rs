@@ -54,7 +54,7 @@ impl Home {
     /// Returns the application whose state a message may change without a record.
     fn app_named_by(&self, message: &ControlMessage) -> Option<AppUid> {
         use ControlMessage as M;
-        match message {
+        match message.plain() {
             M::Accepted { replica, .. }
             | M::Declined { replica, .. }
             | M::Returned { replica, .. }

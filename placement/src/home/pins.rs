@@ -1,9 +1,13 @@
-//! Services with one replica per matching node or cluster. The home *pins* a replica to each such *target*:
+//! Services with one replica per matching node or cluster. The home *pins* a replica to each such *place*:
 //! the replica runs there or nowhere.
 //!
-//! A target gets its replica once it is reachable and able to run it. It loses the replica only through an
-//! explicit change: different labels, a drain, `node forget` or `cluster lost`. A target that is silent, or
-//! not seen since a restart, keeps it.
+//! A place gets its replica once it is reachable and able to run it. It loses the replica only through an
+//! explicit change: a drain, `node forget`, `cluster lost`, a new name, or labels that no longer match
+//! (`deselection.rs`). A place that is silent, or not seen since a restart, keeps it.
+//!
+//! Mandates, their count, checkpoints and finished jobs all belong to a replica's index. So a place keeps its
+//! index when it loses the replica: its pin becomes *idle*. If it returns, its next copy waits for the end of
+//! the last one and gets a higher token.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,10 +18,19 @@ use codeco_protocol::ids::{AppUid, ClusterName, MemberId, NodeName, ReplicaId, S
 use codeco_protocol::messages::{Demand, NodeFacts};
 
 use super::{App, ClusterFacts, Home, HomeMandate, HomeOutput, HomeRecord, HomeReplica, ServiceSpec};
-use crate::lead::{has_labels, is_eligible_for_demand};
+use crate::lead::is_eligible_for_demand;
+use crate::rules::Rule;
 
 /// Maximum number of pins per service.
 const PINS_MAX: usize = 10_000;
+/// Number of idle pins per service above which new places take the indices of places that are gone. An
+/// autoscaler may name each node differently, and backups hold every idle pin.
+const IDLE_PINS_MAX: usize = 256;
+
+/// A cluster, and one of its nodes unless the whole cluster is meant.
+type Place<'a> = (&'a ClusterName, Option<&'a NodeName>);
+/// The pins to set or remove, by replica.
+type PinChanges = BTreeMap<(ServiceName, u32), Option<Pin>>;
 
 /// The cluster or node that a replica is pinned to.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Encode, Decode)]
@@ -26,6 +39,19 @@ pub struct Pin {
     pub cluster: ClusterName,
     /// The node's name, and the last member with that name; `None` for a pin to a cluster.
     pub node: Option<(NodeName, MemberId)>,
+}
+
+/// The state of a place that has lost its replica, until it gets the next mandate.
+#[derive(Debug, Clone, PartialEq)]
+pub(super) enum Absence {
+    /// The place has no replica.
+    Idle {
+        pin: Pin,
+        /// The generation whose rollout took the replica, if one did.
+        deselected_by: Option<u64>,
+    },
+    /// The place has its pin again. Like a new place, it waits for its wave.
+    Returning,
 }
 
 /// A node as described by its own published facts.
@@ -43,7 +69,7 @@ pub struct ReportedNode {
 pub(super) type Nodes = BTreeMap<(ClusterName, NodeName), ReportedNode>;
 
 impl Pin {
-    pub(super) fn target(&self) -> (&ClusterName, Option<&NodeName>) {
+    pub(super) fn target(&self) -> Place<'_> {
         (&self.cluster, self.node.as_ref().map(|(name, _)| name))
     }
 
@@ -55,9 +81,46 @@ impl Pin {
     }
 }
 
+impl HomeReplica {
+    fn idle_pin(&self) -> Option<&Pin> {
+        match &self.absence {
+            Some(Absence::Idle { pin, .. }) => Some(pin),
+            Some(Absence::Returning) | None => None,
+        }
+    }
+
+    /// Returns the pin of the place that owns this index, whether or not it is idle.
+    pub(super) fn place(&self) -> Option<&Pin> {
+        self.pin.as_ref().or_else(|| self.idle_pin())
+    }
+
+    fn pin_to(&mut self, pin: Pin) {
+        if self.place().map(Pin::target) != Some(pin.target()) {
+            self.absence = None;
+            if self.mandate.is_none() {
+                // The index gets another place, so drop what is left from the previous one.
+                self.finished = None;
+                self.checkpoint = None;
+                self.waiting = None;
+            }
+        } else if self.pin.is_none() {
+            let needs_new_copy = self.mandate.as_ref().is_none_or(|held| held.recalling);
+            self.absence = needs_new_copy.then_some(Absence::Returning);
+        }
+        self.pin = Some(pin);
+    }
+
+    fn unpin(&mut self) {
+        if let Some(pin) = self.pin.take().filter(|_| Rule::PlaceKeepsItsIndex.is_enabled()) {
+            self.absence = Some(Absence::Idle { pin, deselected_by: None });
+            self.waiting = None;
+        }
+    }
+}
+
 impl App {
     /// Returns the entries of a service, by index.
-    fn entries(&self, service: &ServiceName) -> impl Iterator<Item = (u32, &HomeReplica)> {
+    pub(super) fn entries(&self, service: &ServiceName) -> impl Iterator<Item = (u32, &HomeReplica)> {
         let all = self.replicas.range((service.clone(), 0)..=(service.clone(), u32::MAX));
         all.map(|((_, index), entry)| (*index, &**entry))
     }
@@ -90,11 +153,10 @@ impl App {
 
     pub(super) fn set_pin(&mut self, key: (ServiceName, u32), pin: Option<Pin>) {
         let entry = self.replicas.entry(key).or_default();
-        if entry.pin.as_ref().map(Pin::target) != pin.as_ref().map(Pin::target) && entry.mandate.is_none() {
-            // The index gets another target, so drop what is left from the previous one.
-            (entry.finished, entry.checkpoint, entry.waiting) = (None, None, None);
+        match pin {
+            Some(pin) => entry.pin_to(pin),
+            None => entry.unpin(),
         }
-        entry.pin = pin;
     }
 }
 
@@ -126,12 +188,17 @@ impl Home {
         records.into_iter().for_each(|record| self.record(record, out));
     }
 
-    /// Returns the pins to set or remove, by replica.
-    pub(super) fn pin_changes(&self, app: &App) -> BTreeMap<(ServiceName, u32), Option<Pin>> {
-        let mut changes = BTreeMap::new();
-        let mut pinned: BTreeMap<&ServiceName, BTreeSet<_>> = BTreeMap::new();
-        for (key, pin) in app.replicas.iter().filter_map(|(key, entry)| Some((key, entry.pin.as_ref()?))) {
-            let updated = app.service(&key.0).and_then(|service| self.updated_pin(service, pin));
+    /// Returns the pins to set or remove.
+    pub(super) fn pin_changes(&self, app: &App) -> PinChanges {
+        let has_node_pins = app.spec.services.iter().any(|service| service.spec.each() == Some(Each::Node));
+        let alive: BTreeSet<MemberId> =
+            if has_node_pins { self.nodes.values().map(|node| node.id).collect() } else { BTreeSet::new() };
+        let mut changes = PinChanges::new();
+        let mut pinned: BTreeMap<&ServiceName, BTreeSet<Place<'_>>> = BTreeMap::new();
+        for (key, entry) in &app.replicas {
+            let Some(pin) = &entry.pin else { continue };
+            let service = app.service(&key.0).filter(|service| !self.must_unpin_at_once(app, service, entry));
+            let updated = service.and_then(|service| self.updated_pin(service, pin, &alive));
             if updated.is_some() {
                 pinned.entry(&key.0).or_default().insert(pin.target());
             }
@@ -144,39 +211,53 @@ impl Home {
             let covered = pinned.remove(&service.name).unwrap_or_default();
             let mut new_pins = self.unpinned_targets(app, service, each, &covered);
             new_pins.truncate(PINS_MAX.saturating_sub(covered.len()));
-            assign_indices(app, &service.name, new_pins, &mut changes);
+            if !new_pins.is_empty() {
+                self.assign_indices(app, &service.name, new_pins, &mut changes);
+            }
         }
         changes
     }
 
-    /// Returns the updated pin, or `None` if its target should lose the replica.
-    fn updated_pin(&self, service: &ServiceSpec, pin: &Pin) -> Option<Pin> {
+    /// Returns the updated pin, or `None` if its place is closed or gone. `alive` has the ids of all live
+    /// nodes.
+    fn updated_pin(&self, service: &ServiceSpec, pin: &Pin, alive: &BTreeSet<MemberId>) -> Option<Pin> {
         // A cluster is closed if it is being drained, or an operator has declared it lost (written it off).
-        let is_cluster_closed =
-            self.drained.contains(&pin.cluster) || self.written_off.clusters.contains(&pin.cluster);
-        if is_cluster_closed || self.clusters.get(&pin.cluster).is_some_and(|facts| !facts.suits(service)) {
+        if self.drained.contains(&pin.cluster) || self.written_off.clusters.contains(&pin.cluster) {
             return None;
         }
-        match (service.spec.each()?, &pin.node) {
-            (Each::Cluster, None) => Some(pin.clone()),
-            (Each::Node, Some((name, id))) => match self.nodes.get(&(pin.cluster.clone(), name.clone())) {
-                Some(node) => (!node.facts.draining && has_labels(&service.node_selector, &node.facts))
-                    .then(|| node.pin()),
-                // A node that is not alive keeps its pin until an operator forgets it.
-                None => (!self.peers.overview.forgotten.contains(id)).then(|| pin.clone()),
-            },
+        match (service.spec.each()?, &pin.node, self.node_of(pin)) {
+            (Each::Cluster, None, _) => Some(pin.clone()),
+            (Each::Node, Some(_), Some(node)) => (!node.facts.draining).then(|| node.pin()),
+            // A node that is not alive keeps its pin until an operator forgets it.
+            (Each::Node, Some((_, id)), None) => {
+                let is_renamed = alive.contains(id) && Rule::PinEndsWithItsName.is_enabled();
+                (!is_renamed && !self.peers.overview.forgotten.contains(id)).then(|| pin.clone())
+            }
             // The service has changed between one per node and one per cluster.
             _ => None,
         }
     }
 
-    /// Returns the targets that could run a replica of the service and have none.
+    /// Returns the live node with the name in a pin. It is another member after its machine was installed
+    /// anew.
+    pub(super) fn node_of(&self, pin: &Pin) -> Option<&ReportedNode> {
+        let (name, _) = pin.node.as_ref()?;
+        self.nodes.get(&(pin.cluster.clone(), name.clone()))
+    }
+
+    /// Returns `true` if a replica is pinned to a cordoned node, which starts no copy.
+    pub(super) fn is_pinned_to_cordon(&self, entry: &HomeReplica) -> bool {
+        let node = entry.pin.as_ref().and_then(|pin| self.node_of(pin));
+        node.is_some_and(|node| node.facts.cordoned) && Rule::CordonTakesNoSlot.is_enabled()
+    }
+
+    /// Returns the places that could run a replica of the service and have none.
     fn unpinned_targets(
         &self,
         app: &App,
         service: &ServiceSpec,
         each: Each,
-        covered: &BTreeSet<(&ClusterName, Option<&NodeName>)>,
+        covered: &BTreeSet<Place<'_>>,
     ) -> Vec<Pin> {
         let is_open = |facts: &&ClusterFacts| {
             facts.reachable
@@ -211,38 +292,60 @@ impl Home {
         };
         self.nodes.values().filter(can_run).map(ReportedNode::pin).collect()
     }
-}
 
-/// Assigns each new pin an index: that of a copy already on the target, so that it keeps running, or else the
-/// lowest free one.
-fn assign_indices(
-    app: &App,
-    service: &ServiceName,
-    new_pins: Vec<Pin>,
-    changes: &mut BTreeMap<(ServiceName, u32), Option<Pin>>,
-) {
-    // A pending change takes precedence over the entry's current pin.
-    let is_unpinned = |index: u32, entry: &HomeReplica| {
-        changes.get(&(service.clone(), index)).unwrap_or(&entry.pin).is_none()
-    };
-    // The copies whose replica has no pin and whose mandate is not being taken back.
-    let mut unpinned_copies: Vec<(u32, &HomeMandate)> = app
-        .entries(service)
-        .filter(|(index, entry)| is_unpinned(*index, entry))
-        .filter_map(|(index, entry)| Some((index, entry.mandate.as_ref().filter(|held| !held.recalling)?)))
-        .collect();
-    let is_free = |index: &u32| {
-        app.replica(service, *index).is_none_or(|entry| entry.pin.is_none() && entry.newest_held().is_none())
-    };
-    let mut free = (0..u32::MAX).filter(is_free);
-    for pin in new_pins {
-        let on_target =
-            unpinned_copies.iter().position(|(_, held)| held.node().is_some() && !pin.excludes(held));
-        if let Some(index) =
-            on_target.map(|position| unpinned_copies.remove(position).0).or_else(|| free.next())
-        {
-            changes.insert((service.clone(), index), Some(pin));
+    /// Assigns each new pin an index. In order of preference: that of a copy already in the place, so that it
+    /// keeps running; the one that the place had before; a free one.
+    fn assign_indices(&self, app: &App, service: &ServiceName, new_pins: Vec<Pin>, changes: &mut PinChanges) {
+        // A pending change takes precedence over the entry's current pin.
+        let mut unpinned: BTreeMap<u32, &HomeReplica> = app
+            .entries(service)
+            .filter(|(index, entry)| changes.get(&(service.clone(), *index)).unwrap_or(&entry.pin).is_none())
+            .collect();
+        let mut assign = |index: u32, pin: Pin| changes.insert((service.clone(), index), Some(pin));
+
+        let mut copies: Vec<(u32, &HomeMandate)> = unpinned
+            .iter()
+            .filter_map(|(index, entry)| Some((*index, entry.mandate.as_ref()?)))
+            .filter(|(_, held)| !held.recalling && held.node().is_some())
+            .collect();
+        let mut without_copy = Vec::new();
+        for pin in new_pins {
+            if let Some(position) = copies.iter().position(|(_, held)| !pin.excludes(held)) {
+                let (index, _) = copies.remove(position);
+                unpinned.remove(&index);
+                assign(index, pin);
+            } else {
+                without_copy.push(pin);
+            }
         }
+
+        let mut idle: Vec<(u32, &HomeReplica)> =
+            unpinned.into_iter().filter(|(_, entry)| entry.idle_pin().is_some()).collect();
+        // A journal of 0.2.0 may show a place under several indices. The one with the highest tokens counts.
+        idle.sort_by_key(|(_, entry)| entry.next_mandate);
+        let earlier_indices: BTreeMap<Place<'_>, u32> =
+            idle.iter().filter_map(|(index, entry)| Some((entry.idle_pin()?.target(), *index))).collect();
+        let is_free = |index: &u32| {
+            app.replica(service, *index)
+                .is_none_or(|entry| entry.place().is_none() && entry.newest_held().is_none())
+        };
+        let abandoned = idle.iter().filter(|(_, entry)| self.is_abandoned(entry)).map(|(index, _)| *index);
+        let mut free =
+            abandoned.take(idle.len().saturating_sub(IDLE_PINS_MAX)).chain((0..u32::MAX).filter(is_free));
+        for pin in without_copy {
+            if let Some(index) = earlier_indices.get(&pin.target()).copied().or_else(|| free.next()) {
+                assign(index, pin);
+            }
+        }
+    }
+
+    /// Returns `true` for an idle pin whose place is not in sight and holds no mandate.
+    fn is_abandoned(&self, entry: &HomeReplica) -> bool {
+        let is_in_sight = |pin: &Pin| match pin.node {
+            Some(_) => self.node_of(pin).is_some(),
+            None => self.clusters.contains_key(&pin.cluster),
+        };
+        entry.newest_held().is_none() && !entry.idle_pin().is_some_and(is_in_sight)
     }
 }
 
@@ -261,8 +364,16 @@ impl ClusterFacts {
     /// Returns `true` if the cluster has the labels that the service requires and is not in an excluded
     /// region.
     pub(super) fn suits(&self, service: &ServiceSpec) -> bool {
+        self.unmet_labels(service).next().is_none()
+    }
+
+    /// Returns the keys of the labels that keep a service out of the cluster.
+    pub(super) fn unmet_labels<'a>(&'a self, service: &'a ServiceSpec) -> impl Iterator<Item = &'a str> {
+        let missing =
+            service.cluster_selector.iter().filter(|(key, value)| self.labels.get(key) != Some(value));
         // The region matters only if the cluster has one and the service restricts its regions.
         let region = self.labels.get(REGION_LABEL).filter(|_| !service.regions.is_empty());
-        self.missing_label(service).is_none() && region.is_none_or(|region| service.regions.contains(region))
+        let is_elsewhere = region.is_some_and(|region| !service.regions.contains(region));
+        missing.map(|(key, _)| key.as_str()).chain(is_elsewhere.then_some(REGION_LABEL))
     }
 }

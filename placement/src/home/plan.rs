@@ -116,6 +116,7 @@ impl Home {
         for (key, pin) in self.pin_changes(&app) {
             app.set_pin(key, pin);
         }
+        self.unpin_deselected(&mut app);
         let before = before.map(|(_, app)| app);
         let mandate_of = |key: &(ServiceName, u32)| before.as_ref()?.replicas.get(key)?.mandate.as_ref();
         // Unchanged replicas need no bids.
@@ -237,6 +238,17 @@ impl Home {
         if app.has_finished(&key.0, key.1) {
             let (action, why) = (PlanAction::Keep, "it has finished".to_owned());
             return Some(PlanEntry { replica, action, to: from.clone(), from, decision: None, why });
+        }
+        if self.awaits_removal(app, app.service(&key.0)?, app.replicas.get(key)?) {
+            let why = "its selectors match no place, so its copies keep their version".to_owned();
+            return Some(PlanEntry {
+                replica,
+                action: PlanAction::Wait,
+                from,
+                to: None,
+                decision: None,
+                why,
+            });
         }
         let newest = app.service(&key.0)?.spec.clone();
         if let (Some(held), Some(before)) = (held, before) {

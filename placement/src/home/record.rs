@@ -9,7 +9,7 @@ use codeco_protocol::token::{Epoch, MandateId, Term};
 use codeco_protocol::units::{BootTime, Micros, WallTime};
 use codeco_protocol::wire::Opaque;
 
-use super::{App, AppBackup, AppSpec, Home, HomeMandate, HomeReplica, Pick, Pin, ReportedCopy};
+use super::{App, AppBackup, AppSpec, Home, HomeMandate, HomeReplica, Mark, Pick, Pin, ReportedCopy};
 use crate::extensions::ExtensionChange;
 
 /// One record of a home's journal. `compat/home.rs` has its encoding; new state goes into `Extended`.
@@ -98,8 +98,8 @@ pub enum HomeRecord {
         /// Maximum time that a copy takes to stop.
         grace: Micros,
     },
-    /// A mandate's cluster was silent too long, or an operator declared it lost. The replica may go to
-    /// another cluster.
+    /// A mandate's cluster was silent too long or was declared lost, or its copy moves out of a drained
+    /// cluster. The replica may go to another cluster.
     Lost {
         /// The replica.
         replica: ReplicaId,
@@ -244,6 +244,13 @@ pub enum HomeRecord {
         /// Generation of the specification that has finished.
         generation: u64,
     },
+    /// An application has got a mark.
+    Marked {
+        /// The application.
+        app: AppUid,
+        /// The mark.
+        mark: Mark,
+    },
     /// A field or a kind of record of a later version; see [`crate::extensions`].
     Extended {
         /// The application whose backups hold it too; `None` for the whole home.
@@ -262,6 +269,7 @@ impl HomeRecord {
             | Self::Adopted { app, .. }
             | Self::FormerHome { app, .. }
             | Self::KeptBy { app, .. }
+            | Self::Marked { app, .. }
             | Self::Retired { app, .. } => Some(*app),
             Self::Mandated { replica, .. }
             | Self::Offered { replica, .. }
@@ -329,6 +337,11 @@ impl Home {
                     app.set_pin((replica.service.clone(), replica.index), pin.clone());
                 }
             }
+            HomeRecord::Marked { app, mark } => {
+                if let Some(app) = self.apps.get_mut(app) {
+                    app.replay_mark(mark);
+                }
+            }
             HomeRecord::Removed { app } => {
                 self.history.forget(*app);
                 // A retired application lives on at its new home, so it gets no tombstone.
@@ -361,6 +374,7 @@ impl Home {
                 let entry = app.replicas.entry((replica.service.clone(), replica.index)).or_default();
                 entry.next_mandate = entry.next_mandate.max(mandate.0.saturating_add(1));
                 entry.last_cluster = Some(cluster.clone());
+                entry.absence = None;
                 entry.mandate = Some(HomeMandate::new(*mandate, cluster.clone()));
             }
             HomeRecord::Offered { replica, mandate, term } => {
@@ -576,6 +590,8 @@ impl App {
             name_refused: None,
             new_until: BootTime(0),
             stalls: std::collections::BTreeMap::new(),
+            restored: std::collections::BTreeMap::new(),
+            is_undated: false,
             waves: super::waves::Waves::default(),
             extensions: Default::default(),
             backup: super::backups::BackupProgress { revision, ..Default::default() },
@@ -599,6 +615,7 @@ impl App {
             let replica = ReplicaId { app: uid, service: service.clone(), index: *index };
             snapshot_replica(&replica, entry, &mut records);
         }
+        self.snapshot_marks(uid, &mut records);
         let kept_by = self.possible_adopters.iter();
         records.extend(kept_by.map(|(member, epoch)| HomeRecord::KeptBy {
             app: uid,
@@ -621,7 +638,8 @@ impl App {
 /// record replaces it.
 fn snapshot_replica(replica: &ReplicaId, entry: &HomeReplica, records: &mut Vec<HomeRecord>) {
     let replica = || replica.clone();
-    records.extend(entry.pin.clone().map(|pin| HomeRecord::Pinned { replica: replica(), pin: Some(pin) }));
+    records
+        .extend(entry.place().cloned().map(|pin| HomeRecord::Pinned { replica: replica(), pin: Some(pin) }));
     records.extend(entry.finished.map(|generation| HomeRecord::Finished { replica: replica(), generation }));
     for held in &entry.lost {
         snapshot_mandate(&replica(), held, records);

@@ -2,7 +2,7 @@
 //! time, unless a record, a message or a change of its clusters or keepers wakes it.
 //!
 //! Each condition here mirrors a step of `passes.rs`. In doubt an application stays awake, which only costs
-//! time. Pins have no condition: a pass that journals none has shown that none is due.
+//! time. New pins have no condition: a pass that journals none has shown that none is due.
 
 use codeco_protocol::ids::{AppUid, ServiceName};
 use codeco_protocol::units::{BootTime, Micros};
@@ -71,6 +71,10 @@ impl Home {
         let awaits_write_off =
             |held: &HomeMandate| app.deleting && self.written_off.clusters.contains(&held.cluster);
         if replica.lost.iter().any(|held| awaits_reconciling(held) || awaits_write_off(held)) {
+            return None;
+        }
+        // The pass may have ended the mandate that kept a deselected place's pin.
+        if !app.deleting && app.service(&key.0).is_some_and(|it| self.must_unpin_at_once(app, it, replica)) {
             return None;
         }
         for held in replica.mandate.iter().chain(&replica.lost) {

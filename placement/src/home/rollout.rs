@@ -11,67 +11,27 @@
 //! they may just be starting after the loss of a node.
 //!
 //! Waves and maintenance windows (`waves/`) limit the clusters whose copies may be picked for an update.
+//! Taking a replica from a deselected place (`deselection.rs`) needs a slot too, and comes after the updates.
+//!
+//! Each step returns the reason for every replica that it leaves waiting. Operators are shown those reasons.
 
 use std::collections::BTreeMap;
 
 use bincode::{Decode, Encode};
-use codeco_protocol::api::RolloutView;
-use codeco_protocol::ids::{AppUid, ClusterName, ReplicaId, ServiceName};
+use codeco_protocol::ids::{ClusterName, ReplicaId, ServiceName};
 use codeco_protocol::messages::{DrainOutlook, ReplacePolicy, RunPhase};
 use codeco_protocol::token::{MandateId, Token};
-use codeco_protocol::units::{BootTime, Micros};
+use codeco_protocol::units::BootTime;
 use codeco_protocol::workload::PartitionPolicy;
 
 use super::constraints::leaders_of;
+use super::progress::AwaitedCopy;
 use super::shifting::Shift;
 use super::waves::{Clearance, KEEP_VERSION};
-use super::{App, Home, HomeMandate, HomeNote, HomeOutput, HomeRecord, HomeReplica, Scope, ServiceSpec};
+use super::{
+    App, Home, HomeMandate, HomeOutput, HomeRecord, HomeReplica, Mark, RolloutWait, Scope, ServiceSpec,
+};
 use crate::lead::is_available;
-
-/// Time that a new copy may take to become ready before an event reports the rollout as stalled.
-const STALLED_AFTER: Micros = Micros::from_secs(10);
-
-/// A new copy that a rollout is waiting for.
-#[derive(Debug, Clone, PartialEq)]
-pub(super) struct Stall {
-    /// The copy's generation and index.
-    copy: (u64, u32),
-    since: BootTime,
-    reported: bool,
-}
-
-/// A replica to be replaced. Candidates sort by field order: those already picked come first, then those that
-/// are not serving, because replacing them costs no availability.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct Candidate {
-    // True if the replica has not been picked yet.
-    is_unpicked: bool,
-    is_serving: bool,
-    index: u32,
-    // True if the copy is to be updated; false if it only has to leave its node or cluster.
-    is_outdated: bool,
-    // The generation for its pick.
-    generation: u64,
-    mandate: MandateId,
-    pick: Option<Pick>,
-}
-
-/// Rollout counts of a service's replicas.
-#[derive(Default)]
-struct RolloutCounts {
-    /// Number of picked replicas.
-    picked: u32,
-    /// Number of replicas that are not known to be serving, or are permitted to stop.
-    unavailable: u32,
-    /// Copies of the newest version that are not serving: the index, and `true` if picked.
-    unproven: Vec<(u32, bool)>,
-    /// True if a copy of the newest version is serving.
-    is_proven: bool,
-    candidates: Vec<Candidate>,
-}
-
-/// Changes to journal: a new or updated pick, or `None` for a completed one.
-type Picks = Vec<(ReplicaId, MandateId, Option<Pick>)>;
 
 /// The permission to replace a replica's copy during a rollout.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
@@ -83,28 +43,315 @@ pub struct Pick {
     pub stop_first: bool,
 }
 
-/// The progress of a service's rollout.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Progress {
-    /// Desired number of replicas.
-    pub wanted: u32,
-    /// Replicas known to be serving the newest specification, on a node that they need not leave.
-    pub current: u32,
-    /// Replicas known to be serving any specification.
-    pub available: u32,
-    /// Replicas being replaced now.
-    pub moving: Vec<u32>,
-    /// Replicas whose replacement waits for others to be serving again.
-    pub waiting: Vec<u32>,
-    /// The state of its waves and windows, if it has waves or waits for a window.
-    pub rollout: Option<RolloutView>,
+/// The next step of a service's rollout.
+#[derive(Default)]
+pub(super) struct RolloutStep {
+    /// The picks to make or clear, and the pins to remove.
+    records: Vec<HomeRecord>,
+    /// The reason for each replica that is left waiting, by index.
+    pub(super) waits: BTreeMap<u32, RolloutWait>,
+    /// The replica whose new copy holds up the rollout.
+    awaited: Option<u32>,
 }
 
-impl Progress {
-    /// Returns `true` if any replica remains to be replaced.
-    #[must_use]
-    pub fn is_under_way(&self) -> bool {
-        !self.moving.is_empty() || !self.waiting.is_empty()
+/// A replica to be replaced.
+struct Candidate {
+    index: u32,
+    mandate: MandateId,
+    pick: Option<Pick>,
+    /// The generation for its pick.
+    generation: u64,
+    is_serving: bool,
+    /// True if the copy is to be updated; false if it only has to leave its node or cluster.
+    is_outdated: bool,
+}
+
+/// A copy of the newest generation that is starting or has failed.
+struct Unproven {
+    index: u32,
+    is_picked: bool,
+}
+
+/// The state of the replicas that share one disruption budget.
+#[derive(Default)]
+struct Budget {
+    slots_taken: u32,
+    /// Number of replicas that are not known to be serving, or are permitted to stop.
+    unavailable: u32,
+    unproven: Vec<Unproven>,
+    /// True if a copy of the newest generation is serving.
+    is_proven: bool,
+    candidates: Vec<Candidate>,
+    /// The replicas to take from their deselected places.
+    removals: Vec<u32>,
+}
+
+impl Budget {
+    /// Returns the reason why no further replica gets a slot, if all are taken.
+    fn lack_of_slot(&self, service: &ServiceSpec) -> Option<RolloutWait> {
+        (self.slots_taken >= service.max_unavailable.max(1)).then_some(RolloutWait::Slot)
+    }
+
+    /// Like `lack_of_slot`, for an update. Each of the `relapsed` copies takes a slot from it.
+    fn lack_of_slot_for_update(&self, service: &ServiceSpec, relapsed: u32) -> Option<RolloutWait> {
+        let is_blocked = self.slots_taken.saturating_add(relapsed) >= service.max_unavailable.max(1);
+        self.lack_of_slot(service).or(is_blocked.then_some(RolloutWait::Relapse))
+    }
+}
+
+/// Works out one step of a service's rollout. It changes nothing.
+struct Planner<'a> {
+    home: &'a Home,
+    app: &'a App,
+    service: &'a ServiceSpec,
+    /// True if the newest generation serves somewhere, so that deselected places may lose their replicas.
+    may_remove: bool,
+    step: RolloutStep,
+}
+
+impl Planner<'_> {
+    fn replica_id(&self, index: u32) -> ReplicaId {
+        ReplicaId { app: self.app.spec.context.uid, service: self.service.name.clone(), index }
+    }
+
+    fn set_pick(&mut self, index: u32, mandate: MandateId, pick: Option<Pick>) {
+        self.step.records.push(HomeRecord::Rolling { replica: self.replica_id(index), mandate, pick });
+    }
+
+    fn wait(&mut self, index: u32, reason: RolloutWait) {
+        self.step.waits.insert(index, reason);
+    }
+
+    /// Returns the indices of the replicas, in groups that share a budget.
+    fn groups(&self) -> Vec<Vec<u32>> {
+        let Self { app, service, .. } = *self;
+        if service.spec.each().is_none() {
+            return vec![app.wanted(service).collect()];
+        }
+        // With waves each cluster has a budget of its own, so that a wave proceeds in parallel.
+        let has_waves = app.has_waves(service);
+        let mut groups: BTreeMap<Option<&ClusterName>, Vec<u32>> = BTreeMap::new();
+        for (index, entry) in app.entries(&service.name) {
+            if let Some(pin) = entry.place().filter(|_| entry.pin.is_some() || entry.was_deselected(service))
+            {
+                groups.entry(has_waves.then_some(&pin.cluster)).or_default().push(index);
+            }
+        }
+        groups.into_values().collect()
+    }
+
+    /// Counts one replica towards its budget.
+    fn count(&mut self, index: u32, budget: &mut Budget) {
+        let Self { home, app, service, .. } = *self;
+        let entry = app.replica(&service.name, index);
+        let Some((entry, held)) = entry.and_then(|entry| Some((entry, entry.mandate.as_ref()?))) else {
+            // Pinned replicas do not substitute for each other, so a missing one does not count as
+            // unavailable.
+            let is_missing = service.spec.each().is_none() && !app.has_finished(&service.name, index);
+            budget.unavailable += u32::from(is_missing);
+            return;
+        };
+        let is_reachable = home.is_reachable(&held.cluster);
+        if entry.was_deselected(service) {
+            // A removal keeps its slot until the copy has ended.
+            budget.slots_taken += u32::from(is_reachable);
+            return;
+        }
+        let is_outdated =
+            app.running_generation(service, held).is_some_and(|it| it < service.spec.generation);
+        let is_removal = home.awaits_removal(app, service, entry);
+        // The lead of a cordoned node could stop the copy, but not start the next.
+        let is_cordoned = is_outdated && home.is_pinned_to_cordon(entry);
+        if !is_removal && !is_cordoned {
+            budget.slots_taken += u32::from(home.is_moving_out(entry));
+            return self.count_copy(index, held, budget);
+        }
+        if held.rolling.is_some() {
+            self.set_pick(index, held.id, None);
+        }
+        match home.clearance(app, service, held) {
+            _ if !is_removal => self.wait(index, RolloutWait::Cordon),
+            _ if !self.may_remove => self.wait(index, RolloutWait::Proof),
+            _ if !is_reachable => self.wait(index, RolloutWait::Cluster),
+            Clearance::Withheld(reason) => self.wait(index, reason),
+            Clearance::Paused => self.wait(index, RolloutWait::Halt),
+            Clearance::Given => budget.removals.push(index),
+        }
+    }
+
+    /// Clears a pick that is completed or withdrawn. Returns the pick that remains.
+    fn review_pick(&mut self, index: u32, held: &HomeMandate, clearance: Clearance) -> Option<Pick> {
+        let Self { home, app, service, .. } = *self;
+        let pick = held.rolling?;
+        let has_ended = if app.has_finished(&service.name, index) {
+            true
+        } else if home.is_leaving(held) {
+            false
+        } else if app.running_generation(service, held) >= Some(pick.generation) {
+            home.is_serving(held)
+        } else {
+            matches!(clearance, Clearance::Withheld(_))
+        };
+        if has_ended {
+            self.set_pick(index, held.id, None);
+        }
+        (!has_ended).then_some(pick)
+    }
+
+    /// Counts a copy that stays in its place or may be replaced.
+    fn count_copy(&mut self, index: u32, held: &HomeMandate, budget: &mut Budget) {
+        let Self { home, app, service, .. } = *self;
+        let newest = service.spec.generation;
+        let running = app.running_generation(service, held);
+        let is_outdated = running.is_some_and(|running| running < newest);
+        let clearance = if is_outdated { home.clearance(app, service, held) } else { Clearance::Given };
+        let pick = self.review_pick(index, held, clearance);
+        if app.has_finished(&service.name, index) {
+            budget.is_proven = true;
+            return;
+        }
+        let is_serving = home.is_serving(held);
+        budget.is_proven |= is_serving && running >= Some(newest);
+
+        let is_reachable = home.is_reachable(&held.cluster);
+        let is_out_of_reach = !is_reachable || matches!(held.phase, None | Some(RunPhase::Waiting));
+        if service.spec.each().is_some() && is_out_of_reach && pick.is_none() {
+            if is_outdated {
+                self.wait(index, if is_reachable { RolloutWait::Node } else { RolloutWait::Cluster });
+            }
+            return;
+        }
+        let is_unready = matches!(held.phase, Some(RunPhase::Starting | RunPhase::Failed));
+        if is_reachable && is_unready && running >= Some(newest) {
+            budget.unproven.push(Unproven { index, is_picked: pick.is_some() });
+        }
+        // With waves, a cluster that is off uses no slot.
+        budget.slots_taken += u32::from(pick.is_some() && (is_reachable || !app.has_waves(service)));
+        budget.unavailable += u32::from(pick.is_some_and(|pick| pick.stop_first) || !is_serving);
+
+        let keeps_version_for = match clearance {
+            Clearance::Given => None,
+            Clearance::Paused => {
+                pick.is_none_or(|pick| pick.generation != newest).then_some(RolloutWait::Halt)
+            }
+            Clearance::Withheld(reason) => Some(reason),
+        };
+        let is_to_update = is_outdated && keeps_version_for.is_none();
+        let is_to_move = home.is_leaving(held) && running.is_some();
+        // Picking an outdated replica in an unreachable cluster would only waste a slot.
+        let is_due = (is_to_update && (is_reachable || pick.is_some())) || is_to_move;
+        if held.recalling {
+            return;
+        }
+        if !is_reachable && (is_outdated || is_to_move) {
+            self.wait(index, RolloutWait::Cluster);
+        } else if let Some(reason) = keeps_version_for.filter(|_| !is_due) {
+            self.wait(index, reason);
+        } else if let Some(reason) = pick.and_then(|pick| self.wait_of_picked(held, pick)) {
+            self.wait(index, reason);
+        }
+        if is_due {
+            let generation = if keeps_version_for.is_some() { KEEP_VERSION } else { newest };
+            let mandate = held.id;
+            budget.candidates.push(Candidate {
+                index,
+                mandate,
+                pick,
+                generation,
+                is_serving,
+                is_outdated: is_to_update,
+            });
+        }
+    }
+
+    /// Returns what a picked replica waits for while its old copy still serves.
+    fn wait_of_picked(&self, held: &HomeMandate, pick: Pick) -> Option<RolloutWait> {
+        let Self { home, app, service, .. } = *self;
+        let is_old = home.is_leaving(held) || app.running_generation(service, held) < Some(pick.generation);
+        if !is_old || !home.is_serving(held) {
+            None
+        } else if home.must_migrate(held) {
+            Some(RolloutWait::Room)
+        } else if app.unconfirmed_rollback(service, held).is_some() {
+            Some(RolloutWait::Confirmation)
+        } else {
+            (!pick.stop_first).then_some(RolloutWait::Successor)
+        }
+    }
+
+    /// Picks and removes as many replicas as a budget allows.
+    fn spend(&mut self, mut budget: Budget) {
+        let service = self.service;
+        // A new copy that is no longer picked has served once, and no longer does.
+        let relapsed = budget.unproven.iter().filter(|copy| !copy.is_picked).count();
+        let relapsed = u32::try_from(relapsed).unwrap_or(u32::MAX);
+        let mut candidates = std::mem::take(&mut budget.candidates);
+        let has_outdated = candidates.iter().any(|it| it.is_outdated) || !budget.removals.is_empty();
+        // Those already picked come first. Then those that are not serving, which cost no availability.
+        candidates.sort_unstable_by_key(|it| (it.pick.is_none(), it.is_serving, it.index));
+        for candidate in &candidates {
+            match self.try_pick(candidate, relapsed, &mut budget) {
+                Ok(pick) if candidate.pick == Some(pick) => {}
+                Ok(pick) => self.set_pick(candidate.index, candidate.mandate, Some(pick)),
+                Err(reason) => _ = self.step.waits.entry(candidate.index).or_insert(reason),
+            }
+        }
+        for index in std::mem::take(&mut budget.removals) {
+            if let Some(reason) = budget.lack_of_slot_for_update(service, relapsed) {
+                self.wait(index, reason);
+            } else {
+                budget.slots_taken += 1;
+                self.remove(index);
+            }
+        }
+        // The rollout waits for a new copy that is picked, or for a relapsed one that holds up outdated
+        // copies.
+        let awaited = budget.unproven.iter().find(|copy| copy.is_picked || has_outdated);
+        self.step.awaited = self.step.awaited.or(awaited.map(|copy| copy.index));
+    }
+
+    /// Returns a candidate's pick and charges it to the budget, or the reason why it gets none.
+    fn try_pick(
+        &self,
+        candidate: &Candidate,
+        relapsed: u32,
+        budget: &mut Budget,
+    ) -> Result<Pick, RolloutWait> {
+        let service = self.service;
+        let was_stopping_first = candidate.pick.is_some_and(|pick| pick.stop_first);
+        let counts_as_unavailable = was_stopping_first || !candidate.is_serving;
+        let may_stop = budget.unavailable - u32::from(counts_as_unavailable) < service.max_unavailable;
+        if candidate.pick.is_none() {
+            // The newest version is trusted if one of its copies serves and none is starting or has failed.
+            let is_trusted = budget.is_proven && budget.unproven.is_empty();
+            let needs_slot = candidate.is_serving || (candidate.is_outdated && !is_trusted);
+            // Relapsed copies hold up an update, but no drain.
+            let lack = if candidate.is_outdated {
+                budget.lack_of_slot_for_update(service, relapsed)
+            } else {
+                budget.lack_of_slot(service)
+            };
+            if let Some(reason) = lack.filter(|_| needs_slot) {
+                return Err(reason);
+            }
+            // A `fence` copy cannot overlap with its replacement.
+            if candidate.is_serving && service.spec.partition == PartitionPolicy::Fence && !may_stop {
+                return Err(RolloutWait::Budget);
+            }
+            budget.slots_taken += 1;
+        }
+        // A serving copy counts as unavailable from the moment it is first permitted to stop.
+        budget.unavailable += u32::from(may_stop && !counts_as_unavailable);
+        Ok(Pick { generation: candidate.generation, stop_first: was_stopping_first || may_stop })
+    }
+
+    /// Takes a replica from its deselected place. The next pass recalls its mandate.
+    fn remove(&mut self, index: u32) {
+        let replica = self.replica_id(index);
+        let generation = self.service.spec.generation;
+        let mark = Mark::Deselected { service: replica.service.clone(), index, generation };
+        let marked = HomeRecord::Marked { app: replica.app, mark };
+        self.step.records.extend([HomeRecord::Pinned { replica, pin: None }, marked]);
     }
 }
 
@@ -112,21 +359,21 @@ impl Home {
     /// Clears completed picks and makes new ones.
     pub(super) fn advance_rollouts(&mut self, now: BootTime, scope: Scope, out: &mut Vec<HomeOutput>) {
         self.advance_waves(now, scope, out);
-        let (mut picks, mut stalls) = (Vec::new(), Vec::new());
+        let mut records = Vec::new();
+        let mut stalls = Vec::new();
         for (uid, app) in self.apps.range(scope).filter(|(_, app)| !app.deleting) {
             for service in &app.spec.services {
-                let awaited = self.advance_rollout(*uid, app, service, &mut picks);
+                let step = self.next_rollout_step(app, service);
+                records.extend(step.records);
+                let generation = service.spec.generation;
+                let awaited = step.awaited.map(|index| AwaitedCopy { generation, index });
                 if awaited.is_some() || app.stalls.contains_key(&service.name) {
-                    stalls.push((
-                        *uid,
-                        service.name.clone(),
-                        awaited.map(|index| (service.spec.generation, index)),
-                    ));
+                    stalls.push((*uid, service.name.clone(), awaited));
                 }
             }
         }
-        for (replica, mandate, pick) in picks {
-            self.record(HomeRecord::Rolling { replica, mandate, pick }, out);
+        for record in records {
+            self.record(record, out);
         }
         for (uid, service, awaited) in stalls {
             let note = self.apps.get_mut(&uid).and_then(|app| app.note_stall(now, service, awaited));
@@ -134,172 +381,28 @@ impl Home {
         }
     }
 
-    /// Advances one service's rollout. Returns the index of the replica whose new copy it is waiting for.
-    fn advance_rollout(
-        &self,
-        uid: AppUid,
-        app: &App,
-        service: &ServiceSpec,
-        picks: &mut Picks,
-    ) -> Option<u32> {
+    /// Decides the next step of a service's rollout.
+    pub(super) fn next_rollout_step(&self, app: &App, service: &ServiceSpec) -> RolloutStep {
+        let may_remove = service.spec.each().is_some() && self.serves_somewhere(app, service);
+        let mut planner = Planner { home: self, app, service, may_remove, step: RolloutStep::default() };
         // A service that is placed near other services, its leaders, waits until they have finished their
         // rollout.
-        if leaders_of(&app.spec.services, &app.spec.context.channels, service)
-            .map(|leader| self.count_progress(app, leader))
-            .any(|progress| progress.current < progress.wanted)
-        {
-            return None;
+        let mut leaders = leaders_of(&app.spec.services, &app.spec.context.channels, service)
+            .map(|leader| self.count_progress(app, leader));
+        if leaders.any(|progress| progress.current < progress.wanted) {
+            for index in self.count_progress(app, service).waiting {
+                planner.wait(index, RolloutWait::Leader);
+            }
+            return planner.step;
         }
-        if !app.has_waves(service) || service.spec.each().is_none() {
-            let counts = self.count_replicas(uid, app, service, app.wanted(service), picks);
-            return Self::pick_replicas(uid, service, counts, picks);
+        for group in planner.groups() {
+            let mut budget = Budget::default();
+            for index in group {
+                planner.count(index, &mut budget);
+            }
+            planner.spend(budget);
         }
-        // Each cluster has a budget of its own for pinned replicas, so that a wave proceeds in parallel.
-        let mut by_cluster: BTreeMap<&ClusterName, Vec<u32>> = BTreeMap::new();
-        for index in app.wanted(service) {
-            if let Some(held) = app.replica(&service.name, index).and_then(|r| r.mandate.as_ref()) {
-                by_cluster.entry(&held.cluster).or_default().push(index);
-            }
-        }
-        let mut awaited = None;
-        for indices in by_cluster.into_values() {
-            let counts = self.count_replicas(uid, app, service, indices.into_iter(), picks);
-            awaited = awaited.or(Self::pick_replicas(uid, service, counts, picks));
-        }
-        awaited
-    }
-
-    /// Picks replicas that share one budget. Returns the index of the one whose new copy is awaited.
-    fn pick_replicas(
-        uid: AppUid,
-        service: &ServiceSpec,
-        counts: RolloutCounts,
-        picks: &mut Picks,
-    ) -> Option<u32> {
-        let RolloutCounts { picked: mut picked_count, mut unavailable, unproven, is_proven, mut candidates } =
-            counts;
-        let has_outdated = candidates.iter().any(|candidate| candidate.is_outdated);
-        // A new copy that is no longer picked has served once, and no longer does.
-        let relapsed =
-            u32::try_from(unproven.iter().filter(|(_, picked)| !picked).count()).unwrap_or(u32::MAX);
-        // The newest version is trusted if one of its copies serves and none is starting or failed.
-        let is_trusted = is_proven && unproven.is_empty();
-        candidates.sort_unstable();
-        let picks_max = service.max_unavailable.max(1);
-        for candidate in candidates {
-            let Candidate {
-                is_unpicked,
-                is_serving,
-                index,
-                is_outdated,
-                generation,
-                mandate,
-                pick: previous,
-            } = candidate;
-            let mut pick = Pick { generation, stop_first: previous.is_some_and(|pick| pick.stop_first) };
-            // Count the other unavailable replicas: this one is included in `unavailable` if it may stop or
-            // is not serving.
-            let others_unavailable = unavailable - u32::from(pick.stop_first || !is_serving);
-            let may_stop = others_unavailable < service.max_unavailable;
-            // A new pick needs a slot if its copy is serving, or if it would get a version that is not
-            // trusted.
-            let needs_slot = is_unpicked && (is_serving || (is_outdated && !is_trusted));
-            // Relapsed copies use up slots for an update, but do not hold up a drain.
-            let has_slot = picked_count + if is_outdated { relapsed } else { 0 } < picks_max;
-            // A `fence` copy cannot overlap with its replacement.
-            let must_stop = is_unpicked && is_serving && service.spec.partition == PartitionPolicy::Fence;
-            if (needs_slot && !has_slot) || (must_stop && !may_stop) {
-                continue;
-            }
-            picked_count += u32::from(is_unpicked);
-            // A serving copy counts as unavailable from the moment it is first permitted to stop.
-            unavailable += u32::from(may_stop && is_serving && !pick.stop_first);
-            pick.stop_first |= may_stop;
-            if previous != Some(pick) {
-                picks.push((
-                    ReplicaId { app: uid, service: service.name.clone(), index },
-                    mandate,
-                    Some(pick),
-                ));
-            }
-        }
-        // The rollout waits for a new copy that is picked, or for a relapsed one that holds up outdated
-        // copies.
-        unproven.iter().find(|(_, picked)| *picked || has_outdated).map(|(index, _)| *index)
-    }
-
-    /// Counts some replicas of a service, and clears the picks that are completed or withdrawn.
-    fn count_replicas(
-        &self,
-        uid: AppUid,
-        app: &App,
-        service: &ServiceSpec,
-        indices: impl Iterator<Item = u32>,
-        picks: &mut Picks,
-    ) -> RolloutCounts {
-        let (newest, mut counts) = (service.spec.generation, RolloutCounts::default());
-        // A pinned service has one replica per node or cluster. These do not substitute for each other, so an
-        // unreachable one does not count as unavailable.
-        let is_pinned = service.spec.each().is_some();
-        for index in indices {
-            let finished = app.has_finished(&service.name, index);
-            let Some(held) = app.replica(&service.name, index).and_then(|r| r.mandate.as_ref()) else {
-                counts.unavailable += u32::from(!is_pinned && !finished);
-                continue;
-            };
-            let (is_serving, is_leaving) = (self.is_serving(held), self.is_leaving(held));
-            let running_generation = app.running_generation(service, held);
-            let is_outdated = running_generation.is_some_and(|reached| reached < newest);
-            let clearance = if is_outdated { self.clearance(app, service, held) } else { Clearance::Given };
-            let is_done = |pick: &Pick| {
-                finished || (is_serving && !is_leaving && running_generation >= Some(pick.generation))
-            };
-            let is_withdrawn = |pick: &Pick| {
-                clearance == Clearance::Withheld && !is_leaving && running_generation < Some(pick.generation)
-            };
-            let pick = held.rolling.filter(|pick| !is_done(pick) && !is_withdrawn(pick));
-            if pick != held.rolling {
-                picks.push((ReplicaId { app: uid, service: service.name.clone(), index }, held.id, None));
-            }
-            let is_reachable = self.clusters.get(&held.cluster).is_some_and(|facts| facts.reachable);
-            // The cluster is unreachable, has not reported the copy, or reports it as waiting.
-            let is_out_of_reach = !is_reachable || matches!(held.phase, None | Some(RunPhase::Waiting));
-            counts.is_proven |= finished || (is_serving && running_generation >= Some(newest));
-            if finished || (is_pinned && is_out_of_reach && pick.is_none()) {
-                continue;
-            }
-            if !is_out_of_reach
-                && running_generation >= Some(newest)
-                && matches!(held.phase, Some(RunPhase::Starting | RunPhase::Failed))
-            {
-                counts.unproven.push((index, pick.is_some()));
-            }
-            // With waves, a cluster that is off uses no slot.
-            counts.picked += u32::from(pick.is_some() && (is_reachable || !app.has_waves(service)));
-            counts.unavailable += u32::from(pick.is_some_and(|pick| pick.stop_first) || !is_serving);
-            let keeps_version = match clearance {
-                Clearance::Given => false,
-                Clearance::Paused => pick.is_none_or(|pick| pick.generation != newest),
-                Clearance::Withheld => true,
-            };
-            let is_outdated = is_outdated && !keeps_version;
-            // Picking an outdated replica in an unreachable cluster would only waste a slot.
-            let is_due = (is_outdated && (is_reachable || pick.is_some()))
-                || (is_leaving && running_generation.is_some());
-            if is_due && !held.recalling {
-                let (is_unpicked, mandate) = (pick.is_none(), held.id);
-                counts.candidates.push(Candidate {
-                    is_unpicked,
-                    is_serving,
-                    index,
-                    is_outdated,
-                    generation: if keeps_version { KEEP_VERSION } else { newest },
-                    mandate,
-                    pick,
-                });
-            }
-        }
-        counts
+        planner.step
     }
 
     /// Returns `true` if a copy is known to be serving now, which requires its cluster to be reachable.
@@ -331,12 +434,15 @@ impl Home {
         let no_permission = (ReplacePolicy::Keep, None);
         let Some(app) = self.apps.get(&replica.app) else { return no_permission };
         let service = app.spec.services.iter().find(|s| s.name == replica.service);
-        let held = app.replica(&replica.service, replica.index).and_then(|r| r.mandate.as_ref());
-        let (Some(service), Some(held)) = (service, held) else { return no_permission };
+        let Some(entry) = app.replica(&replica.service, replica.index) else { return no_permission };
+        let Some((service, held)) = service.zip(entry.mandate.as_ref()) else { return no_permission };
+        let is_fenced = service.spec.partition == PartitionPolicy::Fence;
         match (&held.accepted, held.rolling) {
             // A lost cluster may still run a copy without a lease. The first copy with a lease must wait
             // until that has stopped.
             _ if app.may_run_unleased(&replica.service, replica.index).is_some() => no_permission,
+            // So may a drained cluster, until it has returned the mandate of a copy that has moved out.
+            _ if is_fenced && entry.lost.iter().any(|old| self.is_left_behind(old)) => no_permission,
             // A copy that must move to another cluster stays untouched until that cluster is found.
             (Some(_), Some(_)) if self.is_misplaced(app, &(replica.service.clone(), replica.index), held) => {
                 no_permission
@@ -364,7 +470,7 @@ impl Home {
     /// mandate is recalled.
     pub(super) fn wants_to_migrate(&self, app: &App, key: &(ServiceName, u32)) -> bool {
         app.replicas.get(key).and_then(|r| r.mandate.as_ref()).is_some_and(|held| {
-            held.rolling.is_some_and(|pick| pick.stop_first)
+            held.rolling.is_some_and(|pick| pick.stop_first || self.may_start_successor_first(app, key))
                 && !held.recalling
                 && (self.must_migrate(held) || self.is_misplaced(app, key, held))
         })
@@ -391,81 +497,9 @@ impl Home {
     pub fn drained(&self) -> impl Iterator<Item = &ClusterName> {
         self.drained.iter()
     }
-
-    /// Returns the progress of a service's rollout.
-    #[must_use]
-    pub fn progress(&self, uid: AppUid, service: &ServiceName) -> Progress {
-        let Some(app) = self.apps.get(&uid) else { return Progress::default() };
-        let Some(service) = app.service(service) else { return Progress::default() };
-        Progress { rollout: self.rollout_view(app, service), ..self.count_progress(app, service) }
-    }
-
-    fn count_progress(&self, app: &App, service: &ServiceSpec) -> Progress {
-        let mut progress = Progress::default();
-        for index in app.wanted(service) {
-            progress.wanted += 1;
-            if app.has_finished(&service.name, index) {
-                (progress.available, progress.current) = (progress.available + 1, progress.current + 1);
-                continue;
-            }
-            let Some(held) = app.replica(&service.name, index).and_then(|r| r.mandate.as_ref()) else {
-                continue;
-            };
-            let is_newest = app.running_generation(service, held) >= Some(service.spec.generation);
-            let (serves, stays) = (self.is_serving(held), !self.is_leaving(held));
-            progress.available += u32::from(serves);
-            progress.current += u32::from(serves && is_newest && stays);
-            if held.rolling.is_some() {
-                progress.moving.push(index);
-            } else if held.accepted.is_some() && !(is_newest && stays) {
-                progress.waiting.push(index);
-            }
-        }
-        progress
-    }
 }
 
 impl App {
-    /// Returns the generation of a copy. One that a rollback has left alone counts as the newest.
-    fn running_generation(&self, service: &ServiceSpec, held: &HomeMandate) -> Option<u64> {
-        let (reported, ..) = held.accepted.as_ref()?;
-        let newest = self.is_up_to_date(service, *reported).then_some(service.spec.generation);
-        newest.max(Some(*reported))
-    }
-
-    /// Tracks the copy that a service's rollout is waiting for. Returns an event, once, if the wait is too
-    /// long.
-    fn note_stall(
-        &mut self,
-        now: BootTime,
-        service: ServiceName,
-        // `copy` is the generation and the index.
-        copy: Option<(u64, u32)>,
-    ) -> Option<HomeNote> {
-        let previous = self.stalls.remove(&service);
-        let copy = copy?;
-        let mut stall = previous.filter(|stall| stall.copy == copy).unwrap_or(Stall {
-            copy,
-            since: now,
-            reported: false,
-        });
-        let waited = now.since(stall.since);
-        // A copy counts as serving only after it has been ready for `min_ready`, so add that to the limit.
-        let should_report = !stall.reported
-            && waited >= STALLED_AFTER
-            && waited.0 - STALLED_AFTER.0 >= self.service(&service)?.spec.min_ready(Micros::ZERO).0;
-        stall.reported |= should_report;
-        self.stalls.insert(service.clone(), stall);
-        let replica = ReplicaId { app: self.spec.context.uid, service, index: copy.1 };
-        should_report.then_some(HomeNote::Stalled(replica, copy.0, waited))
-    }
-
-    /// Returns the index of the replica on which a service's rollout has stalled.
-    #[must_use]
-    pub fn stalled(&self, service: &ServiceName) -> Option<u32> {
-        self.stalls.get(service).filter(|stall| stall.reported).map(|stall| stall.copy.1)
-    }
-
     pub(super) fn replica(&self, service: &ServiceName, index: u32) -> Option<&HomeReplica> {
         self.replicas.get(&(service.clone(), index)).map(Box::as_ref)
     }

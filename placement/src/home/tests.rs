@@ -564,6 +564,8 @@ mod contact;
 mod handover;
 mod journal;
 mod lifecycle;
+mod name_conflicts;
+mod places;
 mod plan;
 mod roll_call;
 mod scale;

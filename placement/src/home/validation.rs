@@ -30,6 +30,7 @@ fn is_allowed_in_backup(record: &HomeRecord) -> bool {
         | HomeRecord::Rolling { .. }
         | HomeRecord::Lost { .. }
         | HomeRecord::Pinned { .. }
+        | HomeRecord::Marked { .. }
         | HomeRecord::Finished { .. }
         | HomeRecord::Extended { .. }
         | HomeRecord::Recalling { .. }

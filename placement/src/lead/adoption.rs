@@ -84,6 +84,7 @@ impl Lead {
         {
             mandate.placed.generation = copy.spec.generation;
             mandate.placed.fenced = copy.spec.partition == PartitionPolicy::Fence;
+            mandate.placed.lost_after = copy.spec.lost_after;
             mandate.placed.resources = copy.spec.resources.clone();
             self.reserve_for_adopted(&replica, out);
             let Some(mandate) = self.mandates.get_mut(&replica) else { return };

@@ -9,6 +9,7 @@ use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::workload::PartitionPolicy;
 
 use super::{Lead, LeadNote, LeadOutput, LeadRecord, Mandate};
+use crate::rules::Rule;
 use crate::rules::attempt::Stage;
 
 /// Maximum interval between two contact requests to a home.
@@ -28,6 +29,21 @@ pub(super) enum RunPermission {
     Expired,
 }
 
+impl Mandate {
+    /// Returns the limit that an outdated `fence` copy was started with. It holds until the copy has ended,
+    /// whatever the specification that waits to replace it says.
+    fn limit_of_copy(&self) -> Option<Micros> {
+        let applies = self.placed.fenced && self.is_outdated() && Rule::CopyKeepsItsSilenceLimit.is_enabled();
+        self.placed.lost_after.filter(|_| applies)
+    }
+
+    /// Returns the silence of the home after which the replica may not run.
+    fn silence_limit(&self) -> Option<Micros> {
+        let of_spec = self.spec.lost_after.filter(|_| self.spec.partition == PartitionPolicy::Fence);
+        of_spec.into_iter().chain(self.limit_of_copy()).min()
+    }
+}
+
 impl Lead {
     pub(super) fn run_permission(&self, now: BootTime, m: &Mandate) -> RunPermission {
         // An unconfirmed mandate may not run, with one exception: a copy that was started without a lease
@@ -35,9 +51,7 @@ impl Lead {
         if m.holds.unconfirmed && (m.placed.fenced || !matches!(m.stage, Stage::Held(_))) {
             return RunPermission::Expired;
         }
-        let Some(limit) = m.spec.lost_after.filter(|_| m.spec.partition == PartitionPolicy::Fence) else {
-            return RunPermission::Allowed;
-        };
+        let Some(limit) = m.silence_limit() else { return RunPermission::Allowed };
         match self.contacts.get(&m.home.owner).and_then(|contact| contact.until(limit)) {
             Some(until) if now < until => RunPermission::Allowed,
             // No answer yet in this term: a new lead gives the home a quarter of a lease.
@@ -68,7 +82,7 @@ impl Lead {
     pub(super) fn send_contact_requests(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
         let mut homes: std::collections::BTreeMap<MemberId, Micros> = std::collections::BTreeMap::new();
         for (_, m) in self.mandates.awake() {
-            if let Some(limit) = m.spec.lost_after {
+            if let Some(limit) = m.spec.lost_after.into_iter().chain(m.limit_of_copy()).min() {
                 let shortest_limit = homes.entry(m.home.owner).or_insert(limit);
                 *shortest_limit = (*shortest_limit).min(limit);
             }
@@ -129,6 +143,7 @@ impl Lead {
 
     /// Stops replicas whose home has been silent beyond their limit. Their mandates are kept.
     pub(super) fn suspend_without_contact(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
+        self.end_suspensions_of_ended_copies(now);
         let expired: Vec<ReplicaId> = self
             .mandates
             .awake()
@@ -158,10 +173,21 @@ impl Lead {
         }
     }
 
+    /// Ends the suspensions that only the limit of a copy has caused, once that copy is gone. The next copy
+    /// must be stopped at its own limit.
+    fn end_suspensions_of_ended_copies(&mut self, now: BootTime) {
+        let suspended = self.mandates.awake().filter(|(_, m)| m.holds.suspended && !m.holds.unconfirmed);
+        let allowed = suspended.filter(|(_, m)| self.run_permission(now, m) == RunPermission::Allowed);
+        for replica in allowed.map(|(replica, _)| replica.clone()).collect::<Vec<_>>() {
+            if let Some(m) = self.mandates.get_mut(&replica) {
+                m.holds.suspended = false;
+            }
+        }
+    }
+
     /// Returns the time at which the next permission to run expires.
     pub(super) fn next_permission_expiry(&self) -> Option<BootTime> {
-        let needs_contact = |m: &Mandate| !m.holds.suspended && m.spec.partition == PartitionPolicy::Fence;
-        let mandates = self.mandates.awake().filter(|(_, m)| needs_contact(m));
-        mandates.filter_map(|(_, m)| self.contacts.get(&m.home.owner)?.until(m.spec.lost_after?)).min()
+        let running = self.mandates.awake().filter(|(_, m)| !m.holds.suspended);
+        running.filter_map(|(_, m)| self.contacts.get(&m.home.owner)?.until(m.silence_limit()?)).min()
     }
 }

@@ -100,7 +100,11 @@ impl Lead {
                 (*epoch, *mandate),
                 "a mandate is handed back before another takes its place"
             );
-            debug_assert!(spec.generation > known.spec.generation, "the generation of a mandate only grows");
+            let is_restored = known.reporting.rollback.is_some_and(|it| it.restored == spec.generation);
+            debug_assert!(
+                spec.generation > known.spec.generation || is_restored,
+                "the generation of a mandate grows, unless a rollback restores an earlier one"
+            );
         }
     }
 

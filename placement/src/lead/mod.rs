@@ -36,6 +36,7 @@ mod record;
 mod replace;
 mod rest;
 mod retries;
+mod rollback;
 mod score_scale;
 mod state;
 mod survey;
@@ -326,6 +327,7 @@ impl Lead {
         out: &mut Vec<LeadOutput>,
     ) {
         use ControlMessage as M;
+        let (message, fields) = message.into_parts();
         match message {
             M::LeaseRequest { nonce, term_seen, incarnation, facts, held, order } => {
                 let request = members::LeaseRequest { nonce, term_seen, incarnation, facts, held, order };
@@ -374,6 +376,8 @@ impl Lead {
                     context,
                     rules,
                     permission,
+                    // An offer stays correct without the field, so one that cannot be read counts as absent.
+                    rollback: fields.get().unwrap_or_default(),
                 };
                 self.handle_offer(now, from, term, offer, out);
             }

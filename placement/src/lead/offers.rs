@@ -5,7 +5,7 @@ use codeco_protocol::demands::PlaceRules;
 use codeco_protocol::ids::{MemberId, NodeId, ReplicaId};
 use codeco_protocol::messages::{
     AppContext, BidLine, ControlMessage, Demand, DrainOutlook, FILTER_REASONS_MAX, FilterReason, Refusal,
-    ReplacePolicy, RunPhase,
+    ReplacePolicy, Rollback, RunPhase,
 };
 use codeco_protocol::token::{Epoch, MandateId, Term, Token};
 use codeco_protocol::units::BootTime;
@@ -37,6 +37,7 @@ pub(super) struct Offer {
     pub(super) rules: PlaceRules,
     /// The home's permission to replace the current copy, and the token of the copy it applies to.
     pub(super) permission: (ReplacePolicy, Option<Token>),
+    pub(super) rollback: Option<Rollback>,
 }
 
 impl Offer {
@@ -94,7 +95,10 @@ impl Lead {
         // `held` is the home's epoch and the id of the mandate that this cluster holds for the replica.
         match self.mandates.get(replica).map(|held| (held.home, held.mandate)) {
             None => self.accept_mandate(now, from, offer, out),
-            Some(held) if held == (*epoch, *mandate) => self.handle_repeated_offer(now, offer, out),
+            Some(held) if held == (*epoch, *mandate) => {
+                let offer = self.follow_rollback(offer, out);
+                self.handle_repeated_offer(now, offer, out);
+            }
             // A home gives a cluster a new mandate only after the last one was handed back, so this cluster's
             // disks must have been rolled back.
             Some(held) if held.0 == *epoch && held.1 < *mandate => {
@@ -236,6 +240,7 @@ impl Lead {
             number: self.report_sequence,
             uplink: m.rules.uplink,
         };
+        let message = message.with_fields(m.rollback_confirmation());
         self.report_sequence += 1;
         self.send(home, message, out);
         if let Some(m) = self.mandates.get_mut(replica) {

@@ -183,6 +183,7 @@ impl Lead {
         m.stage.reserve(Placement { token, node, incarnation });
         m.placed.generation = m.spec.generation;
         m.placed.fenced = m.spec.partition == PartitionPolicy::Fence;
+        m.placed.lost_after = m.spec.lost_after;
         m.placed.resources = m.spec.resources.clone();
         m.placed.channels = m.context.channels.clone();
         m.placed.run = RunPhase::Waiting;

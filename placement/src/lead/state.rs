@@ -4,10 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use codeco_protocol::demands::{PlaceRules, Priority};
 use codeco_protocol::ids::{Incarnation, NodeId, NodeName, ReplicaId};
-use codeco_protocol::messages::{AppContext, HeldBrief, NodeFacts, ReplacePolicy, ReportOrder, RunPhase};
+use codeco_protocol::messages::{
+    AppContext, HeldBrief, NodeFacts, ReplacePolicy, ReportOrder, Rollback, RunPhase,
+};
 use codeco_protocol::resources::Resources;
 use codeco_protocol::token::{Epoch, MandateId, Term, Token};
-use codeco_protocol::units::{BootTime, WallTime};
+use codeco_protocol::units::{BootTime, Micros, WallTime};
 use codeco_protocol::workload::{ChannelSpec, WorkloadSpec};
 
 use super::cause::Cause;
@@ -100,6 +102,8 @@ pub struct PlacedCopy {
     pub(super) ready_grace_until: BootTime,
     /// True if it was placed as `fence`, regardless of the current specification.
     pub(super) fenced: bool,
+    /// The limit on its home's silence that it was placed with.
+    pub(super) lost_after: Option<Micros>,
     pub(super) resources: Resources,
     /// Its channels, which may be reserved on links.
     pub(super) channels: Vec<ChannelSpec>,
@@ -177,6 +181,8 @@ pub(super) struct HomeExchange {
     pub(super) accepted: bool,
     /// The last report to the home.
     pub(super) last_report: Option<replace::HomeReport>,
+    /// The latest rollback that this lead has followed.
+    pub(super) rollback: Option<Rollback>,
 }
 
 /// A mandate that was handed back to its home.

@@ -29,6 +29,29 @@ pub enum Rule {
     HomeHearsLeads,
     /// `home/roll_call.rs`: a home that starts waits for every cluster's answer before it gives a mandate.
     HomeCallsTheRoll,
+    /// `home/pins.rs`: a place that loses its replica keeps its index, and with it its mandates' count and
+    /// its finished job.
+    PlaceKeepsItsIndex,
+    /// `home/pins.rs`: a pin ends when its node is alive under another name.
+    PinEndsWithItsName,
+    /// `home/deselection.rs`: a place that a new specification excludes loses its replica in the rollout.
+    LosingPlacesIsAChange,
+    /// `home/deselection.rs`: a label that the fleet's rules control stops no pinned copy.
+    RulesStopNoPinnedCopy,
+    /// `home/rollout.rs`: a copy that is pinned to a cordoned node holds up no other.
+    CordonTakesNoSlot,
+    /// `home/rollback.rs`: a lead drops the specification that a rollback has withdrawn, and its home waits
+    /// for that.
+    RollbackReachesLead,
+    /// `home/rollback.rs`: the copies that a rollback has left alone stay current whatever the settings
+    /// become.
+    RollbackIsJournalled,
+    /// `lead/contact.rs`: a `fence` copy stops at the silence limit that it was started with.
+    CopyKeepsItsSilenceLimit,
+    /// `home/name_conflicts.rs`: an application that was created while the time was unknown gives way.
+    UndatedAppGivesWay,
+    /// `home/moving_out.rs`: an `autonomous` copy leaves a drained cluster only once its successor serves.
+    SuccessorPrecedesRecall,
 }
 
 #[cfg(debug_assertions)]

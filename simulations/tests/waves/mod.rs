@@ -1,5 +1,8 @@
 //! Changes in waves and within maintenance windows, judged by the copies that the nodes start.
 
+mod drains;
+mod places;
+mod rollbacks;
 mod sites;
 
 use std::collections::BTreeSet;
@@ -20,6 +23,15 @@ fn installed(sites: usize, nodes: usize, placement: &str) -> Fleet {
     fleet.run_until(|fleet| fleet.running("v1").len() == sites);
     fleet.run(4);
     fleet
+}
+
+/// Asserts that each test fails while its rule is switched off.
+#[cfg(debug_assertions)]
+fn assert_each_fails_without_its_rule(tests: &[(codeco_placement::rules::Rule, fn())]) {
+    for (position, (rule, test)) in tests.iter().enumerate() {
+        let outcome = rule.with_disabled(|| std::panic::catch_unwind(*test));
+        assert!(outcome.is_err(), "test {position} passes without {rule:?}");
+    }
 }
 
 fn is_in(phase: RolloutPhase) -> impl Fn(&Fleet) -> bool {

@@ -2,9 +2,11 @@
 //! network, the election and the runtime are stand-ins. The fleet notes every start of a copy.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
 
 use codeco_placement::home::{
-    ClusterFacts, Home, HomeConfig, HomeInput, HomeNote, HomeOutput, HomeRecord, ReportedNode,
+    ClusterFacts, Home, HomeConfig, HomeInput, HomeNote, HomeOutput, HomeRecord, Progress, ReportedNode,
+    RolloutWait,
 };
 use codeco_placement::lead::{Lead, LeadConfig, LeadInput, LeadOutput, LeadRecord};
 use codeco_placement::ledger::{
@@ -12,7 +14,7 @@ use codeco_placement::ledger::{
 };
 use codeco_placement::rules::lease::LeaseConfig;
 use codeco_placement::spec::app_spec;
-use codeco_protocol::api::{RolloutView, load_manifests};
+use codeco_protocol::api::{FleetRules, RolloutView, load_manifests};
 use codeco_protocol::demands::HOSTNAME_LABEL;
 use codeco_protocol::ids::{AppUid, ClusterName, Incarnation, MemberId, NodeName, ReplicaId};
 use codeco_protocol::messages::{Addressee, ControlMessage};
@@ -25,13 +27,15 @@ const APP: AppUid = AppUid(1);
 /// Midnight in UTC, on 1 January 2027.
 const MIDNIGHT: WallTime = WallTime(1_798_761_600_000);
 const STEP_SECONDS: u64 = 2;
-/// Time that a copy takes to start. The image `bad` then fails, and `hang` never gets ready.
+/// Time that a copy takes to start. The image `bad` then fails, `job` finishes, and `hang` never gets ready.
 const START: Micros = Micros::from_secs(2);
 
 /// The start of a copy.
 #[derive(Debug, Clone)]
 pub(super) struct Start {
     pub(super) site: usize,
+    pub(super) node: usize,
+    pub(super) token: Token,
     pub(super) image: String,
     /// The image that the site had started before.
     pub(super) before: Option<String>,
@@ -40,6 +44,7 @@ pub(super) struct Start {
 }
 
 struct Node {
+    name: String,
     ledger: Option<Ledger>,
     journal: Vec<LedgerRecord>,
     /// The running copies, each with its image and, until it has started, the time of that.
@@ -48,6 +53,10 @@ struct Node {
 
 pub(super) struct Site {
     pub(super) labels: BTreeMap<String, String>,
+    /// True while no message passes between the site and the home.
+    pub(super) is_cut_off: bool,
+    /// True if the lead gets no added fields, like one of 0.2.0.
+    pub(super) is_released: bool,
     name: ClusterName,
     /// `None` while the site is off.
     lead: Option<Lead>,
@@ -64,6 +73,9 @@ pub(super) struct Fleet {
     pub(super) events: Vec<(&'static str, String)>,
     /// Wall time, in seconds since the first midnight.
     pub(super) second: u64,
+    /// The copies that were told to stop, with their site and member; `None` while copies stop at once.
+    stopping: Option<Vec<(usize, usize, ReplicaId, Token)>>,
+    rules: Option<Arc<FleetRules>>,
     now: BootTime,
     home: Home,
     journal: Vec<HomeRecord>,
@@ -91,12 +103,19 @@ impl Fleet {
     pub(super) fn new(sites: usize, nodes: usize) -> Self {
         let site = |number| Site {
             labels: BTreeMap::new(),
+            is_cut_off: false,
+            is_released: false,
             name: ClusterName::new(format!("site-{number:04}")).unwrap(),
             lead: None,
             term: Term::default(),
             journal: Vec::new(),
-            nodes: (0..nodes)
-                .map(|_| Node { ledger: None, journal: vec![], copies: BTreeMap::new() })
+            nodes: (1..=nodes)
+                .map(|member| Node {
+                    name: format!("n{member}"),
+                    ledger: None,
+                    journal: vec![],
+                    copies: BTreeMap::new(),
+                })
                 .collect(),
             last_image: None,
         };
@@ -105,6 +124,8 @@ impl Fleet {
             starts: Vec::new(),
             events: Vec::new(),
             second: 0,
+            stopping: None,
+            rules: None,
             now: BootTime(100_000_000),
             home: Home::recover(HomeConfig::new(HOME, 7), &[]),
             journal: Vec::new(),
@@ -129,27 +150,76 @@ impl Fleet {
         let (term, nodes) = (site.term, site.nodes.len());
         self.feed_lead(number, LeadInput::OwnLease(BootTime(u64::MAX)));
         self.feed_lead(number, LeadInput::StartTerm(term));
-        for member in 1..=nodes {
-            let config = LedgerConfig {
-                id: id(number, member),
-                name: NodeName::new(format!("n{member}")).unwrap(),
-                labels: vec![(HOSTNAME_LABEL.to_owned(), format!("n{member}"))],
-                power: None,
-                traits: Default::default(),
-                lease: lease(),
-                first_nonce: self.now.0,
-            };
-            let node = &mut self.sites[number].nodes[member - 1];
-            let (ledger, out) = Ledger::recover(config, &node.journal, Incarnation(id(number, member).0));
-            node.ledger = Some(ledger);
-            self.carry_out_ledger(number, member, out);
-            for input in [
-                LedgerInput::Capacity { capacity: capacity(), foreign: Resources::default() },
-                LedgerInput::Listed(Vec::new()),
-                LedgerInput::LeadIs(id(number, 0)),
-            ] {
-                self.feed_ledger(number, member, input);
-            }
+        (0..nodes).for_each(|node| self.switch_node_on(number, node));
+    }
+
+    /// Starts a node from its journal. Its labels are its name and `camera=front`.
+    pub(super) fn switch_node_on(&mut self, site: usize, node: usize) {
+        let member = node + 1;
+        let node = &mut self.sites[site].nodes[node];
+        let config = LedgerConfig {
+            id: id(site, member),
+            name: NodeName::new(node.name.clone()).unwrap(),
+            labels: vec![
+                ("camera".to_owned(), "front".to_owned()),
+                (HOSTNAME_LABEL.to_owned(), node.name.clone()),
+            ],
+            power: None,
+            traits: Default::default(),
+            lease: lease(),
+            first_nonce: self.now.0,
+        };
+        let (ledger, out) = Ledger::recover(config, &node.journal, Incarnation(id(site, member).0));
+        node.ledger = Some(ledger);
+        self.carry_out_ledger(site, member, out);
+        for input in [
+            LedgerInput::Capacity { capacity: capacity(), foreign: Resources::default() },
+            LedgerInput::Listed(Vec::new()),
+            LedgerInput::LeadIs(id(site, 0)),
+        ] {
+            self.feed_ledger(site, member, input);
+        }
+    }
+
+    pub(super) fn switch_node_off(&mut self, site: usize, node: usize) {
+        self.sites[site].nodes[node].ledger = None;
+        self.sites[site].nodes[node].copies.clear();
+    }
+
+    /// Restarts a node under another name.
+    pub(super) fn rename_node(&mut self, site: usize, node: usize, name: &str) {
+        self.switch_node_off(site, node);
+        name.clone_into(&mut self.sites[site].nodes[node].name);
+        self.switch_node_on(site, node);
+    }
+
+    /// Cordons, drains or opens a node, and lets the fleet act on it.
+    pub(super) fn maintain(&mut self, site: usize, node: usize, mode: Maintenance) {
+        self.feed_ledger(site, node + 1, LedgerInput::Maintenance(mode));
+        self.run(16);
+    }
+
+    /// Drains or opens a site.
+    pub(super) fn maintain_site(&mut self, site: usize, mode: Maintenance) {
+        let mut out = Vec::new();
+        self.home.drain_cluster(self.now, &self.sites[site].name, mode == Maintenance::Draining, &mut out);
+        self.carry_out_home(out);
+    }
+
+    /// Sets the fleet's rules at the home, given their fields.
+    pub(super) fn set_rules(&mut self, fields: &str) {
+        let text = format!("apiVersion: codeco.he-codeco.eu/v1alpha1\nkind: FleetRules\n{fields}");
+        self.rules = Some(Arc::new(FleetRules::parse(&text).unwrap()));
+    }
+
+    /// Keeps the copies running that are told to stop, until `finish_stops`.
+    pub(super) fn delay_stops(&mut self) {
+        self.stopping = Some(Vec::new());
+    }
+
+    pub(super) fn finish_stops(&mut self) {
+        for (site, member, replica, token) in self.stopping.take().unwrap() {
+            self.carry_out_ledger(site, member, vec![LedgerOutput::Stop { replica, token }]);
         }
     }
 
@@ -169,6 +239,14 @@ impl Fleet {
         self.home = Home::recover(config, &self.journal);
     }
 
+    /// Restarts the home from a snapshot, which must hold all that its journal does.
+    pub(super) fn compact_and_restart_home(&mut self) {
+        self.restart_home();
+        self.journal = self.home.snapshot();
+        self.restart_home();
+        assert_eq!(self.home.snapshot(), self.journal);
+    }
+
     /// Applies the application `shop` with one service, given its image and the content of `placement`.
     pub(super) fn apply(&mut self, image: &str, placement: &str) {
         self.apply_renewing(image, placement, false);
@@ -176,10 +254,11 @@ impl Fleet {
 
     /// Like `apply`; with `restart`, as `codeco restart` does.
     pub(super) fn apply_renewing(&mut self, image: &str, placement: &str, restart: bool) {
+        let restart_policy = if image == "job" { "OnFailure" } else { "Always" };
         let text = format!(
             "apiVersion: codeco.he-codeco.eu/v1alpha1\nkind: CodecoApp\nmetadata: {{name: shop}}\nspec:\n  \
              placement: {{{placement}}}\n  codecoapp-msspec:\n  - serviceName: web\n    podspec: \
-             {{containers: [{{name: c, image: {image}}}]}}\n"
+             {{restartPolicy: {restart_policy}, containers: [{{name: c, image: {image}}}]}}\n"
         );
         let app = load_manifests("shop.yaml", &text).unwrap().remove(0);
         let (spec, mut out) = (app_spec(app.resolve(1).unwrap(), &app, APP), Vec::new());
@@ -226,7 +305,21 @@ impl Fleet {
     }
 
     pub(super) fn status(&self) -> RolloutView {
-        self.home.progress(APP, &"web".parse().unwrap()).rollout.unwrap()
+        self.progress().rollout.unwrap()
+    }
+
+    /// Returns the number of running copies at each site.
+    pub(super) fn copies(&self) -> Vec<usize> {
+        self.sites.iter().map(|site| site.nodes.iter().map(|node| node.copies.len()).sum()).collect()
+    }
+
+    pub(super) fn progress(&self) -> Progress {
+        self.home.progress(APP, &"web".parse().unwrap())
+    }
+
+    /// Returns the reasons for which replicas wait, in the order of their indices.
+    pub(super) fn waits(&self) -> Vec<RolloutWait> {
+        self.progress().waits.into_values().collect()
     }
 
     /// Runs until `is_done`, and returns the virtual seconds that it took.
@@ -234,7 +327,7 @@ impl Fleet {
     pub(super) fn run_until(&mut self, is_done: impl Fn(&Self) -> bool) -> u64 {
         let began = self.second;
         while !is_done(self) {
-            assert!(self.second < began + 600, "no progress: {:?}", self.status());
+            assert!(self.second < began + 600, "no progress: {:?}", self.progress());
             self.run(STEP_SECONDS);
         }
         self.second - began
@@ -257,7 +350,11 @@ impl Fleet {
         let mut inputs = vec![LedgerInput::Tick];
         for ((replica, token), (image, due)) in &mut self.sites[site].nodes[member - 1].copies {
             if due.take_if(|due| *due <= self.now).is_some() && image != "hang" {
-                let fact = if image == "bad" { RuntimeFact::Failed } else { RuntimeFact::Ready };
+                let fact = match image.as_str() {
+                    "bad" => RuntimeFact::Failed,
+                    "job" => RuntimeFact::Finished,
+                    _ => RuntimeFact::Ready,
+                };
                 inputs.push(LedgerInput::Runtime { replica: replica.clone(), token: *token, fact });
             }
         }
@@ -277,14 +374,19 @@ impl Fleet {
             round_trip: Some(Micros::from_millis(20)),
             coordinate: None,
             age: Micros(0),
-            reachable: site.lead.is_some(),
+            reachable: site.lead.is_some() && !site.is_cut_off,
             traits: Default::default(),
         };
         let wall = HomeInput::Wall(WallTime(MIDNIGHT.0 + self.second * 1_000));
-        let mut inputs = vec![wall, HomeInput::Clusters(self.sites.iter().map(facts).collect())];
+        let mut clusters: Vec<ClusterFacts> = self.sites.iter().map(facts).collect();
+        if let Some(rules) = &self.rules {
+            clusters.iter_mut().for_each(|facts| rules.correct_labels(&facts.name, &mut facts.labels));
+        }
+        self.home.set_fleet_rules(self.rules.clone());
+        let mut inputs = vec![wall, HomeInput::Clusters(clusters)];
         if self.home.wants_nodes() {
             let nodes = self.sites.iter().flat_map(|site| {
-                let members = site.lead.iter().flat_map(Lead::members);
+                let members = site.lead.iter().flat_map(Lead::members).filter(|(_, member)| !member.lost);
                 members.filter_map(|(id, member)| {
                     Some(ReportedNode { cluster: site.name.clone(), id, facts: member.facts.clone()? })
                 })
@@ -299,6 +401,11 @@ impl Fleet {
         while !self.in_flight.is_empty() {
             let mut batch = Vec::new();
             while let Some((from, to, message)) = self.in_flight.pop_front() {
+                let site = &self.sites[place(if from == HOME { to } else { from }).0];
+                if site.is_cut_off && [from, to].contains(&HOME) {
+                    continue;
+                }
+                let message = if site.is_released { message.into_parts().0 } else { message };
                 if to == HOME {
                     let cluster = self.sites[place(from).0].name.clone();
                     batch.push(HomeInput::Message { from, cluster, message });
@@ -361,10 +468,22 @@ impl Fleet {
                     }
                     node.copies.insert(key.clone(), (image.clone(), Some(self.now + START)));
                     let before = self.sites[site].last_image.replace(image.clone());
-                    self.starts.push(Start { site, image: image.clone(), before, second: self.second });
+                    let image = image.clone();
+                    self.starts.push(Start {
+                        site,
+                        node: member - 1,
+                        token: key.1,
+                        image,
+                        before,
+                        second: self.second,
+                    });
                     (key.0, key.1, RuntimeFact::Starting)
                 }
                 LedgerOutput::Stop { replica, token } => {
+                    if let Some(stopping) = &mut self.stopping {
+                        stopping.push((site, member, replica, token));
+                        continue;
+                    }
                     node.copies.remove(&(replica.clone(), token));
                     (replica, token, RuntimeFact::Stopped)
                 }

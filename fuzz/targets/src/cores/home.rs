@@ -62,7 +62,7 @@ pub(crate) mod recover_home {
         let seed = |records: &[HomeRecord]| records.iter().fold(Seed::default(), Seed::message).0;
         // All records; those up to the loss of the first mandate; only the application; and the last three (a
         // backup, a deletion, a retirement) without the application.
-        vec![seed(&all), seed(&all[..6]), seed(&all[..1]), seed(&all[14..])]
+        vec![seed(&all), seed(&all[..6]), seed(&all[..1]), seed(&all[15..])]
     }
 
     pub(crate) fn extremes() -> Vec<Vec<u8>> {

@@ -3,7 +3,7 @@
 use codeco_placement::election::elector::{ElectionRecord, Entry, founding_journal};
 use codeco_placement::election::electorate::{Electorate, Voter, VoterRole};
 use codeco_placement::extensions::ExtensionChange;
-use codeco_placement::home::{AppRecords, AppSpec, HomeRecord, Pick, ServiceSpec};
+use codeco_placement::home::{AppRecords, AppSpec, HomeRecord, Mark, Pick, ServiceSpec};
 use codeco_placement::lead::{Hold, LeadRecord};
 use codeco_placement::ledger::{LedgerRecord, Maintenance};
 use codeco_protocol::api::OnReconnect;
@@ -99,6 +99,10 @@ pub(crate) fn home_records() -> Vec<HomeRecord> {
         HomeRecord::HandedBack { replica: replica(), mandate: MandateId(2) },
         HomeRecord::ClusterDrained { cluster: cluster("d"), drained: true },
         HomeRecord::Finished { replica: replica(), generation: 1 },
+        HomeRecord::Marked {
+            app: APP,
+            mark: Mark::Restored { service: service("front"), generations: 0..=0 },
+        },
         HomeRecord::Extended { app: Some(APP), change: change() },
         HomeRecord::KeptBy { app: APP, member: OTHER, epoch: epoch(1, OWN) },
         HomeRecord::FormerHome { app: APP, former: Some(MemberId(3)) },

@@ -241,6 +241,8 @@ fn any_message_from_a_cluster_resets_its_silence() {
 #[test]
 fn recall_continues_after_its_cluster_is_lost() {
     let mut fixture = in_the_east(PartitionPolicy::Autonomous, OnReconnect::KeepOriginal);
+    // A copy that serves would be recalled only after its successor.
+    fixture.home.mandate_mut(&replica(0), MandateId(1)).unwrap().phase = Some(RunPhase::Starting);
     let mut out = vec![];
     fixture.home.drain_cluster(fixture.now, &cluster(EAST), true, &mut out);
     fixture.carry_out(out);

@@ -1,9 +1,10 @@
 //! Changes in waves and within maintenance windows. This module decides which clusters may be updated;
 //! `rollout.rs` then picks their replicas within the disruption budget.
 //!
-//! Waves have no journal records of their own. Their state follows from the copies' generations and phases,
-//! and from the picks: a copy that has failed keeps a pick, and one that is merely out of reach loses it. So
-//! a restarted home knows of a bad version even while the cluster that showed it is off.
+//! The journal holds no wave. Its state follows from the copies' generations and phases, from the marks of
+//! places that have lost their replica, and from the picks: a copy that has failed keeps a pick, and one that
+//! is merely out of reach loses it. So a restarted home knows of a bad version even while the cluster that
+//! showed it is off.
 
 mod policy;
 mod run;
@@ -18,8 +19,10 @@ use codeco_protocol::ids::{AppName, AppUid, ReplicaId, ServiceName};
 use codeco_protocol::messages::RunPhase;
 use codeco_protocol::units::{BootTime, Micros};
 
+use super::pins::Absence;
 use super::{
-    App, Home, HomeMandate, HomeNote, HomeOutput, HomeRecord, HomeReplica, Pick, Scope, ServiceSpec,
+    App, Home, HomeMandate, HomeNote, HomeOutput, HomeRecord, HomeReplica, Pick, RolloutWait, Scope,
+    ServiceSpec,
 };
 use crate::lead::is_available;
 use policy::Policy;
@@ -76,7 +79,7 @@ pub(super) enum Clearance {
     /// An update that has begun goes on, and no other begins.
     Paused,
     /// The copy keeps its version, and loses a pick that its lead has not acted on.
-    Withheld,
+    Withheld(RolloutWait),
 }
 
 /// Returns `true` for a copy that a rollout has left without service, if only for now.
@@ -85,11 +88,11 @@ fn is_down(held: &HomeMandate) -> bool {
         && held.phase.is_some_and(|phase| !is_available(phase))
 }
 
-/// Returns `true` for a pinned replica that its cluster has never had.
+/// Returns `true` for a pinned replica that its place has never had, or gets back.
 fn is_uninstalled(entry: &HomeReplica) -> bool {
     let is_new_there =
         entry.pin.as_ref().is_some_and(|pin| entry.last_cluster.as_ref() != Some(&pin.cluster));
-    entry.mandate.is_none() && is_new_there
+    entry.mandate.is_none() && (is_new_there || entry.absence == Some(Absence::Returning))
 }
 
 impl App {
@@ -106,27 +109,6 @@ impl App {
     #[must_use]
     pub fn is_in_waves(&self) -> bool {
         self.waves.runs.values().any(|run| run.phase != RolloutPhase::Complete)
-    }
-
-    /// Returns `true` if a copy of `generation` runs the service's newest workload. After a rollback in waves
-    /// that includes the copies that never left it.
-    #[must_use]
-    pub fn is_up_to_date(&self, service: &ServiceSpec, generation: u64) -> bool {
-        generation >= service.spec.generation
-            || self.policy().is_some_and(|policy| policy.is_restored(&service.name, generation))
-    }
-
-    /// Returns the generation to name in an offer.
-    pub(super) fn offered_generation(&self, service: &ServiceSpec, replica: &ReplicaId) -> u64 {
-        let held = self.replica(&replica.service, replica.index).and_then(|entry| entry.mandate.as_ref());
-        match held.and_then(|held| Some((held.accepted.as_ref()?.0, held.rolling))) {
-            Some((_, Some(Pick { generation: KEEP_VERSION, .. }))) => KEEP_VERSION,
-            // A lead accepts new rules only under the generation that it runs.
-            Some((running, None)) if self.is_up_to_date(service, running) => {
-                running.min(service.spec.generation)
-            }
-            _ => service.spec.generation,
-        }
     }
 
     /// Returns `true` if a pinned replica's first copy must wait for its wave.
@@ -156,9 +138,15 @@ impl Home {
     pub(super) fn clearance(&self, app: &App, service: &ServiceSpec, held: &HomeMandate) -> Clearance {
         let run = app.waves.runs.get(&service.name);
         let is_admitted = |run: &Run| run.sites.get(&held.cluster).is_some_and(|site| site.is_admitted);
-        if self.awaits_window(app, service, held) || run.is_some_and(|run| !is_admitted(run)) {
-            Clearance::Withheld
-        } else if run.is_some_and(|run| run.halt.is_some()) {
+        let is_halted = run.is_some_and(|run| run.halt.is_some());
+        if app.unconfirmed_rollback(service, held).is_some() {
+            // This only takes back what the lead was permitted before.
+            Clearance::Given
+        } else if self.awaits_window(app, service, held) {
+            Clearance::Withheld(RolloutWait::Window)
+        } else if run.is_some_and(|run| !is_admitted(run)) {
+            Clearance::Withheld(if is_halted { RolloutWait::Halt } else { RolloutWait::Wave })
+        } else if is_halted {
             Clearance::Paused
         } else {
             Clearance::Given
@@ -171,7 +159,7 @@ impl Home {
         let is_concerned = |app: &App| !app.waves.runs.is_empty() || app.waves.generation != app.generation;
         let apps = self.apps.range(scope).filter(|(_, app)| !app.deleting && is_concerned(app));
         for uid in apps.map(|(uid, _)| *uid).collect::<Vec<_>>() {
-            self.refresh_policy(now, uid);
+            self.refresh_policy(now, uid, out);
             let Some(app) = self.apps.get_mut(&uid) else { continue };
             let mut runs = std::mem::take(&mut app.waves.runs);
             let Some(app) = self.apps.get(&uid) else { continue };
@@ -191,11 +179,14 @@ impl Home {
     }
 
     /// Reads the settings of a new generation, and starts a rollout for each service that has changed.
-    fn refresh_policy(&mut self, now: BootTime, uid: AppUid) {
+    fn refresh_policy(&mut self, now: BootTime, uid: AppUid, out: &mut Vec<HomeOutput>) {
         let Some(app) = self.apps.get(&uid).filter(|app| app.waves.generation != app.generation) else {
             return;
         };
-        let policy = self.read_policy(uid, app).map(Box::new);
+        let mut policy = self.read_policy(uid, app).map(Box::new);
+        for mark in policy.iter_mut().flat_map(|policy| std::mem::take(&mut policy.new_marks)) {
+            self.record(HomeRecord::Marked { app: uid, mark }, out);
+        }
         let Some(app) = self.apps.get_mut(&uid) else { return };
         let mut before = std::mem::take(&mut app.waves);
         let waves = policy.as_ref().map_or(&[][..], |policy| &policy.waves);
@@ -210,7 +201,9 @@ impl Home {
             }
             app.waves.runs.insert(service.name.clone(), run);
         }
-        (app.waves.generation, app.waves.since, app.waves.policy) = (app.generation, now, policy);
+        app.waves.generation = app.generation;
+        app.waves.since = now;
+        app.waves.policy = policy;
     }
 
     /// Advances one service's rollout. Returns an event if a wave has started, or it has stopped or ended.

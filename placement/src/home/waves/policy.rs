@@ -2,17 +2,16 @@
 //!
 //! They are no part of a workload, so changing them replaces no copy.
 
-use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use codeco_protocol::api::{
     CodecoApp, PROGRESS_DEADLINE_DEFAULT, Quantity as _, Rollout, SOAK_DEFAULT, Wave,
 };
-use codeco_protocol::ids::{AppUid, ServiceName};
+use codeco_protocol::ids::AppUid;
 use codeco_protocol::units::Micros;
 use codeco_protocol::workload::WorkloadSpec;
 
-use crate::home::{App, AppSpec, Home, ServiceSpec};
+use crate::home::{App, AppSpec, Home, Mark, ServiceSpec};
 use crate::spec::app_spec;
 
 /// The settings of one generation of an application.
@@ -25,8 +24,8 @@ pub(super) struct Policy {
     pub(super) failures_max: usize,
     /// The reason to ignore windows, and the last generation that it covers.
     emergency: Option<(String, u64)>,
-    /// Earlier generations with the same workload as the newest, for each service that was rolled back.
-    restored: BTreeMap<ServiceName, Vec<RangeInclusive<u64>>>,
+    /// The rollbacks that the earlier manifests show and the journal lacks.
+    pub(super) new_marks: Vec<Mark>,
 }
 
 /// An earlier manifest: the generations that are known to have had it, and its content.
@@ -37,11 +36,6 @@ impl Policy {
     pub(super) fn emergency(&self, service: &ServiceSpec) -> Option<&String> {
         let covering = self.emergency.as_ref().filter(|(_, last)| service.spec.generation <= *last);
         covering.map(|(reason, _)| reason)
-    }
-
-    /// Returns `true` if a copy of an earlier `generation` runs the workload that a rollback has restored.
-    pub(super) fn is_restored(&self, service: &ServiceName, generation: u64) -> bool {
-        self.restored.get(service).is_some_and(|all| all.iter().any(|range| range.contains(&generation)))
     }
 }
 
@@ -73,7 +67,7 @@ impl Home {
             progress_deadline: span(&rollout.progress_deadline).unwrap_or(PROGRESS_DEADLINE_DEFAULT),
             failures_max: rollout.max_failures.unwrap_or(0) as usize,
             emergency: rollout.emergency.clone().zip(emergency_began(rollout, &earlier)),
-            restored: if has_waves { restored_generations(uid, app, &earlier) } else { BTreeMap::new() },
+            new_marks: if has_waves { unmarked_rollbacks(uid, app, &earlier) } else { Vec::new() },
         })
     }
 }
@@ -89,15 +83,11 @@ fn emergency_began(rollout: &Rollout, earlier: &[Earlier]) -> Option<u64> {
 
 /// Finds the services whose newest generation has gone back to an earlier workload. Leads accept only rising
 /// generations, so a rollback cannot reuse the earlier number.
-fn restored_generations(
-    uid: AppUid,
-    app: &App,
-    earlier: &[Earlier],
-) -> BTreeMap<ServiceName, Vec<RangeInclusive<u64>>> {
+fn unmarked_rollbacks(uid: AppUid, app: &App, earlier: &[Earlier]) -> Vec<Mark> {
     let resolve = |manifest: &CodecoApp| Some(app_spec(manifest.resolve(0).ok()?, manifest, uid));
     let specs: Vec<(&RangeInclusive<u64>, AppSpec)> =
         earlier.iter().filter_map(|(range, manifest)| Some((range, resolve(manifest.as_ref()?)?))).collect();
-    let mut restored = BTreeMap::new();
+    let mut marks = Vec::new();
     // A job runs again after any change, and a follower moves with the services that it follows.
     for service in app.spec.services.iter().filter(|s| !s.spec.is_job() && !app.is_follower(&s.name)) {
         let workload = WorkloadSpec { generation: 0, ..service.spec.clone() };
@@ -106,16 +96,21 @@ fn restored_generations(
                 && spec.services.iter().any(|s| {
                     (&s.name, &s.spec, &s.node_selector, &s.cluster_selector)
                         == (&service.name, &workload, &service.node_selector, &service.cluster_selector)
+                        && (workload.each().is_none() || s.regions == service.regions)
                 })
         };
         // A restart raises the generation without a new manifest, and must replace every copy.
         let is_changed = specs
             .iter()
             .any(|(range, spec)| range.end().saturating_add(1) == service.spec.generation && !is_same(spec));
-        if is_changed {
-            let same = specs.iter().filter(|(range, s)| *range.end() < service.spec.generation && is_same(s));
-            restored.insert(service.name.clone(), same.map(|(range, _)| (*range).clone()).collect());
+        if !is_changed {
+            continue;
+        }
+        for (range, spec) in specs.iter().filter(|(range, _)| *range.end() < service.spec.generation) {
+            if is_same(spec) && !app.is_restored(service, *range.end()) {
+                marks.push(Mark::Restored { service: service.name.clone(), generations: (*range).clone() });
+            }
         }
     }
-    restored
+    marks
 }

@@ -35,6 +35,8 @@ pub(super) struct Run {
     pub(super) announced: Option<usize>,
     pub(super) soaking_since: Option<BootTime>,
     pub(super) halt: Option<Halt>,
+    /// True while deselected places keep their copies, because the version serves nowhere.
+    pub(super) keeps_deselected: bool,
     pub(super) phase: RolloutPhase,
     pub(super) sites: BTreeMap<ClusterName, Site>,
 }
@@ -84,6 +86,7 @@ impl Run {
                 site.observe(now, policy, survey);
             }
         }
+        self.keeps_deselected = facts.values().any(|(survey, _)| survey.deselected > 0);
         self.skip_filled_waves(policy, facts);
         // A copy that fails after the end of a rollout does not reopen it.
         let was_complete = self.phase == RolloutPhase::Complete;
@@ -144,9 +147,11 @@ impl Run {
         }
     }
 
-    /// Returns `true` if the version serves at a site of the wave that can be reached.
+    /// Returns `true` if the version serves at a site of the wave that can be reached. A vacated place
+    /// counts, because the version served elsewhere before.
     fn is_proven(&self, wave: &Wave, facts: &Facts<'_>) -> bool {
-        self.of_wave(wave, facts).any(|(site, survey)| site.state == SiteState::Updated && survey.serving > 0)
+        self.of_wave(wave, facts)
+            .any(|(site, survey)| site.state == SiteState::Updated && survey.serving + survey.vacated > 0)
     }
 
     /// Starts or cancels the wave's soak, and opens the next wave at its end.
@@ -181,7 +186,7 @@ impl Run {
         let is_last = self.wave + 1 == policy.waves.len();
         let room = if is_last { facts.len() } else { size.saturating_sub(self.reached()) };
         let mut due: Vec<_> = (self.sites.iter_mut().zip(facts.values()))
-            .filter(|((_, site), _)| site.state == SiteState::Due)
+            .filter(|((_, site), (survey, _))| site.state == SiteState::Due && survey.has_work())
             .map(|((cluster, site), (survey, group))| (cluster, site, survey, is_in_open_group(*group)))
             .collect();
         // After the groups come sites that an earlier rollout has broken, then those that this one has begun.

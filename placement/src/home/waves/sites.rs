@@ -28,7 +28,12 @@ pub(super) struct Survey {
     failed: u32,
     /// Copies of the newest generation that wait for their node.
     waiting: u32,
+    /// Copies to update or to remove.
     outdated: u32,
+    /// Copies in deselected places, which stay while the newest generation serves nowhere.
+    pub(super) deselected: u32,
+    /// Places that this rollout has taken their replica from.
+    pub(super) vacated: u32,
     /// Outdated copies that must wait for the site's window.
     awaiting_window: u32,
     /// Pinned replicas that the site has never had.
@@ -68,21 +73,32 @@ impl Home {
         service: &ServiceSpec,
     ) -> BTreeMap<&'a ClusterName, Survey> {
         let mut sites: BTreeMap<&ClusterName, Survey> = BTreeMap::new();
+        let may_remove = self.serves_somewhere(app, service);
+        for (_, entry) in app.entries(&service.name).filter(|(_, entry)| entry.was_deselected(service)) {
+            if let Some(pin) = entry.place() {
+                sites.entry(&pin.cluster).or_default().vacated += 1;
+            }
+        }
         for index in app.wanted(service) {
             let Some(entry) = app.replica(&service.name, index) else { continue };
             let held = entry.mandate.as_ref().filter(|held| !held.recalling);
             let pinned = entry.pin.as_ref().map(|pin| &pin.cluster);
             let Some(cluster) = held.map(|held| &held.cluster).or(pinned) else { continue };
             let site = sites.entry(cluster).or_default();
-            match held {
-                Some(held) => {
-                    let outdated = site.outdated;
-                    site.count(app, service, held, pinned.is_some());
-                    if site.outdated > outdated && self.awaits_window(app, service, held) {
-                        site.awaiting_window += 1;
-                    }
-                }
-                None => site.uninstalled += u32::from(is_uninstalled(entry)),
+            let Some(held) = held else {
+                site.uninstalled += u32::from(is_uninstalled(entry));
+                continue;
+            };
+            let outdated_before = site.outdated;
+            let is_outdated = held.accepted.as_ref().is_some_and(|(it, ..)| !app.is_up_to_date(service, *it));
+            if self.awaits_removal(app, service, entry) {
+                site.outdated += u32::from(may_remove);
+                site.deselected += u32::from(!may_remove);
+            } else if !(is_outdated && self.is_pinned_to_cordon(entry)) {
+                site.count(app, service, held, pinned.is_some());
+            }
+            if site.outdated > outdated_before && self.awaits_window(app, service, held) {
+                site.awaiting_window += 1;
             }
         }
         for (cluster, site) in &mut sites {
@@ -130,8 +146,8 @@ impl Survey {
 
     /// Returns `true` if the site is known to have no replica left to update.
     pub(super) fn is_updated(&self) -> bool {
-        self.serving + self.restored > 0
-            && self.unready + self.outdated + self.uninstalled + self.unreported == 0
+        self.serving + self.restored + self.vacated > 0
+            && self.unready + self.outdated + self.deselected + self.uninstalled + self.unreported == 0
     }
 }
 
@@ -188,7 +204,7 @@ impl Site {
             SiteState::Unready
         } else if survey.unreported > 0 && waited < REPORT_WAIT_MAX {
             SiteState::Unknown
-        } else if survey.has_work() {
+        } else if survey.has_work() || survey.deselected > 0 {
             SiteState::Due
         } else {
             SiteState::Off

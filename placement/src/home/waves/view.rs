@@ -48,6 +48,9 @@ impl Run {
                 Some(at) => format!("the next wave starts at {}", rfc3339(at)),
                 None => format!("the next wave starts after {}", policy.soak),
             },
+            _ if self.keeps_deselected => {
+                "it serves nowhere, so the places that its selectors exclude keep their copies".to_owned()
+            }
             (.., Some(Wave::Group(name))) => {
                 format!("no cluster with a replica and the label {GROUP_LABEL}={name} can be updated now")
             }
@@ -93,7 +96,7 @@ impl Home {
     /// Describes a rollout without waves, if a window holds it back.
     fn windows_view(&self, app: &App, service: &ServiceSpec) -> Option<RolloutView> {
         let outdated = app.mandates_of(&service.name).map(|(_, held)| held).filter(|held| {
-            held.accepted.as_ref().is_some_and(|(generation, ..)| *generation < service.spec.generation)
+            held.accepted.as_ref().is_some_and(|(generation, ..)| !app.is_up_to_date(service, *generation))
         });
         let closed: BTreeSet<&ClusterName> = outdated
             .filter(|held| self.awaits_window(app, service, held))

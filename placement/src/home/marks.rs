@@ -1,0 +1,71 @@
+//! Marks: journalled facts about an application that bind no cluster. A home of 0.2.0 skips them
+//! (`compat/home.rs`), and then decides as that version always did.
+
+use std::ops::RangeInclusive;
+
+use codeco_protocol::ids::{AppUid, ReplicaId, ServiceName};
+
+use super::pins::Absence;
+use super::{App, HomeRecord};
+
+/// A fact about an application that a home could not derive again after a restart.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub enum Mark {
+    /// The application was created while its home did not know the time.
+    Undated,
+    /// A rollout has taken a replica from its place.
+    Deselected {
+        /// The service.
+        service: ServiceName,
+        /// The replica's index.
+        index: u32,
+        /// The generation that was being rolled out.
+        generation: u64,
+    },
+    /// A rollback has given a service's present generation the workload of earlier ones.
+    Restored {
+        /// The service.
+        service: ServiceName,
+        /// The earlier generations.
+        generations: RangeInclusive<u64>,
+    },
+}
+
+impl App {
+    pub(super) fn replay_mark(&mut self, mark: &Mark) {
+        match mark {
+            Mark::Undated => self.is_undated = true,
+            Mark::Deselected { service, index, generation } => {
+                let entry = self.replicas.get_mut(&(service.clone(), *index));
+                if let Some(Absence::Idle { deselected_by, .. }) = entry.and_then(|it| it.absence.as_mut()) {
+                    *deselected_by = Some(*generation);
+                }
+            }
+            Mark::Restored { service, generations } => self.add_restored(service, generations.clone()),
+        }
+    }
+
+    /// Appends the records that reproduce the marks and the absences of places. They must follow those of the
+    /// mandates, because a mandate ends an absence.
+    pub(super) fn snapshot_marks(&self, uid: AppUid, records: &mut Vec<HomeRecord>) {
+        let marked = |mark| HomeRecord::Marked { app: uid, mark };
+        records.extend(self.is_undated.then(|| marked(Mark::Undated)));
+        records.extend(self.restored_marks().map(marked));
+        for ((service, index), entry) in &self.replicas {
+            let Some(absence) = &entry.absence else { continue };
+            let replica = ReplicaId { app: uid, service: service.clone(), index: *index };
+            records.push(HomeRecord::Pinned { replica: replica.clone(), pin: None });
+            match *absence {
+                Absence::Returning => records.push(HomeRecord::Pinned { replica, pin: entry.pin.clone() }),
+                Absence::Idle { deselected_by: Some(generation), .. } => {
+                    records.push(marked(Mark::Deselected {
+                        service: replica.service,
+                        index: *index,
+                        generation,
+                    }));
+                }
+                Absence::Idle { deselected_by: None, .. } => {}
+            }
+        }
+    }
+}

@@ -1,0 +1,193 @@
+//! The progress of a rollout as operators see it: its counts, what each replica waits for, and stalls.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use codeco_protocol::api::RolloutView;
+use codeco_protocol::ids::{AppUid, ReplicaId, ServiceName};
+use codeco_protocol::units::{BootTime, Micros};
+
+use super::{App, Home, HomeNote, ServiceSpec};
+
+/// Time that a new copy may take to become ready before an event reports the rollout as stalled.
+const STALLED_AFTER: Micros = Micros::from_secs(10);
+
+/// A copy of the newest generation that a rollout is waiting for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct AwaitedCopy {
+    pub(super) generation: u64,
+    pub(super) index: u32,
+}
+
+/// The wait for a new copy.
+#[derive(Debug, Clone, PartialEq)]
+pub(super) struct Stall {
+    copy: AwaitedCopy,
+    since: BootTime,
+    is_reported: bool,
+}
+
+/// The reason why a copy is not replaced, moved or removed yet. It prints as the rest of a sentence that
+/// begins with «waits».
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum RolloutWait {
+    /// A service that this one is placed near has not finished its rollout.
+    Leader,
+    /// Its cluster is not in the present wave.
+    Wave,
+    /// The rollout admits no cluster.
+    Halt,
+    /// Its cluster's window is closed.
+    Window,
+    /// Its cluster cannot be reached.
+    Cluster,
+    /// It is pinned, and its cluster runs no copy of it.
+    Node,
+    /// It is pinned to a cordoned node.
+    Cordon,
+    /// Other replicas have all slots.
+    Slot,
+    /// A copy of the newest generation was ready and no longer is.
+    Relapse,
+    /// It must stop first, and the disruption budget is used up.
+    Budget,
+    /// It is picked, and may stop only once its successor is ready.
+    Successor,
+    /// It is picked, and no node of its cluster can take its successor.
+    Room,
+    /// Its place is deselected, and the newest generation serves nowhere.
+    Proof,
+    /// It is picked, and its lead may have a specification that a rollback has withdrawn.
+    Confirmation,
+}
+
+impl fmt::Display for RolloutWait {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Leader => "until the services that it follows are up to date",
+            Self::Wave => "for its cluster's wave",
+            Self::Halt => "until the rollout goes on",
+            Self::Window => "for its cluster's maintenance window",
+            Self::Cluster => "until its cluster can be reached",
+            Self::Node => "for its node",
+            Self::Cordon => "until its node is uncordoned",
+            Self::Slot => "until the replicas that are being replaced are ready",
+            Self::Relapse => "until the copies of the new version are ready again",
+            Self::Budget => "until maxUnavailable allows it to stop",
+            Self::Successor => {
+                "for a ready successor on another node, because maxUnavailable forbids stopping first"
+            }
+            Self::Room => "for a place that can take its successor",
+            Self::Proof => "until the new version serves somewhere, because its selectors exclude this place",
+            Self::Confirmation => "until its cluster confirms the rollback",
+        })
+    }
+}
+
+/// The progress of a service's rollout.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Progress {
+    /// Desired number of replicas.
+    pub wanted: u32,
+    /// Replicas known to be serving the newest specification, on a node that they need not leave.
+    pub current: u32,
+    /// Replicas known to be serving any specification.
+    pub available: u32,
+    /// Replicas being replaced now.
+    pub moving: Vec<u32>,
+    /// Replicas whose replacement has not begun.
+    pub waiting: Vec<u32>,
+    /// The reason for each replica whose replacement does not go on now, by index.
+    pub waits: BTreeMap<u32, RolloutWait>,
+    /// The state of its waves and windows, if it has waves or waits for a window.
+    pub rollout: Option<RolloutView>,
+}
+
+impl Progress {
+    /// Returns `true` if any replica remains to be replaced.
+    #[must_use]
+    pub fn is_under_way(&self) -> bool {
+        !self.moving.is_empty() || !self.waiting.is_empty()
+    }
+
+    /// Returns the indices of the waiting replicas, grouped by their reason.
+    #[must_use]
+    pub fn waits_by_reason(&self) -> BTreeMap<RolloutWait, Vec<u32>> {
+        let mut groups: BTreeMap<RolloutWait, Vec<u32>> = BTreeMap::new();
+        for (index, reason) in &self.waits {
+            groups.entry(*reason).or_default().push(*index);
+        }
+        groups
+    }
+}
+
+impl Home {
+    /// Returns the progress of a service's rollout.
+    #[must_use]
+    pub fn progress(&self, uid: AppUid, service: &ServiceName) -> Progress {
+        let Some(app) = self.apps.get(&uid) else { return Progress::default() };
+        let Some(service) = app.service(service) else { return Progress::default() };
+        let mut progress = self.count_progress(app, service);
+        progress.rollout = self.rollout_view(app, service);
+        if progress.is_under_way() && !app.deleting {
+            progress.waits = self.next_rollout_step(app, service).waits;
+        }
+        progress
+    }
+
+    pub(super) fn count_progress(&self, app: &App, service: &ServiceSpec) -> Progress {
+        let mut progress = Progress::default();
+        for index in app.wanted(service) {
+            progress.wanted += 1;
+            if app.has_finished(&service.name, index) {
+                progress.available += 1;
+                progress.current += 1;
+                continue;
+            }
+            let Some(entry) = app.replica(&service.name, index) else { continue };
+            let Some(held) = &entry.mandate else { continue };
+            let is_newest = app.running_generation(service, held) >= Some(service.spec.generation);
+            let is_settled = is_newest && !self.is_leaving(held);
+            let is_serving = self.is_serving(held);
+            progress.available += u32::from(is_serving);
+            progress.current += u32::from(is_serving && is_settled);
+            if held.rolling.is_some() || self.is_moving_out(entry) {
+                progress.moving.push(index);
+            } else if held.accepted.is_some() && !is_settled {
+                progress.waiting.push(index);
+            }
+        }
+        progress
+    }
+}
+
+impl App {
+    /// Tracks the copy that a service's rollout is waiting for. Returns an event, once, if the wait is too
+    /// long.
+    pub(super) fn note_stall(
+        &mut self,
+        now: BootTime,
+        service: ServiceName,
+        copy: Option<AwaitedCopy>,
+    ) -> Option<HomeNote> {
+        let previous = self.stalls.remove(&service);
+        let copy = copy?;
+        let going_on = previous.filter(|stall| stall.copy == copy);
+        let mut stall = going_on.unwrap_or(Stall { copy, since: now, is_reported: false });
+        let waited = now.since(stall.since);
+        // A copy counts as serving only after it has been ready for `min_ready`, so add that to the limit.
+        let should_report = !stall.is_reported
+            && waited >= STALLED_AFTER
+            && waited.0 - STALLED_AFTER.0 >= self.service(&service)?.spec.min_ready(Micros::ZERO).0;
+        stall.is_reported |= should_report;
+        self.stalls.insert(service.clone(), stall);
+        let replica = ReplicaId { app: self.spec.context.uid, service, index: copy.index };
+        should_report.then_some(HomeNote::Stalled(replica, copy.generation, waited))
+    }
+
+    /// Returns the index of the replica on which a service's rollout has stalled.
+    #[must_use]
+    pub fn stalled(&self, service: &ServiceName) -> Option<u32> {
+        self.stalls.get(service).filter(|stall| stall.is_reported).map(|stall| stall.copy.index)
+    }
+}

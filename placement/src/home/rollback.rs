@@ -1,0 +1,121 @@
+//! Rollbacks in waves, which leave alone the copies that never left the earlier version.
+//!
+//! A rollback makes a new generation with the workload of earlier ones. The home journals those as
+//! *restored*, and counts their copies as current.
+//!
+//! The lead of such a copy may have taken a withdrawn specification that it could not start yet. So offers
+//! carry the field [`Rollback`] until the lead confirms that it has gone back (`lead/rollback.rs`). Until
+//! then the replica keeps its pick, and the mandate keeps the longest silence limit that it was offered with.
+//! A lead of 0.2.0 confirms nothing; it uses the pick to replace the copy.
+
+use std::ops::RangeInclusive;
+
+use codeco_protocol::ids::{ReplicaId, ServiceName};
+use codeco_protocol::messages::Rollback;
+use codeco_protocol::units::BootTime;
+
+use super::marks::Mark;
+use super::validation::NUMBER_MAX;
+use super::waves::KEEP_VERSION;
+use super::{App, Home, HomeMandate, Pick, ServiceSpec};
+use crate::rules::Rule;
+
+/// The earlier generations of a service that have the same workload as `newest`.
+#[derive(Debug, Clone, PartialEq, Default)]
+pub(super) struct Restored {
+    newest: u64,
+    generations: Vec<RangeInclusive<u64>>,
+}
+
+impl HomeMandate {
+    /// Returns the generation that the lead last reported for the copy.
+    fn reported_generation(&self) -> Option<u64> {
+        self.accepted.as_ref().map(|(generation, ..)| *generation)
+    }
+}
+
+impl App {
+    fn restored_generations(&self, service: &ServiceSpec) -> &[RangeInclusive<u64>] {
+        let restored = self.restored.get(&service.name).filter(|it| it.newest == service.spec.generation);
+        restored.map_or(&[], |restored| restored.generations.as_slice())
+    }
+
+    /// Returns `true` if a rollback has restored the workload of the earlier `generation`.
+    pub(super) fn is_restored(&self, service: &ServiceSpec, generation: u64) -> bool {
+        self.restored_generations(service).iter().any(|range| range.contains(&generation))
+            && (Rule::RollbackIsJournalled.is_enabled() || self.has_waves(service))
+    }
+
+    /// Returns `true` if a copy of `generation` runs the service's newest workload. After a rollback in waves
+    /// that includes the copies that never left it.
+    #[must_use]
+    pub fn is_up_to_date(&self, service: &ServiceSpec, generation: u64) -> bool {
+        generation >= service.spec.generation || self.is_restored(service, generation)
+    }
+
+    /// Returns the rollback that a mandate's lead has yet to confirm.
+    pub(super) fn unconfirmed_rollback(&self, service: &ServiceSpec, held: &HomeMandate) -> Option<Rollback> {
+        let rollback = Rollback { restored: held.reported_generation()?, newest: service.spec.generation };
+        let is_unconfirmed = self.is_restored(service, rollback.restored)
+            && held.confirmed_rollback != Some(rollback)
+            && Rule::RollbackReachesLead.is_enabled();
+        is_unconfirmed.then_some(rollback)
+    }
+
+    /// Returns the generation of a copy. One that a rollback has left alone counts as the newest, unless its
+    /// lead was permitted to replace it and has not confirmed the rollback.
+    pub(super) fn running_generation(&self, service: &ServiceSpec, held: &HomeMandate) -> Option<u64> {
+        let reported = held.reported_generation()?;
+        let is_in_doubt = held.rolling.is_some_and(|pick| pick.generation > reported)
+            && self.unconfirmed_rollback(service, held).is_some();
+        let counts_as_newest = self.is_restored(service, reported) && !is_in_doubt;
+        Some(if counts_as_newest { reported.max(service.spec.generation) } else { reported })
+    }
+
+    pub(super) fn add_restored(&mut self, service: &ServiceName, generations: RangeInclusive<u64>) {
+        let Some(newest) = self.generation_of(service) else { return };
+        let restored = self.restored.entry(service.clone()).or_default();
+        if restored.newest != newest {
+            *restored = Restored { newest, generations: Vec::new() };
+        }
+        restored.generations.push(generations);
+        // Leads must learn of the rollback now, and not at their next poll.
+        let entries = self.replicas.range_mut((service.clone(), 0)..=(service.clone(), u32::MAX));
+        for held in entries.filter_map(|(_, entry)| entry.mandate.as_mut()) {
+            held.ask_again = BootTime(0);
+        }
+    }
+
+    pub(super) fn restored_marks(&self) -> impl Iterator<Item = Mark> {
+        self.spec.services.iter().flat_map(|service| {
+            let mark = |generations| Mark::Restored { service: service.name.clone(), generations };
+            self.restored_generations(service).iter().cloned().map(mark)
+        })
+    }
+}
+
+impl Home {
+    /// Returns the generation to name in an offer.
+    pub(super) fn offered_generation(&self, app: &App, service: &ServiceSpec, replica: &ReplicaId) -> u64 {
+        let newest = service.spec.generation;
+        let Some(entry) = app.replica(&replica.service, replica.index) else { return newest };
+        // The newest specification is not meant for this place.
+        if self.is_deselected(service, entry) {
+            return KEEP_VERSION;
+        }
+        let Some(held) = &entry.mandate else { return newest };
+        match (held.reported_generation(), held.rolling) {
+            (Some(_), Some(Pick { generation: KEEP_VERSION, .. })) => KEEP_VERSION,
+            // A lead accepts new rules only under the generation that it runs.
+            (Some(running), None) if app.is_up_to_date(service, running) => running.min(newest),
+            _ => newest,
+        }
+    }
+
+    /// Returns the generation of a rollback that a lead reports and this home's journal lacks. The copy
+    /// counts as having it, so that the next change gets a number that the lead does not take for withdrawn.
+    pub(super) fn forgotten_rollback(&self, replica: &ReplicaId, rollback: Option<Rollback>) -> Option<u64> {
+        let known = self.apps.get(&replica.app)?.generation;
+        rollback.map(|rollback| rollback.newest).filter(|newest| known < *newest && *newest < NUMBER_MAX)
+    }
+}

@@ -1,0 +1,91 @@
+//! Rollbacks at a lead. A lead takes a new specification with the home's permission, even if it cannot
+//! replace the copy yet. If a rollback then leaves that copy alone, the lead goes back to the copy's
+//! generation, so that the withdrawn version never starts and its rules no longer apply.
+
+use codeco_protocol::extension::Extensions;
+use codeco_protocol::messages::{ReplacePolicy, Rollback};
+
+use super::offers::Offer;
+use super::{Cause, Lead, LeadOutput, LeadRecord, Mandate};
+use crate::rules::attempt::Stage;
+
+impl Mandate {
+    /// Returns the fields of a report to the home: the rollback, while copy and specification are as it left
+    /// them.
+    pub(super) fn rollback_confirmation(&self) -> Extensions {
+        let is_in_force = |rollback: &Rollback| {
+            matches!(self.stage, Stage::Held(_))
+                && self.placed.generation == rollback.restored
+                && self.spec.generation == rollback.restored
+        };
+        self.reporting.rollback.filter(is_in_force).as_ref().map_or(Extensions::NONE, Extensions::of)
+    }
+
+    /// Returns `true` if neither the specification nor the copy has gone beyond what a rollback can undo.
+    fn may_follow(&self, rollback: Rollback) -> bool {
+        (rollback.restored..=rollback.newest).contains(&self.spec.generation)
+            && (self.stage.placement().is_none() || self.placed.generation == rollback.restored)
+            && self.reporting.rollback.is_none_or(|known| known.newest <= rollback.newest)
+    }
+}
+
+impl Lead {
+    /// Follows the rollback that an offer for a known mandate names. Returns the offer as it is to be
+    /// handled.
+    pub(super) fn follow_rollback(&mut self, mut offer: Offer, out: &mut Vec<LeadOutput>) -> Offer {
+        let Some(m) = self.mandates.get(&offer.replica) else { return offer };
+        let offered = offer.spec.generation;
+        // The rollback has overtaken this offer. The home relies on its never being taken.
+        if m.reporting.rollback.is_some_and(|known| known.restored < offered && offered < known.newest) {
+            offer.spec.generation = 0;
+            offer.permission = (ReplacePolicy::Keep, None);
+            return offer;
+        }
+        let Some(rollback) = offer.rollback.filter(|rollback| m.may_follow(*rollback)) else { return offer };
+        let has_later_spec = m.spec.generation > rollback.restored;
+        if has_later_spec && self.rule_against_offer(&offer).is_some() {
+            return offer;
+        }
+        if let Some(m) = self.mandates.get_mut(&offer.replica) {
+            m.reporting.rollback = Some(rollback);
+        }
+        offer.spec.generation = rollback.restored;
+        if has_later_spec {
+            self.restore_spec(&offer, out);
+        }
+        offer
+    }
+
+    /// Journals the offer's specification in place of a later one, and leaves the copy as it is.
+    fn restore_spec(&mut self, offer: &Offer, out: &mut Vec<LeadOutput>) {
+        let replica = &offer.replica;
+        // No copy without a lease can have been started while the `fence` copy is still there.
+        let has_fenced_copy =
+            self.mandates.get(replica).is_some_and(|m| m.placed.fenced && m.stage.may_run());
+        if !has_fenced_copy {
+            self.on_policy_change(replica, &offer.spec, out);
+        }
+        let Some(saved) = self.mandates.get(replica).cloned() else { return };
+        let record = LeadRecord::Mandated {
+            replica: replica.clone(),
+            epoch: saved.epoch,
+            mandate: saved.mandate,
+            spec: offer.spec.clone(),
+            node_selector: offer.node_selector.clone(),
+            context: saved.context.clone(),
+            rules: saved.rules.clone(),
+        };
+        self.record(record, out);
+        let Some(m) = self.mandates.get_mut(replica) else { return };
+        // The record has replaced the whole mandate, so restore the state that is not journalled.
+        m.stage = saved.stage;
+        m.placed = saved.placed;
+        m.search = saved.search;
+        m.change = saved.change;
+        m.holds = saved.holds;
+        m.reporting = saved.reporting;
+        if matches!(m.stage, Stage::Held(_)) {
+            m.search.cause = Cause::Placed;
+        }
+    }
+}

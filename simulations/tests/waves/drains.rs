@@ -1,0 +1,70 @@
+//! Drains of a whole site.
+
+use codeco_placement::ledger::Maintenance::{Draining, Open};
+
+use super::sites::Fleet;
+
+/// Returns two sites. The first runs all replicas, and its drain has just begun.
+fn draining(image: &str, placement: &str) -> Fleet {
+    let mut fleet = Fleet::new(2, 1);
+    fleet.maintain_site(1, Draining);
+    fleet.apply(image, placement);
+    fleet.run(20);
+    fleet.maintain_site(1, Open);
+    fleet.maintain_site(0, Draining);
+    fleet
+}
+
+#[test]
+fn autonomous_copies_leave_one_at_a_time_and_each_after_its_successor_serves() {
+    for budget in [0, 1] {
+        let mut fleet =
+            draining("v1", &format!("replicas: 3, disruptionBudget: {{maxUnavailable: {budget}}}"));
+        fleet.run_until(|fleet| {
+            let ready =
+                fleet.starts.iter().filter(|start| start.site == 1 && start.second < fleet.second).count();
+            assert!(fleet.copies()[0] + ready >= 3 && fleet.copies()[1] <= ready + 1, "{:?}", fleet.copies());
+            fleet.copies() == [0, 3]
+        });
+        assert_eq!(fleet.starts.len(), 6);
+    }
+}
+
+#[test]
+fn move_goes_on_after_a_restart_of_the_home() {
+    let mut fleet = draining("v1", "replicas: 1, disruptionBudget: {maxUnavailable: 0}");
+    fleet.run_until(|fleet| fleet.copies() == [1, 1]);
+    fleet.compact_and_restart_home();
+    fleet.run_until(|fleet| fleet.copies() == [0, 1]);
+    assert_eq!(fleet.starts.len(), 2);
+}
+
+#[test]
+fn fence_copy_stops_first() {
+    let mut fleet = draining("v1", "replicas: 1, partitionPolicy: fence");
+    fleet.delay_stops();
+    fleet.run(10);
+    assert_eq!(fleet.copies(), [1, 0]);
+    fleet.finish_stops();
+    fleet.run_until(|fleet| fleet.copies() == [0, 1]);
+}
+
+#[test]
+fn change_to_fence_during_a_move_starts_nothing_beside_the_old_copy() {
+    let mut fleet = draining("v1", "replicas: 1");
+    fleet.run_until(|fleet| fleet.copies() == [1, 1]);
+    fleet.apply("v2", "replicas: 1, partitionPolicy: fence");
+    fleet.run_until(|fleet| !fleet.running("v2").is_empty());
+    assert!(fleet.running("v1").is_empty());
+    fleet.run_until(|fleet| fleet.copies() == [0, 1]);
+}
+
+#[test]
+#[cfg(debug_assertions)]
+fn each_rule_is_needed() {
+    use codeco_placement::rules::Rule;
+    super::assert_each_fails_without_its_rule(&[(
+        Rule::SuccessorPrecedesRecall,
+        autonomous_copies_leave_one_at_a_time_and_each_after_its_successor_serves,
+    )]);
+}
