@@ -9,6 +9,7 @@ use codeco_fabric::peers::SharedState;
 use codeco_membership::{Liveness, View};
 use codeco_placement::clusters::{clusters_of, keepers_of, members_of, peer_changes_of};
 use codeco_placement::home::{ClusterFacts, Home, HomeInput, PeerOverview, ReportedNode};
+use codeco_protocol::api::FleetRules;
 use codeco_protocol::ids::MemberId;
 use codeco_protocol::units::{BootTime, Micros};
 use parking_lot::Mutex;
@@ -56,9 +57,11 @@ pub fn update_home(shared_state: &Arc<SharedState>, home: &HomeRef) {
     {
         return;
     }
+    // The home must get the same rules that the labels were corrected by, to tell who has changed a label.
+    let rules = shared_state.router.rules.get();
     let inputs = [
         HomeInput::Wall(wall_now()),
-        HomeInput::Clusters(cluster_facts(shared_state, boot_now())),
+        HomeInput::Clusters(cluster_facts_under(shared_state, rules.as_deref(), boot_now())),
         HomeInput::Keepers(keepers(shared_state)),
     ];
     // The list of all nodes is built only if the home has asked for it.
@@ -74,7 +77,7 @@ pub fn update_home(shared_state: &Arc<SharedState>, home: &HomeRef) {
         let (own, forgotten) = (&shared_state.own, shared_state.forgotten());
         let peers =
             shared_state.with_views(|views| peer_changes_of(home, own, views, forgotten, &*shared_state));
-        home.set_fleet_rules(shared_state.router.rules.get());
+        home.set_fleet_rules(rules);
         let inputs = inputs.into_iter().chain([HomeInput::PeerChanges(peers)]).chain(nodes);
         home.handle_all(now, inputs.collect(), out);
         Box::new(|| {})
@@ -101,13 +104,21 @@ pub fn nodes(shared_state: &SharedState) -> Vec<ReportedNode> {
 /// Returns the clusters known to this process, sorted by name.
 #[must_use]
 pub fn cluster_facts(shared_state: &SharedState, now: BootTime) -> Vec<ClusterFacts> {
+    cluster_facts_under(shared_state, shared_state.router.rules.get().as_deref(), now)
+}
+
+fn cluster_facts_under(
+    shared_state: &SharedState,
+    rules: Option<&FleetRules>,
+    now: BootTime,
+) -> Vec<ClusterFacts> {
     let own_view = own_node_view(shared_state, now);
     let mut clusters = shared_state.with_views(|views| clusters_of(views, &own_view, shared_state, now));
     for facts in &mut clusters {
         facts.taint =
             shared_state.components.get::<ManagedClusters>().add_labels(&facts.name, &mut facts.labels);
     }
-    if let Some(rules) = shared_state.router.rules.get() {
+    if let Some(rules) = rules {
         clusters.iter_mut().for_each(|facts| rules.correct_labels(&facts.name, &mut facts.labels));
     }
     clusters

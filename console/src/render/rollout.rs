@@ -25,8 +25,8 @@ pub(crate) fn sites(sites: &[SiteView], wide: bool) -> String {
 
 /// Renders the rollouts of an application.
 pub(crate) fn status(app: &AppView, wide: bool) -> String {
+    let progressing = app.conditions.iter().find(|condition| condition.kind == "Progressing");
     if app.rollouts.is_empty() {
-        let progressing = app.conditions.iter().find(|condition| condition.kind == "Progressing");
         let state = progressing.map_or("no copy is being replaced", |condition| &condition.message);
         return format!("app/{} has no waves; {}\n", app.name, clean(state));
     }
@@ -48,6 +48,9 @@ pub(crate) fn status(app: &AppView, wide: bool) -> String {
             text += &format!("Windows are ignored: {}\n", clean(reason));
         }
         text += &sites(&rollout.sites, wide);
+    }
+    if let Some(condition) = progressing {
+        text += &format!("Replicas of {}\n", clean(&condition.message));
     }
     if app.rollouts.iter().any(|rollout| rollout.phase == RolloutPhase::Stopped) {
         text += &format!(

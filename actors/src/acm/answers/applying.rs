@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use codeco_api::fleet::{ApiError, Applied};
-use codeco_fabric::clock::{boot_now, wall_now};
+use codeco_fabric::clock::boot_now;
 use codeco_fabric::cores::shell::ask;
 use codeco_membership::View;
-use codeco_placement::home::{AppSpec, ApplyError, ReportedNode};
+use codeco_placement::home::{AppSpec, ApplyError, ClockState, ReportedNode};
 use codeco_placement::spec::app_spec;
 use codeco_protocol::api::{CodecoApp, Each, ErrorBody, ResolvedApp, codes};
 use codeco_protocol::ids::{AppName, AppUid};
@@ -82,9 +82,11 @@ impl MemberFleet {
         let spec = app_spec(resolved, app, AppUid::random());
         self.ensure_allowed(&spec)?;
         let nodes = self.nodes_for(&spec);
+        let clock = self.member.shared_state.transport.clock().clone();
         let applied = ask(&self.home, move |home, now, out| {
             nodes.into_iter().for_each(|nodes| home.set_nodes(nodes));
-            home.apply(now, wall_now(), spec, out)
+            home.set_clock_state(if clock.is_behind() { ClockState::Behind } else { ClockState::Known });
+            home.apply(now, clock.now(), spec, out)
         })
         .await
         .map_err(|e| {

@@ -172,6 +172,11 @@ pub(super) fn replica_views(snapshot: &AppSnapshot, copies: &Copies) -> Vec<Repl
             .or_else(|| replica_copies.first());
         let mut row = main_row(snapshot, service, *index, replica, main);
         mark_finished(&snapshot.app, replica, main.is_some(), &mut row);
+        let progress = snapshot.changes.iter().find(|(name, _)| name == service);
+        if let Some(reason) = progress.and_then(|(_, progress)| progress.waits.get(index)) {
+            let wait = format!("its replacement waits {reason}");
+            row.message = if row.message.is_empty() { wait } else { join(&row.message, &wait) };
+        }
         rows.push(row);
         for copy in
             replica_copies.iter().filter(|copy| main.is_none_or(|main| main.fact.token != copy.fact.token))
@@ -490,8 +495,9 @@ fn progressing_condition(
             }
             if let Some(rollout) = &progress.rollout {
                 text += &format!("; {}", rollout.message);
-            } else if !progress.waiting.is_empty() {
-                text += &format!("; waiting until those are ready: {}", list(&progress.waiting));
+            }
+            for (reason, indices) in progress.waits_by_reason() {
+                text += &format!("; {} {reason}", subject_of_wait(service, &indices));
             }
             if let Some(row) = stalled_row(service) {
                 text += &format!(
@@ -515,6 +521,15 @@ fn progressing_condition(
         message: messages.join("; "),
         last_transition_time: rows.iter().map(|row| row.since).max().unwrap_or_else(wall_now),
     })
+}
+
+/// Returns the start of a sentence about replicas that wait for the same thing.
+fn subject_of_wait(service: &ServiceName, indices: &[u32]) -> String {
+    match indices {
+        [] => String::new(),
+        [only] => format!("{service}-{only} waits"),
+        [first, others @ ..] => format!("{service}-{first}, like {} more, waits", others.len()),
+    }
 }
 
 /// Returns the conditions `Placed` and `Ready`.
