@@ -1,4 +1,4 @@
-//! Checks that the tests of all three journals share.
+//! Checks and samples that the tests of several cores share.
 
 use std::fmt::Debug;
 
@@ -43,4 +43,14 @@ pub(crate) fn assert_every_flipped_bit_is_noticed<R: WireMessage + PartialEq + D
             file[bit / 8] ^= 1 << (bit % 8);
         }
     }
+}
+
+/// Sources of a volume, for [`pod_with`].
+pub(crate) const CLAIM: &str = r#""persistentVolumeClaim":{"claimName":"books"}"#;
+pub(crate) const HOST_PATH: &str = r#""hostPath":{"path":"/srv/db","type":"DirectoryOrCreate"}"#;
+
+/// Returns the pod spec of a container that writes to one volume.
+pub(crate) fn pod_with(source: &str) -> String {
+    let container = r#"{"name":"db","volumeMounts":[{"name":"v","mountPath":"/data"}]}"#;
+    format!(r#"{{"containers":[{container}],"volumes":[{{"name":"v",{source}}}]}}"#)
 }

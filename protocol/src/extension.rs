@@ -41,6 +41,11 @@ pub mod numbers {
 
         // 1000 to 1999: specifications and journal records.
 
+        /// Field of a specification: its `dataPolicy`, unless that is the default.
+        DATA_POLICY = 1050;
+        /// Field of a specification in a lead's journal: the node that has the replica's data.
+        DATA_NODE = 1051;
+
         /// Never given a meaning, so that tests can play a later version.
         UNASSIGNED = 65535;
     }

@@ -15,6 +15,7 @@ pub mod channels;
 pub mod checkpoint;
 pub mod compat;
 pub mod coordinate;
+pub mod data;
 pub mod demands;
 pub mod election;
 pub mod extension;

@@ -278,6 +278,10 @@ impl HomeEffects {
             HomeNote::Unplaceable(id, why) => {
                 replica(Warning, "Unplaceable", &id, format!("no cluster can run it: {why}"))
             }
+            HomeNote::DataLeft(id, volumes, from, to) => {
+                let message = format!("it goes to cluster {to}; what it wrote to {volumes} stays in cluster {from}");
+                replica(Warning, "DataLeftBehind", &id, message)
+            }
             HomeNote::CannotMigrate(id, why) => replica(
                 Warning,
                 "Unplaceable",

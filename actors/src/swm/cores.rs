@@ -15,7 +15,7 @@ use codeco_placement::election::elector::{
 };
 use codeco_placement::election::electorate::{Electorate, Voter};
 use codeco_placement::facts::{LeadDigest, PublishedCopies, brake_fact, cluster_fact, electorate_fact};
-use codeco_placement::lead::{Lead, LeadConfig, LeadNote, LeadOutput};
+use codeco_placement::lead::{DataOnNode, Lead, LeadConfig, LeadNote, LeadOutput};
 use codeco_placement::ledger::{Ledger, LedgerConfig, LedgerInput, LedgerNote, LedgerOutput, Maintenance};
 use codeco_protocol::api::EventType;
 use codeco_protocol::demands::{ARCH_LABEL, architecture};
@@ -467,7 +467,7 @@ fn lead_note(member: &Member, cluster: &ClusterName, note: LeadNote) -> NewEvent
             Warning,
             "NodeLost",
             &name,
-            "does not answer and its lease has ended: its replicas are placed elsewhere".into(),
+            "does not answer and its lease has ended: its replicas are placed elsewhere, unless their data is on it".into(),
         ),
         LeadNote::Forgotten(name) => {
             node_event(Normal, "NodeForgotten", &name, "was removed from the cluster by an operator".into())
@@ -527,6 +527,20 @@ fn lead_note(member: &Member, cluster: &ClusterName, note: LeadNote) -> NewEvent
             &replica,
             format!("node {node} may run it as `autonomous`: `fence` waits for that node, or for `codeco node forget {cluster}/{node}`"),
         ),
+        LeadNote::AwaitsData(replica, DataOnNode { volumes, node }) => replica_event(
+            Warning,
+            "AwaitsData",
+            &replica,
+            format!(
+                "it waits for its data ({volumes}), which it last used on node {node}; it starts without them after \
+                 `dataPolicy: leaveBehind`, or `codeco node forget {cluster}/{node}`"
+            ),
+        ),
+        LeadNote::DataLeft(replica, DataOnNode { volumes, node }, to) => {
+            let place = to.map_or_else(|| "may go to another cluster".to_owned(), |to| format!("starts on node {to}"));
+            let message = format!("it {place}; what it wrote to {volumes} stays on node {node}");
+            replica_event(Warning, "DataLeftBehind", &replica, message)
+        }
         LeadNote::HomeBack(replica) => {
             replica_event(Normal, "HomeHeard", &replica, "its home responds again: it may run here".into())
         }

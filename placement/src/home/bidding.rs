@@ -21,8 +21,8 @@ use super::sampling::KeysByPin;
 use super::shifting::{Claims, Shift, Wait};
 use super::{App, ClusterFacts, Home, HomeNote, HomeOutput, HomeRecord, HomeReplica, ServiceSpec};
 use crate::ranking::decision::{Decision, Level, describe_intents};
+use crate::ranking::feasibility;
 use crate::ranking::score::{Ranking, ScoreWeights};
-use crate::ranking::{feasibility, score};
 
 /// Maximum retry delay for a replica that no cluster can take.
 const RETRY_MAX: Micros = Micros::from_secs(1);
@@ -292,8 +292,7 @@ impl Home {
             return;
         }
         let Some((demand, service)) = app.demand(uid, key) else { return };
-        let sites = self.sites(now, app, key, service, &demand.replica, bidding);
-        let ranking = score::rank(&sites, &demand.resources, &[], score_weights(app));
+        let ranking = self.rank_clusters(now, app, key, service, &demand.replica, bidding);
         let chosen = ranking.best().map(|best| best.name.clone());
         if chosen.is_none() && self.give_up_shift(now, uid, key) {
             return;
@@ -347,6 +346,7 @@ impl Home {
             }
             self.record(HomeRecord::Lost { replica, mandate: old, recalled: false }, out);
         }
+        self.before_mandate(&demand.replica, &cluster, out);
         self.record(HomeRecord::Mandated { replica: demand.replica, mandate, cluster }, out);
     }
 
@@ -376,8 +376,10 @@ impl Home {
             // Leave out a replica that is pinned to another cluster.
             let (demand, service) =
                 app.pin(key).is_none_or(|pin| pin.cluster == facts.name).then(|| app.demand(uid, key))??;
-            // A demand may cause preemption, so do not send it to a cluster that the selector excludes.
-            let is_selected = self.is_selected(app, service, facts);
+            // A demand may cause preemption, so do not send it to a cluster that the selector or the data
+            // excludes.
+            let is_selected = self.is_selected(app, service, facts)
+                && self.tied_cluster(app, key).is_none_or(|cluster| *cluster == facts.name);
             is_selected.then(|| Demand { rules: self.rules_for(app, key, service, facts), ..demand })
         };
         keys.iter().filter_map(demand).collect()

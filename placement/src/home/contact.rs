@@ -12,6 +12,7 @@ use codeco_protocol::token::{MandateId, Term};
 use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::workload::PartitionPolicy;
 
+use super::data::DataCluster;
 use super::{App, AppSpec, Home, HomeMandate, HomeNote, HomeOutput, HomeRecord, HomeReplica, Scope};
 use crate::rules::contact::HomeContact;
 
@@ -127,6 +128,7 @@ impl Home {
         if let Some(entry) = self.replica_mut(&replica) {
             entry.next_try = now;
             entry.reported_waiting = None;
+            entry.data = DataCluster::Left(cluster.clone());
             entry.waiting = Some(format!("cluster {cluster} has been silent for too long"));
         }
         out.push(HomeOutput::Note(HomeNote::ClusterLost(replica, cluster, fenced)));

@@ -282,6 +282,9 @@ impl Home {
             held.confirmed_rollback = report.rollback.or(held.confirmed_rollback);
             self.reset_bounds(replica, mandate, generation, out);
         }
+        if is_available(report.run) {
+            self.note_serving(replica, cluster, generation);
+        }
         if report.run == RunPhase::Finished {
             self.note_finished(replica, generation, out);
         }
@@ -349,6 +352,9 @@ impl Home {
             return;
         }
         let recalled = held.recalling;
+        if recalled && held.node().is_some() {
+            self.note_recalled_copy(replica, cluster);
+        }
         self.record_checkpoint(replica, mandate, checkpoint, out);
         self.take_back(replica, mandate, out);
         let reason = declined.unwrap_or_else(|| "returned".into());
@@ -363,6 +369,7 @@ impl Home {
                 if entry.mandate.is_none() {
                     entry.waiting = Some(format!("{cluster} gave it back: {reason}"));
                 }
+                entry.release_data(cluster);
                 entry.declined.insert(cluster.clone(), (paused_until, reason));
             }
         }

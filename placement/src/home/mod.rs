@@ -19,6 +19,7 @@ mod bidding;
 mod brake;
 mod constraints;
 mod contact;
+mod data;
 mod deselection;
 mod fleet_rules;
 mod history;
@@ -58,6 +59,7 @@ use std::ops::Bound;
 
 use codeco_protocol::checkpoint::Checkpoint;
 use codeco_protocol::coordinate::Coordinate;
+use codeco_protocol::data::LocalData;
 use codeco_protocol::demands::ClusterTraits;
 use codeco_protocol::ids::{
     AppName, AppUid, ClusterName, MemberId, Namespace, NodeName, ReplicaId, ServiceName,
@@ -243,6 +245,8 @@ pub enum HomeNote {
     Unplaceable(ReplicaId, String),
     /// A replica should leave its cluster, but no other cluster can run it for now.
     CannotMigrate(ReplicaId, String),
+    /// A replica goes to the second cluster, and whatever it wrote to these volumes stays in the first.
+    DataLeft(ReplicaId, LocalData, ClusterName, ClusterName),
     /// A cluster has been silent too long, so the replica may run elsewhere. The flag is true if the old copy
     /// has surely stopped.
     ClusterLost(ReplicaId, ClusterName, bool),
@@ -365,7 +369,8 @@ pub struct HomeReplica {
     next_try: BootTime,
     /// Current retry delay: the time from the last failed try to `next_try`.
     retry_delay: Micros,
-    // Clusters that declined the replica, each with the end of its pause and its reason.
+    data: data::DataCluster,
+    // Clusters that declined the replica since it last served, each with the end of its pause and its reason.
     declined: BTreeMap<ClusterName, (BootTime, Refusal)>,
     /// The checkpoint that a copy left for the next one, and the mandate it was returned with.
     checkpoint: Option<(MandateId, Checkpoint)>,

@@ -11,14 +11,14 @@ use codeco_protocol::messages::{BidLine, ControlMessage, FilterReason};
 use codeco_protocol::resources::Resources;
 use codeco_protocol::token::{Epoch, MandateId};
 use codeco_protocol::units::{BootTime, Micros, WallTime};
-use codeco_protocol::workload::PartitionPolicy;
+use codeco_protocol::workload::{PartitionPolicy, WorkloadSpec};
 
 use super::bidding::{Bidding, filter_reasons};
 use super::sampling::KeysByPin;
 use super::{App, AppSpec, ClusterFacts, Home, HomeMandate, HomeOutput};
 use crate::ranking::decision::Decision;
+use crate::ranking::feasibility;
 use crate::ranking::score::Ranking;
-use crate::ranking::{feasibility, score};
 
 /// Maximum number of plans in progress.
 pub const PLANS_MAX: usize = 16;
@@ -207,7 +207,11 @@ impl Home {
         keys.sort_by_key(|key| (app.is_follower(&key.0), key.clone()));
         for key in keys {
             let replica = ReplicaId { app: uid, service: key.0.clone(), index: key.1 };
-            let planned = self.plan_replica(now, &mut app, before.as_ref(), &key, replica, &bidding);
+            let mut planned = self.plan_replica(now, &mut app, before.as_ref(), &key, replica, &bidding);
+            let volumes = before.as_ref().and_then(|before| before.service(&key.0)?.spec.local_data());
+            if let Some((planned, volumes)) = planned.as_mut().zip(volumes) {
+                planned.name_data(&volumes);
+            }
             if let Some(PlanEntry { action: PlanAction::Create, to: Some((cluster, _)), replica, .. }) =
                 &planned
             {
@@ -256,11 +260,10 @@ impl Home {
                 let (action, why) = (PlanAction::Keep, String::new());
                 return Some(PlanEntry { replica, action, to: from.clone(), from, decision: None, why });
             }
-            return Some(plan_change(held, replica, newest.partition, from, bidding, &newest.resources));
+            return Some(plan_change(held, replica, &newest, from, bidding));
         }
         let (demand, service) = app.demand(replica.app, key)?;
-        let sites = self.sites(now, app, key, service, &replica, bidding);
-        let ranking = score::rank(&sites, &demand.resources, &[], super::bidding::score_weights(app));
+        let ranking = self.rank_clusters(now, app, key, service, &replica, bidding);
         Some(self.plan_new(app, key, replica, ranking, bidding, &demand.resources))
     }
 
@@ -298,14 +301,18 @@ impl Home {
 fn plan_change(
     held: &HomeMandate,
     replica: ReplicaId,
-    partition: PartitionPolicy,
+    newest: &WorkloadSpec,
     from: Option<(ClusterName, Option<NodeName>)>,
     bidding: &Bidding,
-    resources: &Resources,
 ) -> PlanEntry {
     let line = bidding.line(&held.cluster, &replica);
+    // Two copies of a replica never share a node, so one that stays with its data stops first.
+    let overlaps = |node: &NodeName| {
+        newest.partition == PartitionPolicy::Autonomous
+            && (newest.local_data().is_none() || held.node() != Some(node))
+    };
     let (node, why) = match line.map(|line| &line.answer) {
-        Some(Ok((_, node))) if partition == PartitionPolicy::Autonomous => (
+        Some(Ok((_, node))) if overlaps(node) => (
             Some(node.clone()),
             "specification changed: the new copy is ready before the old one stops".to_owned(),
         ),
@@ -320,7 +327,7 @@ fn plan_change(
                 .into_iter()
                 .map(|(node, why)| (format!("{}/{node}", held.cluster), why))
                 .collect();
-            let explanation = feasibility::explain(resources, &reasons);
+            let explanation = feasibility::explain(&newest.resources, &reasons);
             (
                 None,
                 format!(

@@ -43,7 +43,7 @@ impl KeysByPin {
 }
 
 impl Home {
-    /// Returns the clusters to ask: those that replicas are pinned to, plus a sample for each kind of
+    /// Returns the clusters to ask: those that replicas are pinned to or have data in, plus a sample for each kind of
     /// selector among the unpinned replicas.
     pub(super) fn bidders(&self, app: &App, keys: &[Key], request: u64) -> Vec<ClusterFacts> {
         let mut rng =
@@ -64,7 +64,8 @@ impl Home {
             bidders.extend(self.cleanest(app, service));
         }
         let pinned: BTreeSet<_> = keys.iter().filter_map(|key| Some(&app.pin(key)?.cluster)).collect();
-        let pinned = pinned.into_iter().filter_map(|name| self.clusters.get(name));
+        let with_data: BTreeSet<_> = keys.iter().filter_map(|key| Some(app.data_of(key)?.0)).collect();
+        let pinned = pinned.into_iter().chain(with_data).filter_map(|name| self.clusters.get(name));
         bidders.extend(pinned.filter(|facts| facts.reachable));
         let mut seen = BTreeSet::new();
         bidders.into_iter().filter(|facts| seen.insert(&facts.name)).cloned().collect()

@@ -191,7 +191,7 @@ impl Home {
 
     fn next_shift_of(&self, now: BootTime, app: &App, service: &ServiceSpec, held: &HomeMandate) -> Shift {
         match held.shift {
-            _ if !service.spec.follows_carbon() => Shift::New,
+            _ if !service.spec.follows_carbon() || service.stays_with_data() => Shift::New,
             Shift::New => self.stay(now, held),
             Shift::Stays(until) if now < until => held.shift,
             _ if self.is_serving(held)

@@ -3,22 +3,63 @@
 use std::collections::BTreeMap;
 
 use codeco_protocol::ids::{ClusterName, ReplicaId, ServiceName};
-use codeco_protocol::messages::{BidLine, FilterReason};
+use codeco_protocol::messages::{BidLine, FilterReason, Refusal};
 use codeco_protocol::units::BootTime;
 use codeco_protocol::workload::ChannelSpec;
 
-use super::bidding::Bidding;
-use super::{App, ClusterFacts, Home, ServiceSpec};
+use super::bidding::{Bidding, score_weights};
+use super::{App, ClusterFacts, Home, HomeReplica, ServiceSpec};
 use crate::ranking::delay::Delay;
-use crate::ranking::score::{Partner, Site};
+use crate::ranking::score::{self, Candidate, Partner, Ranking, Site};
+use crate::rules::Rule;
 
 /// The reason why a cluster was not asked: a sentence, or the label that it lacks.
 type Unasked<'a> = Result<&'static str, &'a (String, String)>;
 
+impl HomeReplica {
+    /// Leaves the choice to the clusters that have not given the replica back, or else to the one that did so
+    /// longest ago. A bid cannot tell that a cluster lacks a claim, a secret or the program, so by their scores
+    /// alone the two best clusters would be tried in turn for ever.
+    fn prefer_untried_clusters(&self, ranking: &mut Ranking) {
+        if self.declined.is_empty() || !Rule::DecliningClusterRanksLast.is_enabled() {
+            return;
+        }
+        let paused_until = |candidate: &Candidate| {
+            let (until, reason) = self.declined.get(&ClusterName::new(candidate.name.clone()).ok()?)?;
+            // A name is taken in all clusters alike.
+            (!matches!(reason, Refusal::NameTaken(_))).then_some(*until)
+        };
+        let feasible = ranking.candidates.iter().filter(|candidate| candidate.filter_reason.is_none());
+        let Some(earliest) = feasible.map(paused_until).min() else { return };
+        let reason =
+            FilterReason::Other("it gave the replica back, and another cluster is tried first".into());
+        ranking.prefer(|candidate| paused_until(candidate) == earliest, &reason);
+    }
+}
+
 impl Home {
+    /// Filters and scores the clusters for a replica.
+    pub(super) fn rank_clusters(
+        &self,
+        now: BootTime,
+        app: &App,
+        key: &(ServiceName, u32),
+        service: &ServiceSpec,
+        replica: &ReplicaId,
+        bidding: &Bidding,
+    ) -> Ranking {
+        let sites = self.sites(now, app, key, service, replica, bidding);
+        let mut ranking = score::rank(&sites, &service.spec.resources, &[], score_weights(app));
+        if let Some(entry) = app.replicas.get(key) {
+            entry.prefer_untried_clusters(&mut ranking);
+        }
+        app.prefer_data_cluster(key, &mut ranking);
+        ranking
+    }
+
     /// Describes each candidate cluster for the ranking of a replica, with the reason that rules it out, if
     /// any.
-    pub(super) fn sites(
+    fn sites(
         &self,
         now: BootTime,
         app: &App,
@@ -37,6 +78,7 @@ impl Home {
         {
             *copies.entry(&held.cluster).or_default() += 1;
         }
+        let tied_to = self.tied_cluster(app, key);
         let (candidates, unasked) = self.candidates(pinned, service, bidding);
         candidates
             .into_iter()
@@ -77,9 +119,13 @@ impl Home {
                     (.., Some(BidLine { answer: Err(reason), .. })) => because(&reason.to_string()),
                     (.., Some(BidLine { answer: Ok(_), .. })) => None,
                 };
-                // A veto and the fleet's rules take precedence; the constraints on spread and uplinks count only if nothing else
-                // applies.
-                let barred = veto.clone().or_else(|| self.rule_against(app, service, &facts.name));
+                let without_data = tied_to.filter(|cluster| **cluster != facts.name).map(|cluster| {
+                    format!("its data is in cluster {cluster}, and `dataPolicy: leaveBehind` is not set")
+                });
+                // A veto, the fleet's rules and the data take precedence; the constraints on spread and uplinks
+                // count only if nothing else applies.
+                let barred =
+                    veto.clone().or_else(|| self.rule_against(app, service, &facts.name)).or(without_data);
                 let exclusion = barred.map(FilterReason::Other).or(exclusion);
                 let exclusion = exclusion
                     .or_else(|| self.cluster_filter_reason(app, key, service, facts, bidding.is_plan()));

@@ -17,9 +17,16 @@ use super::*;
 const HOME: MemberId = MemberId(9);
 const EAST: MemberId = MemberId(1);
 const WEST: MemberId = MemberId(2);
+/// The lead of a third cluster, which only some tests have. It bids highest.
+const NORTH: MemberId = MemberId(3);
 
 fn cluster(lead: MemberId) -> ClusterName {
-    ClusterName::new(if lead == EAST { "east" } else { "west" }).unwrap()
+    let name = match lead {
+        EAST => "east",
+        NORTH => "north",
+        _ => "west",
+    };
+    ClusterName::new(name).unwrap()
 }
 
 /// Returns the facts of an empty cluster.
@@ -95,6 +102,7 @@ fn app(replicas: u32, cpu: u64) -> AppSpec {
 struct Fixture {
     home: Home,
     journal: Vec<HomeRecord>,
+    notes: Vec<HomeNote>,
     now: BootTime,
     // The current term number of each reachable lead.
     terms: BTreeMap<MemberId, u64>,
@@ -109,7 +117,7 @@ impl Fixture {
         // The 1 is the random seed.
         let home = Home::recover(HomeConfig::new(HOME, 1), &journal);
         let terms = BTreeMap::from([(EAST, 1), (WEST, 1)]);
-        let mut fixture = Self { home, journal, now: BootTime(1_000_000), terms };
+        let mut fixture = Self { home, journal, notes: vec![], now: BootTime(1_000_000), terms };
         fixture.feed_clusters();
         fixture
     }
@@ -121,7 +129,8 @@ impl Fixture {
             match output {
                 HomeOutput::Journal(record) => self.journal.push(record),
                 HomeOutput::Send { to, message } => sent.push((to, message)),
-                HomeOutput::Decided(_) | HomeOutput::Note(_) => {}
+                HomeOutput::Note(note) => self.notes.push(note),
+                HomeOutput::Decided(_) => {}
             }
         }
         sent
@@ -161,7 +170,11 @@ impl Fixture {
         let mut sent = vec![];
         for (lead, message) in asked {
             let M::BidRequest { request, demands, .. } = message else { continue };
-            let price = if *lead == cheaper { 1.0 } else { 2.0 };
+            let price = match *lead {
+                lead if lead == cheaper => 1.0,
+                NORTH => 3.0,
+                _ => 2.0,
+            };
             let lines = demands.iter().map(|demand| BidLine {
                 replica: demand.replica.clone(),
                 answer: Ok((price, NodeName::new("n").unwrap())),
@@ -561,6 +574,7 @@ mod backups;
 mod bidding;
 mod brake;
 mod contact;
+mod data;
 mod handover;
 mod journal;
 mod lifecycle;

@@ -92,6 +92,7 @@ impl Lead {
             // The home's permissions to replace and to preempt applied to another copy, not to this one.
             (mandate.change.replace, mandate.change.preempt_until) = (ReplacePolicy::Keep, None);
             mandate.search.idle_since = None;
+            mandate.end_wait_for_data();
             mandate.holds.clone_wait_until = BootTime(0);
             mandate.holds.on_missing_node = false;
             mandate.search.last = Some(Placement { token, node, incarnation });

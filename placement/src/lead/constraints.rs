@@ -15,6 +15,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use codeco_protocol::api::{NODE_AFFINITY, meets_affinity};
+use codeco_protocol::data::DataNode;
 use codeco_protocol::demands::{
     ARCH_LABEL, ClusterTraits, Level, PlaceRules, REGION_LABEL, ZONE_LABEL, architecture,
 };
@@ -132,6 +133,8 @@ pub(super) struct Occupants<'a> {
     pub(super) ends: Vec<ChannelEnd<'a>>,
     /// The node of the copy being replaced.
     pub(super) replaced: Option<NodeId>,
+    /// The only node that may run it, if its data ties it to one.
+    pub(super) tied_to: Option<&'a DataNode>,
     /// Nodes on which another copy uses one of its host ports, with that port.
     ports_taken: BTreeMap<NodeId, &'a str>,
     /// Link reservations, if any of its channels reserves bandwidth.
@@ -259,6 +262,7 @@ impl Lead {
             in_zone: BTreeMap::new(),
             ends: self.ends(request, &of_app),
             replaced: self.outgoing_node(request.replica),
+            tied_to: self.tied_node(request.replica),
             links: self.links(request, &of_app),
             ports_taken: self.ports_taken(request),
             free_by_node,

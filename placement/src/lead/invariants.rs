@@ -101,9 +101,11 @@ impl Lead {
                 "a mandate is handed back before another takes its place"
             );
             let is_restored = known.reporting.rollback.is_some_and(|it| it.restored == spec.generation);
+            let mut spec = spec.clone();
+            spec.take_data_node();
             debug_assert!(
-                spec.generation > known.spec.generation || is_restored,
-                "the generation of a mandate grows, unless a rollback restores an earlier one"
+                spec.generation > known.spec.generation || is_restored || spec == known.spec,
+                "the specification of a mandate changes only with a higher generation, or by a rollback"
             );
         }
     }

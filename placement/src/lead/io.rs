@@ -5,7 +5,7 @@ use codeco_protocol::messages::ControlMessage;
 use codeco_protocol::token::{Epoch, Term, Token};
 use codeco_protocol::units::{BitsPerSecond, BootTime, Micros, WallTime};
 
-use super::{LeadRecord, MOVES_PER_SECOND};
+use super::{DataOnNode, LeadRecord, MOVES_PER_SECOND};
 use crate::ranking::advice::Advice;
 use crate::ranking::decision::Decision;
 use crate::rules::brake::Missing;
@@ -153,6 +153,10 @@ pub enum LeadNote {
     AwaitsHome(ReplicaId),
     /// A replica that has become `fence` waits for a lost node, which may run it without a lease.
     AwaitsNode(ReplicaId, NodeName),
+    /// A replica waits, because no node that reaches its data can run it.
+    AwaitsData(ReplicaId, DataOnNode),
+    /// A replica leaves its data behind: for the named node, or else for another cluster.
+    DataLeft(ReplicaId, DataOnNode, Option<NodeName>),
     /// The home answers again, so the replica may run.
     HomeBack(ReplicaId),
     /// Most nodes went missing at once. Their replicas wait for them and are not moved.

@@ -15,6 +15,7 @@ mod clones;
 mod cold_start;
 mod constraints;
 mod contact;
+mod data;
 mod fleet_rules;
 mod forget;
 mod free_by_node;
@@ -66,6 +67,7 @@ pub use cold_start::remind_pause_max;
 pub(crate) use constraints::cost_of;
 pub use constraints::power_of;
 pub(crate) use constraints::{has_labels, is_eligible_for_demand};
+pub use data::DataOnNode;
 pub use forget::ForgetError;
 pub use io::{LeadConfig, LeadInput, LeadNote, LeadOutput};
 pub use preempt::Preemption;
@@ -102,6 +104,7 @@ pub struct Lead {
     /// Mandates that were handed back, kept to recognise late offers and late copies. The key includes the
     /// home, so that another member cannot affect its entries.
     handed_back: BTreeMap<(ReplicaId, MemberId), HandedBack>,
+    returned_with_data: data::ReturnedWithData,
     /// Owed copies: those left on lost nodes or being replaced. Each must still be stopped or adopted again.
     owed: BTreeMap<NodeId, BTreeMap<ReplicaId, Token>>,
     /// The last term in which each node was waited out. A new lead does not know the copies of a node that is
@@ -168,6 +171,7 @@ impl Lead {
             members: BTreeMap::new(),
             mandates: mandates::Mandates::default(),
             handed_back: BTreeMap::new(),
+            returned_with_data: BTreeMap::new(),
             owed: BTreeMap::new(),
             waited_out: BTreeMap::new(),
             brake: Brake::default(),
@@ -399,6 +403,7 @@ impl Lead {
     /// Runs timers and does all pending work.
     fn reconcile(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
         self.reconciled_at = now;
+        self.track_data(out);
         self.update_jobs(now, out);
         self.fence_unreported(now, out);
         self.send_contact_requests(now, out);

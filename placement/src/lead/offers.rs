@@ -209,7 +209,8 @@ impl Lead {
         if m.recalled {
             return;
         }
-        let report = match (m.stage, m.finished_job_report().or_else(|| m.reporting.last_report.clone())) {
+        let without_copy = m.finished_job_report().or_else(|| m.awaited_data_report());
+        let report = match (m.stage, without_copy.or_else(|| m.reporting.last_report.clone())) {
             // A finished job stays reported as finished, even without a copy.
             (Stage::Idle | Stage::Closing(_), Some(last_report)) if m.holds.finished.is_some() => last_report,
             (Stage::Held(p), _) => HomeReport {
@@ -463,8 +464,11 @@ impl Lead {
         scale: &ScoreScale,
     ) -> (Option<NodeId>, BidLine, bool) {
         let sites = self.sites(now, request);
-        let ranking =
+        let mut ranking =
             score::rank_nodes(&sites, request.resources, request.selector, weighing(request.context), scale);
+        if let Some(m) = self.mandates.get(request.replica) {
+            m.prefer_data_node(&mut ranking);
+        }
         let best = ranking.best();
         let facts = best.and_then(|best| self.members.get(&best.id)?.facts.as_ref());
         let mut line = BidLine {

@@ -19,7 +19,7 @@ use super::contact::RunPermission;
 use super::free_by_node::FreeByNode;
 use super::preempt::EarmarkedNodes;
 use super::replace::is_available;
-use super::{Cause, Lead, LeadNote, LeadOutput, LeadRecord, Mandate, Member};
+use super::{Cause, Lead, LeadNote, LeadOutput, LeadRecord, Mandate, Member, data};
 use crate::ranking::decision::{Decision, Level, describe_intents};
 use crate::ranking::score;
 use crate::ranking::score::{Ranking, ScoreWeights, Site};
@@ -68,14 +68,16 @@ impl Lead {
         //
         // The tuple sets the order:
         // - higher classes first, in case there is not room for all;
-        // - then replicas with a node selector first, since others may be placed near them.
+        // - then replicas with data or a node selector first, since they have fewer nodes to choose from, and
+        //   others may be placed near them.
         let due: BTreeSet<(Reverse<Priority>, bool, ReplicaId)> = idle
             .filter(|(_, m)| m.search.next_try.max(m.holds.clone_wait_until) <= now)
             .filter(|(_, m)| m.recalled || self.run_permission(now, m) == RunPermission::Allowed)
             .filter(|(_, m)| self.may_move(m) && !m.holds.unleased)
             .filter(|(_, m)| m.recalled || m.holds.finished.is_none())
             .map(|(replica, m)| {
-                (Reverse(m.context.demands.priority), m.node_selector.is_empty(), replica.clone())
+                let is_free = m.node_selector.is_empty() && m.data_node().is_none();
+                (Reverse(m.context.demands.priority), is_free, replica.clone())
             })
             .collect();
         if due.is_empty() {
@@ -145,7 +147,8 @@ impl Lead {
             &NodeRequest { free_by_node: free_by_node.as_deref(), ..m.node_request(replica, &refused) },
         );
         let weighing = weighing(&m.context);
-        let ranking = score::rank_nodes(&sites, &m.spec.resources, &m.node_selector, weighing, scale);
+        let mut ranking = score::rank_nodes(&sites, &m.spec.resources, &m.node_selector, weighing, scale);
+        m.prefer_data_node(&mut ranking);
         // The rebalancer's plan considers all replicas together, so its node overrides all other choices.
         let if_feasible =
             |node| ranking.candidates.iter().find(|c| c.id == node && c.filter_reason.is_none());
@@ -256,8 +259,11 @@ impl Lead {
             Some(cache) => cache.left_on(node, member, occupants.on(node)),
             None => self.free_of(member, occupants.on(node)),
         };
-        let ruled_out = self
-            .availability_filter(now, node, member, request.refused)
+        let ruled_out = occupants
+            .tied_to
+            .filter(|tied_to| tied_to.id != node)
+            .map(data::elsewhere)
+            .or_else(|| self.availability_filter(now, node, member, request.refused))
             .or_else(|| (occupants.replaced == Some(node)).then_some(FilterReason::Replaced))
             .or_else(|| no_pod_left(&free))
             .or_else(|| self.constraint_filter(request, node, member, occupants));
@@ -359,6 +365,7 @@ impl Lead {
         if is_first_answer {
             let took = m.search.reserve_sent_at.map_or(Micros(0), |sent_at| now.since(sent_at));
             self.adapt_reserve_timeout(took);
+            self.before_commit(replica, from, out);
         }
         self.hand_over(replica, token, out);
         let Some(m) = self.mandates.get(replica) else { return };
@@ -432,15 +439,18 @@ impl Lead {
                 m.search.returns_to == Some(from)
                     || (matches!(m.stage, Stage::Held(_)) && m.placed.run == RunPhase::Waiting)
             });
+        let returns_to_data = current.and_then(Mandate::data_node).is_some_and(|node| node.id == from);
         let has_recent_refusal =
             self.members.get(&from).is_some_and(|member| member.free_at_refusal.is_some());
         // `free` becomes `Some` if it must override the node's last report, which is out of date after:
         // - an earlier refusal, whose figure this answer updates;
-        // - a restart, because the report may still count the ended copy; or
+        // - a restart, or the end of a copy whose successor belongs on this node, because the report may still
+        //   count the ended copy; or
         // - a refusal for lack of room that the report showed as free.
         // `free_at_refusal` stores the figure in all three cases.
-        let free = (has_recent_refusal || restarted || matches!(reason, ClosedReason::NoRoom(_)))
-            .then(|| self.free_before_unlisted(from, free, token));
+        let free =
+            (has_recent_refusal || restarted || returns_to_data || matches!(reason, ClosedReason::NoRoom(_)))
+                .then(|| self.free_before_unlisted(from, free, token));
         if let Some(member) = self.members.get_mut(&from) {
             member.free_at_refusal = free.or(member.free_at_refusal.take());
             if member.held.get(replica).is_some_and(|h| h.token == token) {
@@ -475,6 +485,9 @@ impl Lead {
             cause if cause.is_new() => cause,
             _ => Cause::NodeRefused,
         };
+        if rejected {
+            self.on_rejected(replica, from, out);
+        }
         self.on_attempt_ended(now, replica, token, cause, out);
         if let Some(m) = self.mandates.get_mut(replica).filter(|_| rejected && !is_search_for_volume) {
             // The first retry is immediate, since a rejection by one node says nothing about the next.

@@ -35,7 +35,7 @@ pub enum LeadRecord {
         /// Its name.
         name: NodeName,
     },
-    /// A mandate was accepted, or its specification has changed.
+    /// A mandate was accepted, or its specification or the node of its data has changed.
     Mandated {
         /// The replica.
         replica: ReplicaId,
@@ -198,7 +198,7 @@ impl Lead {
                 }
             }
             LeadRecord::Mandated { replica, epoch, mandate, spec, node_selector, context, rules } => {
-                let mut rebuilt = Mandate::new(
+                let recorded = Mandate::new(
                     *epoch,
                     *mandate,
                     spec.clone(),
@@ -206,6 +206,7 @@ impl Lead {
                     context.clone(),
                     rules.clone(),
                 );
+                let Some(mut rebuilt) = self.replay_data(replica, recorded) else { return };
                 // A newer specification that arrives after a recall does not undo the recall.
                 rebuilt.recalled = self.mandates.get(replica).is_some_and(|previous| {
                     previous.recalled && (previous.epoch, previous.mandate) == (*epoch, *mandate)
@@ -245,6 +246,7 @@ impl Lead {
                 }
             }
             LeadRecord::HandedBack { replica, epoch, mandate } => {
+                self.keep_data_node(replica);
                 let checkpoint = self
                     .mandates
                     .remove(replica)
@@ -302,6 +304,7 @@ impl Lead {
             LeadRecord::HistoryForgotten => {
                 let term = self.term;
                 self.handed_back.retain(|_, entry| entry.term >= term);
+                self.prune_data_nodes();
             }
             LeadRecord::Held { replica, hold } | LeadRecord::Released { replica, hold } => {
                 let Some(mandate) = self.mandates.get_mut(replica) else { return };
@@ -357,7 +360,7 @@ impl Lead {
     /// Returns the current state as a compacted journal.
     #[must_use]
     pub fn snapshot(&self) -> Vec<LeadRecord> {
-        let mut records = Vec::new();
+        let mut records: Vec<LeadRecord> = self.returned_data_records().collect();
         // History comes before mandates, because replaying a `HandedBack` would remove a newer mandate. It is
         // sorted by term, because replay files each entry under the latest `Term` record before it.
         let mut history: Vec<_> = self.handed_back.iter().collect();
@@ -384,15 +387,7 @@ impl Lead {
             records.push(LeadRecord::Enrolled { node: *node, name: member.name.clone() });
         }
         for (replica, m) in self.mandates.iter() {
-            records.push(LeadRecord::Mandated {
-                replica: replica.clone(),
-                epoch: m.epoch,
-                mandate: m.mandate,
-                spec: m.spec.clone(),
-                node_selector: m.node_selector.clone(),
-                context: m.context.clone(),
-                rules: m.rules.clone(),
-            });
+            records.push(m.record(replica));
             let held = |hold| LeadRecord::Held { replica: replica.clone(), hold };
             records.extend(m.holds.unconfirmed.then(|| held(Hold::Unconfirmed)));
             records.extend(m.holds.unleased.then(|| held(Hold::Unleased)));

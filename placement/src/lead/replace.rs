@@ -211,9 +211,11 @@ impl Lead {
                 ReplaceStep::Overlap(p)
             };
         }
-        // A serving copy stops only if there will be room for its successor, or if it is preempted.
+        // A serving copy stops only if there will be room for its successor, if it is preempted, or if its only
+        // node is drained.
         let fits_in_place = outdated && self.fits_in_its_place(now, replica, p);
         let may_stop = fits_in_place
+            || self.stops_for_drain(replica)
             || if m.change.preempt_until.is_some() {
                 self.all_victims_may_stop(now, p.node)
             } else {
@@ -285,7 +287,8 @@ impl Lead {
             return DrainOutlook::NotDraining;
         }
         let fits_in_place = !must_leave && self.fits_in_its_place(now, replica, p);
-        match fits_in_place || self.fits_elsewhere(now, replica, p.node, false) {
+        // A replica that its data ties to this cluster waits here, whether or not it fits.
+        match fits_in_place || self.tie(m).is_some() || self.fits_elsewhere(now, replica, p.node, false) {
             true if must_leave => DrainOutlook::MovableInCluster,
             true => DrainOutlook::NotDraining,
             false => DrainOutlook::MustLeaveCluster,
@@ -447,6 +450,9 @@ impl Mandate {
     fn has_unreported_change(&self, draining: &BTreeSet<NodeId>) -> bool {
         if let Some(finished_report) = self.finished_job_report() {
             return self.reporting.last_report.as_ref() != Some(&finished_report);
+        }
+        if let Some(awaited_report) = self.awaited_data_report() {
+            return self.reporting.last_report.as_ref() != Some(&awaited_report);
         }
         match (self.stage, &self.reporting.last_report) {
             (Stage::Closing(_), _) if self.holds.finished.is_some() => false,

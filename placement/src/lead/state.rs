@@ -13,6 +13,7 @@ use codeco_protocol::units::{BootTime, Micros, WallTime};
 use codeco_protocol::workload::{ChannelSpec, WorkloadSpec};
 
 use super::cause::Cause;
+use super::data::ReplicaData;
 use super::handover::StoredCheckpoint;
 use super::replace;
 use super::rest::NodeRest;
@@ -81,6 +82,7 @@ pub struct Mandate {
     pub(super) checkpoint: Option<StoredCheckpoint>,
     /// Details of the copy in `stage`.
     pub placed: PlacedCopy,
+    pub(super) data: ReplicaData,
     pub(super) search: NodeSearch,
     pub(super) change: Replacement,
     pub(super) holds: PlacementHolds,
@@ -221,12 +223,13 @@ impl Mandate {
     pub(super) fn new(
         epoch: Epoch,
         mandate: MandateId,
-        spec: WorkloadSpec,
+        mut spec: WorkloadSpec,
         node_selector: Vec<(String, String)>,
         context: AppContext,
         rules: PlaceRules,
     ) -> Self {
         Self {
+            data: ReplicaData::take_from(&mut spec),
             checkpoint: StoredCheckpoint::from_spec(&spec),
             ports: spec.host_ports(),
             reporting: HomeExchange { newest_generation: spec.generation, ..HomeExchange::default() },

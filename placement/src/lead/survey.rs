@@ -66,14 +66,14 @@ impl Lead {
     }
 
     /// Returns the time since the last node loss or the start of the term. Returns `None` if the brake is
-    /// engaged, or if a replica other than a finished job is unavailable or being replaced.
+    /// engaged, or if a replica is unavailable or being replaced. A finished job does not count, nor does a
+    /// replica that waits for its data, which may take days.
     fn stable_for(&self, now: BootTime) -> Option<Micros> {
         let is_settled = |m: &Mandate| {
             matches!(m.stage, Stage::Held(_)) && is_available(m.placed.run) && m.change.outgoing.is_none()
         };
-        if self.brake().is_some()
-            || !self.mandates.awake().all(|(_, m)| is_settled(m) || m.holds.finished.is_some())
-        {
+        let is_parked = |m: &Mandate| m.holds.finished.is_some() || m.awaited_data_report().is_some();
+        if self.brake().is_some() || !self.mandates.awake().all(|(_, m)| is_settled(m) || is_parked(m)) {
             return None;
         }
         let lost = self.members.values().filter_map(|member| member.lost_since);

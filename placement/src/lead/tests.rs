@@ -74,6 +74,7 @@ fn facts(node: NodeId, free: u64) -> NodeFacts {
 struct Harness {
     lead: Lead,
     journal: Vec<LeadRecord>,
+    notes: Vec<LeadNote>,
     now: BootTime,
     nonce: u64,
 }
@@ -86,7 +87,7 @@ impl Harness {
 
     fn from_journal(journal: Vec<LeadRecord>) -> Self {
         let lead = Lead::recover(config(), &journal);
-        let mut harness = Self { lead, journal, now: BootTime(1_000_000), nonce: 0 };
+        let mut harness = Self { lead, journal, notes: vec![], now: BootTime(1_000_000), nonce: 0 };
         harness.feed(LeadInput::OwnLease(BootTime(u64::MAX)));
         harness.feed(LeadInput::StartTerm(harness.lead.term().next_for(LEAD)));
         harness
@@ -111,7 +112,8 @@ impl Harness {
                 LeadOutput::Journal(record) => self.journal.push(record),
                 LeadOutput::Send { to, message } => sent.push((to, message)),
                 LeadOutput::NeedsTerm(above) => term_to_exceed = Some(above),
-                LeadOutput::Decided(_) | LeadOutput::Note(_) => {}
+                LeadOutput::Note(note) => self.notes.push(note),
+                LeadOutput::Decided(_) => {}
             }
         }
         if let Some(above) = term_to_exceed {
@@ -647,6 +649,7 @@ mod adoption;
 mod bid_hints;
 mod brake;
 mod contact;
+mod data;
 mod disks;
 mod fairness;
 mod fleet_rules;

@@ -95,6 +95,7 @@ impl Mandate {
             && self.placed.run == RunPhase::Ready
             && self.spec.partition == PartitionPolicy::Autonomous
             && self.change.outgoing.is_none()
+            && !self.data.is_on_one_node()
             && !(self.recalled || self.holds.suspended || self.is_outdated())
     }
 }

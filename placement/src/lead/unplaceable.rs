@@ -21,6 +21,8 @@ struct HandBackInputs {
     /// True if an `autonomous` copy was left on a node that has not confirmed its end. It may still be
     /// running, so the mandate must stay here.
     has_owed_autonomous_copy: bool,
+    /// True if its data ties the replica to this cluster.
+    is_tied: bool,
     /// True if the replica has had no node for `hand_back_after`.
     waited_long_enough: bool,
 }
@@ -29,6 +31,7 @@ impl HandBackInputs {
     /// Returns `true` if the mandate should be handed back. The first matching arm decides.
     fn should_hand_back(self) -> bool {
         match self {
+            Self { is_tied: true, .. } => false,
             // A replica that never ran here goes back at once, so that its home can try another cluster.
             Self { cause: Cause::New, accepted: false, .. } => true,
             Self { offered_recently: false, .. } | Self { has_owed_autonomous_copy: true, .. } => false,
@@ -79,6 +82,10 @@ impl Lead {
         }
         let (has_owed_autonomous_copy, limit) =
             (self.has_owed_autonomous_copy(replica), self.config.hand_back_after);
+        let is_tied = self.mandates.get(replica).is_some_and(|m| self.tie(m).is_some());
+        if is_tied {
+            self.await_data(replica, out);
+        }
         let Some(m) = self.mandates.get_mut(replica) else { return };
         m.search.next_try = now + RETRY;
         let without_node_for = now.since(*m.search.idle_since.get_or_insert(now));
@@ -87,6 +94,7 @@ impl Lead {
             accepted: m.reporting.accepted,
             offered_recently: now.since(m.reporting.offered_at) < limit,
             has_owed_autonomous_copy,
+            is_tied,
             waited_long_enough: without_node_for >= limit,
         };
         // Other nodes are waited for only during the first half of the time until a hand-back.
@@ -101,6 +109,7 @@ impl Lead {
             out.push(LeadOutput::Note(LeadNote::Unplaceable(replica.clone(), reason.clone())));
         }
         if inputs.should_hand_back() {
+            self.report_data_left(replica, out);
             self.hand_back(replica, Some(reason.into()), out);
         }
     }

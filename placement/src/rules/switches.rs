@@ -52,6 +52,12 @@ pub enum Rule {
     UndatedAppGivesWay,
     /// `home/moving_out.rs`: an `autonomous` copy leaves a drained cluster only once its successor serves.
     SuccessorPrecedesRecall,
+    /// `lead/data.rs`: a replica with data waits for the node that has it.
+    DataHoldsItsNode,
+    /// `home/data.rs`: a replica with data waits for the cluster that has it.
+    DataHoldsItsCluster,
+    /// `home/sites.rs`: a cluster that gave a replica back ranks behind all that have not.
+    DecliningClusterRanksLast,
 }
 
 #[cfg(debug_assertions)]

@@ -181,6 +181,17 @@ choice! {
 }
 
 choice! {
+    /// Behaviour of a replica with a claim or a host path when its node cannot run it. Defaults to `stay`.
+    DataPolicy {
+        /// Wait for the node that has the data.
+        #[default]
+        Stay = "stay",
+        /// Start elsewhere. This suits data that every node reaches, or that may be lost.
+        LeaveBehind = "leaveBehind",
+    }
+}
+
+choice! {
     /// Unit that gets one replica each: node or cluster.
     Each {
         /// Every node that matches the selector.

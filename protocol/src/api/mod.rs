@@ -34,8 +34,8 @@ mod window;
 
 pub use affinity::{NODE_AFFINITY, meets_affinity};
 pub use classes::{
-    Choice, ColdStart, ComplianceClass, Each, FailureTolerance, OnReconnect, Partition, Profile, QosClass,
-    Restart, SecurityClass, ServiceClass,
+    Choice, ColdStart, ComplianceClass, DataPolicy, Each, FailureTolerance, OnReconnect, Partition, Profile,
+    QosClass, Restart, SecurityClass, ServiceClass,
 };
 pub use codes::ErrorCode;
 pub use edge_cluster::{EdgeClusterSpec, EdgeClusterStatus, StatusCondition};

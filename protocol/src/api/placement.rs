@@ -7,7 +7,7 @@ use bincode::{Decode, Encode};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::classes::{ColdStart, Each, OnReconnect, Partition};
+use super::classes::{ColdStart, DataPolicy, Each, OnReconnect, Partition};
 use super::rollout::Rollout;
 
 /// Maximum number of replicas of one service.
@@ -98,6 +98,9 @@ pub struct PlacementRules {
     /// Start-up behaviour of a `fence` service after its whole cluster was down.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cold_start: Option<ColdStart>,
+    /// Behaviour of a replica with a claim or a host path when its node cannot run it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub data_policy: Option<DataPolicy>,
     /// Limit on the copies that an update or a drain may make unavailable at a time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disruption_budget: Option<DisruptionBudget>,
@@ -136,6 +139,7 @@ impl PlacementRules {
             lost_after: self.lost_after.clone().or_else(|| general.lost_after.clone()),
             on_reconnect: self.on_reconnect.or(general.on_reconnect),
             cold_start: self.cold_start.or(general.cold_start),
+            data_policy: self.data_policy.or(general.data_policy),
             disruption_budget: self.disruption_budget.or(general.disruption_budget),
         }
     }

@@ -229,7 +229,7 @@ impl CodecoApp {
         let mut node_selector = pod.node_selector.clone();
         node_selector.extend(rules.node_selector.unwrap_or_default());
         node_selector.extend(pod.required_node_labels());
-        let workload = WorkloadSpec {
+        let mut workload = WorkloadSpec {
             namespace: namespace.clone(),
             app: app.clone(),
             generation,
@@ -251,6 +251,9 @@ impl CodecoApp {
             checkpoint: None,
             extensions: Extensions::NONE,
         };
+        workload
+            .set_data_policy(rules.data_policy.unwrap_or_default())
+            .map_err(|error| self.field_error("dataPolicy", "room for it in the workload", &error))?;
         let mut cluster_selector = rules.cluster_selector.unwrap_or_default();
         let placement =
             rules.ocm_placement.map(|name| crate::ocm::placement_label(namespace.as_str(), &name));

@@ -27,7 +27,7 @@ impl Fixture {
     pub(super) fn for_member(id: MemberId, journal: Vec<HomeRecord>) -> Self {
         let home = Home::recover(HomeConfig::new(id, 1), &journal);
         let terms = BTreeMap::from([(EAST, 1), (WEST, 1)]);
-        let mut fixture = Self { home, journal, now: BootTime(1_000_000), terms };
+        let mut fixture = Self { home, journal, notes: vec![], now: BootTime(1_000_000), terms };
         fixture.feed_clusters();
         fixture
     }

@@ -8,12 +8,7 @@ use codeco_protocol::workload::PartitionPolicy;
 use super::*;
 
 const LOST_AFTER: Micros = Micros::from_secs(20);
-const NORTH: MemberId = MemberId(3);
 const ALL: [MemberId; 3] = [EAST, WEST, NORTH];
-
-fn name_of(lead: MemberId) -> ClusterName {
-    if lead == NORTH { ClusterName::new("north").unwrap() } else { cluster(lead) }
-}
 
 impl Fixture {
     /// Returns a home with three reachable clusters, and one replica in the east that may start elsewhere
@@ -35,11 +30,11 @@ impl Fixture {
     /// Marks the given clusters as reachable and delivers from each a `Watch`, a lead's periodic check of its
     /// home. The others are silent.
     fn feed_reachable(&mut self, reachable: &[MemberId]) -> Vec<(MemberId, M)> {
-        let list = ALL.map(|lead| facts(name_of(lead), term(1, lead), reachable.contains(&lead)));
+        let list = ALL.map(|lead| facts(cluster(lead), term(1, lead), reachable.contains(&lead)));
         let mut sent = self.feed(HomeInput::Clusters(list.to_vec()));
         for lead in reachable {
             let message = M::Watch { nonce: 7, term: term(1, *lead), allowance: Micros::from_secs(3) };
-            sent.extend(self.feed(HomeInput::Message { from: *lead, cluster: name_of(*lead), message }));
+            sent.extend(self.feed(HomeInput::Message { from: *lead, cluster: cluster(*lead), message }));
         }
         sent
     }
@@ -103,7 +98,7 @@ fn releasing_the_brake_for_a_cluster_moves_its_replicas() {
     let mut out = vec![];
     assert!(!fixture.home.release_brake(fixture.now, &cluster(EAST), &mut out), "the brake is not engaged");
     assert!(!fixture.moves_within(Micros::from_secs(60), &[NORTH]));
-    assert!(!fixture.home.release_brake(fixture.now, &name_of(NORTH), &mut out), "the north is reachable");
+    assert!(!fixture.home.release_brake(fixture.now, &cluster(NORTH), &mut out), "the north is reachable");
     assert!(fixture.home.release_brake(fixture.now, &cluster(EAST), &mut out));
     let sent = fixture.carry_out(out);
     assert!(sent.iter().any(|(_, message)| matches!(message, M::BidRequest { .. })), "{sent:?}");

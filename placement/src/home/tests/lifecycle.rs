@@ -69,8 +69,13 @@ impl Fixture {
         let recovered = |records: &[HomeRecord]| Home::recover(HomeConfig::new(HOME, 1), records).snapshot();
         assert_eq!(recovered(&self.journal), recovered(&self.home.snapshot()));
         let home = Home::recover(HomeConfig::new(HOME, 1), &self.home.snapshot());
-        let mut fixture =
-            Self { home, journal: self.home.snapshot(), now: self.now, terms: self.terms.clone() };
+        let mut fixture = Self {
+            home,
+            journal: self.home.snapshot(),
+            notes: vec![],
+            now: self.now,
+            terms: self.terms.clone(),
+        };
         fixture.feed_clusters();
         fixture
     }

@@ -4,6 +4,7 @@ use codeco_protocol::carbon::CarbonForecast;
 use codeco_protocol::settings::Settings;
 
 use super::*;
+use crate::testing::{CLAIM, pod_with};
 
 const HOUR: Micros = Micros::from_secs(3_600);
 
@@ -85,9 +86,9 @@ fn jobs_wait_only_for_a_quarter_of_the_free_room() {
 }
 
 /// Returns a home whose copy serves in `EAST`, and its messages five hours later, when `WEST` is cleaner.
-fn five_hours_later(settings: Settings) -> (Fixture, Vec<(MemberId, M)>) {
+fn five_hours_later(spec: AppSpec) -> (Fixture, Vec<(MemberId, M)>) {
     let mut fixture = with_intensities([&[[100; 1].as_slice(), &[500; 20]].concat(), &[200; 21]]);
-    let asked = fixture.apply(green(settings));
+    let asked = fixture.apply(spec);
     fixture.answer_bids(&asked, EAST);
     fixture.report_accepted(EAST, 0, 1);
     fixture.advance(Micros::from_secs(61));
@@ -98,14 +99,21 @@ fn five_hours_later(settings: Settings) -> (Fixture, Vec<(MemberId, M)>) {
 
 #[test]
 fn copy_moves_to_cleaner_electricity_only_if_it_may() {
-    let (mut fixture, asked) = five_hours_later(following_carbon());
+    let (mut fixture, asked) = five_hours_later(green(following_carbon()));
     assert_eq!(recalls(&fixture.answer_bids(&asked, EAST)), [0]);
-    assert!(!asks_for_bids(&five_hours_later(Settings::default()).1));
+    assert!(!asks_for_bids(&five_hours_later(green(Settings::default())).1));
+}
+
+#[test]
+fn copy_with_data_does_not_move_to_cleaner_electricity() {
+    let mut spec = green(following_carbon());
+    spec.services[0].spec.pod_spec_json = pod_with(CLAIM);
+    assert!(!asks_for_bids(&five_hours_later(spec).1));
 }
 
 #[test]
 fn copy_stays_and_rests_if_the_cleaner_cluster_does_not_bid() {
-    let (mut fixture, asked) = five_hours_later(following_carbon());
+    let (mut fixture, asked) = five_hours_later(green(following_carbon()));
     assert!(asks_for_bids(&asked));
     let later: Vec<_> = (0..40).flat_map(|_| fixture.advance(Micros::from_secs(5))).collect();
     assert!(recalls(&later).is_empty() && !asks_for_bids(&later), "{later:?}");

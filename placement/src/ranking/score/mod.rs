@@ -169,6 +169,20 @@ impl Ranking {
         self.candidates.first().filter(|c| c.filter_reason.is_none())
     }
 
+    /// Rules out the candidates that are not preferred, provided that a preferred one has passed the filters.
+    pub(crate) fn prefer(&mut self, is_preferred: impl Fn(&Candidate) -> bool, reason: &FilterReason) {
+        let has_passed = |candidate: &Candidate| candidate.filter_reason.is_none();
+        if !self.candidates.iter().any(|candidate| has_passed(candidate) && is_preferred(candidate)) {
+            return;
+        }
+        for candidate in self.candidates.iter_mut().filter(|it| has_passed(it) && !is_preferred(it)) {
+            candidate.filter_reason = Some(reason.clone());
+            candidate.parts.clear();
+            candidate.total = 0.0;
+        }
+        self.candidates.sort_by_key(|candidate| !has_passed(candidate));
+    }
+
     /// Returns the filter reasons with their counts, for use in a message.
     #[must_use]
     pub fn reasons(&self) -> String {

@@ -19,7 +19,7 @@ use crate::settings::Values;
 use crate::units::Micros;
 
 /// The fields allowed both for all services and for a single one.
-const RULES: [&str; 17] = [
+const RULES: [&str; 18] = [
     "replicas",
     "each",
     "values",
@@ -36,6 +36,7 @@ const RULES: [&str; 17] = [
     "lostAfter",
     "onReconnect",
     "coldStart",
+    "dataPolicy",
     "disruptionBudget",
 ];
 
@@ -81,6 +82,7 @@ fn read_rules(fields: &Fields<'_>) -> PlacementRules {
         lost_after: fields.non_empty("lostAfter").and_then(|node| read_positive_duration(&node)),
         on_reconnect: fields.choice("onReconnect"),
         cold_start: fields.choice("coldStart"),
+        data_policy: fields.choice("dataPolicy"),
         disruption_budget: fields.get("disruptionBudget").and_then(|node| read_budget(&node)),
     }
 }

@@ -1,0 +1,184 @@
+//! Tests of replicas with data, and of the order in which clusters are tried. `EAST` and `WEST` are the leads of
+//! two clusters.
+
+use codeco_protocol::api::DataPolicy;
+
+use super::*;
+#[cfg(debug_assertions)]
+use crate::rules::Rule;
+use crate::testing::{CLAIM, pod_with};
+
+type Sent = Vec<(MemberId, M)>;
+
+fn with_claim(replicas: u32, policy: DataPolicy) -> AppSpec {
+    let mut spec = app(replicas, 100);
+    spec.services[0].spec.pod_spec_json = pod_with(CLAIM);
+    spec.services[0].spec.set_data_policy(policy).unwrap();
+    spec
+}
+
+impl Fixture {
+    /// Returns a home whose only replica has served in the east.
+    fn with_data(policy: DataPolicy) -> Self {
+        let mut fixture = Self::new();
+        let asked = fixture.apply(with_claim(1, policy));
+        fixture.answer_bids(&asked, EAST);
+        fixture.report_accepted(EAST, 0, 1);
+        fixture
+    }
+
+    /// Lets ten seconds pass, in which all clusters bid and the west is cheaper. Returns the other messages.
+    fn bid_for_a_while(&mut self, mut asked: Sent) -> Sent {
+        let mut sent = Sent::new();
+        for _ in 0..10 {
+            sent.extend(self.answer_bids(&asked, WEST));
+            sent.append(&mut asked);
+            asked = self.advance(Micros::from_secs(1));
+        }
+        sent
+    }
+
+    fn drain_east(&mut self) -> Sent {
+        let mut out = vec![];
+        self.home.drain_cluster(self.now, &cluster(EAST), true, &mut out);
+        let asked = self.carry_out(out);
+        self.bid_for_a_while(asked)
+    }
+
+    fn data_events(&self) -> Vec<String> {
+        let texts = self.notes.iter().filter_map(|note| match note {
+            HomeNote::DataLeft(_, volumes, from, to) => Some(format!("leaves {volumes} in {from} for {to}")),
+            _ => None,
+        });
+        texts.collect()
+    }
+
+    fn held(&self) -> Option<&HomeMandate> {
+        self.home.app(AppUid(1))?.replicas.values().next()?.mandate.as_ref()
+    }
+}
+
+#[test]
+fn drain_of_its_cluster_does_not_move_a_replica_away_from_its_data() {
+    let mut fixture = Fixture::with_data(DataPolicy::Stay);
+    let mut restarted = Fixture::from_journal(fixture.home.snapshot());
+    restarted.report_accepted_as(EAST, 0, 1, RunPhase::Starting);
+    for fixture in [&mut fixture, &mut restarted] {
+        assert_eq!(recalls(&fixture.drain_east()), [0; 0]);
+        let names_data = |note: &HomeNote| matches!(note, HomeNote::CannotMigrate(_, why) if why.contains("its data is in cluster east"));
+        assert!(fixture.notes.iter().any(names_data), "{:?}", fixture.notes);
+    }
+    #[cfg(debug_assertions)]
+    Rule::DataHoldsItsCluster
+        .with_disabled(|| assert!(!recalls(&Fixture::with_data(DataPolicy::Stay).drain_east()).is_empty()));
+}
+
+#[test]
+fn drain_moves_a_replica_that_may_leave_its_data_or_has_not_served_and_says_so() {
+    let mut unready = Fixture::new();
+    let asked = unready.apply(with_claim(1, DataPolicy::Stay));
+    unready.answer_bids(&asked, EAST);
+    unready.report_accepted_as(EAST, 0, 1, RunPhase::Starting);
+    for mut fixture in [Fixture::with_data(DataPolicy::LeaveBehind), unready] {
+        assert!(!recalls(&fixture.drain_east()).is_empty());
+        let asked = fixture.return_mandate(EAST, 0);
+        fixture.bid_for_a_while(asked);
+        assert_eq!(fixture.holder(0), WEST);
+        assert_eq!(fixture.data_events(), ["leaves claim books in east for west"]);
+    }
+}
+
+#[test]
+fn replica_of_a_lost_cluster_starts_elsewhere_with_an_event() {
+    let mut fixture = Fixture::with_data(DataPolicy::Stay);
+    let mut out = vec![];
+    fixture.home.cluster_lost(fixture.now, &cluster(EAST), &mut out);
+    let asked = fixture.carry_out(out);
+    fixture.bid_for_a_while(asked);
+    assert_eq!(fixture.holder(0), WEST);
+    assert_eq!(fixture.data_events(), ["leaves claim books in east for west"]);
+}
+
+#[test]
+fn replica_that_its_cluster_gives_back_starts_elsewhere_with_an_event() {
+    let mut fixture = Fixture::with_data(DataPolicy::Stay);
+    let asked = fixture.return_mandate(EAST, 0);
+    fixture.bid_for_a_while(asked);
+    assert_eq!(fixture.holder(0), WEST);
+    assert_eq!(fixture.data_events(), ["leaves claim books in east for west"]);
+}
+
+#[test]
+fn replica_that_was_scaled_away_returns_to_the_cluster_of_its_data() {
+    let mut fixture = Fixture::with_data(DataPolicy::Stay);
+    fixture.apply(with_claim(0, DataPolicy::Stay));
+    fixture.return_mandate(EAST, 0);
+    let mut restarted = Fixture::from_journal(fixture.home.snapshot());
+    let asked = restarted.apply(with_claim(1, DataPolicy::Stay));
+    restarted.bid_for_a_while(asked);
+    assert_eq!(restarted.holder(0), EAST);
+
+    fixture.terms.remove(&EAST);
+    fixture.feed_clusters();
+    let asked = fixture.apply(with_claim(1, DataPolicy::Stay));
+    assert_eq!(offers(&fixture.bid_for_a_while(asked)), [], "it waits while that cluster is off");
+    fixture.terms.insert(EAST, 1);
+    let asked = fixture.feed_clusters();
+    fixture.bid_for_a_while(asked);
+    assert_eq!(fixture.holder(0), EAST);
+    assert_eq!(fixture.data_events(), [""; 0]);
+}
+
+/// Returns the clusters that get a replica in turn, if each gives it back after ten seconds. The north is the
+/// dearest.
+fn clusters_tried() -> Vec<String> {
+    let mut fixture = Fixture::new();
+    fixture.terms.insert(NORTH, 1);
+    fixture.feed_clusters();
+    let mut asked = fixture.apply(with_claim(1, DataPolicy::Stay));
+    let mut tried = Vec::new();
+    for _ in 0..4 {
+        fixture.bid_for_a_while(asked);
+        let held = fixture.held().unwrap();
+        let lead = [EAST, WEST, NORTH].into_iter().find(|lead| cluster(*lead) == held.cluster).unwrap();
+        tried.push(held.cluster.to_string());
+        let declined = M::Declined {
+            term: term(1, lead),
+            epoch: Epoch { number: 1, owner: HOME },
+            mandate: held.id,
+            replica: replica(0),
+            reason: "no node has the claim".into(),
+        };
+        asked = fixture.receive(lead, declined);
+    }
+    assert_eq!(fixture.data_events(), [""; 0]);
+    tried
+}
+
+#[test]
+fn cluster_that_gave_a_replica_back_ranks_behind_those_that_have_not() {
+    assert_eq!(clusters_tried(), ["west", "east", "north", "west"]);
+    #[cfg(debug_assertions)]
+    assert_eq!(
+        Rule::DecliningClusterRanksLast.with_disabled(clusters_tried),
+        ["west", "east", "west", "east"]
+    );
+}
+
+#[test]
+fn plan_names_the_data_of_a_changed_or_removed_replica() {
+    let mut fixture = Fixture::with_data(DataPolicy::Stay);
+    let mut changed = with_claim(1, DataPolicy::Stay);
+    changed.services[0].spec.stop_grace = Micros(0);
+    for (spec, expected) in [
+        (changed, "; it stays with its data (claim books) on node n"),
+        (with_claim(0, DataPolicy::Stay), "; what it wrote to claim books stays on node n"),
+    ] {
+        let mut out = vec![];
+        let request = fixture.home.begin_plan(fixture.now, spec, &mut out).unwrap();
+        let asked = fixture.carry_out(out);
+        fixture.answer_bids(&asked, WEST);
+        let plan = fixture.home.finish_plan(fixture.now, request, &mut vec![]).unwrap();
+        assert!(plan.replicas[0].why.ends_with(expected), "{plan:?}");
+    }
+}

@@ -1,0 +1,401 @@
+//! Tests of replicas with data. Each begins with a copy that has served on `N1`, which has since become the worse
+//! of two nodes. A number after a node is its free millicores.
+
+use codeco_protocol::api::DataPolicy;
+use codeco_protocol::checkpoint::Reference;
+use codeco_protocol::messages::{DrainOutlook, Rejection};
+use codeco_protocol::resources::PODS;
+
+use super::*;
+#[cfg(debug_assertions)]
+use crate::rules::Rule;
+use crate::testing::{CLAIM, HOST_PATH, pod_with, through_a_file};
+
+type Sent = Vec<(MemberId, M)>;
+
+fn with_volume(source: &str) -> WorkloadSpec {
+    WorkloadSpec { pod_spec_json: pod_with(source), ..spec(1, PartitionPolicy::Fence) }
+}
+
+/// A lead, with the home and the two nodes of one replica.
+struct Site {
+    harness: Harness,
+    /// The specification that the home offers.
+    spec: WorkloadSpec,
+    mandate: u64,
+    /// The facts of the nodes that are on.
+    nodes: BTreeMap<NodeId, NodeFacts>,
+    /// The node and the token of the running copy.
+    copy: Option<(NodeId, Token)>,
+}
+
+impl Site {
+    /// Returns a site whose replica has a copy on `N1` that is not ready yet.
+    fn starting(spec: WorkloadSpec, adjust: impl Fn(&mut NodeFacts)) -> Self {
+        let mut nodes = BTreeMap::from([(N1, facts(N1, 1_000)), (N2, facts(N2, 800))]);
+        nodes.values_mut().for_each(adjust);
+        let mut site = Self { harness: Harness::with_nodes(), spec, mandate: 1, nodes, copy: None };
+        assert_eq!(site.start_next(), Some(N1));
+        site.facts_of(N1).free = size(300);
+        site
+    }
+
+    fn serving(spec: WorkloadSpec) -> Self {
+        let mut site = Self::starting(spec, |_| {});
+        site.step();
+        site
+    }
+
+    fn facts_of(&mut self, node: NodeId) -> &mut NodeFacts {
+        self.nodes.get_mut(&node).unwrap()
+    }
+
+    fn drain(&mut self, node: NodeId) {
+        let facts = self.facts_of(node);
+        facts.cordoned = true;
+        facts.draining = true;
+    }
+
+    /// Lets half a second pass, in which the nodes report, their copy is ready, and the home repeats its offer.
+    fn step(&mut self) -> Sent {
+        self.harness.now = self.harness.now + Micros::from_millis(500);
+        let mut sent = Sent::new();
+        let term = self.harness.lead.term();
+        let order = ReportOrder::default();
+        for (node, facts) in self.nodes.clone() {
+            let held: Vec<_> =
+                self.copy.iter().filter(|(on, _)| *on == node).map(|(_, it)| brief(*it)).collect();
+            let request = M::LeaseRequest {
+                nonce: 0,
+                term_seen: term,
+                incarnation: facts.incarnation,
+                facts: Some(facts.clone()),
+                held: held.clone(),
+                order,
+            };
+            sent.extend(self.harness.receive(node, request));
+            if sent.iter().any(|(to, message)| *to == node && matches!(message, M::Fence { .. })) {
+                let held =
+                    held.into_iter().map(|brief| HeldReplica { brief, spec: self.spec.clone() }).collect();
+                sent.extend(self.harness.receive(node, M::Report { term, facts, held, order }));
+            }
+        }
+        let mut offer = self.harness.offer(self.mandate, 0, PartitionPolicy::Fence);
+        if let M::Offer { spec, .. } = &mut offer {
+            *spec = self.spec.clone();
+        }
+        sent.extend(self.harness.receive(HOME, offer));
+        sent
+    }
+
+    /// Ends the copy.
+    fn close(&mut self, reason: ClosedReason) -> Sent {
+        let (node, token) = self.copy.take().unwrap();
+        let free = self.facts_of(node).free.plus(&size(100));
+        self.harness.receive(node, M::Closed { replica: replica(), token, reason, free })
+    }
+
+    /// Obeys the lead for up to half a minute, until it has started a copy. Returns that copy's node.
+    fn start_next(&mut self) -> Option<NodeId> {
+        for _ in 0..60 {
+            if matches!(self.harness.stage(), Stage::Closing(_)) {
+                self.close(ClosedReason::Stopped);
+            }
+            if let Stage::Reserving(p) = self.harness.stage() {
+                self.harness.receive(p.node, M::Reserved { replica: replica(), token: p.token });
+                self.harness.receive(p.node, M::Committed { replica: replica(), token: p.token });
+                self.copy = Some((p.node, p.token));
+                return Some(p.node);
+            }
+            self.step();
+        }
+        None
+    }
+
+    /// Switches a node off, which ends its copy. Returns its facts.
+    fn switch_off(&mut self, node: NodeId) -> NodeFacts {
+        self.copy.take_if(|(on, _)| *on == node);
+        self.nodes.remove(&node).unwrap()
+    }
+
+    /// Replaces the lead by one that has only read the compacted journal.
+    fn elect_another(&mut self) {
+        let snapshot = self.harness.lead.snapshot();
+        assert_eq!(Lead::recover(config(), &self.harness.journal).snapshot(), snapshot);
+        assert!(
+            !snapshot.iter().any(|record| matches!(record, LeadRecord::Extended { .. })),
+            "0.2.0 reads it"
+        );
+        self.harness = Harness::from_journal(through_a_file(&snapshot));
+    }
+
+    fn has_mandate(&self) -> bool {
+        self.harness.lead.mandates().next().is_some()
+    }
+
+    /// Returns the events about data.
+    fn events(&self) -> Vec<String> {
+        let text = |note: &LeadNote| match note {
+            LeadNote::AwaitsData(_, data) => Some(format!("awaits {} on {}", data.volumes, data.node)),
+            LeadNote::DataLeft(_, data, to) => {
+                let to = to.as_ref().map_or("another cluster", NodeName::as_str);
+                Some(format!("leaves {} on {} for {to}", data.volumes, data.node))
+            }
+            _ => None,
+        };
+        self.harness.notes.iter().filter_map(text).collect()
+    }
+}
+
+#[test]
+fn change_or_restart_keeps_a_replica_with_its_data() {
+    for source in [CLAIM, HOST_PATH] {
+        for partition in [PartitionPolicy::Fence, PartitionPolicy::Autonomous] {
+            let next_node = || {
+                let mut site = Site::serving(WorkloadSpec { partition, ..with_volume(source) });
+                site.spec.generation += 1;
+                (site.start_next(), site.events())
+            };
+            assert_eq!(next_node(), (Some(N1), vec![]), "{source}, {partition:?}");
+            #[cfg(debug_assertions)]
+            assert_eq!(Rule::DataHoldsItsNode.with_disabled(next_node), (Some(N2), vec![]));
+        }
+    }
+}
+
+#[test]
+fn successor_gets_the_room_of_the_stopped_copy_without_a_wait() {
+    let mut site = Site::serving(with_volume(CLAIM));
+    site.facts_of(N1).free = size(0);
+    site.spec.generation += 1;
+    site.step();
+    assert_eq!(find_reserve(&site.close(ClosedReason::Stopped)).map(|(node, _)| node), Some(N1));
+}
+
+#[test]
+fn version_that_is_too_large_for_the_node_of_the_data_stops_nothing() {
+    let mut site = Site::serving(with_volume(CLAIM));
+    site.spec = WorkloadSpec { generation: 2, resources: size(700), ..site.spec };
+    assert_eq!(site.start_next(), None);
+    assert!(site.copy.is_some());
+    let stays = |m: &M| matches!(m.plain(), M::Accepted { leaving: DrainOutlook::NotDraining, .. });
+    assert!(any_sent(&site.step(), stays), "its home is not told to find another cluster");
+    site.facts_of(N1).free = size(600);
+    assert_eq!(site.start_next(), Some(N1));
+}
+
+#[test]
+fn bad_version_and_its_rollback_stay_with_the_data() {
+    let mut site = Site::serving(with_volume(CLAIM));
+    site.spec.generation += 1;
+    for _ in 0..4 {
+        assert_eq!(site.start_next(), Some(N1));
+        site.close(ClosedReason::Rejected("no such program".into()));
+    }
+    site.spec.generation += 1;
+    assert_eq!(site.start_next(), Some(N1));
+    assert_eq!(site.harness.lead.mandates().next().unwrap().1.placed.generation, 3);
+}
+
+#[test]
+fn rollback_of_a_version_without_volumes_returns_to_the_data() {
+    let mut site = Site::serving(with_volume(CLAIM));
+    site.spec = spec(2, PartitionPolicy::Fence);
+    assert_eq!(site.start_next(), Some(N2));
+    site.step();
+    site.spec = WorkloadSpec { generation: 3, ..with_volume(CLAIM) };
+    assert_eq!(site.start_next(), Some(N1));
+}
+
+#[test]
+fn replica_waits_for_its_rebooting_node_under_the_same_lead_or_a_new_one() {
+    for has_new_lead in [false, true] {
+        let mut site = Site::serving(with_volume(HOST_PATH));
+        let facts = site.switch_off(N1);
+        if has_new_lead {
+            site.elect_another();
+        }
+        assert_eq!(site.start_next(), None);
+        assert_eq!(site.events(), ["awaits host path /srv/db on n1"]);
+        let has_no_copy = |m: &M| matches!(m, M::Accepted { run: RunPhase::Waiting, token, .. } if token.term == Term::default());
+        assert!(any_sent(&site.step(), has_no_copy), "the mandate stays, and its home knows that it waits");
+        site.nodes.insert(N1, NodeFacts { free: size(0), ..facts });
+        assert_eq!(site.start_next(), None, "it waits for room, too");
+        site.facts_of(N1).free = size(100);
+        assert_eq!(site.start_next(), Some(N1));
+    }
+}
+
+#[test]
+fn new_lead_between_the_stop_and_the_start_knows_the_node() {
+    let mut site = Site::serving(with_volume(CLAIM));
+    site.spec.generation += 1;
+    site.step();
+    site.close(ClosedReason::Stopped);
+    site.elect_another();
+    assert_eq!(site.start_next(), Some(N1));
+}
+
+#[test]
+fn upgraded_lead_learns_the_node_from_the_running_copy_and_leaves_it_alone() {
+    let mut site = Site::serving(with_volume(CLAIM));
+    let mut journal = site.harness.lead.snapshot();
+    for record in &mut journal {
+        if let LeadRecord::Mandated { spec, .. } = record {
+            assert!(spec.take_data_node().is_some());
+        }
+    }
+    site.harness = Harness::from_journal(journal);
+    assert_eq!(site.start_next(), None);
+    assert!(site.copy.is_some());
+    site.switch_off(N1);
+    assert_eq!(site.start_next(), None);
+    assert_eq!(site.events(), ["awaits claim books on n1"]);
+}
+
+#[test]
+fn drain_stops_the_copy_and_the_replica_returns_after_it() {
+    let mut site = Site::serving(with_volume(HOST_PATH));
+    site.drain(N1);
+    assert_eq!(site.start_next(), None);
+    assert!(site.copy.is_none() && site.has_mandate());
+    assert_eq!(site.events(), ["awaits host path /srv/db on n1"]);
+    site.nodes.insert(N1, facts(N1, 300));
+    assert_eq!(site.start_next(), Some(N1));
+}
+
+#[test]
+fn drain_moves_a_replica_that_hands_over_a_checkpoint() {
+    let mut site = Site::serving(with_volume(HOST_PATH));
+    for (from, to) in [(N1, N2), (N2, N1)] {
+        site.drain(from);
+        site.step();
+        let (_, token) = site.copy.unwrap();
+        let reference = Reference::read(b"7").unwrap();
+        site.harness.receive(from, M::Left { replica: replica(), token, reference });
+        assert_eq!(site.start_next(), Some(to));
+        site.nodes.insert(from, facts(from, 900));
+        site.step();
+    }
+    assert_eq!(
+        site.events(),
+        ["leaves host path /srv/db on n1 for n2", "leaves host path /srv/db on n2 for n1"]
+    );
+}
+
+#[test]
+fn owners_word_lets_a_waiting_replica_start_elsewhere_with_an_event() {
+    let words: [fn(&mut Site); 2] = [
+        |site| forget_node(&mut site.harness, N1, false).unwrap(),
+        |site| {
+            site.spec.generation += 1;
+            site.spec.set_data_policy(DataPolicy::LeaveBehind).unwrap();
+        },
+    ];
+    for word in words {
+        let mut site = Site::serving(with_volume(CLAIM));
+        site.switch_off(N1);
+        assert_eq!(site.start_next(), None);
+        word(&mut site);
+        assert_eq!(site.start_next(), Some(N2));
+        assert_eq!(site.events(), ["awaits claim books on n1", "leaves claim books on n1 for n2"]);
+    }
+}
+
+#[test]
+fn replica_that_may_leave_its_data_does_so_only_if_it_must() {
+    let mut spec = with_volume(CLAIM);
+    spec.set_data_policy(DataPolicy::LeaveBehind).unwrap();
+    let mut site = Site::serving(spec);
+    site.spec.generation += 1;
+    assert_eq!(site.start_next(), Some(N1));
+    site.switch_off(N1);
+    site.facts_of(N2).free = size(0);
+    assert_eq!(site.start_next(), None);
+    assert!(!site.has_mandate());
+    assert_eq!(site.events(), ["leaves claim books on n1 for another cluster"]);
+}
+
+#[test]
+fn node_on_which_no_copy_has_served_does_not_hold_the_replica() {
+    let mut site = Site::starting(with_volume(CLAIM), |_| {});
+    site.close(ClosedReason::Rejected("this node has no such claim".into()));
+    assert_eq!(site.start_next(), Some(N2));
+    assert_eq!(site.events(), [""; 0]);
+    // This copy has started, and may have written something.
+    site.switch_off(N2);
+    site.elect_another();
+    assert_eq!(site.start_next(), Some(N1));
+    assert_eq!(site.events(), ["leaves claim books on n2 for n1"]);
+}
+
+#[test]
+fn claim_on_kubernetes_may_follow_its_pod_but_not_out_of_the_cluster() {
+    let serving_on_kubernetes = |source| {
+        let mut site = Site::starting(with_volume(source), |facts| {
+            facts.capacity.extended.insert(PODS.into(), 110);
+        });
+        site.step();
+        site.switch_off(N1);
+        site
+    };
+    assert_eq!(serving_on_kubernetes(HOST_PATH).start_next(), None);
+    let mut site = serving_on_kubernetes(CLAIM);
+    assert_eq!(site.start_next(), Some(N2));
+    assert_eq!(site.events(), [""; 0], "a node starts it only with its volume");
+    for _ in 0..4 {
+        site.close(ClosedReason::Rejected(Rejection::NoVolume("it is elsewhere".into())));
+        assert_eq!(site.start_next(), Some(N2), "the mandate is not handed back");
+    }
+}
+
+#[test]
+fn replica_that_was_scaled_away_returns_to_its_data() {
+    let mut site = Site::serving(with_volume(CLAIM));
+    site.harness.send_recall(1);
+    site.close(ClosedReason::Stopped);
+    assert!(!site.has_mandate());
+    site.elect_another();
+    assert_eq!(pod_specs(&site.harness.journal), [""], "the journal does not keep the workload");
+    site.mandate = 2;
+    assert_eq!(site.start_next(), Some(N1));
+    site.elect_another();
+}
+
+/// Returns the pod specs that a journal holds.
+fn pod_specs(journal: &[LeadRecord]) -> Vec<&str> {
+    let pod_specs = journal.iter().filter_map(|record| match record {
+        LeadRecord::Mandated { spec, .. } => Some(spec.pod_spec_json.as_str()),
+        _ => None,
+    });
+    pod_specs.collect()
+}
+
+#[test]
+fn rebalancing_does_not_move_a_replica_with_data() {
+    let mut site =
+        Site::serving(WorkloadSpec { partition: PartitionPolicy::Autonomous, ..with_volume(CLAIM) });
+    let now = site.harness.now;
+    assert!(!site.harness.lead.survey(now).running[0].may_move);
+    let (_, token) = site.copy.unwrap();
+    site.harness
+        .lead
+        .transfer(now, vec![Transfer { replica: replica(), token, to: N2, gain: None }])
+        .unwrap();
+    assert_eq!(site.start_next(), None);
+}
+
+#[test]
+fn preempted_replica_waits_for_room_beside_its_data() {
+    let mut site =
+        Site::serving(WorkloadSpec { partition: PartitionPolicy::Autonomous, ..with_volume(CLAIM) });
+    let (_, token) = site.copy.unwrap();
+    let class = codeco_protocol::demands::Priority::Gold;
+    let victim = Preemption { replica: replica(), token, in_favour_of: String::new(), class };
+    site.harness.lead.preempt(site.harness.now, &[victim], &mut vec![]);
+    site.facts_of(N1).free = size(0);
+    assert_eq!(site.start_next(), None);
+    assert!(site.copy.is_none() && site.has_mandate());
+    site.facts_of(N1).free = size(100);
+    assert_eq!(site.start_next(), Some(N1));
+}
