@@ -39,6 +39,9 @@ pub mod numbers {
         /// A field of an offer and of its answer: [`crate::messages::Rollback`].
         ROLLBACK = 30;
 
+        /// Field of `Accepted`: what the replica waits for.
+        WAITS_FOR = 50;
+
         // 1000 to 1999: specifications and journal records.
 
         /// Field of a specification: its `dataPolicy`, unless that is the default.

@@ -8,6 +8,7 @@ mod filter_reasons;
 mod refusals;
 mod rollback;
 mod routing;
+mod waits;
 
 use bincode::{Decode, Encode};
 
@@ -29,6 +30,7 @@ pub use filter_reasons::{FilterReason, Shortage, watts};
 pub use refusals::{Refusal, Rejection};
 pub use rollback::Rollback;
 pub use routing::Addressee;
+pub use waits::WaitsFor;
 
 /// Maximum number of messages in one batch.
 pub const BATCH_MAX: usize = 512;

@@ -35,6 +35,8 @@ pub(super) struct AcceptedReport {
     pub(super) uplink: BitsPerSecond,
     /// The rollback that the lead has followed.
     pub(super) rollback: Option<Rollback>,
+    /// The lead's reason for neither starting nor replacing the copy.
+    pub(super) waits_for: Option<String>,
 }
 
 impl Home {
@@ -271,6 +273,7 @@ impl Home {
         };
         held.phase = Some(report.run);
         held.leaving = report.leaving;
+        held.waits_for = report.waits_for;
         held.uplink.granted = report.uplink;
         if held.accepted.as_ref() != Some(&report.accepted) {
             held.accepted = Some(report.accepted);

@@ -64,7 +64,7 @@ use codeco_protocol::demands::ClusterTraits;
 use codeco_protocol::ids::{
     AppName, AppUid, ClusterName, MemberId, Namespace, NodeName, ReplicaId, ServiceName,
 };
-use codeco_protocol::messages::{ControlMessage, DrainOutlook, Refusal, Rollback, RunPhase};
+use codeco_protocol::messages::{ControlMessage, DrainOutlook, Refusal, Rollback, RunPhase, WaitsFor};
 use codeco_protocol::resources::Resources;
 use codeco_protocol::token::{Epoch, MandateId, Term, Token};
 use codeco_protocol::units::{BootTime, Micros, WallTime};
@@ -290,6 +290,8 @@ pub struct HomeMandate {
     pub phase: Option<RunPhase>,
     /// The state of a drain of the copy's node.
     pub leaving: DrainOutlook,
+    /// The lead's reason for neither starting nor replacing the copy, for users.
+    pub waits_for: Option<String>,
     /// The permission to replace the copy, while it is the copy's turn in a rollout.
     pub rolling: Option<Pick>,
     /// Longest time that the cluster may be silent under any specification it was offered; `None` means no
@@ -324,6 +326,7 @@ impl HomeMandate {
             accepted: None,
             phase: None,
             leaving: DrainOutlook::NotDraining,
+            waits_for: None,
             rolling: None,
             silence_limit: None,
             stop_grace: Micros(0),
@@ -620,8 +623,16 @@ impl Home {
                 let accepted = (generation, node, token);
                 // A confirmation that cannot be read is none, so the home keeps asking for it.
                 let rollback = fields.get().unwrap_or_default();
-                let report =
-                    AcceptedReport { accepted, run, leaving, order: (term, number), uplink, rollback };
+                let waits_for = WaitsFor::reason_in(&fields);
+                let report = AcceptedReport {
+                    accepted,
+                    run,
+                    leaving,
+                    order: (term, number),
+                    uplink,
+                    rollback,
+                    waits_for,
+                };
                 self.handle_accepted(now, cluster, mandate, &replica, report, out);
             }
             M::Declined { term, mandate, replica, reason, .. } if term.owner == from => {

@@ -113,14 +113,19 @@ impl Mandate {
         (self.epoch, self.mandate, &self.spec) == (other.epoch, other.mandate, &other.spec)
     }
 
+    /// Returns the data that the replica waits for, if it does.
+    pub(super) fn awaited_data(&self) -> Option<DataOnNode> {
+        (self.data.is_awaited && self.stage == Stage::Idle).then(|| self.data.describe())?
+    }
+
     /// Returns the report to the home for a replica that waits for its data. Its token names no copy. Without it
     /// the home would go on counting the last copy, of which a new lead knows nothing.
     pub(super) fn awaited_data_report(&self) -> Option<HomeReport> {
-        let node = self.data_node().filter(|_| self.data.is_awaited && self.stage == Stage::Idle)?;
+        let node = self.awaited_data()?.node;
         let last_report = self.reporting.last_report.as_ref();
         Some(HomeReport {
             token: Token { epoch: self.epoch, mandate: self.mandate, ..Token::default() },
-            node: node.name.clone(),
+            node,
             generation: last_report.map_or(self.spec.generation, |report| report.generation),
             run: RunPhase::Waiting,
             leaving: DrainOutlook::NotDraining,

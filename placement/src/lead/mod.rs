@@ -44,6 +44,7 @@ mod survey;
 mod transfer;
 mod unmet;
 mod unplaceable;
+mod waits;
 
 use std::collections::{BTreeMap, BTreeSet};
 

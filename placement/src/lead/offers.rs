@@ -241,7 +241,7 @@ impl Lead {
             number: self.report_sequence,
             uplink: m.rules.uplink,
         };
-        let message = message.with_fields(m.rollback_confirmation());
+        let message = message.with_fields(self.with_wait(replica, m.rollback_confirmation()));
         self.report_sequence += 1;
         self.send(home, message, out);
         if let Some(m) = self.mandates.get_mut(replica) {

@@ -9,7 +9,7 @@
 use std::collections::BTreeSet;
 
 use codeco_protocol::ids::{NodeId, NodeName, ReplicaId};
-use codeco_protocol::messages::{self, ControlMessage, DrainOutlook, ReplacePolicy, RunPhase};
+use codeco_protocol::messages::{self, ControlMessage, DrainOutlook, FilterReason, ReplacePolicy, RunPhase};
 use codeco_protocol::resources::Resources;
 use codeco_protocol::token::Token;
 use codeco_protocol::units::{BootTime, Micros};
@@ -18,6 +18,7 @@ use codeco_protocol::workload::ChannelSpec;
 use super::constraints::NodeRequest;
 use super::placing::RETRY;
 use super::transfer::MOVE_TIMEOUT;
+use super::waits::WaitReason;
 use super::{Cause, Lead, LeadNote, LeadOutput, LeadRecord, Mandate, Member};
 use crate::ranking::score;
 use crate::rules::attempt::{Placement, Stage};
@@ -63,10 +64,10 @@ pub(super) struct HomeReport {
 }
 
 /// The next step in replacing a copy.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 enum ReplaceStep {
     /// Do nothing for now.
-    Wait,
+    Wait(WaitReason),
     /// Stop the copy, and place the next one after it has ended.
     StopFirst,
     /// Leave it running, and place another one.
@@ -105,7 +106,9 @@ impl Lead {
     }
 
     fn replace(&mut self, now: BootTime, replica: &ReplicaId, out: &mut Vec<LeadOutput>) {
-        let step = self.next_replace_step(now, replica);
+        let Some(m) = self.mandates.get(replica) else { return };
+        let Some(p) = m.stage.placement() else { return };
+        let step = self.next_replace_step(now, replica, m, p);
         let Some(m) = self.mandates.get_mut(replica) else { return };
         let outdated = m.is_outdated();
         let cause = match m.change.preempt_until {
@@ -113,8 +116,10 @@ impl Lead {
             Some(_) => Cause::Preempted,
             None => Cause::Drained,
         };
+        m.change.waits_for = None;
         match step {
-            ReplaceStep::Wait => {
+            ReplaceStep::Wait(reason) => {
+                m.change.waits_for = Some(reason);
                 m.search.refused.clear();
                 m.search.next_try = now + RETRY;
             }
@@ -162,9 +167,13 @@ impl Lead {
     }
 
     /// Decides how to go on with a copy that is outdated or must leave its node.
-    fn next_replace_step(&self, now: BootTime, replica: &ReplicaId) -> ReplaceStep {
-        let Some(m) = self.mandates.get(replica) else { return ReplaceStep::Wait };
-        let Some(p) = m.stage.placement() else { return ReplaceStep::Wait };
+    fn next_replace_step(
+        &self,
+        now: BootTime,
+        replica: &ReplicaId,
+        m: &Mandate,
+        p: Placement,
+    ) -> ReplaceStep {
         if m.holds.finished.is_some() || (m.spec.is_job() && m.placed.run == RunPhase::Finished) {
             // Stopping a finished job loses nothing, and no other copy may run beside it.
             return ReplaceStep::StopFirst;
@@ -175,29 +184,40 @@ impl Lead {
             let may_overlap =
                 m.may_overlap() && m.change.outgoing.is_none() && matches!(m.stage, Stage::Held(_));
             let can_overlap = may_overlap && self.fits_elsewhere(now, replica, p.node, true);
-            return if can_overlap { ReplaceStep::Overlap(p) } else { ReplaceStep::Wait };
+            return if can_overlap {
+                ReplaceStep::Overlap(p)
+            } else {
+                ReplaceStep::Wait(WaitReason::CopyIsEnding)
+            };
         }
         let is_serving = is_available(m.placed.run);
         let outdated = m.is_outdated();
         if is_serving && matches!(m.stage, Stage::Committing(_)) {
             // The copy was ready at its last report, and a repeated Commit is checking that it still exists.
-            return ReplaceStep::Wait;
+            return ReplaceStep::Wait(WaitReason::CopyIsRechecked);
         }
         if is_serving && m.holds.unleased && !self.nodes_with_possible_copy(replica).is_empty() {
-            // The next copy would have to wait for the nodes that may run a copy without a lease.
-            return ReplaceStep::Wait;
+            return ReplaceStep::Wait(WaitReason::UnleasedCopyMayRun);
         }
         if m.change.outgoing.is_some() {
             // The copy in `stage` is itself a replacement. Until it is ready the outgoing copy serves, so
             // this one may be stopped. Once it is ready, the outgoing copy stops first.
-            return if is_serving || !outdated { ReplaceStep::Wait } else { ReplaceStep::StopFirst };
+            return if is_serving || !outdated {
+                ReplaceStep::Wait(WaitReason::PredecessorRuns)
+            } else {
+                ReplaceStep::StopFirst
+            };
         }
         if outdated && !is_serving {
             // An agent that has just restarted does not know yet whether its copies are ready, so do not
             // assume that they are not.
             let may_still_serve =
                 now < m.placed.ready_grace_until && m.change.replace != ReplacePolicy::StopFirst;
-            return if may_still_serve { ReplaceStep::Wait } else { ReplaceStep::StopFirst };
+            return if may_still_serve {
+                ReplaceStep::Wait(WaitReason::ReadinessUnknown)
+            } else {
+                ReplaceStep::StopFirst
+            };
         }
         // The last argument is `overlaps`: `false` assumes that this copy has stopped first.
         let fits_elsewhere = self.fits_elsewhere(now, replica, p.node, false);
@@ -206,7 +226,7 @@ impl Lead {
         if can_overlap && self.fits_elsewhere(now, replica, p.node, true) {
             let is_move = !outdated;
             return if is_move && self.moves_in_progress(now, replica) >= MOVES_PER_SERVICE_MAX {
-                ReplaceStep::Wait
+                ReplaceStep::Wait(WaitReason::OtherCopyMoves)
             } else {
                 ReplaceStep::Overlap(p)
             };
@@ -221,11 +241,24 @@ impl Lead {
             } else {
                 fits_elsewhere
             };
-        if m.change.replace == ReplacePolicy::StopFirst && may_stop {
-            ReplaceStep::StopFirst
-        } else {
-            ReplaceStep::Wait
-        }
+        let is_allowed = m.change.replace == ReplacePolicy::StopFirst;
+        let reason = match (may_stop, m.change.preempt_until) {
+            (true, _) if is_allowed => return ReplaceStep::StopFirst,
+            (false, Some(_)) if is_allowed => WaitReason::OtherVictimsStay,
+            (true, _) | (false, Some(_)) => WaitReason::StopNotAllowed,
+            (false, None) => self.lack_of_room(now, replica, p),
+        };
+        ReplaceStep::Wait(reason)
+    }
+
+    /// Returns the reason why the next copy has no node.
+    fn lack_of_room(&self, now: BootTime, replica: &ReplicaId, p: Placement) -> WaitReason {
+        let tied_to = self.tied_node(replica).filter(|node| node.id == p.node);
+        let at_data = tied_to.and_then(|node| {
+            let obstacle = self.obstacle_in_place(now, replica, p)?.to_string();
+            Some(WaitReason::NoRoomAtData { node: node.name.clone(), obstacle })
+        });
+        at_data.unwrap_or(WaitReason::NoRoomForSuccessor)
     }
 
     /// Counts the copies of the replica's service that are being replaced by overlap. A replacement that has
@@ -249,13 +282,23 @@ impl Lead {
 
     /// Returns `true` if the copy's node will have room for the next copy once this one is gone.
     fn fits_in_its_place(&self, now: BootTime, replica: &ReplicaId, p: Placement) -> bool {
-        let Some(m) = self.mandates.get(replica) else { return false };
+        self.rank_in_place(now, replica, p).best().is_some()
+    }
+
+    /// Returns the reason why the copy's node will not take the next copy, if there is one.
+    fn obstacle_in_place(&self, now: BootTime, replica: &ReplicaId, p: Placement) -> Option<FilterReason> {
+        self.rank_in_place(now, replica, p).candidates.pop()?.filter_reason
+    }
+
+    /// Ranks the copy's node alone, as it will be once the copy is gone.
+    fn rank_in_place(&self, now: BootTime, replica: &ReplicaId, p: Placement) -> score::Ranking {
+        let Some(m) = self.mandates.get(replica) else { return score::Ranking::default() };
         let mut sites = self.sites(now, &m.node_request(replica, &Default::default()));
         sites.retain(|site| site.id == p.node);
         for site in &mut sites {
             site.free = site.free.plus(&m.placed.resources);
         }
-        score::rank(&sites, &m.spec.resources, &m.node_selector, m.context.profile).best().is_some()
+        score::rank(&sites, &m.spec.resources, &m.node_selector, m.context.profile)
     }
 
     fn draining(&self) -> BTreeSet<NodeId> {

@@ -17,6 +17,7 @@ use super::data::ReplicaData;
 use super::handover::StoredCheckpoint;
 use super::replace;
 use super::rest::NodeRest;
+use super::waits::WaitReason;
 use crate::extensions::JournalledExtensions;
 use crate::rules::attempt::{Placement, Stage};
 use crate::rules::lease::LeadLease;
@@ -148,6 +149,8 @@ pub(super) struct Replacement {
     pub(super) preempt_until: Option<BootTime>,
     /// The class of the preempting replica.
     pub(super) preemptor_class: Priority,
+    /// The reason why the last look at the copy did not replace it.
+    pub(super) waits_for: Option<WaitReason>,
 }
 
 /// Conditions that hold back the placement of the next copy.

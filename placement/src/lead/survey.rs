@@ -72,7 +72,7 @@ impl Lead {
         let is_settled = |m: &Mandate| {
             matches!(m.stage, Stage::Held(_)) && is_available(m.placed.run) && m.change.outgoing.is_none()
         };
-        let is_parked = |m: &Mandate| m.holds.finished.is_some() || m.awaited_data_report().is_some();
+        let is_parked = |m: &Mandate| m.holds.finished.is_some() || m.awaited_data().is_some();
         if self.brake().is_some() || !self.mandates.awake().all(|(_, m)| is_settled(m) || is_parked(m)) {
             return None;
         }

@@ -249,7 +249,14 @@ fn find_reserve(sent: &[(MemberId, M)]) -> Option<(NodeId, Token)> {
 }
 
 fn any_sent(sent: &[(MemberId, M)], wanted: impl Fn(&M) -> bool) -> bool {
-    sent.iter().any(|(_, message)| wanted(message))
+    sent.iter().any(|(_, message)| wanted(message.plain()))
+}
+
+/// Returns what the last report to the home in `sent` says that the replica waits for.
+fn reported_wait(sent: &[(MemberId, M)]) -> Option<String> {
+    let (_, report) =
+        sent.iter().rfind(|(_, message)| matches!(message.plain(), M::Accepted { .. })).unwrap();
+    codeco_protocol::messages::WaitsFor::reason_in(&report.clone().into_parts().1)
 }
 
 #[test]

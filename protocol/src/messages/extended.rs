@@ -7,12 +7,12 @@ use bincode::error::DecodeError;
 use bincode::{Decode, Encode};
 
 use super::{Addressee, ControlMessage};
-use crate::extension::{Extension, Extensions};
+use crate::extension::{Extension, Extensions, numbers};
 
 /// The added kinds that this version knows, by [number](crate::extension::numbers), with their addressees.
 const KINDS: &[(u16, Addressee)] = &[];
 /// The added fields that this version knows, by number.
-const FIELDS: &[u16] = &[crate::extension::numbers::ROLLBACK];
+const FIELDS: &[u16] = &[numbers::ROLLBACK, numbers::WAITS_FOR];
 
 /// Number of the variants of [`ControlMessage`] that 0.2.0 has. They come first, and only they take fields.
 const PLAIN_VARIANTS: u8 = 33;
@@ -103,7 +103,6 @@ impl ControlMessage {
 mod tests {
     use super::*;
     use crate::compat::control::for_0_2_0;
-    use crate::extension::numbers;
     use crate::ids::AppUid;
     use crate::messages::ControlBatch;
     use crate::token::{Epoch, Term};

@@ -173,9 +173,14 @@ pub(super) fn replica_views(snapshot: &AppSnapshot, copies: &Copies) -> Vec<Repl
         let mut row = main_row(snapshot, service, *index, replica, main);
         mark_finished(&snapshot.app, replica, main.is_some(), &mut row);
         let progress = snapshot.changes.iter().find(|(name, _)| name == service);
-        if let Some(reason) = progress.and_then(|(_, progress)| progress.waits.get(index)) {
+        let rollout_wait = progress.and_then(|(_, progress)| progress.waits.get(index));
+        if let Some(reason) = rollout_wait {
             let wait = format!("its replacement waits {reason}");
             row.message = if row.message.is_empty() { wait } else { join(&row.message, &wait) };
+        }
+        // For a serving copy that the home holds back, the lead would only repeat that.
+        if rollout_wait.is_none() || !row.ready {
+            mark_waiting(replica, &mut row);
         }
         rows.push(row);
         for copy in
@@ -193,6 +198,18 @@ pub(super) fn replica_views(snapshot: &AppSnapshot, copies: &Copies) -> Vec<Repl
         }
     }
     rows
+}
+
+/// Adds the lead's reason for neither starting nor replacing the replica's copy.
+fn mark_waiting(replica: &HomeReplica, row: &mut ReplicaView) {
+    let held = replica.mandate.as_ref().filter(|held| !held.recalling);
+    let Some(reason) = held.and_then(|held| held.waits_for.as_ref()) else { return };
+    if row.token.is_some() {
+        row.message = join(reason, &row.message);
+    } else {
+        row.phase = ReplicaPhase::Pending;
+        row.message.clone_from(reason);
+    }
 }
 
 /// Marks the row of a finished job, which stays finished whatever happens to its node. A scheduled job shows

@@ -7,6 +7,7 @@ use codeco_protocol::ids::MemberId;
 use codeco_protocol::messages::{
     BackupAnswer, BidLine, ClosedReason, ControlBatch, ControlMessage, Demand, DrainOutlook, FilterReason,
     HeldBrief, HeldPhase, HeldReplica, Refusal, ReplacePolicy, ReportOrder, Rollback, RunPhase, Shortage,
+    WaitsFor,
 };
 use codeco_protocol::token::MandateId;
 use codeco_protocol::units::{BitsPerSecond, Micros, MilliWatts};
@@ -157,6 +158,9 @@ pub(crate) fn control() -> Vec<ControlMessage> {
     let rollback = Extensions::of(&Rollback { restored: 1, newest: 3 });
     let plain: Vec<M> = messages.iter().filter(takes_a_rollback).cloned().collect();
     messages.extend(plain.into_iter().map(|message| message.with_fields(rollback.clone())));
+    let accepted = messages.iter().find(|message| matches!(message, M::Accepted { .. })).cloned();
+    let waits_for = Extensions::of(&WaitsFor { reason: "no room".into() });
+    messages.extend(accepted.map(|accepted| accepted.with_fields(waits_for)));
     messages.extend(election().into_iter().map(M::Election));
     messages
 }

@@ -2,6 +2,7 @@
 //! two clusters.
 
 use codeco_protocol::api::DataPolicy;
+use codeco_protocol::extension::Extensions;
 
 use super::*;
 #[cfg(debug_assertions)]
@@ -181,4 +182,28 @@ fn plan_names_the_data_of_a_changed_or_removed_replica() {
         let plan = fixture.home.finish_plan(fixture.now, request, &mut vec![]).unwrap();
         assert!(plan.replicas[0].why.ends_with(expected), "{plan:?}");
     }
+}
+
+#[test]
+fn home_keeps_the_reason_of_the_latest_report() {
+    let mut fixture = Fixture::with_data(DataPolicy::Stay);
+    let report = M::Accepted {
+        term: term(1, EAST),
+        mandate: MandateId(1),
+        replica: replica(0),
+        generation: 1,
+        node: NodeName::new("n").unwrap(),
+        token: Token::default(),
+        run: RunPhase::Waiting,
+        leaving: DrainOutlook::NotDraining,
+        number: 0,
+        uplink: Default::default(),
+    };
+    let fields = Extensions::of(&WaitsFor { reason: "it waits for its data".into() });
+    let received = report.with_fields(fields).known_part(&mut 0).unwrap();
+    fixture.receive(EAST, received);
+    let held = fixture.held().unwrap();
+    assert_eq!((held.node(), held.waits_for.as_deref()), (None, Some("it waits for its data")));
+    fixture.report_accepted(EAST, 0, 1);
+    assert_eq!(fixture.held().unwrap().waits_for, None);
 }

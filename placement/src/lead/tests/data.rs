@@ -178,8 +178,13 @@ fn version_that_is_too_large_for_the_node_of_the_data_stops_nothing() {
     site.spec = WorkloadSpec { generation: 2, resources: size(700), ..site.spec };
     assert_eq!(site.start_next(), None);
     assert!(site.copy.is_some());
-    let stays = |m: &M| matches!(m.plain(), M::Accepted { leaving: DrainOutlook::NotDraining, .. });
+    let stays = |m: &M| matches!(m, M::Accepted { leaving: DrainOutlook::NotDraining, .. });
     assert!(any_sent(&site.step(), stays), "its home is not told to find another cluster");
+    assert_eq!(
+        reported_wait(&site.step()).unwrap(),
+        "its replacement waits: its data is on node n1, which cannot take the next copy: \
+         not enough cpu: wants 700m, 400m free"
+    );
     site.facts_of(N1).free = size(600);
     assert_eq!(site.start_next(), Some(N1));
 }
@@ -260,8 +265,10 @@ fn drain_stops_the_copy_and_the_replica_returns_after_it() {
     assert_eq!(site.start_next(), None);
     assert!(site.copy.is_none() && site.has_mandate());
     assert_eq!(site.events(), ["awaits host path /srv/db on n1"]);
+    assert_eq!(reported_wait(&site.step()).unwrap(), "it waits for its data (host path /srv/db) on node n1");
     site.nodes.insert(N1, facts(N1, 300));
     assert_eq!(site.start_next(), Some(N1));
+    assert_eq!(reported_wait(&site.step()), None);
 }
 
 #[test]

@@ -85,3 +85,24 @@ fn replacement_in_progress_ignores_a_newer_spec_without_permission() {
     harness.receive(HOME, offer);
     assert_eq!((harness.stage(), harness.journal.len()), before);
 }
+
+#[test]
+fn lead_tells_the_home_what_a_replacement_waits_for() {
+    for (cpu, permission, expected) in [
+        (5_000, ReplacePolicy::StopFirst, "no node of its cluster can take the next copy"),
+        (100, ReplacePolicy::Overlap, "this copy must stop first, which `maxUnavailable` does not allow now"),
+    ] {
+        let mut harness = Harness::with_nodes();
+        let (node, token) = harness.place_replica(PartitionPolicy::Fence);
+        harness.request_lease(node, 900, vec![brief(token)]);
+        assert_eq!(reported_wait(&harness.send_offer(1, 1, PartitionPolicy::Fence)), None);
+        let mut offer = harness.offer(1, 2, PartitionPolicy::Fence);
+        if let M::Offer { spec, replace, .. } = &mut offer {
+            spec.resources = size(cpu);
+            *replace = permission;
+        }
+        harness.receive(HOME, offer.clone());
+        let reason = reported_wait(&harness.receive(HOME, offer));
+        assert_eq!(reason, Some(format!("its replacement waits: {expected}")));
+    }
+}

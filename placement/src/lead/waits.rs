@@ -1,0 +1,74 @@
+//! The reasons for which a lead does not replace a copy yet. It reports them to the home, which shows them to
+//! users.
+
+use std::fmt;
+
+use codeco_protocol::extension::Extensions;
+use codeco_protocol::ids::{NodeName, ReplicaId};
+use codeco_protocol::messages::WaitsFor;
+
+use super::Lead;
+use crate::rules::attempt::Stage;
+
+/// The reason why a copy that is outdated, or must leave its node, stays as it is.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum WaitReason {
+    /// A third party is ending the copy, and no other may start beside it.
+    CopyIsEnding,
+    /// A repeated Commit is checking that the copy still exists.
+    CopyIsRechecked,
+    /// The next copy would have to wait for the nodes that may run one without a lease.
+    UnleasedCopyMayRun,
+    /// The copy is itself a replacement, and its predecessor has not ended.
+    PredecessorRuns,
+    /// Its agent has just restarted, and does not know yet whether the copy is ready.
+    ReadinessUnknown,
+    /// Another copy of the service is being moved off a drained node.
+    OtherCopyMoves,
+    /// No node of the cluster can take the next copy.
+    NoRoomForSuccessor,
+    /// The only node that may run the next copy cannot take it, for the filter reason in `obstacle`.
+    NoRoomAtData { node: NodeName, obstacle: String },
+    /// Stopping this victim of a preemption is useless until the others may stop.
+    OtherVictimsStay,
+    /// The copy would have to stop first, and the home has not allowed that.
+    StopNotAllowed,
+}
+
+impl fmt::Display for WaitReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::CopyIsEnding => "this copy is ending, and the next one cannot start beside it",
+            Self::CopyIsRechecked => "its node has yet to confirm that this copy still exists",
+            Self::UnleasedCopyMayRun => "another node may still run a copy that needs no lease",
+            Self::PredecessorRuns => "the copy before this one has not ended",
+            Self::ReadinessUnknown => "its node does not know yet whether this copy is ready",
+            Self::OtherCopyMoves => "another copy of the service is being moved",
+            Self::NoRoomForSuccessor => "no node of its cluster can take the next copy",
+            Self::NoRoomAtData { node, obstacle } => {
+                return write!(f, "its data is on node {node}, which cannot take the next copy: {obstacle}");
+            }
+            Self::OtherVictimsStay => "other copies that must give way on its node may not stop yet",
+            Self::StopNotAllowed => "this copy must stop first, which `maxUnavailable` does not allow now",
+        })
+    }
+}
+
+impl Lead {
+    /// Adds to the fields of a report what the replica waits for, if it waits.
+    pub(super) fn with_wait(&self, replica: &ReplicaId, mut fields: Extensions) -> Extensions {
+        let Some(m) = self.mandates.get(replica) else { return fields };
+        // The last reason is left over once the copy has no cause to be replaced.
+        let is_due = matches!(m.stage, Stage::Held(_)) && (m.is_outdated() || self.must_leave_node(replica));
+        let of_replacement = m.change.waits_for.as_ref().filter(|_| is_due);
+        let reason = match m.awaited_data() {
+            Some(data) => Some(format!("it waits for its data ({}) on node {}", data.volumes, data.node)),
+            None => of_replacement.map(|reason| format!("its replacement waits: {reason}")),
+        };
+        if let Some(reason) = reason {
+            // A report has far fewer fields than a list can hold.
+            let _ = fields.set(&WaitsFor { reason });
+        }
+        fields
+    }
+}
