@@ -168,6 +168,7 @@ impl Generator {
         rules.draw(rng, 25, "lostAfter", &["3s", "8s"]);
         rules.draw(rng, 25, "onReconnect", &["keepOriginal", "keepNewest", "longestRunning", "bestScore"]);
         rules.draw(rng, SELDOM, "coldStart", &["askHome", "alone"]);
+        rules.draw(rng, 25, "dataPolicy", &["stay", "leaveBehind"]);
         let budgets = ["{maxUnavailable: 0}", "{maxUnavailable: 1}", "{maxUnavailable: 2}"];
         rules.draw(rng, 35, "disruptionBudget", &budgets);
         rules

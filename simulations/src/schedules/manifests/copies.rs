@@ -1,6 +1,7 @@
 //! The life of a copy on its node, and the invariants about places and data. Times are in microseconds.
 
 use codeco_placement::ledger::{LedgerInput, RuntimeFact};
+use codeco_protocol::api::DataPolicy;
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::messages::{Rejection, RunPhase};
 use codeco_protocol::token::Token;
@@ -125,7 +126,8 @@ impl World {
         self.history.data_nodes.remove(place);
         // A selector that excludes the node is its owner's word.
         let is_sent_away = self.service_of(replica).is_none_or(|service| !self.is_selected(last, service));
-        check(is_sent_away || self.may_be_given_up(last, replica), Invariant::Data, || {
+        let may_leave = workload.spec.local_data().is_some_and(|data| data.policy == DataPolicy::LeaveBehind);
+        check(is_sent_away || may_leave || self.may_be_given_up(last, replica), Invariant::Data, || {
             format!("{replica} {} starts on node {node}, and its data is on node {last}", workload.token)
         })
     }
