@@ -3,6 +3,8 @@
 //!
 //! The second argument of `run_seeds` is the number of threads, and that of `run` turns tracing on.
 
+use std::path::Path;
+
 use codeco_simulations::schedules::{run, run_seeds};
 
 #[test]
@@ -54,4 +56,35 @@ fn schedules_of_different_seeds_differ() {
     let digest = |seed| run(seed, false).unwrap_or_else(|failure| panic!("{failure}")).digest;
     assert_eq!(digest(1), digest(1));
     assert_ne!(digest(1), digest(2));
+}
+
+/// Returns the text of the Rust files under a folder of the workspace, without their tests.
+fn sources(folder: &Path) -> String {
+    let mut text = String::new();
+    for entry in std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join(folder)).expect("a folder") {
+        let path = entry.expect("an entry").path();
+        if path.file_stem().is_some_and(|stem| stem == "tests") {
+            continue;
+        }
+        text += &if path.is_dir() { sources(&path) } else { std::fs::read_to_string(path).expect("text") };
+    }
+    text
+}
+
+/// An order reaches a core as a public method that changes it and has outputs.
+#[test]
+fn schedules_call_every_command_of_the_cores() {
+    let schedules = sources(Path::new("src/schedules"));
+    let cores =
+        ["home", "lead", "ledger", "election"].map(|core| sources(&Path::new("../placement/src").join(core)));
+    let mut commands = Vec::new();
+    for function in cores.iter().flat_map(|text| text.split(" pub fn ").skip(1)) {
+        let signature = function.split('{').next().unwrap_or_default();
+        if signature.contains("&mut self") && signature.contains("Output>") {
+            commands.extend(signature.split(['(', '<']).next());
+        }
+    }
+    assert!(commands.contains(&"drain_cluster"), "{commands:?}");
+    commands.retain(|name| !schedules.contains(&format!(".{name}(")));
+    assert_eq!(commands, Vec::<&str>::new(), "give each an `Order` in src/generator/orders.rs");
 }
