@@ -21,4 +21,4 @@ pub mod schedules;
 
 pub use engine::invariant::{Invariant, Violation};
 pub use engine::memory::peak_megabytes;
-pub use generator::Drawn;
+pub use generator::{Drawn, Focus};

@@ -18,7 +18,7 @@ const SLIP: &str = "dsik";
 
 listed! {
     /// A kind of change of one service.
-    Change {
+    pub(crate) Change {
         Version,
         BadVersion,
         /// A selector that matches nothing.
@@ -29,8 +29,7 @@ listed! {
         Size,
         /// Another partition policy.
         Policy,
-        /// Another section `rollout`, or none, which must replace no copy.
-        Settings,
+
         /// A manifest that has only the name in common with the last one.
         Rewrite,
     }
@@ -78,20 +77,22 @@ impl Generator {
             }
             Change::Policy => {
                 let rules = rules(manifest, service);
-                let policy = rng.pick(&[Partition::Fence, Partition::Autonomous]);
-                let budget = if policy == Partition::Fence { 1 } else { rng.u32(0..=1) };
+                let policy = rng.pick(&[Partition::Fence, Partition::Autonomous, Partition::Autonomous]);
+                let budget = if policy == Partition::Fence { 1 } else { rng.pick(&[0, 0, 1]) };
                 rules.partition_policy = Some(policy);
                 rules.disruption_budget = Some(DisruptionBudget { max_unavailable: Some(budget) });
             }
-            Change::Settings if rng.chance(30) => placement(manifest).rollout = None,
-            Change::Settings => {
-                let with_waves = Self { focus: Focus::Waves, ..self.clone() };
-                let mut other = with_waves.manifest(&manifest.metadata.name, rng);
-                placement(manifest).rollout = placement(&mut other).rollout.take();
-            }
+
             Change::Rewrite => *manifest = self.manifest(&manifest.metadata.name, rng),
         }
         change
+    }
+
+    /// Gives a manifest another section `rollout`, or none. That must replace no copy.
+    pub(crate) fn change_settings(&self, manifest: &mut CodecoApp, rng: &mut fastrand::Rng) {
+        let with_waves = Self { focus: Focus::Waves, ..self.clone() };
+        let other = rng.bool().then(|| with_waves.manifest(&manifest.metadata.name, rng));
+        placement(manifest).rollout = other.and_then(|other| other.spec.placement?.rollout);
     }
 }
 

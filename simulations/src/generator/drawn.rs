@@ -9,7 +9,7 @@ use super::{Change, Order, listed};
 
 listed! {
     /// A situation without which some invariant is never put to the test.
-    Sight {
+    pub(crate) Sight {
         RunCompleted,
         RunFailed,
         ScheduledRunStarted,

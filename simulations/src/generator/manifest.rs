@@ -16,12 +16,25 @@ const SELDOM: u32 = 8;
 
 listed! {
     /// The part of the model that most manifests of one run use, so that its features meet each other.
-    Focus {
+    pub Focus {
+        /// All parts alike.
         Anything,
+        /// Services with `each`.
         Places,
+        /// Jobs, with and without a schedule.
         Jobs,
+        /// Volume claims and host paths.
         Data,
+        /// Changes in waves, and rollbacks.
         Waves,
+    }
+}
+
+impl Focus {
+    /// Returns the focus of a seed. The seeds take turns.
+    #[must_use]
+    pub fn for_seed(seed: u64) -> Self {
+        Self::ALL[usize::try_from(seed % Self::ALL.len() as u64).unwrap_or(0)]
     }
 }
 
@@ -160,7 +173,12 @@ impl Generator {
         }
         rules.draw(rng, SELDOM, "minReady", &["500ms"]);
         rules.draw(rng, SELDOM, "ocmPlacement", &[OCM_PLACEMENT]);
-        rules.draw(rng, 20, "clusterSelector", &[&format!("{{{TIER_LABEL}: edge}}")]);
+        rules.draw(
+            rng,
+            if shape.each.is_some() { 40 } else { 15 },
+            "clusterSelector",
+            &[&format!("{{{TIER_LABEL}: edge}}")],
+        );
         rules.draw(rng, 20, "nodeSelector", &["{disk: ssd}"]);
         rules.draw(rng, SELDOM, "residency", &["[eu]", "[eu, us]"]);
         rules.draw(rng, 20, "spread", &["{maxPerNode: 1}", "{maxPerCluster: 1}", "{maxPerZone: 2}"]);

@@ -15,15 +15,16 @@ pub(crate) use changes::{Change, is_broken, is_mistaken, mend, read_stored, roll
 pub(crate) use dice::Dice;
 pub use drawn::Drawn;
 pub(crate) use drawn::Sight;
-pub(crate) use manifest::{Focus, Generator, NAMESPACE};
+pub use manifest::Focus;
+pub(crate) use manifest::{Generator, NAMESPACE};
 pub(crate) use orders::Order;
 
 /// Declares an enum together with the list `ALL`, which thus cannot miss a variant.
 macro_rules! listed {
-    ($(#[$doc:meta])* $name:ident { $($(#[$variant_doc:meta])* $variant:ident,)* }) => {
+    ($(#[$doc:meta])* $vis:vis $name:ident { $($(#[$variant_doc:meta])* $variant:ident,)* }) => {
         $(#[$doc])*
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-        pub(crate) enum $name {
+        $vis enum $name {
             $($(#[$variant_doc])* $variant,)*
         }
 

@@ -4,11 +4,13 @@ use super::{Focus, listed};
 
 listed! {
     /// An order, named after its command.
-    Order {
+    pub(crate) Order {
         /// `apply` of a name that no home has.
         Create,
         /// `apply` of a changed manifest.
         Change,
+        /// `apply` of a manifest that differs only in its section `rollout`.
+        ChangeSettings,
         Plan,
         Scale,
         Restart,
@@ -51,10 +53,22 @@ impl Order {
         mix
     }
 
+    /// Returns the order with which people often follow this one up, or take it back.
+    pub(crate) fn sequel(self) -> Option<Self> {
+        match self {
+            Self::Change => Some(Self::Rollback),
+            Self::Rollback => Some(Self::ChangeSettings),
+            Self::Cordon => Some(Self::Change),
+            Self::DrainNode => Some(Self::UncordonNode),
+            Self::DrainCluster => Some(Self::UncordonCluster),
+            _ => None,
+        }
+    }
+
     fn weight(self, focus: Focus) -> usize {
         match (self, focus) {
             (Self::Change, Focus::Waves) => 12,
-            (Self::Rollback, Focus::Waves) => 8,
+            (Self::Rollback, Focus::Waves) | (Self::SetRules | Self::Cordon, Focus::Places) => 3,
             (Self::Change, _) => 5,
             (
                 Self::DrainNode | Self::UncordonNode | Self::DrainCluster | Self::UncordonCluster,

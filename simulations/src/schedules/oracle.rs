@@ -253,10 +253,6 @@ impl Oracle {
         last.map_or((false, false), |last| (last.1 != *node, last.0 != cluster))
     }
 
-    pub(crate) fn is_recalled(&self, replica: &ReplicaId, mandate: MandateId) -> bool {
-        self.recalled.contains(&(replica.clone(), mandate))
-    }
-
     pub(crate) fn is_unwanted(&self, replica: &ReplicaId, mandate: MandateId) -> bool {
         self.unwanted.contains(&(replica.clone(), mandate))
     }

@@ -89,7 +89,10 @@ impl World {
                     self.oracle.on_home_record(&record);
                 }
                 HomeOutput::Send { to, message } => self.send_as(id, self.home_machine(), to, &message),
-                HomeOutput::Note(note) => self.log.line(self.now, format_args!("peer notes {note:?}")),
+                HomeOutput::Note(note) => {
+                    self.note_home_event(&note);
+                    self.log.line(self.now, format_args!("peer notes {note:?}"));
+                }
                 HomeOutput::Decided(_) => {}
             }
         }

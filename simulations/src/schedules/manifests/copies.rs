@@ -1,7 +1,6 @@
 //! The life of a copy on its node, and the invariants about places and data. Times are in microseconds.
 
 use codeco_placement::ledger::{LedgerInput, RuntimeFact};
-use codeco_protocol::api::DataPolicy;
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::messages::{Rejection, RunPhase};
 use codeco_protocol::token::Token;
@@ -42,9 +41,7 @@ impl World {
     pub(crate) fn refuse_without_claim(&mut self, node: usize, id: u64) -> Result<bool, Violation> {
         let runtime = &mut self.nodes[node].runtime;
         let Some(workload) = runtime.by_id(id).map(|process| &process.workload) else { return Ok(false) };
-        if workload.spec.schedule().is_none() {
-            self.history.last_started = Some(workload.replica.clone());
-        }
+
         if !has_claim(&workload.spec) || self.setting.claims.contains(&node) {
             return Ok(false);
         }
@@ -64,6 +61,12 @@ impl World {
         else {
             return Ok(());
         };
+        if workload.spec.schedule().is_none() {
+            self.history.last_started = Some(workload.replica.clone());
+        }
+        if has_data(&workload.spec) {
+            self.history.data_hosts.insert((workload.replica.app, workload.replica.service.clone(), node));
+        }
         if workload.spec.is_job() {
             let duration = self.rng.u64(300_000..5_000_000);
             self.after(duration, Event::ProcessEnds { node, process: id });
@@ -126,8 +129,16 @@ impl World {
         self.history.data_nodes.remove(place);
         // A selector that excludes the node is its owner's word.
         let is_sent_away = self.service_of(replica).is_none_or(|service| !self.is_selected(last, service));
-        let may_leave = workload.spec.local_data().is_some_and(|data| data.policy == DataPolicy::LeaveBehind);
-        check(is_sent_away || may_leave || self.may_be_given_up(last, replica), Invariant::Data, || {
+        if self.may_be_given_up(last, replica) {
+            return Ok(());
+        }
+        // The event may follow the start, so it is looked for in the end.
+        self.history.moved_from_data.insert(replica.clone());
+        // In a drain, a copy that leaves a checkpoint moves on.
+        let is_drained =
+            self.nodes[last].drained || self.history.ever_drained.contains(&self.nodes[last].cluster);
+        let may_leave = is_sent_away || is_drained || self.history.leaving_data.contains(&replica.app);
+        check(may_leave, Invariant::Data, || {
             format!("{replica} {} starts on node {node}, and its data is on node {last}", workload.token)
         })
     }

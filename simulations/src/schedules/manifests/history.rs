@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use codeco_placement::home::{AppSpec, HomeRecord};
+use codeco_placement::home::{AppSpec, HomeNote, HomeRecord};
 use codeco_placement::lead::LeadNote;
 use codeco_protocol::api::{ColdStart, Each};
 use codeco_protocol::ids::{AppUid, ClusterName, MemberId, ReplicaId, ServiceName};
@@ -42,6 +42,13 @@ pub(crate) struct History {
     pub(super) tokens: BTreeMap<Place, Token>,
     /// The node on which a replica with data was ready last.
     pub(super) data_nodes: BTreeMap<Place, usize>,
+    /// The nodes on which a service has ever started a copy with data.
+    pub(super) data_hosts: BTreeSet<(AppUid, ServiceName, usize)>,
+    /// The applications that have ever had `dataPolicy: leaveBehind`.
+    pub(super) leaving_data: BTreeSet<AppUid>,
+    /// The replicas that have started away from their data, and those for which an event has said so.
+    pub(super) moved_from_data: BTreeSet<ReplicaId>,
+    pub(super) said_to_leave_data: BTreeSet<ReplicaId>,
     pub(super) ended: BTreeMap<(ReplicaId, Token), EndedRun>,
     pub(super) owed: BTreeMap<ReplicaId, OwedRun>,
     /// The number of orders that may each run an application's jobs once more.
@@ -58,7 +65,7 @@ pub(crate) struct History {
     pub(super) starting_alone: BTreeSet<AppUid>,
     /// The services that have ever been a job or had `each`. Their indices do not name one line of copies.
     pub(crate) without_checkpoints: BTreeSet<(AppUid, ServiceName)>,
-    /// A copy that was ordered to start since the last inspection, other than a scheduled run.
+    /// A copy that has started since the last inspection, other than a scheduled run.
     pub(super) last_started: Option<ReplicaId>,
 }
 
@@ -96,10 +103,7 @@ impl World {
             HomeRecord::Pinned { replica, .. } => {
                 self.history.owed.remove(replica);
             }
-            // A run that finds no room moves to another cluster, and waits there for its next time.
-            HomeRecord::HandedBack { replica, mandate } if !self.oracle.is_recalled(replica, *mandate) => {
-                self.history.owed.remove(replica);
-            }
+
             _ => {}
         }
         Ok(())
@@ -107,6 +111,9 @@ impl World {
 
     fn note_applied(&mut self, app: AppUid, spec: &AppSpec) {
         let history = &mut self.history;
+        if spec.manifest_json.contains("leaveBehind") {
+            history.leaving_data.insert(app);
+        }
         for service in &spec.services {
             if service.spec.settings.cold_start == ColdStart::Alone {
                 history.starting_alone.insert(app);
@@ -145,6 +152,16 @@ impl World {
     pub(crate) fn note_lead_event(&mut self, note: &LeadNote) {
         if let LeadNote::HomeLost(replica) | LeadNote::AwaitsHome(replica) = note {
             self.oracle.suspended.insert(replica.clone());
+        }
+        if let LeadNote::DataLeft(replica, ..) = note {
+            self.history.said_to_leave_data.insert(replica.clone());
+        }
+    }
+
+    /// Notes an event of a home.
+    pub(crate) fn note_home_event(&mut self, note: &HomeNote) {
+        if let HomeNote::DataLeft(replica, ..) = note {
+            self.history.said_to_leave_data.insert(replica.clone());
         }
     }
 

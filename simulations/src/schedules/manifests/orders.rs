@@ -52,24 +52,29 @@ impl World {
         if !self.faults_active {
             return Ok(());
         }
+        let mut sequel = self.setting.sequel.take();
+        for _ in 0..TRIES_MAX {
+            let order = match sequel.take() {
+                Some(order) => order,
+                None if self.apps().next().is_none() => Order::Create,
+                None => {
+                    self.setting.last_target = None;
+                    self.rng.pick(&self.setting.orders)
+                }
+            };
+            if self.give(order)? == Effect::Given {
+                self.drawn.count_order(order);
+                self.setting.sequel = order.sequel().filter(|_| self.rng.chance(40));
+                break;
+            }
+        }
         // Some orders follow at once, while the last one is still being carried out.
-        let delay = if self.rng.chance(30) {
+        let delay = if self.rng.chance(35) {
             self.rng.u64(50_000..800_000)
         } else {
             self.rng.u64(800_000..3_500_000)
         };
         self.after(delay, Event::User);
-        for _ in 0..TRIES_MAX {
-            let order = if self.apps().next().is_none() {
-                Order::Create
-            } else {
-                self.rng.pick(&self.setting.orders)
-            };
-            if self.give(order)? == Effect::Given {
-                self.drawn.count_order(order);
-                break;
-            }
-        }
         Ok(())
     }
 
@@ -80,6 +85,7 @@ impl World {
         match order {
             Order::Create => return self.create(),
             Order::Change => return self.on_an_app(Self::change),
+            Order::ChangeSettings => return self.on_an_app(Self::change_settings),
             Order::Plan => return self.on_an_app(Self::plan),
             Order::Scale => return self.on_an_app(Self::scale),
             Order::Restart => return self.on_an_app(Self::restart),
@@ -121,9 +127,13 @@ impl World {
         order: fn(&mut Self, Target) -> Result<Effect, Violation>,
     ) -> Result<Effect, Violation> {
         let mut rng = self.rng.fork();
-        let apps: Vec<_> = self.apps().filter(|(.., app)| !app.deleting).collect();
+        let is_meant = |uid: &AppUid| self.setting.last_target.is_none_or(|last| last == *uid);
+        let apps: Vec<_> = self.apps().filter(|(_, uid, app)| !app.deleting && is_meant(uid)).collect();
         match rng.choice(apps).map(|(seat, uid, app)| Target::of(seat, uid, app)) {
-            Some(target) => order(self, target),
+            Some(target) => {
+                self.setting.last_target = Some(target.uid);
+                order(self, target)
+            }
             None => Ok(Effect::Void),
         }
     }
@@ -171,6 +181,11 @@ impl World {
             self.drawn.count_change(change);
         }
         Ok(effect)
+    }
+
+    fn change_settings(&mut self, mut target: Target) -> Result<Effect, Violation> {
+        self.setting.generator.change_settings(&mut target.manifest, &mut self.rng);
+        self.apply(&target, &[])
     }
 
     /// Begins the dry run of a change, and ends it before any cluster has answered.

@@ -1,14 +1,15 @@
 //! Invariant I8 for drawn manifests: what must hold some time after the faults and orders have ended.
 
 use codeco_placement::home::{App, ServiceSpec};
+use codeco_placement::ledger::Maintenance;
 use codeco_placement::rules::attempt::Stage;
 use codeco_protocol::api::RolloutPhase;
 use codeco_protocol::ids::AppUid;
 use codeco_protocol::workload::{Workload, WorkloadSpec};
 
-use super::Seat;
-use super::history::Place;
+use super::history::{Place, Spot};
 use super::room::has_unjudged_demands;
+use super::{Seat, Weather};
 use crate::engine::invariant::{Invariant, Violation, check};
 use crate::generator::sites::CANARY;
 use crate::schedules::world::World;
@@ -19,6 +20,8 @@ enum Standing {
     Settled,
     /// No node can run its next copy.
     Blocked,
+    /// Its copy is pinned to a cordoned node, where it keeps its version and holds up no other.
+    Cordoned,
     /// It has no copy, although a node could run one.
     Missing,
     /// Its copies are outdated, not ready or too many, although a node could run the next one.
@@ -68,6 +71,11 @@ impl World {
         if let Some(problem) = self.leftovers() {
             return Err(unconverged(problem));
         }
+        // A crash amid the outputs of a step may swallow an event.
+        let silent = self.history.moved_from_data.difference(&self.history.said_to_leave_data).next();
+        check(silent.is_none() || self.setting.weather == Weather::Storm, Invariant::Data, || {
+            format!("{silent:?} has left its data without an event")
+        })?;
         check(last_started.is_none(), Invariant::Rest, || {
             format!("{last_started:?} is started again and again")
         })
@@ -97,30 +105,45 @@ impl World {
         let copies = self.copies().filter(|(_, process)| {
             process.workload.replica.app == uid && process.workload.replica.service == service.name
         });
-        let copies: Vec<_> =
-            copies.map(|(node, process)| (node, self.place_of(node, &process.workload).spot)).collect();
+        let copies: Vec<_> = copies.collect();
+        // After a change of `each`, an old copy may hold the index of a place until its turn comes.
+        let is_converting =
+            copies.iter().any(|(_, process)| process.workload.spec.each() != service.spec.each());
+        let copies: Vec<_> = copies
+            .into_iter()
+            .map(|(node, process)| (node, self.place_of(node, &process.workload).spot))
+            .collect();
         // A wave needs one healthy cluster, so a group without any waits.
         let awaits_group = rollout.as_ref().is_some_and(|view| view.phase == RolloutPhase::Waiting)
             && app.spec.manifest_json.contains("\"group\"")
             && !copies.iter().any(|(node, spot)| self.nodes[*node].cluster == CANARY && spots.contains(spot));
         // A blocked place uses up the budget or fails its wave, and so holds up the others.
-        let is_held_up = awaits_group || standings.iter().any(|(standing, _)| *standing == Standing::Blocked);
-        let awaits_wave = is_held_up && rollout.is_some() && service.spec.each().is_some();
+        let is_held_up = awaits_group
+            || (is_converting && service.max_unavailable == 0)
+            || standings.iter().any(|(standing, _)| *standing == Standing::Blocked);
+        let awaits_its_turn =
+            is_held_up && (is_converting || (rollout.is_some() && service.spec.each().is_some()));
         for (standing, place) in &standings {
             let is_excused = match standing {
-                Standing::Settled | Standing::Blocked => true,
-                Standing::Missing => awaits_wave,
+                Standing::Settled | Standing::Blocked | Standing::Cordoned => true,
+                Standing::Missing => awaits_its_turn,
                 Standing::Unsettled => is_held_up,
             };
             check(is_excused, Invariant::Converges, || format!("{place:?} is {standing:?}; {rollout:?}"))?;
         }
         let unwanted = copies.iter().find(|(_, spot)| !spots.contains(spot));
-        check(unwanted.is_none() || is_held_up, Invariant::Converges, || {
-            format!(
-                "{uid:?} {} is not wanted and runs at (node, spot) {unwanted:?}; {rollout:?}",
-                service.name
-            )
-        })
+        // A change takes places away only after its version serves somewhere.
+        let is_unproven = standings.iter().all(|(standing, _)| *standing != Standing::Settled);
+        check(
+            unwanted.is_none() || is_held_up || (is_unproven && service.spec.each().is_some()),
+            Invariant::Converges,
+            || {
+                format!(
+                    "{uid:?} {} is not wanted and runs at (node, spot) {unwanted:?}; {rollout:?}",
+                    service.name
+                )
+            },
+        )
     }
 
     fn standing(&self, app: &App, service: &ServiceSpec, place: &Place) -> Result<Standing, Violation> {
@@ -145,6 +168,8 @@ impl World {
         }
         let can_run = |node: &usize| self.can_run(*node, app, service, place);
         let has_room = match copies.first() {
+            // A `fence` copy must stop first.
+            Some((_, process)) if service.max_unavailable == 0 && process.needs_lease() => false,
             // A copy that may not stop first needs another node of its cluster.
             Some((own, _)) if service.max_unavailable == 0 => {
                 self.nodes_of(self.nodes[*own].cluster).iter().any(|node| node != own && can_run(node))
@@ -152,7 +177,14 @@ impl World {
             _ => (0..self.nodes.len()).any(|node| can_run(&node)),
         };
         Ok(match copies[..] {
-            _ if !has_room => Standing::Blocked,
+            [(node, process)]
+                if place.spot == Spot::Node(node)
+                    && process.serves(&process.workload.replica)
+                    && self.maintenance_of(node) == Some(Maintenance::Cordoned) =>
+            {
+                Standing::Cordoned
+            }
+            _ if !has_room || self.may_await_data(app, service, place) => Standing::Blocked,
             [] => Standing::Missing,
             _ => Standing::Unsettled,
         })

@@ -6,7 +6,7 @@ use codeco_protocol::api::Each;
 use codeco_protocol::demands::{Level, REGION_LABEL};
 use codeco_protocol::ids::{AppUid, ReplicaId, ServiceName};
 
-use super::copies::has_claim;
+use super::copies::{has_claim, has_data};
 use super::history::{Place, Spot};
 use crate::schedules::world::World;
 
@@ -70,8 +70,7 @@ impl World {
         let is_possible = match place.spot {
             Spot::Index(_) => is_open,
             Spot::Cluster(cluster) => is_open && cluster == host.cluster,
-            // A pinned copy is replaced on its node, also if that is cordoned.
-            Spot::Node(pinned) => pinned == node && (is_open || own.is_some()),
+            Spot::Node(pinned) => is_open && pinned == node,
         };
         let free = host.ledger.as_ref().map(Ledger::free).unwrap_or_default();
         let free = own.map_or_else(|| free.clone(), |spec| free.plus(&spec.resources));
@@ -85,6 +84,21 @@ impl World {
             && meets(host.config.traits.compliance, demands.compliance)
             && (!has_claim(&service.spec) || self.setting.claims.contains(&node))
             && self.suits_other_copies(node, service, place)
+    }
+
+    /// Returns `true` if a place may wait for a node that has its service's data.
+    pub(super) fn may_await_data(&self, app: &App, service: &ServiceSpec, place: &Place) -> bool {
+        let has_data_of =
+            |node: &usize| self.history.data_hosts.contains(&(place.app, place.service.clone(), *node));
+        let is_possible = |node: &usize| match place.spot {
+            Spot::Index(_) => true,
+            Spot::Cluster(cluster) => self.nodes[*node].cluster == cluster,
+            Spot::Node(pinned) => pinned == *node,
+        };
+        let mut hosts = (0..self.nodes.len()).filter(has_data_of).filter(is_possible);
+        // A copy that stays with its data cannot overlap with its successor.
+        has_data(&service.spec)
+            && hosts.any(|node| service.max_unavailable == 0 || !self.can_run(node, app, service, place))
     }
 
     /// Returns `true` if a copy on `node` would keep the limits of spread, and find its host ports free.

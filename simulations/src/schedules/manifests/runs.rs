@@ -10,6 +10,7 @@ use codeco_protocol::token::{MandateId, Token};
 use codeco_protocol::units::WallTime;
 use codeco_protocol::workload::{RestartPolicy, Workload};
 
+use super::Weather;
 use super::history::Place;
 use super::setting::CLOCK_ERROR_MAX_MS;
 use crate::engine::invariant::{Invariant, Violation, check};
@@ -185,14 +186,15 @@ impl World {
         times.take_while(|time| time.0 <= self.true_wall().0 + error).count()
     }
 
-    /// Checks that a run is cut off only by a restart, or if its replica, its node or its cluster is taken away.
+    /// Checks that a run is cut off only by a restart, a preemption or a loss, or if its replica is taken away.
     pub(super) fn check_run_stops(&self, node: usize, workload: &Workload) -> Result<(), Violation> {
         let Workload { replica, token, .. } = workload;
         let host = &self.nodes[node];
+        // A drain does not wait for a copy that has long seemed unready, as it may amid faults.
+        let is_drained = host.drained || self.history.ever_drained.contains(&host.cluster);
         let is_excused = self.oracle.is_unwanted(replica, token.mandate)
             || self.history.runs_ordered.contains_key(&replica.app)
-            || host.drained
-            || self.history.ever_drained.contains(&host.cluster)
+            || (is_drained && self.setting.weather != Weather::Calm)
             || self.oracle.preempted.contains(&(replica.clone(), *token))
             || self.oracle.suspended.contains(replica)
             || self.may_be_given_up(node, replica);

@@ -9,7 +9,7 @@ use codeco_placement::home::ClusterFacts;
 use codeco_protocol::api::FleetRules;
 use codeco_protocol::carbon::CarbonForecast;
 use codeco_protocol::demands::{HOSTNAME_LABEL, Level, ZONE_LABEL};
-use codeco_protocol::ids::MemberId;
+use codeco_protocol::ids::{AppUid, MemberId};
 use codeco_protocol::units::{Bytes, MilliWatts, WallTime};
 
 use crate::engine::invariant::Violation;
@@ -45,6 +45,9 @@ pub(crate) struct Setting {
     pub(super) generator: Generator,
     /// The orders to draw from.
     pub(super) orders: Vec<Order>,
+    /// The next order, if it follows up the last one, and the application that the last one was about.
+    pub(super) sequel: Option<Order>,
+    pub(super) last_target: Option<AppUid>,
     pub(super) apps_created: u32,
     /// The labels of each cluster, before the rules correct them.
     pub(super) cluster_labels: Vec<BTreeMap<String, String>>,
@@ -67,6 +70,8 @@ impl Default for Setting {
             weather: Weather::default(),
             generator: Generator { focus: Focus::Anything, cluster: String::new(), node: String::new() },
             orders: Vec::new(),
+            sequel: None,
+            last_target: None,
             apps_created: 0,
             cluster_labels: Vec::new(),
             claims: BTreeSet::new(),
@@ -82,9 +87,9 @@ impl Default for Setting {
 
 impl World {
     /// Draws the surroundings, and queues their first events.
-    pub(crate) fn draw_setting(&mut self) {
+    pub(crate) fn draw_setting(&mut self, focus: Focus) {
         let rng = &mut self.rng;
-        let focus = rng.pick(Focus::ALL);
+
         self.setting = Setting {
             weather: rng.pick(&[Weather::Calm, Weather::Outages, Weather::Storm]),
             generator: Generator {
