@@ -109,11 +109,20 @@ impl FromStr for Schedule {
             months: parse_field("month", month, (1, 12), &MONTHS)?,
             // Sunday is both 0 and 7, so copy bit 7 to bit 0.
             weekdays: weekdays | weekdays >> 7,
-            either_day: [day, weekday].iter().all(|field| !matches!(*field, "*" | "?")),
+            either_day: !is_unrestricted(day) && !is_unrestricted(weekday),
         });
         // Reject a schedule that never fires, such as 30 February.
         schedule.next_after(WallTime(0)).map(|_| schedule).ok_or_else(|| "a day that its month has".into())
     }
+}
+
+/// Returns `true` if a part of the field is `*`, with no step or a step of one. Kubernetes reads a day field so
+/// (github.com/robfig/cron, `getRange` in parser.go).
+fn is_unrestricted(field: &str) -> bool {
+    field.split(',').any(|part| {
+        let (range, step) = part.split_once('/').unwrap_or((part, "1"));
+        matches!(range, "*" | "?") && step.parse() == Ok(1_usize)
+    })
 }
 
 /// Parses a field such as `1,10-20/5` into a bit set. `names` are aliases for the values starting at `min`.
@@ -134,7 +143,8 @@ fn parse_field(label: &str, field: &str, (min, max): (usize, usize), names: &[&s
         Some((from..=to).step_by(step).fold(0, |bits, value| bits | 1_u64 << value))
     };
     let all = field.split(',').try_fold(0, |bits, part| Some(bits | parse_part(part)?));
-    all.ok_or_else(|| format!("{label}s of {min} to {max} in place of {field:?}"))
+    let order = if field.contains('-') { ", with the lower end of a range first," } else { "" };
+    all.ok_or_else(|| format!("{label}s of {min} to {max}{order} in place of {field:?}"))
 }
 
 impl Schedule {
@@ -194,6 +204,10 @@ mod tests {
             ("0 0 * * 7", "2027-01-03T00:00:00"),
             // Both day fields are restricted, so the next Friday matches although it is not the 13th.
             ("0 0 13 * fri", "2027-01-08T00:00:00"),
+            // A step of one restricts nothing, so only the other day field counts. A larger step does.
+            ("0 3 */1 * 6", "2027-01-02T03:00:00"),
+            ("0 3 15 * */1", "2027-01-15T03:00:00"),
+            ("0 3 */2 * 6", "2027-01-01T03:00:00"),
             ("0 0 29 feb *", "2028-02-29T00:00:00"),
             (" @monthly", "2027-02-01T00:00:00"),
             ("@every 20m", "2027-01-01T02:40:00"),
@@ -211,6 +225,7 @@ mod tests {
             ("60 * * * *", "minutes of 0 to 59"),
             ("*/0 * * * *", "minutes of"),
             ("0 5-3 * * *", "hours of"),
+            ("0 0 * * mon-sun", "the lower end of a range first"),
             ("0 0 30 2 *", "a day that its month has"),
             ("@every 5ms", "1s or more"),
         ] {
