@@ -54,3 +54,11 @@ pub(crate) fn pod_with(source: &str) -> String {
     let container = r#"{"name":"db","volumeMounts":[{"name":"v","mountPath":"/data"}]}"#;
     format!(r#"{{"containers":[{container}],"volumes":[{{"name":"v",{source}}}]}}"#)
 }
+
+/// Asserts that a scenario ends well, which it tells by returning `true`, and that it does not without `rule`.
+#[track_caller]
+pub(crate) fn assert_needs(rule: crate::rules::Rule, scenario: impl Fn() -> bool) {
+    assert!(scenario(), "the scenario ends badly in spite of {rule:?}");
+    #[cfg(debug_assertions)]
+    assert!(!rule.with_disabled(&scenario), "the scenario does not need {rule:?}");
+}

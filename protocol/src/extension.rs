@@ -38,12 +38,19 @@ pub mod numbers {
         // 1 to 999: facts and control messages.
         /// A field of an offer and of its answer: [`crate::messages::Rollback`].
         ROLLBACK = 30;
+        /// [`crate::run::RunProgress`], a field of the messages that hand a mandate back, and of an offer's
+        /// specification.
+        RUN_PROGRESS = 40;
 
         /// Field of `Accepted`: what the replica waits for.
         WAITS_FOR = 50;
 
         // 1000 to 1999: specifications and journal records.
 
+        /// [`crate::run::Run`].
+        RUN = 1040;
+        /// [`crate::run::RunOrders`].
+        RUN_ORDERS = 1041;
         /// Field of a specification: its `dataPolicy`, unless that is the default.
         DATA_POLICY = 1050;
         /// Field of a specification in a lead's journal: the node that has the replica's data.

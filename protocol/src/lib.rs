@@ -26,6 +26,7 @@ pub mod messages;
 pub mod ocm;
 pub mod path;
 pub mod resources;
+pub mod run;
 pub mod schedule;
 pub mod serial;
 pub mod settings;

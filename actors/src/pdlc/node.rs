@@ -25,6 +25,8 @@ use super::sampler::Sampler;
 use super::store::{HistoryFile, load_model, save_model};
 use crate::swm::{ElectorRef, ElectorStatus, Swm};
 
+/// A wall clock that has moved by more than this against the boot clock counts as set.
+const CLOCK_DRIFT_MAX_MS: u64 = 1_000;
 /// Minimum interval between polls.
 const POLL_MIN: Duration = Duration::from_millis(20);
 /// Maximum interval between polls of the other nodes' load summaries.
@@ -189,6 +191,7 @@ fn forecasts_child(config: NodeConfig, member: Arc<Member>, swm: &Swm) -> ChildS
         ),
         store: (config.learning != Learning::Off).then(|| ModelStore::open(&member.state.join("model"))),
         validity_us: (Micros::from(period).0 * ADVICE_POLLS).max(ADVICE_MIN.0),
+        told_booted: None,
         member: Arc::clone(&member),
         elector: elector.clone(),
         elector_status: Arc::clone(&elector_status),
@@ -204,6 +207,21 @@ struct Forecasts {
     /// `None` if learning is off.
     store: Option<ModelStore>,
     validity_us: u64,
+    /// The wall-clock time of boot, as the elector was last told it.
+    told_booted: Option<WallTime>,
+}
+
+impl Forecasts {
+    /// Tells the elector of a node that does not lead that the clock was set, so that it is right at an election.
+    /// Other readings would only wake it.
+    fn tell_clock_if_set(&mut self) {
+        let wall = wall_now();
+        let booted = WallTime(wall.0.saturating_sub(boot_now().0 / 1_000));
+        let was_set = self.told_booted.is_none_or(|told| told.0.abs_diff(booted.0) > CLOCK_DRIFT_MAX_MS);
+        if was_set && self.elector.try_send(CoreMessage::Input(ElectorInput::Clock(wall))).is_ok() {
+            self.told_booted = Some(booted);
+        }
+    }
 }
 
 #[async_trait]
@@ -215,7 +233,9 @@ impl Routine for Forecasts {
             // A restarting elector decides without advice until the next poll.
             let _ = self.elector.try_send(CoreMessage::Input(ElectorInput::Advice(advice)));
             let _ = self.elector.try_send(CoreMessage::Input(ElectorInput::Clock(wall_now())));
+            self.told_booted = None;
         } else {
+            self.tell_clock_if_set();
             // Another node is the lead and publishes this cluster's gate: the verdict on whether to use the
             // model.
             self.member.shared_state.publish(|state| {

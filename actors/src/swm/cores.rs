@@ -541,6 +541,16 @@ fn lead_note(member: &Member, cluster: &ClusterName, note: LeadNote) -> NewEvent
             let message = format!("it {place}; what it wrote to {volumes} stays on node {node}");
             replica_event(Warning, "DataLeftBehind", &replica, message)
         }
+        LeadNote::SchedulePaused(replica, reached) => replica_event(
+            Warning,
+            "SchedulePaused",
+            &replica,
+            format!(
+                "its schedule has reached {}, and the lead's clock is behind that: set the clock, or if it is right, \
+                 `codeco restart` runs the job and counts from now",
+                codeco_protocol::api::rfc3339(reached)
+            ),
+        ),
         LeadNote::HomeBack(replica) => {
             replica_event(Normal, "HomeHeard", &replica, "its home responds again: it may run here".into())
         }

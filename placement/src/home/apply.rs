@@ -128,7 +128,7 @@ impl Home {
             .saturating_add(1);
         assign_generations(&app, &mut spec, generation);
         for service in spec.services.iter_mut().filter(|service| renew.contains(&service.name)) {
-            service.spec.generation = generation;
+            service.restart(generation, wall);
         }
         if spec == app.spec {
             return Ok(AppliedSpec { uid, generation: app.generation, created: false, changed: false });
@@ -137,6 +137,7 @@ impl Home {
         let record =
             HomeRecord::Applied { app: uid, epoch: app.epoch, generation, spec, created: app.created };
         self.record(record, out);
+        self.owe_restarts(uid, renew);
         self.after_apply(now, uid, generation, out);
         Ok(AppliedSpec { uid, generation, created: false, changed: true })
     }
@@ -201,7 +202,7 @@ impl Home {
         replica: &HomeReplica,
         held: &HomeMandate,
     ) -> bool {
-        !app.wants(service, *index)
+        (!app.wants(service, *index) && !self.lets_run_end_in_place(app, key, held))
             || replica.pin.as_ref().is_some_and(|pin| pin.excludes(held))
             || self.is_move_abandoned(app, key, held)
             // A finished job can leave a drained cluster without finding another one.
@@ -305,6 +306,7 @@ pub(super) fn assign_generations(app: &App, spec: &mut AppSpec, generation: u64)
         if let Some(before) = before {
             // Assume the old generation for now, so that the comparison below ignores that field.
             service.spec.generation = before.spec.generation;
+            service.inherit_run_orders(&before.spec, generation);
             let selectors = |s: &ServiceSpec| (s.node_selector.clone(), s.cluster_selector.clone());
             let has_new_selectors = |s: &ServiceSpec| {
                 app.spec

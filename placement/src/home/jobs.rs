@@ -1,8 +1,67 @@
-//! Finished jobs. They get no further mandate, even if their cluster is lost.
+//! Jobs at their home. A finished job gets no further mandate, even if its cluster is lost, and a job at work is
+//! not recalled for another cluster until its run has ended.
+//!
+//! The home passes the progress of a job's runs from one mandate to the next. It keeps that in memory only,
+//! because no record that 0.2.0 can read has a place for it; the lead journals it.
 
-use codeco_protocol::ids::{ReplicaId, ServiceName};
+use codeco_protocol::extension::Extensions;
+use codeco_protocol::ids::{AppUid, ClusterName, ReplicaId, ServiceName};
+use codeco_protocol::messages::{ControlMessage, RunPhase};
+use codeco_protocol::run::{RunOrders, RunProgress};
+use codeco_protocol::token::MandateId;
+use codeco_protocol::units::WallTime;
+use codeco_protocol::workload::{RestartPolicy, WorkloadSpec};
 
-use super::{App, Home, HomeNote, HomeOutput, HomeRecord};
+use super::{App, Home, HomeMandate, HomeNote, HomeOutput, HomeRecord, ServiceSpec};
+use crate::rules::Rule;
+
+impl ServiceSpec {
+    /// Carries the orders about a job's runs over from its specification before `generation`. No manifest has them.
+    pub(super) fn inherit_run_orders(&mut self, before: &WorkloadSpec, generation: u64) {
+        if !self.spec.is_job() {
+            return;
+        }
+        // A server never ends by itself.
+        let after_server = RunOrders { stops_before: generation, ..RunOrders::default() };
+        self.spec.set_run_orders(if before.is_job() { before.run_orders() } else { after_server });
+    }
+
+    /// Has every copy replaced under `generation`. A job stops a run under way, and runs at once.
+    pub(super) fn restart(&mut self, generation: u64, wall: WallTime) {
+        self.spec.generation = generation;
+        if self.spec.is_job() && Rule::RestartRunsNow.is_enabled() {
+            let orders =
+                RunOrders { stops_before: generation, restarted_in: generation, restarted_at_ms: wall.0 };
+            self.spec.set_run_orders(orders);
+        }
+    }
+
+    /// Returns `true` if this is a job without a schedule whose copy has failed and is not repeated.
+    #[must_use]
+    pub fn has_failed(&self, held: &HomeMandate) -> bool {
+        held.phase == Some(RunPhase::Failed)
+            && self.spec.restart == RestartPolicy::Never
+            && self.spec.schedule().is_none()
+            && Rule::FailedRunIsKept.is_enabled()
+    }
+
+    /// Returns `true` if this is a job whose copy may be at work, and is left to end by itself.
+    pub(super) fn lets_run_end(&self, held: &HomeMandate) -> bool {
+        let generation = held.accepted.as_ref().map_or(self.spec.generation, |(generation, ..)| *generation);
+        let may_be_at_work = match held.phase {
+            None | Some(RunPhase::Ready) => true,
+            // A copy that is retried, or that a change is meant to mend, may never get further.
+            Some(RunPhase::Starting) => {
+                self.spec.restart == RestartPolicy::Never && generation == self.spec.generation
+            }
+            Some(_) => false,
+        };
+        self.spec.is_job()
+            && may_be_at_work
+            && generation >= self.spec.run_orders().stops_before
+            && Rule::RunEndsByItself.is_enabled()
+    }
+}
 
 impl App {
     /// Returns `true` if the replica has finished under the current specification.
@@ -10,6 +69,22 @@ impl App {
     pub fn has_finished(&self, service: &ServiceName, index: u32) -> bool {
         let finished = self.replica(service, index).and_then(|replica| replica.finished);
         finished.is_some() && finished >= self.generation_of(service)
+    }
+
+    /// Counts the desired replicas that have no copy at work and miss none: jobs that have finished, or that wait
+    /// for their schedule or for cleaner electricity.
+    #[must_use]
+    pub fn count_idle_jobs(&self) -> u32 {
+        let idle = self.replicas.iter().filter(|((service, index), entry)| {
+            let is_reported_finished =
+                entry.mandate.as_ref().is_some_and(|held| held.phase == Some(RunPhase::Finished));
+            self.wants(service, *index)
+                && self.service(service).is_some_and(|service| service.spec.is_job())
+                && (is_reported_finished
+                    || self.has_finished(service, *index)
+                    || entry.waits_for_cleaner_electricity())
+        });
+        u32::try_from(idle.count()).unwrap_or(u32::MAX)
     }
 }
 
@@ -23,6 +98,83 @@ impl Home {
         if is_new && spec.is_job() && spec.schedule().is_none() {
             self.record(HomeRecord::Finished { replica: replica.clone(), generation }, out);
             out.push(HomeOutput::Note(HomeNote::Finished(replica.clone())));
+        }
+    }
+
+    /// Returns `true` if a job with `each` has lost its place, as by a drain, while its copy is at work there.
+    pub(super) fn lets_run_end_in_place(
+        &self,
+        app: &App,
+        key: &(ServiceName, u32),
+        held: &HomeMandate,
+    ) -> bool {
+        let service = app.service(&key.0).filter(|service| service.spec.each().is_some());
+        !app.deleting
+            // A mandate that no lead has reported is not offered again, because its copy would only begin.
+            && held.phase.is_some()
+            && self.is_reachable(&held.cluster)
+            && service.is_some_and(|service| service.lets_run_end(held))
+    }
+
+    /// Drops the progress that was offered, since the lead that reports `mandate` has gone on from it. A failure
+    /// is final, so it is kept for the next mandate in case this cluster is lost.
+    pub(super) fn note_reported_run(&mut self, replica: &ReplicaId, mandate: MandateId, generation: u64) {
+        let Some(app) = self.apps.get(&replica.app) else { return };
+        let entry = app.replica(&replica.service, replica.index);
+        let Some(held) = entry.and_then(|it| it.mandate.as_ref()).filter(|it| it.id == mandate) else {
+            return;
+        };
+        let failed = app.service(&replica.service).filter(|service| service.has_failed(held));
+        let progress = failed.map(|service| RunProgress {
+            generation,
+            restarted_in: service.spec.run_orders().restarted_in,
+            has_failed: true,
+            ..RunProgress::default()
+        });
+        if let Some(entry) = self.replica_mut(replica) {
+            entry.run_progress = progress.map(Box::new);
+        }
+    }
+
+    /// Keeps the progress among the `fields` of a message by which `cluster` hands the current mandate back.
+    pub(super) fn note_returned_run(
+        &mut self,
+        cluster: &ClusterName,
+        message: &ControlMessage,
+        fields: &Extensions,
+        out: &mut Vec<HomeOutput>,
+    ) {
+        use ControlMessage as M;
+        let (M::Declined { mandate, replica, .. }
+        | M::Returned { mandate, replica, .. }
+        | M::HandedBack { mandate, replica, .. }) = message
+        else {
+            return;
+        };
+        let Ok(Some(progress)) = fields.get::<RunProgress>() else { return };
+        let Some(entry) = self.replica_mut(replica) else { return };
+        if !entry.mandate.as_ref().is_some_and(|held| held.id == *mandate && held.cluster == *cluster) {
+            return;
+        }
+        let succeeded = progress.has_succeeded.then_some(progress.generation);
+        entry.run_progress = Some(Box::new(progress));
+        if let Some(generation) = succeeded {
+            self.note_finished(replica, generation, out);
+        }
+    }
+
+    /// Makes a restart reach the scheduled jobs that no lead has reported. A lead takes the restart in a first offer
+    /// for an old one, unless a progress shows that it is still to be done.
+    pub(super) fn owe_restarts(&mut self, uid: AppUid, restarted: &[ServiceName]) {
+        let Some(app) = self.apps.get_mut(&uid) else { return };
+        let scheduled = app.spec.services.iter().filter(|service| service.spec.schedule().is_some());
+        for service in scheduled.filter(|service| restarted.contains(&service.name)) {
+            let entries = app.replicas.iter_mut().filter(|((name, _), _)| *name == service.name);
+            for (_, entry) in entries {
+                if entry.mandate.as_ref().is_none_or(|held| held.accepted.is_none()) {
+                    entry.run_progress.get_or_insert_default();
+                }
+            }
         }
     }
 }

@@ -195,6 +195,8 @@ impl Home {
             let fresh = checkpoint.fresh && mandate.0.checked_sub(1) == Some(returned_with.0);
             spec.checkpoint = Some(Checkpoint { fresh, ..checkpoint });
         }
+        let entry = app.replica(&replica.service, replica.index);
+        spec.set_run_progress(entry.and_then(|entry| entry.run_progress.as_deref()));
         let message = ControlMessage::Offer {
             term,
             epoch,
@@ -288,6 +290,7 @@ impl Home {
         if is_available(report.run) {
             self.note_serving(replica, cluster, generation);
         }
+        self.note_reported_run(replica, mandate, generation);
         if report.run == RunPhase::Finished {
             self.note_finished(replica, generation, out);
         }

@@ -66,6 +66,7 @@ use codeco_protocol::ids::{
 };
 use codeco_protocol::messages::{ControlMessage, DrainOutlook, Refusal, Rollback, RunPhase, WaitsFor};
 use codeco_protocol::resources::Resources;
+use codeco_protocol::run::RunProgress;
 use codeco_protocol::token::{Epoch, MandateId, Term, Token};
 use codeco_protocol::units::{BootTime, Micros, WallTime};
 
@@ -377,6 +378,8 @@ pub struct HomeReplica {
     declined: BTreeMap<ClusterName, (BootTime, Refusal)>,
     /// The checkpoint that a copy left for the next one, and the mandate it was returned with.
     checkpoint: Option<(MandateId, Checkpoint)>,
+    /// The progress of a job's runs, for the next lead that accepts the replica: see `jobs.rs`.
+    run_progress: Option<Box<RunProgress>>,
     /// True once the roll call has shown that no cluster holds a mandate missing from the journal.
     roll_call_done: bool,
 }
@@ -608,6 +611,7 @@ impl Home {
             contact.on_message(now);
         }
         let (message, fields) = message.into_parts();
+        self.note_returned_run(cluster, &message, &fields, out);
         // Each message counts only if its sender is the lead of the term that it names.
         match message {
             M::Bid { request, term, lines, .. } if term.owner == from => {

@@ -312,6 +312,10 @@ fn plan_change(
             && (newest.local_data().is_none() || held.node() != Some(node))
     };
     let (node, why) = match line.map(|line| &line.answer) {
+        Some(Ok((_, node))) if newest.is_job() => (
+            Some(node.clone()),
+            "specification changed: a run under way ends before the new copy starts".to_owned(),
+        ),
         Some(Ok((_, node))) if overlaps(node) => (
             Some(node.clone()),
             "specification changed: the new copy is ready before the old one stops".to_owned(),

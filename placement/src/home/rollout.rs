@@ -188,7 +188,7 @@ impl Planner<'_> {
         } else if home.is_leaving(held) {
             false
         } else if app.running_generation(service, held) >= Some(pick.generation) {
-            home.is_serving(held)
+            home.is_serving(held) || service.has_failed(held)
         } else {
             matches!(clearance, Clearance::Withheld(_))
         };
@@ -210,7 +210,8 @@ impl Planner<'_> {
             budget.is_proven = true;
             return;
         }
-        let is_serving = home.is_serving(held);
+        // A failed job will never serve, so it must not use up the budget. It stays `unproven`.
+        let is_serving = home.is_serving(held) || service.has_failed(held);
         budget.is_proven |= is_serving && running >= Some(newest);
 
         let is_reachable = home.is_reachable(&held.cluster);
@@ -472,6 +473,7 @@ impl Home {
         app.replicas.get(key).and_then(|r| r.mandate.as_ref()).is_some_and(|held| {
             held.rolling.is_some_and(|pick| pick.stop_first || self.may_start_successor_first(app, key))
                 && !held.recalling
+                && !app.service(&key.0).is_some_and(|service| service.lets_run_end(held))
                 && (self.must_migrate(held) || self.is_misplaced(app, key, held))
         })
     }

@@ -576,6 +576,7 @@ mod brake;
 mod contact;
 mod data;
 mod handover;
+mod jobs;
 mod journal;
 mod lifecycle;
 mod name_conflicts;

@@ -12,6 +12,7 @@ use codeco_protocol::token::Token;
 use codeco_protocol::units::BootTime;
 use codeco_protocol::workload::PartitionPolicy;
 
+use super::jobs::PlacedRun;
 use super::{Lead, LeadNote, LeadOutput, LeadRecord, MANDATES_MAX};
 use crate::rules::attempt::{Placement, Stage};
 
@@ -85,6 +86,7 @@ impl Lead {
             mandate.placed.generation = copy.spec.generation;
             mandate.placed.fenced = copy.spec.partition == PartitionPolicy::Fence;
             mandate.placed.lost_after = copy.spec.lost_after;
+            mandate.placed.job = PlacedRun::of(&copy.spec);
             mandate.placed.resources = copy.spec.resources.clone();
             self.reserve_for_adopted(&replica, out);
             let Some(mandate) = self.mandates.get_mut(&replica) else { return };

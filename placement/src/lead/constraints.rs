@@ -203,7 +203,7 @@ pub(super) fn copies_of<'a>(
         let current = m
             .stage
             .placement()
-            .filter(|_| m.holds.finished.is_none())
+            .filter(|_| !m.has_ended())
             .map(|p| occupant(p.node, p.token, &m.spec.resources, m.placed.channels.as_slice(), false));
         let outgoing = m
             .change

@@ -3,6 +3,7 @@
 //! made. A hand-back returns a mandate to its home, with its checkpoint.
 
 use codeco_protocol::checkpoint::{Checkpoint, Reference};
+use codeco_protocol::extension::Extensions;
 use codeco_protocol::ids::{MemberId, NodeId, ReplicaId};
 use codeco_protocol::messages::{ControlMessage, Refusal};
 use codeco_protocol::token::{Epoch, MandateId, Token};
@@ -173,16 +174,17 @@ impl Lead {
     ) -> ControlMessage {
         let term = self.term;
         let handed_back = self.handed_back.get(&(replica.clone(), epoch.owner));
-        let stored = handed_back
-            .filter(|handed_back| handed_back.mandate == mandate)
-            .and_then(|handed_back| handed_back.checkpoint.as_ref());
-        match (stored, declined) {
+        let handed_back = handed_back.filter(|handed_back| handed_back.mandate == mandate);
+        let stored = handed_back.and_then(|handed_back| handed_back.checkpoint.as_ref());
+        let run_progress = handed_back.and_then(|handed_back| handed_back.run_progress.as_ref());
+        let message = match (stored, declined) {
             (Some(stored), declined) => {
                 let checkpoint = stored.checkpoint(None);
                 ControlMessage::HandedBack { term, epoch, mandate, replica, declined, checkpoint }
             }
             (None, Some(reason)) => ControlMessage::Declined { term, epoch, mandate, replica, reason },
             (None, None) => ControlMessage::Returned { term, epoch, mandate, replica },
-        }
+        };
+        message.with_fields(run_progress.map(Extensions::of).unwrap_or_default())
     }
 }

@@ -103,6 +103,7 @@ impl Lead {
             let is_restored = known.reporting.rollback.is_some_and(|it| it.restored == spec.generation);
             let mut spec = spec.clone();
             spec.take_data_node();
+            spec.set_run(known.spec.run());
             debug_assert!(
                 spec.generation > known.spec.generation || is_restored || spec == known.spec,
                 "the specification of a mandate changes only with a higher generation, or by a rollback"

@@ -58,6 +58,11 @@ impl LeadConfig {
             restart_grace: Micros(0),
         }
     }
+
+    /// Derives the time of boot from the wall clock (milliseconds) and `now` (microseconds).
+    pub(crate) fn set_clock(&mut self, now: BootTime, wall: WallTime) {
+        self.booted = WallTime(wall.0.saturating_sub(now.0 / 1_000));
+    }
 }
 
 /// An input of a lead.
@@ -157,6 +162,8 @@ pub enum LeadNote {
     AwaitsData(ReplicaId, DataOnNode),
     /// A replica leaves its data behind: for the named node, or else for another cluster.
     DataLeft(ReplicaId, DataOnNode, Option<NodeName>),
+    /// A schedule has reached the given time, and waits because the lead's clock is behind that.
+    SchedulePaused(ReplicaId, WallTime),
     /// The home answers again, so the replica may run.
     HomeBack(ReplicaId),
     /// Most nodes went missing at once. Their replicas wait for them and are not moved.

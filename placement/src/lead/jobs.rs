@@ -1,22 +1,57 @@
-//! Jobs: a replica that has finished gets no new copy until its specification changes or its next scheduled
-//! time comes.
+//! Jobs: the beginning and the end of their runs.
 //!
-//! The lead journals that a job has finished, so this survives the loss of the node and does not depend on
-//! the home. The next run is scheduled from the end of the last one. Runs therefore never overlap, and all
-//! runs missed in an outage are made up by a single one.
+//! The lead journals that a run has ended, so this survives the loss of the node and does not depend on the
+//! home. The job then gets no new copy until its specification changes or its next scheduled time comes.
+//!
+//! A scheduled run is named by the time for which it was due. The name is journalled in the mandate's
+//! specification, and so reaches each copy. The next run is scheduled from the end of the last one, and never
+//! from a time before that one's name. Runs therefore never overlap, all runs missed in an outage are made up by
+//! a single one, and a clock that is behind repeats none.
 
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::messages::{DrainOutlook, RunPhase};
+use codeco_protocol::run::Run;
 use codeco_protocol::token::Token;
-use codeco_protocol::units::{BootTime, WallTime};
+use codeco_protocol::units::{BootTime, Micros, WallTime};
+use codeco_protocol::workload::WorkloadSpec;
 
 use super::replace::HomeReport;
-use super::{Cause, Lead, LeadOutput, LeadRecord, Mandate};
+use super::run_progress::CLOCK_ERROR_MAX_MS;
+use super::{Cause, Lead, LeadNote, LeadOutput, LeadRecord, Mandate};
 use crate::ranking::carbon::cleaner_start;
+use crate::rules::Rule;
 use crate::rules::attempt::Stage;
 
-/// A finish time further in the future than this means that the clock has been set back since.
-const SKEW_MAX_MS: u64 = 600_000;
+/// A job's copy that is not ready for this long, beyond its `minReady`, is taken to do no work: its image may be
+/// missing, or it fails again and again. Such a copy may never end, so nothing waits for it.
+const STUCK_AFTER: Micros = Micros::from_secs(10);
+
+/// The run that a job's copy was started for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct PlacedRun {
+    name_ms: u64,
+    unready_since: Option<BootTime>,
+}
+
+impl PlacedRun {
+    /// Returns the run of a copy with this specification; `None` for a server.
+    pub(super) fn of(spec: &WorkloadSpec) -> Option<Self> {
+        spec.is_job().then(|| Self { name_ms: spec.run().name_ms, unready_since: None })
+    }
+}
+
+/// The next step of a scheduled job.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum ScheduleStep {
+    /// Journal that the schedule counts from this time.
+    WaitFrom(WallTime),
+    /// Tell operators that the clock is behind this time, from which the schedule counts.
+    ReportClock(WallTime),
+    /// Begin the run of this name.
+    Begin(WallTime),
+    /// Close the copy of an earlier run, to make way for the run that is due.
+    CloseEarlierCopy,
+}
 
 impl Mandate {
     /// Returns the record that this job has been finished since `since`.
@@ -30,23 +65,84 @@ impl Mandate {
         }
     }
 
-    /// Returns `true` if the job's copy has ended and this is not journalled yet. A failed scheduled run
-    /// counts as ended too.
+    /// Returns `true` if the job needs no copy: it has finished or failed, or waits for its schedule.
+    pub(super) fn has_ended(&self) -> bool {
+        self.holds.finished.is_some() || self.has_failed()
+    }
+
+    /// Returns `true` if a job without a schedule has failed and is not repeated.
+    pub(super) fn has_failed(&self) -> bool {
+        self.holds.finished.is_none() && self.spec.run().has_failed && self.spec.schedule().is_none()
+    }
+
+    /// Returns `true` if a copy has ended the job's run and this is not journalled yet.
     pub(super) fn has_just_finished(&self) -> bool {
         let has_ended = match self.placed.run {
             RunPhase::Finished => self.spec.is_job(),
-            RunPhase::Failed => self.spec.schedule().is_some(),
+            RunPhase::Failed if self.spec.schedule().is_some() => true,
+            RunPhase::Failed => {
+                self.spec.ends_run_on_failure() && !self.has_failed() && Rule::FailedRunIsKept.is_enabled()
+            }
             _ => false,
         };
-        has_ended
-            && self.holds.finished.is_none()
-            && matches!(self.stage, Stage::Held(_))
-            && !self.is_outdated()
+        // A run may end just before the order that a recall has sent to stop it.
+        let is_held = matches!(self.stage, Stage::Held(_))
+            || (self.recalled && matches!(self.stage, Stage::Closing(_)));
+        has_ended && is_held && self.holds.finished.is_none() && self.is_copy_of_this_run()
     }
 
-    /// Returns the report to the home for a finished job that has no copy.
+    /// Returns `true` if the current copy can complete the mandate's run. A scheduled run outlasts a change.
+    fn is_copy_of_this_run(&self) -> bool {
+        if self.spec.schedule().is_none() {
+            return !self.is_outdated();
+        }
+        let has_name = |run: PlacedRun| {
+            run.name_ms >= self.spec.run().name_ms || !Rule::OnlyItsCopyEndsARun.is_enabled()
+        };
+        self.placed.job.is_some_and(has_name) && !self.is_run_cancelled()
+    }
+
+    /// Returns `true` if the job was restarted after its current copy was placed.
+    pub(super) fn is_run_cancelled(&self) -> bool {
+        self.placed.job.is_some() && self.placed.generation < self.spec.run_orders().stops_before
+    }
+
+    /// Returns `true` if the current copy is a job at work, which a change or a drain leaves to end by itself.
+    pub(super) fn lets_run_end(&self, now: BootTime) -> bool {
+        let Some(run) = self.placed.job else { return false };
+        let patience =
+            Micros(STUCK_AFTER.0.saturating_add(self.spec.settings.min_ready.map_or(0, |it| it.0)));
+        let is_at_work = match self.placed.run {
+            RunPhase::Ready => true,
+            RunPhase::Waiting | RunPhase::Starting => {
+                run.unready_since.is_none_or(|since| now.since(since) < patience)
+            }
+            RunPhase::Finished | RunPhase::Failed | RunPhase::Leaving => false,
+        };
+        is_at_work
+            && matches!(self.stage, Stage::Held(_) | Stage::Committing(_))
+            && self.spec.is_job()
+            && self.change.preempt_until.is_none()
+            && !self.is_run_cancelled()
+            && Rule::RunEndsByItself.is_enabled()
+    }
+
+    /// Returns `true` if the Commit of a job's copy is unanswered. It is repeated with the mandate's specification,
+    /// so after a change the lead would not know which version runs, and might run the new one twice.
+    pub(super) fn is_committing_a_run(&self) -> bool {
+        self.placed.job.is_some() && matches!(self.stage, Stage::Committing(_))
+    }
+
+    /// Returns `true` if the current or the next copy is a job, whose work would begin anew on another node.
+    pub(super) fn is_bound_to_its_run(&self) -> bool {
+        (self.spec.is_job() || self.placed.job.is_some()) && Rule::JobsNeverMove.is_enabled()
+    }
+
+    /// Returns the report to the home for a job that has ended and has no copy.
     pub(super) fn finished_job_report(&self) -> Option<HomeReport> {
-        self.holds.finished.filter(|_| self.stage == Stage::Idle)?;
+        if self.stage != Stage::Idle || !self.has_ended() {
+            return None;
+        }
         // A job that this lead has never reported has no known copy, so use placeholders.
         let without_report = || {
             (Token { epoch: self.epoch, mandate: self.mandate, ..Token::default() }, super::unknown_node())
@@ -60,29 +156,119 @@ impl Mandate {
             token,
             node,
             generation: self.spec.generation,
-            run: RunPhase::Finished,
+            run: if self.has_failed() { RunPhase::Failed } else { RunPhase::Finished },
             leaving: DrainOutlook::NotDraining,
         })
+    }
+
+    /// Returns the time from which the schedule counts if the run ends at `wall`.
+    fn end_of_run(&self, wall: WallTime) -> WallTime {
+        if !Rule::ScheduleNeverGoesBack.is_enabled() {
+            return wall;
+        }
+        let run = self.spec.run();
+        let copy_name_ms = self.placed.job.map_or(0, |copy| copy.name_ms);
+        WallTime(wall.0.max(run.name_ms).max(copy_name_ms).max(run.waits_since_ms.unwrap_or(0)))
+    }
+
+    /// Closes the copy of the last run, which was kept for its log, so that the next one is placed.
+    fn make_way_for_run(&mut self, now: BootTime) {
+        self.search.cause = Cause::Scheduled;
+        self.search.next_try = now;
+        self.search.idle_since = None;
+        if self.stage.close() {
+            self.placed.next_send = now;
+        }
     }
 }
 
 impl Lead {
+    /// Sets the wall clock. A member that does not lead needs it too, for the moment at which it is elected.
+    pub(crate) fn set_clock(&mut self, now: BootTime, wall: WallTime) {
+        self.config.set_clock(now, wall);
+    }
+
     /// Converts boot time (microseconds) to wall-clock time (milliseconds).
-    fn wall(&self, now: BootTime) -> WallTime {
+    pub(super) fn wall(&self, now: BootTime) -> WallTime {
         WallTime(self.config.booted.0.saturating_add(now.0 / 1_000))
     }
 
-    /// Makes a newly specified scheduled job wait for its first scheduled time, by journalling it as finished
-    /// now.
-    pub(super) fn wait_for_first_run(
-        &mut self,
-        now: BootTime,
-        replica: &ReplicaId,
-        out: &mut Vec<LeadOutput>,
-    ) {
-        if let Some(m) = self.mandates.get(replica).filter(|m| m.spec.schedule().is_some()) {
-            self.record(m.finished_record(replica, self.wall(now)), out);
+    /// Makes a newly specified scheduled job that owes no run wait for its time, by journalling it as finished.
+    pub(super) fn wait_for_first_run(&mut self, replica: &ReplicaId, out: &mut Vec<LeadOutput>) {
+        let Some(m) = self.mandates.get(replica) else { return };
+        if let Some(since_ms) = m.spec.run().waits_since_ms {
+            self.record(m.finished_record(replica, WallTime(since_ms)), out);
         }
+    }
+
+    /// Journals the runs that have ended, and notes since when the copies of the others are not ready.
+    pub(super) fn note_ended_runs(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
+        let mut ended = Vec::new();
+        self.mandates.for_each_awake(|replica, m| {
+            if let Some(run) = &mut m.placed.job {
+                let since = run.unready_since.unwrap_or(now);
+                run.unready_since = (m.placed.run != RunPhase::Ready).then_some(since);
+            }
+            if m.has_just_finished() {
+                ended.push(replica.clone());
+            }
+        });
+        for replica in ended {
+            let Some(m) = self.mandates.get(&replica) else { continue };
+            // `JobFinished` would tell a lead of 0.2.0 that such a job has succeeded.
+            if m.placed.run == RunPhase::Failed && m.spec.schedule().is_none() {
+                self.record_run(&replica, Run { has_failed: true, ..m.spec.run() }, out);
+            } else {
+                self.record(m.finished_record(&replica, m.end_of_run(self.wall(now))), out);
+            }
+        }
+    }
+
+    /// Begins the runs whose scheduled time has come.
+    pub(super) fn advance_schedules(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
+        let awake = self.mandates.awake();
+        let steps: Vec<_> =
+            awake.filter_map(|(replica, m)| Some((self.schedule_step(now, m)?, replica.clone()))).collect();
+        for (step, replica) in steps {
+            if let ScheduleStep::Begin(name) = step {
+                self.record_run(&replica, Run { name_ms: name.0, ..Run::default() }, out);
+                self.record(LeadRecord::JobDue { replica: replica.clone() }, out);
+            }
+            let Some(m) = self.mandates.get_mut(&replica) else { continue };
+            match step {
+                ScheduleStep::WaitFrom(since) => {
+                    let record = m.finished_record(&replica, since);
+                    self.record(record, out);
+                }
+                ScheduleStep::ReportClock(since) => {
+                    m.holds.clock_reported_for = Some(since);
+                    out.push(LeadOutput::Note(LeadNote::SchedulePaused(replica, since)));
+                }
+                ScheduleStep::Begin(_) | ScheduleStep::CloseEarlierCopy => m.make_way_for_run(now),
+            }
+        }
+    }
+
+    fn schedule_step(&self, now: BootTime, m: &Mandate) -> Option<ScheduleStep> {
+        let schedule = m.spec.schedule().filter(|_| !m.recalled && !m.lets_run_end(now))?;
+        let Some(since) = m.holds.finished else {
+            // An earlier lead has journalled the specification, and has stopped before `wait_for_first_run`.
+            if let Some(since_ms) = m.spec.run().waits_since_ms {
+                return Some(ScheduleStep::WaitFrom(WallTime(since_ms)));
+            }
+            // A node that returns may bring such a copy with it.
+            let has_earlier_copy = matches!(m.stage, Stage::Held(_)) && !m.is_copy_of_this_run();
+            return has_earlier_copy.then_some(ScheduleStep::CloseEarlierCopy);
+        };
+        let wall = self.wall(now);
+        if since.0.saturating_sub(wall.0) > CLOCK_ERROR_MAX_MS {
+            if !Rule::ScheduleNeverGoesBack.is_enabled() {
+                return Some(ScheduleStep::WaitFrom(wall));
+            }
+            return (m.holds.clock_reported_for != Some(since)).then_some(ScheduleStep::ReportClock(since));
+        }
+        let due = schedule.next_after(since)?;
+        (due <= wall && !self.is_deferred(m, due, wall)).then_some(ScheduleStep::Begin(due))
     }
 
     /// Returns `true` if a run that was due at `due` should still wait for cleaner electricity.
@@ -93,38 +279,14 @@ impl Lead {
         })
     }
 
-    /// Journals the jobs that have ended, and restarts those whose scheduled time has come.
-    pub(super) fn update_jobs(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
-        let wall = self.wall(now);
-        // Returns the replica with the new value of `holds.finished`, if that changes. It becomes
-        // `Some(wall)` when a run has just ended or the clock was set back, and `None` when the next run is
-        // due.
-        let change_of = |(replica, m): (&ReplicaId, &Mandate)| {
-            let Some(since) = m.holds.finished else {
-                return m.has_just_finished().then(|| (replica.clone(), Some(wall)));
-            };
-            let next_run = m.spec.schedule().filter(|_| self.ready && !m.recalled)?.next_after(since)?;
-            match since.0.saturating_sub(wall.0) {
-                ahead if ahead > SKEW_MAX_MS => Some((replica.clone(), Some(wall))),
-                _ => (next_run <= wall && !self.is_deferred(m, next_run, wall))
-                    .then(|| (replica.clone(), None)),
-            }
-        };
-        let changes: Vec<_> = self.mandates.awake().filter_map(change_of).collect();
-        for (replica, finished) in changes {
-            let Some(m) = self.mandates.get(&replica) else { continue };
-            let record = match finished {
-                Some(since) => m.finished_record(&replica, since),
-                None => LeadRecord::JobDue { replica: replica.clone() },
-            };
-            self.record(record, out);
-            if let Some(m) = self.mandates.get_mut(&replica).filter(|_| finished.is_none()) {
-                (m.search.cause, m.search.next_try, m.search.idle_since) = (Cause::Scheduled, now, None);
-                // The previous run's copy was kept until now, for its log.
-                if m.stage.close() {
-                    m.placed.next_send = now;
-                }
-            }
+    /// Journals the mandate again with `run` in its specification, which voters of 0.2.0 can store.
+    fn record_run(&mut self, replica: &ReplicaId, run: Run, out: &mut Vec<LeadOutput>) {
+        let Some(mut changed) = self.mandates.get(replica).cloned() else { return };
+        changed.spec.set_run(run);
+        if changed.spec.run() == run {
+            self.record(changed.record(replica), out);
+            // The record has replaced the whole mandate, so restore the state that is not journalled.
+            self.mandates.insert(replica, changed);
         }
     }
 }

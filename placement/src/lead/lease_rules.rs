@@ -17,6 +17,11 @@ use crate::rules::lease::LeaseConfig;
 impl Mandate {
     /// Returns `true` if the current and the next copy may run at the same time.
     pub(super) fn may_overlap(&self) -> bool {
+        self.runs_without_lease() && !self.is_bound_to_its_run()
+    }
+
+    /// Returns `true` if neither the current nor the next copy needs a lease.
+    pub(super) fn runs_without_lease(&self) -> bool {
         self.spec.partition == PartitionPolicy::Autonomous && !self.placed.fenced
     }
 }

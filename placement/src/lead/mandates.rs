@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use codeco_protocol::ids::{AppName, AppUid, Namespace, NodeId, ReplicaId};
-use codeco_protocol::messages::{AppContext, DrainOutlook};
+use codeco_protocol::messages::{AppContext, DrainOutlook, RunPhase};
 use codeco_protocol::units::BitsPerSecond;
 
 use super::constraints::copies_of;
@@ -60,8 +60,8 @@ impl Mandate {
         home_is_up_to_date
             && is_available(self.placed.run)
             && !self.has_just_finished()
-            // A scheduled job stays awake to wait for its next run.
-            && (self.holds.finished.is_none() || self.spec.schedule().is_none())
+            // A scheduled job stays awake between its runs.
+            && (self.spec.schedule().is_none() || (self.placed.run == RunPhase::Ready && !self.has_ended()))
             && self.change.outgoing.is_none()
             && self.change.preempt_until.is_none()
             // A mandate with `lost_after` stays awake, because its home is polled.

@@ -38,6 +38,7 @@ mod replace;
 mod rest;
 mod retries;
 mod rollback;
+mod run_progress;
 mod score_scale;
 mod state;
 mod survey;
@@ -51,7 +52,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use codeco_protocol::ids::{MemberId, NodeId, NodeName, ReplicaId};
 use codeco_protocol::messages::ControlMessage;
 use codeco_protocol::token::{Term, Token};
-use codeco_protocol::units::{BootTime, Micros, WallTime};
+use codeco_protocol::units::{BootTime, Micros};
 
 use crate::extensions::JournalledExtensions;
 use crate::presence::Presence;
@@ -259,8 +260,7 @@ impl Lead {
                     self.needs_reconcile |= !out[first_output..].iter().all(is_plain_grant);
                 }
             }
-            // Derive the time of boot from the wall clock (milliseconds) and `now` (microseconds).
-            LeadInput::Clock(wall) => self.config.booted = WallTime(wall.0.saturating_sub(now.0 / 1_000)),
+            LeadInput::Clock(wall) => self.set_clock(now, wall),
             LeadInput::Tick => {}
         }
     }
@@ -405,7 +405,7 @@ impl Lead {
     fn reconcile(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
         self.reconciled_at = now;
         self.track_data(out);
-        self.update_jobs(now, out);
+        self.note_ended_runs(now, out);
         self.fence_unreported(now, out);
         self.send_contact_requests(now, out);
         self.detect_lost_nodes(now, out);
@@ -417,6 +417,7 @@ impl Lead {
         self.prune_history(out);
         self.record_lease(now, out);
         if self.ready {
+            self.advance_schedules(now, out);
             self.settle_unleased(out);
             self.remind_homes(now, out);
             self.track_draining_nodes(now);
@@ -512,7 +513,7 @@ impl Lead {
             let due = match mandate.stage {
                 // No timer is needed for replicas that cannot be placed now. In order: a finished job; a lead
                 // that is not ready; the brake; a silent home; an earlier copy that may run without a lease.
-                Stage::Idle if mandate.holds.finished.is_some() => continue,
+                Stage::Idle if mandate.has_ended() => continue,
                 Stage::Idle
                     if !self.ready
                         || !self.may_move(mandate)

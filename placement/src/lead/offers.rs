@@ -14,6 +14,7 @@ use codeco_protocol::workload::{PartitionPolicy, WorkloadSpec};
 use super::constraints::{NodeRequest, cost_of, power_of};
 use super::placing::weighing;
 use super::replace::HomeReport;
+use super::run_progress::continue_offered_run;
 use super::state::{HomeExchange, PlacementHolds, Replacement};
 use super::{Cause, Lead, LeadNote, LeadOutput, LeadRecord, MANDATES_MAX};
 use crate::ranking::joint_placement::place_jointly;
@@ -114,7 +115,7 @@ impl Lead {
         }
     }
 
-    fn accept_mandate(&mut self, now: BootTime, from: MemberId, offer: Offer, out: &mut Vec<LeadOutput>) {
+    fn accept_mandate(&mut self, now: BootTime, from: MemberId, mut offer: Offer, out: &mut Vec<LeadOutput>) {
         if self.mandates.len() >= MANDATES_MAX {
             let Offer { epoch, mandate, replica, .. } = offer;
             let reason = Refusal::Other(format!("the cluster already has {MANDATES_MAX} mandates"));
@@ -127,9 +128,10 @@ impl Lead {
         let refusal = self.rule_against_offer(&offer).map(Refusal::Other).or_else(|| {
             self.name_taken(&replica, &offer.context, offer.spec.partition == PartitionPolicy::Fence)
         });
+        continue_offered_run(&mut offer.spec, self.wall(now));
         self.record(offer.into_record(), out);
         self.inherit_checkpoint(&replica, out);
-        self.wait_for_first_run(now, &replica, out);
+        self.wait_for_first_run(&replica, out);
         if refusal.is_some() {
             self.hand_back(&replica, refusal, out);
         } else if let Some(accepted) = self.mandates.get_mut(&replica) {
@@ -161,8 +163,9 @@ impl Lead {
         // finished.
         let replaces_lost_copy = mandate.search.cause.keeps_its_version()
             && !mandate.search.unplaceable_reported
-            && mandate.holds.finished.is_none();
-        let must_keep_version = (has_copy || replaces_lost_copy) && replace == ReplacePolicy::Keep;
+            && !mandate.has_ended();
+        let must_keep_version = mandate.is_committing_a_run()
+            || ((has_copy || replaces_lost_copy) && replace == ReplacePolicy::Keep);
         let takes_new_spec = offer.spec.generation > mandate.spec.generation && !must_keep_version;
         // Drop a reservation for the older specification first, or it would count against the uplink
         // bandwidth requested now.
@@ -174,9 +177,10 @@ impl Lead {
         mandate.reporting.newest_generation = mandate.reporting.newest_generation.max(offer.spec.generation);
         mandate.reporting.offered_at = now;
         // The mandate keeps the epoch of its tokens, even if its home has changed.
-        let offer = Offer { epoch: mandate.epoch, ..offer };
+        let mut offer = Offer { epoch: mandate.epoch, ..offer };
         if takes_new_spec {
             let saved = mandate.clone();
+            saved.continue_run_in(&mut offer.spec, self.wall(now));
             self.on_policy_change(&replica, &offer.spec, out);
             self.record(offer.into_record(), out);
             if let Some(changed) = self.mandates.get_mut(&replica) {
@@ -189,7 +193,7 @@ impl Lead {
                 (changed.search.cause, changed.search.next_try) = (Cause::Outdated, now);
                 changed.search.refused.clear();
             }
-            self.wait_for_first_run(now, &replica, out);
+            self.wait_for_first_run(&replica, out);
             self.close_if_unwanted(now, &replica, out);
             return;
         }
@@ -212,7 +216,7 @@ impl Lead {
         let without_copy = m.finished_job_report().or_else(|| m.awaited_data_report());
         let report = match (m.stage, without_copy.or_else(|| m.reporting.last_report.clone())) {
             // A finished job stays reported as finished, even without a copy.
-            (Stage::Idle | Stage::Closing(_), Some(last_report)) if m.holds.finished.is_some() => last_report,
+            (Stage::Idle | Stage::Closing(_), Some(last_report)) if m.has_ended() => last_report,
             (Stage::Held(p), _) => HomeReport {
                 token: p.token,
                 node: self.name_of(p.node),
@@ -366,11 +370,15 @@ impl Lead {
         let Some(m) = self.mandates.get(replica) else { return };
         debug_assert!(!m.stage.may_run(), "a mandate goes back only when no copy may run");
         let (original_epoch, epoch, mandate, home) = (m.epoch, m.home, m.mandate, m.home.owner);
+        let run_progress = m.run_progress();
         self.record(LeadRecord::HandedBack { replica: replica.clone(), epoch: original_epoch, mandate }, out);
         if original_epoch != epoch {
             // Record both epochs: a late copy carries the original one in its token, and a late offer carries
             // the new home's.
             self.record(LeadRecord::HandedBack { replica: replica.clone(), epoch, mandate }, out);
+            if let Some(entry) = self.handed_back.get_mut(&(replica.clone(), home)) {
+                entry.run_progress = run_progress;
+            }
         }
         let replica = replica.clone();
         let why = declined.as_ref().map_or_else(|| "recalled by its home".into(), Refusal::to_string);

@@ -17,6 +17,7 @@ use codeco_protocol::workload::PartitionPolicy;
 use super::constraints::{NodeRequest, Occupant, Occupants, cost_of, power_of, selected_labels};
 use super::contact::RunPermission;
 use super::free_by_node::FreeByNode;
+use super::jobs::PlacedRun;
 use super::preempt::EarmarkedNodes;
 use super::replace::is_available;
 use super::{Cause, Lead, LeadNote, LeadOutput, LeadRecord, Mandate, Member, data};
@@ -74,7 +75,7 @@ impl Lead {
             .filter(|(_, m)| m.search.next_try.max(m.holds.clone_wait_until) <= now)
             .filter(|(_, m)| m.recalled || self.run_permission(now, m) == RunPermission::Allowed)
             .filter(|(_, m)| self.may_move(m) && !m.holds.unleased)
-            .filter(|(_, m)| m.recalled || m.holds.finished.is_none())
+            .filter(|(_, m)| m.recalled || !m.has_ended())
             .map(|(replica, m)| {
                 let is_free = m.node_selector.is_empty() && m.data_node().is_none();
                 (Reverse(m.context.demands.priority), is_free, replica.clone())
@@ -187,6 +188,7 @@ impl Lead {
         m.placed.generation = m.spec.generation;
         m.placed.fenced = m.spec.partition == PartitionPolicy::Fence;
         m.placed.lost_after = m.spec.lost_after;
+        m.placed.job = PlacedRun::of(&m.spec);
         m.placed.resources = m.spec.resources.clone();
         m.placed.channels = m.context.channels.clone();
         m.placed.run = RunPhase::Waiting;

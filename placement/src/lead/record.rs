@@ -35,7 +35,7 @@ pub enum LeadRecord {
         /// Its name.
         name: NodeName,
     },
-    /// A mandate was accepted, or its specification or the node of its data has changed.
+    /// A mandate was accepted, or its specification, the node of its data or the run of its job has changed.
     Mandated {
         /// The replica.
         replica: ReplicaId,
@@ -252,7 +252,13 @@ impl Lead {
                     .remove(replica)
                     .filter(|m| m.mandate == *mandate)
                     .and_then(|m| m.checkpoint);
-                let entry = HandedBack { epoch: *epoch, mandate: *mandate, term: self.term, checkpoint };
+                let entry = HandedBack {
+                    epoch: *epoch,
+                    mandate: *mandate,
+                    term: self.term,
+                    checkpoint,
+                    run_progress: None,
+                };
                 self.handed_back.insert((replica.clone(), epoch.owner), entry);
             }
             LeadRecord::Owed { node, replica, token } => {

@@ -174,8 +174,11 @@ impl Lead {
         m: &Mandate,
         p: Placement,
     ) -> ReplaceStep {
-        if m.holds.finished.is_some() || (m.spec.is_job() && m.placed.run == RunPhase::Finished) {
-            // Stopping a finished job loses nothing, and no other copy may run beside it.
+        if m.lets_run_end(now) {
+            return ReplaceStep::Wait(WaitReason::RunIsUnderWay);
+        }
+        if m.has_ended() || m.is_run_cancelled() || (m.spec.is_job() && m.placed.run == RunPhase::Finished) {
+            // Stopping a finished or restarted job loses nothing, and no other copy may run beside it.
             return ReplaceStep::StopFirst;
         }
         if m.placed.run == RunPhase::Leaving {
@@ -326,7 +329,10 @@ impl Lead {
         let Some(m) = self.mandates.get(replica) else { return DrainOutlook::NotDraining };
         let Some(p) = m.stage.placement() else { return DrainOutlook::NotDraining };
         let (must_leave, outdated) = (self.must_leave_node(replica), m.is_outdated());
-        if (!must_leave && !outdated) || (m.spec.is_job() && m.placed.run == RunPhase::Finished) {
+        if (!must_leave && !outdated)
+            || m.has_failed()
+            || (m.spec.is_job() && m.placed.run == RunPhase::Finished)
+        {
             return DrainOutlook::NotDraining;
         }
         let fits_in_place = !must_leave && self.fits_in_its_place(now, replica, p);
@@ -358,8 +364,9 @@ impl Lead {
         m.search.destination = None;
         m.holds.on_missing_node = false;
         m.placed.generation = outgoing.generation;
-        // Only copies without a lease overlap.
+        // Only servers without a lease overlap.
         m.placed.fenced = false;
+        m.placed.job = None;
         m.placed.resources = outgoing.resources;
         m.placed.channels = outgoing.channels;
         m.search.idle_since = None;
@@ -498,7 +505,7 @@ impl Mandate {
             return self.reporting.last_report.as_ref() != Some(&awaited_report);
         }
         match (self.stage, &self.reporting.last_report) {
-            (Stage::Closing(_), _) if self.holds.finished.is_some() => false,
+            (Stage::Closing(_), _) if self.has_ended() => false,
             // Report, in order: a new token, phase or generation; the start of a need to leave the node; the
             // end of that need.
             (Stage::Held(p), Some(report)) => {
@@ -506,7 +513,7 @@ impl Mandate {
                     != (p.token, self.placed.run, self.placed.generation)
                     || (report.leaving == DrainOutlook::NotDraining
                         && self.must_leave(draining)
-                        && self.holds.finished.is_none())
+                        && !self.has_ended())
                     || (report.leaving != DrainOutlook::NotDraining
                         && !self.must_leave(draining)
                         && !self.is_outdated())

@@ -92,7 +92,7 @@ impl Lead {
                 && matches!(brief.run, RunPhase::Ready | RunPhase::Finished)
                 && !member.fenced.contains(&brief.token)
                 && self.mandates.get(&brief.replica).is_some_and(|m| {
-                    m.may_overlap() && matches!(m.stage, Stage::Held(p) if p.token == brief.token)
+                    m.runs_without_lease() && matches!(m.stage, Stage::Held(p) if p.token == brief.token)
                 })
         };
         let is_under_way = |m: &Mandate| {
@@ -155,7 +155,7 @@ impl Lead {
     pub(crate) fn is_calm(&self, now: BootTime) -> bool {
         let is_finished_for_good = |m: &Mandate| {
             m.stage == Stage::Idle
-                && m.holds.finished.is_some()
+                && m.has_ended()
                 && m.spec.schedule().is_none()
                 && m.spec.lost_after.is_none()
                 && !m.recalled

@@ -8,6 +8,7 @@ use codeco_protocol::messages::{
     AppContext, HeldBrief, NodeFacts, ReplacePolicy, ReportOrder, Rollback, RunPhase,
 };
 use codeco_protocol::resources::Resources;
+use codeco_protocol::run::RunProgress;
 use codeco_protocol::token::{Epoch, MandateId, Term, Token};
 use codeco_protocol::units::{BootTime, Micros, WallTime};
 use codeco_protocol::workload::{ChannelSpec, WorkloadSpec};
@@ -15,6 +16,7 @@ use codeco_protocol::workload::{ChannelSpec, WorkloadSpec};
 use super::cause::Cause;
 use super::data::ReplicaData;
 use super::handover::StoredCheckpoint;
+use super::jobs::PlacedRun;
 use super::replace;
 use super::rest::NodeRest;
 use super::waits::WaitReason;
@@ -107,6 +109,8 @@ pub struct PlacedCopy {
     pub(super) fenced: bool,
     /// The limit on its home's silence that it was placed with.
     pub(super) lost_after: Option<Micros>,
+    /// Its run, if it was placed as a job, regardless of the current specification.
+    pub(super) job: Option<PlacedRun>,
     pub(super) resources: Resources,
     /// Its channels, which may be reserved on links.
     pub(super) channels: Vec<ChannelSpec>,
@@ -173,6 +177,8 @@ pub(super) struct PlacementHolds {
     pub(super) unobserved: Option<(Token, BootTime)>,
     /// The time since which a job has been finished or waiting for its schedule: see `jobs.rs`.
     pub(super) finished: Option<WallTime>,
+    /// The value of `finished` for which an event has reported that the clock is behind.
+    pub(super) clock_reported_for: Option<WallTime>,
 }
 
 /// The state of the exchange with a mandate's home.
@@ -199,6 +205,8 @@ pub(super) struct HandedBack {
     pub(super) term: Term,
     /// The checkpoint that goes back with it, for a copy in another cluster.
     pub(super) checkpoint: Option<StoredCheckpoint>,
+    /// The progress of a job's runs, which goes back with it. No snapshot has it.
+    pub(super) run_progress: Option<RunProgress>,
 }
 
 impl Member {

@@ -72,7 +72,7 @@ impl Lead {
         let is_settled = |m: &Mandate| {
             matches!(m.stage, Stage::Held(_)) && is_available(m.placed.run) && m.change.outgoing.is_none()
         };
-        let is_parked = |m: &Mandate| m.holds.finished.is_some() || m.awaited_data().is_some();
+        let is_parked = |m: &Mandate| m.has_ended() || m.awaited_data().is_some();
         if self.brake().is_some() || !self.mandates.awake().all(|(_, m)| is_settled(m) || is_parked(m)) {
             return None;
         }
@@ -87,7 +87,7 @@ impl Lead {
         let mut channels: BTreeMap<(AppUid, &str), &ChannelSpec> = BTreeMap::new();
         let refused = BTreeSet::new();
         let held = self.mandates.iter().filter_map(|(replica, m)| match m.stage {
-            Stage::Held(p) if m.holds.finished.is_none() => Some((replica, m, p, *nodes.get(&p.node)?)),
+            Stage::Held(p) if !m.has_ended() => Some((replica, m, p, *nodes.get(&p.node)?)),
             _ => None,
         });
         for (replica, m, p, node_index) in held {

@@ -669,6 +669,7 @@ mod preempt;
 mod replacing;
 mod retries;
 mod returns;
+mod runs;
 mod terms;
 mod transfer;
 

@@ -91,9 +91,9 @@ impl Mandate {
     /// Returns `true` if the copy is ready and may overlap with another, so it can move without downtime.
     pub(super) fn may_transfer(&self) -> bool {
         matches!(self.stage, Stage::Held(_))
-            // `Ready` excludes a finished job, which would run again on the new node.
             && self.placed.run == RunPhase::Ready
             && self.spec.partition == PartitionPolicy::Autonomous
+            && !self.is_bound_to_its_run()
             && self.change.outgoing.is_none()
             && !self.data.is_on_one_node()
             && !(self.recalled || self.holds.suspended || self.is_outdated())

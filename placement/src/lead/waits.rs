@@ -13,6 +13,8 @@ use crate::rules::attempt::Stage;
 /// The reason why a copy that is outdated, or must leave its node, stays as it is.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum WaitReason {
+    /// The copy is a job at work, which is left to end by itself.
+    RunIsUnderWay,
     /// A third party is ending the copy, and no other may start beside it.
     CopyIsEnding,
     /// A repeated Commit is checking that the copy still exists.
@@ -38,6 +40,7 @@ pub(super) enum WaitReason {
 impl fmt::Display for WaitReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
+            Self::RunIsUnderWay => "its run has not ended; `codeco restart` stops the run",
             Self::CopyIsEnding => "this copy is ending, and the next one cannot start beside it",
             Self::CopyIsRechecked => "its node has yet to confirm that this copy still exists",
             Self::UnleasedCopyMayRun => "another node may still run a copy that needs no lease",

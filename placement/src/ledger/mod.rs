@@ -9,6 +9,7 @@ mod clones;
 mod handover;
 #[cfg(debug_assertions)]
 mod invariants;
+mod jobs;
 mod orders;
 mod record;
 mod recover;

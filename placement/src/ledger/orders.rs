@@ -258,9 +258,11 @@ impl Ledger {
         from: MemberId,
         replica: ReplicaId,
         token: Token,
-        spec: WorkloadSpec,
+        mut spec: WorkloadSpec,
         out: &mut Vec<LedgerOutput>,
     ) {
+        // A lead of 0.2.0 passes the failure of an earlier copy on to the next.
+        super::jobs::take_failure(&mut spec);
         let mut term = self.term;
         let entry = self.entries.entry(replica.clone()).or_default();
         let is_reserved = entry.slot.held == Some((token, HeldPhase::Reserved));

@@ -33,7 +33,7 @@ pub enum LedgerRecord {
         /// The reserved resources.
         resources: Resources,
     },
-    /// The node has committed to run a copy.
+    /// The node has committed to run a copy. The record is repeated when the run of a job fails: see `jobs.rs`.
     Committed {
         /// The replica.
         replica: ReplicaId,

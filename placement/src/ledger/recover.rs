@@ -8,6 +8,7 @@ use codeco_protocol::resources::Resources;
 use codeco_protocol::token::Term;
 use codeco_protocol::units::BootTime;
 
+use super::jobs::take_failure;
 use super::{Entry, Ledger, LedgerConfig, LedgerOutput, LedgerRecord, Maintenance};
 use crate::extensions::JournalledExtensions;
 use crate::rules::lease::NodeLease;
@@ -88,18 +89,18 @@ impl Ledger {
                 let entry = self.entries.entry(replica.clone()).or_default();
                 entry.slot.held = Some((*token, HeldPhase::Committed));
                 entry.resources = spec.resources.clone();
-                entry.run = RunPhase::Waiting;
                 // The copy may have run before this restart, so the checkpoint it was given may no longer be
                 // the latest state.
                 let spec = entry.spec.insert(spec.clone());
                 spec.mark_checkpoint_stale();
+                entry.run = if take_failure(spec) { RunPhase::Failed } else { RunPhase::Waiting };
             }
             LedgerRecord::Stopping { replica, token } => {
                 if let Some(entry) = self.entries.get_mut(replica)
                     && entry.slot.held.is_some_and(|(held, _)| held == *token)
                 {
                     entry.slot.held = Some((*token, HeldPhase::Stopping));
-                    if !entry.has_finished() {
+                    if !entry.has_finished() && !entry.has_failed() {
                         entry.run = RunPhase::Waiting;
                     }
                 }
@@ -171,13 +172,9 @@ impl Ledger {
             let Some((token, phase)) = entry.slot.held else { continue };
             let extended = |change| LedgerRecord::Extended { copy: Some((replica.clone(), token)), change };
             let replica = replica.clone();
-            match (phase, &entry.spec) {
-                (HeldPhase::Committed | HeldPhase::Stopping, Some(spec)) => {
-                    records.push(LedgerRecord::Committed {
-                        replica: replica.clone(),
-                        token,
-                        spec: spec.clone(),
-                    });
+            match (phase, entry.committed_record(&replica, token)) {
+                (HeldPhase::Committed | HeldPhase::Stopping, Some(committed)) => {
+                    records.push(committed);
                     if entry.run == RunPhase::Finished {
                         records.push(LedgerRecord::Finished { replica: replica.clone(), token });
                     }

@@ -152,6 +152,10 @@ impl Ledger {
             (RuntimeFact::Rejected(_) | RuntimeFact::Checkpointed(_), _) => return,
             // A finished job stays finished, even if its pod is removed.
             _ if entry.has_finished() => return,
+            // So does a failed one, unless the runtime shows that it has started after all.
+            (RuntimeFact::Leaving | RuntimeFact::Stopped | RuntimeFact::Fenced, _) if entry.has_failed() => {
+                return;
+            }
             (RuntimeFact::Leaving, _) => entry.run = RunPhase::Leaving,
             (RuntimeFact::Stopped | RuntimeFact::Fenced, _) => entry.run = RunPhase::Waiting,
             (RuntimeFact::Starting, _) => entry.run = RunPhase::Starting,
@@ -160,9 +164,7 @@ impl Ledger {
             (RuntimeFact::Failed, _) => entry.run = RunPhase::Failed,
         }
         let run = entry.run;
-        if run != before {
-            self.journal_finished(replica, token, before, out);
-        }
+        out.extend(entry.end_record(replica, before).map(LedgerOutput::Journal));
         if run == RunPhase::Finished {
             self.report_freed_room(now);
         }
@@ -178,28 +180,5 @@ impl Ledger {
     /// Brings the next report forward. Until it has that, the lead takes the room for used and bids with a worse node.
     fn report_freed_room(&mut self, now: BootTime) {
         self.next_lease_request = self.next_lease_request.min(now + FREED_ROOM_REPORT_DELAY);
-    }
-
-    /// Journals that a copy has finished, or no longer has. The runtime forgets this on reboot, and finished
-    /// work must not run again.
-    fn journal_finished(
-        &self,
-        replica: &ReplicaId,
-        token: Token,
-        before: RunPhase,
-        out: &mut Vec<LedgerOutput>,
-    ) {
-        let Some(Entry { slot, run, spec: Some(spec), .. }) = self.entries.get(replica) else { return };
-        let (replica, spec) = (replica.clone(), spec.clone());
-        let record = match (*run, before) {
-            (RunPhase::Finished, _) => LedgerRecord::Finished { replica, token },
-            // Replaying `Committed` cancels `Finished`.
-            (_, RunPhase::Finished) => LedgerRecord::Committed { replica, token, spec },
-            _ => return,
-        };
-        // A stopping copy never runs again, so it needs no record.
-        if slot.held == Some((token, HeldPhase::Committed)) {
-            out.push(LedgerOutput::Journal(record));
-        }
     }
 }

@@ -575,3 +575,23 @@ fn room_of_a_stopped_copy_is_reported_before_the_next_renewal() {
     node.feed(LedgerInput::Runtime { replica: replica(0), token, fact: RuntimeFact::Stopped });
     assert!(node.ledger.next_tick() < renewal);
 }
+
+#[test]
+fn failed_run_does_not_begin_again_after_a_reboot() {
+    crate::testing::assert_needs(crate::rules::Rule::FailedRunIsKept, || {
+        let mut node = Node::new();
+        let token = token(1, 1);
+        node.obtain_lease();
+        node.reserve(0, token, 400);
+        let restart = codeco_protocol::workload::RestartPolicy::Never;
+        node.commit(0, token, WorkloadSpec { restart, ..spec(400, PartitionPolicy::Autonomous) });
+        let mut starts = 0;
+        for fact in [RuntimeFact::Failed, RuntimeFact::Stopped] {
+            starts += count_starts(&node.feed(LedgerInput::Runtime { replica: replica(0), token, fact }));
+        }
+        starts += count_starts(&node.restart());
+        node.journal = node.ledger.snapshot();
+        starts += count_starts(&node.restart());
+        starts == 0 && node.ledger.held_briefs()[0].run == RunPhase::Failed
+    });
+}

@@ -58,6 +58,20 @@ pub enum Rule {
     DataHoldsItsCluster,
     /// `home/sites.rs`: a cluster that gave a replica back ranks behind all that have not.
     DecliningClusterRanksLast,
+    /// `lead/jobs.rs`: only a copy that carries the name of a scheduled run can complete it.
+    OnlyItsCopyEndsARun,
+    /// `lead/jobs.rs`: a schedule never counts from an earlier time than it has reached, whatever the clock says.
+    ScheduleNeverGoesBack,
+    /// `lead/jobs.rs`, `home/jobs.rs`: a change or a drain lets the run of a job end by itself.
+    RunEndsByItself,
+    /// `lead/jobs.rs`: the copy of a job never overlaps with the next one, and no plan moves it.
+    JobsNeverMove,
+    /// `ledger/jobs.rs`, `lead/jobs.rs`, `home/jobs.rs`: a failed run is remembered as a finished one is.
+    FailedRunIsKept,
+    /// `lead/run_progress.rs`: the next cluster of a job goes on from the progress under its last mandate.
+    RunTravelsWithMandate,
+    /// `home/jobs.rs`: a restart stops the run under way, and runs a job at once even if it has a schedule.
+    RestartRunsNow,
 }
 
 #[cfg(debug_assertions)]

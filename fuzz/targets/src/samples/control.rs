@@ -9,6 +9,7 @@ use codeco_protocol::messages::{
     HeldBrief, HeldPhase, HeldReplica, Refusal, ReplacePolicy, ReportOrder, Rollback, RunPhase, Shortage,
     WaitsFor,
 };
+use codeco_protocol::run::RunProgress;
 use codeco_protocol::token::MandateId;
 use codeco_protocol::units::{BitsPerSecond, Micros, MilliWatts};
 use codeco_protocol::wire;
@@ -152,6 +153,8 @@ pub(crate) fn control() -> Vec<ControlMessage> {
         M::BackupReply { app: APP, answer: BackupAnswer::Deleted(epoch(1, OWN)) },
         M::TakeOver { app: APP, epoch: epoch(2, OTHER) },
         M::Extension(unknown_extension()),
+        M::Returned { term: peer_term, epoch: epoch(1, OWN), mandate, replica: replica(0) }
+            .with_fields(Extensions::of(&RunProgress { owed_ms: Some(1), ..RunProgress::default() })),
         M::RequestBackup { app: APP }.with_fields(unknown_extensions()),
     ];
     let takes_a_rollback = |message: &&M| matches!(message, M::Offer { .. } | M::Accepted { .. });

@@ -291,6 +291,9 @@ impl Elector {
             }
             ElectorInput::Clock(wall) => {
                 lead_ticked = true;
+                // A snapshot rebuilds the lead from the configuration, and only a lead in office is fed.
+                self.config.lead.set_clock(now, wall);
+                self.lead.set_clock(now, wall);
                 self.feed_lead(now, vec![LeadInput::Clock(wall)], out);
             }
             ElectorInput::Impose { version, term } => self.impose(now, version, term, out),

@@ -1,0 +1,156 @@
+//! Tests of jobs whose cluster is drained or lost, and of restarts. Each job has one replica, at first in the east.
+
+use codeco_protocol::extension::Extensions;
+use codeco_protocol::run::RunProgress;
+
+use super::*;
+use crate::rules::Rule;
+use crate::testing::assert_needs;
+
+type Sent = Vec<(MemberId, M)>;
+
+const HOURLY: Option<&str> = Some("@hourly");
+
+fn job(schedule: Option<&str>) -> AppSpec {
+    let mut job = app(1, 100);
+    job.services[0].spec.restart = RestartPolicy::Never;
+    job.services[0].spec.settings_mut().schedule = schedule.map(|text| text.parse().unwrap());
+    job
+}
+
+/// Returns the specification of the first offer.
+fn offered(sent: Sent) -> Option<WorkloadSpec> {
+    sent.into_iter().find_map(|(_, message)| match message {
+        M::Offer { spec, .. } => Some(spec),
+        _ => None,
+    })
+}
+
+impl Fixture {
+    fn with_job(spec: AppSpec, phase: RunPhase) -> Self {
+        let mut fixture = Self::new();
+        let asked = fixture.apply(spec);
+        fixture.answer_bids(&asked, EAST);
+        fixture.report_accepted_as(EAST, 0, 1, phase);
+        fixture
+    }
+
+    fn drain_east(&mut self) -> Sent {
+        let mut out = vec![];
+        self.home.drain_cluster(self.now, &cluster(EAST), true, &mut out);
+        self.carry_out(out)
+    }
+
+    fn restart_job(&mut self, spec: AppSpec) -> Sent {
+        let mut out = vec![];
+        self.home.apply_renewing(self.now, WallTime(5), spec, &[replica(0).service], &mut out).unwrap();
+        self.carry_out(out)
+    }
+
+    /// Lets time pass and answers all bids, the west's being lower. Returns all messages sent.
+    fn go_on(&mut self, mut asked: Sent) -> Sent {
+        let mut sent = vec![];
+        for _ in 0..3 {
+            sent.extend(self.answer_bids(&asked, WEST));
+            sent.extend(asked);
+            asked = self.advance(Micros::from_secs(1));
+        }
+        sent
+    }
+
+    fn return_job(&mut self, progress: &RunProgress) -> Sent {
+        let epoch = Epoch { number: 1, owner: HOME };
+        let returned = M::Returned { term: term(1, EAST), epoch, mandate: MandateId(1), replica: replica(0) };
+        self.receive(EAST, returned.with_fields(Extensions::of(progress)))
+    }
+}
+
+#[test]
+fn drain_of_a_cluster_recalls_a_job_after_its_run_and_passes_its_progress_on() {
+    assert_needs(Rule::RunEndsByItself, || {
+        let mut fixture = Fixture::with_job(job(HOURLY), RunPhase::Ready);
+        let asked = fixture.drain_east();
+        if !recalls(&fixture.go_on(asked)).is_empty() {
+            return false;
+        }
+        let asked = fixture.report_accepted_as(EAST, 0, 1, RunPhase::Finished);
+        assert!(recalls(&fixture.go_on(asked)).contains(&0));
+        let progress = RunProgress { generation: 1, owed_ms: Some(7), ..RunProgress::default() };
+        let asked = fixture.return_job(&progress);
+        offered(fixture.go_on(asked)).unwrap().take_run_progress() == Some(progress)
+    });
+}
+
+#[test]
+fn job_of_each_cluster_leaves_a_drained_one_after_its_run() {
+    assert_needs(Rule::RunEndsByItself, || {
+        let mut spec = job(None);
+        spec.services[0].replicas = 0;
+        spec.services[0].spec.settings_mut().each = Some(codeco_protocol::api::Each::Cluster);
+        let mut fixture = Fixture::with_job(spec, RunPhase::Ready);
+        assert_eq!(fixture.holder(0), EAST);
+        let asked = fixture.drain_east();
+        let is_left_alone = recalls(&fixture.go_on(asked)).is_empty();
+        let asked = fixture.report_accepted_as(EAST, 0, 1, RunPhase::Finished);
+        is_left_alone && recalls(&fixture.go_on(asked)).contains(&0)
+    });
+}
+
+#[test]
+fn job_that_succeeds_while_it_is_recalled_gets_no_further_mandate() {
+    let mut fixture = Fixture::with_job(job(None), RunPhase::Waiting);
+    let asked =
+        fixture.return_job(&RunProgress { generation: 1, has_succeeded: true, ..RunProgress::default() });
+    assert_eq!(offers(&fixture.go_on(asked)), []);
+}
+
+#[test]
+fn next_cluster_learns_that_a_job_has_failed_in_a_lost_one() {
+    assert_needs(Rule::FailedRunIsKept, || {
+        let mut fixture = Fixture::with_job(job(None), RunPhase::Failed);
+        fixture.terms.remove(&EAST);
+        fixture.feed_clusters();
+        let mut out = vec![];
+        fixture.home.cluster_lost(fixture.now, &cluster(EAST), &mut out);
+        let asked = fixture.carry_out(out);
+        offered(fixture.go_on(asked)).unwrap().take_run_progress().is_some_and(|progress| progress.has_failed)
+    });
+}
+
+#[test]
+fn restart_orders_a_run_and_the_same_manifest_then_changes_nothing() {
+    assert_needs(Rule::RestartRunsNow, || {
+        let mut fixture = Fixture::with_job(job(HOURLY), RunPhase::Finished);
+        let asked = fixture.restart_job(job(HOURLY));
+        let orders = offered(fixture.go_on(asked)).unwrap().run_orders();
+        assert!(!fixture.home.apply(fixture.now, WallTime(9), job(HOURLY), &mut vec![]).unwrap().changed);
+        orders.restarted_in == 2
+    });
+}
+
+#[test]
+fn restart_of_a_scheduled_job_without_a_cluster_is_owed_to_the_first_one() {
+    let mut fixture = Fixture::new();
+    let mut asked = fixture.apply(job(HOURLY));
+    asked.extend(fixture.restart_job(job(HOURLY)));
+    let mut spec = offered(fixture.go_on(asked)).unwrap();
+    assert!(spec.take_run_progress().unwrap().restarted_in < spec.run_orders().restarted_in);
+}
+
+#[test]
+fn server_that_becomes_a_job_is_not_awaited() {
+    let mut fixture = Fixture::with_job(app(1, 100), RunPhase::Ready);
+    let mut asked = fixture.apply(job(None));
+    asked.extend(fixture.drain_east());
+    assert!(recalls(&fixture.go_on(asked)).contains(&0));
+}
+
+#[test]
+fn only_a_job_that_has_finished_or_waits_for_its_time_counts_as_idle() {
+    for schedule in [None, HOURLY] {
+        for (phase, idle) in [(RunPhase::Finished, 1), (RunPhase::Ready, 0), (RunPhase::Failed, 0)] {
+            let fixture = Fixture::with_job(job(schedule), phase);
+            assert_eq!(fixture.home.apps().next().unwrap().1.count_idle_jobs(), idle, "{phase:?}");
+        }
+    }
+}

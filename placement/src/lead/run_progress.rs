@@ -1,0 +1,87 @@
+//! The progress of a job's runs, which outlasts a change of its specification and travels with its mandate.
+//!
+//! A run that is owed stays owed, a schedule goes on from the time that it has reached, and a job that has
+//! failed stays failed until it is changed. Without word of its progress a scheduled job waits for its next
+//! time, because a run that is left out does less harm than one that is repeated.
+
+use codeco_protocol::run::{Run, RunOrders, RunProgress};
+use codeco_protocol::units::WallTime;
+use codeco_protocol::workload::WorkloadSpec;
+
+use super::Mandate;
+use crate::rules::Rule;
+
+/// Two clocks that differ by no more than this are both taken to be right.
+pub(super) const CLOCK_ERROR_MAX_MS: u64 = 60_000;
+
+impl Mandate {
+    /// Returns the progress of a job that has a schedule or has ended.
+    pub(super) fn run_progress(&self) -> Option<RunProgress> {
+        let common = RunProgress {
+            generation: self.spec.generation,
+            restarted_in: self.spec.run_orders().restarted_in,
+            ..RunProgress::default()
+        };
+        let Some(schedule) = &self.spec.settings.schedule else {
+            let has_succeeded = self.holds.finished.is_some();
+            return self.has_ended().then(|| RunProgress {
+                has_succeeded,
+                has_failed: self.has_failed(),
+                ..common
+            });
+        };
+        let run = self.spec.run();
+        let waits_since_ms = self.holds.finished.map(|since| since.0).or(run.waits_since_ms);
+        let owed_ms = waits_since_ms.is_none().then_some(run.name_ms);
+        Some(RunProgress { schedule: schedule.as_str().to_owned(), owed_ms, waits_since_ms, ..common })
+    }
+
+    /// Gives the mandate's next specification the run that follows from the present one.
+    pub(super) fn continue_run_in(&self, next: &mut WorkloadSpec, wall: WallTime) {
+        // The home's word is about an earlier mandate.
+        next.take_run_progress();
+        let own = self.run_progress().filter(|_| Rule::RunEndsByItself.is_enabled());
+        let restarted_in = self.spec.run_orders().restarted_in;
+        let progress = own.unwrap_or_else(|| RunProgress { restarted_in, ..RunProgress::default() });
+        next.set_run(run_after(Some(&progress), next, wall));
+    }
+}
+
+/// Gives the specification of a new mandate the run that follows from the progress in its offer.
+pub(super) fn continue_offered_run(spec: &mut WorkloadSpec, wall: WallTime) {
+    let progress = spec.take_run_progress().filter(|_| Rule::RunTravelsWithMandate.is_enabled());
+    spec.set_run(run_after(progress.as_ref(), spec, wall));
+}
+
+fn run_after(progress: Option<&RunProgress>, spec: &WorkloadSpec, wall: WallTime) -> Run {
+    let Some(schedule) = &spec.settings.schedule else {
+        let has_failed = progress.is_some_and(|it| it.has_failed && it.generation == spec.generation);
+        return Run { has_failed, ..Run::default() };
+    };
+    let waiting = |since_ms| Run { waits_since_ms: Some(since_ms), ..Run::default() };
+    let named = |name_ms| Run { name_ms, ..Run::default() };
+    let Some(progress) = progress else { return waiting(wall.0) };
+    let reached_ms = progress.owed_ms.or(progress.waits_since_ms).unwrap_or(0);
+    let orders = spec.run_orders();
+    if orders.restarted_in > progress.restarted_in {
+        named(name_of_restart(reached_ms, orders, wall))
+    } else if progress.owed_ms.is_some() {
+        named(reached_ms)
+    } else if progress.schedule == schedule.as_str() {
+        waiting(reached_ms)
+    } else {
+        waiting(reached_ms.max(wall.0))
+    }
+}
+
+/// Returns the name of the run that a restart asks for: the present time, or one just after the time that the
+/// schedule has reached. Only if the clocks of both home and lead are far behind that time does the name fall.
+/// A clock that was ahead has then led the schedule astray, and this is the operator's way to bring it back.
+fn name_of_restart(reached_ms: u64, orders: RunOrders, wall: WallTime) -> u64 {
+    let later_clock_ms = wall.0.max(orders.restarted_at_ms);
+    if reached_ms.saturating_sub(later_clock_ms) > CLOCK_ERROR_MAX_MS {
+        later_clock_ms
+    } else {
+        wall.0.max(reached_ms.saturating_add(1))
+    }
+}

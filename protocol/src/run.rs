@@ -1,0 +1,136 @@
+//! The runs of a job, as homes, leads and nodes tell each other of them.
+//!
+//! A scheduled run is named by the time for which it was due. All three types are extensions of a
+//! [`WorkloadSpec`], so members of 0.2.0 store them and pass them on. Times are milliseconds since 1970.
+
+use crate::extension::{Content, numbers};
+use crate::units::WallTime;
+use crate::workload::{RestartPolicy, WorkloadSpec};
+
+/// The run that a mandate or a copy stands for. Its lead sets it.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct Run {
+    /// The run's name. It is zero without a schedule, and for a run that a lead of 0.2.0 began.
+    #[prost(uint64, tag = "1")]
+    pub name_ms: u64,
+    /// The time from which the schedule counts, until the first run of this specification is due.
+    #[prost(uint64, optional, tag = "2")]
+    pub waits_since_ms: Option<u64>,
+    /// True if the run has failed and is not repeated.
+    #[prost(bool, tag = "3")]
+    pub has_failed: bool,
+}
+
+impl Content for Run {
+    const NUMBER: u16 = numbers::RUN;
+}
+
+/// A home's orders about the runs of a job. They stay in every later generation.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct RunOrders {
+    /// Copies of a lower generation are not left to end by themselves: the job was restarted, or they are servers.
+    #[prost(uint64, tag = "1")]
+    pub stops_before: u64,
+    /// The generation that the last restart made; zero without one.
+    #[prost(uint64, tag = "2")]
+    pub restarted_in: u64,
+    /// The time of that restart, by the home's clock.
+    #[prost(uint64, tag = "3")]
+    pub restarted_at_ms: u64,
+}
+
+impl Content for RunOrders {
+    const NUMBER: u16 = numbers::RUN_ORDERS;
+}
+
+/// The point that a job has reached under a mandate. It goes to the home as a field of the message that hands the
+/// mandate back, and to the next cluster in the specification of the offer.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct RunProgress {
+    /// The generation of the mandate's specification.
+    #[prost(uint64, tag = "1")]
+    pub generation: u64,
+    /// [`RunOrders::restarted_in`] of that specification.
+    #[prost(uint64, tag = "2")]
+    pub restarted_in: u64,
+    /// The text of its schedule; empty without one.
+    #[prost(string, tag = "3")]
+    pub schedule: String,
+    /// The name of the scheduled run that is due and has not ended.
+    #[prost(uint64, optional, tag = "4")]
+    pub owed_ms: Option<u64>,
+    /// The time from which the schedule counts, if no run is owed.
+    #[prost(uint64, optional, tag = "5")]
+    pub waits_since_ms: Option<u64>,
+    /// True if a job without a schedule has succeeded.
+    #[prost(bool, tag = "6")]
+    pub has_succeeded: bool,
+    /// True if a job without a schedule has failed and is not repeated.
+    #[prost(bool, tag = "7")]
+    pub has_failed: bool,
+}
+
+impl Content for RunProgress {
+    const NUMBER: u16 = numbers::RUN_PROGRESS;
+}
+
+impl WorkloadSpec {
+    /// Returns the run that the specification stands for.
+    #[must_use]
+    pub fn run(&self) -> Run {
+        self.run_extension().unwrap_or_default()
+    }
+
+    /// Returns the name of the scheduled run that the specification stands for.
+    #[must_use]
+    pub fn run_name(&self) -> Option<WallTime> {
+        Some(self.run().name_ms).filter(|name_ms| *name_ms > 0).map(WallTime)
+    }
+
+    /// Makes the specification stand for `run`.
+    pub fn set_run(&mut self, run: Run) {
+        self.set_run_extension(Some(&run).filter(|run| **run != Run::default()));
+    }
+
+    /// Returns the home's orders about the runs.
+    #[must_use]
+    pub fn run_orders(&self) -> RunOrders {
+        self.run_extension().unwrap_or_default()
+    }
+
+    /// Replaces the home's orders about the runs.
+    pub fn set_run_orders(&mut self, orders: RunOrders) {
+        self.set_run_extension(Some(&orders).filter(|orders| **orders != RunOrders::default()));
+    }
+
+    /// Adds the progress under the last mandate to the specification of an offer.
+    pub fn set_run_progress(&mut self, progress: Option<&RunProgress>) {
+        self.set_run_extension(progress);
+    }
+
+    /// Takes the progress under the last mandate out of the specification of an offer.
+    pub fn take_run_progress(&mut self) -> Option<RunProgress> {
+        let progress = self.run_extension();
+        self.extensions.remove(RunProgress::NUMBER);
+        progress
+    }
+
+    /// Returns `true` if a copy that fails ends its run, so that no other copy takes the run up.
+    #[must_use]
+    pub fn ends_run_on_failure(&self) -> bool {
+        self.restart == RestartPolicy::Never || self.settings.schedule.is_some()
+    }
+
+    /// A damaged extension counts as absent. Every rule must hold without it anyway, since 0.2.0 sets none.
+    fn run_extension<C: Content>(&self) -> Option<C> {
+        self.extensions.get().ok().flatten()
+    }
+
+    fn set_run_extension<C: Content>(&mut self, content: Option<&C>) {
+        self.extensions.remove(C::NUMBER);
+        if let Some(content) = content {
+            // Only a forged specification is full of extensions. It stays without this one, as with 0.2.0.
+            let _ = self.extensions.set(content);
+        }
+    }
+}
