@@ -36,6 +36,8 @@ fn finished_jobs_free_their_resources_and_schedules_need_no_hub() {
     stage.apply_and_wait(&invoices);
     stage.await_output(&["get", "apps"], "Finished   6/6");
     stage.await_output(&["logs", "invoices/run-0"], "said");
+    // Following the log of a finished job ends.
+    stage.run(&["logs", "-f", "invoices/run-0"]).ok();
     stage.run(&["drain", "edge-1/node-3"]).ok();
 
     stage.apply_and_wait(&job("report", &ticks, json!({"schedule": "@every 2s"})));

@@ -130,10 +130,7 @@ fn counts(home: &Home) -> BTreeMap<(String, String), (u32, u32)> {
         .map(|(_, app)| {
             let context = &app.spec.context;
             let wanted: u32 = app.spec.services.iter().map(|service| app.count_wanted(service)).sum();
-            // A job that waits by choice is not missing.
-            let deferred =
-                app.replicas.values().filter(|replica| replica.waits_for_cleaner_electricity()).count();
-            let wanted = wanted.saturating_sub(u32::try_from(deferred).unwrap_or(u32::MAX));
+            let wanted = wanted.saturating_sub(app.count_idle_jobs());
             ((context.namespace.to_string(), context.name.to_string()), (wanted, ready(app)))
         })
         .collect()

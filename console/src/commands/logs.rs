@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use clap::Args;
-use codeco_hub::fleet::LogQuery;
-use codeco_protocol::api::{AppView, codes};
+use codeco_hub::fleet::{Filter, LogQuery};
+use codeco_protocol::api::{AppView, JobKind, ReplicaPhase, ReplicaView, codes};
 
 use super::replica::ReplicaArg;
 use crate::client::Client;
@@ -25,7 +25,7 @@ pub(crate) struct LogsArgs {
     /// Maximum number of bytes to show from the end of the log.
     #[arg(long, value_name = "BYTES", default_value_t = 64 << 10)]
     tail: u32,
-    /// Stream the log, even when the replica moves, until Ctrl-C or until the application is deleted.
+    /// Stream the log, even when the replica moves, until Ctrl-C, the end of a job without a schedule, or the deletion of the application.
     #[arg(short, long)]
     follow: bool,
 }
@@ -45,11 +45,15 @@ impl LogsArgs {
     }
 }
 
-/// Polls the log and prints new output, until the application is deleted.
+/// Polls the log and prints new output, until a job has ended for good or the application is deleted.
 fn follow(client: &Client, query: &LogQuery, session: &mut Session<'_>) -> Result<(), Failure> {
     // The cursor is the server's mark of how far the log has been read.
     let (mut cursor, mut has_warned) = (String::new(), false);
+    let runs_once =
+        app_of(client, query).is_some_and(|app| app.job_kind(&query.service) == Some(JobKind::Once));
     loop {
+        // The end is looked for before the log is read, so that the last lines are not missed.
+        let has_ended = runs_once && has_ended(client, query);
         match client.logs(query, Some(cursor.clone())) {
             Ok(answer) => {
                 // The first line of the response is the cursor for the next request. The rest is log output.
@@ -57,12 +61,15 @@ fn follow(client: &Client, query: &LogQuery, session: &mut Session<'_>) -> Resul
                 (cursor, has_warned) =
                     (String::from_utf8_lossy(parts.next().unwrap_or_default()).into_owned(), false);
                 let log = session.workload_output(parts.next().unwrap_or_default());
+                if has_ended && log.is_empty() {
+                    return Ok(());
+                }
                 session.stdout.write_all(&log)?;
                 session.stdout.flush()?;
             }
             // An empty cursor means that no request has succeeded yet, so even a transient failure is final.
             Err(failure) if cursor.is_empty() || !is_transient(&failure) => return Err(failure),
-            Err(_) if is_deleted(client, query) => return Ok(()),
+            Err(_) if has_ended || is_deleted(client, query) => return Ok(()),
             // Warns once per outage: `replace` sets `has_warned` and returns its old value.
             Err(failure) if !std::mem::replace(&mut has_warned, true) => {
                 session.warn(&[format!("{}; waiting for it", failure.body.message)])?;
@@ -81,8 +88,23 @@ fn is_transient(failure: &Failure) -> bool {
 
 /// Returns `true` if the application is surely gone. A list with warnings may be incomplete.
 fn is_deleted(client: &Client, query: &LogQuery) -> bool {
-    let (namespace, app) = (Some(query.namespace.clone()), Some(query.app.clone()));
-    let apps =
-        client.list::<AppView>("apps", &codeco_hub::fleet::Filter { namespace, app, ..Default::default() });
+    let apps = client.list::<AppView>("apps", &filter_of(query));
     apps.is_ok_and(|apps| apps.items.is_empty() && apps.warnings.is_empty())
+}
+
+/// Returns `true` if the replica has surely finished or failed, and no change is about to run it again.
+fn has_ended(client: &Client, query: &LogQuery) -> bool {
+    let is_current = app_of(client, query).is_some_and(|app| app.observed_generation >= app.generation);
+    let Ok(replicas) = client.list::<ReplicaView>("replicas", &filter_of(query)) else { return false };
+    // A replica's first row shows its current copy.
+    let row = replicas.items.iter().find(|row| row.service == query.service && row.index == query.index);
+    is_current && row.is_some_and(|row| matches!(row.phase, ReplicaPhase::Finished | ReplicaPhase::Failed))
+}
+
+fn app_of(client: &Client, query: &LogQuery) -> Option<AppView> {
+    client.list::<AppView>("apps", &filter_of(query)).ok()?.items.into_iter().next()
+}
+
+fn filter_of(query: &LogQuery) -> Filter {
+    Filter { namespace: Some(query.namespace.clone()), app: Some(query.app.clone()), ..Filter::default() }
 }

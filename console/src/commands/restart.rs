@@ -29,6 +29,10 @@ impl RestartArgs {
         let client = session.client()?;
         let applied = client.restart(&namespace, &name, &request)?;
         print(session, &applied)?;
-        if self.wait.wait { Waiter::new(&client, &self.wait).wait_ready(session, &applied) } else { Ok(()) }
+        if self.wait.wait {
+            Waiter::new(&client, &self.wait).wait_restarted(session, &applied)
+        } else {
+            Ok(())
+        }
     }
 }

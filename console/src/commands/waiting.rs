@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use codeco_hub::fleet::{Applied, Filter};
 use codeco_protocol::api::{
-    AppPhase, AppView, ConditionStatus, ReplicaPhase, ReplicaView, RolloutPhase, codes,
+    AppPhase, AppView, ConditionStatus, JobKind, ReplicaPhase, ReplicaView, RolloutPhase, codes,
 };
 use codeco_protocol::ids::{AppName, Namespace};
 
@@ -21,7 +21,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The `--wait` and `--timeout` options.
 #[derive(Debug, Args)]
 pub(crate) struct WaitArgs {
-    /// Wait until all replicas are up to date and ready or, when deleting, until the application is gone.
+    /// Wait until all replicas are up to date and ready, and jobs have ended, or, when deleting, until the application is gone.
     #[arg(long)]
     pub(super) wait: bool,
     /// Maximum time to wait, such as 90s or 10m. The operation continues after a timeout.
@@ -65,10 +65,27 @@ impl<'a> Waiter<'a> {
         })
     }
 
-    /// Waits until every replica serves under the applied specification or a later one, or has finished.
+    /// Waits until every replica serves under the applied specification or a later one. A job must have finished,
+    /// unless it has a schedule.
     pub(super) fn wait_ready(&self, session: &mut Session<'_>, applied: &Applied) -> Result<(), Failure> {
+        self.wait_for(session, applied, &[JobKind::Once])
+    }
+
+    /// Like [`Self::wait_ready`], but also waits for the run that a restart gives a scheduled job.
+    pub(super) fn wait_restarted(&self, session: &mut Session<'_>, applied: &Applied) -> Result<(), Failure> {
+        self.wait_for(session, applied, &[JobKind::Once, JobKind::Scheduled])
+    }
+
+    fn wait_for(
+        &self,
+        session: &mut Session<'_>,
+        applied: &Applied,
+        awaited: &[JobKind],
+    ) -> Result<(), Failure> {
         self.poll_until(session, &applied.namespace, &applied.name, |app, replicas| match app {
-            Some(app) if app.phase != AppPhase::Deleting => readiness(app, replicas, applied.generation),
+            Some(app) if app.phase != AppPhase::Deleting => {
+                readiness(app, replicas, applied.generation, awaited)
+            }
             _ => State::Stuck("was deleted meanwhile".to_owned()),
         })?;
         Ok(writeln!(session.stdout, "app/{} ready", applied.name)?)
@@ -127,8 +144,8 @@ impl<'a> Waiter<'a> {
 }
 
 /// Decides whether the application is ready in `generation`, the version number of its specification, or in a
-/// later one.
-fn readiness(app: &AppView, replicas: &[ReplicaView], generation: u64) -> State {
+/// later one. Jobs of the `awaited` kinds must have finished.
+fn readiness(app: &AppView, replicas: &[ReplicaView], generation: u64, awaited: &[JobKind]) -> State {
     let is_changing =
         app.conditions.iter().any(|c| c.kind == "Progressing" && c.status == ConditionStatus::True);
     let is_current = app.observed_generation >= generation;
@@ -147,14 +164,21 @@ fn readiness(app: &AppView, replicas: &[ReplicaView], generation: u64) -> State 
     if let Some(failed) =
         unready().find(|replica| replica.phase == ReplicaPhase::Failed).filter(|_| is_current)
     {
-        return State::Stuck(format!("does not get ready: {}", describe(failed)));
+        let outcome =
+            if app.job_kind(&failed.service).is_some() { "has failed" } else { "does not get ready" };
+        return State::Stuck(format!("{outcome}: {}", describe(failed)));
     }
     // An unready copy is tolerated only if it has a fencing token but no mandate: it is a surplus copy on an
     // unresponsive node.
     let are_wanted_copies_ready =
         unready().all(|replica| replica.mandate.is_none() && replica.token.is_some());
     if is_current && !is_changing && are_wanted_copies_ready {
-        return State::Done;
+        let is_awaited =
+            |replica: &ReplicaView| app.job_kind(&replica.service).is_some_and(|it| awaited.contains(&it));
+        let running = replicas.iter().find(|replica| replica.ready && is_awaited(replica));
+        return running.map_or(State::Done, |job| {
+            State::Pending(format!("waits for the end of {}-{}", job.service, job.index))
+        });
     }
     // Report the most informative replica: preferably one that is not stopping, then one that has a message.
     let first =
@@ -163,4 +187,27 @@ fn readiness(app: &AppView, replicas: &[ReplicaView], generation: u64) -> State 
     let why = rollout.map(|rollout| rollout.message.clone()).or_else(|| first.map(describe));
     let why = why.unwrap_or_else(|| "copies are being replaced".to_owned());
     State::Pending(format!("has {} of {} replicas ready; {why}", app.replicas_ready, app.replicas_wanted))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::fleet;
+
+    /// Returns the state of an application whose only replica is a job of `kind` in `phase`.
+    fn state_of_job(kind: JobKind, phase: ReplicaPhase) -> State {
+        let mut app = fleet::app();
+        app.services[0].job = Some(kind);
+        let ready = phase == ReplicaPhase::Running;
+        let replica = ReplicaView { phase, ready, mandate: Some(1), ..fleet::replicas().remove(0) };
+        readiness(&app, &[replica], app.generation, &[JobKind::Once])
+    }
+
+    #[test]
+    fn wait_for_a_job_without_a_schedule_ends_with_its_result() {
+        assert!(matches!(state_of_job(JobKind::Once, ReplicaPhase::Running), State::Pending(_)));
+        assert!(matches!(state_of_job(JobKind::Once, ReplicaPhase::Finished), State::Done));
+        assert!(matches!(state_of_job(JobKind::Once, ReplicaPhase::Failed), State::Stuck(_)));
+        assert!(matches!(state_of_job(JobKind::Scheduled, ReplicaPhase::Running), State::Done));
+    }
 }

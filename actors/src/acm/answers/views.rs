@@ -11,8 +11,8 @@ use codeco_fabric::peers::SharedState;
 use codeco_membership::Liveness;
 use codeco_placement::home::{App, Home, HomeReplica, Progress};
 use codeco_protocol::api::{
-    AppPhase, AppView, ChannelView, Condition, ConditionStatus, EnergyView, ReplicaPhase, ReplicaView,
-    ServiceView, UsedEnergy, rfc3339,
+    AppPhase, AppView, ChannelView, Condition, ConditionStatus, EnergyView, JobKind, ReplicaPhase,
+    ReplicaView, ServiceView, UsedEnergy, rfc3339,
 };
 use codeco_protocol::carbon::Consumption;
 use codeco_protocol::gossip::{APPS_METERED_MAX, EnergySource, ReplicaFact, SERVICES_ACCOUNTED_MAX};
@@ -172,6 +172,9 @@ pub(super) fn replica_views(snapshot: &AppSnapshot, copies: &Copies) -> Vec<Repl
             .or_else(|| replica_copies.first());
         let mut row = main_row(snapshot, service, *index, replica, main);
         mark_finished(&snapshot.app, replica, main.is_some(), &mut row);
+        if main.is_none() {
+            mark_failed_without_copy(&snapshot.app, replica, &mut row);
+        }
         let progress = snapshot.changes.iter().find(|(name, _)| name == service);
         let rollout_wait = progress.and_then(|(_, progress)| progress.waits.get(index));
         if let Some(reason) = rollout_wait {
@@ -234,6 +237,16 @@ fn mark_finished(app: &App, replica: &HomeReplica, has_copy: bool, row: &mut Rep
             || "it has finished its work".to_owned(),
             |next_run| format!("its next run is at {}{delay}", rfc3339(next_run)),
         );
+    }
+}
+
+/// Marks the row of a failed job whose copy is gone, as after a drain of its node.
+fn mark_failed_without_copy(app: &App, replica: &HomeReplica, row: &mut ReplicaView) {
+    let service = app.spec.services.iter().find(|service| service.name == row.service);
+    let held = replica.mandate.as_ref().filter(|held| !held.recalling);
+    if service.zip(held).is_some_and(|(service, held)| service.has_failed(held)) {
+        row.node = None;
+        row.message = "it has failed, and runs again only after a change or `codeco restart`".to_owned();
     }
 }
 
@@ -438,6 +451,7 @@ pub(super) fn app_view(snapshot: &AppSnapshot, rows: &[ReplicaView], copies: &Co
                 replicas_ready: ready_count(&service.name).min(app.count_wanted(service)),
                 resources: service.spec.resources.clone(),
                 partition_policy: service.spec.partition.into(),
+                job: JobKind::of(&service.spec),
             })
             .collect(),
         channels: app

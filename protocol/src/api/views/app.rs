@@ -11,6 +11,7 @@ use crate::gossip::EnergySource;
 use crate::ids::{AppName, AppUid, ClusterName, DecisionId, Namespace, NodeName, ServiceName};
 use crate::resources::Resources;
 use crate::units::{BitsPerSecond, MicroJoules, Micros, WallTime};
+use crate::workload::WorkloadSpec;
 
 /// Phase of an application.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
@@ -110,6 +111,14 @@ pub struct AppView {
     pub rollouts: Vec<RolloutView>,
 }
 
+impl AppView {
+    /// Returns the kind of job that a service is, if it is one.
+    #[must_use]
+    pub fn job_kind(&self, service: &ServiceName) -> Option<JobKind> {
+        self.services.iter().find(|it| it.name == *service)?.job
+    }
+}
+
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
 fn is_zero(count: &u32) -> bool {
     *count == 0
@@ -191,6 +200,26 @@ pub struct ServiceView {
     pub resources: Resources,
     /// Behaviour of a copy while its node is cut off.
     pub partition_policy: Partition,
+    /// The kind of job; absent for a service that is not meant to end.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub job: Option<JobKind>,
+}
+
+/// The times at which a job runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum JobKind {
+    /// Once for each change or restart.
+    Once,
+    /// At the times of its schedule.
+    Scheduled,
+}
+
+impl JobKind {
+    /// Returns the kind of a workload, if it is a job.
+    #[must_use]
+    pub fn of(spec: &WorkloadSpec) -> Option<Self> {
+        spec.is_job().then(|| if spec.schedule().is_some() { Self::Scheduled } else { Self::Once })
+    }
 }
 
 /// A channel of an application.

@@ -18,8 +18,8 @@ mod shadow;
 mod traffic;
 
 pub use app::{
-    AppPhase, AppView, ChannelView, Condition, ConditionStatus, EnergyView, IntentView, ReplicaPhase,
-    ReplicaView, ServiceView, UsedEnergy,
+    AppPhase, AppView, ChannelView, Condition, ConditionStatus, EnergyView, IntentView, JobKind,
+    ReplicaPhase, ReplicaView, ServiceView, UsedEnergy,
 };
 pub use certs::{CaView, CertState, CertView, RevokedView};
 pub use decision::{
