@@ -59,6 +59,8 @@ pub enum RolloutWait {
     Proof,
     /// It is picked, and its lead may have a specification that a rollback has withdrawn.
     Confirmation,
+    /// It is a job whose run is left to end by itself.
+    Run,
 }
 
 impl fmt::Display for RolloutWait {
@@ -80,6 +82,7 @@ impl fmt::Display for RolloutWait {
             Self::Room => "for a place that can take its successor",
             Self::Proof => "until the new version serves somewhere, because its selectors exclude this place",
             Self::Confirmation => "until its cluster confirms the rollback",
+            Self::Run => "until its run has ended; `codeco restart` stops the run",
         })
     }
 }

@@ -271,6 +271,8 @@ impl Planner<'_> {
         let is_old = home.is_leaving(held) || app.running_generation(service, held) < Some(pick.generation);
         if !is_old || !home.is_serving(held) {
             None
+        } else if service.lets_run_end(held) {
+            Some(RolloutWait::Run)
         } else if home.must_migrate(held) {
             Some(RolloutWait::Room)
         } else if app.unconfirmed_rollback(service, held).is_some() {

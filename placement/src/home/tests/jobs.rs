@@ -73,6 +73,7 @@ fn drain_of_a_cluster_recalls_a_job_after_its_run_and_passes_its_progress_on() {
         if !recalls(&fixture.go_on(asked)).is_empty() {
             return false;
         }
+        assert_eq!(fixture.home.progress(AppUid(1), &replica(0).service).waits[&0], RolloutWait::Run);
         let asked = fixture.report_accepted_as(EAST, 0, 1, RunPhase::Finished);
         assert!(recalls(&fixture.go_on(asked)).contains(&0));
         let progress = RunProgress { generation: 1, owed_ms: Some(7), ..RunProgress::default() };
