@@ -376,9 +376,9 @@ impl Lead {
             // Record both epochs: a late copy carries the original one in its token, and a late offer carries
             // the new home's.
             self.record(LeadRecord::HandedBack { replica: replica.clone(), epoch, mandate }, out);
-            if let Some(entry) = self.handed_back.get_mut(&(replica.clone(), home)) {
-                entry.run_progress = run_progress;
-            }
+        }
+        if let Some(entry) = self.handed_back.get_mut(&(replica.clone(), home)) {
+            entry.run_progress = run_progress;
         }
         let replica = replica.clone();
         let why = declined.as_ref().map_or_else(|| "recalled by its home".into(), Refusal::to_string);

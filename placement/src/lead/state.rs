@@ -205,7 +205,7 @@ pub(super) struct HandedBack {
     pub(super) term: Term,
     /// The checkpoint that goes back with it, for a copy in another cluster.
     pub(super) checkpoint: Option<StoredCheckpoint>,
-    /// The progress of a job's runs, which goes back with it. No snapshot has it.
+    /// The progress of a job's runs, which goes back with it. It is not journalled.
     pub(super) run_progress: Option<RunProgress>,
 }
 
