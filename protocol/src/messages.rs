@@ -6,7 +6,9 @@
 mod extended;
 mod filter_reasons;
 mod refusals;
+mod rollback;
 mod routing;
+mod waits;
 
 use bincode::{Decode, Encode};
 
@@ -26,7 +28,9 @@ use crate::workload::{ChannelSpec, WorkloadSpec};
 pub use extended::Extended;
 pub use filter_reasons::{FilterReason, Shortage, watts};
 pub use refusals::{Refusal, Rejection};
+pub use rollback::Rollback;
 pub use routing::Addressee;
+pub use waits::WaitsFor;
 
 /// Maximum number of messages in one batch.
 pub const BATCH_MAX: usize = 512;

@@ -104,6 +104,7 @@ impl Home {
             }
             let epoch = self.first_epoch(wall);
             self.record(HomeRecord::Applied { app: uid, epoch, generation: 1, spec, created: wall }, out);
+            self.mark_if_undated(uid, out);
             if let Some(app) = self.apps.get_mut(&uid) {
                 app.new_until = now + super::name_conflicts::NEW_FOR;
             }
@@ -127,7 +128,7 @@ impl Home {
             .saturating_add(1);
         assign_generations(&app, &mut spec, generation);
         for service in spec.services.iter_mut().filter(|service| renew.contains(&service.name)) {
-            service.spec.generation = generation;
+            service.restart(generation, wall);
         }
         if spec == app.spec {
             return Ok(AppliedSpec { uid, generation: app.generation, created: false, changed: false });
@@ -136,6 +137,7 @@ impl Home {
         let record =
             HomeRecord::Applied { app: uid, epoch: app.epoch, generation, spec, created: app.created };
         self.record(record, out);
+        self.owe_restarts(uid, renew);
         self.after_apply(now, uid, generation, out);
         Ok(AppliedSpec { uid, generation, created: false, changed: true })
     }
@@ -196,12 +198,13 @@ impl Home {
     pub(super) fn is_unwanted(
         &self,
         app: &App,
-        (service, index): &(ServiceName, u32),
+        key @ (service, index): &(ServiceName, u32),
         replica: &HomeReplica,
         held: &HomeMandate,
     ) -> bool {
-        !app.wants(service, *index)
+        (!app.wants(service, *index) && !self.lets_run_end_in_place(app, key, held))
             || replica.pin.as_ref().is_some_and(|pin| pin.excludes(held))
+            || self.is_move_abandoned(app, key, held)
             // A finished job can leave a drained cluster without finding another one.
             || (self.drained.contains(&held.cluster) && app.has_finished(service, *index))
     }
@@ -303,6 +306,7 @@ pub(super) fn assign_generations(app: &App, spec: &mut AppSpec, generation: u64)
         if let Some(before) = before {
             // Assume the old generation for now, so that the comparison below ignores that field.
             service.spec.generation = before.spec.generation;
+            service.inherit_run_orders(&before.spec, generation);
             let selectors = |s: &ServiceSpec| (s.node_selector.clone(), s.cluster_selector.clone());
             let has_new_selectors = |s: &ServiceSpec| {
                 app.spec
@@ -319,7 +323,10 @@ pub(super) fn assign_generations(app: &App, spec: &mut AppSpec, generation: u64)
                 || receivers(&spec.context.channels, &service.name)
                     != receivers(&app.spec.context.channels, &service.name)
                 || opens_a_port(service, &app.spec.context.channels, &spec.context.channels);
-            if service.spec != before.spec || has_new_selectors(service) || leader_moves || channels_changed {
+            // The regions of a service with `each` select its places, and only a rollout takes places away.
+            let has_new_places = service.spec.each().is_some() && service.regions != before.regions;
+            let may_move = has_new_selectors(service) || leader_moves || has_new_places;
+            if service.spec != before.spec || may_move || channels_changed {
                 service.spec.generation = generation;
             }
         }

@@ -21,8 +21,8 @@ use super::sampling::KeysByPin;
 use super::shifting::{Claims, Shift, Wait};
 use super::{App, ClusterFacts, Home, HomeNote, HomeOutput, HomeRecord, HomeReplica, ServiceSpec};
 use crate::ranking::decision::{Decision, Level, describe_intents};
+use crate::ranking::feasibility;
 use crate::ranking::score::{Ranking, ScoreWeights};
-use crate::ranking::{feasibility, score};
 
 /// Maximum retry delay for a replica that no cluster can take.
 const RETRY_MAX: Micros = Micros::from_secs(1);
@@ -292,8 +292,7 @@ impl Home {
             return;
         }
         let Some((demand, service)) = app.demand(uid, key) else { return };
-        let sites = self.sites(now, app, key, service, &demand.replica, bidding);
-        let ranking = score::rank(&sites, &demand.resources, &[], score_weights(app));
+        let ranking = self.rank_clusters(now, app, key, service, &demand.replica, bidding);
         let chosen = ranking.best().map(|best| best.name.clone());
         if chosen.is_none() && self.give_up_shift(now, uid, key) {
             return;
@@ -302,6 +301,7 @@ impl Home {
         let reasons =
             if chosen.is_none() { filter_reasons(&ranking, &demand.replica, bidding) } else { Vec::new() };
         let retry_max = self.stretched(RETRY_MAX);
+        let starts_successor_first = self.may_start_successor_first(app, key);
         let decision = self.decision(app, &demand.replica, ranking, chosen.clone());
         // A round that asked every cluster ends the roll call, unless it has a veto: a cluster was silent or
         // reported a conflict.
@@ -334,15 +334,19 @@ impl Home {
         entry.reported_waiting = None;
         entry.retry_delay = Micros(0);
         out.push(HomeOutput::Decided(Box::new(decision)));
-        if let Some(mandate) = current_mandate {
-            // Another cluster would take the replica: recall the mandate, and reassign it once it is
-            // returned.
-            entry.next_try = now;
-            self.record(HomeRecord::Recalling { replica: demand.replica, mandate }, out);
-            return;
-        }
         // Mandate ids start at 1.
         let mandate = MandateId(entry.next_mandate.max(1));
+        if let Some(old) = current_mandate {
+            entry.next_try = now;
+            let replica = demand.replica.clone();
+            if !starts_successor_first {
+                // Another cluster would take the replica: recall the mandate, and reassign it once it is
+                // returned.
+                return self.record(HomeRecord::Recalling { replica, mandate: old }, out);
+            }
+            self.record(HomeRecord::Lost { replica, mandate: old, recalled: false }, out);
+        }
+        self.before_mandate(&demand.replica, &cluster, out);
         self.record(HomeRecord::Mandated { replica: demand.replica, mandate, cluster }, out);
     }
 
@@ -372,8 +376,10 @@ impl Home {
             // Leave out a replica that is pinned to another cluster.
             let (demand, service) =
                 app.pin(key).is_none_or(|pin| pin.cluster == facts.name).then(|| app.demand(uid, key))??;
-            // A demand may cause preemption, so do not send it to a cluster that the selector excludes.
-            let is_selected = self.is_selected(app, service, facts);
+            // A demand may cause preemption, so do not send it to a cluster that the selector or the data
+            // excludes.
+            let is_selected = self.is_selected(app, service, facts)
+                && self.tied_cluster(app, key).is_none_or(|cluster| *cluster == facts.name);
             is_selected.then(|| Demand { rules: self.rules_for(app, key, service, facts), ..demand })
         };
         keys.iter().filter_map(demand).collect()

@@ -12,6 +12,7 @@ use codeco_protocol::token::{MandateId, Term};
 use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::workload::PartitionPolicy;
 
+use super::data::DataCluster;
 use super::{App, AppSpec, Home, HomeMandate, HomeNote, HomeOutput, HomeRecord, HomeReplica, Scope};
 use crate::rules::contact::HomeContact;
 
@@ -127,6 +128,7 @@ impl Home {
         if let Some(entry) = self.replica_mut(&replica) {
             entry.next_try = now;
             entry.reported_waiting = None;
+            entry.data = DataCluster::Left(cluster.clone());
             entry.waiting = Some(format!("cluster {cluster} has been silent for too long"));
         }
         out.push(HomeOutput::Note(HomeNote::ClusterLost(replica, cluster, fenced)));
@@ -270,6 +272,7 @@ impl Home {
         let is_replacement_silent = contact.is_some_and(|(contact, limit)| now >= contact.silent_at(limit));
         let original_stays = match policy {
             _ if is_replacement_silent => true,
+            _ if self.drained.contains(&original.cluster) => false,
             OnReconnect::KeepOriginal => true,
             OnReconnect::KeepNewest => false,
             // An original that was placed again during the partition (its token changed) has lost its head

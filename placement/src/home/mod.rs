@@ -19,6 +19,8 @@ mod bidding;
 mod brake;
 mod constraints;
 mod contact;
+mod data;
+mod deselection;
 mod fleet_rules;
 mod history;
 mod index;
@@ -28,15 +30,19 @@ mod invariants;
 mod jobs;
 mod keepers;
 mod mandates;
+mod marks;
+mod moving_out;
 mod name_conflicts;
 mod pacing;
 mod passes;
 mod peers;
 mod pins;
 mod plan;
+mod progress;
 mod record;
 mod rest;
 mod roll_call;
+mod rollback;
 mod rollout;
 mod sampling;
 mod shifting;
@@ -53,12 +59,14 @@ use std::ops::Bound;
 
 use codeco_protocol::checkpoint::Checkpoint;
 use codeco_protocol::coordinate::Coordinate;
+use codeco_protocol::data::LocalData;
 use codeco_protocol::demands::ClusterTraits;
 use codeco_protocol::ids::{
     AppName, AppUid, ClusterName, MemberId, Namespace, NodeName, ReplicaId, ServiceName,
 };
-use codeco_protocol::messages::{ControlMessage, DrainOutlook, Refusal, RunPhase};
+use codeco_protocol::messages::{ControlMessage, DrainOutlook, Refusal, Rollback, RunPhase, WaitsFor};
 use codeco_protocol::resources::Resources;
+use codeco_protocol::run::RunProgress;
 use codeco_protocol::token::{Epoch, MandateId, Term, Token};
 use codeco_protocol::units::{BootTime, Micros, WallTime};
 
@@ -77,12 +85,14 @@ pub use backups::{AppBackup, AppRecords, KEEPERS, ReportedCopy};
 pub use constraints::UplinkShare;
 pub use index::ChangeMark;
 pub use inquiry::INQUIRY_MAX;
-pub use name_conflicts::Claim;
+pub use marks::Mark;
+pub use name_conflicts::{Claim, ClockState};
 pub use peers::{AppsVersion, PeerChanges, PeerOverview};
 pub use pins::{Pin, ReportedNode};
 pub use plan::{PLANS_MAX, Plan, PlanAction, PlanEntry};
+pub use progress::{Progress, RolloutWait};
 pub use record::HomeRecord;
-pub use rollout::{Pick, Progress};
+pub use rollout::Pick;
 pub use take_over::TakeOverError;
 pub use waves::WaveNote;
 
@@ -236,6 +246,8 @@ pub enum HomeNote {
     Unplaceable(ReplicaId, String),
     /// A replica should leave its cluster, but no other cluster can run it for now.
     CannotMigrate(ReplicaId, String),
+    /// A replica goes to the second cluster, and whatever it wrote to these volumes stays in the first.
+    DataLeft(ReplicaId, LocalData, ClusterName, ClusterName),
     /// A cluster has been silent too long, so the replica may run elsewhere. The flag is true if the old copy
     /// has surely stopped.
     ClusterLost(ReplicaId, ClusterName, bool),
@@ -279,6 +291,8 @@ pub struct HomeMandate {
     pub phase: Option<RunPhase>,
     /// The state of a drain of the copy's node.
     pub leaving: DrainOutlook,
+    /// The lead's reason for neither starting nor replacing the copy, for users.
+    pub waits_for: Option<String>,
     /// The permission to replace the copy, while it is the copy's turn in a rollout.
     pub rolling: Option<Pick>,
     /// Longest time that the cluster may be silent under any specification it was offered; `None` means no
@@ -290,6 +304,8 @@ pub struct HomeMandate {
     pub token_before_loss: Option<Token>,
     /// Term and sequence number of the lead's latest report.
     report_order: Option<(Term, u64)>,
+    /// The latest rollback that the lead has confirmed.
+    confirmed_rollback: Option<Rollback>,
     /// The replica's reserved bandwidth on the cluster's connection to other clusters.
     pub uplink: UplinkShare,
     /// The state of moves to cleaner electricity.
@@ -311,12 +327,14 @@ impl HomeMandate {
             accepted: None,
             phase: None,
             leaving: DrainOutlook::NotDraining,
+            waits_for: None,
             rolling: None,
             silence_limit: None,
             stop_grace: Micros(0),
             token_before_loss: None,
             shift: shifting::Shift::default(),
             report_order: None,
+            confirmed_rollback: None,
             uplink: UplinkShare::default(),
             next_send: BootTime(0),
             ask_again: BootTime(0),
@@ -340,6 +358,7 @@ pub struct HomeReplica {
     pub lost: Vec<HomeMandate>,
     /// The node or cluster that the replica is pinned to, if its service runs one replica on each.
     pub pin: Option<Pin>,
+    absence: Option<pins::Absence>,
     /// The last generation under which the replica finished.
     finished: Option<u64>,
     /// The reason why the replica is not placed.
@@ -354,10 +373,13 @@ pub struct HomeReplica {
     next_try: BootTime,
     /// Current retry delay: the time from the last failed try to `next_try`.
     retry_delay: Micros,
-    // Clusters that declined the replica, each with the end of its pause and its reason.
+    data: data::DataCluster,
+    // Clusters that declined the replica since it last served, each with the end of its pause and its reason.
     declined: BTreeMap<ClusterName, (BootTime, Refusal)>,
     /// The checkpoint that a copy left for the next one, and the mandate it was returned with.
     checkpoint: Option<(MandateId, Checkpoint)>,
+    /// The progress of a job's runs, for the next lead that accepts the replica: see `jobs.rs`.
+    run_progress: Option<Box<RunProgress>>,
     /// True once the roll call has shown that no cluster holds a mandate missing from the journal.
     roll_call_done: bool,
 }
@@ -429,7 +451,10 @@ pub struct App {
     /// The application counts as newly created until this time.
     new_until: BootTime,
     /// Rollouts that are waiting for a new copy, by service.
-    stalls: BTreeMap<ServiceName, rollout::Stall>,
+    stalls: BTreeMap<ServiceName, progress::Stall>,
+    restored: BTreeMap<ServiceName, rollback::Restored>,
+    /// True if the application was created while its home did not know the time.
+    is_undated: bool,
     waves: waves::Waves,
     extensions: JournalledExtensions,
 }
@@ -477,6 +502,7 @@ pub struct Home {
     extensions: JournalledExtensions,
     nodes: pins::Nodes,
     wall: waves::WallClock,
+    clock_state: ClockState,
     /// Time of the next search for copies that should move to cleaner electricity.
     next_shift: BootTime,
     fleet_rules: Option<std::sync::Arc<codeco_protocol::api::FleetRules>>,
@@ -519,6 +545,7 @@ impl Home {
             history: history::History::default(),
             nodes: pins::Nodes::new(),
             wall: waves::WallClock::default(),
+            clock_state: ClockState::Known,
             next_shift: BootTime(0),
             fleet_rules: None,
             next_inquiry: BootTime(0),
@@ -583,6 +610,8 @@ impl Home {
         if let Some(contact) = self.contacts.get_mut(cluster) {
             contact.on_message(now);
         }
+        let (message, fields) = message.into_parts();
+        self.note_returned_run(cluster, &message, &fields, out);
         // Each message counts only if its sender is the lead of the term that it names.
         match message {
             M::Bid { request, term, lines, .. } if term.owner == from => {
@@ -596,7 +625,18 @@ impl Home {
                     out,
                 );
                 let accepted = (generation, node, token);
-                let report = AcceptedReport { accepted, run, leaving, order: (term, number), uplink };
+                // A confirmation that cannot be read is none, so the home keeps asking for it.
+                let rollback = fields.get().unwrap_or_default();
+                let waits_for = WaitsFor::reason_in(&fields);
+                let report = AcceptedReport {
+                    accepted,
+                    run,
+                    leaving,
+                    order: (term, number),
+                    uplink,
+                    rollback,
+                    waits_for,
+                };
                 self.handle_accepted(now, cluster, mandate, &replica, report, out);
             }
             M::Declined { term, mandate, replica, reason, .. } if term.owner == from => {

@@ -12,6 +12,7 @@ use codeco_protocol::token::Token;
 use codeco_protocol::units::BootTime;
 use codeco_protocol::workload::PartitionPolicy;
 
+use super::jobs::PlacedRun;
 use super::ports::Ports;
 use super::{Lead, LeadNote, LeadOutput, LeadRecord, MANDATES_MAX};
 use crate::rules::attempt::{Placement, Stage};
@@ -85,6 +86,8 @@ impl Lead {
         {
             mandate.placed.generation = copy.spec.generation;
             mandate.placed.fenced = copy.spec.partition == PartitionPolicy::Fence;
+            mandate.placed.lost_after = copy.spec.lost_after;
+            mandate.placed.job = PlacedRun::of(&copy.spec);
             mandate.placed.resources = copy.spec.resources.clone();
             mandate.placed.ports = Ports::of(&copy.spec);
             self.reserve_for_adopted(&replica, out);
@@ -93,6 +96,7 @@ impl Lead {
             // The home's permissions to replace and to preempt applied to another copy, not to this one.
             (mandate.change.replace, mandate.change.preempt_until) = (ReplacePolicy::Keep, None);
             mandate.search.idle_since = None;
+            mandate.end_wait_for_data();
             mandate.holds.clone_wait_until = BootTime(0);
             mandate.holds.on_missing_node = false;
             mandate.search.last = Some(Placement { token, node, incarnation });

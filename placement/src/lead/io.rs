@@ -5,7 +5,7 @@ use codeco_protocol::messages::ControlMessage;
 use codeco_protocol::token::{Epoch, Term, Token};
 use codeco_protocol::units::{BitsPerSecond, BootTime, Micros, WallTime};
 
-use super::{LeadRecord, MOVES_PER_SECOND};
+use super::{DataOnNode, LeadRecord, MOVES_PER_SECOND};
 use crate::ranking::advice::Advice;
 use crate::ranking::decision::Decision;
 use crate::rules::brake::Missing;
@@ -57,6 +57,11 @@ impl LeadConfig {
             plan_within: Micros(0),
             restart_grace: Micros(0),
         }
+    }
+
+    /// Derives the time of boot from the wall clock (milliseconds) and `now` (microseconds).
+    pub(crate) fn set_clock(&mut self, now: BootTime, wall: WallTime) {
+        self.booted = WallTime(wall.0.saturating_sub(now.0 / 1_000));
     }
 }
 
@@ -153,6 +158,12 @@ pub enum LeadNote {
     AwaitsHome(ReplicaId),
     /// A replica that has become `fence` waits for a lost node, which may run it without a lease.
     AwaitsNode(ReplicaId, NodeName),
+    /// A replica waits, because no node that reaches its data can run it.
+    AwaitsData(ReplicaId, DataOnNode),
+    /// A replica leaves its data behind: for the named node, or else for another cluster.
+    DataLeft(ReplicaId, DataOnNode, Option<NodeName>),
+    /// A schedule has reached the given time, and waits because the lead's clock is behind that.
+    SchedulePaused(ReplicaId, WallTime),
     /// The home answers again, so the replica may run.
     HomeBack(ReplicaId),
     /// Most nodes went missing at once. Their replicas wait for them and are not moved.

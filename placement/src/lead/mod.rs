@@ -15,6 +15,7 @@ mod clones;
 mod cold_start;
 mod constraints;
 mod contact;
+mod data;
 mod fleet_rules;
 mod forget;
 mod free_by_node;
@@ -37,19 +38,22 @@ mod record;
 mod replace;
 mod rest;
 mod retries;
+mod rollback;
+mod run_progress;
 mod score_scale;
 mod state;
 mod survey;
 mod transfer;
 mod unmet;
 mod unplaceable;
+mod waits;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use codeco_protocol::ids::{MemberId, NodeId, NodeName, ReplicaId};
 use codeco_protocol::messages::ControlMessage;
 use codeco_protocol::token::{Term, Token};
-use codeco_protocol::units::{BootTime, Micros, WallTime};
+use codeco_protocol::units::{BootTime, Micros};
 
 use crate::extensions::JournalledExtensions;
 use crate::presence::Presence;
@@ -66,6 +70,7 @@ pub use cold_start::remind_pause_max;
 pub(crate) use constraints::cost_of;
 pub use constraints::power_of;
 pub(crate) use constraints::{has_labels, is_eligible_for_demand};
+pub use data::DataOnNode;
 pub use forget::ForgetError;
 pub use io::{LeadConfig, LeadInput, LeadNote, LeadOutput};
 pub use preempt::Preemption;
@@ -102,6 +107,7 @@ pub struct Lead {
     /// Mandates that were handed back, kept to recognise late offers and late copies. The key includes the
     /// home, so that another member cannot affect its entries.
     handed_back: BTreeMap<(ReplicaId, MemberId), HandedBack>,
+    returned_with_data: data::ReturnedWithData,
     /// Owed copies: those left on lost nodes or being replaced. Each must still be stopped or adopted again.
     owed: BTreeMap<NodeId, BTreeMap<ReplicaId, Token>>,
     /// The last term in which each node was waited out. A new lead does not know the copies of a node that is
@@ -168,6 +174,7 @@ impl Lead {
             members: BTreeMap::new(),
             mandates: mandates::Mandates::default(),
             handed_back: BTreeMap::new(),
+            returned_with_data: BTreeMap::new(),
             owed: BTreeMap::new(),
             waited_out: BTreeMap::new(),
             brake: Brake::default(),
@@ -254,8 +261,7 @@ impl Lead {
                     self.needs_reconcile |= !out[first_output..].iter().all(is_plain_grant);
                 }
             }
-            // Derive the time of boot from the wall clock (milliseconds) and `now` (microseconds).
-            LeadInput::Clock(wall) => self.config.booted = WallTime(wall.0.saturating_sub(now.0 / 1_000)),
+            LeadInput::Clock(wall) => self.set_clock(now, wall),
             LeadInput::Tick => {}
         }
     }
@@ -327,6 +333,7 @@ impl Lead {
         out: &mut Vec<LeadOutput>,
     ) {
         use ControlMessage as M;
+        let (message, fields) = message.into_parts();
         match message {
             M::LeaseRequest { nonce, term_seen, incarnation, facts, held, order } => {
                 let request = members::LeaseRequest { nonce, term_seen, incarnation, facts, held, order };
@@ -375,6 +382,8 @@ impl Lead {
                     context,
                     rules,
                     permission,
+                    // An offer stays correct without the field, so one that cannot be read counts as absent.
+                    rollback: fields.get().unwrap_or_default(),
                 };
                 self.handle_offer(now, from, term, offer, out);
             }
@@ -396,7 +405,8 @@ impl Lead {
     /// Runs timers and does all pending work.
     fn reconcile(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
         self.reconciled_at = now;
-        self.update_jobs(now, out);
+        self.track_data(out);
+        self.note_ended_runs(now, out);
         self.fence_unreported(now, out);
         self.send_contact_requests(now, out);
         self.detect_lost_nodes(now, out);
@@ -408,6 +418,7 @@ impl Lead {
         self.prune_history(out);
         self.record_lease(now, out);
         if self.ready {
+            self.advance_schedules(now, out);
             self.settle_unleased(out);
             self.remind_homes(now, out);
             self.track_draining_nodes(now);
@@ -503,7 +514,7 @@ impl Lead {
             let due = match mandate.stage {
                 // No timer is needed for replicas that cannot be placed now. In order: a finished job; a lead
                 // that is not ready; the brake; a silent home; an earlier copy that may run without a lease.
-                Stage::Idle if mandate.holds.finished.is_some() => continue,
+                Stage::Idle if mandate.has_ended() => continue,
                 Stage::Idle
                     if !self.ready
                         || !self.may_move(mandate)

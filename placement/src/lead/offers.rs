@@ -5,7 +5,7 @@ use codeco_protocol::demands::PlaceRules;
 use codeco_protocol::ids::{MemberId, NodeId, ReplicaId};
 use codeco_protocol::messages::{
     AppContext, BidLine, ControlMessage, Demand, DrainOutlook, FILTER_REASONS_MAX, FilterReason, Refusal,
-    ReplacePolicy, RunPhase,
+    ReplacePolicy, Rollback, RunPhase,
 };
 use codeco_protocol::token::{Epoch, MandateId, Term, Token};
 use codeco_protocol::units::BootTime;
@@ -14,6 +14,7 @@ use codeco_protocol::workload::{PartitionPolicy, WorkloadSpec};
 use super::constraints::{NodeRequest, cost_of, power_of};
 use super::placing::weighing;
 use super::replace::HomeReport;
+use super::run_progress::continue_offered_run;
 use super::state::{HomeExchange, PlacementHolds, Replacement};
 use super::{Cause, Lead, LeadNote, LeadOutput, LeadRecord, MANDATES_MAX};
 use crate::ranking::joint_placement::place_jointly;
@@ -37,6 +38,7 @@ pub(super) struct Offer {
     pub(super) rules: PlaceRules,
     /// The home's permission to replace the current copy, and the token of the copy it applies to.
     pub(super) permission: (ReplacePolicy, Option<Token>),
+    pub(super) rollback: Option<Rollback>,
 }
 
 impl Offer {
@@ -94,7 +96,10 @@ impl Lead {
         // `held` is the home's epoch and the id of the mandate that this cluster holds for the replica.
         match self.mandates.get(replica).map(|held| (held.home, held.mandate)) {
             None => self.accept_mandate(now, from, offer, out),
-            Some(held) if held == (*epoch, *mandate) => self.handle_repeated_offer(now, offer, out),
+            Some(held) if held == (*epoch, *mandate) => {
+                let offer = self.follow_rollback(offer, out);
+                self.handle_repeated_offer(now, offer, out);
+            }
             // A home gives a cluster a new mandate only after the last one was handed back, so this cluster's
             // disks must have been rolled back.
             Some(held) if held.0 == *epoch && held.1 < *mandate => {
@@ -110,7 +115,7 @@ impl Lead {
         }
     }
 
-    fn accept_mandate(&mut self, now: BootTime, from: MemberId, offer: Offer, out: &mut Vec<LeadOutput>) {
+    fn accept_mandate(&mut self, now: BootTime, from: MemberId, mut offer: Offer, out: &mut Vec<LeadOutput>) {
         if self.mandates.len() >= MANDATES_MAX {
             let Offer { epoch, mandate, replica, .. } = offer;
             let reason = Refusal::Other(format!("the cluster already has {MANDATES_MAX} mandates"));
@@ -123,9 +128,10 @@ impl Lead {
         let refusal = self.rule_against_offer(&offer).map(Refusal::Other).or_else(|| {
             self.name_taken(&replica, &offer.context, offer.spec.partition == PartitionPolicy::Fence)
         });
+        continue_offered_run(&mut offer.spec, self.wall(now));
         self.record(offer.into_record(), out);
         self.inherit_checkpoint(&replica, out);
-        self.wait_for_first_run(now, &replica, out);
+        self.wait_for_first_run(&replica, out);
         if refusal.is_some() {
             self.hand_back(&replica, refusal, out);
         } else if let Some(accepted) = self.mandates.get_mut(&replica) {
@@ -157,8 +163,9 @@ impl Lead {
         // finished.
         let replaces_lost_copy = mandate.search.cause.keeps_its_version()
             && !mandate.search.unplaceable_reported
-            && mandate.holds.finished.is_none();
-        let must_keep_version = (has_copy || replaces_lost_copy) && replace == ReplacePolicy::Keep;
+            && !mandate.has_ended();
+        let must_keep_version = mandate.is_committing_a_run()
+            || ((has_copy || replaces_lost_copy) && replace == ReplacePolicy::Keep);
         let takes_new_spec = offer.spec.generation > mandate.spec.generation && !must_keep_version;
         // Drop a reservation for the older specification first, or it would count against the uplink
         // bandwidth requested now.
@@ -170,9 +177,10 @@ impl Lead {
         mandate.reporting.newest_generation = mandate.reporting.newest_generation.max(offer.spec.generation);
         mandate.reporting.offered_at = now;
         // The mandate keeps the epoch of its tokens, even if its home has changed.
-        let offer = Offer { epoch: mandate.epoch, ..offer };
+        let mut offer = Offer { epoch: mandate.epoch, ..offer };
         if takes_new_spec {
             let saved = mandate.clone();
+            saved.continue_run_in(&mut offer.spec, self.wall(now));
             self.on_policy_change(&replica, &offer.spec, out);
             self.record(offer.into_record(), out);
             if let Some(changed) = self.mandates.get_mut(&replica) {
@@ -185,7 +193,7 @@ impl Lead {
                 (changed.search.cause, changed.search.next_try) = (Cause::Outdated, now);
                 changed.search.refused.clear();
             }
-            self.wait_for_first_run(now, &replica, out);
+            self.wait_for_first_run(&replica, out);
             self.close_if_unwanted(now, &replica, out);
             return;
         }
@@ -205,9 +213,10 @@ impl Lead {
         if m.recalled {
             return;
         }
-        let report = match (m.stage, m.finished_job_report().or_else(|| m.reporting.last_report.clone())) {
+        let without_copy = m.finished_job_report().or_else(|| m.awaited_data_report());
+        let report = match (m.stage, without_copy.or_else(|| m.reporting.last_report.clone())) {
             // A finished job stays reported as finished, even without a copy.
-            (Stage::Idle | Stage::Closing(_), Some(last_report)) if m.holds.finished.is_some() => last_report,
+            (Stage::Idle | Stage::Closing(_), Some(last_report)) if m.has_ended() => last_report,
             (Stage::Held(p), _) => HomeReport {
                 token: p.token,
                 node: self.name_of(p.node),
@@ -236,6 +245,7 @@ impl Lead {
             number: self.report_sequence,
             uplink: m.rules.uplink,
         };
+        let message = message.with_fields(self.with_wait(replica, m.rollback_confirmation()));
         self.report_sequence += 1;
         self.send(home, message, out);
         if let Some(m) = self.mandates.get_mut(replica) {
@@ -360,11 +370,15 @@ impl Lead {
         let Some(m) = self.mandates.get(replica) else { return };
         debug_assert!(!m.stage.may_run(), "a mandate goes back only when no copy may run");
         let (original_epoch, epoch, mandate, home) = (m.epoch, m.home, m.mandate, m.home.owner);
+        let run_progress = m.run_progress();
         self.record(LeadRecord::HandedBack { replica: replica.clone(), epoch: original_epoch, mandate }, out);
         if original_epoch != epoch {
             // Record both epochs: a late copy carries the original one in its token, and a late offer carries
             // the new home's.
             self.record(LeadRecord::HandedBack { replica: replica.clone(), epoch, mandate }, out);
+        }
+        if let Some(entry) = self.handed_back.get_mut(&(replica.clone(), home)) {
+            entry.run_progress = run_progress;
         }
         let replica = replica.clone();
         let why = declined.as_ref().map_or_else(|| "recalled by its home".into(), Refusal::to_string);
@@ -458,8 +472,11 @@ impl Lead {
         scale: &ScoreScale,
     ) -> (Option<NodeId>, BidLine, bool) {
         let sites = self.sites(now, request);
-        let ranking =
+        let mut ranking =
             score::rank_nodes(&sites, request.resources, request.selector, weighing(request.context), scale);
+        if let Some(m) = self.mandates.get(request.replica) {
+            m.prefer_data_node(&mut ranking);
+        }
         let best = ranking.best();
         let facts = best.and_then(|best| self.members.get(&best.id)?.facts.as_ref());
         let mut line = BidLine {

@@ -9,7 +9,7 @@
 use std::collections::BTreeSet;
 
 use codeco_protocol::ids::{NodeId, NodeName, ReplicaId};
-use codeco_protocol::messages::{self, ControlMessage, DrainOutlook, ReplacePolicy, RunPhase};
+use codeco_protocol::messages::{self, ControlMessage, DrainOutlook, FilterReason, ReplacePolicy, RunPhase};
 use codeco_protocol::resources::Resources;
 use codeco_protocol::token::Token;
 use codeco_protocol::units::{BootTime, Micros};
@@ -19,6 +19,7 @@ use super::constraints::NodeRequest;
 use super::placing::RETRY;
 use super::ports::Ports;
 use super::transfer::MOVE_TIMEOUT;
+use super::waits::WaitReason;
 use super::{Cause, Lead, LeadNote, LeadOutput, LeadRecord, Mandate, Member};
 use crate::ranking::score;
 use crate::rules::attempt::{Placement, Stage};
@@ -65,10 +66,10 @@ pub(super) struct HomeReport {
 }
 
 /// The next step in replacing a copy.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 enum ReplaceStep {
     /// Do nothing for now.
-    Wait,
+    Wait(WaitReason),
     /// Stop the copy, and place the next one after it has ended.
     StopFirst,
     /// Leave it running, and place another one.
@@ -107,7 +108,9 @@ impl Lead {
     }
 
     fn replace(&mut self, now: BootTime, replica: &ReplicaId, out: &mut Vec<LeadOutput>) {
-        let step = self.next_replace_step(now, replica);
+        let Some(m) = self.mandates.get(replica) else { return };
+        let Some(p) = m.stage.placement() else { return };
+        let step = self.next_replace_step(now, replica, m, p);
         let Some(m) = self.mandates.get_mut(replica) else { return };
         let outdated = m.is_outdated();
         let cause = match m.change.preempt_until {
@@ -115,8 +118,10 @@ impl Lead {
             Some(_) => Cause::Preempted,
             None => Cause::Drained,
         };
+        m.change.waits_for = None;
         match step {
-            ReplaceStep::Wait => {
+            ReplaceStep::Wait(reason) => {
+                m.change.waits_for = Some(reason);
                 m.search.refused.clear();
                 m.search.next_try = now + RETRY;
             }
@@ -165,11 +170,18 @@ impl Lead {
     }
 
     /// Decides how to go on with a copy that is outdated or must leave its node.
-    fn next_replace_step(&self, now: BootTime, replica: &ReplicaId) -> ReplaceStep {
-        let Some(m) = self.mandates.get(replica) else { return ReplaceStep::Wait };
-        let Some(p) = m.stage.placement() else { return ReplaceStep::Wait };
-        if m.holds.finished.is_some() || (m.spec.is_job() && m.placed.run == RunPhase::Finished) {
-            // Stopping a finished job loses nothing, and no other copy may run beside it.
+    fn next_replace_step(
+        &self,
+        now: BootTime,
+        replica: &ReplicaId,
+        m: &Mandate,
+        p: Placement,
+    ) -> ReplaceStep {
+        if m.lets_run_end(now) {
+            return ReplaceStep::Wait(WaitReason::RunIsUnderWay);
+        }
+        if m.has_ended() || m.is_run_cancelled() || (m.spec.is_job() && m.placed.run == RunPhase::Finished) {
+            // Stopping a finished or restarted job loses nothing, and no other copy may run beside it.
             return ReplaceStep::StopFirst;
         }
         if m.placed.run == RunPhase::Leaving {
@@ -178,29 +190,40 @@ impl Lead {
             let may_overlap =
                 m.may_overlap() && m.change.outgoing.is_none() && matches!(m.stage, Stage::Held(_));
             let can_overlap = may_overlap && self.fits_elsewhere(now, replica, p.node, true);
-            return if can_overlap { ReplaceStep::Overlap(p) } else { ReplaceStep::Wait };
+            return if can_overlap {
+                ReplaceStep::Overlap(p)
+            } else {
+                ReplaceStep::Wait(WaitReason::CopyIsEnding)
+            };
         }
         let is_serving = is_available(m.placed.run);
         let outdated = m.is_outdated();
         if is_serving && matches!(m.stage, Stage::Committing(_)) {
             // The copy was ready at its last report, and a repeated Commit is checking that it still exists.
-            return ReplaceStep::Wait;
+            return ReplaceStep::Wait(WaitReason::CopyIsRechecked);
         }
         if is_serving && m.holds.unleased && !self.nodes_with_possible_copy(replica).is_empty() {
-            // The next copy would have to wait for the nodes that may run a copy without a lease.
-            return ReplaceStep::Wait;
+            return ReplaceStep::Wait(WaitReason::UnleasedCopyMayRun);
         }
         if m.change.outgoing.is_some() {
             // The copy in `stage` is itself a replacement. Until it is ready the outgoing copy serves, so
             // this one may be stopped. Once it is ready, the outgoing copy stops first.
-            return if is_serving || !outdated { ReplaceStep::Wait } else { ReplaceStep::StopFirst };
+            return if is_serving || !outdated {
+                ReplaceStep::Wait(WaitReason::PredecessorRuns)
+            } else {
+                ReplaceStep::StopFirst
+            };
         }
         if outdated && !is_serving {
             // An agent that has just restarted does not know yet whether its copies are ready, so do not
             // assume that they are not.
             let may_still_serve =
                 now < m.placed.ready_grace_until && m.change.replace != ReplacePolicy::StopFirst;
-            return if may_still_serve { ReplaceStep::Wait } else { ReplaceStep::StopFirst };
+            return if may_still_serve {
+                ReplaceStep::Wait(WaitReason::ReadinessUnknown)
+            } else {
+                ReplaceStep::StopFirst
+            };
         }
         // The last argument is `overlaps`: `false` assumes that this copy has stopped first.
         let fits_elsewhere = self.fits_elsewhere(now, replica, p.node, false);
@@ -209,24 +232,39 @@ impl Lead {
         if can_overlap && self.fits_elsewhere(now, replica, p.node, true) {
             let is_move = !outdated;
             return if is_move && self.moves_in_progress(now, replica) >= MOVES_PER_SERVICE_MAX {
-                ReplaceStep::Wait
+                ReplaceStep::Wait(WaitReason::OtherCopyMoves)
             } else {
                 ReplaceStep::Overlap(p)
             };
         }
-        // A serving copy stops only if there will be room for its successor, or if it is preempted.
+        // A serving copy stops only if there will be room for its successor, if it is preempted, or if its only
+        // node is drained.
         let fits_in_place = outdated && self.fits_in_its_place(now, replica, p);
         let may_stop = fits_in_place
+            || self.stops_for_drain(replica)
             || if m.change.preempt_until.is_some() {
                 self.all_victims_may_stop(now, p.node)
             } else {
                 fits_elsewhere
             };
-        if m.change.replace == ReplacePolicy::StopFirst && may_stop {
-            ReplaceStep::StopFirst
-        } else {
-            ReplaceStep::Wait
-        }
+        let is_allowed = m.change.replace == ReplacePolicy::StopFirst;
+        let reason = match (may_stop, m.change.preempt_until) {
+            (true, _) if is_allowed => return ReplaceStep::StopFirst,
+            (false, Some(_)) if is_allowed => WaitReason::OtherVictimsStay,
+            (true, _) | (false, Some(_)) => WaitReason::StopNotAllowed,
+            (false, None) => self.lack_of_room(now, replica, p),
+        };
+        ReplaceStep::Wait(reason)
+    }
+
+    /// Returns the reason why the next copy has no node.
+    fn lack_of_room(&self, now: BootTime, replica: &ReplicaId, p: Placement) -> WaitReason {
+        let tied_to = self.tied_node(replica).filter(|node| node.id == p.node);
+        let at_data = tied_to.and_then(|node| {
+            let obstacle = self.obstacle_in_place(now, replica, p)?.to_string();
+            Some(WaitReason::NoRoomAtData { node: node.name.clone(), obstacle })
+        });
+        at_data.unwrap_or(WaitReason::NoRoomForSuccessor)
     }
 
     /// Counts the copies of the replica's service that are being replaced by overlap. A replacement that has
@@ -250,13 +288,23 @@ impl Lead {
 
     /// Returns `true` if the copy's node will have room for the next copy once this one is gone.
     fn fits_in_its_place(&self, now: BootTime, replica: &ReplicaId, p: Placement) -> bool {
-        let Some(m) = self.mandates.get(replica) else { return false };
+        self.rank_in_place(now, replica, p).best().is_some()
+    }
+
+    /// Returns the reason why the copy's node will not take the next copy, if there is one.
+    fn obstacle_in_place(&self, now: BootTime, replica: &ReplicaId, p: Placement) -> Option<FilterReason> {
+        self.rank_in_place(now, replica, p).candidates.pop()?.filter_reason
+    }
+
+    /// Ranks the copy's node alone, as it will be once the copy is gone.
+    fn rank_in_place(&self, now: BootTime, replica: &ReplicaId, p: Placement) -> score::Ranking {
+        let Some(m) = self.mandates.get(replica) else { return score::Ranking::default() };
         let mut sites = self.sites(now, &m.node_request(replica, &Default::default()));
         sites.retain(|site| site.id == p.node);
         for site in &mut sites {
             site.free = site.free.plus(&m.placed.resources);
         }
-        score::rank(&sites, &m.spec.resources, &m.node_selector, m.context.profile).best().is_some()
+        score::rank(&sites, &m.spec.resources, &m.node_selector, m.context.profile)
     }
 
     fn draining(&self) -> BTreeSet<NodeId> {
@@ -284,11 +332,15 @@ impl Lead {
         let Some(m) = self.mandates.get(replica) else { return DrainOutlook::NotDraining };
         let Some(p) = m.stage.placement() else { return DrainOutlook::NotDraining };
         let (must_leave, outdated) = (self.must_leave_node(replica), m.is_outdated());
-        if (!must_leave && !outdated) || (m.spec.is_job() && m.placed.run == RunPhase::Finished) {
+        if (!must_leave && !outdated)
+            || m.has_failed()
+            || (m.spec.is_job() && m.placed.run == RunPhase::Finished)
+        {
             return DrainOutlook::NotDraining;
         }
         let fits_in_place = !must_leave && self.fits_in_its_place(now, replica, p);
-        match fits_in_place || self.fits_elsewhere(now, replica, p.node, false) {
+        // A replica that its data ties to this cluster waits here, whether or not it fits.
+        match fits_in_place || self.tie(m).is_some() || self.fits_elsewhere(now, replica, p.node, false) {
             true if must_leave => DrainOutlook::MovableInCluster,
             true => DrainOutlook::NotDraining,
             false => DrainOutlook::MustLeaveCluster,
@@ -315,8 +367,9 @@ impl Lead {
         m.search.destination = None;
         m.holds.on_missing_node = false;
         m.placed.generation = outgoing.generation;
-        // Only copies without a lease overlap.
+        // Only servers without a lease overlap.
         m.placed.fenced = false;
+        m.placed.job = None;
         m.placed.resources = outgoing.resources;
         m.placed.channels = outgoing.channels;
         m.placed.ports = outgoing.ports;
@@ -452,8 +505,11 @@ impl Mandate {
         if let Some(finished_report) = self.finished_job_report() {
             return self.reporting.last_report.as_ref() != Some(&finished_report);
         }
+        if let Some(awaited_report) = self.awaited_data_report() {
+            return self.reporting.last_report.as_ref() != Some(&awaited_report);
+        }
         match (self.stage, &self.reporting.last_report) {
-            (Stage::Closing(_), _) if self.holds.finished.is_some() => false,
+            (Stage::Closing(_), _) if self.has_ended() => false,
             // Report, in order: a new token, phase or generation; the start of a need to leave the node; the
             // end of that need.
             (Stage::Held(p), Some(report)) => {
@@ -461,7 +517,7 @@ impl Mandate {
                     != (p.token, self.placed.run, self.placed.generation)
                     || (report.leaving == DrainOutlook::NotDraining
                         && self.must_leave(draining)
-                        && self.holds.finished.is_none())
+                        && !self.has_ended())
                     || (report.leaving != DrainOutlook::NotDraining
                         && !self.must_leave(draining)
                         && !self.is_outdated())

@@ -4,17 +4,23 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use codeco_protocol::demands::{PlaceRules, Priority};
 use codeco_protocol::ids::{Incarnation, NodeId, NodeName, ReplicaId};
-use codeco_protocol::messages::{AppContext, HeldBrief, NodeFacts, ReplacePolicy, ReportOrder, RunPhase};
+use codeco_protocol::messages::{
+    AppContext, HeldBrief, NodeFacts, ReplacePolicy, ReportOrder, Rollback, RunPhase,
+};
 use codeco_protocol::resources::Resources;
+use codeco_protocol::run::RunProgress;
 use codeco_protocol::token::{Epoch, MandateId, Term, Token};
-use codeco_protocol::units::{BootTime, WallTime};
+use codeco_protocol::units::{BootTime, Micros, WallTime};
 use codeco_protocol::workload::{ChannelSpec, WorkloadSpec};
 
 use super::cause::Cause;
+use super::data::ReplicaData;
 use super::handover::StoredCheckpoint;
+use super::jobs::PlacedRun;
 use super::ports::Ports;
 use super::replace;
 use super::rest::NodeRest;
+use super::waits::WaitReason;
 use crate::extensions::JournalledExtensions;
 use crate::rules::attempt::{Placement, Stage};
 use crate::rules::lease::LeadLease;
@@ -80,6 +86,7 @@ pub struct Mandate {
     pub(super) checkpoint: Option<StoredCheckpoint>,
     /// Details of the copy in `stage`.
     pub placed: PlacedCopy,
+    pub(super) data: ReplicaData,
     pub(super) search: NodeSearch,
     pub(super) change: Replacement,
     pub(super) holds: PlacementHolds,
@@ -101,6 +108,10 @@ pub struct PlacedCopy {
     pub(super) ready_grace_until: BootTime,
     /// True if it was placed as `fence`, regardless of the current specification.
     pub(super) fenced: bool,
+    /// The limit on its home's silence that it was placed with.
+    pub(super) lost_after: Option<Micros>,
+    /// Its run, if it was placed as a job, regardless of the current specification.
+    pub(super) job: Option<PlacedRun>,
     pub(super) resources: Resources,
     /// Its channels, which may be reserved on links.
     pub(super) channels: Vec<ChannelSpec>,
@@ -144,6 +155,8 @@ pub(super) struct Replacement {
     pub(super) preempt_until: Option<BootTime>,
     /// The class of the preempting replica.
     pub(super) preemptor_class: Priority,
+    /// The reason why the last look at the copy did not replace it.
+    pub(super) waits_for: Option<WaitReason>,
 }
 
 /// Conditions that hold back the placement of the next copy.
@@ -166,6 +179,8 @@ pub(super) struct PlacementHolds {
     pub(super) unobserved: Option<(Token, BootTime)>,
     /// The time since which a job has been finished or waiting for its schedule: see `jobs.rs`.
     pub(super) finished: Option<WallTime>,
+    /// The value of `finished` for which an event has reported that the clock is behind.
+    pub(super) clock_reported_for: Option<WallTime>,
 }
 
 /// The state of the exchange with a mandate's home.
@@ -179,6 +194,8 @@ pub(super) struct HomeExchange {
     pub(super) accepted: bool,
     /// The last report to the home.
     pub(super) last_report: Option<replace::HomeReport>,
+    /// The latest rollback that this lead has followed.
+    pub(super) rollback: Option<Rollback>,
 }
 
 /// A mandate that was handed back to its home.
@@ -190,6 +207,8 @@ pub(super) struct HandedBack {
     pub(super) term: Term,
     /// The checkpoint that goes back with it, for a copy in another cluster.
     pub(super) checkpoint: Option<StoredCheckpoint>,
+    /// The progress of a job's runs, which goes back with it. It is not journalled.
+    pub(super) run_progress: Option<RunProgress>,
 }
 
 impl Member {
@@ -217,12 +236,13 @@ impl Mandate {
     pub(super) fn new(
         epoch: Epoch,
         mandate: MandateId,
-        spec: WorkloadSpec,
+        mut spec: WorkloadSpec,
         node_selector: Vec<(String, String)>,
         context: AppContext,
         rules: PlaceRules,
     ) -> Self {
         Self {
+            data: ReplicaData::take_from(&mut spec),
             checkpoint: StoredCheckpoint::from_spec(&spec),
             ports: Ports::of(&spec),
             reporting: HomeExchange { newest_generation: spec.generation, ..HomeExchange::default() },

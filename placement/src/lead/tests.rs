@@ -74,6 +74,7 @@ fn facts(node: NodeId, free: u64) -> NodeFacts {
 struct Harness {
     lead: Lead,
     journal: Vec<LeadRecord>,
+    notes: Vec<LeadNote>,
     now: BootTime,
     nonce: u64,
 }
@@ -86,7 +87,7 @@ impl Harness {
 
     fn from_journal(journal: Vec<LeadRecord>) -> Self {
         let lead = Lead::recover(config(), &journal);
-        let mut harness = Self { lead, journal, now: BootTime(1_000_000), nonce: 0 };
+        let mut harness = Self { lead, journal, notes: vec![], now: BootTime(1_000_000), nonce: 0 };
         harness.feed(LeadInput::OwnLease(BootTime(u64::MAX)));
         harness.feed(LeadInput::StartTerm(harness.lead.term().next_for(LEAD)));
         harness
@@ -111,7 +112,8 @@ impl Harness {
                 LeadOutput::Journal(record) => self.journal.push(record),
                 LeadOutput::Send { to, message } => sent.push((to, message)),
                 LeadOutput::NeedsTerm(above) => term_to_exceed = Some(above),
-                LeadOutput::Decided(_) | LeadOutput::Note(_) => {}
+                LeadOutput::Note(note) => self.notes.push(note),
+                LeadOutput::Decided(_) => {}
             }
         }
         if let Some(above) = term_to_exceed {
@@ -247,7 +249,14 @@ fn find_reserve(sent: &[(MemberId, M)]) -> Option<(NodeId, Token)> {
 }
 
 fn any_sent(sent: &[(MemberId, M)], wanted: impl Fn(&M) -> bool) -> bool {
-    sent.iter().any(|(_, message)| wanted(message))
+    sent.iter().any(|(_, message)| wanted(message.plain()))
+}
+
+/// Returns what the last report to the home in `sent` says that the replica waits for.
+fn reported_wait(sent: &[(MemberId, M)]) -> Option<String> {
+    let (_, report) =
+        sent.iter().rfind(|(_, message)| matches!(message.plain(), M::Accepted { .. })).unwrap();
+    codeco_protocol::messages::WaitsFor::reason_in(&report.clone().into_parts().1)
 }
 
 #[test]
@@ -647,6 +656,7 @@ mod adoption;
 mod bid_hints;
 mod brake;
 mod contact;
+mod data;
 mod disks;
 mod fairness;
 mod fleet_rules;
@@ -660,6 +670,7 @@ mod preempt;
 mod replacing;
 mod retries;
 mod returns;
+mod runs;
 mod terms;
 mod transfer;
 

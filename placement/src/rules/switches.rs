@@ -29,6 +29,49 @@ pub enum Rule {
     HomeHearsLeads,
     /// `home/roll_call.rs`: a home that starts waits for every cluster's answer before it gives a mandate.
     HomeCallsTheRoll,
+    /// `home/pins.rs`: a place that loses its replica keeps its index, and with it its mandates' count and
+    /// its finished job.
+    PlaceKeepsItsIndex,
+    /// `home/pins.rs`: a pin ends when its node is alive under another name.
+    PinEndsWithItsName,
+    /// `home/deselection.rs`: a place that a new specification excludes loses its replica in the rollout.
+    LosingPlacesIsAChange,
+    /// `home/deselection.rs`: a label that the fleet's rules control stops no pinned copy.
+    RulesStopNoPinnedCopy,
+    /// `home/rollout.rs`: a copy that is pinned to a cordoned node holds up no other.
+    CordonTakesNoSlot,
+    /// `home/rollback.rs`: a lead drops the specification that a rollback has withdrawn, and its home waits
+    /// for that.
+    RollbackReachesLead,
+    /// `home/rollback.rs`: the copies that a rollback has left alone stay current whatever the settings
+    /// become.
+    RollbackIsJournalled,
+    /// `lead/contact.rs`: a `fence` copy stops at the silence limit that it was started with.
+    CopyKeepsItsSilenceLimit,
+    /// `home/name_conflicts.rs`: an application that was created while the time was unknown gives way.
+    UndatedAppGivesWay,
+    /// `home/moving_out.rs`: an `autonomous` copy leaves a drained cluster only once its successor serves.
+    SuccessorPrecedesRecall,
+    /// `lead/data.rs`: a replica with data waits for the node that has it.
+    DataHoldsItsNode,
+    /// `home/data.rs`: a replica with data waits for the cluster that has it.
+    DataHoldsItsCluster,
+    /// `home/sites.rs`: a cluster that gave a replica back ranks behind all that have not.
+    DecliningClusterRanksLast,
+    /// `lead/jobs.rs`: only a copy that carries the name of a scheduled run can complete it.
+    OnlyItsCopyEndsARun,
+    /// `lead/jobs.rs`: a schedule never counts from an earlier time than it has reached, whatever the clock says.
+    ScheduleNeverGoesBack,
+    /// `lead/jobs.rs`, `home/jobs.rs`: a change or a drain lets the run of a job end by itself.
+    RunEndsByItself,
+    /// `lead/jobs.rs`: the copy of a job never overlaps with the next one, and no plan moves it.
+    JobsNeverMove,
+    /// `ledger/jobs.rs`, `lead/jobs.rs`, `home/jobs.rs`: a failed run is remembered as a finished one is.
+    FailedRunIsKept,
+    /// `lead/run_progress.rs`: the next cluster of a job goes on from the progress under its last mandate.
+    RunTravelsWithMandate,
+    /// `home/jobs.rs`: a restart stops the run under way, and runs a job at once even if it has a schedule.
+    RestartRunsNow,
 }
 
 #[cfg(debug_assertions)]

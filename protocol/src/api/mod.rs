@@ -9,6 +9,7 @@ mod classes;
 pub mod codes;
 mod edge_cluster;
 mod error;
+mod fields;
 mod fleet_rules;
 mod lifecycle;
 mod load;
@@ -37,12 +38,13 @@ mod window;
 
 pub use affinity::{NODE_AFFINITY, meets_affinity};
 pub use classes::{
-    Choice, ColdStart, ComplianceClass, Each, FailureTolerance, OnReconnect, Partition, Profile, QosClass,
-    Restart, SecurityClass, ServiceClass,
+    Choice, ColdStart, ComplianceClass, DataPolicy, Each, FailureTolerance, OnReconnect, Partition, Profile,
+    QosClass, Restart, SecurityClass, ServiceClass,
 };
 pub use codes::ErrorCode;
 pub use edge_cluster::{EdgeClusterSpec, EdgeClusterStatus, StatusCondition};
 pub use error::ManifestError;
+pub use fields::manifest_fields;
 pub use fleet_rules::{
     FleetRules, Grant, RULES_BYTES_MAX, RULES_KIND, SignInRule, is_private_url, listed_namespaces,
 };

@@ -11,8 +11,8 @@ use codeco_fabric::peers::SharedState;
 use codeco_membership::Liveness;
 use codeco_placement::home::{App, Home, HomeReplica, Progress};
 use codeco_protocol::api::{
-    AppPhase, AppView, ChannelView, Condition, ConditionStatus, EnergyView, ReplicaPhase, ReplicaView,
-    ServiceView, UsedEnergy, rfc3339,
+    AppPhase, AppView, ChannelView, Condition, ConditionStatus, EnergyView, JobKind, ReplicaPhase,
+    ReplicaView, ServiceView, UsedEnergy, rfc3339,
 };
 use codeco_protocol::carbon::Consumption;
 use codeco_protocol::gossip::{APPS_METERED_MAX, EnergySource, ReplicaFact, SERVICES_ACCOUNTED_MAX};
@@ -172,6 +172,19 @@ pub(super) fn replica_views(snapshot: &AppSnapshot, copies: &Copies) -> Vec<Repl
             .or_else(|| replica_copies.first());
         let mut row = main_row(snapshot, service, *index, replica, main);
         mark_finished(&snapshot.app, replica, main.is_some(), &mut row);
+        if main.is_none() {
+            mark_failed_without_copy(&snapshot.app, replica, &mut row);
+        }
+        let progress = snapshot.changes.iter().find(|(name, _)| name == service);
+        let rollout_wait = progress.and_then(|(_, progress)| progress.waits.get(index));
+        if let Some(reason) = rollout_wait {
+            let wait = format!("its replacement waits {reason}");
+            row.message = if row.message.is_empty() { wait } else { join(&row.message, &wait) };
+        }
+        // For a serving copy that the home holds back, the lead would only repeat that.
+        if rollout_wait.is_none() || !row.ready {
+            mark_waiting(replica, &mut row);
+        }
         rows.push(row);
         for copy in
             replica_copies.iter().filter(|copy| main.is_none_or(|main| main.fact.token != copy.fact.token))
@@ -188,6 +201,18 @@ pub(super) fn replica_views(snapshot: &AppSnapshot, copies: &Copies) -> Vec<Repl
         }
     }
     rows
+}
+
+/// Adds the lead's reason for neither starting nor replacing the replica's copy.
+fn mark_waiting(replica: &HomeReplica, row: &mut ReplicaView) {
+    let held = replica.mandate.as_ref().filter(|held| !held.recalling);
+    let Some(reason) = held.and_then(|held| held.waits_for.as_ref()) else { return };
+    if row.token.is_some() {
+        row.message = join(reason, &row.message);
+    } else {
+        row.phase = ReplicaPhase::Pending;
+        row.message.clone_from(reason);
+    }
 }
 
 /// Marks the row of a finished job, which stays finished whatever happens to its node. A scheduled job shows
@@ -212,6 +237,16 @@ fn mark_finished(app: &App, replica: &HomeReplica, has_copy: bool, row: &mut Rep
             || "it has finished its work".to_owned(),
             |next_run| format!("its next run is at {}{delay}", rfc3339(next_run)),
         );
+    }
+}
+
+/// Marks the row of a failed job whose copy is gone, as after a drain of its node.
+fn mark_failed_without_copy(app: &App, replica: &HomeReplica, row: &mut ReplicaView) {
+    let service = app.spec.services.iter().find(|service| service.name == row.service);
+    let held = replica.mandate.as_ref().filter(|held| !held.recalling);
+    if service.zip(held).is_some_and(|(service, held)| service.has_failed(held)) {
+        row.node = None;
+        row.message = "it has failed, and runs again only after a change or `codeco restart`".to_owned();
     }
 }
 
@@ -416,6 +451,7 @@ pub(super) fn app_view(snapshot: &AppSnapshot, rows: &[ReplicaView], copies: &Co
                 replicas_ready: ready_count(&service.name).min(app.count_wanted(service)),
                 resources: service.spec.resources.clone(),
                 partition_policy: service.spec.partition.into(),
+                job: JobKind::of(&service.spec),
             })
             .collect(),
         channels: app
@@ -490,8 +526,9 @@ fn progressing_condition(
             }
             if let Some(rollout) = &progress.rollout {
                 text += &format!("; {}", rollout.message);
-            } else if !progress.waiting.is_empty() {
-                text += &format!("; waiting until those are ready: {}", list(&progress.waiting));
+            }
+            for (reason, indices) in progress.waits_by_reason() {
+                text += &format!("; {} {reason}", subject_of_wait(service, &indices));
             }
             if let Some(row) = stalled_row(service) {
                 text += &format!(
@@ -515,6 +552,15 @@ fn progressing_condition(
         message: messages.join("; "),
         last_transition_time: rows.iter().map(|row| row.since).max().unwrap_or_else(wall_now),
     })
+}
+
+/// Returns the start of a sentence about replicas that wait for the same thing.
+fn subject_of_wait(service: &ServiceName, indices: &[u32]) -> String {
+    match indices {
+        [] => String::new(),
+        [only] => format!("{service}-{only} waits"),
+        [first, others @ ..] => format!("{service}-{first}, like {} more, waits", others.len()),
+    }
 }
 
 /// Returns the conditions `Placed` and `Ready`.

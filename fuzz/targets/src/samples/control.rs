@@ -2,11 +2,14 @@
 
 use codeco_protocol::checkpoint::Checkpoint;
 use codeco_protocol::election::{ElectionMessage, Position};
+use codeco_protocol::extension::Extensions;
 use codeco_protocol::ids::MemberId;
 use codeco_protocol::messages::{
     BackupAnswer, BidLine, ClosedReason, ControlBatch, ControlMessage, Demand, DrainOutlook, FilterReason,
-    HeldBrief, HeldPhase, HeldReplica, Refusal, ReplacePolicy, ReportOrder, RunPhase, Shortage,
+    HeldBrief, HeldPhase, HeldReplica, Refusal, ReplacePolicy, ReportOrder, Rollback, RunPhase, Shortage,
+    WaitsFor,
 };
+use codeco_protocol::run::RunProgress;
 use codeco_protocol::token::MandateId;
 use codeco_protocol::units::{BitsPerSecond, Micros, MilliWatts};
 use codeco_protocol::wire;
@@ -150,8 +153,17 @@ pub(crate) fn control() -> Vec<ControlMessage> {
         M::BackupReply { app: APP, answer: BackupAnswer::Deleted(epoch(1, OWN)) },
         M::TakeOver { app: APP, epoch: epoch(2, OTHER) },
         M::Extension(unknown_extension()),
+        M::Returned { term: peer_term, epoch: epoch(1, OWN), mandate, replica: replica(0) }
+            .with_fields(Extensions::of(&RunProgress { owed_ms: Some(1), ..RunProgress::default() })),
         M::RequestBackup { app: APP }.with_fields(unknown_extensions()),
     ];
+    let takes_a_rollback = |message: &&M| matches!(message, M::Offer { .. } | M::Accepted { .. });
+    let rollback = Extensions::of(&Rollback { restored: 1, newest: 3 });
+    let plain: Vec<M> = messages.iter().filter(takes_a_rollback).cloned().collect();
+    messages.extend(plain.into_iter().map(|message| message.with_fields(rollback.clone())));
+    let accepted = messages.iter().find(|message| matches!(message, M::Accepted { .. })).cloned();
+    let waits_for = Extensions::of(&WaitsFor { reason: "no room".into() });
+    messages.extend(accepted.map(|accepted| accepted.with_fields(waits_for)));
     messages.extend(election().into_iter().map(M::Election));
     messages
 }
