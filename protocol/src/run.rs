@@ -4,7 +4,7 @@
 //! [`WorkloadSpec`], so members of 0.2.0 store them and pass them on. Times are milliseconds since 1970.
 
 use crate::extension::{Content, numbers};
-use crate::units::WallTime;
+use crate::units::{Micros, WallTime};
 use crate::workload::{RestartPolicy, WorkloadSpec};
 
 /// The run that a mandate or a copy stands for. Its lead sets it.
@@ -118,7 +118,23 @@ impl WorkloadSpec {
     /// Returns `true` if a copy that fails ends its run, so that no other copy takes the run up.
     #[must_use]
     pub fn ends_run_on_failure(&self) -> bool {
-        self.restart == RestartPolicy::Never || self.settings.schedule.is_some()
+        self.restart == RestartPolicy::Never
+            || self.settings.schedule.is_some()
+            || self.run_deadline().is_some()
+    }
+
+    /// Returns the time after which a job's copy is stopped and has failed: the pod's `activeDeadlineSeconds`. It
+    /// counts from the copy's start on its node, through all restarts of its containers (core/v1 `PodSpec`).
+    #[must_use]
+    pub fn run_deadline(&self) -> Option<Micros> {
+        // Avoid parsing the pod spec in the common case.
+        if !self.is_job() || !self.pod_spec_json.contains("\"activeDeadlineSeconds\"") {
+            return None;
+        }
+        let pod: serde_json::Value = serde_json::from_str(&self.pod_spec_json).ok()?;
+        // Kubernetes accepts 1 to 2^31 - 1.
+        let seconds = u32::try_from(pod["activeDeadlineSeconds"].as_u64()?).ok()?;
+        (seconds > 0).then(|| Micros::from_secs(seconds.into()))
     }
 
     /// A damaged extension counts as absent. Every rule must hold without it anyway, since 0.2.0 sets none.

@@ -40,7 +40,7 @@ impl ServiceSpec {
     #[must_use]
     pub fn has_failed(&self, held: &HomeMandate) -> bool {
         held.phase == Some(RunPhase::Failed)
-            && self.spec.restart == RestartPolicy::Never
+            && self.spec.ends_run_on_failure()
             && self.spec.schedule().is_none()
             && Rule::FailedRunIsKept.is_enabled()
     }

@@ -86,6 +86,10 @@ pub fn ignored_by_processes(pod: &Value, enforces_limits: bool) -> Vec<String> {
     };
     let mut ignored: Vec<String> =
         IGNORED_POD_FIELDS.into_iter().filter(|key| is_filled(&pod[key])).map(str::to_owned).collect();
+    // The deadline of a job is enforced.
+    if matches!(pod["restartPolicy"].as_str(), Some("OnFailure" | "Never")) {
+        ignored.retain(|field| field != "activeDeadlineSeconds");
+    }
     ignored.extend(ignored_security_fields(pod, ""));
     ignored.extend(ignored_volume_options(pod));
     for (index, container) in items(pod, "containers") {

@@ -70,6 +70,8 @@ pub(super) struct Replica {
     // The callers to notify with `Action::StopProven`.
     pub(super) waiters: Vec<u64>,
     started_at: BootTime,
+    /// The time at which a job that has not ended is stopped, and has failed.
+    fails_at: Option<BootTime>,
     restarts: u32,
     ready: bool,
     /// True from the notice until the lease ends or is renewed. The replica's end is reported only then,
@@ -93,6 +95,7 @@ impl Replica {
         };
         let containers: Vec<Container> = workload.spec.containers.iter().map(spawning).collect();
         let replica = Self {
+            fails_at: workload.spec.run_deadline().map(|span| now + span),
             workload,
             waiters: Vec::new(),
             started_at: now,
@@ -167,7 +170,9 @@ impl Replica {
 
     pub(super) fn deadline(&self) -> Option<BootTime> {
         match self.state {
-            State::Alive => self.containers.iter().filter_map(Container::waits_until).min(),
+            State::Alive => {
+                self.containers.iter().filter_map(Container::waits_until).chain(self.fails_at).min()
+            }
             State::Ending { kill_at, .. } => kill_at,
             State::Over(_) => None,
         }
@@ -175,6 +180,10 @@ impl Replica {
 
     pub(super) fn handle_time(&mut self, now: BootTime, out: &mut Vec<Action>) {
         match &mut self.state {
+            State::Alive if self.fails_at.is_some_and(|at| now >= at) => {
+                let message = "it has not ended within its activeDeadlineSeconds, and was stopped".to_owned();
+                self.end_with_grace(now, EndCause::Failed(message), out);
+            }
             State::Alive => {
                 for index in 0..self.containers.len() {
                     if self.containers[index].waits_until().is_some_and(|until| now >= until) {

@@ -201,6 +201,18 @@ fn only_fence_replicas_need_a_lease() {
 }
 
 #[test]
+fn job_is_stopped_at_its_deadline_and_has_failed_whatever_its_exit_status() {
+    let mut job = workload(PartitionPolicy::Autonomous, RestartPolicy::OnFailure, 1);
+    job.spec.pod_spec_json = r#"{"activeDeadlineSeconds": 2}"#.to_owned();
+    let mut harness = Harness::running(job);
+    assert_eq!(harness.supervisor.deadline(), Some(at(2_000)));
+    let actions = harness.feed(|s, out| s.handle_time(at(2_000), out));
+    assert!(matches!(actions[..], [Action::Signal(_, Signal::Terminate)]), "{actions:?}");
+    harness.exit_container(at(2_001), 0, 0);
+    assert!(matches!(harness.phase(), Some(ReplicaPhase::Failed { .. })));
+}
+
+#[test]
 fn replica_finishes_only_if_all_containers_succeed() {
     for (code, finished) in [(0, true), (2, false)] {
         let mut harness = Harness::running(workload(PartitionPolicy::Autonomous, RestartPolicy::Never, 2));
