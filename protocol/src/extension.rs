@@ -44,6 +44,10 @@ pub mod numbers {
 
         /// Field of `Accepted`: what the replica waits for.
         WAITS_FOR = 50;
+        /// Fact: the claims that a node has.
+        NODE_CLAIMS = 51;
+        /// Field of `BidRequest`: the claims that its services need.
+        NEEDED_CLAIMS = 52;
 
         /// A hub's orders to drain clusters and to open them again.
         DRAINS = 10;

@@ -13,6 +13,7 @@ pub mod backoff;
 pub mod carbon;
 pub mod channels;
 pub mod checkpoint;
+pub mod claims;
 pub mod compat;
 pub mod coordinate;
 pub mod data;

@@ -1,6 +1,9 @@
 //! Typed accessors for the facts in a view.
 
+use std::collections::BTreeSet;
+
 use codeco_protocol::carbon::CarbonForecast;
+use codeco_protocol::claims::{Claims, NODE_CLAIMS_MAX};
 use codeco_protocol::extension::Extensions;
 use codeco_protocol::gossip;
 use codeco_protocol::gossip::{Fact, FactKey};
@@ -153,6 +156,13 @@ impl View {
             Some(Fact::Carbon(forecast)) if forecast.is_valid() => Some(forecast),
             _ => None,
         }
+    }
+
+    /// Returns the claims that the node has; `None` if they are unknown.
+    #[must_use]
+    pub fn claims(&self) -> Option<BTreeSet<String>> {
+        let Claims { names } = self.extensions(&FactKey::Claims)?.get().ok()??;
+        (names.len() <= NODE_CLAIMS_MAX).then(|| names.into_iter().collect())
     }
 
     /// Returns the member's use of its cluster's uplink, if it has any to tell.

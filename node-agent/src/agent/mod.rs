@@ -3,6 +3,7 @@
 mod accounts;
 mod carbon;
 mod channels;
+mod claims;
 mod credentials;
 mod energy;
 mod exec;

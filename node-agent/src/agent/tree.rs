@@ -30,7 +30,7 @@ use super::node::Node;
 use super::renewal::Renewals;
 use super::runtime::RuntimeHandle;
 use super::workloads::Workloads;
-use super::{AgentConfig, AgentError, RuntimeKind, exec, topology};
+use super::{AgentConfig, AgentError, RuntimeKind, claims, exec, topology};
 use crate::replica::RuntimeEvent;
 
 /// Name of the file with the hashes of the API tokens that hubs have issued.
@@ -74,6 +74,9 @@ pub(super) async fn build(
 
     let mut connectors = vec![energy_child(config, &energy, &workloads, &swm.ledger)];
     connectors.extend(energy.carbon.child(member, &swm.elector, config.energy.period));
+    if config.runtime == RuntimeKind::Process {
+        connectors.push(claims::child(&config.state, member, &swm.watcher, &swm.elector));
+    }
     let mdm = mdm::subtree(member, host_config(config, &workloads), &swm.ledger, connectors);
 
     let mut network = vec![carrier.subtree()];

@@ -179,6 +179,7 @@ impl Home {
             Some(Bidding { request, asked, answers: BTreeMap::new(), wanted, deadline: now + bid_wait });
         let Some(app) = self.apps.get(&uid) else { return };
         let by_pin = KeysByPin::new(app, &keys);
+        let fields = app.claim_fields();
         for facts in bidders {
             let demands = if is_roll_call {
                 self.roll_call_demands(app, uid, &keys, &facts, out)
@@ -186,7 +187,8 @@ impl Home {
                 self.demands_of(app, uid, &by_pin.for_cluster(&facts.name), &facts)
             };
             let context = app.spec.context.clone();
-            let message = ControlMessage::BidRequest { request, context, demands };
+            let message =
+                ControlMessage::BidRequest { request, context, demands }.with_fields(fields.clone());
             out.push(HomeOutput::Send { to: facts.lead, message });
         }
     }

@@ -7,7 +7,9 @@
 //! Nothing here is journalled. A home that has restarted takes the cluster of the latest mandate.
 
 use codeco_protocol::api::DataPolicy;
+use codeco_protocol::claims::{Claims, NeededClaims};
 use codeco_protocol::data::LocalData;
+use codeco_protocol::extension::Extensions;
 use codeco_protocol::ids::{ClusterName, ReplicaId, ServiceName};
 use codeco_protocol::messages::FilterReason;
 
@@ -57,6 +59,18 @@ impl ServiceSpec {
 }
 
 impl App {
+    /// Returns the fields of a bid request that name the claims of the services; none if they have no claims.
+    pub(super) fn claim_fields(&self) -> Extensions {
+        let mut needed = NeededClaims::default();
+        for service in &self.spec.services {
+            let names = service.spec.needed_claims();
+            if !names.is_empty() {
+                needed.by_service.insert(service.name.to_string(), Claims { names });
+            }
+        }
+        if needed.by_service.is_empty() { Extensions::NONE } else { Extensions::of(&needed) }
+    }
+
     /// Returns the cluster that may have a replica's data, and the volumes. A pinned replica gets no other cluster,
     /// so its data is of no concern.
     pub(super) fn data_of(&self, key: &Key) -> Option<(&ClusterName, LocalData)> {

@@ -152,6 +152,7 @@ impl Home {
         let mandate_of = |key: &(ServiceName, u32)| before.as_ref()?.replicas.get(key)?.mandate.as_ref();
         let request = bidding.request;
         let by_pin = KeysByPin::new(app, &bidding.wanted);
+        let fields = app.claim_fields();
         for facts in bidders {
             let context = app.spec.context.clone();
             // Ask about an existing copy only in its own cluster, where it is replaced. Any other cluster
@@ -163,7 +164,7 @@ impl Home {
             let demands = self.demands_of(app, context.uid, &keys, facts);
             out.push(HomeOutput::Send {
                 to: facts.lead,
-                message: ControlMessage::BidRequest { request, context, demands },
+                message: ControlMessage::BidRequest { request, context, demands }.with_fields(fields.clone()),
             });
             bidding.asked.insert(facts.name.clone());
         }

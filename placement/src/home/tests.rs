@@ -169,7 +169,7 @@ impl Fixture {
     fn answer_bids(&mut self, asked: &[(MemberId, M)], cheaper: MemberId) -> Vec<(MemberId, M)> {
         let mut sent = vec![];
         for (lead, message) in asked {
-            let M::BidRequest { request, demands, .. } = message else { continue };
+            let M::BidRequest { request, demands, .. } = message.plain() else { continue };
             let price = match *lead {
                 lead if lead == cheaper => 1.0,
                 NORTH => 3.0,

@@ -55,6 +55,8 @@ pub(super) struct NodeRequest<'a> {
     pub(super) generation: Option<u64>,
     /// The host ports it needs exclusively. `None` in a bid, which does not list them.
     pub(super) ports: Option<&'a Ports>,
+    /// The claims that its node must have.
+    pub(super) claims: &'a [String],
     /// The free resources of each node, if already computed.
     pub(super) free_by_node: Option<&'a FreeByNode>,
 }
@@ -84,6 +86,7 @@ impl<'a> NodeRequest<'a> {
             generation,
             free_by_node,
             ports,
+            claims: &[],
         }
     }
 
@@ -333,6 +336,7 @@ impl Lead {
     ) -> Option<FilterReason> {
         let facts = member.facts.as_ref()?;
         node_property_filter(request, facts)
+            .or_else(|| self.claim_filter(request, node))
             .or_else(|| spread_filter(request, node, facts, occupants))
             .or_else(|| {
                 Some(FilterReason::Other(format!("host port {} is taken", occupants.ports_taken.get(&node)?)))

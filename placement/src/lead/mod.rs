@@ -11,6 +11,7 @@ mod adoption;
 mod bid_hints;
 mod brake;
 mod cause;
+mod claims;
 mod clones;
 mod cold_start;
 mod constraints;
@@ -66,6 +67,7 @@ use crate::rules::takeover::Takeover;
 
 pub use brake::{BrakeError, BrakeState};
 use cause::Cause;
+pub use claims::ClaimsByNode;
 pub use cold_start::remind_pause_max;
 pub(crate) use constraints::cost_of;
 pub use constraints::power_of;
@@ -152,6 +154,7 @@ pub struct Lead {
     inherited_leases_end: BootTime,
     reminders: cold_start::Reminders,
     presence: Presence,
+    claims: ClaimsByNode,
     fleet_rules: Option<std::sync::Arc<codeco_protocol::api::FleetRules>>,
     /// The time at which a lost node last came back.
     last_return: Option<BootTime>,
@@ -197,6 +200,7 @@ impl Lead {
             inherited_leases_end: BootTime(0),
             reminders: cold_start::Reminders::default(),
             presence: Presence::default(),
+            claims: ClaimsByNode::default(),
             fleet_rules: None,
             last_return: None,
             extensions: JournalledExtensions::default(),
@@ -357,7 +361,10 @@ impl Lead {
                 self.handle_status(now, from, &replica, token, run, order);
             }
             M::BidRequest { request, context, demands } => {
-                self.handle_bid_request(now, from, request, &context, &demands, out);
+                // Without the claims a bid may be too hopeful, and the offer is then declined.
+                let claims = fields.get().ok().flatten().unwrap_or_default();
+                let request = offers::BidRequest { request, context, demands, claims };
+                self.handle_bid_request(now, from, &request, out);
             }
             M::Offer {
                 term,

@@ -1,6 +1,7 @@
 //! Handling of messages from homes: bid requests, offers and recalls.
 
 use codeco_protocol::api::REPLICAS_PER_APP_MAX;
+use codeco_protocol::claims::NeededClaims;
 use codeco_protocol::demands::PlaceRules;
 use codeco_protocol::ids::{MemberId, NodeId, ReplicaId};
 use codeco_protocol::messages::{
@@ -39,6 +40,20 @@ pub(super) struct Offer {
     /// The home's permission to replace the current copy, and the token of the copy it applies to.
     pub(super) permission: (ReplacePolicy, Option<Token>),
     pub(super) rollback: Option<Rollback>,
+}
+
+/// The fields of a home's bid request.
+pub(super) struct BidRequest {
+    pub(super) request: u64,
+    pub(super) context: AppContext,
+    pub(super) demands: Vec<Demand>,
+    pub(super) claims: NeededClaims,
+}
+
+impl BidRequest {
+    fn claims_of(&self, demand: &Demand) -> &[String] {
+        self.claims.by_service.get(demand.replica.service.as_str()).map_or(&[], |claims| &claims.names)
+    }
 }
 
 impl Offer {
@@ -392,11 +407,10 @@ impl Lead {
         &mut self,
         now: BootTime,
         from: MemberId,
-        request: u64,
-        context: &AppContext,
-        demands: &[Demand],
+        asked: &BidRequest,
         out: &mut Vec<LeadOutput>,
     ) {
+        let BidRequest { request, context, demands, .. } = asked;
         if !self.ready || demands.len() > REPLICAS_PER_APP_MAX as usize {
             return;
         }
@@ -429,6 +443,7 @@ impl Lead {
                 .collect();
             let node_request = NodeRequest {
                 tentative: &tentative,
+                claims: asked.claims_of(&demands[index]),
                 free_by_node: free_by_node.as_ref(),
                 ..NodeRequest::from_demand(context, &demands[index], &refused)
             };
@@ -460,7 +475,7 @@ impl Lead {
         unmet.into_iter().for_each(|demand| self.unmet.record(now, context, demand));
         self.compare_with_mandates(now, from, context, demands, &mut lines, out);
         let cluster = self.config.cluster.clone();
-        self.send(from, ControlMessage::Bid { request, term: self.term, cluster, lines }, out);
+        self.send(from, ControlMessage::Bid { request: *request, term: self.term, cluster, lines }, out);
     }
 
     /// Returns the best node for a replica, its line in the bid, and `true` if it fits nowhere and some node

@@ -50,6 +50,7 @@ impl Mandate {
             fenced: self.spec.partition == PartitionPolicy::Fence,
             generation: Some(self.spec.generation),
             ports: Some(&self.ports),
+            claims: &self.claims,
             ..NodeRequest::new(replica, &self.context, rules, selector, resources, refused)
         }
     }

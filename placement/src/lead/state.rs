@@ -78,6 +78,8 @@ pub struct Mandate {
     pub rules: PlaceRules,
     /// The host ports it needs exclusively.
     pub(super) ports: Ports,
+    /// The claims that its node must have.
+    pub(super) claims: Vec<String>,
     /// The stage of its current placement attempt, if there is one.
     pub stage: Stage,
     /// True if the home has recalled it.
@@ -245,6 +247,7 @@ impl Mandate {
             data: ReplicaData::take_from(&mut spec),
             checkpoint: StoredCheckpoint::from_spec(&spec),
             ports: Ports::of(&spec),
+            claims: spec.needed_claims(),
             reporting: HomeExchange { newest_generation: spec.generation, ..HomeExchange::default() },
             epoch,
             home: epoch,

@@ -141,6 +141,7 @@ impl Lead {
         let is_allowed = |node: &NodeId| {
             let facts = self.members.get(node).and_then(|member| member.facts.as_ref());
             facts.is_some_and(|facts| !facts.cordoned && is_eligible(request, facts))
+                && self.claim_filter(request, *node).is_none()
         };
         let (context, rules) = (request.context, request.rules);
         // The planner has one limit for all zones, so subtract the highest count that other clusters have in

@@ -58,6 +58,8 @@ pub enum Rule {
     DataHoldsItsCluster,
     /// `home/sites.rs`: a cluster that gave a replica back ranks behind all that have not.
     DecliningClusterRanksLast,
+    /// `lead/claims.rs`: a node that is known to lack a claim is not asked.
+    ClaimsFilterNodes,
     /// `lead/jobs.rs`: only a copy that carries the name of a scheduled run can complete it.
     OnlyItsCopyEndsARun,
     /// `lead/jobs.rs`: a schedule never counts from an earlier time than it has reached, whatever the clock says.

@@ -100,6 +100,8 @@ fact_keys! {
     Frugal = "frugal", Fleet;
     /// Properties of a node's host.
     Host = "host", Member;
+    /// The claims that a node without Kubernetes has.
+    Claims = "claims", Fleet;
     /// A node's load.
     Load = "load", Member;
     /// A node's energy use.

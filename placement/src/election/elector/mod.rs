@@ -129,6 +129,8 @@ pub enum ElectorInput {
     Presence(Presence),
     /// The fleet's rules, for the lead.
     Rules(Option<std::sync::Arc<codeco_protocol::api::FleetRules>>),
+    /// The claims that the nodes report, for the lead.
+    Claims(crate::lead::ClaimsByNode),
 }
 
 /// An effect for the shell to carry out, in order.
@@ -210,6 +212,7 @@ pub struct Elector {
     warm: bool,
     presence: Presence,
     fleet_rules: Option<std::sync::Arc<codeco_protocol::api::FleetRules>>,
+    claims: crate::lead::ClaimsByNode,
     rest: rest::VoterRest,
     extensions: JournalledExtensions,
 }
@@ -255,6 +258,7 @@ impl Elector {
             warm: false,
             presence: Presence::default(),
             fleet_rules: None,
+            claims: Default::default(),
             rest: rest::VoterRest::default(),
             extensions: recovered.extensions,
             config,
@@ -299,6 +303,7 @@ impl Elector {
             ElectorInput::Impose { version, term } => self.impose(now, version, term, out),
             ElectorInput::Presence(presence) => self.set_presence(now, presence),
             ElectorInput::Rules(rules) => self.fleet_rules = rules,
+            ElectorInput::Claims(claims) => self.claims = claims,
             ElectorInput::Tick => {}
         }
         self.tick_role(now, lead_ticked, out);

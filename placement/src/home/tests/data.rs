@@ -207,3 +207,11 @@ fn home_keeps_the_reason_of_the_latest_report() {
     fixture.report_accepted(EAST, 0, 1);
     assert_eq!(fixture.held().unwrap().waits_for, None);
 }
+
+#[test]
+fn bid_request_names_the_claims_of_its_services() {
+    let (_, request) = Fixture::new().apply(with_claim(1, DataPolicy::Stay)).remove(0);
+    let (_, fields) = request.known_part(&mut 0).unwrap().into_parts();
+    let needed: codeco_protocol::claims::NeededClaims = fields.get().unwrap().unwrap();
+    assert_eq!(needed.by_service["s"].names, ["default/books"]);
+}

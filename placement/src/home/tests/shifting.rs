@@ -40,7 +40,7 @@ fn with_intensities(hourly: [&[u16]; 2]) -> Fixture {
 }
 
 fn asks_for_bids(sent: &[(MemberId, M)]) -> bool {
-    sent.iter().any(|(_, message)| matches!(message, M::BidRequest { .. }))
+    sent.iter().any(|(_, message)| matches!(message.plain(), M::BidRequest { .. }))
 }
 
 #[test]

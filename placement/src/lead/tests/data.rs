@@ -3,7 +3,9 @@
 
 use codeco_protocol::api::DataPolicy;
 use codeco_protocol::checkpoint::Reference;
-use codeco_protocol::messages::{DrainOutlook, Rejection};
+use codeco_protocol::claims::{Claims, NeededClaims};
+use codeco_protocol::extension::Extensions;
+use codeco_protocol::messages::{Demand, DrainOutlook, Rejection};
 use codeco_protocol::resources::PODS;
 
 use super::*;
@@ -405,4 +407,37 @@ fn preempted_replica_waits_for_room_beside_its_data() {
     assert!(site.copy.is_none() && site.has_mandate());
     site.facts_of(N1).free = size(100);
     assert_eq!(site.start_next(), Some(N1));
+}
+
+#[test]
+fn node_that_is_known_to_lack_the_claim_gets_neither_bid_nor_copy() {
+    let books = || "default/books".to_owned();
+    for (reported, expected) in [
+        (vec![], Some(N1)),
+        (vec![(N1, vec![]), (N2, vec![books()])], Some(N2)),
+        (vec![(N1, vec!["other/books".to_owned()])], Some(N2)),
+        (vec![(N1, vec![]), (N2, vec![])], None),
+    ] {
+        let mut harness = Harness::with_nodes();
+        let by_node = reported.into_iter().map(|(node, names)| (node, names.into_iter().collect()));
+        harness.lead.set_claims(std::sync::Arc::new(by_node.collect()));
+        let mut offer = harness.offer(1, 1, PartitionPolicy::Fence);
+        let M::Offer { spec, context, .. } = &mut offer else { unreachable!() };
+        *spec = with_volume(CLAIM);
+
+        let demand = Demand {
+            replica: replica(),
+            resources: size(100),
+            node_selector: vec![],
+            rules: Default::default(),
+            has_fence_policy: true,
+        };
+        let needed = NeededClaims { by_service: [("s".to_owned(), Claims { names: vec![books()] })].into() };
+        let request = M::BidRequest { request: 1, context: context.clone(), demands: vec![demand] };
+        let sent = harness.receive(HOME, request.with_fields(Extensions::of(&needed)));
+        let [(_, M::Bid { lines, .. })] = &sent[..] else { panic!("{sent:?}") };
+        let bid_node = lines[0].answer.clone().ok().map(|(_, name)| name);
+        assert_eq!(bid_node, expected.map(|node| facts(node, 0).name));
+        assert_eq!(find_reserve(&harness.receive(HOME, offer)).map(|(node, _)| node), expected);
+    }
 }

@@ -132,6 +132,7 @@ proptest! {
             overlaps: false,
             fenced: false,
             generation: None,
+            claims: &[],
             free_by_node: None,
         };
         let (links, before) = (harness.lead.links(&request, &all).unwrap(), usage(all.iter()));

@@ -1,0 +1,31 @@
+//! The filter on the claims that nodes report.
+//!
+//! A node that reports none, as one of 0.2.0 or of Kubernetes, is not ruled out: it is asked, and refuses a
+//! replica whose claim it lacks.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use codeco_protocol::ids::NodeId;
+use codeco_protocol::messages::FilterReason;
+
+use super::Lead;
+use super::constraints::NodeRequest;
+use crate::rules::Rule;
+
+/// The claims of the nodes that report theirs, each as `NAMESPACE/NAME`.
+pub type ClaimsByNode = Arc<BTreeMap<NodeId, BTreeSet<String>>>;
+
+impl Lead {
+    pub(crate) fn set_claims(&mut self, claims: ClaimsByNode) {
+        self.claims = claims;
+    }
+
+    /// Returns a filter reason if the node is known to lack a claim of the replica.
+    pub(super) fn claim_filter(&self, request: &NodeRequest<'_>, node: NodeId) -> Option<FilterReason> {
+        let is_missing = |claim: &&String| self.claims.get(&node).is_some_and(|has| !has.contains(*claim));
+        let missing = request.claims.iter().find(is_missing)?;
+        let reason = || FilterReason::Other(format!("node has no folder for the claim {missing:.320}"));
+        Rule::ClaimsFilterNodes.is_enabled().then(reason)
+    }
+}
