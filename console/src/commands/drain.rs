@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use codeco_hub::api::{MaintenanceMode, MaintenanceRequest};
 use codeco_hub::fleet::Filter;
-use codeco_protocol::api::{ClusterView, NodeView, ReplicaView, codes};
+use codeco_protocol::api::{AppView, ClusterView, DataPolicy, DataView, NodeView, ReplicaView, codes};
 use codeco_protocol::ids::{ClusterName, NodeName};
 use serde::Serialize;
 
@@ -94,6 +94,8 @@ impl DrainArgs {
         let mode = MaintenanceMode::Draining;
         let prints_progress = self.output.yaml().is_none();
         let initial = remaining_replicas(&client, &target)?;
+        let apps = client.list::<AppView>("apps", &Filter::default())?.items;
+        session.warn(&data_warnings(&target, &initial, &apps))?;
         let warnings = request_maintenance(&client, &target, mode)?;
         session.warn(&warnings)?;
         if prints_progress {
@@ -132,6 +134,26 @@ impl DrainArgs {
             None => Ok(writeln!(session.stdout, "{object} drained")?),
         }
     }
+}
+
+/// Returns a warning for each of `replicas` that has data in the drained place.
+fn data_warnings(target: &MaintenanceTarget, replicas: &[ReplicaView], apps: &[AppView]) -> Vec<String> {
+    let warning = |row: &ReplicaView| {
+        let app = apps.iter().find(|app| (&app.namespace, &app.name) == (&row.namespace, &row.app))?;
+        let service = app.services.iter().find(|service| service.name == row.service)?;
+        let DataView { volumes, policy } = service.data.as_ref()?;
+        let fate = match (policy, target) {
+            (DataPolicy::LeaveBehind, _) => "it starts elsewhere, and they stay behind",
+            (DataPolicy::Stay, MaintenanceTarget::Node(..)) => {
+                "it stops until `codeco uncordon`, unless it leaves a checkpoint or Kubernetes can move its claims"
+            }
+            (DataPolicy::Stay, MaintenanceTarget::Cluster(_)) => {
+                "it keeps running, and the drain does not end without `dataPolicy: leaveBehind`"
+            }
+        };
+        Some(format!("{}/{}-{} has data in {target} ({volumes}): {fate}", row.app, row.service, row.index))
+    };
+    replicas.iter().filter_map(warning).collect()
 }
 
 fn names(rows: &[ReplicaView]) -> String {

@@ -11,7 +11,7 @@ use codeco_fabric::peers::SharedState;
 use codeco_membership::Liveness;
 use codeco_placement::home::{App, Home, HomeReplica, Progress};
 use codeco_protocol::api::{
-    AppPhase, AppView, ChannelView, Condition, ConditionStatus, EnergyView, JobKind, ReplicaPhase,
+    AppPhase, AppView, ChannelView, Condition, ConditionStatus, DataView, EnergyView, JobKind, ReplicaPhase,
     ReplicaView, ServiceView, UsedEnergy, rfc3339,
 };
 use codeco_protocol::carbon::Consumption;
@@ -452,6 +452,10 @@ pub(super) fn app_view(snapshot: &AppSnapshot, rows: &[ReplicaView], copies: &Co
                 resources: service.spec.resources.clone(),
                 partition_policy: service.spec.partition.into(),
                 job: JobKind::of(&service.spec),
+                data: service
+                    .spec
+                    .local_data()
+                    .map(|data| DataView { volumes: data.to_string(), policy: data.policy }),
             })
             .collect(),
         channels: app

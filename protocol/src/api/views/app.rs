@@ -5,7 +5,7 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::api::{Partition, Profile, RolloutView};
+use crate::api::{DataPolicy, Partition, Profile, RolloutView};
 use crate::carbon::Consumption;
 use crate::gossip::EnergySource;
 use crate::ids::{AppName, AppUid, ClusterName, DecisionId, Namespace, NodeName, ServiceName};
@@ -203,6 +203,19 @@ pub struct ServiceView {
     /// The kind of job; absent for a service that is not meant to end.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<JobKind>,
+    /// The data that each replica keeps on its node, if any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub data: Option<DataView>,
+}
+
+/// The data that a replica keeps on its node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct DataView {
+    /// The claims and host paths, in words.
+    pub volumes: String,
+    /// Behaviour of the replica when its node cannot run it.
+    pub policy: DataPolicy,
 }
 
 /// The times at which a job runs.

@@ -18,7 +18,7 @@ mod shadow;
 mod traffic;
 
 pub use app::{
-    AppPhase, AppView, ChannelView, Condition, ConditionStatus, EnergyView, IntentView, JobKind,
+    AppPhase, AppView, ChannelView, Condition, ConditionStatus, DataView, EnergyView, IntentView, JobKind,
     ReplicaPhase, ReplicaView, ServiceView, UsedEnergy,
 };
 pub use certs::{CaView, CertState, CertView, RevokedView};
