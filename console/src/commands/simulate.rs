@@ -14,6 +14,7 @@ use codeco_simulations::fleet::{
     Batch, Convergence, Failure as RunFailure, KpiResult, Outcome, Progress, Scenario, SimulationOptions,
     Times, builtin, builtin_by_name, report, run, run_seeds, shrink,
 };
+use codeco_simulations::schedules::Draw;
 use parking_lot::Mutex;
 use serde::Serialize;
 
@@ -46,6 +47,9 @@ pub(crate) struct SimulateArgs {
     /// Total number of nodes, spread over the scenario's clusters. Overrides the number in the scenario.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=20_000))]
     nodes: Option<u32>,
+    /// The family of schedules, for the scenario `schedules` [default: workloads].
+    #[arg(long, value_enum, value_name = "FAMILY")]
+    draw: Option<Draw>,
     /// Print every event of the run.
     #[arg(long, conflicts_with = "seeds")]
     trace: bool,
@@ -140,6 +144,12 @@ impl SimulateArgs {
         let name = self.scenario.clone().unwrap_or_default();
         if name == schedules::NAME && !Path::new(&name).is_file() {
             return schedules::run(&self, session);
+        }
+        if self.draw.is_some() {
+            let message = format!("--draw applies only to the scenario `{}`", schedules::NAME);
+            return Err(
+                Failure::new(ExitClass::Usage, codes::SCENARIO_INVALID, message).next("leave the option out")
+            );
         }
         let mut scenario = read(&name)?;
         if let Some(nodes) = self.nodes {

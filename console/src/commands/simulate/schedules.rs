@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::io::{IsTerminal as _, Write as _};
 
 use codeco_protocol::api::codes;
-use codeco_simulations::schedules;
+use codeco_simulations::schedules::{self, Draw};
 use serde::Serialize;
 
 use super::{SimulateArgs, TAIL};
@@ -28,7 +28,7 @@ struct Summary {
     seeds: (u64, u64),
     // Hash that identifies the course of the runs.
     digest: String,
-    counts: BTreeMap<&'static str, u64>,
+    counts: BTreeMap<String, u64>,
 }
 
 pub(super) fn run(arguments: &SimulateArgs, session: &mut Session<'_>) -> Result<(), Failure> {
@@ -46,24 +46,36 @@ pub(super) fn run(arguments: &SimulateArgs, session: &mut Session<'_>) -> Result
             let _ = write!(std::io::stderr(), "\r{done}/{total} seeds{end}");
         }
     };
+    let draw = arguments.draw.unwrap_or_default();
+    // The kinds of event that never occurred.
+    let mut missing = Vec::new();
     let result = if arguments.seeds.is_some() {
-        schedules::run_seeds(seeds.clone(), arguments.jobs(), &progress).map(|all| (all.counts, all.digest))
+        draw.run_seeds(seeds.clone(), arguments.jobs(), &progress).map(|all| {
+            missing = all.missing();
+            (all.counts, all.drawn, all.digest)
+        })
     } else {
-        schedules::run(seed, arguments.trace).map(|one| (one.counts, one.digest))
+        draw.run(seed, arguments.trace).map(|one| (one.counts, one.drawn, one.digest))
     };
-    let (counts, digest) = result.map_err(|failure| violation_failure(session, &failure))?;
+    let (counts, drawn, digest) = result.map_err(|failure| violation_failure(session, &failure))?;
     let digest = format!("{digest:016x}");
+    let mut lines: Vec<_> =
+        counts.lines().into_iter().map(|(label, count)| (label.to_owned(), count)).collect();
+    if draw == Draw::Manifests {
+        lines.extend(drawn.lines());
+    }
     if let Some(as_yaml) = arguments.output.yaml() {
-        let counts = counts.lines().into_iter().collect();
+        let counts = lines.into_iter().collect();
         session.write_value(
             &Summary { scenario: NAME, seeds: (seeds.start, seeds.end), digest, counts },
             as_yaml,
         )?;
     } else {
-        writeln!(session.stdout, "{counts}{total} seeds, no promise broken; digest {digest}")?;
+        for (label, count) in lines {
+            writeln!(session.stdout, "{count:>12}  {label}")?;
+        }
+        writeln!(session.stdout, "{total} seeds, no promise broken; digest {digest}")?;
     }
-    // The kinds of event that never occurred.
-    let missing = counts.missing();
     if missing.is_empty() || total < SEEDS_FOR_ALL_FAULTS {
         return Ok(());
     }
@@ -80,5 +92,5 @@ fn violation_failure(session: &mut Session<'_>, failure: &schedules::Failure) ->
     let seed = failure.seed;
     Failure::new(ExitClass::Error, codes::PROMISE_BROKEN, format!("seed {seed}: {}", failure.violation))
         .about(format!("scenario/{NAME}"))
-        .next(format!("replay it: codeco simulate {NAME} --seed {seed} --trace"))
+        .next(format!("replay it: {}", failure.draw.replay_command(seed)))
 }
