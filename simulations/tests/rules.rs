@@ -6,8 +6,8 @@
 #![cfg(debug_assertions)]
 
 use codeco_placement::rules::Rule;
-use codeco_simulations::Invariant;
-use codeco_simulations::schedules::{Chore, run};
+use codeco_simulations::schedules::{Chore, Draw, run};
+use codeco_simulations::{Focus, Invariant};
 
 /// Asserts that without `rule`, some schedule with `chore` violates `invariant`.
 ///
@@ -76,4 +76,93 @@ fn restored_home_without_keepers_runs_twice_unless_it_hears_the_leads() {
 #[test]
 fn restored_home_with_a_late_site_runs_twice_without_a_roll_call() {
     assert_rule_is_needed(Rule::HomeCallsTheRoll, Chore::HomeBackupAlone, Invariant::Single, 1_286);
+}
+
+/// Asserts that without `rule`, one of the first 1,000 schedules with drawn manifests violates `invariant`, and
+/// passes with it. The search starts at the seed `first`, and keeps to that seed's focus.
+fn assert_manifests_need(rule: Rule, invariant: Invariant, first: u64) {
+    let seeds =
+        (first..1_000).chain(0..first).filter(|seed| Focus::for_seed(*seed) == Focus::for_seed(first));
+    let mut failures = seeds.filter_map(|seed| rule.with_disabled(|| Draw::Manifests.search(seed)).err());
+    let failure = failures
+        .find(|failure| {
+            failure.violation.invariant == invariant && Draw::Manifests.search(failure.seed).is_ok()
+        })
+        .expect("a violation without the rule");
+    println!("without {rule:?}: seed {}: {}", failure.seed, failure.violation);
+}
+
+#[test]
+fn token_of_a_place_falls_unless_the_place_keeps_its_index() {
+    assert_manifests_need(Rule::PlaceKeepsItsIndex, Invariant::Tokens, 1);
+}
+
+#[test]
+fn selector_stops_all_places_unless_losing_them_is_a_change() {
+    assert_manifests_need(Rule::LosingPlacesIsAChange, Invariant::Budget, 1);
+}
+
+#[test]
+fn new_rules_stop_pinned_copies_unless_their_labels_are_spared() {
+    assert_manifests_need(Rule::RulesStopNoPinnedCopy, Invariant::Unchanged, 1);
+}
+
+#[test]
+fn cordon_blocks_a_rollout_unless_it_takes_no_slot() {
+    assert_manifests_need(Rule::CordonTakesNoSlot, Invariant::Converges, 1);
+}
+
+#[test]
+fn lead_keeps_a_withdrawn_version_unless_the_rollback_reaches_it() {
+    assert_manifests_need(Rule::RollbackReachesLead, Invariant::Agreement, 4);
+}
+
+#[test]
+fn settings_replace_copies_unless_the_rollback_is_journalled() {
+    assert_manifests_need(Rule::RollbackIsJournalled, Invariant::Unchanged, 4);
+}
+
+#[test]
+fn scheduled_run_is_skipped_unless_only_its_copy_ends_it() {
+    assert_manifests_need(Rule::OnlyItsCopyEndsARun, Invariant::Owed, 2);
+}
+
+#[test]
+fn wrong_clock_adds_a_run_unless_a_schedule_never_goes_back() {
+    assert_manifests_need(Rule::ScheduleNeverGoesBack, Invariant::Times, 2);
+}
+
+#[test]
+fn change_cuts_a_run_off_unless_it_ends_by_itself() {
+    assert_manifests_need(Rule::RunEndsByItself, Invariant::RunsToItsEnd, 2);
+}
+
+#[test]
+fn runs_overlap_unless_jobs_never_move() {
+    assert_manifests_need(Rule::JobsNeverMove, Invariant::Overlap, 2);
+}
+
+#[test]
+fn failed_job_runs_again_unless_its_failure_is_kept() {
+    assert_manifests_need(Rule::FailedRunIsKept, Invariant::Once, 2);
+}
+
+#[test]
+fn run_is_lost_between_clusters_unless_it_travels_with_the_mandate() {
+    assert_manifests_need(Rule::RunTravelsWithMandate, Invariant::Owed, 2);
+}
+
+#[test]
+fn replica_leaves_its_data_unless_that_holds_its_node() {
+    assert_manifests_need(Rule::DataHoldsItsNode, Invariant::Data, 3);
+}
+
+#[test]
+fn replica_leaves_its_data_unless_that_holds_its_cluster() {
+    assert_manifests_need(Rule::DataHoldsItsCluster, Invariant::Data, 3);
+}
+
+#[test]
+fn replica_never_reaches_its_claim_unless_declining_clusters_rank_last() {
+    assert_manifests_need(Rule::DecliningClusterRanksLast, Invariant::Converges, 3);
 }
