@@ -4,7 +4,7 @@
 //! where it left them.
 
 use std::fmt;
-use std::path::Path;
+use std::path::{Component, Path};
 
 use serde_json::Value;
 
@@ -16,6 +16,8 @@ use crate::workload::WorkloadSpec;
 /// Types of `hostPath` that name no file with contents (kubernetes.io/docs/concepts/storage/volumes, «hostPath
 /// volume types»).
 const SPECIAL_FILES: [&str; 3] = ["CharDevice", "BlockDevice", "Socket"];
+/// Endings by which a socket is known if its `hostPath` has no type.
+const SOCKET_EXTENSIONS: [&str; 2] = ["sock", "socket"];
 /// Folders whose contents do not outlast a boot.
 const VOLATILE_FOLDERS: [&str; 5] = ["/dev", "/proc", "/sys", "/run", "/var/run"];
 /// Maximum number of volumes named in one sentence.
@@ -181,9 +183,16 @@ fn data_volume(volume: &Value) -> Option<DataVolume> {
     }
     let host_path = &volume["hostPath"];
     let path = host_path["path"].as_str()?;
-    let is_special = SPECIAL_FILES.iter().any(|kind| host_path["type"] == *kind);
-    let is_volatile = VOLATILE_FOLDERS.iter().any(|folder| Path::new(path).starts_with(folder));
-    (!is_special && !is_volatile).then(|| DataVolume::HostPath(path.to_owned()))
+    let is_special = match host_path["type"].as_str().unwrap_or_default() {
+        "" => Path::new(path).extension().is_some_and(|end| SOCKET_EXTENSIONS.iter().any(|it| end == *it)),
+        kind => SPECIAL_FILES.contains(&kind),
+    };
+    (!is_special && !is_volatile(Path::new(path))).then(|| DataVolume::HostPath(path.to_owned()))
+}
+
+fn is_volatile(path: &Path) -> bool {
+    let may_lead_out = path.components().any(|step| step == Component::ParentDir);
+    !may_lead_out && VOLATILE_FOLDERS.iter().any(|folder| path.starts_with(folder))
 }
 
 #[cfg(test)]
@@ -224,6 +233,9 @@ spec:
             ("hostPath: {path: /dev/video0}", "name: v", None),
             ("hostPath: {path: /var/run/docker.sock}", "name: v", None),
             ("hostPath: {path: /opt/camera, type: CharDevice}", "name: v", None),
+            ("hostPath: {path: /var/lib/broker/api.sock}", "name: v", None),
+            ("hostPath: {path: /srv/a.sock, type: Directory}", "name: v", Some("host path /srv/a.sock")),
+            ("hostPath: {path: /run/../srv}", "name: v", Some("host path /run/../srv")),
             ("emptyDir: {}", "name: v", None),
         ] {
             let named = workload(volume, mount, "").local_data().map(|data| data.to_string());
