@@ -22,7 +22,7 @@ use codeco_protocol::workload::WorkloadSpec;
 
 use super::replace::HomeReport;
 use super::{Lead, LeadNote, LeadOutput, LeadRecord, Mandate, is_available};
-use crate::ranking::score::Ranking;
+use crate::ranking::score::{Candidate, Ranking};
 use crate::rules::Rule;
 use crate::rules::attempt::Stage;
 
@@ -142,7 +142,10 @@ impl Mandate {
     /// Rules out all other nodes, if the node of the data can take the replica.
     pub(super) fn prefer_data_node(&self, ranking: &mut Ranking) {
         if let Some(node) = self.data_node().filter(|_| self.planned_node().is_none()) {
-            ranking.prefer(|candidate| candidate.id == node.id, &elsewhere(node));
+            // A machine that was installed anew has another id, and may have kept its disk.
+            let is_same =
+                |candidate: &Candidate| candidate.id == node.id || candidate.name == node.name.as_str();
+            ranking.prefer(is_same, &elsewhere(node));
         }
     }
 }
@@ -241,14 +244,16 @@ impl Lead {
     /// Returns the node to journal for a mandate's copy, if it differs from the known one.
     fn changed_data_node(&self, m: &Mandate) -> Option<DataNode> {
         m.data.local.as_ref().filter(|_| m.stage.may_run() && Rule::DataHoldsItsNode.is_enabled())?;
-        let id = m.stage.placement()?.node;
+        let copy = m.stage.placement()?;
+        let id = copy.node;
         let member = self.members.get(&id)?;
         let has_served_before = m.data.node.as_ref().is_some_and(|known| known.id == id && known.has_served);
         let has_served = has_served_before || is_available(m.placed.run);
         let is_news = match &m.data.node {
             Some(known) if known.id == id => has_served != known.has_served || known.name != member.name,
-            // The version of an outdated copy may have had no volumes.
-            _ if m.is_outdated() => false,
+            // The version of an outdated copy may have had no volumes. One that had some is news if a lead of
+            // 0.2.0 has placed it.
+            _ if m.is_outdated() && m.placed.adopted_with_data != Some(copy.token) => false,
             // A copy that has not served may yet fail, and the replica then goes back to its data.
             Some(known) => has_served || !known.has_served,
             None => true,

@@ -114,6 +114,8 @@ pub struct PlacedCopy {
     pub(super) lost_after: Option<Micros>,
     /// Its run, if it was placed as a job, regardless of the current specification.
     pub(super) job: Option<PlacedRun>,
+    /// Its token, if it was adopted and its own specification keeps data on the node.
+    pub(super) adopted_with_data: Option<Token>,
     pub(super) resources: Resources,
     /// Its channels, which may be reserved on links.
     pub(super) channels: Vec<ChannelSpec>,

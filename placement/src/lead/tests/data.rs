@@ -29,6 +29,8 @@ struct Site {
     nodes: BTreeMap<NodeId, NodeFacts>,
     /// The node and the token of the running copy.
     copy: Option<(NodeId, Token)>,
+    /// The specification with which that copy was started.
+    copy_spec: WorkloadSpec,
 }
 
 impl Site {
@@ -36,7 +38,9 @@ impl Site {
     fn starting(spec: WorkloadSpec, adjust: impl Fn(&mut NodeFacts)) -> Self {
         let mut nodes = BTreeMap::from([(N1, facts(N1, 1_000)), (N2, facts(N2, 800))]);
         nodes.values_mut().for_each(adjust);
-        let mut site = Self { harness: Harness::with_nodes(), spec, mandate: 1, nodes, copy: None };
+        let copy_spec = spec.clone();
+        let mut site =
+            Self { harness: Harness::with_nodes(), spec, mandate: 1, nodes, copy: None, copy_spec };
         assert_eq!(site.start_next(), Some(N1));
         site.facts_of(N1).free = size(300);
         site
@@ -77,8 +81,10 @@ impl Site {
             };
             sent.extend(self.harness.receive(node, request));
             if sent.iter().any(|(to, message)| *to == node && matches!(message, M::Fence { .. })) {
-                let held =
-                    held.into_iter().map(|brief| HeldReplica { brief, spec: self.spec.clone() }).collect();
+                let held = held
+                    .into_iter()
+                    .map(|brief| HeldReplica { brief, spec: self.copy_spec.clone() })
+                    .collect();
                 sent.extend(self.harness.receive(node, M::Report { term, facts, held, order }));
             }
         }
@@ -107,6 +113,7 @@ impl Site {
                 self.harness.receive(p.node, M::Reserved { replica: replica(), token: p.token });
                 self.harness.receive(p.node, M::Committed { replica: replica(), token: p.token });
                 self.copy = Some((p.node, p.token));
+                self.copy_spec = self.spec.clone();
                 return Some(p.node);
             }
             self.step();
@@ -129,6 +136,17 @@ impl Site {
             "0.2.0 reads it"
         );
         self.harness = Harness::from_journal(through_a_file(&snapshot));
+    }
+
+    /// Replaces the lead by one whose predecessor has journalled no node of any data.
+    fn elect_after_0_2_0(&mut self) {
+        let mut journal = self.harness.lead.snapshot();
+        for record in &mut journal {
+            if let LeadRecord::Mandated { spec, .. } = record {
+                assert!(spec.take_data_node().is_some());
+            }
+        }
+        self.harness = Harness::from_journal(journal);
     }
 
     fn has_mandate(&self) -> bool {
@@ -246,18 +264,36 @@ fn new_lead_between_the_stop_and_the_start_knows_the_node() {
 #[test]
 fn upgraded_lead_learns_the_node_from_the_running_copy_and_leaves_it_alone() {
     let mut site = Site::serving(with_volume(CLAIM));
-    let mut journal = site.harness.lead.snapshot();
-    for record in &mut journal {
-        if let LeadRecord::Mandated { spec, .. } = record {
-            assert!(spec.take_data_node().is_some());
-        }
-    }
-    site.harness = Harness::from_journal(journal);
+    site.elect_after_0_2_0();
     assert_eq!(site.start_next(), None);
     assert!(site.copy.is_some());
     site.switch_off(N1);
     assert_eq!(site.start_next(), None);
     assert_eq!(site.events(), ["awaits claim books on n1"]);
+}
+
+#[test]
+fn change_that_is_under_way_at_an_upgrade_stays_with_the_data() {
+    for partition in [PartitionPolicy::Fence, PartitionPolicy::Autonomous] {
+        let mut site = Site::serving(WorkloadSpec { partition, ..with_volume(CLAIM) });
+        site.spec = WorkloadSpec { generation: 2, resources: size(700), ..site.spec };
+        site.step();
+        site.elect_after_0_2_0();
+        assert_eq!(site.start_next(), None, "{partition:?}: only the other node has room");
+        site.facts_of(N1).free = size(600);
+        assert_eq!(site.start_next(), Some(N1));
+    }
+}
+
+#[test]
+fn replica_of_a_forgotten_node_prefers_the_machine_that_has_its_name() {
+    const N3: NodeId = MemberId(3);
+    let mut site = Site::serving(with_volume(CLAIM));
+    let NodeFacts { name, .. } = site.switch_off(N1);
+    site.nodes.insert(N3, NodeFacts { name, ..facts(N3, 300) });
+    assert_eq!(site.start_next(), None, "its disk may be new");
+    forget_node(&mut site.harness, N1, false).unwrap();
+    assert_eq!(site.start_next(), Some(N3));
 }
 
 #[test]
