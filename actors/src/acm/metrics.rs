@@ -98,8 +98,7 @@ fn of_clusters<'a>(views: impl IntoIterator<Item = &'a View>, now: BootTime) -> 
 pub fn app_metrics(runtime: &tokio::runtime::Handle, home: &HomeRef) -> Vec<Metric> {
     // A restarting home does not answer for a moment: export no samples rather than zeros.
     let counts = runtime.block_on(ask(home, |home, _, _| counts(home))).unwrap_or_default();
-    // `read` picks one number of the pair (wanted, ready).
-    let gauge = |spec: MetricSpec, read: fn(&(u32, u32)) -> u32| {
+    let gauge = |spec: MetricSpec, read: fn(&ReplicaCounts) -> u32| {
         spec.with(
             counts
                 .iter()
@@ -111,13 +110,21 @@ pub fn app_metrics(runtime: &tokio::runtime::Handle, home: &HomeRef) -> Vec<Metr
         )
     };
     vec![
-        gauge(catalog::APP_REPLICAS, |(wanted, _)| *wanted),
-        gauge(catalog::APP_REPLICAS_READY, |(_, ready)| *ready),
+        gauge(catalog::APP_REPLICAS, |counts| counts.wanted),
+        gauge(catalog::APP_REPLICAS_READY, |counts| counts.ready),
+        gauge(catalog::APP_REPLICAS_AWAITING_DATA, |counts| counts.awaiting_data),
     ]
 }
 
-/// Returns the numbers of wanted and of ready replicas, by namespace and application name.
-fn counts(home: &Home) -> BTreeMap<(String, String), (u32, u32)> {
+/// The numbers of an application's replicas.
+struct ReplicaCounts {
+    wanted: u32,
+    ready: u32,
+    awaiting_data: u32,
+}
+
+/// Returns the numbers of replicas, by namespace and application name.
+fn counts(home: &Home) -> BTreeMap<(String, String), ReplicaCounts> {
     let ready = |app: &App| {
         let wanted = app.replicas.iter().filter(|((service, index), _)| app.wants(service, *index));
         let runs = wanted.filter(|(_, replica)| {
@@ -131,7 +138,9 @@ fn counts(home: &Home) -> BTreeMap<(String, String), (u32, u32)> {
             let context = &app.spec.context;
             let wanted: u32 = app.spec.services.iter().map(|service| app.count_wanted(service)).sum();
             let wanted = wanted.saturating_sub(app.count_idle_jobs());
-            ((context.namespace.to_string(), context.name.to_string()), (wanted, ready(app)))
+            let counts =
+                ReplicaCounts { wanted, ready: ready(app), awaiting_data: app.count_awaiting_data() };
+            ((context.namespace.to_string(), context.name.to_string()), counts)
         })
         .collect()
 }

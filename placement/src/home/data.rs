@@ -59,6 +59,14 @@ impl ServiceSpec {
 }
 
 impl App {
+    /// Counts the replicas that have no copy, because they cannot start where their data is.
+    #[must_use]
+    pub fn count_awaiting_data(&self) -> u32 {
+        let held = self.replicas.values().filter_map(|entry| entry.mandate.as_ref());
+        let waits = held.filter(|held| !held.recalling).filter_map(|held| held.waits_for.as_ref());
+        u32::try_from(waits.filter(|wait| wait.awaits_data).count()).unwrap_or(u32::MAX)
+    }
+
     /// Returns the fields of a bid request that name the claims of the services; none if they have no claims.
     pub(super) fn claim_fields(&self) -> Extensions {
         let mut needed = NeededClaims::default();

@@ -7,7 +7,7 @@
 use codeco_protocol::checkpoint::Checkpoint;
 use codeco_protocol::extension::Extensions;
 use codeco_protocol::ids::{AppUid, ClusterName, NodeName, ReplicaId};
-use codeco_protocol::messages::{ControlMessage, DrainOutlook, Refusal, Rollback, RunPhase};
+use codeco_protocol::messages::{ControlMessage, DrainOutlook, Refusal, Rollback, RunPhase, WaitsFor};
 use codeco_protocol::token::{MandateId, Term, Token};
 use codeco_protocol::units::{BitsPerSecond, BootTime, Micros};
 
@@ -36,7 +36,7 @@ pub(super) struct AcceptedReport {
     /// The rollback that the lead has followed.
     pub(super) rollback: Option<Rollback>,
     /// The lead's reason for neither starting nor replacing the copy.
-    pub(super) waits_for: Option<String>,
+    pub(super) waits_for: Option<WaitsFor>,
 }
 
 impl Home {

@@ -292,7 +292,7 @@ pub struct HomeMandate {
     /// The state of a drain of the copy's node.
     pub leaving: DrainOutlook,
     /// The lead's reason for neither starting nor replacing the copy, for users.
-    pub waits_for: Option<String>,
+    pub waits_for: Option<WaitsFor>,
     /// The permission to replace the copy, while it is the copy's turn in a rollout.
     pub rolling: Option<Pick>,
     /// Longest time that the cluster may be silent under any specification it was offered; `None` means no
@@ -627,7 +627,7 @@ impl Home {
                 let accepted = (generation, node, token);
                 // A confirmation that cannot be read is none, so the home keeps asking for it.
                 let rollback = fields.get().unwrap_or_default();
-                let waits_for = WaitsFor::reason_in(&fields);
+                let waits_for = WaitsFor::find(&fields);
                 let report = AcceptedReport {
                     accepted,
                     run,

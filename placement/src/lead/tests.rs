@@ -256,7 +256,7 @@ fn any_sent(sent: &[(MemberId, M)], wanted: impl Fn(&M) -> bool) -> bool {
 fn reported_wait(sent: &[(MemberId, M)]) -> Option<String> {
     let (_, report) =
         sent.iter().rfind(|(_, message)| matches!(message.plain(), M::Accepted { .. })).unwrap();
-    codeco_protocol::messages::WaitsFor::reason_in(&report.clone().into_parts().1)
+    codeco_protocol::messages::WaitsFor::find(&report.clone().into_parts().1).map(|wait| wait.reason)
 }
 
 #[test]

@@ -64,13 +64,14 @@ impl Lead {
         // The last reason is left over once the copy has no cause to be replaced.
         let is_due = matches!(m.stage, Stage::Held(_)) && (m.is_outdated() || self.must_leave_node(replica));
         let of_replacement = m.change.waits_for.as_ref().filter(|_| is_due);
-        let reason = match m.awaited_data() {
+        let awaited_data = m.awaited_data();
+        let reason = match &awaited_data {
             Some(data) => Some(format!("it waits for its data ({}) on node {}", data.volumes, data.node)),
             None => of_replacement.map(|reason| format!("its replacement waits: {reason}")),
         };
         if let Some(reason) = reason {
             // A report has far fewer fields than a list can hold.
-            let _ = fields.set(&WaitsFor { reason });
+            let _ = fields.set(&WaitsFor { reason, awaits_data: awaited_data.is_some() });
         }
         fields
     }

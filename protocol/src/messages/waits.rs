@@ -11,6 +11,9 @@ pub struct WaitsFor {
     /// A sentence that is only shown to users.
     #[prost(string, tag = "1")]
     pub reason: String,
+    /// True if the replica has no copy, because it cannot start where its data is.
+    #[prost(bool, tag = "2")]
+    pub awaits_data: bool,
 }
 
 impl Content for WaitsFor {
@@ -20,8 +23,8 @@ impl Content for WaitsFor {
 impl WaitsFor {
     /// Returns the reason in the fields of a message, if they have one that can be decoded.
     #[must_use]
-    pub fn reason_in(fields: &Extensions) -> Option<String> {
-        let Self { reason } = fields.get().ok()??;
-        Some(reason.chars().take(REASON_CHARS_MAX).collect())
+    pub fn find(fields: &Extensions) -> Option<Self> {
+        let wait: Self = fields.get().ok()??;
+        Some(Self { reason: wait.reason.chars().take(REASON_CHARS_MAX).collect(), ..wait })
     }
 }

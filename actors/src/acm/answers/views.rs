@@ -206,7 +206,7 @@ pub(super) fn replica_views(snapshot: &AppSnapshot, copies: &Copies) -> Vec<Repl
 /// Adds the lead's reason for neither starting nor replacing the replica's copy.
 fn mark_waiting(replica: &HomeReplica, row: &mut ReplicaView) {
     let held = replica.mandate.as_ref().filter(|held| !held.recalling);
-    let Some(reason) = held.and_then(|held| held.waits_for.as_ref()) else { return };
+    let Some(reason) = held.and_then(|held| held.waits_for.as_ref()).map(|wait| &wait.reason) else { return };
     if row.token.is_some() {
         row.message = join(reason, &row.message);
     } else {

@@ -162,7 +162,7 @@ pub(crate) fn control() -> Vec<ControlMessage> {
     let plain: Vec<M> = messages.iter().filter(takes_a_rollback).cloned().collect();
     messages.extend(plain.into_iter().map(|message| message.with_fields(rollback.clone())));
     let accepted = messages.iter().find(|message| matches!(message, M::Accepted { .. })).cloned();
-    let waits_for = Extensions::of(&WaitsFor { reason: "no room".into() });
+    let waits_for = Extensions::of(&WaitsFor { reason: "no room".into(), awaits_data: true });
     messages.extend(accepted.map(|accepted| accepted.with_fields(waits_for)));
     messages.extend(election().into_iter().map(M::Election));
     messages

@@ -199,11 +199,13 @@ fn home_keeps_the_reason_of_the_latest_report() {
         number: 0,
         uplink: Default::default(),
     };
-    let fields = Extensions::of(&WaitsFor { reason: "it waits for its data".into() });
+    let wait = WaitsFor { reason: "it waits for its data".into(), awaits_data: true };
+    let fields = Extensions::of(&wait);
     let received = report.with_fields(fields).known_part(&mut 0).unwrap();
     fixture.receive(EAST, received);
     let held = fixture.held().unwrap();
-    assert_eq!((held.node(), held.waits_for.as_deref()), (None, Some("it waits for its data")));
+    assert_eq!((held.node(), held.waits_for.as_ref()), (None, Some(&wait)));
+    assert_eq!(fixture.home.app(AppUid(1)).unwrap().count_awaiting_data(), 1);
     fixture.report_accepted(EAST, 0, 1);
     assert_eq!(fixture.held().unwrap().waits_for, None);
 }
