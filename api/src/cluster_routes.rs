@@ -13,7 +13,16 @@ use crate::requests::{
 };
 
 pub(crate) async fn nodes(call: &Call, filter: Filter) -> Reply<List<NodeView>> {
-    call.fleet().nodes(filter).await
+    let mut nodes = call.fleet().nodes(filter).await?;
+    let namespaces = &call.caller()?.bearer.scope.namespaces;
+    let is_own = |claim: &String| {
+        let namespace = claim.split('/').next();
+        namespaces.is_empty() || namespaces.iter().any(|own| Some(own.as_str()) == namespace)
+    };
+    for claims in nodes.items.iter_mut().filter_map(|node| node.claims.as_mut()) {
+        claims.retain(is_own);
+    }
+    Ok(nodes)
 }
 
 pub(crate) async fn maintain_node(

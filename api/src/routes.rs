@@ -84,7 +84,7 @@ table! {
 
     "Nodes and clusters" {
         /// Lists nodes.
-        LIST_NODES = GET "/nodes", Token(Viewer), Reads, AnyNamespace, ["get nodes"],
+        LIST_NODES = GET "/nodes", Token(Viewer), Reads, EachObject, ["get nodes"],
             cluster_routes::nodes(query: Filter) -> List<NodeView>;
 
         /// Sets a node to `open`, `cordoned` or `draining`.

@@ -37,6 +37,9 @@ fn teams_stay_in_their_namespaces_with_and_without_the_hub() {
         .codeco(&["apply", "--wait", "-f", &fleet.write_manifest("theirs", &app("theirs", 0, 1)).unwrap()])
         .unwrap();
     fleet.codeco(&["token", "revoke", "leaver"]).unwrap();
+    for claim in ["shop/orders", "default/salaries"] {
+        std::fs::create_dir_all(fleet.local.agents()[0].state.join("claims").join(claim)).unwrap();
+    }
     let known = fleet.local.agents()[0].state.join("hub-tokens.scoped.json");
     until("the agent has heard of the revocation", || {
         let text = std::fs::read_to_string(&known).unwrap_or_default();
@@ -58,6 +61,11 @@ fn teams_stay_in_their_namespaces_with_and_without_the_hub() {
         }
         let events = run("watcher", &["get", "events"]).unwrap();
         assert!(events.contains(name) && !events.contains("theirs"), "{events}");
+        let node = until("the node reports its claims", || {
+            let node = run("watcher", &["get", "nodes", "-o", "json"])?;
+            if node.contains("shop/orders") { Ok(node) } else { Err(node) }
+        });
+        assert!(!node.contains("salaries"), "{node}");
         let refused: [(&str, &[&str], &str); 6] = [
             ("team", &["apply", "-f", &foreign], "confined to namespace shop"),
             ("team", &["apply", "-f", &on_host], "sets hostNetwork"),

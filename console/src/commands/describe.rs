@@ -283,6 +283,7 @@ fn node_fields(node: &NodeView, now: WallTime) -> Fields {
         .maybe("Incarnation", node.incarnation.as_ref())
         .maybe("Certificate", expires.as_ref())
         .with("Labels", labels.join(", "))
+        .if_known("Claims", node.claims.as_ref().map(|claims| claims.join(", ")))
         .with("Seen", format!("{} ago", age(node.age_ms)))
 }
 

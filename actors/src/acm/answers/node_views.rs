@@ -97,6 +97,7 @@ pub(super) fn node_view(shared_state: &SharedState, view: &View, now: BootTime) 
         conditions,
         labels: facts.map(|facts| facts.labels.iter().cloned().collect()).unwrap_or_default(),
         facts: crate::mdm::fact_views(view, now),
+        claims: view.claims().map(Vec::from_iter),
     })
 }
 

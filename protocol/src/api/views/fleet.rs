@@ -71,6 +71,10 @@ pub struct NodeView {
     /// Facts about the host.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub facts: Vec<FactView>,
+    /// The claims that the node has a folder for, each as `NAMESPACE/NAME`. A confined token gets those of its
+    /// namespaces. Absent if the node does not report its claims, as on Kubernetes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub claims: Option<Vec<String>>,
 }
 
 /// Origin of a fact.
