@@ -214,6 +214,9 @@ pub struct RebalanceView {
     pub replicas: usize,
     /// The moves, in the order in which they can be made.
     pub moves: Vec<MoveView>,
+    /// The replicas that are never moved, because their data would stay behind.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub staying: Vec<StayView>,
     /// The terms that make up the total.
     pub terms: Vec<TermView>,
     /// The total now: the sum of all terms. Lower is better.
@@ -243,6 +246,25 @@ pub struct MoveView {
     pub to: NodeName,
     /// Decrease of the total when this move is made after the previous ones.
     pub gain: f64,
+}
+
+/// A replica that stays with its data.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "camelCase")]
+pub struct StayView {
+    /// Namespace of its application.
+    pub namespace: codeco_protocol::ids::Namespace,
+    /// Its application.
+    pub app: codeco_protocol::ids::AppName,
+    /// Its service.
+    pub service: codeco_protocol::ids::ServiceName,
+    /// Index of the replica.
+    pub index: u32,
+    /// The node that has the data.
+    pub node: NodeName,
+    /// The claims and host paths, in words.
+    pub volumes: String,
 }
 
 /// One term of the placement score, summed over a cluster.

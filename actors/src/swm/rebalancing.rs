@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use codeco_api::{MoveView, RebalanceView, TermView};
+use codeco_api::{MoveView, RebalanceView, StayView, TermView};
 use codeco_fabric::clock::boot_now;
 use codeco_fabric::cores::shell::{CoreMessage, ask};
 use codeco_fabric::evidence::NewEvent;
@@ -253,11 +253,24 @@ impl Rebalancer {
                 gain: step.gain.unwrap_or_default(),
             })
         });
+        let staying = survey.running.iter().filter_map(|running| {
+            let volumes = survey.with_data.get(&running.replica)?.to_string();
+            let (namespace, app) = survey.services[running.service].app.clone();
+            Some(StayView {
+                namespace,
+                app,
+                service: running.replica.service.clone(),
+                index: running.replica.index,
+                node: survey.nodes[running.node].name.clone(),
+                volumes,
+            })
+        });
         let terms = plan.terms.into_iter();
         RebalanceView {
             cluster: self.cluster.clone(),
             replicas: survey.running.len(),
             moves: moves.collect(),
+            staying: staying.collect(),
             terms: terms
                 .map(|term| TermView { name: term.name.into(), before: term.before, after: term.after })
                 .collect(),

@@ -11,7 +11,7 @@ use codeco_protocol::ids::ClusterName;
 use crate::failure::Failure;
 use crate::object::parse_arg;
 use crate::render::TableOptions;
-use crate::render::rebalance::{moves, terms};
+use crate::render::rebalance::{moves, staying, terms};
 use crate::session::{Output, Session};
 
 /// Arguments of `rebalance`.
@@ -72,6 +72,9 @@ fn print(session: &mut Session<'_>, plan: &RebalanceView) -> Result<(), Failure>
             if plan.applied { "are moving to better places" } else { "would be better placed elsewhere" };
         writeln!(session.stdout, "cluster/{cluster}: {} of {replicas} replicas {status}\n", moving.len())?;
         writeln!(session.stdout, "{}", moves(plan).render(options))?;
+    }
+    if !plan.staying.is_empty() {
+        writeln!(session.stdout, "{}", staying(plan).render(options))?;
     }
     // The terms are the components of the placement's cost.
     if !plan.terms.is_empty() && replicas > 0 {

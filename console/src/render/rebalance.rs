@@ -27,6 +27,22 @@ pub(crate) fn moves(plan: &RebalanceView) -> Table {
     Table { columns: MOVES, rows: plan.moves.iter().map(row).collect() }
 }
 
+const STAYING: &[Column] =
+    &[Column::new("NAMESPACE"), Column::new("REPLICA"), Column::new("STAYS-ON"), Column::new("WITH")];
+
+/// Builds the table of the replicas that stay with their data.
+pub(crate) fn staying(plan: &RebalanceView) -> Table {
+    let row = |stay: &codeco_hub::api::StayView| {
+        vec![
+            Cell::new(&stay.namespace),
+            Cell::new(format!("{}/{}-{}", stay.app, stay.service, stay.index)),
+            Cell::new(&stay.node),
+            Cell::new(&stay.volumes),
+        ]
+    };
+    Table { columns: STAYING, rows: plan.staying.iter().map(row).collect() }
+}
+
 const TERMS: &[Column] = &[Column::new("TERM"), Column::new("NOW"), Column::new("AFTER")];
 
 /// Builds the table of the terms whose sum is the total cost, before and after the moves.

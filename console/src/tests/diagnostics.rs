@@ -191,6 +191,9 @@ fn rebalance_shows_its_score_terms_and_moves_only_with_apply() {
     NAMESPACE   REPLICA      FROM   TO   GAIN
     default     shop/web-1   a      b    0.7500
 
+    NAMESPACE   REPLICA     STAYS-ON   WITH
+    default     shop/db-0   a          claim books
+
     TERM     NOW      AFTER
     load     1.0000   1.0000
     spread   1.0000   0.0000

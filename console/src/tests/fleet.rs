@@ -3,7 +3,7 @@
 use std::sync::{Mutex, mpsc};
 
 use async_trait::async_trait;
-use codeco_hub::api::{BrakeView, FaultSpec, MoveView, RebalanceView, TermView};
+use codeco_hub::api::{BrakeView, FaultSpec, MoveView, RebalanceView, StayView, TermView};
 use codeco_hub::fleet::{ApiError, Applied, Filter, Fleet, LogQuery, NewToken, ReplicaName};
 use codeco_placement::ledger::Maintenance;
 use codeco_protocol::api::{
@@ -120,7 +120,24 @@ pub(crate) fn rebalanced(cluster: ClusterName, applied: bool) -> RebalanceView {
     };
     let term = |name: &str, before, after| TermView { name: name.to_owned(), before, after };
     let terms = vec![term("load", 1.0, 1.0), term("spread", 1.0, 0.0), term("moves", 0.0, 0.25)];
-    RebalanceView { cluster, replicas: 4, moves: vec![step], terms, before: 2.0, after: 1.25, applied }
+    let staying = vec![StayView {
+        namespace: step.namespace.clone(),
+        app: step.app.clone(),
+        service: "db".parse().unwrap(),
+        index: 0,
+        node: node_name("a"),
+        volumes: "claim books".to_owned(),
+    }];
+    RebalanceView {
+        cluster,
+        replicas: 4,
+        moves: vec![step],
+        staying,
+        terms,
+        before: 2.0,
+        after: 1.25,
+        applied,
+    }
 }
 
 pub(crate) fn links() -> Vec<LinkView> {

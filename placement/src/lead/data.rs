@@ -71,7 +71,13 @@ impl ReplicaData {
 
     /// Returns `true` if there is data that no other node can reach.
     pub(super) fn is_on_one_node(&self) -> bool {
-        self.placed().is_some_and(|(local, node)| !(node.is_kubernetes && local.is_in_claims()))
+        self.on_one_node().is_some()
+    }
+
+    /// Returns the volumes, if no other node can reach them.
+    pub(super) fn on_one_node(&self) -> Option<&LocalData> {
+        let (local, node) = self.placed()?;
+        (!(node.is_kubernetes && local.is_in_claims())).then_some(local)
     }
 
     fn describe(&self) -> Option<DataOnNode> {

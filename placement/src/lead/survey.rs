@@ -104,6 +104,7 @@ impl Lead {
                 resources: m.placed.resources.clone(),
                 may_move: m.may_transfer() && m.placed.run != RunPhase::Leaving,
             });
+            survey.with_data.extend(m.data.on_one_node().map(|volumes| (replica.clone(), volumes.clone())));
             let internal = m.context.channels.iter().filter(|channel| channel.to_app.is_none());
             channels.extend(internal.map(|channel| ((replica.app, channel.name.as_str()), channel)));
         }

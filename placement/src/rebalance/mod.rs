@@ -11,6 +11,7 @@ mod trigger;
 
 use std::sync::Arc;
 
+use codeco_protocol::data::LocalData;
 use codeco_protocol::ids::{AppName, Namespace, NodeId, NodeName, ReplicaId};
 use codeco_protocol::resources::Resources;
 use codeco_protocol::token::Token;
@@ -37,6 +38,8 @@ pub struct Survey {
     pub services: Vec<SurveyService>,
     /// Replicas that have a reservation on a node.
     pub running: Vec<SurveyReplica>,
+    /// The volumes of the running replicas that no plan moves, because their data is on their node.
+    pub with_data: BTreeMap<ReplicaId, LocalData>,
     /// Replicas that fit nowhere, unless others move.
     pub waiting: Vec<UnplacedReplica>,
     /// Channels between services.

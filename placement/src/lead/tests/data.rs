@@ -421,7 +421,9 @@ fn rebalancing_does_not_move_a_replica_with_data() {
     let mut site =
         Site::serving(WorkloadSpec { partition: PartitionPolicy::Autonomous, ..with_volume(CLAIM) });
     let now = site.harness.now;
-    assert!(!site.harness.lead.survey(now).running[0].may_move);
+    let survey = site.harness.lead.survey(now);
+    assert!(!survey.running[0].may_move);
+    assert_eq!(survey.with_data[&replica()].to_string(), "claim books");
     let (_, token) = site.copy.unwrap();
     site.harness
         .lead
