@@ -85,7 +85,11 @@ fn comparison(decision: &DecisionView) -> String {
         };
     };
     let Some(second) = runner_up(decision) else {
-        return format!("{chosen} was the only candidate that passed the filters");
+        let because = common_filter(decision).map(|filter| format!("; the others: {}", clean(filter)));
+        return format!(
+            "{chosen} was the only candidate that passed the filters{}",
+            because.unwrap_or_default()
+        );
     };
     let with_total = |name: &str| candidate(decision, name).and_then(|found| Some((found, found.total?)));
     let (Some((winner, winner_total)), Some((loser, loser_total))) =
@@ -119,6 +123,14 @@ fn comparison(decision: &DecisionView) -> String {
         )
     });
     format!("{chosen} costs {} less than {second}{because}", number(gap))
+}
+
+/// Returns the filter that has ruled out the other candidates, if it is the same for all.
+fn common_filter(decision: &DecisionView) -> Option<&str> {
+    match &decision.filters[..] {
+        [only] => Some(&only.reason),
+        _ => None,
+    }
 }
 
 /// Formats the raw input of a score part. An unknown value is shown as `unknown`, not as zero.

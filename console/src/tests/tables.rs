@@ -144,7 +144,10 @@ fn why_explains_every_outcome() {
         "edge-1-b was chosen together with other replicas; by itself edge-1-a would cost 0.68 less"
     );
     (decision.candidates[0].total, decision.runner_up) = (None, None);
-    assert_eq!(why(&decision), "edge-1-b was the only candidate that passed the filters");
+    assert_eq!(
+        why(&decision),
+        "edge-1-b was the only candidate that passed the filters; the others: cpu: wants 250m, 100m free"
+    );
     decision.chosen = None;
     decision.candidates.retain(|candidate| candidate.filtered_by.is_some());
     assert_eq!(why(&decision), "nobody was chosen: filters took out all 1 candidates");

@@ -8,7 +8,7 @@ use std::fmt::Display;
 
 use codeco_placement::spec::demands_of;
 use codeco_protocol::api::{
-    CodecoApp, IntentView, ResolvedApp, ResolvedService, ignored_by_processes, needs_kubernetes,
+    CodecoApp, DataPolicy, IntentView, ResolvedApp, ResolvedService, ignored_by_processes, needs_kubernetes,
 };
 use codeco_protocol::demands::{Level, SpreadPreference};
 use codeco_protocol::workload::PartitionPolicy;
@@ -98,6 +98,13 @@ fn service_intents(service: &ResolvedService) -> Vec<IntentView> {
     }
     if let Some(each) = service.workload.each() {
         intents.push(view(field_path("each"), &each, "one replica for each such place that has the labels"));
+    }
+    if let Some(data) = service.workload.local_data() {
+        let effect = match data.policy {
+            DataPolicy::Stay => format!("a replica starts only where it has its data ({data})"),
+            DataPolicy::LeaveBehind => format!("a replica may start on a node that lacks its data ({data})"),
+        };
+        intents.push(view(field_path("dataPolicy"), &data.policy, effect));
     }
     if let Some(within) = service.workload.start_within() {
         intents.push(view(
