@@ -95,9 +95,11 @@ impl DrainArgs {
         let prints_progress = self.output.yaml().is_none();
         let initial = remaining_replicas(&client, &target)?;
         let apps = client.list::<AppView>("apps", &Filter::default())?.items;
-        session.warn(&data_warnings(&target, &initial, &apps))?;
-        let warnings = request_maintenance(&client, &target, mode)?;
+        let mut warnings = data_warnings(&target, &initial, &apps);
         session.warn(&warnings)?;
+        let unreached_homes = request_maintenance(&client, &target, mode)?;
+        session.warn(&unreached_homes)?;
+        warnings.extend(unreached_homes);
         if prints_progress {
             writeln!(session.stdout, "{target} draining, {} replicas to move", initial.len())?;
         }
@@ -141,9 +143,10 @@ fn data_warnings(target: &MaintenanceTarget, replicas: &[ReplicaView], apps: &[A
     let warning = |row: &ReplicaView| {
         let app = apps.iter().find(|app| (&app.namespace, &app.name) == (&row.namespace, &row.app))?;
         let service = app.services.iter().find(|service| service.name == row.service)?;
-        let DataView { volumes, policy } = service.data.as_ref()?;
+        let DataView { volumes, policy, pinned } = service.data.as_ref()?;
         let fate = match (policy, target) {
-            (DataPolicy::LeaveBehind, _) => "it starts elsewhere, and they stay behind",
+            (_, MaintenanceTarget::Cluster(_)) if *pinned => "it stops until `codeco uncordon`",
+            (DataPolicy::LeaveBehind, _) => "it starts elsewhere, and the data stays behind",
             (DataPolicy::Stay, MaintenanceTarget::Node(..)) => {
                 "it stops until `codeco uncordon`, unless it leaves a checkpoint or Kubernetes can move its claims"
             }
@@ -216,6 +219,31 @@ fn find(client: &Client, name: &str) -> Result<MaintenanceTarget, Failure> {
         (count, _) => {
             Err(Failure::usage(format!("{count} clusters have a node named {wanted}"))
                 .next("write CLUSTER/NODE"))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::fleet::{app, replicas};
+
+    #[test]
+    fn warning_gives_the_fate_of_each_replica_with_data() {
+        let cluster = MaintenanceTarget::Cluster("edge-1".parse().unwrap());
+        let node = MaintenanceTarget::Node("edge-1".parse().unwrap(), "a".parse().unwrap());
+        assert_eq!(data_warnings(&node, &replicas(), &[app()]), [""; 0]);
+        for (target, policy, pinned, fate) in [
+            (&node, DataPolicy::Stay, false, "it stops until `codeco uncordon`, unless"),
+            (&node, DataPolicy::LeaveBehind, true, "it starts elsewhere"),
+            (&cluster, DataPolicy::Stay, false, "it keeps running"),
+            (&cluster, DataPolicy::Stay, true, "it stops until `codeco uncordon`"),
+        ] {
+            let mut app = app();
+            app.services[0].data = Some(DataView { volumes: "claim books".into(), policy, pinned });
+            let warnings = data_warnings(target, &replicas(), &[app]);
+            let expected = format!("media/origin-0 has data in {target} (claim books): {fate}");
+            assert!(matches!(&warnings[..], [only] if only.starts_with(&expected)), "{warnings:?}");
         }
     }
 }

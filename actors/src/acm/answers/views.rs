@@ -452,10 +452,11 @@ pub(super) fn app_view(snapshot: &AppSnapshot, rows: &[ReplicaView], copies: &Co
                 resources: service.spec.resources.clone(),
                 partition_policy: service.spec.partition.into(),
                 job: JobKind::of(&service.spec),
-                data: service
-                    .spec
-                    .local_data()
-                    .map(|data| DataView { volumes: data.to_string(), policy: data.policy }),
+                data: service.spec.local_data().map(|data| DataView {
+                    volumes: data.to_string(),
+                    policy: data.policy,
+                    pinned: service.spec.each().is_some(),
+                }),
             })
             .collect(),
         channels: app

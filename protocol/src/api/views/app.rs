@@ -216,6 +216,9 @@ pub struct DataView {
     pub volumes: String,
     /// Behaviour of the replica when its node cannot run it.
     pub policy: DataPolicy,
+    /// True if each replica belongs to one cluster (`each: cluster`), and so never starts in another.
+    #[serde(default)]
+    pub pinned: bool,
 }
 
 /// The times at which a job runs.
