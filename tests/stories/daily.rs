@@ -14,6 +14,7 @@ use crate::stage::{Stage, scripts, until};
 pub(crate) const STORIES: &[Story] = &[
     story!(change_is_planned_followed_in_logs_and_rolled_back, members: 3),
     story!(replica_allows_exec_resolves_its_peer_and_obeys_limits, members: 3).needs(&ROOT),
+    story!(copy_keeps_a_process_while_any_of_its_containers_runs, members: 2),
     story!(forgetting_a_lost_cluster_completes_a_deletion, members: 3),
 ];
 
@@ -110,6 +111,26 @@ fn replica_allows_exec_resolves_its_peer_and_obeys_limits() {
         return println!("control groups are unavailable here, and `apply` has warned of it");
     }
     stage.await_output(&["get", "replicas", "--app", "greedy", "-o", "wide"], "ended with signal 9");
+}
+
+fn copy_keeps_a_process_while_any_of_its_containers_runs() {
+    let stage = Stage::new(1, 1, RuntimeKind::Process);
+    let mut pair =
+        scripts("pair", &[("job", "", json!({"podspec": {"restartPolicy": "OnFailure"}}))], &json!({}));
+    let mark = stage.folder().join("mark");
+    pair["spec"]["codecoapp-msspec"][0]["podspec"]["containers"] = json!([
+        {"name": "short", "command": ["sh", "-c", "until [ -e $0 ]; do sleep 0.1; done", mark]},
+        {"name": "long", "command": ["sleep", "1000"]},
+    ]);
+    stage.run_with(&["apply", "-f", "-"], &pair.to_string()).ok();
+    stage.replicas_ready();
+    std::fs::write(&mark, "").unwrap();
+    let copy = until("the first container has ended", || {
+        let copy = stage.list(&["get", "replicas"]).pop().ok_or("no replica")?;
+        if copy["message"].to_string().contains("short ended") { Ok(copy) } else { Err(copy.to_string()) }
+    });
+    let command_line = std::fs::read_to_string(format!("/proc/{}/cmdline", copy["pid"]));
+    assert!(command_line.is_ok_and(|line| line.contains("1000")), "{copy}");
 }
 
 fn forgetting_a_lost_cluster_completes_a_deletion() {

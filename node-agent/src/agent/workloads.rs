@@ -68,6 +68,7 @@ pub(super) struct RunStatus {
     probation: Probation,
     /// The services to which the copy has channels.
     peers: Vec<String>,
+    container_count: usize,
 }
 
 /// State shared by the actor and the tasks that use the runtime.
@@ -132,6 +133,7 @@ impl Workloads {
             since: wall_now(),
             probation: Probation::default(),
             peers: Vec::new(),
+            container_count: 0,
         };
         let run = runs.entry(replica.clone()).or_insert_with(|| fresh.clone());
         if run.token != token {
@@ -146,7 +148,9 @@ impl Workloads {
         let peers: Vec<String> = workload.spec.peers().map(str::to_owned).collect();
         let has_peers = !peers.is_empty();
         self.update_run(&workload.replica, workload.token, |run| {
-            (run.probation.span, run.peers) = (min_ready, peers);
+            run.probation.span = min_ready;
+            run.peers = peers;
+            run.container_count = workload.spec.containers.len();
         });
         if has_peers {
             self.write_hosts().await;

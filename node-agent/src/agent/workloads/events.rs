@@ -8,6 +8,8 @@ use codeco_fabric::clock::boot_now;
 use codeco_fabric::supervision::{ChildSpec, loop_child};
 use codeco_placement::ledger::RuntimeFact;
 use codeco_protocol::api::EventType;
+use codeco_protocol::ids::ReplicaId;
+use codeco_protocol::token::Token;
 use tokio::sync::{Mutex, mpsc};
 
 use super::Workloads;
@@ -76,6 +78,17 @@ impl Workloads {
         }
     }
 
+    /// Returns the main process of a container that still runs after another has exited. Only the runtime knows
+    /// them all, since they may have started under an earlier agent.
+    async fn pid_after_exit(&self, replica: &ReplicaId, token: Token) -> Option<u32> {
+        self.run_of(replica, token).filter(|run| run.pid.is_some() && run.container_count > 1)?;
+        let copies = self.runtime.list().await;
+        let copies = copies
+            .inspect_err(|error| tracing::warn!(%replica, %error, "the copy's process is unknown"))
+            .ok()?;
+        copies.iter().find(|copy| copy.workload.replica == *replica && copy.workload.token == token)?.pid
+    }
+
     async fn handle_event(&self, RuntimeEvent { replica, token, kind }: RuntimeEvent) {
         if let Some(run) = self.runs().get_mut(&replica).filter(|run| run.token == token) {
             run.probation.on_event(boot_now(), &kind);
@@ -88,8 +101,9 @@ impl Workloads {
             // The ledger learns of readiness only once the probation is over, which may be at once.
             RuntimeEventKind::Ready => return self.finish_probations().await,
             RuntimeEventKind::Exited { container, exit } => {
+                let pid = self.pid_after_exit(&replica, token).await;
                 self.update_run(&replica, token, |run| {
-                    run.pid = None;
+                    run.pid = pid;
                     run.message = Some(format!("container {container} ended with {exit}"));
                 });
                 return;
