@@ -13,6 +13,10 @@ const FAILED_STARTS_MAX: u32 = 8;
 /// The exit of a process that has received SIGKILL.
 const KILLED: Exit = Exit::Signal(9);
 
+/// The message about a replica that had got its notice when the lease was renewed.
+pub(super) const RENEWED_TOO_LATE: &str = "it was asked to stop in the last tenth of its node's lease, and the \
+    renewal came after that; it starts again once it has stopped, and a longer --lease-ms avoids this";
+
 /// The reason why a replica ends.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum EndCause {
@@ -158,13 +162,11 @@ impl Replica {
             self.is_on_notice = true;
             self.end_with_grace(now, EndCause::LeaseExpired, out);
         } else if self.is_on_notice && !is_notice_due {
-            // The renewal came after the signal. The replica has the rest of its grace period to stop.
+            // The renewal came after the signal, which cannot be taken back: a database may already refuse its
+            // clients. So the replica has the rest of its grace period to stop, and the agent starts it again.
             self.is_on_notice = false;
+            out.push(self.event(RuntimeEventKind::Unready { message: RENEWED_TOO_LATE.to_owned() }));
             self.finish_if_gone(out);
-            if !self.is_over() {
-                let message = "it is stopping, because its node's lease was renewed too late".to_owned();
-                out.push(self.event(RuntimeEventKind::Unready { message }));
-            }
         }
     }
 

@@ -349,7 +349,8 @@ fn job_that_obeys_its_notice_has_not_finished_and_ends_with_the_lease() {
 fn replica_that_obeyed_its_notice_ends_at_once_with_a_renewal_or_a_stop() {
     let mut renewed = on_notice();
     renewed.exit_container(at(54_001), 0, 0);
-    assert_eq!(kinds(&renewed.renew(at(55_000))), [RuntimeEventKind::LeaseExpired]);
+    let cause = RuntimeEventKind::Unready { message: replica::RENEWED_TOO_LATE.to_owned() };
+    assert_eq!(kinds(&renewed.renew(at(55_000))), [cause, RuntimeEventKind::LeaseExpired]);
 
     let mut stopped = on_notice();
     stopped.exit_container(at(54_001), 0, 0);
