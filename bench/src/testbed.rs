@@ -9,6 +9,7 @@ use codeco_console::local::{LocalFleet, LocalOptions, RuntimeKind};
 use codeco_protocol::api::List;
 use codeco_transport::identity::write_private;
 use serde::de::DeserializeOwned;
+use tokio::net::TcpSocket;
 
 pub(crate) type Error = Box<dyn std::error::Error>;
 
@@ -36,6 +37,8 @@ pub(crate) struct Testbed {
     // The command line's configuration file.
     contexts: PathBuf,
     polling: Polling,
+    // Bound without listening, so that it refuses connections and no other program can get the token.
+    closed_port: TcpSocket,
     pub(crate) fleet: LocalFleet,
     // Declared last, so that the fleet stops before its folder is removed.
     folder: tempfile::TempDir,
@@ -78,7 +81,9 @@ impl Testbed {
         configure(&mut fleet)?;
         fleet.start()?;
         let contexts = folder.path().join("contexts.yaml");
-        let testbed = Self { program, contexts, polling, fleet, folder };
+        let closed_port = TcpSocket::new_v4()?;
+        closed_port.bind(([127, 0, 0, 1], 0).into())?;
+        let testbed = Self { program, contexts, polling, closed_port, fleet, folder };
         testbed.use_server(None)?;
         Ok(testbed)
     }
@@ -97,9 +102,10 @@ impl Testbed {
     /// is made unreachable, as if there were no hub.
     pub(crate) fn use_server(&self, agent: Option<String>) -> Result<(), Error> {
         let access = self.fleet.access()?;
-        // Nothing listens on port 9, so the command line falls back to the context's list `members`, which
+        // Nothing listens on that port, so the command line falls back to the context's list `members`, which
         // holds the agent.
-        let server = if agent.is_some() { "https://127.0.0.1:9".to_owned() } else { access.server };
+        let no_hub = format!("https://{}", self.closed_port.local_addr()?);
+        let server = if agent.is_some() { no_hub } else { access.server };
         let members: Vec<String> = agent.into_iter().collect();
         let context = serde_json::json!({
             "current": "bench",

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use codeco_hub::process::{ADMIN_FILE, AdminAccess};
 use codeco_protocol::api::{DoctorView, LinkStatus, LinkView, List, NodeView, Verdict};
-use codeco_tests::{NETWORKS, Story, program, story, until};
+use codeco_tests::{ClosedPort, NETWORKS, Story, program, story, until};
 use serde::de::DeserializeOwned;
 use tempfile::TempDir;
 
@@ -131,7 +131,8 @@ impl RelayFleet {
         let access: AdminAccess =
             serde_json::from_slice(&std::fs::read(self.path("hub").join(ADMIN_FILE)).unwrap()).unwrap();
         // For an agent, list it as a fleet member and point the hub's address at a closed port.
-        let hub = if site == "hub" { server } else { "https://127.0.0.1:9" };
+        let no_hub = ClosedPort::bind_in(&self.sites.namespace(site)).unwrap();
+        let hub = if site == "hub" { server } else { no_hub.url.as_str() };
         let context = serde_json::json!({
             "current": "test",
             "contexts": [{"name": "test", "server": hub, "ca": access.ca, "token": access.token,

@@ -26,8 +26,9 @@ pub use forwarder::Forwarder;
 pub use lab_fleet::{LabFleet, LabPlan, faketime, faketime_prefix};
 pub use own::OwnNetwork;
 pub use shaper::{DelayQueue, Impairment, PacketStats, Shaper};
+pub(crate) use tools::NamespaceGuard;
 pub use tools::missing;
-use tools::{NamespaceGuard, PREFIX, ip, load_nft, run, script};
+use tools::{PREFIX, ip, load_nft, run, script};
 
 /// The subnet of a lab. Labs are isolated from each other, so all use the same one.
 const NET: &str = "10.99.0.0/24";

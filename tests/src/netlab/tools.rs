@@ -60,12 +60,12 @@ pub(super) fn load_nft(namespace: &str, rules: &str) -> Result<(), TestError> {
 
 /// Keeps this thread in a network namespace until dropped. Processes started meanwhile stay in it.
 #[derive(Debug)]
-pub(super) struct NamespaceGuard {
+pub(crate) struct NamespaceGuard {
     original: File,
 }
 
 impl NamespaceGuard {
-    pub(super) fn new(namespace: &str) -> Result<Self, TestError> {
+    pub(crate) fn new(namespace: &str) -> Result<Self, TestError> {
         let open = |path: &Path| File::open(path).map_err(TestError::file(path));
         let original = open(Path::new("/proc/thread-self/ns/net"))?;
         enter_namespace(&open(&Path::new("/run/netns").join(namespace))?)
