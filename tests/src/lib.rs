@@ -42,9 +42,9 @@ pub use kubernetes::{cluster, kubernetes};
 pub use lease_length::Lease;
 pub use manifest::{FENCED, app};
 pub use needs::{
-    CHANNELS, CONTAINERS, FAKETIME, KEPLER, KUBERNETES, KUBERNETES_AND_RELEASE_0_2_0, KUBERNETES_IN_NETWORKS,
-    NETWORKS, OCM, OCM_DEFINITIONS, POD_NETWORKS, PROMETHEUS, PROMETHEUS_AND_FAKETIME, RELEASE_0_1_0,
-    RELEASE_0_2_0, ROOT, THANOS,
+    CHANNELS, CONTAINERS, DATABASES, FAKETIME, KEPLER, KUBERNETES, KUBERNETES_AND_RELEASE_0_2_0,
+    KUBERNETES_IN_NETWORKS, NETWORKS, OCM, OCM_DEFINITIONS, POD_NETWORKS, PROMETHEUS,
+    PROMETHEUS_AND_FAKETIME, RELEASE_0_1_0, RELEASE_0_2_0, ROOT, THANOS, postgresql_programs,
 };
 pub use outside::{Daemon, kepler, ocm_definitions, ocm_program, thanos};
 pub use pods::{PodEvent, PodLog};

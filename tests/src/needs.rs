@@ -1,5 +1,6 @@
 //! Prerequisites that some stories need on the machine, besides Rust.
 
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use codeco_console::kubernetes::Tools;
@@ -93,6 +94,24 @@ pub static RELEASE_0_2_0: Need = Need {
     missing: || CODECO_OF_0_2_0.missing().or_else(|| missing_program("python3")),
     prepare: || CODECO_OF_0_2_0.build(),
 };
+
+/// Debian's PostgreSQL and Redis, the right to run them as their users, and the program of 0.2.0.
+pub static DATABASES: Need = Need {
+    missing: || {
+        let postgresql =
+            postgresql_programs().is_none().then(|| "PostgreSQL: apt-get install postgresql".to_owned());
+        let databases = postgresql.or_else(|| missing_program("redis-server"));
+        databases.or_else(ROOT.missing).or_else(|| CODECO_OF_0_2_0.missing())
+    },
+    prepare: || CODECO_OF_0_2_0.build(),
+};
+
+/// Returns the folder with the programs of a PostgreSQL server. Debian has one for each version, off the path.
+#[must_use]
+pub fn postgresql_programs() -> Option<PathBuf> {
+    let versions = std::fs::read_dir("/usr/lib/postgresql").ok()?.flatten();
+    versions.map(|version| version.path().join("bin")).filter(|folder| folder.join("initdb").exists()).max()
+}
 
 fn missing_program(program: &str) -> Option<String> {
     let is_missing = Command::new(program).arg("--version").output().is_err();

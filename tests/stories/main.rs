@@ -12,6 +12,7 @@ mod channels;
 mod console;
 mod crash;
 mod daily;
+mod databases;
 mod dev_command;
 mod election;
 mod energy;
@@ -72,6 +73,7 @@ fn main() -> ExitCode {
             channels::links::STORIES,
             channels::panics::STORIES,
             channels::everyday::STORIES,
+            databases::STORIES,
             traffic::STORIES,
             identity::STORIES,
             kubernetes_faults::STORIES,

@@ -47,19 +47,19 @@ while True:
 ";
 
 #[derive(Debug, Clone, Copy)]
-enum Version {
+pub(crate) enum Version {
     Released,
     Today,
 }
 
 #[derive(Debug, Clone, Copy)]
-enum Member {
+pub(crate) enum Member {
     Hub,
     Agent(usize),
 }
 
 /// Makes a member run `version` from its next start on.
-fn install(local: &mut LocalFleet, member: Member, version: Version) {
+pub(crate) fn install(local: &mut LocalFleet, member: Member, version: Version) {
     let launcher: Vec<OsString> = match version {
         // The shell drops today's program from the command line, and passes the rest to the released one.
         Version::Released => {
@@ -89,7 +89,7 @@ fn restart(local: &mut LocalFleet, member: Member) {
     }
 }
 
-fn assert_runs(local: &LocalFleet, member: Member, version: Version) {
+pub(crate) fn assert_runs(local: &LocalFleet, member: Member, version: Version) {
     let pid = match member {
         Member::Hub => local.hub_pid(),
         Member::Agent(agent) => local.agents()[agent].pid(),

@@ -392,7 +392,7 @@ impl LocalFleet {
         for label in node_labels(&agent.cluster, &agent.name, in_cloud) {
             arguments.extend(["--label".into(), label.into()]);
         }
-        arguments.push("--stop-workloads-on-exit".into());
+        arguments.extend(Some("--stop-workloads-on-exit").filter(|flag| is_wanted(flag)).map(Into::into));
         if self.options.faults {
             arguments.push("--faults".into());
         }
