@@ -15,10 +15,11 @@ use std::sync::Arc;
 use codeco_protocol::api::DataPolicy;
 use codeco_protocol::data::{DataNode, LocalData};
 use codeco_protocol::ids::{NodeId, NodeName, ReplicaId};
-use codeco_protocol::messages::{DrainOutlook, FilterReason, RunPhase};
+use codeco_protocol::messages::{Demand, DrainOutlook, FilterReason, RunPhase};
 use codeco_protocol::resources::PODS;
 use codeco_protocol::token::Token;
-use codeco_protocol::workload::WorkloadSpec;
+use codeco_protocol::units::BootTime;
+use codeco_protocol::workload::{PartitionPolicy, WorkloadSpec};
 
 use super::replace::HomeReport;
 use super::{Lead, LeadNote, LeadOutput, LeadRecord, Mandate, is_available};
@@ -273,6 +274,9 @@ impl Lead {
     /// copy will not find there.
     pub(super) fn before_commit(&mut self, replica: &ReplicaId, to: NodeId, out: &mut Vec<LeadOutput>) {
         let Some(m) = self.mandates.get_mut(replica) else { return };
+        if m.data.is_awaited {
+            self.unmet.remove(replica);
+        }
         m.end_wait_for_data();
         if m.data_node().is_some_and(|node| node.id != to) && m.data.is_on_one_node() {
             let left = m.data.describe();
@@ -301,6 +305,23 @@ impl Lead {
         out.extend(
             m.data.describe().map(|data| LeadOutput::Note(LeadNote::AwaitsData(replica.clone(), data))),
         );
+    }
+
+    /// Has room made for a tied replica, if a node that may run it lacks only that. Its home asks for no bids,
+    /// which do this for other replicas.
+    pub(super) fn ask_for_room(&mut self, now: BootTime, replica: &ReplicaId, ranking: &Ranking) {
+        let Some(m) = self.mandates.get(replica) else { return };
+        let lacks_room = |node: &Candidate| matches!(node.filter_reason, Some(FilterReason::Insufficient(_)));
+        if ranking.candidates.iter().any(lacks_room) && Rule::TiedReplicaGetsRoom.is_enabled() {
+            let demand = Demand {
+                replica: replica.clone(),
+                resources: m.spec.resources.clone(),
+                node_selector: m.node_selector.clone(),
+                rules: m.rules.clone(),
+                has_fence_policy: m.spec.partition == PartitionPolicy::Fence,
+            };
+            self.unmet.record(now, &m.context, &demand);
+        }
     }
 
     /// Reports the data of a replica that this cluster is about to give up.

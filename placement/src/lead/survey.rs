@@ -112,11 +112,22 @@ impl Lead {
         // due: the home keeps asking, and the retry delay is over.
         for unmet in self.unmet.due(now) {
             let Demand { replica, resources, .. } = &unmet.demand;
-            let service_index =
+            let mut service_index =
                 *service_indices.entry((replica.app, &replica.service)).or_insert_with(|| {
                     survey.services.push(self.survey_service(&unmet.node_request(&refused), nodes));
                     survey.services.len() - 1
                 });
+            // The planner allows nodes by service, so a replica with a node of its own counts as another service.
+            if let Some(tied_to) = self.tied_node(replica) {
+                let mut service = survey.services[service_index].clone();
+                service
+                    .nodes
+                    .iter_mut()
+                    .zip(nodes.keys())
+                    .for_each(|(is_allowed, node)| *is_allowed &= *node == tied_to.id);
+                service_index = survey.services.len();
+                survey.services.push(service);
+            }
             survey.waiting.push(UnplacedReplica {
                 replica: replica.clone(),
                 service: service_index,

@@ -103,6 +103,11 @@ impl UnmetDemands {
         }
     }
 
+    /// Drops the demand of a replica that has got its room.
+    pub(super) fn remove(&mut self, replica: &ReplicaId) {
+        self.0.remove(replica);
+    }
+
     /// Returns the demands for which a search for room is due.
     pub(super) fn due(&self, now: BootTime) -> impl Iterator<Item = &UnmetDemand> {
         self.0.values().filter(move |unmet| unmet.is_due(now))

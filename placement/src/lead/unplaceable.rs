@@ -85,6 +85,7 @@ impl Lead {
         let is_tied = self.mandates.get(replica).is_some_and(|m| self.tie(m).is_some());
         if is_tied {
             self.await_data(replica, out);
+            self.ask_for_room(now, replica, &ranking);
         }
         let Some(m) = self.mandates.get_mut(replica) else { return };
         m.search.next_try = now + RETRY;

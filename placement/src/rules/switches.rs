@@ -60,6 +60,8 @@ pub enum Rule {
     DecliningClusterRanksLast,
     /// `lead/claims.rs`: a node that is known to lack a claim is not asked.
     ClaimsFilterNodes,
+    /// `lead/data.rs`: room is made for a replica that its data keeps in a cluster.
+    TiedReplicaGetsRoom,
     /// `lead/jobs.rs`: only a copy that carries the name of a scheduled run can complete it.
     OnlyItsCopyEndsARun,
     /// `lead/jobs.rs`: a schedule never counts from an earlier time than it has reached, whatever the clock says.

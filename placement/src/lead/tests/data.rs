@@ -447,6 +447,35 @@ fn preempted_replica_waits_for_room_beside_its_data() {
     assert_eq!(site.start_next(), Some(N1));
 }
 
+/// Returns the nodes on which the planner may make room for a replica whose copy has ended in a full cluster.
+fn nodes_to_clear(adjust: impl Fn(&mut NodeFacts)) -> Option<Vec<bool>> {
+    let mut site = Site::starting(with_volume(CLAIM), adjust);
+    site.step();
+    site.spec = WorkloadSpec { generation: 2, resources: size(400), ..site.spec };
+    site.step();
+    site.nodes.values_mut().for_each(|facts| facts.free.cpu = size(0).cpu);
+    assert_eq!(site.start_next(), None);
+    assert!(site.copy.is_none() && site.has_mandate());
+    let survey = site.harness.lead.survey(site.harness.now);
+    let allowed = survey.waiting.first().map(|waiting| survey.services[waiting.service].nodes.clone());
+    assert_eq!(site.harness.lead.needs_room(site.harness.now), allowed.is_some());
+    site.facts_of(N1).free.cpu = size(400).cpu;
+    assert_eq!(site.start_next(), Some(N1));
+    assert!(!site.harness.lead.needs_room(site.harness.now));
+    allowed
+}
+
+#[test]
+fn room_is_made_for_a_waiting_replica_where_it_reaches_its_data() {
+    assert_eq!(nodes_to_clear(|_| {}), Some(vec![true, false]));
+    let on_kubernetes = nodes_to_clear(|facts| {
+        facts.capacity.extended.insert(PODS.into(), 110);
+    });
+    assert_eq!(on_kubernetes, Some(vec![true, true]));
+    #[cfg(debug_assertions)]
+    assert_eq!(Rule::TiedReplicaGetsRoom.with_disabled(|| nodes_to_clear(|_| {})), None);
+}
+
 #[test]
 fn node_that_is_known_to_lack_the_claim_gets_neither_bid_nor_copy() {
     let books = || "default/books".to_owned();
