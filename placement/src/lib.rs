@@ -6,6 +6,7 @@
 //! | [`ledger`] | a node: promises its own resources |
 //! | [`lead`], [`election`] | a cluster's lead: chooses nodes; and its election |
 //! | [`home`] | an application's owner: chooses clusters |
+//! | [`every_home`] | an operator's orders to all homes |
 //! | [`presence`] | the failure detector's view, which lets idle nodes and leads rest |
 //! | [`ranking`] | filters and scores |
 //! | [`rebalance`] | better places for all replicas of a cluster together |
@@ -22,6 +23,7 @@ pub mod clusters;
 mod compat;
 pub mod cores;
 pub mod election;
+pub mod every_home;
 pub mod extensions;
 pub mod facts;
 pub mod home;

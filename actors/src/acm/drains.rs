@@ -11,15 +11,15 @@ use async_trait::async_trait;
 use codeco_fabric::cores::shell::ask;
 use codeco_fabric::process::{Cadence, IntervalBounds, Member, Routine, routine_child};
 use codeco_fabric::supervision::{ChildSpec, Policy};
+use codeco_placement::every_home::published_drains;
 use codeco_protocol::extension::Extensions;
-use codeco_protocol::gossip::{DRAINS_MAX, DrainOrder, Drains, Fact, FactKey};
-use codeco_protocol::ids::ClusterName;
+use codeco_protocol::gossip::{DrainOrder, Drains, Fact, FactKey};
 use codeco_transport::identity::{read_private, write_private};
 
 use super::home::HomeRef;
 
 const FILE: &str = "drains.json";
-/// Largest file read, in bytes: more than [`DRAINS_MAX`] orders take.
+/// Largest file read, in bytes: more than [`codeco_protocol::gossip::DRAINS_MAX`] orders take.
 const FILE_LEN_MAX: u64 = 1 << 20;
 /// Bounds on the time between two looks at the hubs' orders.
 const INTERVALS: IntervalBounds =
@@ -66,14 +66,7 @@ async fn write(member: &Member, drains: &Drains) -> Result<(), DrainError> {
 }
 
 async fn tell_home(home: &HomeRef, orders: Vec<DrainOrder>) -> Result<(), DrainError> {
-    let told = ask(home, move |home, now, out| {
-        for order in orders {
-            // No cluster has an invalid name, so such an order concerns nothing.
-            if let Ok(cluster) = ClusterName::new(order.cluster) {
-                home.drain_cluster(now, &cluster, order.is_drained, out);
-            }
-        }
-    });
+    let told = ask(home, move |home, now, out| home.follow_drains(now, &orders, out));
     told.await.map_err(|error| DrainError::Home(error.to_string()))
 }
 
@@ -127,11 +120,7 @@ struct Follower {
 #[async_trait]
 impl Routine for Follower {
     async fn run(&mut self) -> Result<(), String> {
-        let heard: Vec<DrainOrder> = self.member.shared_state.with_views(|views| {
-            let hubs = views.iter().filter(|view| view.identity.is_hub());
-            let facts = hubs.filter_map(|hub| hub.extensions(&FactKey::Drains)?.get::<Drains>().ok()?);
-            facts.flat_map(|drains| drains.orders.into_iter().take(DRAINS_MAX)).collect()
-        });
+        let heard = self.member.shared_state.with_views(published_drains);
         if self.followed.as_ref() == Some(&heard) {
             return Ok(());
         }

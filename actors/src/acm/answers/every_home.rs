@@ -8,13 +8,13 @@ use std::collections::BTreeSet;
 use codeco_api::fleet::{ApiError, Filter};
 use codeco_api::{LostView, MaintenanceView};
 use codeco_fabric::peers::{HomeOrder, InspectRequest};
+use codeco_placement::every_home::Recipients;
 use codeco_protocol::api::codes;
 use codeco_protocol::ids::{ClusterName, MemberId};
 use codeco_transport::PROTOCOL_EXTENSIONS;
 use futures::future::join_all;
 
 use super::fleet::{MemberFleet, error};
-use super::listing::ASK_ALL_MAX;
 use super::naming::display_name;
 use super::rules::cut;
 use crate::acm::directory::Directory;
@@ -48,26 +48,16 @@ impl MemberFleet {
         })
     }
 
-    /// Returns the other members that are known as homes or are hubs, and those that are told just in case.
-    /// Members of the cluster `except` are in neither.
-    fn recipients(&self, except: Option<&ClusterName>) -> (BTreeSet<MemberId>, BTreeSet<MemberId>) {
+    /// Returns the members to which an order is passed on, without those of the cluster `except`.
+    fn recipients(&self, except: Option<&ClusterName>) -> Recipients {
         let shared_state = &self.member.shared_state;
         let forgotten = shared_state.forgotten();
-        let links = shared_state.links();
-        Directory::read(shared_state, |entries, views| {
-            let counts = |id: &MemberId| {
-                let cluster = views.get(*id).and_then(|view| view.identity.cluster());
-                *id != shared_state.own.id
-                    && (except.is_none() || cluster != except)
-                    && !forgotten.contains(id)
-                    && !self.trust().is_member_revoked(*id)
-            };
+        let peers: Vec<MemberId> = shared_state.links().keys().copied().collect();
+        let recipients = Directory::read(shared_state, |entries, views| {
             let owners = entries.holdings(&Filter::default()).into_iter().map(|(home, _)| home);
-            let hubs = views.iter().filter(|view| view.identity.is_hub()).map(|view| view.identity.id);
-            // In a small fleet every member is told, because its first application may not be gossiped yet.
-            let others = links.keys().copied().filter(|_| links.len() <= ASK_ALL_MAX);
-            (owners.chain(hubs).filter(counts).collect(), others.filter(counts).collect())
-        })
+            Recipients::of(shared_state.own.id, views, owners, &peers, except)
+        });
+        recipients.without(|id| forgotten.contains(&id) || self.trust().is_member_revoked(id))
     }
 
     async fn tell_home(&self, id: MemberId, order: &HomeOrder) -> Result<u64, String> {
@@ -83,8 +73,7 @@ impl MemberFleet {
     /// Gives `order` to all other homes but those in the cluster `except`.
     pub(super) async fn tell_other_homes(&self, order: &HomeOrder, except: Option<&ClusterName>) -> Delivery {
         let shared_state = &self.member.shared_state;
-        let (homes, others) = self.recipients(except);
-        let all: Vec<MemberId> = homes.union(&others).copied().collect();
+        let Recipients { homes, all } = self.recipients(except);
         let answers = join_all(all.iter().map(|id| self.tell_home(*id, order))).await;
         let is_published =
             shared_state.own.is_hub() && matches!(order, HomeOrder::Drain(_) | HomeOrder::Uncordon(_));

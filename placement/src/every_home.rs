@@ -1,0 +1,78 @@
+//! The decisions about an operator's order to every home: who is told, and which drains a member follows.
+//!
+//! Any member may become a home, so a drain must also reach those that join or return later. Hubs therefore publish
+//! their orders. All other orders are sent once.
+
+use std::collections::BTreeSet;
+
+use codeco_membership::Views;
+use codeco_protocol::gossip::{DRAINS_MAX, DrainOrder, Drains, FactKey};
+use codeco_protocol::ids::{ClusterName, MemberId};
+use codeco_protocol::units::BootTime;
+
+use crate::home::{Home, HomeOutput};
+
+/// Maximum number of connections with which a member tells all its peers.
+const TELL_ALL_MAX: usize = 64;
+
+/// The members to which an order is passed on.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Recipients {
+    /// The hubs and the known homes. The operator is warned of each that does not confirm.
+    pub homes: BTreeSet<MemberId>,
+    /// Those members, and in a small fleet all other peers, whose first application may not be gossiped yet.
+    pub all: BTreeSet<MemberId>,
+}
+
+impl Recipients {
+    /// Returns the recipients at the member `own`, which knows `owners` as homes and is connected to `peers`.
+    /// Members of the cluster `except` are left out.
+    #[must_use]
+    pub fn of(
+        own: MemberId,
+        views: &Views,
+        owners: impl Iterator<Item = MemberId>,
+        peers: &[MemberId],
+        except: Option<&ClusterName>,
+    ) -> Self {
+        let counts = |id: &MemberId| {
+            let cluster = views.get(*id).and_then(|view| view.identity.cluster());
+            *id != own && (except.is_none() || cluster != except)
+        };
+        let hubs = views.iter().filter(|view| view.identity.is_hub()).map(|view| view.identity.id);
+        let homes: BTreeSet<MemberId> = owners.chain(hubs).filter(counts).collect();
+        let mut all = homes.clone();
+        if peers.len() <= TELL_ALL_MAX {
+            all.extend(peers.iter().copied().filter(counts));
+        }
+        Self { homes, all }
+    }
+
+    /// Leaves out the members that are forgotten or revoked.
+    #[must_use]
+    pub fn without(mut self, is_removed: impl Fn(MemberId) -> bool) -> Self {
+        self.homes.retain(|id| !is_removed(*id));
+        self.all.retain(|id| !is_removed(*id));
+        self
+    }
+}
+
+/// Returns the orders about drains that hubs publish. Nobody takes a node's word for one.
+#[must_use]
+pub fn published_drains(views: &Views) -> Vec<DrainOrder> {
+    let hubs = views.iter().filter(|view| view.identity.is_hub());
+    let facts = hubs.filter_map(|hub| hub.extensions(&FactKey::Drains)?.get::<Drains>().ok()?);
+    facts.flat_map(|drains| drains.orders.into_iter().take(DRAINS_MAX)).collect()
+}
+
+impl Home {
+    /// Begins or ends the drains that `orders` name.
+    pub fn follow_drains(&mut self, now: BootTime, orders: &[DrainOrder], out: &mut Vec<HomeOutput>) {
+        for order in orders {
+            // No cluster has an invalid name, so such an order concerns nothing.
+            if let Ok(cluster) = ClusterName::new(order.cluster.as_str()) {
+                self.drain_cluster(now, &cluster, order.is_drained, out);
+            }
+        }
+    }
+}
