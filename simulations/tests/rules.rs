@@ -166,3 +166,8 @@ fn replica_leaves_its_data_unless_that_holds_its_cluster() {
 fn replica_never_reaches_its_claim_unless_declining_clusters_rank_last() {
     assert_manifests_need(Rule::DecliningClusterRanksLast, Invariant::Converges, 3);
 }
+
+#[test]
+fn two_copies_hold_one_port_unless_ports_are_resources() {
+    assert_manifests_need(Rule::PortsAreResources, Invariant::Ports, 0);
+}

@@ -11,6 +11,7 @@ use codeco_protocol::workload::WorkloadSpec;
 
 use super::constraints::{NodeRequest, label};
 use super::{Lead, Mandate, Member};
+use crate::rules::Rule;
 
 /// The network in which a node runs its copies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -73,6 +74,7 @@ impl Lead {
             !wanted.on_any_node.is_empty() || (!wanted.in_host_network.is_empty() && has_host_network())
         };
         let wanted = request.ports.or_else(|| self.ports_of_service(request.replica));
+        let wanted = wanted.filter(|_| Rule::PortsAreResources.is_enabled());
         let Some(wanted) = wanted.filter(may_conflict) else { return BTreeMap::new() };
         let others = self.mandates.iter().filter(|(replica, _)| *replica != request.replica);
         let placed = others.flat_map(|(_, mandate)| mandate.ports_of_copies());

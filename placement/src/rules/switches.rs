@@ -58,6 +58,8 @@ pub enum Rule {
     DataHoldsItsCluster,
     /// `home/sites.rs`: a cluster that gave a replica back ranks behind all that have not.
     DecliningClusterRanksLast,
+    /// `lead/ports.rs`: a node on which another copy uses one of the ports is not asked.
+    PortsAreResources,
     /// `lead/claims.rs`: a node that is known to lack a claim is not asked.
     ClaimsFilterNodes,
     /// `lead/data.rs`: room is made for a replica that its data keeps in a cluster.

@@ -60,6 +60,8 @@ pub enum Invariant {
     Unchanged,
     /// Nothing is placed in a drained cluster.
     Drained,
+    /// Two running copies on one node never hold the same port.
+    Ports,
     /// At rest, a lead and its nodes have their home's specification.
     Agreement,
     /// Once faults and orders stop, no copy is started again and again.
@@ -113,6 +115,7 @@ impl fmt::Display for Invariant {
             Self::Waves => "waves: a change keeps to its waves and to the maintenance windows",
             Self::Unchanged => "I6: new rules and changed settings stop no copy",
             Self::Drained => "drains: nothing is placed in a drained cluster",
+            Self::Ports => "ports: two running copies on one node never hold the same",
             Self::Agreement => "I8: at rest, a lead and its nodes have their home's specification",
             Self::Rest => "I8: once faults and orders stop, no copy is started again and again",
             Self::Brakes => "brakes: of what a lead misses nothing is moved while most of it is missing",

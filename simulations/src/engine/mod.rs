@@ -6,6 +6,7 @@ pub(crate) mod clock;
 pub(crate) mod invariant;
 pub(crate) mod log;
 pub(crate) mod memory;
+pub(crate) mod ports;
 pub(crate) mod probes;
 pub(crate) mod queue;
 pub(crate) mod replay;

@@ -8,6 +8,7 @@ use codeco_protocol::workload::{PartitionPolicy, Workload, WorkloadSpec};
 
 use super::history::Place;
 use crate::engine::invariant::{Invariant, Violation, check};
+use crate::engine::ports::check_ports;
 use crate::engine::runtime::Process;
 use crate::generator::{Sight, sites};
 use crate::schedules::event::Event;
@@ -71,6 +72,7 @@ impl World {
             let duration = self.rng.u64(300_000..5_000_000);
             self.after(duration, Event::ProcessEnds { node, process: id });
         }
+        check_ports(&self.nodes[node].config, &self.nodes[node].runtime, &workload)?;
         if self.oracle.excused.contains(&workload.replica.app) {
             return Ok(());
         }

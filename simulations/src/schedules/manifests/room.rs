@@ -8,6 +8,7 @@ use codeco_protocol::ids::{AppUid, ReplicaId, ServiceName};
 
 use super::copies::{has_claim, has_data};
 use super::history::{Place, Spot};
+use crate::engine::ports::ports_on;
 use crate::schedules::world::World;
 
 impl World {
@@ -103,7 +104,8 @@ impl World {
 
     /// Returns `true` if a copy on `node` would keep the limits of spread, and find its host ports free.
     fn suits_other_copies(&self, node: usize, service: &ServiceSpec, place: &Place) -> bool {
-        let ports = service.spec.host_ports();
+        let config = &self.nodes[node].config;
+        let ports = ports_on(config, &service.spec);
         let mut on_node = 0;
         let mut in_cluster = 0;
         for (other_node, process) in self.copies() {
@@ -111,7 +113,7 @@ impl World {
             if other == *place {
                 continue;
             }
-            if other_node == node && !ports.is_disjoint(&process.workload.spec.host_ports()) {
+            if other_node == node && !ports.is_disjoint(&ports_on(config, &process.workload.spec)) {
                 return false;
             }
             if other.app == place.app && other.service == place.service {

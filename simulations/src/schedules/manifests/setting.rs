@@ -13,6 +13,7 @@ use codeco_protocol::ids::{AppUid, MemberId};
 use codeco_protocol::units::{Bytes, MilliWatts, WallTime};
 
 use crate::engine::invariant::Violation;
+use crate::engine::ports::host_network_label;
 use crate::generator::{Dice, Focus, Generator, Order, Sight, sites};
 use crate::schedules::event::Event;
 use crate::schedules::world::World;
@@ -108,6 +109,7 @@ impl World {
             let config = &mut host.config;
             config.labels.push((HOSTNAME_LABEL.to_owned(), config.name.to_string()));
             config.labels.push((ZONE_LABEL.to_owned(), format!("zone-{}", node % 2)));
+            config.labels.extend(rng.bool().then(host_network_label));
             config.power = Some((MilliWatts(20_000), MilliWatts(rng.u64(50..200) * 1_000)));
             config.traits.security = rng.chance(80).then_some(Level::High);
             config.traits.compliance = config.traits.security;
