@@ -8,6 +8,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod fleet;
+mod fleet_manifests;
 mod golden;
 mod membership;
 mod rules;

@@ -43,7 +43,11 @@ impl World {
                 self.inject_fault(*kind, &mut rng)
             }
             Act::User { lot } if self.faults_active => self.user_request(&mut fastrand::Rng::with_seed(*lot)),
-            Act::User { .. } => Ok(()),
+            Act::JumpClocks { lot } if self.faults_active => {
+                self.jump_clocks(&mut fastrand::Rng::with_seed(*lot));
+                Ok(())
+            }
+            Act::User { .. } | Act::JumpClocks { .. } => Ok(()),
             // `app` is an application of the scenario, and `copy` one of its instances. `Move` takes that
             // instance's user to a `stop` on its route.
             Act::Apply { app, copy } => self.apply_manifest(*app, *copy),
@@ -83,10 +87,11 @@ impl World {
             }
             Act::LoseHub { hub } if *hub < self.scenario.fleet.hubs => self.lose_machine(*hub),
             Act::LoseHub { .. } => Ok(()),
-            Act::Converged => match self.find_unconverged().or_else(|| self.views_differ()) {
-                Some(problem) => Err(Violation::of(Invariant::Converges, problem)),
-                None => Ok(()),
-            },
+            Act::Converged => {
+                self.check_converged()?;
+                self.views_differ()
+                    .map_or(Ok(()), |problem| Err(Violation::of(Invariant::Converges, problem)))
+            }
         }
     }
 
@@ -309,13 +314,18 @@ impl World {
         self.counts.disk_losses += 1;
         self.crash(host)?;
         self.note(host, format_args!("loses its disk"));
+        self.erase_promises(host);
+        Ok(())
+    }
+
+    /// Erases the journals of a node's ledger and elector.
+    pub(super) fn erase_promises(&mut self, host: usize) {
         let machine = &mut self.machines[host];
         machine.disk.ledger.clear();
         machine.disk.election.clear();
         if let Some(node) = &mut machine.node {
             node.reported_commits.clear();
         }
-        Ok(())
     }
 
     /// Returns `true` if the cluster's records and votes survive the loss of this machine's disk.

@@ -24,6 +24,7 @@ scenarios! {
     "failure-10",
     "heal-100",
     "heal-10000",
+    "manifests",
     "thousand-sites",
     "infrastructure-monitoring",
     "vehicular-digital-twin",

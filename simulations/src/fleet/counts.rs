@@ -6,6 +6,7 @@ use std::fmt;
 use super::scenario::{FaultKind, Scenario};
 use super::world::World;
 use crate::engine::invariant::{Invariant, Violation, check};
+use crate::generator::Drawn;
 
 /// Faults by kind.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -29,6 +30,8 @@ macro_rules! counts {
         pub struct Counts {
             /// Faults by kind.
             pub faults: FaultCounts,
+            /// The fields and orders that were drawn, with `users.manifests`.
+            pub drawn: Drawn,
             $($(#[$doc])* pub $name: u64,)*
         }
 
@@ -50,6 +53,7 @@ macro_rules! counts {
                 for (kind, count) in other.faults.iter() {
                     *self.faults.0.entry(kind).or_default() += count;
                 }
+                self.drawn.add(&other.drawn);
                 $(self.$name += other.$name;)*
             }
 
@@ -59,6 +63,9 @@ macro_rules! counts {
                 let faults = self.faults.iter().map(|(kind, count)| (format!("faults: {kind:?}"), count));
                 let mut lines: Vec<(String, u64)> = faults.collect();
                 $(lines.push(($label.to_owned(), self.$name));)*
+                if self.drawn != Drawn::default() {
+                    lines.extend(self.drawn.choices());
+                }
                 lines
             }
         }
@@ -76,6 +83,12 @@ impl Counts {
             let enabled = scenario.faults.mix.iter().filter(|(_, weight)| *weight > 0).map(|(kind, _)| *kind);
             let never_injected = enabled.filter(|kind| !self.faults.0.contains_key(kind));
             missing.extend(never_injected.map(|kind| format!("fault {kind:?}")));
+        }
+        // A scenario that lists its acts has too few of them for every order.
+        if scenario.users.manifests && !scenario.acts_only {
+            missing.extend(
+                self.drawn.choices().into_iter().filter(|(_, count)| *count == 0).map(|(label, _)| label),
+            );
         }
         missing
     }
@@ -208,6 +221,22 @@ counts! {
     handed_back: "mandates handed back",
     /// Copies stopped by the guard.
     guard_kills: "copies stopped by the guard",
+    /// Runs of jobs that have succeeded.
+    runs_completed: "runs completed",
+    /// Runs of jobs that have failed.
+    runs_failed: "runs failed",
+    /// Runs started by a schedule.
+    scheduled_runs: "scheduled runs started",
+    /// Copies started that may write to a claim or a host path.
+    copies_with_data: "copies with data started",
+    /// Copies that a node has refused because it lacks their claim.
+    claims_refused: "copies refused for a missing claim",
+    /// Jumps of wall clocks.
+    clock_jumps: "jumps of wall clocks",
+    /// Orders about a drain that a home on an agent has learnt only from a hub's fact.
+    drains_heard: "drains of clusters learnt by gossip",
+    /// Drains of clusters that have outlasted the faults, and so had to come to their end.
+    drains_kept: "drains of clusters kept to their end",
     /// Messages delivered a second time to a clone of a core.
     replays: "messages replayed to a copy",
     /// Recoveries from the journal compared with recovery from a snapshot.

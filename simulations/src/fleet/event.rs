@@ -123,13 +123,18 @@ pub(crate) enum Event {
         life: u64,
         core: Core,
     },
-    // The three `Process…` events concern the process of a copy, not that of the agent.
+    // The four `Process…` events concern the process of a copy, not that of the agent.
     ProcessStarts {
         host: usize,
         boot: u64,
         process: u64,
     },
     ProcessReady {
+        host: usize,
+        boot: u64,
+        process: u64,
+    },
+    ProcessEnds {
         host: usize,
         boot: u64,
         process: u64,
@@ -158,6 +163,8 @@ pub(crate) enum Event {
         host: usize,
         life: u64,
     },
+    /// The periodic tasks of all processes run, with drawn manifests.
+    Routines,
     FaultsEnd,
     Sample,
     SampleKpis,

@@ -70,14 +70,15 @@ impl World {
 
     /// Feeds a home the current clusters and keepers, and the changes of other members.
     pub(super) fn inform_home(&mut self, host: usize) -> Result<(), Violation> {
-        let (now, clock, wall) = (self.now, self.read_clock(host), self.wall());
+        let (now, clock, wall) = (self.now, self.read_clock(host), self.wall_of(host));
         let Some(process) = &mut self.machines[host].process else { return Ok(()) };
         process.home_feed.fed_at = Some(now);
         // The changes are read against what the home has, so they cannot wait in its queue.
-        let Some(home) = process.home.as_ref().filter(|_| !process.syncing.home.is_syncing()) else {
+        let Some(home) = process.home.as_mut().filter(|_| !process.syncing.home.is_syncing()) else {
             self.feed_home_at(host, now + PAUSE_MIN.1);
             return Ok(());
         };
+        home.set_fleet_rules(self.setting.rules.clone());
         // Only homes use the age of a view.
         if !process.ring.is_cut_off() {
             for (member, started) in process.ring.living_since() {
@@ -88,25 +89,35 @@ impl World {
         let connectivity = SimConnectivity { links, ring, network_monitor: monitor, now };
         let (own, views) = (process.knowledge.own_view(clock), &process.knowledge.views);
         let connected = links.values().filter(|link| link.may_keep).map(|link| &link.identity);
-        let changes = peer_changes_of(home, &own.identity, views, Default::default(), &connectivity);
+        let forgotten = process.routines.forgotten.clone();
+        let changes = peer_changes_of(home, &own.identity, views, forgotten, &connectivity);
+        let mut clusters = clusters_of(views, &own, &connectivity, clock);
+        if let Some(rules) = &self.setting.rules {
+            clusters.iter_mut().for_each(|facts| rules.correct_labels(&facts.name, &mut facts.labels));
+        }
         let mut inputs = vec![
             HomeInput::Wall(wall),
-            HomeInput::Clusters(clusters_of(views, &own, &connectivity, clock)),
+            HomeInput::Clusters(clusters),
             HomeInput::Keepers(keepers_of(&own.identity, connected, &connectivity)),
             HomeInput::PeerChanges(changes),
         ];
-        if home.wants_nodes() {
-            let is_alive = |view: &&View| {
-                matches!(ring.liveness(view.identity.id), Some(Liveness::Alive | Liveness::Suspect))
-            };
-            let nodes = views.iter().filter(is_alive).chain([&own]).filter_map(reported_node);
-            inputs.push(HomeInput::Nodes(nodes.collect()));
-        }
+        let wants_nodes = home.wants_nodes();
         let is_large = PAUSE_PER_LINK * links.len() as u64 >= PAUSE_MIN.0;
         let interval = interval_since_change(now - process.home_feed.changed_at);
         self.work[host].scanned += process.knowledge.member_count as u64;
         self.feed_home_at(host, now + if is_large { interval.max(REFRESH) } else { interval });
+        inputs.extend(wants_nodes.then(|| HomeInput::Nodes(self.reported_nodes(host))));
         self.feed_home_all(host, inputs)
+    }
+
+    /// Returns the nodes that a process believes to be alive, with the facts that they report.
+    pub(super) fn reported_nodes(&self, host: usize) -> Vec<ReportedNode> {
+        let Some(process) = &self.machines[host].process else { return Vec::new() };
+        let own = process.knowledge.own_view(self.read_clock(host));
+        let is_alive = |view: &&View| {
+            matches!(process.ring.liveness(view.identity.id), Some(Liveness::Alive | Liveness::Suspect))
+        };
+        process.knowledge.views.iter().filter(is_alive).chain([&own]).filter_map(reported_node).collect()
     }
 }
 

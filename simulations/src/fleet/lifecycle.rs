@@ -20,7 +20,7 @@ use super::process::Process;
 use super::world::{Core, Event, World};
 use crate::engine::clock::Clock;
 use crate::engine::invariant::{Invariant, Violation, check};
-use crate::engine::runtime::State;
+use crate::engine::runtime::{Exit, State};
 
 /// Number of peers remembered from an earlier life that are dialled at start.
 const CONTACTS: usize = 4;
@@ -145,6 +145,9 @@ impl World {
         process.knowledge.publish_fact(clock, &FactKey::Frugal, Fact::Frugal);
         self.machines[host].process = Some(Box::new(process));
         self.note(host, format_args!("starts"));
+        if self.draws_manifests() {
+            self.publish_surroundings(host);
+        }
         self.publish_member(host);
         for core in [Core::Ledger, Core::Elector, Core::Home] {
             self.start_core(host, core)?;
@@ -207,17 +210,18 @@ impl World {
         let (capacity, foreign) = (node.capacity.clone(), node.foreign.clone());
         let running: Vec<Workload> =
             node.runtime.processes().map(|process| process.workload.clone()).collect();
-        let ready: Vec<_> = node
-            .runtime
-            .processes()
-            .filter(|process| process.state == State::Ready)
-            .map(|process| (process.workload.replica.clone(), process.workload.token))
-            .collect();
+        let mut reports = Vec::new();
+        for process in node.runtime.processes() {
+            let ready = (process.state == State::Ready).then_some(RuntimeFact::Ready);
+            let Some(fact) = process.exit.map(Exit::fact).or(ready) else { continue };
+            let Workload { replica, token, .. } = &process.workload;
+            reports.push(LedgerInput::Runtime { replica: replica.clone(), token: *token, fact });
+        }
         self.execute_ledger_outputs(host, out, false)?;
         self.feed_ledger(host, LedgerInput::Capacity { capacity, foreign })?;
         self.feed_ledger(host, LedgerInput::Listed(running))?;
-        for (replica, token) in ready {
-            self.feed_ledger(host, LedgerInput::Runtime { replica, token, fact: RuntimeFact::Ready })?;
+        for report in reports {
+            self.feed_ledger(host, report)?;
         }
         if let Some(lead) = lead {
             self.feed_ledger(host, LedgerInput::LeadIs(lead))?;
@@ -229,6 +233,9 @@ impl World {
     }
 
     fn start_elector(&mut self, host: usize) -> Result<(), Violation> {
+        if self.draws_manifests() {
+            self.set_boot_time(host);
+        }
         let now = self.read_clock(host);
         let fresh = Incarnation(u128::from(self.rng.u32(..)) << 96);
         let first_nonce = self.rng.u64(..);
@@ -244,6 +251,9 @@ impl World {
         process.elector = Some(elector);
         process.electorate = None;
         self.execute_elector_outputs(host, out, false)?;
+        if self.setting.rules.is_some() {
+            self.feed_elector(host, ElectorInput::Rules(self.setting.rules.clone()))?;
+        }
         self.feed_elector(host, ElectorInput::Tick)
     }
 

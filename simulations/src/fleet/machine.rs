@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use codeco_placement::election::elector::{ElectionRecord, ElectorConfig};
 use codeco_placement::home::HomeRecord;
 use codeco_placement::ledger::{LedgerConfig, LedgerRecord};
+use codeco_protocol::gossip::Drains;
 use codeco_protocol::ids::{Identity, MemberId, ReplicaId};
 use codeco_protocol::resources::Resources;
 use codeco_protocol::token::{MandateId, Term, Token};
@@ -76,6 +77,8 @@ pub(crate) struct Disk {
     pub(crate) home: Journal<HomeRecord>,
     /// Remembered members of the machine's cluster.
     pub(crate) peers: BTreeSet<MemberId>,
+    /// The orders about drains of clusters that the member has followed.
+    pub(crate) drains: Drains,
     /// Writes fail until this time.
     pub(crate) full_until: u64,
     /// Syncs are slow until this time.

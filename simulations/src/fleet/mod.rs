@@ -28,6 +28,7 @@
 //! | `reconcile` | deriving lead, voters and connections from a process's views |
 //! | `workloads` | running copies, and the guard |
 //! | `acts`, `users` | faults, operators, users |
+//! | `manifests` | users who write drawn manifests, operators who give every order, and their invariants |
 //! | `endpoints` | users who apply manifests and move |
 //! | `kpis` | measuring the KPIs of a use case |
 //! | `topology` | locations of sites, and delays between them |
@@ -52,6 +53,7 @@ mod kpis;
 mod lifecycle;
 mod links;
 mod machine;
+mod manifests;
 mod net;
 mod netma;
 mod planted;

@@ -32,6 +32,7 @@ use codeco_protocol::units::{BootTime, Micros, WallTime};
 use super::disks::SyncQueues;
 use super::home_feed::HomeFeed;
 use super::machine::{machine_of, member_id};
+use super::manifests::Routines;
 use super::netma::SimNetworkMonitor;
 use crate::engine::alarm::Alarm;
 use crate::engine::probes::ProbeLane;
@@ -373,6 +374,7 @@ pub(crate) struct Process {
     pub(crate) synced_leader_term: Option<Term>,
     /// The network monitor, if the scenario enables measurement.
     pub(crate) network_monitor: Option<SimNetworkMonitor>,
+    pub(crate) routines: Routines,
 }
 
 /// The next scheduled tick of each part of a process, in true time.
@@ -431,6 +433,7 @@ impl Process {
             syncing: SyncQueues::default(),
             synced_leader_term: None,
             network_monitor: None,
+            routines: Routines::default(),
         }
     }
 

@@ -110,6 +110,8 @@ pub fn plan(scenario: &Scenario, seed: u64) -> (Vec<TimedAct>, f64) {
     }
     let mut user = |rng: &mut fastrand::Rng| Act::User { lot: rng.u64(0..1 << 48) };
     draw(scenario.users.requests_per_minute, &mut user, &mut rng);
+    let mut jump = |rng: &mut fastrand::Rng| Act::JumpClocks { lot: rng.u64(0..1 << 48) };
+    draw(scenario.faults.clock_jumps_per_minute, &mut jump, &mut rng);
     if !scenario.acts_only {
         acts.extend(scenario.journeys(seed, end));
     }
@@ -202,13 +204,20 @@ pub(super) fn await_convergence(
             continue;
         }
         world.check_queues()?;
+        if world.draws_manifests() {
+            world.clear_obstacles()?;
+        }
         // A difference resets the time; otherwise the earlier time is kept, or it starts now.
         let update_since = |since: Option<u64>, differs: bool| (!differs).then(|| since.unwrap_or(now));
-        let unsettled = world.find_unconverged();
+        let unsettled = world.check_converged().err();
         let members = world.members_differ();
         since.members = update_since(since.members, members.is_some());
         since.workloads = update_since(since.workloads, unsettled.is_some());
-        let unsettled = unsettled.or(members).or_else(|| world.facts_differ());
+        let unsettled = unsettled.or_else(|| {
+            members
+                .or_else(|| world.facts_differ())
+                .map(|problem| Violation::of(Invariant::Converges, problem))
+        });
         since.all = update_since(since.all, unsettled.is_some());
         match unsettled {
             None => {
@@ -227,10 +236,8 @@ pub(super) fn await_convergence(
                     return Ok((settled, world.evaluate_kpis()?));
                 }
             }
-            Some(problem) if now > faults_end + time_limit => {
-                return Err(Violation::of(Invariant::Converges, problem));
-            }
-            Some(problem) => world.log.remark(now, format_args!("not yet: {problem}")),
+            Some(problem) if now > faults_end + time_limit => return Err(problem),
+            Some(problem) => world.log.remark(now, format_args!("not yet: {}", problem.detail)),
         }
         world.after(check_interval, Event::Inspect);
     }

@@ -148,7 +148,7 @@ fn time_to_converge(world: &mut World, start: u64, end: u64) -> Result<f64, Viol
         now = (now + CHECK_INTERVAL).min(end);
         run_until(world, now)?;
         world.check_queues()?;
-        if world.find_unconverged().or_else(|| world.views_differ()).is_some() {
+        if world.check_converged().is_err() || world.views_differ().is_some() {
             converged_at = now + CHECK_INTERVAL;
         }
     }

@@ -152,6 +152,9 @@ impl NetShape {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct UserShape {
+    /// True if users write drawn manifests, and operators give every order. Of the fields below, only `apps`,
+    /// `at_agents_percent` and `requests_per_minute` then apply.
+    pub manifests: bool,
     /// Number of applications applied at the start.
     pub apps: usize,
     /// Replicas per service: minimum and maximum.
@@ -178,6 +181,7 @@ pub struct UserShape {
 impl Default for UserShape {
     fn default() -> Self {
         Self {
+            manifests: false,
             apps: 4,
             replicas: (1, 3),
             cpu: (100, 500),
@@ -202,6 +206,8 @@ pub struct FaultShape {
     pub last_s: (f64, f64),
     /// Faults per minute.
     pub per_minute: f64,
+    /// Jumps of wall clocks per minute. They need `users.manifests`.
+    pub clock_jumps_per_minute: f64,
     /// Weight of each kind.
     pub mix: Vec<(FaultKind, u32)>,
     /// Steps of a core, per million, in which the process crashes partway through the outputs.
@@ -220,6 +226,7 @@ impl Default for FaultShape {
             begin_s: 4.0,
             last_s: (0.0, 0.0),
             per_minute: 0.0,
+            clock_jumps_per_minute: 0.0,
             mix: FaultKind::ALL.iter().map(|kind| (*kind, 1)).collect(),
             crash_amid_per_million: 0,
             loss_per_million: 0,
@@ -462,12 +469,35 @@ impl Scenario {
             // A negative difference means that the minimum exceeds the maximum.
             ("faults.last_s", self.faults.last_s.1 - self.faults.last_s.0),
             ("faults.per_minute", self.faults.per_minute),
+            ("faults.clock_jumps_per_minute", self.faults.clock_jumps_per_minute),
             ("users.requests_per_minute", self.users.requests_per_minute),
             ("ends.within_s", self.ends.within_s),
         ];
         if let Some((name, value)) = times.into_iter().find(|(_, value)| !(0.0..=1e6).contains(value)) {
             return Err(format!("{name}: {value} is not a time or a rate: expected 0 to 1,000,000"));
         }
+        self.check_drawing()?;
         self.check_parts()
+    }
+
+    /// Validates what `users.manifests` needs, and what needs it.
+    fn check_drawing(&self) -> Result<(), String> {
+        if !self.users.manifests {
+            let lists_jumps = self.acts.iter().any(|timed| matches!(timed.act, Act::JumpClocks { .. }));
+            if lists_jumps || self.faults.clock_jumps_per_minute > 0.0 {
+                return Err(
+                    "clocks jump only with drawn manifests: expected users.manifests = true".to_owned()
+                );
+            }
+        } else if self.fleet.hubs == 0 {
+            return Err(
+                "users.manifests: found no hub, expected one to publish the drains of clusters".to_owned()
+            );
+        } else if !self.apps.is_empty() || !self.clusters.is_empty() {
+            return Err(
+                "users.manifests draws them itself: expected no [[apps]] and no [[clusters]]".to_owned()
+            );
+        }
+        Ok(())
     }
 }

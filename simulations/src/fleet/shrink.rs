@@ -85,6 +85,7 @@ pub fn with_explicit_acts(scenario: &Scenario, seed: u64) -> Scenario {
     explicit.acts = acts;
     explicit.acts_only = true;
     explicit.faults.per_minute = 0.0;
+    explicit.faults.clock_jumps_per_minute = 0.0;
     explicit.users.requests_per_minute = 0.0;
     let duration = end_s - explicit.faults.begin_s;
     explicit.faults.last_s = (duration, duration);

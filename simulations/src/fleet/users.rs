@@ -25,6 +25,9 @@ fn chance(rng: &mut fastrand::Rng, percent: u32) -> bool {
 impl World {
     /// Performs one random request of a user or an operator.
     pub(crate) fn user_request(&mut self, rng: &mut fastrand::Rng) -> Result<(), Violation> {
+        if self.draws_manifests() {
+            return self.give_an_order(rng);
+        }
         // One request in twelve sets a node's maintenance state, and one in twelve drains a cluster or undoes
         // that.
         match rng.u8(0..12) {
@@ -87,6 +90,9 @@ impl World {
 
     /// Applies a new random application at a hub or an agent.
     pub(crate) fn new_app(&mut self, rng: &mut fastrand::Rng) -> Result<(), Violation> {
+        if self.draws_manifests() {
+            return self.create_first_app(rng);
+        }
         let hubs = self.scenario.fleet.hubs;
         let at_agent = hubs == 0 || chance(rng, self.scenario.users.at_agents_percent);
         let host = if at_agent { rng.usize(hubs..self.machines.len()) } else { rng.usize(0..hubs) };

@@ -12,6 +12,7 @@ use codeco_protocol::workload::Workload;
 use super::world::{Event, World};
 use crate::engine::invariant::Violation;
 use crate::engine::runtime::State;
+use crate::generator::is_broken;
 
 impl World {
     pub(crate) fn start_workload(&mut self, host: usize, workload: Workload) {
@@ -30,6 +31,9 @@ impl World {
         token: Token,
     ) -> Result<(), Violation> {
         self.check_stop(host, &replica, token)?;
+        if self.draws_manifests() {
+            self.check_run_stops(host, &replica, token)?;
+        }
         let boot = self.machines[host].boot;
         let Some(node) = &mut self.machines[host].node else { return Ok(()) };
         // `Some(true)`: the process runs, and takes up to a second to stop. `Some(false)`: nothing runs, so
@@ -50,6 +54,9 @@ impl World {
 
     /// Starts a pending process. The guard refuses a `fence` copy without a valid lease.
     pub(crate) fn process_starts(&mut self, host: usize, id: u64) -> Result<(), Violation> {
+        if self.draws_manifests() {
+            self.refuse_without_claim(host, id)?;
+        }
         let (now, boot) = (self.read_clock(host), self.machines[host].boot);
         let Some(node) = &mut self.machines[host].node else { return Ok(()) };
         let lease_holds = node.runtime.lease_holds(now);
@@ -67,6 +74,9 @@ impl World {
         process.state = State::Running;
         self.note(host, format_args!("runs {replica} {token}"));
         self.check_started(host, &replica, token, needs_lease)?;
+        if self.draws_manifests() {
+            self.on_copy_started(host, id)?;
+        }
         if needs_lease {
             let when = self.true_time_of(host, until);
             self.queue.push(when, Event::GuardFires { host, boot });
@@ -79,6 +89,9 @@ impl World {
     pub(crate) fn process_ready(&mut self, host: usize, id: u64) -> Result<(), Violation> {
         let Some(node) = &mut self.machines[host].node else { return Ok(()) };
         let Some(process) = node.runtime.by_id(id).filter(|process| process.runs()) else { return Ok(()) };
+        if is_broken(&process.workload.spec) {
+            return Ok(());
+        }
         process.state = State::Ready;
         let (replica, token) = (process.workload.replica.clone(), process.workload.token);
         self.feed_ledger(host, LedgerInput::Runtime { replica, token, fact: RuntimeFact::Ready })

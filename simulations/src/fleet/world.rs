@@ -22,6 +22,7 @@ use super::counts::Counts;
 pub(crate) use super::event::Event;
 use super::invariants::Oracles;
 use super::machine::{Disk, Machine, NodePart, machine_of, member_id};
+use super::manifests::{History, Setting};
 use super::net::Net;
 use super::planted::PlantedDefect;
 use super::process::identity;
@@ -53,6 +54,8 @@ pub(crate) struct World {
     pub(crate) planted: Option<PlantedDefect>,
     pub(crate) rng: fastrand::Rng,
     pub(crate) now: u64,
+    /// The time of day at which the run has begun.
+    pub(crate) started_at: WallTime,
     pub(crate) queue: Queue<Event>,
     pub(crate) log: EventLog,
     pub(crate) net: Net,
@@ -80,6 +83,8 @@ pub(crate) struct World {
     pub(crate) drained_clusters: BTreeSet<usize>,
     pub(crate) traffic: super::traffic::TrafficMeter,
     pub(crate) profiler: Profiler,
+    pub(crate) setting: Setting,
+    pub(crate) history: History,
 }
 
 impl World {
@@ -111,12 +116,13 @@ impl World {
             }
         }
         let count = machines.len();
-        Self {
+        let mut world = Self {
             net: Net::new(&scenario.network, sites, delays),
             scenario: scenario.clone(),
             planted,
             rng,
             now: 0,
+            started_at: WALL_START,
             queue: Queue::new(),
             log: EventLog::new(trace),
             ring,
@@ -136,7 +142,13 @@ impl World {
             drained_clusters: BTreeSet::new(),
             traffic: super::traffic::TrafficMeter::default(),
             profiler: Profiler::default(),
+            setting: Setting::default(),
+            history: History::default(),
+        };
+        if world.draws_manifests() {
+            world.draw_setting(seed);
         }
+        world
     }
 
     /// Queues `event` to happen `delay` microseconds from now.
@@ -148,9 +160,9 @@ impl World {
         self.machines[host].clock.read(self.now)
     }
 
-    /// Returns the time of day, which all machines share.
+    /// Returns the time that a right wall clock shows.
     pub(crate) fn wall(&self) -> WallTime {
-        WallTime(WALL_START.0 + self.now / 1_000)
+        WallTime(self.started_at.0 + self.now / 1_000)
     }
 
     /// Returns the true time at which a machine's clock reads `when`, but no earlier than now.
@@ -272,6 +284,9 @@ impl World {
             Event::ProcessReady { host, boot, process } if self.machines[host].boot == boot => {
                 self.process_ready(host, process)
             }
+            Event::ProcessEnds { host, boot, process } if self.machines[host].boot == boot => {
+                self.process_ends(host, process)
+            }
             Event::ProcessStops { host, boot, copy } if self.machines[host].boot == boot => {
                 let (replica, token) = *copy;
                 self.process_stops(host, replica, token)
@@ -289,6 +304,7 @@ impl World {
                 Ok(())
             }
             Event::ReleaseBrake { host, life } if self.is_alive(host, life) => self.release_brake(host),
+            Event::Routines => self.run_routines(),
             Event::FaultsEnd => self.end_faults(),
             Event::Sample => {
                 self.sample();

@@ -70,12 +70,16 @@ impl Drawn {
     /// Returns each count with its label, also those that are zero.
     #[must_use]
     pub fn lines(&self) -> Vec<(String, u64)> {
+        self.choices().into_iter().chain(lines_of("seen", Sight::ALL, &self.sights)).collect()
+    }
+
+    /// Like [`Self::lines`], but only the fields, changes and orders.
+    pub(crate) fn choices(&self) -> Vec<(String, u64)> {
         let count_of = |field: &str| self.fields.get(field).copied().unwrap_or(0);
         let fields = manifest_fields().iter().map(|field| (format!("field {field}"), count_of(field)));
         fields
             .chain(lines_of("change", Change::ALL, &self.changes))
             .chain(lines_of("order", Order::ALL, &self.orders))
-            .chain(lines_of("seen", Sight::ALL, &self.sights))
             .collect()
     }
 

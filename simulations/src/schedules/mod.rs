@@ -17,7 +17,7 @@ mod event;
 mod faults;
 mod hosts;
 mod liveness;
-mod manifests;
+pub(crate) mod manifests;
 mod moves;
 mod network;
 mod oracle;

@@ -68,7 +68,10 @@ impl World {
         };
         let wrote = !records.is_empty();
         for record in records {
-            self.oracles.deleted.on_ledger_record(&self.machines[host].name, &record)?;
+            let excused = &self.oracles.excused;
+            if !matches!(&record, LedgerRecord::Committed { replica, .. } if excused.contains(&replica.app)) {
+                self.oracles.deleted.on_ledger_record(&self.machines[host].name, &record)?;
+            }
             self.oracles.stops.on_ledger_record(&record);
             self.oracles.closed.on_ledger_record(self.now, host, &record);
             self.note_ledger_record(host, &record);

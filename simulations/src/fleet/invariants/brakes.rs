@@ -1,7 +1,7 @@
 //! Brake invariant: while most of a lead's nodes are missing, none of their replicas is moved. Also, the
 //! moves per second never exceed the rate limit.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use codeco_placement::lead::{Lead, Mandate};
 use codeco_placement::rules::attempt::Stage;
@@ -39,6 +39,8 @@ pub(crate) struct BrakeOracle {
     pub(crate) peak_moves_per_second: u64,
     /// The node that each replica was last ordered to run on. The order may never have arrived.
     pub(crate) ordered: BTreeMap<ReplicaId, MemberId>,
+    /// The clusters in which an operator has given missing nodes up, which ends a brake.
+    pub(crate) overruled: BTreeSet<usize>,
 }
 
 impl BrakeOracle {
@@ -96,7 +98,9 @@ impl BrakeOracle {
         let missing = missing_nodes(lead);
         // The rule applies only if the brake held before the step (`braked`) and still holds after it: it is
         // engaged, or most nodes are missing.
-        if !braked || (lead.brake().is_none() && !missing.is_majority()) {
+        let (_, cluster, _) = pace;
+        if !braked || self.overruled.contains(&cluster) || (lead.brake().is_none() && !missing.is_majority())
+        {
             return Ok(());
         }
         for (replica, mandate) in lead.mandates().filter(|(replica, _)| waiting.contains(replica)) {

@@ -61,7 +61,7 @@ impl World {
     ) -> Result<(), Violation> {
         // Only `fence` copies need a lease and are checked. Any other copy may start wherever it was
         // committed, until its node learns that it is no longer wanted.
-        if !needs_lease {
+        if !needs_lease || self.oracles.excused.contains(&replica.app) {
             return Ok(());
         }
         self.oracles.deleted.started(&self.machines[host].name, replica, token)?;

@@ -170,7 +170,13 @@ impl World {
     }
 
     pub(crate) fn on_home_record(&mut self, host: usize, record: &HomeRecord) -> Result<(), Violation> {
-        self.oracles.single.on_home_record(record)?;
+        if self.draws_manifests() {
+            self.note_home_record(host, record)?;
+        }
+        let excused = &self.oracles.excused;
+        if !matches!(record, HomeRecord::HandedBack { replica, .. } if excused.contains(&replica.app)) {
+            self.oracles.single.on_home_record(record)?;
+        }
         self.oracles.stops.on_home_record(record);
         self.oracles.deleted.on_home_record(host, record);
         match record {
@@ -250,12 +256,13 @@ impl World {
             let stops_for_silence = silent && limit.is_some();
             let stops = &self.oracles.stops;
             let already_ordered = stops.ordered.contains(&(replica.clone(), token));
+            let is_excused = self.may_stop_unasked(&replica, token);
             let returned = self.oracles.single.is_returned(&replica, token.mandate);
             let newer = stops.has_newer_decision(&replica, token, returned);
             // The order is fine if the copy does not run, was ordered to stop before, was replaced, is on a
             // drained node, is overruled by a newer decision, or must stop because its home is silent.
             check(
-                !runs || already_ordered || replaced || drained || newer || stops_for_silence,
+                !runs || already_ordered || replaced || drained || newer || stops_for_silence || is_excused,
                 Invariant::Stops,
                 || {
                     format!(
@@ -272,8 +279,8 @@ impl World {
     /// Checks that a node stops a running copy only on a lead's order.
     pub(crate) fn check_stop(&self, host: usize, replica: &ReplicaId, token: Token) -> Result<(), Violation> {
         let Some(node) = &self.machines[host].node else { return Ok(()) };
-        let runs =
-            node.runtime.processes().any(|p| p.workload.replica == *replica && p.workload.token == token);
+        let mut unended = node.runtime.processes().filter(|p| p.exit.is_none());
+        let runs = unended.any(|p| p.workload.replica == *replica && p.workload.token == token);
         let ordered = self.oracles.stops.ordered.contains(&(replica.clone(), token));
         check(!runs || ordered, Invariant::Stops, || {
             format!("{} stops {replica} {token}, which no lead ordered", self.machines[host].name)

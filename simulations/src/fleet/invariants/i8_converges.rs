@@ -9,18 +9,28 @@ use codeco_placement::home::{App, ServiceSpec};
 use codeco_placement::lead::Lead;
 use codeco_placement::rules::attempt::Stage;
 use codeco_protocol::ids::{AppUid, ClusterName, ReplicaId};
-use codeco_protocol::messages::HeldPhase;
+use codeco_protocol::messages::{HeldPhase, RunPhase};
 use codeco_protocol::token::Token;
 
 use super::super::world::World;
+use crate::engine::invariant::{Invariant, Violation};
 use crate::engine::runtime::State;
 
 /// A running copy: machine, token, generation and state.
 type RunningCopy = (usize, Token, u64, State);
 
 impl World {
-    /// Describes the first workload, lead or home that has not converged. Returns `None` if all have.
-    pub(crate) fn find_unconverged(&self) -> Option<String> {
+    /// Checks that all workloads, leads and homes have converged.
+    pub(crate) fn check_converged(&self) -> Result<(), Violation> {
+        if self.draws_manifests() {
+            return self.check_rest();
+        }
+        let problem = self.unconverged_members().or_else(|| self.unconverged_workloads());
+        problem.map_or(Ok(()), |problem| Err(Violation::of(Invariant::Converges, problem)))
+    }
+
+    /// Describes a process or core that is down, or a cluster without a settled lead, if there is one.
+    pub(crate) fn unconverged_members(&self) -> Option<String> {
         if let Some(machine) = self.machines.iter().find(|m| m.process.is_none() && !m.is_gone()) {
             return Some(format!("{} is down", machine.name));
         }
@@ -46,6 +56,11 @@ impl World {
                 return Some(problem);
             }
         }
+        None
+    }
+
+    /// Describes the first plain workload that has not converged, if there is one.
+    fn unconverged_workloads(&self) -> Option<String> {
         let mut running = self.running_copies();
         for (uid, (home, app)) in self.apps() {
             if app.deleting {
@@ -271,12 +286,15 @@ impl World {
     }
 
     /// Describes a leftover commit, unfinished stop or mandate, if there is one.
-    fn leftovers(&self) -> Option<String> {
+    pub(crate) fn leftovers(&self) -> Option<String> {
         for (_, machine, node) in self.nodes().filter(|(_, machine, _)| !machine.is_gone()) {
             let running: Vec<_> =
                 node.runtime.processes().map(|p| (&p.workload.replica, p.workload.token)).collect();
             for (replica, entry) in machine.process.as_ref()?.ledger.as_ref()?.entries() {
                 match entry.slot.held {
+                    // A job that has ended has no process after a reboot.
+                    Some((_, HeldPhase::Committed))
+                        if matches!(entry.run, RunPhase::Finished | RunPhase::Failed) => {}
                     Some((token, HeldPhase::Committed)) if !running.contains(&(replica, token)) => {
                         return Some(format!("{} holds {replica} {token} and does not run it", machine.name));
                     }

@@ -15,6 +15,10 @@ mod queues;
 mod tombstones;
 mod views;
 
+use std::collections::BTreeSet;
+
+use codeco_protocol::ids::AppUid;
+
 pub(crate) use brakes::{BrakeOracle, NodeReportSummary};
 pub(crate) use i1_promises::check_promises;
 pub(crate) use i4_reservations::check_reservations;
@@ -30,4 +34,7 @@ pub(crate) struct Oracles {
     pub(crate) closed: closed::ClosedOracle,
     pub(crate) places: i6_stops::LastPlacements,
     pub(crate) brakes: brakes::BrakeOracle,
+    /// Drawn applications whose copies may rightly run twice or be stopped, because they have had two homes at once
+    /// or start without asking theirs. They must only converge.
+    pub(crate) excused: BTreeSet<AppUid>,
 }

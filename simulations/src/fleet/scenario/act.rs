@@ -19,6 +19,7 @@ impl std::fmt::Display for Act {
         match self {
             Self::Fault { kind, .. } => write!(f, "fault: {}", kind.words()),
             Self::User { .. } => f.write_str("a user or an operator asks for something"),
+            Self::JumpClocks { .. } => f.write_str("wall clocks jump"),
             Self::NewApp { .. } => f.write_str("a new application"),
             Self::Apply { app, copy } => write!(f, "application {}-{} is applied", app + 1, copy + 1),
             Self::Move { app, copy, stop } => {
@@ -55,6 +56,11 @@ pub enum Act {
         /// The kind of fault.
         kind: FaultKind,
         /// Seed for the target and the duration.
+        lot: u64,
+    },
+    /// The wall clock of a machine is set, or those of a cluster.
+    JumpClocks {
+        /// Seed for the machines and the error.
         lot: u64,
     },
     /// A random user request.

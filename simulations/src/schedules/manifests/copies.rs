@@ -14,11 +14,11 @@ use crate::generator::{Sight, sites};
 use crate::schedules::event::Event;
 use crate::schedules::world::World;
 
-pub(super) fn has_claim(spec: &WorkloadSpec) -> bool {
+pub(crate) fn has_claim(spec: &WorkloadSpec) -> bool {
     spec.pod_spec_json.contains("\"persistentVolumeClaim\"")
 }
 
-pub(super) fn has_data(spec: &WorkloadSpec) -> bool {
+pub(crate) fn has_data(spec: &WorkloadSpec) -> bool {
     has_claim(spec) || spec.pod_spec_json.contains("\"hostPath\"")
 }
 

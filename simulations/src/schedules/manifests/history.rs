@@ -19,7 +19,7 @@ use crate::schedules::world::World;
 
 /// What tells a service's replicas apart for their users: the index, or with `each` the cluster or node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Spot {
+pub(crate) enum Spot {
     Index(u32),
     Cluster(usize),
     Node(usize),
@@ -27,10 +27,10 @@ pub(super) enum Spot {
 
 /// A replica as its users know it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Place {
-    pub(super) app: AppUid,
-    pub(super) service: ServiceName,
-    pub(super) spot: Spot,
+pub(crate) struct Place {
+    pub(crate) app: AppUid,
+    pub(crate) service: ServiceName,
+    pub(crate) spot: Spot,
 }
 
 /// The history of one schedule.

@@ -30,7 +30,7 @@ enum Standing {
 
 /// Returns `true` if two specifications stand for the same version. Homes and leads add to a workload, so they
 /// are not compared whole.
-fn is_same_version(a: &WorkloadSpec, b: &WorkloadSpec) -> bool {
+pub(crate) fn is_same_version(a: &WorkloadSpec, b: &WorkloadSpec) -> bool {
     a.containers
         .iter()
         .map(|container| &container.image)

@@ -127,7 +127,7 @@ impl World {
 }
 
 /// Returns `true` if a service has a demand that [`World::can_run`] does not judge, and may thus wait anywhere.
-pub(super) fn has_unjudged_demands(app: &App, service: &ServiceSpec) -> bool {
+pub(crate) fn has_unjudged_demands(app: &App, service: &ServiceSpec) -> bool {
     let context = &app.spec.context;
     context.channels.iter().any(|channel| channel.assured)
         || context.demands.energy_limit_percent.is_some()

@@ -19,9 +19,9 @@ use crate::schedules::event::Event;
 use crate::schedules::world::World;
 
 /// Largest error of a wall clock that is about right.
-pub(super) const CLOCK_ERROR_MAX_MS: i64 = 8_000;
+pub(crate) const CLOCK_ERROR_MAX_MS: i64 = 8_000;
 /// The error of a wall clock that was never set: thirty days and five hours behind.
-const UNSET_CLOCK_MS: i64 = -(30 * 24 + 5) * 3_600_000;
+pub(crate) const UNSET_CLOCK_MS: i64 = -(30 * 24 + 5) * 3_600_000;
 /// Time between two readings of the wall clock that an agent gives to its elector.
 const CLOCK_PERIOD: u64 = 5_000_000;
 /// Time between two rounds of gossip about nodes and homes.

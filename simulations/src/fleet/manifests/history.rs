@@ -1,0 +1,154 @@
+//! What has happened to places, runs and data, as far as the invariants need to know it. A `host` is the index of a
+//! machine.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use codeco_placement::home::{AppSpec, HomeRecord};
+use codeco_placement::lead::LeadNote;
+use codeco_protocol::api::{ColdStart, Each};
+use codeco_protocol::ids::{AppUid, ReplicaId, ServiceName};
+use codeco_protocol::token::{MandateId, Token};
+use codeco_protocol::workload::Workload;
+
+use super::super::world::World;
+use super::every_home::Word;
+use super::runs::{EndedRun, OwedRun};
+use crate::engine::invariant::Violation;
+use crate::schedules::manifests::{Place, Spot};
+
+/// The history of one run. Without `users.manifests` it is empty.
+#[derive(Debug, Default)]
+pub(crate) struct History {
+    /// The highest token with which a `fence` copy has started.
+    pub(super) tokens: BTreeMap<Place, Token>,
+    /// The node on which a replica with data was ready last.
+    pub(super) data_nodes: BTreeMap<Place, usize>,
+    /// The nodes on which a service has ever started a copy with data.
+    pub(super) data_hosts: BTreeSet<(AppUid, ServiceName, usize)>,
+    /// The applications that have ever had `dataPolicy: leaveBehind`, and those with `coldStart: alone`.
+    pub(super) leaving_data: BTreeSet<AppUid>,
+    pub(super) starting_alone: BTreeSet<AppUid>,
+    pub(super) restarted: BTreeSet<AppUid>,
+    pub(super) ended: BTreeMap<(ReplicaId, Token), EndedRun>,
+    pub(super) owed: BTreeMap<ReplicaId, OwedRun>,
+    /// The operator's last word about the drain of each cluster.
+    pub(super) words: BTreeMap<usize, Word>,
+    pub(super) ever_drained: BTreeSet<usize>,
+    /// The nodes that a lead has ever waited out, and those that an operator has declared gone.
+    waited_out: BTreeSet<usize>,
+    pub(super) written_off: BTreeSet<usize>,
+    /// The replicas that a home has ever given up with their cluster.
+    pub(super) lost: BTreeSet<ReplicaId>,
+    /// The mandates that a home has recalled because it wanted their replica no longer.
+    pub(super) unwanted: BTreeSet<(ReplicaId, MandateId)>,
+    /// The copies that a plan has chosen for preemption.
+    pub(super) preempted: BTreeSet<(ReplicaId, Token)>,
+    /// The replicas that a lead has ever stopped because their home was silent.
+    suspended: BTreeSet<ReplicaId>,
+    /// The last copy that has started, other than a scheduled run, and the time of that.
+    pub(super) last_started: Option<(ReplicaId, u64)>,
+}
+
+impl World {
+    pub(super) fn place_of(&self, host: usize, workload: &Workload) -> Place {
+        let spot = match workload.spec.each() {
+            None => Spot::Index(workload.replica.index),
+            Some(Each::Cluster) => Spot::Cluster(self.cluster_of(host)),
+            Some(Each::Node) => Spot::Node(host),
+        };
+        Place { app: workload.replica.app, service: workload.replica.service.clone(), spot }
+    }
+
+    /// Returns the cluster of a node.
+    pub(super) fn cluster_of(&self, host: usize) -> usize {
+        self.machines[host].cluster().unwrap_or_default()
+    }
+
+    /// Notes a home's decision, and checks that it places nothing in a drained cluster.
+    pub(crate) fn note_home_record(&mut self, host: usize, record: &HomeRecord) -> Result<(), Violation> {
+        match record {
+            HomeRecord::Applied { app, spec, .. } => self.note_applied(*app, spec),
+            HomeRecord::Mandated { replica, cluster, .. } if !self.oracles.excused.contains(&replica.app) => {
+                self.check_mandate(host, replica, cluster)?;
+            }
+            // Both homes may act until they meet, and the changes of the first are lost.
+            HomeRecord::Adopted { app, .. } | HomeRecord::Restored { app, .. } => {
+                self.oracles.excused.insert(*app);
+            }
+            HomeRecord::Recalling { replica, mandate } => {
+                let app = self.home_at(host).and_then(|home| home.app(replica.app));
+                if !app.is_some_and(|app| app.wants(&replica.service, replica.index)) {
+                    self.history.unwanted.insert((replica.clone(), *mandate));
+                }
+            }
+            HomeRecord::Lost { replica, mandate, .. } => {
+                self.history.lost.insert(replica.clone());
+                self.note_lost_runs(replica, *mandate);
+            }
+            HomeRecord::Pinned { replica, .. } => {
+                self.history.owed.remove(replica);
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn note_applied(&mut self, app: AppUid, spec: &AppSpec) {
+        let history = &mut self.history;
+        if spec.manifest_json.contains("leaveBehind") {
+            history.leaving_data.insert(app);
+        }
+        if spec.services.iter().any(|service| service.spec.settings.cold_start == ColdStart::Alone) {
+            history.starting_alone.insert(app);
+        }
+        let service_of = |name: &ServiceName| spec.services.iter().find(|service| service.name == *name);
+        // A replica that is taken away and wanted again is a new one.
+        let remains = |place: &Place| {
+            place.app != app
+                || service_of(&place.service).is_some_and(|service| match place.spot {
+                    Spot::Index(index) => index < service.replicas,
+                    Spot::Cluster(_) => service.spec.each() == Some(Each::Cluster),
+                    Spot::Node(_) => service.spec.each() == Some(Each::Node),
+                })
+        };
+        history.data_nodes.retain(|place, _| remains(place));
+        history.tokens.retain(|place, _| remains(place));
+        history.ended.values_mut().filter(|run| !remains(&run.place)).for_each(EndedRun::forget);
+        history.owed.retain(|replica, owed| {
+            replica.app != app
+                || service_of(&replica.service).is_some_and(|service| {
+                    service.spec.schedule() == Some(owed.schedule)
+                        && (replica.index < service.replicas || service.spec.each().is_some())
+                })
+        });
+    }
+
+    /// Notes an event of the lead of `cluster`.
+    pub(crate) fn note_lead_event(&mut self, cluster: usize, note: &LeadNote) {
+        match note {
+            LeadNote::HomeLost(replica) | LeadNote::AwaitsHome(replica) => {
+                self.history.suspended.insert(replica.clone());
+            }
+            LeadNote::NodeLost(name) => {
+                let host = self.nodes_of(cluster).find(|host| self.machines[*host].name == name.as_str());
+                self.history.waited_out.extend(host);
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns `true` if the fleet may have given a copy up for lost, with its node or with its cluster.
+    pub(super) fn may_be_given_up(&self, host: usize, replica: &ReplicaId) -> bool {
+        let history = &self.history;
+        history.waited_out.contains(&host)
+            || history.written_off.contains(&host)
+            || history.lost.contains(replica)
+    }
+
+    /// Returns `true` if a lead may stop a copy for a reason that only drawn manifests and orders give.
+    pub(crate) fn may_stop_unasked(&self, replica: &ReplicaId, token: Token) -> bool {
+        self.oracles.excused.contains(&replica.app)
+            || self.history.suspended.contains(replica)
+            || self.history.preempted.contains(&(replica.clone(), token))
+    }
+}

@@ -1,0 +1,27 @@
+//! Fleets whose users write drawn manifests, and whose operators give every order (`users.manifests`).
+//!
+//! They use the generator of the schedules. A schedule hands every core the truth; here labels, claims, nodes and
+//! drains reach the cores by gossip, and any member may be a home.
+//!
+//! | file | purpose |
+//! |---|---|
+//! | `setting`, `routines` | labels, claims and wall clocks; the periodic tasks that tell them to the cores |
+//! | `orders`, `requests` | the orders of operators, and those about an application |
+//! | `every_home` | orders that every home must hear, and the invariant about drains |
+//! | `history`, `copies`, `runs` | the invariants about places, data and the runs of jobs |
+//! | `room`, `rest` | what must run in the end |
+
+mod copies;
+mod every_home;
+mod history;
+mod orders;
+mod requests;
+mod rest;
+mod room;
+mod routines;
+mod runs;
+mod setting;
+
+pub(crate) use history::History;
+pub(crate) use routines::Routines;
+pub(crate) use setting::Setting;
