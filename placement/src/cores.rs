@@ -172,7 +172,7 @@ impl Core for Home {
     }
 
     fn message(from: &Identity, message: ControlMessage) -> Option<HomeInput> {
-        if message.is_backup_message() {
+        if message.is_between_homes() {
             return Some(HomeInput::Backup { from: from.id, message });
         }
         let cluster = from.cluster()?.clone();

@@ -7,8 +7,8 @@ use codeco_protocol::messages::{Addressee, ControlMessage};
 ///
 /// Role and cluster come from the certificate. A ledger accepts only its lead. A lead accepts offers and
 /// recalls from the owner of their epoch, `TakeOver` from hubs, bid requests and `Watched` (a home's sign of
-/// life) from any member, and all else from nodes of its cluster. A home accepts messages about backups from
-/// any member, and all else from nodes.
+/// life) from any member, and all else from nodes of its cluster. A home accepts messages about backups and
+/// names from any member, and all else from nodes.
 #[must_use]
 pub fn may_send(own: &Identity, lead: Option<MemberId>, from: &Identity, message: &ControlMessage) -> bool {
     let same_cluster = from.cluster().is_some() && from.cluster() == own.cluster();
@@ -22,7 +22,7 @@ pub fn may_send(own: &Identity, lead: Option<MemberId>, from: &Identity, message
             ControlMessage::BidRequest { .. } | ControlMessage::Watched { .. } => true,
             _ => same_cluster,
         },
-        Addressee::Home => message.is_backup_message() || from.cluster().is_some(),
+        Addressee::Home => message.is_between_homes() || from.cluster().is_some(),
         Addressee::Nobody => false,
     }
 }

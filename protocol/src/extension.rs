@@ -38,6 +38,10 @@ pub mod numbers {
         // 1 to 999: facts and control messages.
         /// A field of an offer and of its answer: [`crate::messages::Rollback`].
         ROLLBACK = 30;
+        /// Kind of control message: [`crate::messages::NameOffered`].
+        NAME_OFFERED = 31;
+        /// Kind of control message: [`crate::messages::NameKept`].
+        NAME_KEPT = 32;
         /// [`crate::run::RunProgress`], a field of the messages that hand a mandate back, and of an offer's
         /// specification.
         RUN_PROGRESS = 40;

@@ -5,6 +5,7 @@
 
 mod extended;
 mod filter_reasons;
+mod name_conflicts;
 mod refusals;
 mod rollback;
 mod routing;
@@ -27,6 +28,7 @@ use crate::workload::{ChannelSpec, WorkloadSpec};
 
 pub use extended::Extended;
 pub use filter_reasons::{FilterReason, Shortage, watts};
+pub use name_conflicts::{NameKept, NameOffered, Namesakes};
 pub use refusals::{Refusal, Rejection};
 pub use rollback::Rollback;
 pub use routing::Addressee;

@@ -19,6 +19,7 @@ const FINISHED: MandateId = MandateId(0);
 const MARKS: u64 = 1 << 63;
 const DESELECTED: MandateId = MandateId(u64::MAX);
 const UNDATED: MandateId = MandateId(u64::MAX - 1);
+const OUTRANKS: MandateId = MandateId(u64::MAX - 2);
 
 plain_layout!(HomeRecord {
     0 => Applied { app, epoch, generation, spec, created },
@@ -79,11 +80,11 @@ impl<Context> Decode<Context> for HomeRecord {
 bincode::impl_borrow_decode!(HomeRecord);
 
 fn mark_as_rolling(app: AppUid, mark: &Mark) -> Result<HomeRecord, EncodeError> {
+    // A mark of the whole application names a service all the same.
+    let any = ServiceName::new("any").map_err(|error| EncodeError::OtherString(error.to_string()))?;
     let (service, index, mandate, generation) = match mark {
-        Mark::Undated => {
-            let any = ServiceName::new("any").map_err(|error| EncodeError::OtherString(error.to_string()))?;
-            (any, 0, UNDATED, 0)
-        }
+        Mark::Undated => (any, 0, UNDATED, 0),
+        Mark::Outranks { epoch } => (any, 0, OUTRANKS, *epoch),
         Mark::Deselected { service, index, generation } => (service.clone(), *index, DESELECTED, *generation),
         Mark::Restored { service, generations } => {
             (service.clone(), 0, MandateId(MARKS | generations.start()), *generations.end())
@@ -97,6 +98,7 @@ fn mark_from_rolling(replica: ReplicaId, mandate: MandateId, generation: u64) ->
     let ReplicaId { service, index, .. } = replica;
     match mandate {
         UNDATED => Mark::Undated,
+        OUTRANKS => Mark::Outranks { epoch: generation },
         DESELECTED => Mark::Deselected { service, index, generation },
         MandateId(id) => Mark::Restored { service, generations: id - MARKS..=generation },
     }

@@ -129,7 +129,7 @@ impl Home {
         }
     }
 
-    /// Handles a message about a backup, from any member.
+    /// Handles a message from another home, which may be any member.
     pub(super) fn handle_backup_message(
         &mut self,
         now: BootTime,
@@ -208,6 +208,7 @@ impl Home {
                     *acked = (acked.0.max(revision), acked.1.max(acked_generation));
                 }
             }
+            M::Extension(kind) => self.handle_name_message(from, &kind, out),
             M::RequestBackup { app } => self.answer_inquiry(from, app, out),
             M::BackupReply { app, answer } => self.handle_keeper_answer(from, app, answer, out),
             M::DropBackup { app, epoch } if epoch.owner == from => {

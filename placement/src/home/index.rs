@@ -269,16 +269,19 @@ impl Home {
         self.index.clusters.apps.keys()
     }
 
-    /// Returns the keepers of this home's applications, and the homes of the backups that it stores.
+    /// Returns the keepers of this home's applications, the homes of the backups that it stores, and those to
+    /// which it offers a name.
     #[must_use]
     pub fn needed_members(&self) -> BTreeSet<MemberId> {
         let dropping = self.pending_backup_deletions.keys().map(|(_, member)| member);
+        let rivals = self.peers.rivalled.iter().filter_map(|uid| self.app(*uid)?.rival_to_yield_to());
         self.index
             .keepers
             .apps
             .keys()
             .chain(self.index.backup_homes.keys())
             .chain(dropping)
+            .chain(rivals.map(|rival| &rival.epoch.owner))
             .copied()
             .collect()
     }

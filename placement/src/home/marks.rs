@@ -6,6 +6,7 @@ use std::ops::RangeInclusive;
 use codeco_protocol::ids::{AppUid, ReplicaId, ServiceName};
 
 use super::pins::Absence;
+use super::undated::OUTRANKED_MAX;
 use super::{App, HomeRecord};
 
 /// A fact about an application that a home could not derive again after a restart.
@@ -13,6 +14,11 @@ use super::{App, HomeRecord};
 pub enum Mark {
     /// The application was created while its home did not know the time.
     Undated,
+    /// The application never gives way to an undated rival, whose home relies on that.
+    Outranks {
+        /// The number of the rival's epoch.
+        epoch: u64,
+    },
     /// A rollout has taken a replica from its place.
     Deselected {
         /// The service.
@@ -35,6 +41,9 @@ impl App {
     pub(super) fn replay_mark(&mut self, mark: &Mark) {
         match mark {
             Mark::Undated => self.is_undated = true,
+            Mark::Outranks { epoch } => {
+                self.outranked.extend((self.outranked.len() < OUTRANKED_MAX).then_some(*epoch));
+            }
             Mark::Deselected { service, index, generation } => {
                 let entry = self.replicas.get_mut(&(service.clone(), *index));
                 if let Some(Absence::Idle { deselected_by, .. }) = entry.and_then(|it| it.absence.as_mut()) {
@@ -50,6 +59,7 @@ impl App {
     pub(super) fn snapshot_marks(&self, uid: AppUid, records: &mut Vec<HomeRecord>) {
         let marked = |mark| HomeRecord::Marked { app: uid, mark };
         records.extend(self.is_undated.then(|| marked(Mark::Undated)));
+        records.extend(self.outranked.iter().map(|epoch| marked(Mark::Outranks { epoch: *epoch })));
         records.extend(self.restored_marks().map(marked));
         for ((service, index), entry) in &self.replicas {
             let Some(absence) = &entry.absence else { continue };

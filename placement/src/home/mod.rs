@@ -49,6 +49,7 @@ mod shifting;
 mod sites;
 mod take_over;
 mod tombstones;
+mod undated;
 mod unknown_mandates;
 mod validation;
 mod waves;
@@ -86,7 +87,7 @@ pub use constraints::UplinkShare;
 pub use index::ChangeMark;
 pub use inquiry::INQUIRY_MAX;
 pub use marks::Mark;
-pub use name_conflicts::{Claim, ClockState};
+pub use name_conflicts::Claim;
 pub use peers::{AppsVersion, PeerChanges, PeerOverview};
 pub use pins::{Pin, ReportedNode};
 pub use plan::{PLANS_MAX, Plan, PlanAction, PlanEntry};
@@ -94,6 +95,7 @@ pub use progress::{Progress, RolloutWait};
 pub use record::HomeRecord;
 pub use rollout::Pick;
 pub use take_over::TakeOverError;
+pub use undated::ClockState;
 pub use waves::WaveNote;
 
 /// Maximum number of applications per home.
@@ -194,7 +196,7 @@ pub enum HomeInput {
     Peers(PeerOverview),
     /// The changes to that view. A shell uses either this input or `Peers`.
     PeerChanges(PeerChanges),
-    /// A message about an application's backup, from any member.
+    /// A message from another home, which may be any member, about a backup or a name.
     Backup {
         /// The sender, authenticated by its certificate.
         from: MemberId,
@@ -455,6 +457,8 @@ pub struct App {
     restored: BTreeMap<ServiceName, rollback::Restored>,
     /// True if the application was created while its home did not know the time.
     is_undated: bool,
+    /// The epoch numbers of the undated rivals to which the application never gives way.
+    outranked: BTreeSet<u64>,
     waves: waves::Waves,
     extensions: JournalledExtensions,
 }

@@ -2,8 +2,7 @@
 //! the same one; each application is then the other's *rival*. The one with the higher epoch, which is the
 //! later one, is deleted once its home learns of the other.
 //!
-//! The epoch of an *undated* application, one created while its home did not know the time, may be too low.
-//! Only that home knows this, so it gives way to any rival before the other home's wait is over.
+//! `undated.rs` has the exception for an application whose epoch may be too low.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +14,7 @@ use codeco_protocol::units::{BootTime, Micros};
 use super::bidding::Bidding;
 use super::inquiry::INQUIRY_MAX;
 use super::validation::NUMBER_MAX;
-use super::{AdoptionPolicy, App, Home, HomeNote, HomeOutput, HomeRecord, Mark};
+use super::{AdoptionPolicy, App, Home, HomeNote, HomeOutput, HomeRecord};
 use crate::lead::is_available;
 use crate::rules::Rule;
 
@@ -25,20 +24,8 @@ use crate::rules::Rule;
 const CONFLICT_WAIT: Micros = Micros(INQUIRY_MAX.0 + 1_000_000);
 /// The shorter wait for a newly created application, which only covers updates in flight.
 const CONFLICT_WAIT_IF_NEW: Micros = Micros::from_millis(500);
-/// The wait of an undated application for a rival with a higher epoch. A rival that is new or undated too
-/// gives way well before it ends, and any other well after.
-const CONFLICT_WAIT_IF_UNDATED: Micros = Micros(CONFLICT_WAIT.0 / 2);
 /// Time for which an application counts as newly created.
 pub(super) const NEW_FOR: Micros = Micros::from_secs(5);
-
-/// A home's trust in the wall time that it is given.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ClockState {
-    /// Nothing speaks against the time.
-    Known,
-    /// The clock has gone back, so the true time is later by an unknown span.
-    Behind,
-}
 
 /// A live member's claim to own an application and its name.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -65,12 +52,9 @@ impl App {
     /// Returns the time that a rival, first seen at `since`, must last before this application gives way;
     /// `None` if it never does.
     fn wait_before_giving_way(&self, rival: &Claim, since: BootTime) -> Option<Micros> {
-        let is_undated = self.is_undated && Rule::UndatedAppGivesWay.is_enabled();
-        if rival.deleting {
+        if rival.deleting || rival.epoch >= self.epoch || self.outranked.contains(&rival.epoch.number) {
             None
-        } else if rival.epoch >= self.epoch {
-            is_undated.then_some(CONFLICT_WAIT_IF_UNDATED)
-        } else if is_undated || since < self.new_until {
+        } else if since < self.new_until {
             Some(CONFLICT_WAIT_IF_NEW)
         } else {
             Some(CONFLICT_WAIT)
@@ -146,17 +130,6 @@ impl App {
 }
 
 impl Home {
-    /// Sets the trust in the wall time that the next applications are created with.
-    pub fn set_clock_state(&mut self, state: ClockState) {
-        self.clock_state = state;
-    }
-
-    pub(super) fn mark_if_undated(&mut self, app: AppUid, out: &mut Vec<HomeOutput>) {
-        if self.clock_state == ClockState::Behind {
-            self.record(HomeRecord::Marked { app, mark: Mark::Undated }, out);
-        }
-    }
-
     /// Checks this home's application names against the claims of other members.
     pub(super) fn resolve_name_conflicts(&mut self, now: BootTime, out: &mut Vec<HomeOutput>) {
         if self.apps.is_empty() || !Rule::LaterHomeGivesWay.is_enabled() {
@@ -196,11 +169,12 @@ impl Home {
             self.peers.rivalled.extend(earliest.map(|_| *uid));
             // The rival is gone, so a lead's refusal of the name is obsolete.
             app.name_refused.take_if(|_| earliest.is_none() && previous_rival.is_some());
-            // An application that served before it had a rival gets the long wait, in case the rival is
-            // undated.
+            // An application that served before it had a rival gets the long wait, so that an undated rival has
+            // time to offer its name.
             if earliest.is_some() && previous_rival.is_none() && app.has_ready_copy() {
                 app.new_until = app.new_until.min(now);
             }
+            out.extend(app.name_offer(*uid));
             let wait = earliest.and_then(|rival| app.wait_before_giving_way(rival, since));
             match (earliest, previous_rival) {
                 (Some(rival), _) if wait.is_some_and(|wait| now.since(since) >= wait) => {

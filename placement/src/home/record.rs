@@ -592,6 +592,7 @@ impl App {
             stalls: std::collections::BTreeMap::new(),
             restored: std::collections::BTreeMap::new(),
             is_undated: false,
+            outranked: std::collections::BTreeSet::new(),
             waves: super::waves::Waves::default(),
             extensions: Default::default(),
             backup: super::backups::BackupProgress { revision, ..Default::default() },

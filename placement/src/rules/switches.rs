@@ -48,7 +48,7 @@ pub enum Rule {
     RollbackIsJournalled,
     /// `lead/contact.rs`: a `fence` copy stops at the silence limit that it was started with.
     CopyKeepsItsSilenceLimit,
-    /// `home/name_conflicts.rs`: an application that was created while the time was unknown gives way.
+    /// `home/undated.rs`: an application that was created while the time was unknown gives way.
     UndatedAppGivesWay,
     /// `home/moving_out.rs`: an `autonomous` copy leaves a drained cluster only once its successor serves.
     SuccessorPrecedesRecall,

@@ -10,7 +10,8 @@ use super::{Addressee, ControlMessage};
 use crate::extension::{Extension, Extensions, numbers};
 
 /// The added kinds that this version knows, by [number](crate::extension::numbers), with their addressees.
-const KINDS: &[(u16, Addressee)] = &[];
+const KINDS: &[(u16, Addressee)] =
+    &[(numbers::NAME_OFFERED, Addressee::Home), (numbers::NAME_KEPT, Addressee::Home)];
 /// The added fields that this version knows, by number.
 const FIELDS: &[u16] =
     &[numbers::ROLLBACK, numbers::RUN_PROGRESS, numbers::WAITS_FOR, numbers::NEEDED_CLAIMS];

@@ -1,6 +1,7 @@
 //! The actors that control messages are addressed to.
 
 use super::{ControlMessage, extended};
+use crate::extension::numbers;
 
 /// The actor within a process that handles a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -16,18 +17,20 @@ pub enum Addressee {
 }
 
 impl ControlMessage {
-    /// Returns `true` for messages between a home and a keeper, which may be any member.
+    /// Returns `true` for the messages from one home to another, which any member may send. They are about
+    /// backups and names.
     #[must_use]
-    pub fn is_backup_message(&self) -> bool {
+    pub fn is_between_homes(&self) -> bool {
         use ControlMessage as M;
-        matches!(
-            self.plain(),
+        match self.plain() {
             M::StoreBackup { .. }
-                | M::BackupStored { .. }
-                | M::DropBackup { .. }
-                | M::RequestBackup { .. }
-                | M::BackupReply { .. }
-        )
+            | M::BackupStored { .. }
+            | M::DropBackup { .. }
+            | M::RequestBackup { .. }
+            | M::BackupReply { .. } => true,
+            M::Extension(kind) => [numbers::NAME_OFFERED, numbers::NAME_KEPT].contains(&kind.number),
+            _ => false,
+        }
     }
 
     /// Returns the actor that handles this message.

@@ -140,7 +140,7 @@ pub(crate) mod play_home {
     /// cluster.
     fn home_input(from: codeco_protocol::ids::MemberId, message: ControlMessage) -> HomeInput {
         // `Backup` needs no cluster, so it also carries the messages that are not meant for a home.
-        if message.is_backup_message() || message.addressee() != Addressee::Home {
+        if message.is_between_homes() || message.addressee() != Addressee::Home {
             return HomeInput::Backup { from, message };
         }
         // Member 2 (`OTHER`) speaks for `c`, which it leads. Other senders get a cluster by id, not always

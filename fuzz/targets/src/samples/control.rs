@@ -2,12 +2,12 @@
 
 use codeco_protocol::checkpoint::Checkpoint;
 use codeco_protocol::election::{ElectionMessage, Position};
-use codeco_protocol::extension::Extensions;
+use codeco_protocol::extension::{Extension, Extensions};
 use codeco_protocol::ids::MemberId;
 use codeco_protocol::messages::{
     BackupAnswer, BidLine, ClosedReason, ControlBatch, ControlMessage, Demand, DrainOutlook, FilterReason,
-    HeldBrief, HeldPhase, HeldReplica, Refusal, ReplacePolicy, ReportOrder, Rollback, RunPhase, Shortage,
-    WaitsFor,
+    HeldBrief, HeldPhase, HeldReplica, NameKept, NameOffered, Namesakes, Refusal, ReplacePolicy, ReportOrder,
+    Rollback, RunPhase, Shortage, WaitsFor,
 };
 use codeco_protocol::run::RunProgress;
 use codeco_protocol::token::MandateId;
@@ -164,6 +164,9 @@ pub(crate) fn control() -> Vec<ControlMessage> {
     let accepted = messages.iter().find(|message| matches!(message, M::Accepted { .. })).cloned();
     let waits_for = Extensions::of(&WaitsFor { reason: "no room".into(), awaits_data: true });
     messages.extend(accepted.map(|accepted| accepted.with_fields(waits_for)));
+    let apps = Namesakes::new(APP, APP);
+    messages.push(M::Extension(Extension::of(&NameOffered { apps: apps.clone() })));
+    messages.push(M::Extension(Extension::of(&NameKept { apps })));
     messages.extend(election().into_iter().map(M::Election));
     messages
 }

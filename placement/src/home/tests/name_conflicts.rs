@@ -23,22 +23,69 @@ fn home_with_app(id: u128, day: u64, clock: ClockState) -> Fixture {
     fixture
 }
 
-fn claim_of(fixture: &Fixture) -> Claim {
-    let (uid, app) = fixture.home.apps().next().unwrap();
-    let context = app.spec.context.clone();
-    Claim { namespace: context.namespace, name: context.name, uid, epoch: app.epoch, deleting: app.deleting }
+fn claim_of(fixture: &Fixture) -> Option<Claim> {
+    let (uid, app) = fixture.home.apps().next()?;
+    let AppContext { namespace, name, .. } = app.spec.context.clone();
+    Some(Claim { namespace, name, uid, epoch: app.epoch, deleting: app.deleting })
 }
 
-/// Lets two homes hear of each other for ten seconds, each time a second late. Returns which gave way.
-fn meet(mut homes: [Fixture; 2]) -> [bool; 2] {
-    for _ in 0..10 {
-        let claims = [claim_of(&homes[1]), claim_of(&homes[0])];
-        for (fixture, claim) in homes.iter_mut().zip(claims) {
+/// The seconds that news takes between two homes.
+#[derive(Debug, Clone, Copy)]
+struct Lag {
+    gossip: usize,
+    messages: usize,
+}
+
+const PROMPT: Lag = Lag { gossip: 0, messages: 0 };
+
+/// Lets two homes hear of each other for forty seconds, and restarts the first in the second `restart_at`. Returns
+/// which gave way.
+fn meet_with(mut homes: [Fixture; 2], lag: Lag, restart_at: Option<usize>) -> [bool; 2] {
+    let mut claims = Vec::new();
+    // Each message with the second of its arrival, and the position of its receiver.
+    let mut in_flight: Vec<(usize, usize, M)> = Vec::new();
+    let mut gave_way = [false; 2];
+    let ids = homes.each_ref().map(|fixture| fixture.home.config.id);
+    for second in 0..40 {
+        claims.push(homes.each_ref().map(claim_of));
+        if restart_at == Some(second) {
+            let journal = through_a_file(&homes[0].home.snapshot());
+            homes[0].home = Home::recover(HomeConfig::new(ids[0], 1), &journal);
+        }
+        for (own, fixture) in homes.iter_mut().enumerate() {
+            let other = 1 - own;
             fixture.now = fixture.now + Micros::from_secs(1);
-            fixture.feed(HomeInput::Peers(PeerOverview { claims: vec![claim], ..PeerOverview::default() }));
+            let claims = Vec::from_iter(claims[second.saturating_sub(lag.gossip)][other].clone());
+            let mut sent = fixture.feed(HomeInput::Peers(PeerOverview { claims, ..PeerOverview::default() }));
+            for (.., message) in in_flight.iter().filter(|(at, to, _)| (*at, *to) == (second, own)) {
+                sent.extend(fixture.feed(HomeInput::Backup { from: ids[other], message: message.clone() }));
+            }
+            sent.retain(|(to, _)| *to == ids[other]);
+            in_flight
+                .extend(sent.into_iter().map(|(_, message)| (second + 1 + lag.messages, other, message)));
+            gave_way[own] |= claim_of(fixture).is_none_or(|claim| claim.deleting);
         }
     }
-    homes.map(|fixture| claim_of(&fixture).deleting)
+    gave_way
+}
+
+fn meet(homes: [Fixture; 2]) -> [bool; 2] {
+    meet_with(homes, PROMPT, None)
+}
+
+#[test]
+fn exactly_one_application_gives_way_whatever_is_delayed_or_restarted() {
+    for gossip in [0, 2, 5, 9, 20] {
+        for messages in [0, 2, 4, 5, 6, 9, 50] {
+            for restart_at in [None, Some(1), Some(3), Some(8)] {
+                let homes =
+                    [home_with_app(10, 10, ClockState::Known), home_with_app(20, 8, ClockState::Behind)];
+                let lag = Lag { gossip, messages };
+                let [original, undated] = meet_with(homes, lag, restart_at);
+                assert_ne!(original, undated, "{lag:?}, restart at {restart_at:?}");
+            }
+        }
+    }
 }
 
 #[test]
