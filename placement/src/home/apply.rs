@@ -5,7 +5,7 @@
 //! returned.
 
 use codeco_protocol::channels::ChannelEnds;
-use codeco_protocol::ids::{AppName, AppUid, Namespace, ReplicaId, ServiceName};
+use codeco_protocol::ids::{AppName, AppUid, MemberId, Namespace, ReplicaId, ServiceName};
 use codeco_protocol::token::Epoch;
 use codeco_protocol::units::{BootTime, WallTime};
 use codeco_protocol::workload::ChannelSpec;
@@ -49,6 +49,12 @@ pub enum ApplyError {
         "the home has just started, and asks the keepers of its backups whether its journal is up to date"
     )]
     InDoubt,
+    /// The home keeps a backup of another home's application with this name.
+    #[error("its home is {home}")]
+    Elsewhere {
+        /// The other home.
+        home: MemberId,
+    },
     /// The home has reached its maximum number of applications.
     #[error("this hub is already the home of {APPS_MAX} applications; delete some, or apply to another hub")]
     Full,

@@ -11,7 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bincode::{Decode, Encode};
-use codeco_protocol::ids::{AppUid, MemberId, NodeName, ServiceName};
+use codeco_protocol::ids::{AppName, AppUid, MemberId, Namespace, NodeName, ServiceName};
 use codeco_protocol::messages::{ControlMessage, RunPhase};
 use codeco_protocol::token::{Epoch, Token};
 use codeco_protocol::units::{BootTime, Micros};
@@ -68,9 +68,21 @@ pub struct AppBackup {
     pub records: Opaque,
     /// The adoption policy from the backup's specification.
     pub adoption: super::AdoptionPolicy,
+    /// The application's name, unless it is being deleted.
+    pub(super) held_name: Option<(Namespace, AppName)>,
 }
 
 impl AppBackup {
+    pub(super) fn new(uid: AppUid, epoch: Epoch, revision: u64, records: Opaque) -> Self {
+        let mut backup = Self { epoch, revision, records, adoption: Default::default(), held_name: None };
+        if let Some(app) = backup.app(uid) {
+            backup.adoption = super::AdoptionPolicy::of(&app);
+            let context = app.spec.context;
+            backup.held_name = (!app.deleting).then_some((context.namespace, context.name));
+        }
+        backup
+    }
+
     /// Decodes the application from the backup.
     #[must_use]
     pub fn app(&self, uid: AppUid) -> Option<App> {

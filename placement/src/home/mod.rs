@@ -29,6 +29,7 @@ mod inquiry;
 mod invariants;
 mod jobs;
 mod keepers;
+mod kept_names;
 mod mandates;
 mod marks;
 mod moving_out;

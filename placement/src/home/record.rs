@@ -447,15 +447,7 @@ impl Home {
                 entry.update_last_cluster();
             }
             HomeRecord::BackupStored { app, epoch, revision, records } => {
-                let mut backup = AppBackup {
-                    epoch: *epoch,
-                    revision: *revision,
-                    records: records.clone(),
-                    adoption: Default::default(),
-                };
-                backup.adoption =
-                    backup.app(*app).map(|app| super::AdoptionPolicy::of(&app)).unwrap_or_default();
-                self.set_backup(*app, Some(backup));
+                self.set_backup(*app, Some(AppBackup::new(*app, *epoch, *revision, records.clone())));
             }
             HomeRecord::Adopted { app, epoch, former, records } => {
                 self.replay_adoption(*app, *epoch, *former, records);

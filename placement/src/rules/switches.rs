@@ -50,6 +50,8 @@ pub enum Rule {
     CopyKeepsItsSilenceLimit,
     /// `home/undated.rs`: an application that was created while the time was unknown gives way.
     UndatedAppGivesWay,
+    /// `home/kept_names.rs`: a home creates no application under the name of a backup that it keeps.
+    BackupHoldsItsName,
     /// `home/moving_out.rs`: an `autonomous` copy leaves a drained cluster only once its successor serves.
     SuccessorPrecedesRecall,
     /// `lead/data.rs`: a replica with data waits for the node that has it.

@@ -71,7 +71,8 @@ impl MemberFleet {
     pub(super) async fn apply_one(&self, app: &CodecoApp) -> Result<Applied, ApiError> {
         let resolved = self.resolved(app)?;
         let (namespace, name) = (resolved.namespace.clone(), resolved.name.clone());
-        self.ensure_owned(&namespace, &name).await?;
+        self.ensure_unclaimed(&namespace, &name).await?;
+        let ended = self.ended_namesakes(&namespace, &name).await?;
         let mut warnings = self.warnings(app, &resolved);
         if resolved.energy_limit_percent.is_some()
             && matches!(ask(&self.home, |home, _, _| home.fleet_power().0).await, Ok(0))
@@ -88,7 +89,8 @@ impl MemberFleet {
         let applied = ask(&self.home, move |home, now, out| {
             nodes.into_iter().for_each(|nodes| home.set_nodes(nodes));
             home.set_clock_state(if clock.is_behind() { ClockState::Behind } else { ClockState::Known });
-            home.apply(now, clock.now(), spec, out)
+            // The home may have given the application up since the checks above.
+            home.apply_unless_kept(now, clock.now(), spec, &ended, out)
         })
         .await
         .map_err(|e| {
@@ -104,7 +106,10 @@ impl MemberFleet {
         })?;
         drop(turn);
         // The error above means that the home did not answer; this one is its refusal.
-        let applied = applied.map_err(|why| apply_error(&name, &why))?;
+        let applied = applied.map_err(|why| match why {
+            ApplyError::Elsewhere { home } => self.other_home_error(&namespace, &name, home),
+            other => apply_error(&name, &other),
+        })?;
         let action = match (applied.created, applied.changed) {
             (true, _) => "created",
             (false, true) => "configured",
@@ -153,6 +158,7 @@ pub(super) fn apply_error(name: &AppName, why: &ApplyError) -> ApiError {
             (409, codes::APP_DELETING, "`codeco get replicas` shows what is left of it")
         }
         ApplyError::InDoubt => (503, codes::HOME_UNAVAILABLE, "apply again in some seconds"),
+        ApplyError::Elsewhere { .. } => (409, codes::APP_ELSEWHERE, "ask that member"),
         ApplyError::Full => (409, codes::HUB_FULL, "`codeco get apps -A` lists them"),
     };
     error(status, code, Some(format!("app/{name}")), why.to_string(), &format!("{next}; nothing was changed"))

@@ -26,7 +26,7 @@ use crate::acm::orders::with_person;
 const WARNED_APPS_MAX: usize = 100;
 
 /// A member, its name, and the applications that it listed or the reason why it did not.
-type Answer = (MemberId, String, Result<Vec<(AppUid, App)>, String>);
+pub(super) type Answer = (MemberId, String, Result<Vec<(AppUid, App)>, String>);
 
 /// Returns `true` if an application matches the filter, and its home is not among those that `answered`.
 fn is_missing(filter: &Filter, answered: &BTreeSet<MemberId>, app: &App) -> bool {
@@ -83,7 +83,12 @@ impl MemberFleet {
         (answers, answered)
     }
 
-    async fn ask_holder(&self, id: MemberId, window: Window, is_wanted: impl Fn(&App) -> bool) -> Answer {
+    pub(super) async fn ask_holder(
+        &self,
+        id: MemberId,
+        window: Window,
+        is_wanted: impl Fn(&App) -> bool,
+    ) -> Answer {
         let shared_state = &self.member.shared_state;
         let known = shared_state
             .with_views(|views| views.get(id).map(|view| (display_name(view), view.age(boot_now()))));

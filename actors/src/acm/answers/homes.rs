@@ -24,6 +24,37 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 impl MemberFleet {
     /// Fails if this member is not the home of the name and another member is, or was until it vanished.
     pub(super) async fn ensure_owned(&self, namespace: &Namespace, name: &AppName) -> Result<(), ApiError> {
+        self.ensure_unclaimed(namespace, name).await?;
+        self.ended_namesakes(namespace, name).await.map(drop)
+    }
+
+    /// Returns this member's backups under a name, if their homes say that those applications have ended. Fails if
+    /// one of them may live. It asks the homes, because their gossip may not have arrived.
+    pub(super) async fn ended_namesakes(
+        &self,
+        namespace: &Namespace,
+        name: &AppName,
+    ) -> Result<Vec<AppUid>, ApiError> {
+        let key = (namespace.clone(), name.clone());
+        let mut ended = Vec::new();
+        for (uid, home) in self.read_home(move |home| home.kept_namesakes(&key.0, &key.1)).await? {
+            // The list is in the order of the uids, so it would begin with this one.
+            let window = Window { after: uid.0.checked_sub(1).map(AppUid), count: 1 };
+            let (.., answer) = self.ask_holder(home, window, |_| true).await;
+            if !answer.is_ok_and(|apps| apps.iter().all(|(listed, app)| *listed != uid || app.deleting)) {
+                return Err(self.other_home_error(namespace, name, home));
+            }
+            ended.push(uid);
+        }
+        Ok(ended)
+    }
+
+    /// Fails if gossip shows that another member is the home of the name, and this one is not.
+    pub(super) async fn ensure_unclaimed(
+        &self,
+        namespace: &Namespace,
+        name: &AppName,
+    ) -> Result<(), ApiError> {
         let (own_id, began) = (self.member.shared_state.own.id, Instant::now());
         let claims: Vec<_> = Directory::read(&self.member.shared_state, |entries, views| {
             let named = entries.named(Some(namespace), name);
@@ -132,7 +163,7 @@ impl MemberFleet {
         taken.map_err(|e| self.home_unavailable(&e))?.map_err(|why| refused(&why.to_string(), next))
     }
 
-    fn other_home_error(&self, namespace: &Namespace, name: &AppName, home: MemberId) -> ApiError {
+    pub(super) fn other_home_error(&self, namespace: &Namespace, name: &AppName, home: MemberId) -> ApiError {
         let view = self.member.shared_state.view(home);
         let home_name = view.as_ref().map_or_else(|| format!("{home}, which is not heard"), display_name);
         let api = view

@@ -207,6 +207,38 @@ fn returning_home_retires_stops_nothing_and_becomes_a_keeper() {
     assert_eq!(keeper.home.apps().next().unwrap().1.former_home, None, "the former home has acknowledged");
 }
 
+/// Lets the old home give its application up, and applies the manifest there again before any gossip has come.
+fn apply_after_giving_up(ended: &[AppUid]) -> [Result<AppliedSpec, ApplyError>; 2] {
+    let (mut old, mut keeper, _) = adopted();
+    keeper.now = keeper.now + Micros::from_secs(1);
+    old.receive_backup_message(KEEPER, backup_sent_to(&keeper.feed_keepers(&[OTHER, WEST]), OLD));
+    assert_eq!(old.epoch(), None);
+    [old.restart(), old].map(|mut fixture| {
+        let mut spec = adoptable(PartitionPolicy::Autonomous);
+        spec.context.uid = AppUid(2);
+        fixture.home.apply_unless_kept(fixture.now, WallTime(0), spec, ended, &mut Vec::new())
+    })
+}
+
+#[test]
+fn home_that_gave_its_application_up_does_not_create_it_anew_also_after_a_restart() {
+    for outcome in apply_after_giving_up(&[]) {
+        assert_eq!(outcome, Err(ApplyError::Elsewhere { home: KEEPER }));
+    }
+}
+
+#[test]
+fn backup_that_has_outlived_its_application_holds_no_name() {
+    assert!(apply_after_giving_up(&[AppUid(1)]).into_iter().all(|outcome| outcome.unwrap().created));
+}
+
+#[test]
+#[cfg(debug_assertions)]
+fn given_up_application_is_created_anew_unless_its_backup_holds_the_name() {
+    let outcomes = crate::rules::Rule::BackupHoldsItsName.with_disabled(|| apply_after_giving_up(&[]));
+    assert!(outcomes.into_iter().all(|outcome| outcome.unwrap().created));
+}
+
 fn has_acknowledgement(sent: &[(MemberId, M)]) -> bool {
     sent.iter().any(|(_, message)| matches!(message, M::BackupStored { .. }))
 }

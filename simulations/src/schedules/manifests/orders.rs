@@ -166,7 +166,10 @@ impl World {
         let mut answer = None;
         self.command_home(target.seat, |home, now, out| {
             home.set_nodes(nodes);
-            answer = Some(home.apply_renewing(now, wall, spec, renew, out));
+            answer = Some(match renew {
+                [] => home.apply_unless_kept(now, wall, spec, &[], out),
+                _ => home.apply_renewing(now, wall, spec, renew, out),
+            });
         })?;
         self.log.line(self.now, format_args!("its answer: {answer:?}"));
         self.watch_change(target.uid, &target.manifest, &at_rest);
