@@ -39,6 +39,9 @@ pub struct Applied {
     pub generation: u64,
     /// Number of members that have persisted the specification.
     pub durable_on: u32,
+    /// The automatic rollback that has withdrawn this manifest. Only its numbers of replicas were applied then.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rolled_back: Option<codeco_protocol::api::RolledBack>,
     /// Warnings about fields without effect and values that are probably mistakes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,

@@ -1,4 +1,4 @@
-//! A change in waves on real processes, in three clusters of which one never opens its window.
+//! Changes in waves on real processes.
 
 use codeco_console::local::RuntimeKind;
 use codeco_protocol::api::WINDOW_LABEL;
@@ -7,8 +7,10 @@ use serde_json::{Value, json};
 
 use crate::stage::{Stage, scripts};
 
-pub(crate) const STORIES: &[Story] =
-    &[story!(bad_version_stops_at_one_cluster_and_good_one_waits_for_a_window, members: 4)];
+pub(crate) const STORIES: &[Story] = &[
+    story!(bad_version_stops_at_one_cluster_and_good_one_waits_for_a_window, members: 4),
+    story!(failed_version_is_rolled_back_and_stays_out, members: 2),
+];
 
 /// The application `shop`, with a replica in each cluster that runs `script`.
 fn shop(script: &str) -> Value {
@@ -47,4 +49,27 @@ fn bad_version_stops_at_one_cluster_and_good_one_waits_for_a_window() {
 
     let agents = stage.run(&["rollout", "agents", "--to", "99.0.0"]).ok();
     assert!(agents.starts_with("wave 1 of 3: upgrade ") && agents.contains("never opens"), "{agents}");
+}
+
+fn failed_version_is_rolled_back_and_stays_out() {
+    let stage = Stage::with(1, 1, RuntimeKind::Process, Vec::new(), |_| {});
+    stage.clusters_ready();
+    stage.apply_and_wait(&shop("exec sleep 1000"));
+    let mut bad = shop("exit 1");
+    bad["spec"]["placement"]["rollout"] =
+        json!({"waves": [1], "progressDeadline": "3s", "autoRollback": true});
+    let said = "generation 2 was rolled back to generation 1: web has failed in edge-1";
+    for printed in ["configured (generation 2", "unchanged (generation 3"] {
+        let applied = stage.run_with(&["apply", "-f", "-", "--wait"], &bad.to_string());
+        assert!(applied.code != 0 && applied.stderr.contains(said), "{applied:?}");
+        assert!(applied.stdout.contains(printed), "{applied:?}");
+    }
+    stage.event("hub", "RolledBack", said, 1);
+    stage.await_output(&["rollout", "status", "app/shop"], "generation 3 is in 1 of 1 clusters");
+    for command in [&["rollout", "status"][..], &["history"], &["explain"], &["describe"]] {
+        let output = stage.run(&[command, &["app/shop"]].concat()).ok();
+        assert!(output.contains(said), "{command:?}: {output}");
+    }
+    let again = stage.run(&["rollback", "app/shop", "--wait"]).ok();
+    assert!(again.contains("goes back to generation 1"), "the failed version is passed over: {again}");
 }

@@ -167,6 +167,13 @@ impl HomeEffects {
                 let (kind, reason) = note.event();
                 NewEvent { kind, ..app(reason, note.app.to_string(), note.message) }
             }
+            HomeNote::RolledBack(_, name, rollback) => {
+                NewEvent { kind: Warning, ..app("RolledBack", name.to_string(), rollback.to_string()) }
+            }
+            HomeNote::NotRolledBack(name, generation, obstacle) => {
+                let message = format!("generation {generation} has failed and stays, because {obstacle}");
+                NewEvent { kind: Warning, ..app("NotRolledBack", name.to_string(), message) }
+            }
             HomeNote::Finished(id) => {
                 replica(Normal, "Finished", &id, "it has finished and will not run again".into())
             }

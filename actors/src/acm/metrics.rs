@@ -98,7 +98,7 @@ fn of_clusters<'a>(views: impl IntoIterator<Item = &'a View>, now: BootTime) -> 
 pub fn app_metrics(runtime: &tokio::runtime::Handle, home: &HomeRef) -> Vec<Metric> {
     // A restarting home does not answer for a moment: export no samples rather than zeros.
     let counts = runtime.block_on(ask(home, |home, _, _| counts(home))).unwrap_or_default();
-    let gauge = |spec: MetricSpec, read: fn(&ReplicaCounts) -> u32| {
+    let gauge = |spec: MetricSpec, read: fn(&AppFigures) -> u32| {
         spec.with(
             counts
                 .iter()
@@ -113,18 +113,20 @@ pub fn app_metrics(runtime: &tokio::runtime::Handle, home: &HomeRef) -> Vec<Metr
         gauge(catalog::APP_REPLICAS, |counts| counts.wanted),
         gauge(catalog::APP_REPLICAS_READY, |counts| counts.ready),
         gauge(catalog::APP_REPLICAS_AWAITING_DATA, |counts| counts.awaiting_data),
+        gauge(catalog::APP_ROLLED_BACK, |counts| counts.is_rolled_back.into()),
     ]
 }
 
-/// The numbers of an application's replicas.
-struct ReplicaCounts {
+/// The numbers of an application's replicas, and the state of its version.
+struct AppFigures {
     wanted: u32,
     ready: u32,
     awaiting_data: u32,
+    is_rolled_back: bool,
 }
 
-/// Returns the numbers of replicas, by namespace and application name.
-fn counts(home: &Home) -> BTreeMap<(String, String), ReplicaCounts> {
+/// Returns the figures of each application, by namespace and name.
+fn counts(home: &Home) -> BTreeMap<(String, String), AppFigures> {
     let ready = |app: &App| {
         let wanted = app.replicas.iter().filter(|((service, index), _)| app.wants(service, *index));
         let runs = wanted.filter(|(_, replica)| {
@@ -138,8 +140,12 @@ fn counts(home: &Home) -> BTreeMap<(String, String), ReplicaCounts> {
             let context = &app.spec.context;
             let wanted: u32 = app.spec.services.iter().map(|service| app.count_wanted(service)).sum();
             let wanted = wanted.saturating_sub(app.count_idle_jobs());
-            let counts =
-                ReplicaCounts { wanted, ready: ready(app), awaiting_data: app.count_awaiting_data() };
+            let counts = AppFigures {
+                wanted,
+                ready: ready(app),
+                awaiting_data: app.count_awaiting_data(),
+                is_rolled_back: app.rolled_back().is_some(),
+            };
             ((context.namespace.to_string(), context.name.to_string()), counts)
         })
         .collect()

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use clap::Args;
-use codeco_protocol::api::{DecisionLevel, DecisionView, List, NodeView, ReplicaPhase, ReplicaView};
+use codeco_protocol::api::{AppView, DecisionLevel, DecisionView, List, NodeView, ReplicaPhase, ReplicaView};
 use codeco_protocol::ids::ClusterName;
 
 use super::{NamespaceArg, fetch_by_name, now};
@@ -13,6 +13,7 @@ use crate::failure::Failure;
 use crate::object::{self, Kind, name_of};
 use crate::render::explain::{later_decision_note, render, why_not};
 use crate::render::present;
+use crate::render::rollout::rollback_line;
 use crate::session::{Output, Session};
 
 /// Arguments of `explain`.
@@ -77,6 +78,10 @@ impl ExplainArgs {
         // The default output is the current state. Scores follow only if a filter or `-o wide` asks for them.
         let shows_state = self.why_not.is_none() && self.output.yaml().is_none();
         if shows_state && !current_state.is_empty() {
+            // The decisions are worth showing also if the application cannot be listed.
+            for app in client.list::<AppView>("apps", &filter).map(|list| list.items).unwrap_or_default() {
+                session.stdout.write_all(rollback_line(&app).as_bytes())?;
+            }
             session.stdout.write_all(current_state.as_bytes())?;
             if self.service.is_none() && self.index.is_none() && self.output != Output::Wide {
                 return Ok(writeln!(

@@ -2,15 +2,15 @@
 //! generation.
 
 use clap::Args;
-use codeco_protocol::api::{
-    CodecoApp, Placement, PlacementRules, REPLICAS_DEFAULT, RevisionView, differences, load_manifests,
-};
+use codeco_protocol::api::{CodecoApp, ROLLED_BACK_ANNOTATION, RevisionView, differences, load_manifests};
+use serde_json::Value;
 
 use super::AppArg;
 use super::apply::apply_all;
-use super::rollout::{EmergencyArg, prepare_rollback};
+use super::rollout::EmergencyArg;
 use super::waiting::WaitArgs;
 use crate::failure::Failure;
+use crate::render::clean;
 use crate::render::differences::lines;
 use crate::session::{Output, Session};
 
@@ -33,19 +33,34 @@ impl HistoryArgs {
         }
         for (index, version) in list.items.iter().enumerate() {
             let marker = if index + 1 == list.items.len() { " (present)" } else { "" };
-            // The changes since the previous revision. The oldest revision has none.
-            let changes = list.items[..index]
-                .last()
-                .map(|previous| lines(&differences(&previous.manifest, &version.manifest)));
-            write!(
-                session.stdout,
-                "generation {}{marker}\n{}",
-                version.generation,
-                changes.unwrap_or_default()
-            )?;
+            writeln!(session.stdout, "generation {}{marker}", version.generation)?;
+            let previous = list.items[..index].last();
+            // A scaling keeps the note of the rollback before it.
+            let is_new = previous.is_none_or(|previous| previous.rolled_back != version.rolled_back);
+            if let Some(rollback) = version.rolled_back.as_ref().filter(|_| is_new) {
+                writeln!(session.stdout, "  automatic: {}", clean(&rollback.to_string()))?;
+            }
+            if let Some(previous) = previous {
+                let changes = differences(&without_note(previous), &without_note(version));
+                write!(session.stdout, "{}", lines(&changes))?;
+            }
         }
         Ok(())
     }
+}
+
+/// Returns a revision's manifest without the annotation of an automatic rollback, which is printed in words.
+fn without_note(version: &RevisionView) -> Value {
+    let mut manifest = version.manifest.clone();
+    if let Some(Value::Object(metadata)) = manifest.get_mut("metadata")
+        && let Some(Value::Object(annotations)) = metadata.get_mut("annotations")
+    {
+        annotations.remove(ROLLED_BACK_ANNOTATION);
+        if annotations.is_empty() {
+            metadata.remove("annotations");
+        }
+    }
+    manifest
 }
 
 /// Arguments of `rollback`.
@@ -54,7 +69,7 @@ pub(crate) struct RollbackArgs {
     #[command(flatten)]
     app: AppArg,
     /// Generation to roll back to, as listed by `codeco history` [default: the last one that differs in more
-    /// than its number of replicas].
+    /// than its number of replicas, and was not rolled back automatically].
     #[arg(long, value_name = "GENERATION")]
     to: Option<u64>,
     #[command(flatten)]
@@ -70,16 +85,17 @@ impl RollbackArgs {
         let load =
             |version: &RevisionView| load_manifests(&format!("app/{name}"), &version.manifest.to_string());
         let present = versions.last().and_then(|version| load(version).ok()?.pop());
-        let is_only_scaled = |version: &RevisionView| {
-            let earlier = load(version).ok().and_then(|mut apps| apps.pop());
-            earlier
-                .zip(present.as_ref())
-                .is_some_and(|(earlier, present)| is_same_but_for_counts(&earlier, present))
+        let is_passed_over = |earlier: &CodecoApp| {
+            let mut rollbacks = versions.iter().filter_map(|version| version.rolled_back.as_ref());
+            present.as_ref().is_some_and(|present| earlier.is_same_but_for_counts(present))
+                || rollbacks.any(|rollback| rollback.has_withdrawn(earlier))
         };
+        let is_candidate =
+            |version: &&RevisionView| !load(version).is_ok_and(|apps| apps.iter().any(is_passed_over));
         let wanted = match self.to {
             Some(generation) => versions.iter().find(|version| version.generation == generation),
             // The last entry is the present revision.
-            None => versions.iter().rev().skip(1).find(|version| !is_only_scaled(version)),
+            None => versions.iter().rev().skip(1).find(is_candidate),
         };
         let wanted = wanted.ok_or_else(|| {
             let kept: Vec<String> = versions.iter().map(|version| version.generation.to_string()).collect();
@@ -95,94 +111,11 @@ impl RollbackArgs {
         let mut apps = load(wanted).map_err(Failure::manifests)?;
         for app in &mut apps {
             if let Some(present) = &present {
-                prepare_rollback(app, present);
-                keep_counts(app, present);
+                *app = app.clone().restored_over(present);
             }
             self.emergency.declare_in(app);
         }
         writeln!(session.stdout, "app/{name} goes back to generation {}", wanted.generation)?;
         apply_all(session, &apps, &self.wait)
-    }
-}
-
-fn rules_of(app: &CodecoApp, service: &str) -> PlacementRules {
-    app.spec.placement.as_ref().map(|placement| placement.rules_for(service)).unwrap_or_default()
-}
-
-fn service_names(app: &CodecoApp) -> Vec<String> {
-    app.spec.services.iter().map(|service| service.service_name.clone()).collect()
-}
-
-/// Returns the number of replicas of a service, unless it is missing or has one for each place.
-fn count_of(app: &CodecoApp, service: &str) -> Option<u32> {
-    let rules = rules_of(app, service);
-    let exists = app.spec.services.iter().any(|own| own.service_name == service);
-    (exists && rules.each.is_none()).then(|| rules.replicas.unwrap_or(REPLICAS_DEFAULT))
-}
-
-/// Gives the services of an earlier manifest their present numbers of replicas. Those answer to today's load, which
-/// a rollback does not take back.
-fn keep_counts(earlier: &mut CodecoApp, present: &CodecoApp) {
-    for service in service_names(earlier) {
-        if let (Some(then), Some(now)) = (count_of(earlier, &service), count_of(present, &service))
-            && then != now
-        {
-            let placement = earlier.spec.placement.get_or_insert_with(Placement::default);
-            placement.services.entry(service).or_default().replicas = Some(now);
-        }
-    }
-}
-
-fn is_same_but_for_counts(one: &CodecoApp, other: &CodecoApp) -> bool {
-    // A count may stand in the general rules or in those of a service, so each service gets its effective ones.
-    let without_counts = |app: &CodecoApp| {
-        let effective = |service: String| {
-            let rules = PlacementRules { replicas: None, ..rules_of(app, &service) };
-            (service, rules)
-        };
-        let mut bare = app.clone();
-        let placement = bare.spec.placement.get_or_insert_with(Placement::default);
-        placement.all = PlacementRules::default();
-        placement.services = service_names(app).into_iter().map(effective).collect();
-        bare
-    };
-    without_counts(one) == without_counts(other)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn app(image: &str, placement: &str) -> CodecoApp {
-        let text = format!(
-            "{{apiVersion: codeco.he-codeco.eu/v1alpha1, kind: CodecoApp, metadata: {{name: a}}, \
-             spec: {{placement: {{{placement}}}, codecoapp-msspec: \
-             [{{serviceName: s, podspec: {{containers: [{{name: c, image: {image}}}]}}}}]}}}}"
-        );
-        load_manifests("a.yaml", &text).unwrap().remove(0)
-    }
-
-    #[test]
-    fn change_of_a_count_is_no_version_to_go_back_to() {
-        let scaled = app("bad", "replicas: 1, services: {s: {replicas: 3}}");
-        assert!(is_same_but_for_counts(&app("bad", "replicas: 1"), &scaled));
-        assert!(is_same_but_for_counts(&app("bad", ""), &scaled));
-        assert!(!is_same_but_for_counts(&app("good", "replicas: 1"), &scaled));
-        assert!(!is_same_but_for_counts(&app("bad", "each: node"), &scaled));
-    }
-
-    #[test]
-    fn rollback_keeps_the_present_count_where_both_versions_have_one() {
-        for (earlier, present, expected) in [
-            ("replicas: 1", "replicas: 3", "replicas: 1, services: {s: {replicas: 3}}"),
-            ("replicas: 2", "replicas: 0", "replicas: 2, services: {s: {replicas: 0}}"),
-            ("replicas: 2", "services: {s: {replicas: 2}}", "replicas: 2"),
-            ("each: node", "replicas: 3", "each: node"),
-            ("replicas: 2", "each: node", "replicas: 2"),
-        ] {
-            let mut manifest = app("good", earlier);
-            keep_counts(&mut manifest, &app("bad", present));
-            assert_eq!(manifest, app("good", expected));
-        }
     }
 }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use codeco_hub::fleet::{Applied, Filter};
 use codeco_protocol::api::{
-    AppPhase, AppView, ConditionStatus, JobKind, ReplicaPhase, ReplicaView, RolloutPhase, codes,
+    AppPhase, AppView, ConditionStatus, JobKind, ReplicaPhase, ReplicaView, RolledBack, RolloutPhase, codes,
 };
 use codeco_protocol::ids::{AppName, Namespace};
 
@@ -83,9 +83,10 @@ impl<'a> Waiter<'a> {
         awaited: &[JobKind],
     ) -> Result<(), Failure> {
         self.poll_until(session, &applied.namespace, &applied.name, |app, replicas| match app {
-            Some(app) if app.phase != AppPhase::Deleting => {
-                readiness(app, replicas, applied.generation, awaited)
-            }
+            Some(app) if app.phase != AppPhase::Deleting => match rollback_of(applied, app) {
+                Some(rollback) => State::Stuck(format!("has failed, and {rollback}")),
+                None => readiness(app, replicas, applied.generation, awaited),
+            },
             _ => State::Stuck("was deleted meanwhile".to_owned()),
         })?;
         Ok(writeln!(session.stdout, "app/{} ready", applied.name)?)
@@ -143,6 +144,14 @@ impl<'a> Waiter<'a> {
     }
 }
 
+/// Returns the automatic rollback that has taken back what was applied, if one has.
+fn rollback_of<'a>(applied: &'a Applied, app: &'a AppView) -> Option<&'a RolledBack> {
+    let has_undone_it = |rollback: &&RolledBack| {
+        rollback.restored_generation < applied.generation && applied.generation <= rollback.failed_generation
+    };
+    applied.rolled_back.as_ref().or(app.rolled_back.as_ref().filter(has_undone_it))
+}
+
 /// Decides whether the application is ready in `generation`, the version number of its specification, or in a
 /// later one. Jobs of the `awaited` kinds must have finished.
 fn readiness(app: &AppView, replicas: &[ReplicaView], generation: u64, awaited: &[JobKind]) -> State {
@@ -160,9 +169,13 @@ fn readiness(app: &AppView, replicas: &[ReplicaView], generation: u64, awaited: 
         return State::Stuck(format!("has stopped in wave {wave} of {waves}: {}", rollout.message));
     }
     // A failed copy is final only in the current generation. One of an earlier generation is about to be
-    // replaced.
-    if let Some(failed) =
-        unready().find(|replica| replica.phase == ReplicaPhase::Failed).filter(|_| is_current)
+    // replaced. A node may report the failure before the home has rolled it back.
+    let may_be_rolled_back = |replica: &ReplicaView| {
+        app.rollouts.iter().any(|it| it.service == replica.service && it.falls_back_to.is_some())
+    };
+    if let Some(failed) = unready()
+        .find(|it| it.phase == ReplicaPhase::Failed && !may_be_rolled_back(it))
+        .filter(|_| is_current)
     {
         let outcome =
             if app.job_kind(&failed.service).is_some() { "has failed" } else { "does not get ready" };

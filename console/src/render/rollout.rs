@@ -1,6 +1,6 @@
 //! The state of a rollout and of the clusters that it has not finished with.
 
-use codeco_protocol::api::{AppView, RolloutPhase, SiteView};
+use codeco_protocol::api::{AppView, RolledBack, RolloutPhase, SiteView};
 
 use super::{Cell, Column, Table, TableOptions, clean};
 
@@ -23,14 +23,20 @@ pub(crate) fn sites(sites: &[SiteView], wide: bool) -> String {
     Table { columns: COLUMNS, rows: rows.collect() }.render(TableOptions::default())
 }
 
+/// Renders the automatic rollback that has made the present version; empty if none has.
+pub(crate) fn rollback_line(app: &AppView) -> String {
+    let line = |rollback: &RolledBack| format!("app/{}: {}\n", app.name, clean(&rollback.to_string()));
+    app.rolled_back.as_ref().map(line).unwrap_or_default()
+}
+
 /// Renders the rollouts of an application.
 pub(crate) fn status(app: &AppView, wide: bool) -> String {
     let progressing = app.conditions.iter().find(|condition| condition.kind == "Progressing");
+    let mut text = rollback_line(app);
     if app.rollouts.is_empty() {
         let state = progressing.map_or("no copy is being replaced", |condition| &condition.message);
-        return format!("app/{} has no waves; {}\n", app.name, clean(state));
+        return format!("{text}app/{} has no waves; {}\n", app.name, clean(state));
     }
-    let mut text = String::new();
     for rollout in &app.rollouts {
         let has_wave = rollout.waves > 0 && rollout.phase != RolloutPhase::Complete;
         let wave =
@@ -46,6 +52,9 @@ pub(crate) fn status(app: &AppView, wide: bool) -> String {
         );
         if let Some(reason) = &rollout.emergency {
             text += &format!("Windows are ignored: {}\n", clean(reason));
+        }
+        if let Some(generation) = rollout.falls_back_to {
+            text += &format!("If it fails, the application goes back to generation {generation}\n");
         }
         text += &sites(&rollout.sites, wide);
     }

@@ -396,6 +396,7 @@ impl Fleet for FakeFleet {
             action: "restarted".to_owned(),
             generation: 2,
             durable_on: 1,
+            rolled_back: None,
             warnings: Vec::new(),
         })
     }
@@ -421,6 +422,7 @@ impl Fleet for FakeFleet {
                 action: "created".to_owned(),
                 generation: 1,
                 durable_on: 3,
+                rolled_back: None,
                 warnings: Vec::new(),
             }
         };

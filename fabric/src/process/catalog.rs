@@ -84,6 +84,8 @@ catalog! {
         "Ready replicas of an application.";
     APP_REPLICAS_AWAITING_DATA: Gauge "app_replicas_awaiting_data" ["app_namespace", "app"], "homes",
         "Replicas that do not run, because the node of their data cannot take them.";
+    APP_ROLLED_BACK: Gauge "app_rolled_back" ["app_namespace", "app"], "homes",
+        "1 from an automatic rollback of an application until its next change.";
     REPLICA_RUNS_TWICE: Gauge "replica_runs_twice" ["app_namespace", "app", "app_replica", "copies"], "homes",
         "One sample for each fence replica that has two copies.";
     NODE_CPU_CORES: Gauge "node_cpu_cores" [], "agents",

@@ -16,7 +16,7 @@ use codeco_fabric::clock::{boot_now, wall_now};
 use codeco_fabric::kubernetes::WatchBackoff;
 use codeco_fabric::kubernetes::lease::{self, Candidacy, LeaseExpiry};
 use codeco_fabric::supervision::{ChildSpec, Policy, TaskGroup, server_child, subtree, task_child};
-use codeco_protocol::api::{AppPhase, AppView, ReplicaView, rfc3339};
+use codeco_protocol::api::{AppPhase, AppView, ReplicaView, RolledBack, rfc3339};
 use codeco_protocol::ids::{AppName, MemberId, Namespace};
 use codeco_protocol::units::{BootTime, Micros};
 use futures::stream::FuturesUnordered;
@@ -378,7 +378,9 @@ async fn serve_one(
         (Some((_, Err(message))), _) => AppStatus::refused(generation, message, &now),
         (_, Some(app)) => {
             let deliveries = server.deliveries.of(app.namespace.as_str(), app.name.as_str());
-            AppStatus::of(generation, app, replicas, &now).with_deliveries(app, &deliveries, &now)
+            AppStatus::of(generation, app, replicas, &now)
+                .with_deliveries(app, &deliveries, &now)
+                .with_rollback(rollback_of(object, app), &now)
         }
         // The application was deleted by other means, but the object still exists, so apply it again.
         (_, None) => {
@@ -387,6 +389,12 @@ async fn serve_one(
         }
     };
     write(server, recorder, tracked, status, replicas).await
+}
+
+/// Returns the automatic rollback that has withdrawn the object's spec, if one has.
+fn rollback_of<'a>(object: &DynamicObject, app: &'a AppView) -> Option<&'a RolledBack> {
+    let rollback = app.rolled_back.as_ref()?;
+    manifest(object).is_ok_and(|spec| rollback.has_withdrawn(&spec)).then_some(rollback)
 }
 
 /// Writes the status of an object whose hub is unreachable. Changes to its spec wait, because only that hub
@@ -404,6 +412,7 @@ async fn write_status_for_absent_hub(
         // The spec has not changed since the last status, so the fleet's view is up to date.
         (Some(app), Some(written)) if written.observed_generation == generation => {
             AppStatus::of(generation, app, replicas, &now)
+                .with_rollback(rollback_of(&tracked.object, app), &now)
         }
         (_, written) => {
             let hub = claimed_by(&tracked.object).unwrap_or_default();

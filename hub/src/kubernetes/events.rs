@@ -15,7 +15,7 @@ use kube::{Client, ResourceExt as _};
 use tokio::sync::mpsc;
 
 use super::objects::resource;
-use super::status::{AppStatus, Placed};
+use super::status::{AppStatus, Placed, ROLLED_BACK};
 
 /// Name of the reporting controller.
 const REPORTER: &str = "codeco";
@@ -73,6 +73,14 @@ pub(super) fn events_since(
     {
         let note = format!("{}-{}: {}", first.service, first.index, first.message);
         events.push(AppEvent { is_warning: true, reason: "FailedScheduling", note });
+    }
+    let rollback_in = |status: &AppStatus| {
+        status.conditions.iter().find(|it| it.kind == ROLLED_BACK).map(|it| it.message.clone())
+    };
+    if let Some(note) =
+        rollback_in(current).filter(|note| before.and_then(rollback_in).as_ref() != Some(note))
+    {
+        events.push(AppEvent { is_warning: true, reason: ROLLED_BACK, note });
     }
     events
 }
@@ -171,6 +179,23 @@ mod tests {
             status(&["n2"], "").without_numbers(),
             "digits in node names are kept"
         );
+    }
+
+    #[test]
+    fn rolled_back_spec_is_not_ready_and_gets_one_event() {
+        let rollback = codeco_protocol::api::RolledBack {
+            failed_generation: 2,
+            restored_generation: 1,
+            reason: "front has failed in edge-1".to_owned(),
+            failed_manifest: String::new(),
+        };
+        let before = status(&["n1"], "");
+        let after = before.clone().with_rollback(Some(&rollback), "");
+        let conditions = after.conditions.iter().map(|it| (it.kind.as_str(), it.status.as_str()));
+        assert_eq!(Vec::from_iter(conditions), [("Ready", "False"), ("RolledBack", "True")]);
+        let events = events_since(Some(&before), &after, &[]);
+        assert!(matches!(&events[..], [only] if only.note.starts_with("generation 2 was rolled back")));
+        assert_eq!(events_since(Some(&after), &after, &[]), []);
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! The status of a `CodecoApp`: the fields of CODECO's published API, and this implementation's extensions.
 
 use codeco_protocol::api::StatusCondition;
-use codeco_protocol::api::{AppPhase, AppView, EnergyView, ReplicaView};
+use codeco_protocol::api::{AppPhase, AppView, EnergyView, ReplicaView, RolledBack};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -10,12 +10,15 @@ use crate::ocm::Delivery;
 /// Maximum number of replicas listed, because the size of an object is limited.
 const PLACEMENTS_MAX: usize = 256;
 
+/// The type of the condition, and the reason of the event, of an automatic rollback.
+pub(super) const ROLLED_BACK: &str = "RolledBack";
+
 /// Overall state of an application.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum AppHealth {
     /// All replicas are ready.
     OK,
-    /// Some replicas are not ready, or a change is in progress.
+    /// Some replicas are not ready, a change is in progress, or the spec was rolled back.
     Warning,
     /// The spec was rejected.
     Error,
@@ -148,6 +151,20 @@ impl AppStatus {
             .map(ToString::to_string)
             .chain(deliveries.iter().map(|it| it.cluster.clone()));
         self.clusters = Vec::from_iter(std::collections::BTreeSet::from_iter(clusters)).join(",");
+        self
+    }
+
+    /// Says that the fleet runs an earlier version in place of this spec. `Ready` is false then, because
+    /// `kubectl wait` and delivery tools take it for the success of the spec.
+    pub(super) fn with_rollback(mut self, rollback: Option<&RolledBack>, now: &str) -> Self {
+        let Some(rollback) = rollback else { return self };
+        let generation = self.observed_generation;
+        let message = format!("{rollback}; change the spec to try again");
+        self.conditions.retain(|condition| condition.kind != "Ready");
+        self.conditions.push(condition("Ready", false, ROLLED_BACK, &message, generation, now));
+        self.conditions.push(condition(ROLLED_BACK, true, "RolloutFailed", &message, generation, now));
+        self.status = AppHealth::Warning;
+        self.error_msg = message;
         self
     }
 

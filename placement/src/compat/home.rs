@@ -20,6 +20,7 @@ const MARKS: u64 = 1 << 63;
 const DESELECTED: MandateId = MandateId(u64::MAX);
 const UNDATED: MandateId = MandateId(u64::MAX - 1);
 const OUTRANKS: MandateId = MandateId(u64::MAX - 2);
+const COMPLETE: MandateId = MandateId(u64::MAX - 3);
 
 plain_layout!(HomeRecord {
     0 => Applied { app, epoch, generation, spec, created },
@@ -85,6 +86,7 @@ fn mark_as_rolling(app: AppUid, mark: &Mark) -> Result<HomeRecord, EncodeError> 
     let (service, index, mandate, generation) = match mark {
         Mark::Undated => (any, 0, UNDATED, 0),
         Mark::Outranks { epoch } => (any, 0, OUTRANKS, *epoch),
+        Mark::Complete { generation } => (any, 0, COMPLETE, *generation),
         Mark::Deselected { service, index, generation } => (service.clone(), *index, DESELECTED, *generation),
         Mark::Restored { service, generations } => {
             (service.clone(), 0, MandateId(MARKS | generations.start()), *generations.end())
@@ -99,6 +101,7 @@ fn mark_from_rolling(replica: ReplicaId, mandate: MandateId, generation: u64) ->
     match mandate {
         UNDATED => Mark::Undated,
         OUTRANKS => Mark::Outranks { epoch: generation },
+        COMPLETE => Mark::Complete { generation },
         DESELECTED => Mark::Deselected { service, index, generation },
         MandateId(id) => Mark::Restored { service, generations: id - MARKS..=generation },
     }

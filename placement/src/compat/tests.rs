@@ -73,6 +73,7 @@ fn marks_are_stored_as_rollouts_of_mandates_that_no_release_gives() {
     let any = ReplicaId { service: ServiceName::new("any").unwrap(), ..first.clone() };
     for (mark, replica, mandate, generation) in [
         (Mark::Outranks { epoch: 9 }, any.clone(), u64::MAX - 2, 9),
+        (Mark::Complete { generation: 4 }, any.clone(), u64::MAX - 3, 4),
         (Mark::Undated, any, u64::MAX - 1, 0_u64),
         (Mark::Deselected { service: service.clone(), index, generation: 6 }, replica(), u64::MAX, 6),
         (Mark::Restored { service, generations: 3..=5 }, first, (1 << 63) + 3, 5),

@@ -94,6 +94,19 @@ impl Home {
         &mut self,
         now: BootTime,
         wall: WallTime,
+        spec: AppSpec,
+        renew: &[ServiceName],
+        out: &mut Vec<HomeOutput>,
+    ) -> Result<AppliedSpec, ApplyError> {
+        let spec = self.respect_rollback(spec);
+        self.store_spec(now, wall, spec, renew, out)
+    }
+
+    /// Stores a specification as it is, and acts on it.
+    pub(super) fn store_spec(
+        &mut self,
+        now: BootTime,
+        wall: WallTime,
         mut spec: AppSpec,
         renew: &[ServiceName],
         out: &mut Vec<HomeOutput>,
@@ -139,6 +152,7 @@ impl Home {
         if spec == app.spec {
             return Ok(AppliedSpec { uid, generation: app.generation, created: false, changed: false });
         }
+        self.mark_fallback(uid, &spec, out);
         self.suspend_lost_after(uid, &spec, out);
         let record =
             HomeRecord::Applied { app: uid, epoch: app.epoch, generation, spec, created: app.created };

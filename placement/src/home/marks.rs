@@ -19,6 +19,11 @@ pub enum Mark {
         /// The number of the rival's epoch.
         epoch: u64,
     },
+    /// A version was complete, so an automatic rollback may go back to it.
+    Complete {
+        /// The application's generation.
+        generation: u64,
+    },
     /// A rollout has taken a replica from its place.
     Deselected {
         /// The service.
@@ -44,6 +49,7 @@ impl App {
             Mark::Outranks { epoch } => {
                 self.outranked.extend((self.outranked.len() < OUTRANKED_MAX).then_some(*epoch));
             }
+            Mark::Complete { generation } => self.last_complete = Some(*generation),
             Mark::Deselected { service, index, generation } => {
                 let entry = self.replicas.get_mut(&(service.clone(), *index));
                 if let Some(Absence::Idle { deselected_by, .. }) = entry.and_then(|it| it.absence.as_mut()) {
@@ -60,6 +66,7 @@ impl App {
         let marked = |mark| HomeRecord::Marked { app: uid, mark };
         records.extend(self.is_undated.then(|| marked(Mark::Undated)));
         records.extend(self.outranked.iter().map(|epoch| marked(Mark::Outranks { epoch: *epoch })));
+        records.extend(self.last_complete.map(|generation| marked(Mark::Complete { generation })));
         records.extend(self.restored_marks().map(marked));
         for ((service, index), entry) in &self.replicas {
             let Some(absence) = &entry.absence else { continue };

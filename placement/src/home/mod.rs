@@ -54,11 +54,13 @@ mod undated;
 mod unknown_mandates;
 mod validation;
 mod waves;
+mod withdrawn;
 mod write_off;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
+use codeco_protocol::api::RolledBack;
 use codeco_protocol::checkpoint::Checkpoint;
 use codeco_protocol::coordinate::Coordinate;
 use codeco_protocol::data::LocalData;
@@ -97,7 +99,7 @@ pub use record::HomeRecord;
 pub use rollout::Pick;
 pub use take_over::TakeOverError;
 pub use undated::ClockState;
-pub use waves::WaveNote;
+pub use waves::{RollbackObstacle, WaveNote};
 
 /// Maximum number of applications per home.
 pub const APPS_MAX: usize = 20_000;
@@ -237,6 +239,10 @@ pub enum HomeNote {
     Stalled(ReplicaId, u64, Micros),
     /// A wave has started, or a rollout in waves has stopped or ended.
     Wave(WaveNote),
+    /// A rollout has failed, and the home has gone back to the last complete version.
+    RolledBack(AppUid, AppName, RolledBack),
+    /// The rollout of this generation has failed, and the home cannot go back as the manifest asks.
+    NotRolledBack(AppName, u64, RollbackObstacle),
     /// A job has finished.
     Finished(ReplicaId),
     /// An application was removed after all its mandates were returned.
@@ -460,6 +466,8 @@ pub struct App {
     is_undated: bool,
     /// The epoch numbers of the undated rivals to which the application never gives way.
     outranked: BTreeSet<u64>,
+    /// The last generation that was complete; known only while the manifest asks for automatic rollbacks.
+    last_complete: Option<u64>,
     waves: waves::Waves,
     extensions: JournalledExtensions,
 }

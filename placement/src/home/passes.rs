@@ -135,6 +135,8 @@ impl Home {
             include(&mut self.agenda.waiting, *uid, is_waiting);
         }
         self.pacer.end_pass();
+        // This comes last, because a rollback is a change and has a pass of its own.
+        self.judge_trials(now, apps, out);
     }
 
     /// Returns those of the given applications that exist.

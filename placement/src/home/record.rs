@@ -317,6 +317,7 @@ impl Home {
                         Opaque(entry.spec.manifest_json.clone().into_bytes()),
                     );
                 }
+                entry.carry_completion(*generation, spec);
                 // Time zero means at once.
                 entry.backup.next_send = BootTime(0);
                 entry.backup.spec_revision = entry.backup.revision;
@@ -585,6 +586,7 @@ impl App {
             restored: std::collections::BTreeMap::new(),
             is_undated: false,
             outranked: std::collections::BTreeSet::new(),
+            last_complete: None,
             waves: super::waves::Waves::default(),
             extensions: Default::default(),
             backup: super::backups::BackupProgress { revision, ..Default::default() },

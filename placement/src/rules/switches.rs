@@ -46,6 +46,10 @@ pub enum Rule {
     /// `home/rollback.rs`: the copies that a rollback has left alone stay current whatever the settings
     /// become.
     RollbackIsJournalled,
+    /// `home/waves/fallback.rs`: with `autoRollback`, a failed rollout goes back to the last complete version.
+    FailedRolloutGoesBack,
+    /// `home/withdrawn.rs`: the manifest that was rolled back automatically changes only counts if it is applied again.
+    WithdrawnManifestStaysOut,
     /// `lead/contact.rs`: a `fence` copy stops at the silence limit that it was started with.
     CopyKeepsItsSilenceLimit,
     /// `home/undated.rs`: an application that was created while the time was unknown gives way.

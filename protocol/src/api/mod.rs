@@ -25,6 +25,7 @@ mod quota;
 mod read;
 mod resolve;
 mod role;
+mod rollback;
 mod rollout;
 mod selector;
 mod suggest;
@@ -74,6 +75,7 @@ pub use resolve::{
     ResolvedService,
 };
 pub use role::ApiRole;
+pub use rollback::{ROLLED_BACK_ANNOTATION, RolledBack};
 pub use rollout::{GROUP_LABEL, PROGRESS_DEADLINE_DEFAULT, Rollout, SOAK_DEFAULT, WAVES_MAX, Wave};
 pub use selector::{LabelCondition, REQUIREMENTS_MAX, Selector, SelectorError};
 pub use times::{http_date, parse_rfc3339, rfc3339};

@@ -34,6 +34,9 @@ pub struct Rollout {
     /// Number of failed clusters that do not stop the rollout. Defaults to 0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_failures: Option<u32>,
+    /// True if a change that fails is replaced by the last version that was complete. Defaults to false.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub auto_rollback: Option<bool>,
     /// A reason to ignore the clusters' maintenance windows. It covers the apply that introduces this text,
     /// and no later change.
     #[serde(default, skip_serializing_if = "Option::is_none")]

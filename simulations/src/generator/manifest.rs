@@ -271,6 +271,7 @@ fn rollout(rng: &mut fastrand::Rng) -> Mapping {
     rollout.set("soak", rng.pick(&["2s", "5s"]));
     rollout.draw(rng, 60, "progressDeadline", &["6s", "15s"]);
     rollout.draw(rng, 25, "maxFailures", &["0", "1"]);
+    rollout.draw(rng, 40, "autoRollback", &["true", "true", "true", "false"]);
     rollout.draw(rng, 15, "emergency", &["leak"]);
     rollout
 }

@@ -1,5 +1,6 @@
 //! Changes in waves and within maintenance windows, judged by the copies that the nodes start.
 
+mod auto_rollbacks;
 mod drains;
 mod places;
 mod rollbacks;

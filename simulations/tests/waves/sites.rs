@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use codeco_placement::home::{
-    ClusterFacts, Home, HomeConfig, HomeInput, HomeNote, HomeOutput, HomeRecord, Progress, ReportedNode,
+    App, ClusterFacts, Home, HomeConfig, HomeInput, HomeNote, HomeOutput, HomeRecord, Progress, ReportedNode,
     RolloutWait,
 };
 use codeco_placement::lead::{Lead, LeadConfig, LeadInput, LeadOutput, LeadRecord};
@@ -69,7 +69,7 @@ pub(super) struct Site {
 pub(super) struct Fleet {
     pub(super) sites: Vec<Site>,
     pub(super) starts: Vec<Start>,
-    /// The reason and message of each event of a wave.
+    /// The reason and message of each event of a wave or a rollback.
     pub(super) events: Vec<(&'static str, String)>,
     /// Wall time, in seconds since the first midnight.
     pub(super) second: u64,
@@ -260,7 +260,22 @@ impl Fleet {
              placement: {{{placement}}}\n  codecoapp-msspec:\n  - serviceName: web\n    podspec: \
              {{restartPolicy: {restart_policy}, containers: [{{name: c, image: {image}}}]}}\n"
         );
-        let app = load_manifests("shop.yaml", &text).unwrap().remove(0);
+        self.apply_text(&text, restart);
+    }
+
+    /// Applies the stored manifest after replacing a text in its JSON.
+    pub(super) fn edit(&mut self, from: &str, to: &str) {
+        let json = &self.app().spec.manifest_json;
+        assert!(json.contains(from), "{json}");
+        self.apply_text(&json.replace(from, to), false);
+    }
+
+    pub(super) fn app(&self) -> &App {
+        self.home.app(APP).unwrap()
+    }
+
+    fn apply_text(&mut self, text: &str, restart: bool) {
+        let app = load_manifests("shop.yaml", text).unwrap().remove(0);
         let (spec, mut out) = (app_spec(app.resolve(1).unwrap(), &app, APP), Vec::new());
         let renew = Vec::from_iter(restart.then(|| spec.services[0].name.clone()));
         self.home.apply_renewing(self.now, MIDNIGHT, spec, &renew, &mut out).unwrap();
@@ -431,6 +446,12 @@ impl Fleet {
                 HomeOutput::Send { to, message } => self.in_flight.push_back((HOME, to, message)),
                 HomeOutput::Journal(record) => self.journal.push(record),
                 HomeOutput::Note(HomeNote::Wave(note)) => self.events.push((note.event().1, note.message)),
+                HomeOutput::Note(HomeNote::RolledBack(.., rollback)) => {
+                    self.events.push(("RolledBack", rollback.to_string()));
+                }
+                HomeOutput::Note(HomeNote::NotRolledBack(.., obstacle)) => {
+                    self.events.push(("NotRolledBack", obstacle.to_string()));
+                }
                 HomeOutput::Note(_) | HomeOutput::Decided(_) => {}
             }
         }

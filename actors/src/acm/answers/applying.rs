@@ -13,6 +13,7 @@ use codeco_protocol::ids::{AppName, AppUid};
 
 use super::fleet::{MemberFleet, error};
 use super::intents::{process_runtime_warnings, without_effect};
+use super::versions::withdrawn_warning;
 use crate::acm::directory::own_node_view;
 
 /// Time that an apply waits for a second member to store the specification.
@@ -69,6 +70,15 @@ impl MemberFleet {
     }
 
     pub(super) async fn apply_one(&self, app: &CodecoApp) -> Result<Applied, ApiError> {
+        let Some((stand_in, rollback)) = self.stand_in_for(app).await else {
+            return self.check_and_apply(app).await;
+        };
+        let mut applied = self.check_and_apply(&stand_in).await?;
+        applied.warnings.push(withdrawn_warning(&rollback));
+        Ok(Applied { rolled_back: Some(rollback), ..applied })
+    }
+
+    async fn check_and_apply(&self, app: &CodecoApp) -> Result<Applied, ApiError> {
         let resolved = self.resolved(app)?;
         let (namespace, name) = (resolved.namespace.clone(), resolved.name.clone());
         self.ensure_unclaimed(&namespace, &name).await?;
@@ -125,6 +135,7 @@ impl MemberFleet {
             action: action.into(),
             generation: applied.generation,
             durable_on,
+            rolled_back: None,
             warnings,
         })
     }

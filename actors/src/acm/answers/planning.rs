@@ -15,12 +15,20 @@ use codeco_protocol::ids::{AppUid, ClusterName, NodeName};
 
 use super::applying::{apply_error, poll_pause};
 use super::fleet::{MemberFleet, error};
+use super::versions::withdrawn_warning;
 
 /// Maximum duration of a plan.
 const PLAN_DEADLINE: Duration = Duration::from_secs(3);
 
 impl MemberFleet {
     pub(super) async fn plan_one(&self, app: &CodecoApp) -> Result<PlanView, ApiError> {
+        let Some((stand_in, rollback)) = self.stand_in_for(app).await else { return self.dry_run(app).await };
+        let mut plan = self.dry_run(&stand_in).await?;
+        plan.warnings.push(withdrawn_warning(&rollback));
+        Ok(plan)
+    }
+
+    async fn dry_run(&self, app: &CodecoApp) -> Result<PlanView, ApiError> {
         let resolved = self.resolved(app)?;
         let (namespace, name) = (resolved.namespace.clone(), resolved.name.clone());
         let mut warnings = self.warnings(app, &resolved);
@@ -86,7 +94,7 @@ impl MemberFleet {
     /// Returns a warning for each service of `app` that no node can take. Empty if no plan can be made now.
     /// Refuses a new or changed application whose ASSURED channels a link has no room for.
     pub(super) async fn check_feasibility(&self, app: &CodecoApp) -> Result<Vec<String>, ApiError> {
-        let Ok(plan) = self.plan_one(app).await else { return Ok(Vec::new()) };
+        let Ok(plan) = self.dry_run(app).await else { return Ok(Vec::new()) };
         let mut warnings: Vec<String> = Vec::new();
         for replica in plan.replicas.iter().filter(|r| r.action == PlannedAction::Wait) {
             let sentence =

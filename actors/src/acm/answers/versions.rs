@@ -3,7 +3,7 @@
 use codeco_api::fleet::{ApiError, Applied};
 use codeco_fabric::clock::wall_now;
 use codeco_fabric::cores::shell::ask;
-use codeco_protocol::api::{List, RevisionView, codes};
+use codeco_protocol::api::{CodecoApp, List, RevisionView, RolledBack, codes};
 use codeco_protocol::ids::{AppName, Namespace, ServiceName};
 
 use super::applying::apply_error;
@@ -20,7 +20,27 @@ fn not_found(name: &AppName, subject: &str) -> ApiError {
     )
 }
 
+/// Returns the warning for a manifest that an automatic rollback has withdrawn.
+pub(super) fn withdrawn_warning(rollback: &RolledBack) -> String {
+    format!(
+        "this manifest has failed before, so only its numbers of replicas count ({rollback}); to try it again, change any \
+         other field, or run `codeco rollback --to {}`",
+        rollback.failed_generation
+    )
+}
+
 impl MemberFleet {
+    /// Returns the manifest that the home takes in place of `app`, if an automatic rollback has withdrawn that. Rules
+    /// and quotas must judge the manifest that will run.
+    pub(super) async fn stand_in_for(&self, app: &CodecoApp) -> Option<(CodecoApp, RolledBack)> {
+        // Only a manifest that asks for a rollback can have had one.
+        app.spec.placement.as_ref()?.rollout.as_ref()?.auto_rollback?;
+        let namespace = Namespace::new(app.metadata.namespace.as_str()).ok()?;
+        let name = AppName::new(app.metadata.name.as_str()).ok()?;
+        let app = app.clone();
+        self.read_home(move |home| home.find(&namespace, &name)?.1.stand_in_for(&app)).await.ok()?
+    }
+
     /// Lists the stored manifests of an application, each with its generation.
     pub(super) async fn versions(
         &self,
@@ -34,7 +54,8 @@ impl MemberFleet {
             Some(home.versions(uid).map(|(generation, text)| (generation, text.to_vec())).collect::<Vec<_>>())
         });
         let view = |(generation, text): (u64, Vec<u8>)| {
-            Some(RevisionView { generation, manifest: serde_json::from_slice(&text).ok()? })
+            let rolled_back = RolledBack::noted_in(&String::from_utf8_lossy(&text));
+            Some(RevisionView { generation, manifest: serde_json::from_slice(&text).ok()?, rolled_back })
         };
         Ok(List::new("Revision", found.await?.ok_or(unknown)?.into_iter().filter_map(view).collect()))
     }
@@ -85,6 +106,7 @@ impl MemberFleet {
             action: "restarted".into(),
             generation: applied.generation,
             durable_on,
+            rolled_back: None,
             warnings: Vec::new(),
         })
     }

@@ -12,7 +12,7 @@ use codeco_membership::Liveness;
 use codeco_placement::home::{App, Home, HomeReplica, Progress};
 use codeco_protocol::api::{
     AppPhase, AppView, ChannelView, Condition, ConditionStatus, DataView, EnergyView, JobKind, ReplicaPhase,
-    ReplicaView, ServiceView, UsedEnergy, rfc3339,
+    ReplicaView, RolledBack, ServiceView, UsedEnergy, rfc3339,
 };
 use codeco_protocol::carbon::Consumption;
 use codeco_protocol::gossip::{APPS_METERED_MAX, EnergySource, ReplicaFact, SERVICES_ACCOUNTED_MAX};
@@ -420,6 +420,7 @@ pub(super) fn app_view(snapshot: &AppSnapshot, rows: &[ReplicaView], copies: &Co
         !app.wants(&key.0, key.1) || app.has_finished(&key.0, key.1) || is_current
     };
     let all_settled = app.replicas.iter().all(|(key, replica)| is_settled(key, replica));
+    let rolled_back = app.rolled_back();
     AppView {
         namespace: app.spec.context.namespace.clone(),
         name: app.spec.context.name.clone(),
@@ -439,6 +440,7 @@ pub(super) fn app_view(snapshot: &AppSnapshot, rows: &[ReplicaView], copies: &Co
         conditions: {
             let mut conditions = conditions(rows, wanted, ready, finished);
             conditions.extend(progressing_condition(app, &snapshot.changes, rows));
+            conditions.extend(rolled_back.as_ref().map(|it| rolled_back_condition(it, rows)));
             conditions
         },
         services: app
@@ -477,6 +479,17 @@ pub(super) fn app_view(snapshot: &AppSnapshot, rows: &[ReplicaView], copies: &Co
         intents: super::intents::effective_intents(&app.spec.manifest_json),
         energy: copies.energy_of(snapshot.uid),
         rollouts: snapshot.changes.iter().filter_map(|(_, progress)| progress.rollout.clone()).collect(),
+        rolled_back,
+    }
+}
+
+fn rolled_back_condition(rollback: &RolledBack, rows: &[ReplicaView]) -> Condition {
+    Condition {
+        kind: "RolledBack".into(),
+        status: ConditionStatus::True,
+        reason: "RolloutFailed".into(),
+        message: rollback.to_string(),
+        last_transition_time: rows.iter().map(|row| row.since).max().unwrap_or_else(wall_now),
     }
 }
 

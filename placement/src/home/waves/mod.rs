@@ -6,6 +6,7 @@
 //! is merely out of reach loses it. So a restarted home knows of a bad version even while the cluster that
 //! showed it is off.
 
+mod fallback;
 mod policy;
 mod run;
 mod sites;
@@ -25,6 +26,7 @@ use super::{
     ServiceSpec,
 };
 use crate::lead::is_available;
+pub use fallback::RollbackObstacle;
 use policy::Policy;
 use run::{Facts, Run};
 pub(super) use windows::WallClock;
@@ -69,6 +71,8 @@ pub(super) struct Waves {
     since: BootTime,
     policy: Option<Box<Policy>>,
     runs: BTreeMap<ServiceName, Run>,
+    /// True if this generation has failed, and an event has said why it is not rolled back.
+    is_rollback_impossible: bool,
 }
 
 /// The permission to update an outdated copy.

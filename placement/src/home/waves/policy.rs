@@ -22,6 +22,8 @@ pub(super) struct Policy {
     pub(super) soak: Micros,
     pub(super) progress_deadline: Micros,
     pub(super) failures_max: usize,
+    /// True if a failed rollout is rolled back; see `fallback.rs`.
+    pub(super) rolls_back: bool,
     /// The reason to ignore windows, and the last generation that it covers.
     emergency: Option<(String, u64)>,
     /// The rollbacks that the earlier manifests show and the journal lacks.
@@ -66,6 +68,7 @@ impl Home {
             soak: span(&rollout.soak).unwrap_or(SOAK_DEFAULT),
             progress_deadline: span(&rollout.progress_deadline).unwrap_or(PROGRESS_DEADLINE_DEFAULT),
             failures_max: rollout.max_failures.unwrap_or(0) as usize,
+            rolls_back: rollout.auto_rollback == Some(true),
             emergency: rollout.emergency.clone().zip(emergency_began(rollout, &earlier)),
             new_marks: if has_waves { unmarked_rollbacks(uid, app, &earlier) } else { Vec::new() },
         })

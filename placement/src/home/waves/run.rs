@@ -77,6 +77,8 @@ impl Run {
 
     /// Takes the next step. Returns the sites that it has admitted.
     pub(super) fn advance(&mut self, now: BootTime, policy: &Policy, facts: &Facts<'_>) -> Vec<ClusterName> {
+        // A new service has no site at first, and an automatic rollback must learn that its first copies fail.
+        let has_yet_to_begin = policy.rolls_back && self.sites.is_empty();
         self.sites.retain(|cluster, _| facts.contains_key(cluster));
         for (cluster, (survey, _)) in facts {
             if !self.sites.contains_key(*cluster) {
@@ -89,7 +91,7 @@ impl Run {
         self.keeps_deselected = facts.values().any(|(survey, _)| survey.deselected > 0);
         self.skip_filled_waves(policy, facts);
         // A copy that fails after the end of a rollout does not reopen it.
-        let was_complete = self.phase == RolloutPhase::Complete;
+        let was_complete = self.phase == RolloutPhase::Complete && !has_yet_to_begin;
         if facts.values().all(|(survey, _)| survey.is_updated() || (was_complete && !survey.has_work())) {
             (self.halt, self.soaking_since, self.phase) = (None, None, RolloutPhase::Complete);
             return Vec::new();

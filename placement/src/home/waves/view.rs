@@ -23,7 +23,7 @@ pub(super) fn names<'a>(clusters: impl Iterator<Item = &'a ClusterName>) -> Stri
 }
 
 impl Run {
-    fn names_in(&self, state: SiteState) -> String {
+    pub(super) fn names_in(&self, state: SiteState) -> String {
         names(self.sites.iter().filter(|(_, site)| site.state == state).map(|(cluster, _)| cluster))
     }
 
@@ -89,6 +89,7 @@ impl Home {
             clusters_updated: run.sites.len() - sites.len(),
             message: run.explain(policy, soak_ends),
             emergency: policy.emergency(service).filter(|_| !sites.is_empty()).cloned(),
+            falls_back_to: app.fallback_of(service),
             sites,
         })
     }
@@ -116,6 +117,7 @@ impl Home {
             clusters_updated: surveys.values().filter(|site| site.is_updated()).count(),
             message: format!("waiting for the window of {}", names(closed.iter().copied())),
             emergency: None,
+            falls_back_to: None,
             sites: closed.into_iter().map(|cluster| self.closed_site(cluster)).collect(),
         })
     }

@@ -87,7 +87,7 @@ fn read_rules(fields: &Fields<'_>) -> PlacementRules {
     }
 }
 
-fn read_switch(node: &Node<'_>) -> Option<bool> {
+pub(super) fn read_switch(node: &Node<'_>) -> Option<bool> {
     if !node.value.is_boolean() {
         node.report_expected("true or false");
     }

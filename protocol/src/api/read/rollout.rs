@@ -1,12 +1,12 @@
 //! Reads `spec.placement.rollout`.
 
 use super::Node;
-use super::placement::read_positive_duration;
+use super::placement::{read_positive_duration, read_switch};
 use crate::api::rollout::{Rollout, WAVES_MAX, Wave};
 use crate::units::Micros;
 
 /// The fields that have an effect only together with `waves`.
-const OF_WAVES: [&str; 3] = ["soak", "progressDeadline", "maxFailures"];
+const OF_WAVES: [&str; 4] = ["soak", "progressDeadline", "maxFailures", "autoRollback"];
 
 pub(super) fn read_rollout(node: &Node<'_>) -> Option<Rollout> {
     let fields = node.object()?;
@@ -21,6 +21,7 @@ pub(super) fn read_rollout(node: &Node<'_>) -> Option<Rollout> {
         soak: fields.quantity::<Micros>("soak"),
         progress_deadline: fields.non_empty("progressDeadline").and_then(|n| read_positive_duration(&n)),
         max_failures: max_failures.and_then(|count| u32::try_from(count).ok()),
+        auto_rollback: fields.get("autoRollback").and_then(|node| read_switch(&node)),
         emergency: fields.non_empty("emergency").and_then(|node| read_reason(&node)),
     })
 }
@@ -83,7 +84,7 @@ mod tests {
     fn section_is_written_back_as_it_was_read() {
         let section = json!({
             "waves": [{"group": "canary"}, 5, "10%", "100%"], "soak": "10min", "progressDeadline": "90s",
-            "maxFailures": 2, "emergency": "leak",
+            "maxFailures": 2, "autoRollback": true, "emergency": "leak",
         });
         assert_eq!(read(&section), (section, Vec::new()));
     }
@@ -98,6 +99,8 @@ mod tests {
             (json!({"waves": ["100%", 1]}), "earlier wave 100%"),
             (json!({"waves": [{}]}), "name of a group"),
             (json!({"soak": "1min"}), "a list such as"),
+            (json!({"autoRollback": true}), "a list such as"),
+            (json!({"waves": [1], "autoRollback": "yes"}), "true or false"),
             (json!({"emergency": true}), "the reason as text"),
         ] {
             let (_, problems) = read(&section);

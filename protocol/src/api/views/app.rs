@@ -5,7 +5,7 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::api::{DataPolicy, Partition, Profile, RolloutView};
+use crate::api::{DataPolicy, Partition, Profile, RolledBack, RolloutView};
 use crate::carbon::Consumption;
 use crate::gossip::EnergySource;
 use crate::ids::{AppName, AppUid, ClusterName, DecisionId, Namespace, NodeName, ServiceName};
@@ -109,6 +109,9 @@ pub struct AppView {
     /// Rollouts of the services that have waves or wait for a window. Only the home reports them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rollouts: Vec<RolloutView>,
+    /// The automatic rollback that has made the present version, if one has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rolled_back: Option<RolledBack>,
 }
 
 impl AppView {

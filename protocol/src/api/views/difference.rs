@@ -31,6 +31,9 @@ pub struct RevisionView {
     pub generation: u64,
     /// The manifest as it was applied.
     pub manifest: Value,
+    /// The automatic rollback that has made this version, if one has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rolled_back: Option<crate::api::RolledBack>,
 }
 
 /// Returns the first [`DIFFERENCES_MAX`] fields that differ.

@@ -84,6 +84,9 @@ pub struct RolloutView {
     /// The reason for ignoring windows, while it applies.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub emergency: Option<String>,
+    /// The generation that the application goes back to by itself if this rollout fails.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub falls_back_to: Option<u64>,
     /// The other clusters, the most urgent first.
     #[serde(default)]
     pub sites: Vec<SiteView>,

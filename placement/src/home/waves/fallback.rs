@@ -1,0 +1,224 @@
+//! Automatic rollbacks (`rollout.autoRollback`): when a rollout fails, the home applies the last version that was
+//! complete, as `codeco rollback` would.
+//!
+//! A version is *complete* once it has passed all its waves, and every cluster has it that is neither off nor a
+//! tolerated failure. Copies that fail later look the same to a restarted home, so completion is journalled, but
+//! only for the applications that ask for rollbacks. The restored manifest does not ask for one, so there is no loop.
+//! `withdrawn.rs` keeps the failed manifest from coming back.
+
+use codeco_protocol::api::{CodecoApp, FleetRules, RolledBack, RolloutPhase, SiteState, Usage};
+use codeco_protocol::ids::AppUid;
+use codeco_protocol::units::BootTime;
+
+use super::policy::Policy;
+use super::run::{Halt, Run};
+use crate::home::{App, AppSpec, Home, HomeNote, HomeOutput, HomeRecord, Mark, ServiceSpec};
+use crate::rules::Rule;
+use crate::spec::app_spec;
+
+/// The reason why a failed rollout stays as it is, although its manifest asks for a rollback.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum RollbackObstacle {
+    /// The version is the first, or the one before it was not complete when `autoRollback` was set.
+    #[error("no other version is known to have been complete")]
+    NoCompleteVersion,
+    /// The history has moved on, or stayed with a former home.
+    #[error("its home no longer has the manifest of generation {0}")]
+    ManifestGone(u64),
+    /// The earlier manifest is invalid with the present numbers of replicas.
+    #[error("the earlier version is invalid now: {0}")]
+    Invalid(String),
+    /// An apply of the earlier manifest would be refused.
+    #[error("the fleet's rules refuse the earlier version: {0}")]
+    Rules(String),
+}
+
+/// Returns `false` if the manifest surely asks for no rollback, which saves parsing it.
+fn may_ask_for_rollback(spec: &AppSpec) -> bool {
+    spec.manifest_json.contains("\"autoRollback\":true")
+}
+
+impl Run {
+    fn has_passed_all_waves(&self, policy: &Policy) -> bool {
+        let is_done = |state| matches!(state, SiteState::Updated | SiteState::Off | SiteState::Failed);
+        self.phase == RolloutPhase::Complete
+            || (self.halt.is_none()
+                && self.wave + 1 == policy.waves.len()
+                && self.sites.values().all(|site| is_done(site.state)))
+    }
+}
+
+impl App {
+    /// Updates the last complete generation for a specification that is about to replace the present one.
+    pub(in crate::home) fn carry_completion(&mut self, generation: u64, next: &AppSpec) {
+        if !may_ask_for_rollback(next) {
+            // Later completions go unrecorded, so this one would not be the last.
+            self.last_complete = None;
+        } else if self.last_complete == Some(self.generation) && self.spec.manifest_json == next.manifest_json
+        {
+            // A restart makes no other version, and the history knows a manifest by its last generation.
+            self.last_complete = Some(generation);
+        }
+    }
+
+    /// Returns the generation to go back to if the service's rollout fails.
+    pub(super) fn fallback_of(&self, service: &ServiceSpec) -> Option<u64> {
+        self.last_complete.filter(|_| self.is_on_trial() && self.is_changed_since_completion(service))
+    }
+
+    /// Returns `true` while the present version is yet to be found complete or failed.
+    fn is_on_trial(&self) -> bool {
+        self.policy().is_some_and(|policy| policy.rolls_back)
+            && self.last_complete != Some(self.generation)
+            && !self.waves.is_rollback_impossible
+            && !self.deleting
+    }
+
+    fn is_changed_since_completion(&self, service: &ServiceSpec) -> bool {
+        self.last_complete.is_none_or(|complete| complete < service.spec.generation)
+    }
+
+    /// Describes the first failed rollout of a changed service. Silent clusters are no failure: the home itself may be
+    /// cut off, and a rollback could not reach them.
+    fn failure(&self) -> Option<String> {
+        let mut changed = self.spec.services.iter().filter(|it| self.is_changed_since_completion(it));
+        changed.find_map(|service| {
+            let run = self.waves.runs.get(&service.name).filter(|run| run.halt == Some(Halt::Failed))?;
+            Some(format!("{} has failed in {}", service.name, run.names_in(SiteState::Failed)))
+        })
+    }
+}
+
+impl Home {
+    /// Journals the completion of the versions that are on trial, and takes back those that have failed.
+    pub(in crate::home) fn judge_trials(
+        &mut self,
+        now: BootTime,
+        apps: &[AppUid],
+        out: &mut Vec<HomeOutput>,
+    ) {
+        for uid in apps {
+            let app = self.app(*uid).filter(|app| app.is_on_trial() && !app.is_awaiting_keepers());
+            let Some(app) = app.filter(|_| Rule::FailedRolloutGoesBack.is_enabled()) else { continue };
+            if let Some(reason) = app.failure() {
+                self.roll_back(now, *uid, reason, out);
+            } else if self.is_complete(app) {
+                let mark = Mark::Complete { generation: app.generation };
+                self.record(HomeRecord::Marked { app: *uid, mark }, out);
+            }
+        }
+    }
+
+    /// Journals that the present version is complete, if `next` may need it to go back to. A rollback's manifest is
+    /// that of a complete version.
+    pub(in crate::home) fn mark_fallback(&mut self, uid: AppUid, next: &AppSpec, out: &mut Vec<HomeOutput>) {
+        let Some(app) = self.app(uid).filter(|_| may_ask_for_rollback(next)) else { return };
+        if app.last_complete != Some(app.generation) && (app.rolled_back().is_some() || self.is_complete(app))
+        {
+            let mark = Mark::Complete { generation: app.generation };
+            self.record(HomeRecord::Marked { app: uid, mark }, out);
+        }
+    }
+
+    fn is_complete(&self, app: &App) -> bool {
+        let has_passed = |service: &ServiceSpec| {
+            let sites = self.survey(app, service);
+            let serves = sites.values().any(|site| site.serving > 0) || app.count_wanted(service) == 0;
+            let is_everywhere = match app.policy().zip(app.waves.runs.get(&service.name)) {
+                Some((policy, run)) => run.has_passed_all_waves(policy),
+                None => sites.values().all(|site| !site.is_reachable || site.is_updated()),
+            };
+            serves && is_everywhere
+        };
+        let servers = app.spec.services.iter().filter(|service| !service.spec.is_job());
+        servers.filter(|service| app.is_changed_since_completion(service)).all(has_passed)
+    }
+
+    fn roll_back(&mut self, now: BootTime, uid: AppUid, reason: String, out: &mut Vec<HomeOutput>) {
+        let Some(app) = self.app(uid) else { return };
+        let name = app.spec.context.name.clone();
+        let generation = app.generation;
+        // Only the creation of an application and a restart read the wall time.
+        let wall = app.created;
+        match self.fallback_spec(uid, app, reason) {
+            Ok((spec, rollback)) => {
+                if self.store_spec(now, wall, spec, &[], out).is_ok() {
+                    out.push(HomeOutput::Note(HomeNote::RolledBack(uid, name, rollback)));
+                }
+            }
+            Err(obstacle) => {
+                if let Some(app) = self.apps.get_mut(&uid) {
+                    app.waves.is_rollback_impossible = true;
+                }
+                out.push(HomeOutput::Note(HomeNote::NotRolledBack(name, generation, obstacle)));
+            }
+        }
+    }
+
+    /// Returns the specification that takes a failed version back.
+    fn fallback_spec(
+        &self,
+        uid: AppUid,
+        app: &App,
+        reason: String,
+    ) -> Result<(AppSpec, RolledBack), RollbackObstacle> {
+        let complete = app.last_complete.ok_or(RollbackObstacle::NoCompleteVersion)?;
+        let manifest_of = |wanted: u64| {
+            let stored = self.versions(uid).find(|(generation, _)| *generation == wanted);
+            let manifest = stored.and_then(|(_, json)| serde_json::from_slice::<CodecoApp>(json).ok());
+            manifest.ok_or(RollbackObstacle::ManifestGone(wanted))
+        };
+        let failed = manifest_of(app.generation)?;
+        let earlier = manifest_of(complete)?;
+        if earlier.is_same_but_for_counts(&failed) {
+            return Err(RollbackObstacle::NoCompleteVersion);
+        }
+        let rollback = RolledBack {
+            failed_generation: app.generation,
+            restored_generation: complete,
+            reason,
+            failed_manifest: failed.version_hash(),
+        };
+        let mut restored = earlier.restored_over(&failed);
+        restored.note_rollback(&rollback);
+        let resolved = restored.resolve(0).map_err(|errors| {
+            RollbackObstacle::Invalid(errors.first().map(ToString::to_string).unwrap_or_default())
+        })?;
+        let spec = app_spec(resolved, &restored, uid);
+        if let Some(rules) = &self.fleet_rules {
+            self.check_fallback(rules, app, &spec).map_err(RollbackObstacle::Rules)?;
+        }
+        Ok((spec, rollback))
+    }
+
+    /// Holds a rollback to the rules as an apply is. The quota counts the applications of this home only.
+    fn check_fallback(&self, rules: &FleetRules, app: &App, restored: &AppSpec) -> Result<(), String> {
+        let namespace = &restored.context.namespace;
+        rules.check_class(namespace, restored.context.demands.priority)?;
+        restored.services.iter().try_for_each(|service| rules.check_workload(&service.spec))?;
+        let Some(quota) = rules.quota_of(namespace) else { return Ok(()) };
+        let mut before = Usage::default();
+        for (uid, other) in
+            self.apps().filter(|(_, it)| !it.deleting && it.spec.context.namespace == *namespace)
+        {
+            if uid != restored.context.uid {
+                add_usage(&mut before, other, &other.spec);
+            }
+        }
+        let mut after = before;
+        add_usage(&mut before, app, &app.spec);
+        add_usage(&mut after, app, restored);
+        quota.check_change(before, after).map_err(|excess| format!("it exceeds the quota, with {excess}"))
+    }
+}
+
+/// Adds the requests of `app` under `spec`. A service with `each` counts every place that it has had.
+fn add_usage(usage: &mut Usage, app: &App, spec: &AppSpec) {
+    for service in &spec.services {
+        let replicas = match service.spec.each() {
+            Some(_) => app.entries(&service.name).count() as u64,
+            None => service.replicas.into(),
+        };
+        usage.add(&service.spec.resources, replicas);
+    }
+}

@@ -1,0 +1,216 @@
+//! The manifest that a rollback applies, and the annotation that an automatic rollback leaves in it.
+//!
+//! The annotation is part of the manifest, so it is journalled together with the rollback, reaches keepers and
+//! adopters, and stays in the history.
+
+use std::fmt;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::{CodecoApp, Placement, PlacementRules, REPLICAS_DEFAULT, Rollout};
+use crate::splitmix;
+
+/// The annotation of a manifest that a home has restored by itself. Its value is a [`RolledBack`] in JSON.
+pub const ROLLED_BACK_ANNOTATION: &str = "codeco.he-codeco.eu/rolled-back";
+
+/// An automatic rollback.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct RolledBack {
+    /// The generation whose rollout has failed.
+    pub failed_generation: u64,
+    /// The generation whose manifest was restored.
+    pub restored_generation: u64,
+    /// The service that has failed, and its clusters, in words.
+    pub reason: String,
+    /// A hash of the failed manifest without its numbers of replicas.
+    pub failed_manifest: String,
+}
+
+impl RolledBack {
+    /// Reads the annotation of a manifest in JSON. This is cheap for a manifest that has none.
+    #[must_use]
+    pub fn noted_in(manifest_json: &str) -> Option<Self> {
+        if !manifest_json.contains(ROLLED_BACK_ANNOTATION) {
+            return None;
+        }
+        let manifest: Value = serde_json::from_str(manifest_json).ok()?;
+        serde_json::from_str(manifest["metadata"]["annotations"][ROLLED_BACK_ANNOTATION].as_str()?).ok()
+    }
+
+    /// Returns `true` for the manifest that has failed, whatever its numbers of replicas are.
+    #[must_use]
+    pub fn has_withdrawn(&self, manifest: &CodecoApp) -> bool {
+        self.failed_manifest == manifest.version_hash()
+    }
+}
+
+impl fmt::Display for RolledBack {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { failed_generation, restored_generation, reason, .. } = self;
+        write!(
+            f,
+            "generation {failed_generation} was rolled back to generation {restored_generation}: {reason}"
+        )
+    }
+}
+
+impl CodecoApp {
+    /// Returns the manifest that takes an application from `present` back to this earlier one.
+    ///
+    /// It keeps the present numbers of replicas. Without waves of its own it takes the present ones, because only a
+    /// rollback in waves leaves alone the clusters that never left that version. It has no emergency, which is over,
+    /// and no `autoRollback`, so that a rollback is never rolled back.
+    #[must_use]
+    pub fn restored_over(mut self, present: &Self) -> Self {
+        let in_waves = [&self, present].into_iter().filter_map(Self::rollout).find(|it| !it.waves.is_empty());
+        let rollout = in_waves.map(|it| Rollout { emergency: None, auto_rollback: None, ..it.clone() });
+        if rollout.is_some() || self.rollout().is_some() {
+            self.placement_mut().rollout = rollout;
+        }
+        self.metadata.annotations.remove(ROLLED_BACK_ANNOTATION);
+        self.with_counts_of(present)
+    }
+
+    /// Gives each service the number of replicas that it has in `other`, if both manifests count it.
+    #[must_use]
+    pub fn with_counts_of(mut self, other: &Self) -> Self {
+        for service in self.service_names() {
+            if let (Some(own), Some(wanted)) = (self.count_of(&service), other.count_of(&service))
+                && own != wanted
+            {
+                self.placement_mut().services.entry(service).or_default().replicas = Some(wanted);
+            }
+        }
+        self
+    }
+
+    /// Returns `true` if two manifests differ in nothing but their numbers of replicas.
+    #[must_use]
+    pub fn is_same_but_for_counts(&self, other: &Self) -> bool {
+        self.without_counts() == other.without_counts()
+    }
+
+    /// Returns a hash that all manifests share which differ only in their numbers of replicas.
+    #[must_use]
+    pub fn version_hash(&self) -> String {
+        let json = serde_json::to_vec(&self.without_counts()).unwrap_or_default();
+        format!("{:016x}", json.into_iter().fold(0, |hash, byte| splitmix::mix(hash ^ u64::from(byte))))
+    }
+
+    /// Writes the annotation of an automatic rollback.
+    pub fn note_rollback(&mut self, rollback: &RolledBack) {
+        let value = serde_json::to_string(rollback).unwrap_or_default();
+        self.metadata.annotations.insert(ROLLED_BACK_ANNOTATION.to_owned(), value);
+    }
+
+    fn rollout(&self) -> Option<&Rollout> {
+        self.spec.placement.as_ref()?.rollout.as_ref()
+    }
+
+    fn placement_mut(&mut self) -> &mut Placement {
+        self.spec.placement.get_or_insert_with(Placement::default)
+    }
+
+    fn rules_of(&self, service: &str) -> PlacementRules {
+        self.spec.placement.as_ref().map(|placement| placement.rules_for(service)).unwrap_or_default()
+    }
+
+    fn service_names(&self) -> Vec<String> {
+        self.spec.services.iter().map(|service| service.service_name.clone()).collect()
+    }
+
+    /// Returns the number of replicas of a service, unless it is missing or has one for each place.
+    fn count_of(&self, service: &str) -> Option<u32> {
+        let rules = self.rules_of(service);
+        let exists = self.spec.services.iter().any(|own| own.service_name == service);
+        (exists && rules.each.is_none()).then(|| rules.replicas.unwrap_or(REPLICAS_DEFAULT))
+    }
+
+    fn without_counts(&self) -> Self {
+        // A count may stand in the general rules or in those of a service, so each service gets its effective ones.
+        let effective = |service: String| {
+            let rules = PlacementRules { replicas: None, ..self.rules_of(&service) };
+            (service, rules)
+        };
+        let mut bare = self.clone();
+        let placement = bare.placement_mut();
+        placement.all = PlacementRules::default();
+        placement.services = self.service_names().into_iter().map(effective).collect();
+        bare
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::load_manifests;
+
+    fn app(image: &str, placement: &str) -> CodecoApp {
+        let text = format!(
+            "{{apiVersion: codeco.he-codeco.eu/v1alpha1, kind: CodecoApp, metadata: {{name: a}}, \
+             spec: {{placement: {{{placement}}}, codecoapp-msspec: \
+             [{{serviceName: s, podspec: {{containers: [{{name: c, image: {image}}}]}}}}]}}}}"
+        );
+        load_manifests("a.yaml", &text).unwrap().remove(0)
+    }
+
+    #[test]
+    fn change_of_a_count_is_no_other_version() {
+        let scaled = app("bad", "replicas: 1, services: {s: {replicas: 3}}");
+        for (other, is_same) in [
+            (app("bad", "replicas: 1"), true),
+            (app("bad", ""), true),
+            (app("good", "replicas: 1"), false),
+            (app("bad", "each: node"), false),
+        ] {
+            assert_eq!(other.is_same_but_for_counts(&scaled), is_same);
+            assert_eq!(other.version_hash() == scaled.version_hash(), is_same);
+        }
+    }
+
+    #[test]
+    fn rollback_keeps_the_present_count_where_both_versions_have_one() {
+        for (earlier, present, expected) in [
+            ("replicas: 1", "replicas: 3", "replicas: 1, services: {s: {replicas: 3}}"),
+            ("replicas: 2", "replicas: 0", "replicas: 2, services: {s: {replicas: 0}}"),
+            ("replicas: 2", "services: {s: {replicas: 2}}", "replicas: 2"),
+            ("each: node", "replicas: 3", "each: node"),
+            ("replicas: 2", "each: node", "replicas: 2"),
+        ] {
+            assert_eq!(app("good", earlier).restored_over(&app("bad", present)), app("good", expected));
+        }
+    }
+
+    #[test]
+    fn rollback_keeps_waves_revives_no_emergency_and_is_not_rolled_back() {
+        for (earlier, present, expected) in [
+            ("", "", ""),
+            ("rollout: {emergency: old}", "", ""),
+            ("", "rollout: {waves: [1], emergency: new}", "rollout: {waves: [1]}"),
+            ("rollout: {waves: [2], emergency: old}", "rollout: {waves: [1]}", "rollout: {waves: [2]}"),
+            ("rollout: {waves: [2], autoRollback: true}", "", "rollout: {waves: [2]}"),
+        ] {
+            assert_eq!(app("i", earlier).restored_over(&app("i", present)), app("i", expected));
+        }
+    }
+
+    #[test]
+    fn annotation_names_the_failed_manifest_and_no_later_rollback_inherits_it() {
+        let failed = app("bad", "replicas: 2");
+        let rollback = RolledBack {
+            failed_generation: 2,
+            restored_generation: 1,
+            reason: "s has failed in east".to_owned(),
+            failed_manifest: failed.version_hash(),
+        };
+        let mut restored = app("good", "");
+        restored.note_rollback(&rollback);
+        let noted = RolledBack::noted_in(&serde_json::to_string(&restored).unwrap()).unwrap();
+        assert_eq!(noted, rollback);
+        assert!(noted.has_withdrawn(&app("bad", "replicas: 5")) && !noted.has_withdrawn(&app("mended", "")));
+        assert_eq!(restored.restored_over(&app("next", "")), app("good", ""));
+    }
+}
