@@ -62,6 +62,10 @@ pub mod numbers {
         RUN = 1040;
         /// [`crate::run::RunOrders`].
         RUN_ORDERS = 1041;
+        /// Field of a specification: its `backoffLimit`.
+        BACKOFF_LIMIT = 1042;
+        /// Field of a specification: its `timeZone`, unless that is UTC.
+        TIME_ZONE = 1043;
         /// Field of a specification: its `dataPolicy`, unless that is the default.
         DATA_POLICY = 1050;
         /// Field of a specification in a lead's journal: the node that has the replica's data.

@@ -19,6 +19,12 @@ pub struct Run {
     /// True if the run has failed and is not repeated.
     #[prost(bool, tag = "3")]
     pub has_failed: bool,
+    /// The generation of the latest restart or order for which a scheduled job has begun a run.
+    #[prost(uint64, tag = "4")]
+    pub served_order: u64,
+    /// True if this is that run, and not one for a scheduled time.
+    #[prost(bool, tag = "5")]
+    pub is_ordered: bool,
 }
 
 impl Content for Run {
@@ -37,6 +43,12 @@ pub struct RunOrders {
     /// The time of that restart, by the home's clock.
     #[prost(uint64, tag = "3")]
     pub restarted_at_ms: u64,
+    /// The generation that the last `codeco run` made; zero without one.
+    #[prost(uint64, tag = "4")]
+    pub ordered_in: u64,
+    /// The generations from this one up to `ordered_in` differ only in such orders.
+    #[prost(uint64, tag = "5")]
+    pub unchanged_since: u64,
 }
 
 impl Content for RunOrders {
@@ -53,7 +65,7 @@ pub struct RunProgress {
     /// [`RunOrders::restarted_in`] of that specification.
     #[prost(uint64, tag = "2")]
     pub restarted_in: u64,
-    /// The text of its schedule; empty without one.
+    /// [`WorkloadSpec::schedule_text`] of that specification; empty without one.
     #[prost(string, tag = "3")]
     pub schedule: String,
     /// The name of the scheduled run that is due and has not ended.
@@ -68,6 +80,12 @@ pub struct RunProgress {
     /// True if a job without a schedule has failed and is not repeated.
     #[prost(bool, tag = "7")]
     pub has_failed: bool,
+    /// [`Run::served_order`].
+    #[prost(uint64, tag = "8")]
+    pub served_order: u64,
+    /// [`Run::is_ordered`] of the run that is owed.
+    #[prost(bool, tag = "9")]
+    pub is_ordered: bool,
 }
 
 impl Content for RunProgress {
@@ -121,6 +139,7 @@ impl WorkloadSpec {
         self.restart == RestartPolicy::Never
             || self.settings.schedule.is_some()
             || self.run_deadline().is_some()
+            || self.backoff_limit().is_some()
     }
 
     /// Returns the time after which a job's copy is stopped and has failed: the pod's `activeDeadlineSeconds`. It

@@ -1,6 +1,9 @@
-//! Job schedules: the five fields of crontab(5) in UTC, shortcuts such as `@daily`, and `@every SPAN`. These
+//! Job schedules: the five fields of crontab(5), shortcuts such as `@daily`, and `@every SPAN`. These
 //! are the forms that a CronJob accepts (kubernetes.io/docs/concepts/workloads/controllers/cron-jobs,
 //! «Schedule syntax»).
+//!
+//! The fields are in UTC or in a time zone. When its clocks change, a schedule for some hours of the day runs once
+//! for a repeated time, and at the change for all skipped ones. A schedule for every hour keeps its pace.
 
 use std::str::FromStr;
 
@@ -8,11 +11,15 @@ use time::OffsetDateTime;
 
 use crate::api::Quantity as _;
 use crate::units::{Micros, WallTime};
+use crate::zone::Zone;
 
 const MINUTE_MS: u64 = 60_000;
 const DAY_MINUTES: u64 = 24 * 60;
 /// Number of days searched for the next run: the next 29 February may be eight years away.
 const DAYS_MAX: u64 = 9 * 366;
+/// Maximum number of repeated minutes that are passed over. No zone has ever repeated more than a day.
+const REPEATED_MINUTES_MAX: usize = 24 * 60;
+const EVERY_HOUR: u64 = (1 << 24) - 1;
 const TEXT_MAX: usize = 256;
 const MONTHS: [&str; 12] =
     ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
@@ -25,6 +32,8 @@ pub enum Schedule {
     Every(u64),
     /// At every minute that matches the five cron fields.
     Calendar(Calendar),
+    /// At no time: the schedule is in a zone that only a later version knows.
+    Never,
 }
 
 /// The five cron fields, each as a bit set of its values.
@@ -37,6 +46,8 @@ pub struct Calendar {
     weekdays: u64,
     /// True if both day fields are restricted. A day then matches if either does, as in crontab(5).
     either_day: bool,
+    /// The zone of the fields; `None` is UTC.
+    zone: Option<Zone>,
 }
 
 /// A schedule with the text that it was read from, which is the form in which it is stored and sent.
@@ -74,9 +85,8 @@ impl FromStr for Schedule {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let valid_forms = || {
-            "five fields as in a crontab, in UTC (\"30 2 * * mon-fri\"), @daily, or @every 10min".to_owned()
-        };
+        let valid_forms =
+            || "five fields as in a crontab (\"30 2 * * mon-fri\"), @daily, or @every 10min".to_owned();
         let text = Some(text.trim()).filter(|text| text.len() <= TEXT_MAX).ok_or_else(valid_forms)?;
         if let Some(span) = text.strip_prefix("@every ") {
             // Kubernetes reads this span as Go does, where `m` is minutes.
@@ -110,6 +120,7 @@ impl FromStr for Schedule {
             // Sunday is both 0 and 7, so copy bit 7 to bit 0.
             weekdays: weekdays | weekdays >> 7,
             either_day: !is_unrestricted(day) && !is_unrestricted(weekday),
+            zone: None,
         });
         // Reject a schedule that never fires, such as 30 February.
         schedule.next_after(WallTime(0)).map(|_| schedule).ok_or_else(|| "a day that its month has".into())
@@ -148,24 +159,23 @@ fn parse_field(label: &str, field: &str, (min, max): (usize, usize), names: &[&s
 }
 
 impl Schedule {
+    /// Returns the schedule with its fields in `zone`. A span is the same in every zone.
+    #[must_use]
+    pub fn in_zone(self, zone: Zone) -> Self {
+        match self {
+            Self::Calendar(calendar) => Self::Calendar(Calendar { zone: Some(zone), ..calendar }),
+            Self::Every(_) | Self::Never => self,
+        }
+    }
+
     /// Returns the first scheduled time after `at`.
     #[must_use]
     pub fn next_after(&self, at: WallTime) -> Option<WallTime> {
-        let calendar = match self {
-            Self::Every(span) => return (at.0.checked_div(*span)? + 1).checked_mul(*span).map(WallTime),
-            Self::Calendar(calendar) => calendar,
-        };
-        // Minutes and days count from 1970. Search the remaining minutes of each matching day.
-        let first_minute = at.0 / MINUTE_MS + 1;
-        let days =
-            (first_minute / DAY_MINUTES..).take_while(|day| *day < first_minute / DAY_MINUTES + DAYS_MAX);
-        let mut minutes = days
-            .filter(|day| calendar.has_day(*day))
-            .flat_map(|day| (day * DAY_MINUTES).max(first_minute)..(day + 1) * DAY_MINUTES);
-        let is_scheduled = |minute: &u64| {
-            has_bit(calendar.minutes, minute % 60) && has_bit(calendar.hours, minute / 60 % 24)
-        };
-        minutes.find(is_scheduled).map(|minute| WallTime(minute * MINUTE_MS))
+        match self {
+            Self::Every(span) => (at.0.checked_div(*span)? + 1).checked_mul(*span).map(WallTime),
+            Self::Calendar(calendar) => calendar.next_after(at),
+            Self::Never => None,
+        }
     }
 }
 
@@ -174,6 +184,32 @@ fn has_bit(bits: u64, value: impl Into<u64>) -> bool {
 }
 
 impl Calendar {
+    fn next_after(&self, at: WallTime) -> Option<WallTime> {
+        let just_after = |time: WallTime| WallTime(time.0.saturating_add(1));
+        let Some(zone) = self.zone else { return self.first_match_from(just_after(at)) };
+        if self.hours == EVERY_HOUR {
+            return zone.first_from(just_after(at), |local| self.first_match_from(local));
+        }
+        let next_match = |local: &WallTime| self.first_match_from(just_after(*local));
+        let matches = std::iter::successors(next_match(&zone.local(at)?), next_match);
+        // During the second pass of an hour, its remaining times have been reached before.
+        matches.take(REPEATED_MINUTES_MAX).map_while(|local| zone.reaches(local)).find(|due| *due > at)
+    }
+
+    /// Returns the first local time that matches the fields and is not before `local`.
+    fn first_match_from(&self, local: WallTime) -> Option<WallTime> {
+        // Minutes and days count from 1970. Search the remaining minutes of each matching day.
+        let first_minute = local.0.div_ceil(MINUTE_MS);
+        let days =
+            (first_minute / DAY_MINUTES..).take_while(|day| *day < first_minute / DAY_MINUTES + DAYS_MAX);
+        let mut minutes = days
+            .filter(|day| self.has_day(*day))
+            .flat_map(|day| (day * DAY_MINUTES).max(first_minute)..(day + 1) * DAY_MINUTES);
+        let is_scheduled =
+            |minute: &u64| has_bit(self.minutes, minute % 60) && has_bit(self.hours, minute / 60 % 24);
+        minutes.find(is_scheduled).map(|minute| WallTime(minute * MINUTE_MS))
+    }
+
     /// Returns `true` if the schedule includes `day`, counted in days since 1970.
     fn has_day(&self, day: u64) -> bool {
         let seconds = i64::try_from(day * DAY_MINUTES * 60).unwrap_or(i64::MAX);
@@ -215,6 +251,27 @@ mod tests {
         ] {
             let found = text.parse::<Schedule>().unwrap().next_after(friday).unwrap();
             assert_eq!(rfc3339(found), format!("{next}.000Z"), "{text}");
+        }
+    }
+
+    #[test]
+    fn schedule_in_a_zone_loses_no_skipped_time_and_runs_once_for_a_repeated_one() {
+        // Berlin skips 02:00 to 03:00 on 28 March 2027, and repeats it on 31 October; both at 01:00 UTC.
+        let at = |time: &str| parse_rfc3339(&format!("2027-{time}:00Z")).unwrap();
+        for (zone, text, from, expected) in [
+            ("Europe/Berlin", "30 2 * * *", "03-27T00:00", ["03-27T01:30", "03-28T01:00", "03-29T00:30"]),
+            ("Europe/Berlin", "0,30 2-3 * * *", "03-28T00:00", ["03-28T01:00", "03-28T01:30", "03-29T00:00"]),
+            ("Europe/Berlin", "30 2 * * *", "10-30T00:00", ["10-30T00:30", "10-31T00:30", "11-01T01:30"]),
+            ("Europe/Berlin", "30 2 * * *", "10-31T01:10", ["11-01T01:30", "11-02T01:30", "11-03T01:30"]),
+            ("Europe/Berlin", "30 * * * *", "03-28T00:00", ["03-28T00:30", "03-28T01:30", "03-28T02:30"]),
+            ("Europe/Berlin", "@hourly", "10-30T23:30", ["10-31T00:00", "10-31T01:00", "10-31T02:00"]),
+            ("Asia/Kathmandu", "0 0 * * mon", "01-01T00:00", ["01-03T18:15", "01-10T18:15", "01-17T18:15"]),
+            ("Asia/Kathmandu", "@every 1h", "01-01T00:00", ["01-01T01:00", "01-01T02:00", "01-01T03:00"]),
+        ] {
+            let schedule = text.parse::<Schedule>().unwrap().in_zone(zone.parse().unwrap());
+            let times = std::iter::successors(Some(at(from)), |time| schedule.next_after(*time));
+            assert_eq!(times.skip(1).take(3).collect::<Vec<_>>(), expected.map(at), "{text} from {from}");
+            assert_eq!(schedule.next_after(WallTime(u64::MAX)), None);
         }
     }
 

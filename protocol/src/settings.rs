@@ -12,9 +12,11 @@ use crate::channels::{ChannelEnds, Outlet};
 use crate::checkpoint::{ENV_CHECKPOINT, ENV_CHECKPOINT_FRESH};
 use crate::compat;
 use crate::ids::ServiceName;
+use crate::job::ENV_RUN;
 use crate::schedule::{Schedule, WrittenSchedule};
 use crate::units::Micros;
 use crate::workload::{ChannelSpec, ContainerSpec, PartitionPolicy, WorkloadSpec};
+use crate::zone::Zone;
 
 /// Variable that is `alone` with `coldStart: alone`, and otherwise unset.
 pub const ENV_COLD_START: &str = "CODECO_COLD_START";
@@ -101,7 +103,7 @@ impl WorkloadSpec {
         Arc::make_mut(&mut self.settings)
     }
 
-    /// Returns the variables by which a runtime tells every container its checkpoint and its cold start.
+    /// Returns the variables by which a runtime tells every container its checkpoint, its cold start and its run.
     #[must_use]
     pub fn told_variables(&self) -> Vec<(&'static str, String)> {
         let mut variables = Vec::new();
@@ -111,6 +113,10 @@ impl WorkloadSpec {
         if let Some(checkpoint) = &self.checkpoint {
             variables.push((ENV_CHECKPOINT, checkpoint.reference.as_str().to_owned()));
             variables.push((ENV_CHECKPOINT_FRESH, checkpoint.fresh.to_string()));
+        }
+        // Earlier releases left this name to manifests, so a manifest's own variable stays.
+        if self.is_job() && !self.pod_spec_json.contains(&format!("\"{ENV_RUN}\"")) {
+            variables.push((ENV_RUN, self.run_label()));
         }
         variables
     }
@@ -146,7 +152,11 @@ impl WorkloadSpec {
     /// Returns the job's schedule, if it has one.
     #[must_use]
     pub fn schedule(&self) -> Option<Schedule> {
-        self.settings.schedule.as_ref().map(WrittenSchedule::parsed)
+        let schedule = self.settings.schedule.as_ref()?.parsed();
+        Some(match self.time_zone() {
+            None => schedule,
+            Some(name) => Zone::named(&name).map_or(Schedule::Never, |zone| schedule.in_zone(zone)),
+        })
     }
 
     /// Returns the time for which the job may wait for cleaner electricity.

@@ -156,6 +156,9 @@ codes! {
     NODE_UNREACHABLE = "node-unreachable", exit 5: "The node that must answer is not connected or does not answer";
         aftermath: "nothing was changed";
         remedy: "retry when `codeco get nodes` shows it Ready".
+    NOT_A_JOB = "not-a-job", exit 1: "A run was requested for a service or an application that has no job";
+        aftermath: "nothing was changed";
+        remedy: "a job has the restart policy `OnFailure` or `Never`; `codeco restart` replaces the copies of other services".
     NOT_FOUND = "not-found", exit 3: "The object named does not exist";
         aftermath: "nothing was changed";
         remedy: "`codeco get` lists the existing objects".

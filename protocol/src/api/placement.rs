@@ -55,9 +55,16 @@ pub struct PlacementRules {
     /// Variables per location, keyed by `CLUSTER` or, with `each: node`, also by `CLUSTER/NODE`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub values: Option<BTreeMap<String, BTreeMap<String, String>>>,
-    /// Schedule of a job, in cron format, in UTC.
+    /// Schedule of a job, in cron format.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub schedule: Option<String>,
+    /// IANA name of the time zone of the schedule, such as `Europe/Berlin`. Defaults to UTC.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time_zone: Option<String>,
+    /// Number of times that a failed run of a job is retried, 0 to 1000. Defaults to none with the restart policy
+    /// `Never`, and to no limit with `OnFailure`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backoff_limit: Option<u32>,
     /// Time for which a copy must be healthy to count as ready. Defaults to a short delay without a probe,
     /// and to zero with one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -127,6 +134,8 @@ impl PlacementRules {
             each: self.each.or(general.each.filter(|_| self.replicas.is_none())),
             values: self.values.clone().or_else(|| general.values.clone()),
             schedule: self.schedule.clone().or_else(|| general.schedule.clone()),
+            time_zone: self.time_zone.clone().or_else(|| general.time_zone.clone()),
+            backoff_limit: self.backoff_limit.or(general.backoff_limit),
             min_ready: self.min_ready.clone().or_else(|| general.min_ready.clone()),
             start_within: self.start_within.clone().or_else(|| general.start_within.clone()),
             follow_carbon: self.follow_carbon.or(general.follow_carbon),

@@ -26,6 +26,7 @@ use crate::resources::{self, Resources};
 use crate::settings::Settings;
 use crate::units::{BitsPerSecond, Bytes, Micros, MilliCpu};
 use crate::workload::{ChannelSpec, ContainerSpec, PartitionPolicy, WorkloadSpec};
+use crate::zone::Zone;
 
 /// Variable with the application's name.
 pub const ENV_APP: &str = "CODECO_APP";
@@ -254,6 +255,13 @@ impl CodecoApp {
         workload
             .set_data_policy(rules.data_policy.unwrap_or_default())
             .map_err(|error| self.field_error("dataPolicy", "room for it in the workload", &error))?;
+        let zone = rules.time_zone.as_deref().filter(|_| rules.schedule.is_some()).and_then(Zone::named);
+        zone.map_or(Ok(()), |zone| workload.set_time_zone(zone))
+            .map_err(|error| self.field_error("timeZone", "room for it in the workload", &error))?;
+        let backoff_limit = rules.backoff_limit.filter(|_| workload.is_job());
+        workload
+            .set_backoff_limit(backoff_limit)
+            .map_err(|error| self.field_error("backoffLimit", "room for it in the workload", &error))?;
         let mut cluster_selector = rules.cluster_selector.unwrap_or_default();
         let placement =
             rules.ocm_placement.map(|name| crate::ocm::placement_label(namespace.as_str(), &name));

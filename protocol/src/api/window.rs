@@ -3,6 +3,7 @@
 use std::str::FromStr;
 
 use crate::units::WallTime;
+use crate::zone::Zone;
 
 /// Label of a cluster with its [`Window`].
 pub const WINDOW_LABEL: &str = "codeco.he-codeco.eu/window";
@@ -14,27 +15,64 @@ const WEEK: u64 = 7 * DAY;
 /// The week starts on Thursday, as 1970 did.
 const WEEKDAYS: [&str; 7] = ["thu", "fri", "sat", "sun", "mon", "tue", "wed"];
 
-/// A weekly window, written as `[DAY[-DAY]] HH:MM-HH:MM [+HH:MM]`, several of these separated by `;`, or
+/// A weekly window, written as `[DAY[-DAY]] HH:MM-HH:MM [+HH:MM | ZONE]`, several of these separated by `;`, or
 /// `never`. The days are those on which it opens. It has no commas, because they separate labels.
+///
+/// A window in a zone is open while the clocks there show one of its times. It thus loses the hour that they skip,
+/// and has the one that they repeat twice.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Window {
-    /// Each opening: its minute of the week in UTC, and its length in minutes.
-    openings: Vec<(u64, u64)>,
+    openings: Vec<Opening>,
+}
+
+/// The hours of one day.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Opening {
+    /// Its first minute of the week, in its zone.
+    start: u64,
+    minutes: u64,
+    /// `None` is UTC.
+    zone: Option<Zone>,
 }
 
 impl Window {
     /// Returns `true` if the window is open at `at`.
     #[must_use]
     pub fn is_open(&self, at: WallTime) -> bool {
-        self.openings.iter().any(|(start, length)| (at.0 / MINUTE_MS + WEEK - start) % WEEK < *length)
+        self.openings.iter().any(|opening| opening.is_open(at))
     }
 
     /// Returns the first opening after `at`; `None` for `never`.
     #[must_use]
     pub fn next_opening(&self, at: WallTime) -> Option<WallTime> {
-        let minute = at.0 / MINUTE_MS;
-        let waits = self.openings.iter().map(|(start, _)| WEEK - (minute + WEEK - start) % WEEK);
-        waits.min().map(|wait| WallTime((minute + wait).saturating_mul(MINUTE_MS)))
+        self.openings.iter().filter_map(|opening| opening.next_after(at)).min()
+    }
+}
+
+impl Opening {
+    fn is_open(&self, at: WallTime) -> bool {
+        self.zone.map_or(Some(at), |zone| zone.local(at)).is_some_and(|local| self.includes(local))
+    }
+
+    fn next_after(&self, at: WallTime) -> Option<WallTime> {
+        let Some(zone) = self.zone else { return Some(self.next_start(at)) };
+        if self.is_open(at) {
+            return zone.reaches(self.next_start(zone.local(at)?));
+        }
+        // A change of the clocks may lead into the middle of the hours.
+        zone.first_from(at, |local| Some(if self.includes(local) { local } else { self.next_start(local) }))
+    }
+
+    fn minutes_since_start(&self, local: WallTime) -> u64 {
+        (local.0 / MINUTE_MS + WEEK - self.start) % WEEK
+    }
+
+    fn includes(&self, local: WallTime) -> bool {
+        self.minutes_since_start(local) < self.minutes
+    }
+
+    fn next_start(&self, local: WallTime) -> WallTime {
+        WallTime((local.0 / MINUTE_MS + WEEK - self.minutes_since_start(local)).saturating_mul(MINUTE_MS))
     }
 }
 
@@ -56,7 +94,7 @@ impl FromStr for Window {
     }
 }
 
-fn parse_openings(text: &str) -> Result<Vec<(u64, u64)>, String> {
+fn parse_openings(text: &str) -> Result<Vec<Opening>, String> {
     let mut words = text.split_whitespace().peekable();
     let (first_day, days) = match words.next_if(|word| word.starts_with(char::is_alphabetic)) {
         Some(word) => parse_days(word).ok_or_else(|| format!("days such as mon-fri in place of {word:?}"))?,
@@ -68,10 +106,13 @@ fn parse_openings(text: &str) -> Result<Vec<(u64, u64)>, String> {
         .filter(|(from, to)| from != to && *from < DAY)
         .ok_or_else(|| format!("hours such as 22:00-04:00 in place of {word:?}"))?;
     let offset = words.collect::<Vec<_>>().join(" ");
-    let to_utc = parse_offset(&offset)
-        .ok_or_else(|| format!("an offset from UTC such as +01:00 in place of {offset:?}"))?;
-    let length = if to > from { to - from } else { to + DAY - from };
-    Ok((first_day..first_day + days).map(|day| ((day * DAY + from + to_utc) % WEEK, length)).collect())
+    let to_utc = parse_offset(&offset);
+    let zone = to_utc.is_none().then(|| offset.parse::<Zone>()).transpose().map_err(|expected| {
+        format!("an offset from UTC such as +01:00, or {expected}, in place of {offset:?}")
+    })?;
+    let minutes = if to > from { to - from } else { to + DAY - from };
+    let opening = |day| Opening { start: (day * DAY + from + to_utc.unwrap_or(0)) % WEEK, minutes, zone };
+    Ok((first_day..first_day + days).map(opening).collect())
 }
 
 /// Returns the first day and the number of days.
@@ -126,6 +167,24 @@ mod tests {
     }
 
     #[test]
+    fn window_in_a_zone_is_open_while_its_clocks_show_the_hours() {
+        // Berlin skips 02:00 to 03:00 on 28 March 2027, and repeats it on 31 October; both at 01:00 UTC.
+        let at = |time: &str| parse_rfc3339(&format!("2027-{time}:00Z")).unwrap();
+        for (hours, now, is_open, next) in [
+            ("22:00-04:00", "01-10T20:59", false, "01-10T21:00"),
+            ("22:00-04:00", "07-10T20:00", true, "07-11T20:00"),
+            ("02:00-03:00", "03-28T00:00", false, "03-29T00:00"),
+            ("02:30-04:00", "03-28T00:00", false, "03-28T01:00"),
+            ("01:00-02:30", "10-31T00:45", false, "10-31T01:00"),
+            ("02:00-03:00", "10-31T01:59", true, "11-01T01:00"),
+        ] {
+            let window: Window = format!("{hours} Europe/Berlin").parse().unwrap();
+            let found = (window.is_open(at(now)), window.next_opening(at(now)));
+            assert_eq!(found, (is_open, Some(at(next))), "{hours} at {now}");
+        }
+    }
+
+    #[test]
     fn wrong_window_is_refused_with_the_wrong_word() {
         for (text, cause) in [
             ("", "hours such as"),
@@ -135,7 +194,7 @@ mod tests {
             ("2-4", "\"2-4\""),
             ("02:00-02:00", "\"02:00-02:00\""),
             ("02:00-24:01", "\"02:00-24:01\""),
-            ("02:00-04:00 CET", "\"cet\""),
+            ("02:00-04:00 Europe/Lisbn", "Europe/Lisbon"),
             ("02:00-04:00 +01:00 x", "offset"),
             ("02:00-04:00;", "hours such as"),
         ] {

@@ -4,6 +4,7 @@
 pub(super) mod app;
 mod fields;
 mod foreign;
+mod job;
 mod path;
 pub(super) mod placement;
 pub(super) mod pod;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::job::{check_job_rules, read_backoff_limit, read_time_zone};
 use super::path::Path;
 use super::rollout::read_rollout;
 use super::{Fields, Node, Report, nearest};
@@ -19,11 +20,13 @@ use crate::settings::Values;
 use crate::units::Micros;
 
 /// The fields allowed both for all services and for a single one.
-const RULES: [&str; 18] = [
+const RULES: [&str; 20] = [
     "replicas",
     "each",
     "values",
     "schedule",
+    "timeZone",
+    "backoffLimit",
     "minReady",
     "startWithin",
     "followCarbon",
@@ -70,6 +73,8 @@ fn read_rules(fields: &Fields<'_>) -> PlacementRules {
         each,
         values: fields.get("values").and_then(|node| read_values(&node)),
         schedule: fields.non_empty("schedule").and_then(|node| read_schedule(&node)),
+        time_zone: read_time_zone(fields),
+        backoff_limit: read_backoff_limit(fields),
         min_ready: fields.quantity::<Micros>("minReady"),
         start_within: fields.non_empty("startWithin").and_then(|node| read_positive_duration(&node)),
         follow_carbon: fields.get("followCarbon").and_then(|node| read_switch(&node)),
@@ -201,6 +206,7 @@ pub(super) fn check_placement(fields: &Fields<'_>, spec: &AppSpec) {
         let found = format!("{replicas} replicas in all");
         report.add(&path, found, format!("at most {REPLICAS_PER_APP_MAX} in one application"), None);
     }
+    check_job_rules(report, &path, spec, placement);
     for service in &spec.services {
         let rules = placement.rules_for(&service.service_name);
         let policy = rules.partition_policy.unwrap_or_else(|| service.pod_spec.partition_default());

@@ -325,6 +325,10 @@ pub struct ReplicaView {
     /// Id of its first process, if it runs as a process.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pid: Option<u32>,
+    /// The next time of a scheduled job that is not running. With the phase `Finished` and no node, the job waits
+    /// for that time and may never have run; tables show that as `Scheduled`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next_run_at: Option<WallTime>,
     /// Number of the mandate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mandate: Option<u64>,

@@ -14,6 +14,7 @@ mod model;
 mod output;
 mod plan;
 mod rollout;
+mod run;
 mod shadow;
 mod traffic;
 
@@ -39,5 +40,6 @@ pub use model::{LossView, ModelState, ModelView};
 pub use output::{ExecStep, ExecView, LogMark};
 pub use plan::{PlanView, PlannedAction, PlannedReplica};
 pub use rollout::{RolloutPhase, RolloutView, SiteState, SiteView};
+pub use run::{RunResult, RunTrigger, RunView, StopCause};
 pub use shadow::{Dissent, ShadowReport, ShadowView};
 pub use traffic::{BandwidthView, ReceiverView, TrafficStatus, TrafficView};
