@@ -8,6 +8,7 @@
 //! | [`home`] | an application's owner: chooses clusters |
 //! | [`every_home`] | an operator's orders to all homes |
 //! | [`presence`] | the failure detector's view, which lets idle nodes and leads rest |
+//! | [`run_list`] | a node's record of the runs of jobs |
 //! | [`ranking`] | filters and scores |
 //! | [`rebalance`] | better places for all replicas of a cluster together |
 //! | [`pods`] | nodes for foreign pods |
@@ -34,6 +35,7 @@ pub mod presence;
 pub mod ranking;
 pub mod rebalance;
 pub mod rules;
+pub mod run_list;
 pub mod senders;
 pub mod spec;
 #[cfg(test)]

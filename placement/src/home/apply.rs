@@ -17,6 +17,13 @@ use super::{
     ServiceSpec,
 };
 
+/// The reason why an unchanged service gets a new generation.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Renewal {
+    Restart,
+    Run,
+}
+
 /// The result of applying a specification.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AppliedSpec {
@@ -99,7 +106,7 @@ impl Home {
         out: &mut Vec<HomeOutput>,
     ) -> Result<AppliedSpec, ApplyError> {
         let spec = self.respect_rollback(spec);
-        self.store_spec(now, wall, spec, renew, out)
+        self.store_spec(now, wall, spec, renew, Renewal::Restart, out)
     }
 
     /// Stores a specification as it is, and acts on it.
@@ -109,6 +116,7 @@ impl Home {
         wall: WallTime,
         mut spec: AppSpec,
         renew: &[ServiceName],
+        renewal: Renewal,
         out: &mut Vec<HomeOutput>,
     ) -> Result<AppliedSpec, ApplyError> {
         let (namespace, name) = (spec.context.namespace.clone(), spec.context.name.clone());
@@ -147,7 +155,10 @@ impl Home {
             .saturating_add(1);
         assign_generations(&app, &mut spec, generation);
         for service in spec.services.iter_mut().filter(|service| renew.contains(&service.name)) {
-            service.restart(generation, wall);
+            match renewal {
+                Renewal::Restart => service.restart(generation, wall),
+                Renewal::Run => service.order_run(generation),
+            }
         }
         if spec == app.spec {
             return Ok(AppliedSpec { uid, generation: app.generation, created: false, changed: false });

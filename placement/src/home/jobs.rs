@@ -30,8 +30,12 @@ impl ServiceSpec {
     pub(super) fn restart(&mut self, generation: u64, wall: WallTime) {
         self.spec.generation = generation;
         if self.spec.is_job() && Rule::RestartRunsNow.is_enabled() {
-            let orders =
-                RunOrders { stops_before: generation, restarted_in: generation, restarted_at_ms: wall.0 };
+            let orders = RunOrders {
+                stops_before: generation,
+                restarted_in: generation,
+                restarted_at_ms: wall.0,
+                ..RunOrders::default()
+            };
             self.spec.set_run_orders(orders);
         }
     }
@@ -128,6 +132,7 @@ impl Home {
         let progress = failed.map(|service| RunProgress {
             generation,
             restarted_in: service.spec.run_orders().restarted_in,
+            served_order: service.spec.run_orders().ordered_in,
             has_failed: true,
             ..RunProgress::default()
         });
@@ -163,7 +168,7 @@ impl Home {
         }
     }
 
-    /// Makes a restart reach the scheduled jobs that no lead has reported. A lead takes the restart in a first offer
+    /// Makes a restart or an order reach the scheduled jobs that no lead has reported. A lead takes the restart in a first offer
     /// for an old one, unless a progress shows that it is still to be done.
     pub(super) fn owe_restarts(&mut self, uid: AppUid, restarted: &[ServiceName]) {
         let Some(app) = self.apps.get_mut(&uid) else { return };

@@ -47,8 +47,8 @@ enum ScheduleStep {
     WaitFrom(WallTime),
     /// Tell operators that the clock is behind this time, from which the schedule counts.
     ReportClock(WallTime),
-    /// Begin the run of this name.
-    Begin(WallTime),
+    /// Begin this run.
+    Begin(Run),
     /// Close the copy of an earlier run, to make way for the run that is due.
     CloseEarlierCopy,
 }
@@ -230,8 +230,8 @@ impl Lead {
         let steps: Vec<_> =
             awake.filter_map(|(replica, m)| Some((self.schedule_step(now, m)?, replica.clone()))).collect();
         for (step, replica) in steps {
-            if let ScheduleStep::Begin(name) = step {
-                self.record_run(&replica, Run { name_ms: name.0, ..Run::default() }, out);
+            if let ScheduleStep::Begin(run) = step {
+                self.record_run(&replica, run, out);
                 self.record(LeadRecord::JobDue { replica: replica.clone() }, out);
             }
             let Some(m) = self.mandates.get_mut(&replica) else { continue };
@@ -260,6 +260,9 @@ impl Lead {
             let has_earlier_copy = matches!(m.stage, Stage::Held(_)) && !m.is_copy_of_this_run();
             return has_earlier_copy.then_some(ScheduleStep::CloseEarlierCopy);
         };
+        if let Some(run) = m.ordered_run(since) {
+            return Some(ScheduleStep::Begin(run));
+        }
         let wall = self.wall(now);
         if since.0.saturating_sub(wall.0) > CLOCK_ERROR_MAX_MS {
             if !Rule::ScheduleNeverGoesBack.is_enabled() {
@@ -268,7 +271,8 @@ impl Lead {
             return (m.holds.clock_reported_for != Some(since)).then_some(ScheduleStep::ReportClock(since));
         }
         let due = schedule.next_after(since)?;
-        (due <= wall && !self.is_deferred(m, due, wall)).then_some(ScheduleStep::Begin(due))
+        let run = Run { name_ms: due.0, served_order: m.spec.run().served_order, ..Run::default() };
+        (due <= wall && !self.is_deferred(m, due, wall)).then_some(ScheduleStep::Begin(run))
     }
 
     /// Returns `true` if a run that was due at `due` should still wait for cleaner electricity.

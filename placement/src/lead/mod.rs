@@ -32,6 +32,7 @@ mod mandates;
 mod members;
 mod names;
 mod offers;
+mod ordered_runs;
 mod placing;
 mod ports;
 mod preempt;

@@ -13,6 +13,7 @@ use codeco_protocol::units::BootTime;
 use codeco_protocol::workload::{PartitionPolicy, WorkloadSpec};
 
 use super::constraints::{NodeRequest, cost_of, power_of};
+use super::ordered_runs::only_orders_runs;
 use super::placing::weighing;
 use super::replace::HomeReport;
 use super::run_progress::continue_offered_run;
@@ -179,8 +180,10 @@ impl Lead {
         let replaces_lost_copy = mandate.search.cause.keeps_its_version()
             && !mandate.search.unplaceable_reported
             && !mandate.has_ended();
-        let must_keep_version = mandate.is_committing_a_run()
-            || ((has_copy || replaces_lost_copy) && replace == ReplacePolicy::Keep);
+        let is_permitted =
+            replace != ReplacePolicy::Keep || only_orders_runs(&offer.spec, mandate.spec.generation);
+        let must_keep_version =
+            mandate.is_committing_a_run() || ((has_copy || replaces_lost_copy) && !is_permitted);
         let takes_new_spec = offer.spec.generation > mandate.spec.generation && !must_keep_version;
         // Drop a reservation for the older specification first, or it would count against the uplink
         // bandwidth requested now.

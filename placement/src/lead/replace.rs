@@ -177,7 +177,7 @@ impl Lead {
         m: &Mandate,
         p: Placement,
     ) -> ReplaceStep {
-        if m.lets_run_end(now) {
+        if m.lets_run_end(now) || (m.is_run_before_an_order() && !self.must_leave_node(replica)) {
             return ReplaceStep::Wait(WaitReason::RunIsUnderWay);
         }
         if m.has_ended() || m.is_run_cancelled() || (m.spec.is_job() && m.placed.run == RunPhase::Finished) {
@@ -332,7 +332,7 @@ impl Lead {
         let Some(m) = self.mandates.get(replica) else { return DrainOutlook::NotDraining };
         let Some(p) = m.stage.placement() else { return DrainOutlook::NotDraining };
         let (must_leave, outdated) = (self.must_leave_node(replica), m.is_outdated());
-        if (!must_leave && !outdated)
+        if (!must_leave && (!outdated || m.is_run_before_an_order()))
             || m.has_failed()
             || (m.spec.is_job() && m.placed.run == RunPhase::Finished)
         {

@@ -20,9 +20,10 @@ impl Mandate {
         let common = RunProgress {
             generation: self.spec.generation,
             restarted_in: self.spec.run_orders().restarted_in,
+            served_order: self.spec.run_orders().ordered_in,
             ..RunProgress::default()
         };
-        let Some(schedule) = &self.spec.settings.schedule else {
+        let Some(schedule) = self.spec.schedule_text() else {
             let has_succeeded = self.holds.finished.is_some();
             return self.has_ended().then(|| RunProgress {
                 has_succeeded,
@@ -33,7 +34,8 @@ impl Mandate {
         let run = self.spec.run();
         let waits_since_ms = self.holds.finished.map(|since| since.0).or(run.waits_since_ms);
         let owed_ms = waits_since_ms.is_none().then_some(run.name_ms);
-        Some(RunProgress { schedule: schedule.as_str().to_owned(), owed_ms, waits_since_ms, ..common })
+        let Run { served_order, is_ordered, .. } = run;
+        Some(RunProgress { schedule, owed_ms, waits_since_ms, served_order, is_ordered, ..common })
     }
 
     /// Gives the mandate's next specification the run that follows from the present one.
@@ -41,8 +43,9 @@ impl Mandate {
         // The home's word is about an earlier mandate.
         next.take_run_progress();
         let own = self.run_progress().filter(|_| Rule::RunEndsByItself.is_enabled());
-        let restarted_in = self.spec.run_orders().restarted_in;
-        let progress = own.unwrap_or_else(|| RunProgress { restarted_in, ..RunProgress::default() });
+        let RunOrders { restarted_in, ordered_in: served_order, .. } = self.spec.run_orders();
+        let progress =
+            own.unwrap_or_else(|| RunProgress { restarted_in, served_order, ..RunProgress::default() });
         next.set_run(run_after(Some(&progress), next, wall));
     }
 }
@@ -54,20 +57,22 @@ pub(super) fn continue_offered_run(spec: &mut WorkloadSpec, wall: WallTime) {
 }
 
 fn run_after(progress: Option<&RunProgress>, spec: &WorkloadSpec, wall: WallTime) -> Run {
-    let Some(schedule) = &spec.settings.schedule else {
+    let Some(schedule) = spec.schedule_text() else {
         let has_failed = progress.is_some_and(|it| it.has_failed && it.generation == spec.generation);
         return Run { has_failed, ..Run::default() };
     };
-    let waiting = |since_ms| Run { waits_since_ms: Some(since_ms), ..Run::default() };
-    let named = |name_ms| Run { name_ms, ..Run::default() };
+    let orders = spec.run_orders();
+    let served_order = progress.map_or(orders.ordered_in, |progress| progress.served_order);
+    let waiting = |since_ms| Run { waits_since_ms: Some(since_ms), served_order, ..Run::default() };
     let Some(progress) = progress else { return waiting(wall.0) };
     let reached_ms = progress.owed_ms.or(progress.waits_since_ms).unwrap_or(0);
-    let orders = spec.run_orders();
     if orders.restarted_in > progress.restarted_in {
-        named(name_of_restart(reached_ms, orders, wall))
+        let name_ms = name_of_restart(reached_ms, orders, wall);
+        let served_order = orders.restarted_in.max(orders.ordered_in);
+        Run { name_ms, served_order, is_ordered: true, ..Run::default() }
     } else if progress.owed_ms.is_some() {
-        named(reached_ms)
-    } else if progress.schedule == schedule.as_str() {
+        Run { name_ms: reached_ms, served_order, is_ordered: progress.is_ordered, ..Run::default() }
+    } else if progress.schedule == schedule {
         waiting(reached_ms)
     } else {
         waiting(reached_ms.max(wall.0))

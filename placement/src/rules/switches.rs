@@ -84,6 +84,10 @@ pub enum Rule {
     RunTravelsWithMandate,
     /// `home/jobs.rs`: a restart stops the run under way, and runs a job at once even if it has a schedule.
     RestartRunsNow,
+    /// `lead/ordered_runs.rs`: a scheduled job runs once for `codeco run`.
+    OrderedRunIsOwed,
+    /// `lead/ordered_runs.rs`: an ordered run waits even for a copy that does not get ready.
+    OrderStopsNoRun,
 }
 
 #[cfg(debug_assertions)]

@@ -139,6 +139,25 @@ fn restart_of_a_scheduled_job_without_a_cluster_is_owed_to_the_first_one() {
 }
 
 #[test]
+fn order_renews_only_the_jobs_and_stops_none() {
+    let mut spec = job(HOURLY);
+    let server = ServiceName::new("server").unwrap();
+    spec.services.push(ServiceSpec { name: server.clone(), ..app(1, 100).services.remove(0) });
+    let mut fixture = Fixture::new();
+    fixture.apply(spec.clone());
+    let mut order =
+        |service| fixture.home.order_runs(fixture.now, WallTime(5), AppUid(1), service, &mut vec![]);
+    assert_eq!(order(Some(&server)), Err(RunOrderError::NoJob));
+    assert_eq!(order(None).unwrap().generation, 2);
+    assert_eq!(order(None).unwrap().generation, 3);
+    assert!(!fixture.home.apply(fixture.now, WallTime(9), spec, &mut vec![]).unwrap().changed);
+    let services = &fixture.home.app(AppUid(1)).unwrap().spec.services;
+    let orders = services[0].spec.run_orders();
+    assert_eq!((orders.ordered_in, orders.unchanged_since, orders.stops_before), (3, 1, 0));
+    assert_eq!(services[1].spec.generation, 1);
+}
+
+#[test]
 fn server_that_becomes_a_job_is_not_awaited() {
     let mut fixture = Fixture::with_job(app(1, 100), RunPhase::Ready);
     let mut asked = fixture.apply(job(None));

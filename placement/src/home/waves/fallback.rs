@@ -12,6 +12,7 @@ use codeco_protocol::units::BootTime;
 
 use super::policy::Policy;
 use super::run::{Halt, Run};
+use crate::home::apply::Renewal;
 use crate::home::{App, AppSpec, Home, HomeNote, HomeOutput, HomeRecord, Mark, ServiceSpec};
 use crate::rules::Rule;
 use crate::spec::app_spec;
@@ -142,7 +143,7 @@ impl Home {
         let wall = app.created;
         match self.fallback_spec(uid, app, reason) {
             Ok((spec, rollback)) => {
-                if self.store_spec(now, wall, spec, &[], out).is_ok() {
+                if self.store_spec(now, wall, spec, &[], Renewal::Restart, out).is_ok() {
                     out.push(HomeOutput::Note(HomeNote::RolledBack(uid, name, rollback)));
                 }
             }

@@ -8,6 +8,8 @@ use super::*;
 use crate::rules::Rule;
 use crate::testing::assert_needs;
 
+mod ordered;
+
 const HOURLY: Option<&str> = Some("@hourly");
 const MINUTE_MS: u64 = 60_000;
 
@@ -24,7 +26,12 @@ fn job(generation: u64, schedule: Option<&str>) -> WorkloadSpec {
 fn restarted(generation: u64, schedule: Option<&str>, minute: u64) -> WorkloadSpec {
     let mut job = job(generation, schedule);
     let restarted_at_ms = minute * MINUTE_MS;
-    job.set_run_orders(RunOrders { stops_before: generation, restarted_in: generation, restarted_at_ms });
+    job.set_run_orders(RunOrders {
+        stops_before: generation,
+        restarted_in: generation,
+        restarted_at_ms,
+        ..RunOrders::default()
+    });
     job
 }
 
