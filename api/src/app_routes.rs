@@ -4,8 +4,8 @@ use axum::body::Bytes;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use codeco_protocol::api::{
-    AppView, CodecoApp, DecisionView, ExecStep, ExecView, List, PlanView, ReplicaView, RevisionView, codes,
-    load_manifests,
+    AppView, CodecoApp, DecisionView, ExecStep, ExecView, List, PlanView, ReplicaView, RevisionView, RunView,
+    codes, load_manifests,
 };
 use codeco_protocol::ids::{AppName, Namespace};
 use codeco_protocol::text;
@@ -13,7 +13,7 @@ use codeco_protocol::text;
 use crate::call::{Call, RequestBody};
 use crate::fleet::{ApiError, Applied, Filter, LogQuery, ReplicaName};
 use crate::reply::{Accepted, Answer, Done, Reply};
-use crate::requests::{FILE_NAME_HEADER, RestartRequest, TailQuery};
+use crate::requests::{FILE_NAME_HEADER, RestartRequest, RunRequest, TailQuery};
 
 /// Default number of log bytes in a response.
 const TAIL_BYTES_DEFAULT: u32 = 64 << 10;
@@ -106,6 +106,18 @@ pub(crate) async fn restart(
     request: RestartRequest,
 ) -> Reply<Applied> {
     call.fleet().restart(namespace, name, request.service).await
+}
+
+pub(crate) async fn run(
+    call: &Call,
+    (namespace, name): (Namespace, AppName),
+    request: RunRequest,
+) -> Reply<Applied> {
+    call.fleet().run(namespace, name, request.service).await
+}
+
+pub(crate) async fn runs(call: &Call, filter: Filter) -> Reply<List<RunView>> {
+    call.fleet().runs(filter).await
 }
 
 pub(crate) async fn manifests(call: &Call, filter: Filter) -> Reply<List<serde_json::Value>> {

@@ -6,7 +6,7 @@ use codeco_placement::ledger::Maintenance;
 use codeco_protocol::api::{
     ActorView, AppView, BandwidthView, CaView, CertView, ClusterView, CodecoApp, DecisionView, DoctorView,
     ErrorBody, EventView, ExecStep, ExecView, LinkView, List, LogMark, ModelView, NodeView, PlanView,
-    ReplicaView, RevisionView, RevokedView, ShadowView, TrafficView,
+    ReplicaView, RevisionView, RevokedView, RunView, ShadowView, TrafficView,
 };
 use codeco_protocol::ids::{AppName, ClusterName, Namespace, NodeName, Role, ServiceName};
 use codeco_protocol::units::WallTime;
@@ -73,7 +73,7 @@ pub struct Filter {
     pub cluster: Option<ClusterName>,
     /// Only of this node.
     pub node: Option<NodeName>,
-    /// Maximum number of results: the newest events or decisions, or one page of another list.
+    /// Maximum number of results: the newest events, decisions or runs, or one page of another list.
     pub limit: Option<u32>,
     /// The token with which the previous page ended; empty for the first page.
     #[serde(rename = "continue")]
@@ -134,6 +134,15 @@ pub trait Fleet: Send + Sync + 'static {
         name: AppName,
         service: Option<ServiceName>,
     ) -> Result<Applied, ApiError>;
+    /// Has the jobs of an application, or one of them, run once more.
+    async fn run(
+        &self,
+        namespace: Namespace,
+        name: AppName,
+        service: Option<ServiceName>,
+    ) -> Result<Applied, ApiError>;
+    /// Lists the recent runs of jobs, oldest first.
+    async fn runs(&self, filter: Filter) -> Result<List<RunView>, ApiError>;
     /// Creates or updates applications, in their order. An error names those that were applied before it.
     async fn apply(&self, apps: Vec<CodecoApp>) -> Result<Vec<Applied>, ApiError>;
     /// Returns the changes that an apply would make, without making them.

@@ -151,6 +151,15 @@ pub struct RestartRequest {
     pub service: Option<codeco_protocol::ids::ServiceName>,
 }
 
+/// The jobs of an application to run once more.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "camelCase", default, deny_unknown_fields)]
+pub struct RunRequest {
+    /// The job to run. Defaults to all jobs.
+    pub service: Option<codeco_protocol::ids::ServiceName>,
+}
+
 /// Query parameters for rebalancing.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]

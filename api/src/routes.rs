@@ -13,7 +13,7 @@ use codeco_protocol::api::ApiRole::{Admin, Operator, Viewer};
 use codeco_protocol::api::{
     ActorView, AppView, BandwidthView, CaView, CertView, ClusterView, DecisionView, DoctorView, EventView,
     ExecStep, ExecView, LinkView, List, ModelView, NodeView, PlanView, ReplicaView, RevisionView,
-    RevokedView, ShadowView, TrafficView,
+    RevokedView, RunView, ShadowView, TrafficView,
 };
 use codeco_protocol::ids::{AppName, ClusterName, Namespace, NodeName};
 
@@ -28,7 +28,8 @@ use crate::{
     Accepted, AltoDocument, AltoUpdates, ApiTokenRequest, BrakeView, Done, ElectorateRequest, EndpointView,
     FaultRequest, ForgetRequest, ForgetResponse, LogBytes, LostView, MaintenanceRequest, MaintenanceView,
     MeasureRequest, NewApiToken, OpenApi, PanicRequest, RebalanceQuery, RebalanceView, RestartRequest,
-    RevokeRequest, RulesRequest, RulesView, SignInView, TailQuery, TokenRequest, TokenView, VersionView,
+    RevokeRequest, RulesRequest, RulesView, RunRequest, SignInView, TailQuery, TokenRequest, TokenView,
+    VersionView,
 };
 
 table! {
@@ -53,6 +54,10 @@ table! {
         RESTART_APP = POST "/apps/{namespace}/{name}/restart", Token(Operator), Changes, NamespaceInPath, ["restart"],
             app_routes::restart(path: (Namespace, AppName), body: RestartRequest) -> Applied;
 
+        /// Runs the jobs of an application, or one of them, once more. A run under way ends first.
+        RUN_APP = POST "/apps/{namespace}/{name}/run", Token(Operator), Changes, NamespaceInPath, ["run"],
+            app_routes::run(path: (Namespace, AppName), body: RunRequest) -> Applied;
+
         /// Lists manifests as their homes store them. Their variables may hold passwords.
         LIST_MANIFESTS = GET "/manifests", Token(Operator), Reveals, NamespaceInQuery, ["get apps -o manifest"],
             app_routes::manifests(query: Filter) -> List<serde_json::Value>;
@@ -68,6 +73,10 @@ table! {
         /// Lists replicas.
         LIST_REPLICAS = GET "/replicas", Token(Viewer), Reads, NamespaceInQuery, ["get replicas"],
             app_routes::replicas(query: Filter) -> List<ReplicaView>;
+
+        /// Lists the recent runs of jobs, oldest first.
+        LIST_RUNS = GET "/runs", Token(Viewer), Reads, NamespaceInQuery, ["get runs"],
+            app_routes::runs(query: Filter) -> List<RunView>;
 
         /// Lists decisions about replicas, newest first.
         LIST_DECISIONS = GET "/decisions", Token(Viewer), Reads, NamespaceInQuery, ["get decisions", "explain"],

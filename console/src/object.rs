@@ -9,6 +9,7 @@ use crate::failure::Failure;
 pub(crate) enum Kind {
     App,
     Replica,
+    Run,
     Node,
     Cluster,
     Event,
@@ -21,9 +22,10 @@ pub(crate) enum Kind {
 }
 
 /// The spellings of each kind: the singular, then the plural, then aliases.
-const WORDS: [(Kind, &[&str]); 11] = [
+const WORDS: [(Kind, &[&str]); 12] = [
     (Kind::App, &["app", "apps", "codecoapp", "codecoapps"]),
     (Kind::Replica, &["replica", "replicas", "rs"]),
+    (Kind::Run, &["run", "runs"]),
     (Kind::Node, &["node", "nodes", "no"]),
     (Kind::Cluster, &["cluster", "clusters", "cl"]),
     (Kind::Event, &["event", "events", "ev"]),
@@ -48,7 +50,7 @@ impl Kind {
 
     /// Returns `true` if objects of this kind belong to a namespace.
     pub(crate) fn is_namespaced(self) -> bool {
-        matches!(self, Self::App | Self::Replica | Self::Decision | Self::Channel)
+        matches!(self, Self::App | Self::Replica | Self::Run | Self::Decision | Self::Channel)
     }
 }
 

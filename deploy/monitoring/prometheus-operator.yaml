@@ -96,6 +96,15 @@ spec:
         summary: "{{ $value }} replicas of {{ $labels.app_namespace }}/{{ $labels.app }} do not run."
         description: >-
           codeco explain app/{{ $labels.app }} -n {{ $labels.app_namespace }} says why.
+    - alert: CodecoRunFailed
+      expr: time() - max by (app_namespace, app, app_service) (codeco_app_last_failure_timestamp_seconds) < 3600
+      labels:
+        severity: warning
+      annotations:
+        runbook: docs/runbooks.md#codecorunfailed
+        summary: A run of {{ $labels.app_namespace }}/{{ $labels.app }}/{{ $labels.app_service }} has failed in the last hour.
+        description: >-
+          codeco get runs app/{{ $labels.app }} -n {{ $labels.app_namespace }} says how.
     - alert: CodecoNotReady
       expr: codeco_ready == 0
       for: 5m

@@ -96,6 +96,8 @@ tests:
     values: 50x20
   - series: codeco_state_disk_size_bytes{instance="b"}
     values: 100x20
+  - series: codeco_app_last_failure_timestamp_seconds{app_namespace="default", app="backup", app_service="dump"}
+    values: 60x80
   # Renewal at the first minute and the end at the eleventh: overdue from the sixth.
   - series: codeco_certificate_renewal_timestamp_seconds{instance="a"}
     values: 60x20
@@ -114,6 +116,16 @@ tests:
         runbook: docs/runbooks.md#codecoreplicasmissing
         summary: 2 replicas of default/grid do not run.
         description: codeco explain app/grid -n default says why.
+  - eval_time: 10m
+    alertname: CodecoRunFailed
+    exp_alerts:
+    - exp_labels: {severity: warning, app_namespace: default, app: backup, app_service: dump}
+      exp_annotations:
+        runbook: docs/runbooks.md#codecorunfailed
+        summary: A run of default/backup/dump has failed in the last hour.
+        description: codeco get runs app/backup -n default says how.
+  - eval_time: 70m
+    alertname: CodecoRunFailed
   - eval_time: 10m
     alertname: CodecoNotReady
     exp_alerts:

@@ -43,7 +43,7 @@ fn classify(request: &InspectRequest) -> Option<(&'static str, Sender, bool)> {
         R::Logs { .. } | R::FollowLogs { .. } => ("logs", Person(ApiRole::Viewer), false),
         R::Apps(_) => ("list applications", Person(ApiRole::Viewer), false),
         R::Measure(_) => ("measure", Person(ApiRole::Operator), false),
-        R::Channels => return None,
+        R::Channels | R::Runs(..) => return None,
         R::Audit(_) => ("audit", Person(ApiRole::Admin), false),
         R::Home(HomeOrder::Drain(_)) => ("drain cluster", Person(ApiRole::Admin), true),
         R::Home(HomeOrder::Uncordon(_)) => ("uncordon cluster", Person(ApiRole::Admin), true),

@@ -6,8 +6,8 @@ use codeco_api::fleet::{Applied, Filter, LogQuery, NewToken, ReplicaName};
 use codeco_api::{
     ApiTokenRequest, AuditEntry, AuditQuery, BrakeView, ElectorateRequest, FaultRequest, ForgetRequest,
     ForgetResponse, LostView, MaintenanceRequest, MaintenanceView, MeasureRequest, NewApiToken, PanicRequest,
-    RebalanceQuery, RebalanceView, RestartRequest, RevokeRequest, Route, RulesRequest, RulesView, SignInView,
-    TailQuery, TokenRequest, VersionView, routes,
+    RebalanceQuery, RebalanceView, RestartRequest, RevokeRequest, Route, RulesRequest, RulesView, RunRequest,
+    SignInView, TailQuery, TokenRequest, VersionView, routes,
 };
 use codeco_protocol::api::{
     BandwidthView, CaView, DoctorView, ExecStep, ExecView, List, PlanView, RevisionView, RevokedView,
@@ -57,6 +57,19 @@ impl Client {
     ) -> Result<Applied, Failure> {
         let method = &routes::RESTART_APP.method;
         let path = routes::RESTART_APP.path(&[namespace, name]);
+        let body = to_json(request);
+        let answer = self.call(method, &path, &body, None);
+        self.parse(&path, &answer.or_else(|refusal| self.ask_home(refusal, method, &path, &body, None))?)
+    }
+
+    pub(crate) fn run(
+        &self,
+        namespace: &Namespace,
+        name: &AppName,
+        request: &RunRequest,
+    ) -> Result<Applied, Failure> {
+        let method = &routes::RUN_APP.method;
+        let path = routes::RUN_APP.path(&[namespace, name]);
         let body = to_json(request);
         let answer = self.call(method, &path, &body, None);
         self.parse(&path, &answer.or_else(|refusal| self.ask_home(refusal, method, &path, &body, None))?)

@@ -4,7 +4,7 @@ use clap::Args;
 use codeco_hub::fleet::Filter;
 use codeco_protocol::api::{
     AppView, ClusterEnergy, ClusterView, Condition, DecisionView, EnergyView, EventType, EventView, FactView,
-    NodeView, ReplicaView, rfc3339,
+    NodeView, ReplicaView, RunView, rfc3339,
 };
 use codeco_protocol::carbon::Consumption;
 use codeco_protocol::units::WallTime;
@@ -16,6 +16,8 @@ use crate::failure::Failure;
 use crate::object::{self, Kind};
 use crate::render::clusters::voters;
 use crate::render::numbers::{age, since};
+use crate::render::replicas::status_of;
+use crate::render::runs::last_runs;
 use crate::render::{self, Fields, Row, TableOptions, clean, columns};
 use crate::session::Session;
 
@@ -42,7 +44,8 @@ impl DescribeArgs {
             Kind::Replica => describer.replica(&self.namespace, &name)?,
             Kind::Node => describer.node(&name)?,
             Kind::Cluster => describer.cluster(&name)?,
-            Kind::Event
+            Kind::Run
+            | Kind::Event
             | Kind::Decision
             | Kind::Actor
             | Kind::Link
@@ -81,9 +84,12 @@ impl Describer {
             let (ready, wanted) = (service.replicas_ready, service.replicas_wanted);
             let used = app.energy.services.get(service.name.as_str());
             let used = used.map(|used| format!("; {}", consumption(used))).unwrap_or_default();
+            let times =
+                replicas.iter().filter(|it| it.service == service.name).filter_map(|it| it.next_run_at);
+            let next = times.min().map(|time| format!("; next run at {}", rfc3339(time))).unwrap_or_default();
             let _ = writeln!(
                 text,
-                "  {}: {ready}/{wanted} ready, each {}, when cut off {}{used}",
+                "  {}: {ready}/{wanted} ready, each {}, when cut off {}{used}{next}",
                 service.name, service.resources, service.partition_policy
             );
         }
@@ -118,6 +124,11 @@ impl Describer {
         }
         text.push_str(&conditions(&app.conditions, self.now));
         text.push_str(&self.section("Replicas", &replicas));
+        if app.services.iter().any(|service| service.job.is_some()) {
+            let runs = self.client.list::<RunView>(RunView::PATH, &filter)?;
+            text.push_str(&self.section("Last runs", &last_runs(runs.items)));
+            text.extend(runs.warnings.iter().map(|warning| format!("  {}\n", clean(warning))));
+        }
         text.push_str(&self.events(Kind::App, name)?);
         Ok(text)
     }
@@ -130,6 +141,13 @@ impl Describer {
         decisions.retain(|d| d.service == replica.service && d.index == replica.index);
         let mut text = replica_fields(&replica, self.now).render();
         text.push_str(&self.section("Decisions", &decisions));
+        // A member of 0.2.0 has no list of runs.
+        let mut runs =
+            self.client.list::<RunView>(RunView::PATH, &filter).map(|it| it.items).unwrap_or_default();
+        runs.retain(|run| run.service == replica.service && run.index == replica.index);
+        if !runs.is_empty() {
+            text.push_str(&self.section("Runs", &runs));
+        }
         let full_name = format!("{}/{}-{}", replica.app, replica.service, replica.index);
         text.push_str(&self.events(Kind::Replica, &full_name)?);
         Ok(text)
@@ -248,7 +266,7 @@ fn replica_fields(replica: &ReplicaView, now: WallTime) -> Fields {
     Fields::default()
         .with("Name", format!("{}/{}-{}", replica.app, replica.service, replica.index))
         .with("Namespace", &replica.namespace)
-        .with("Status", format!("{:?}{stale}", replica.phase))
+        .with("Status", format!("{}{stale}", status_of(replica)))
         .with("Ready", if replica.ready { "yes" } else { "no" })
         .maybe("Cluster", replica.cluster.as_ref())
         .maybe("Node", replica.node.as_ref())
@@ -257,6 +275,7 @@ fn replica_fields(replica: &ReplicaView, now: WallTime) -> Fields {
         .maybe("Decision", replica.decision.as_ref())
         .with("Since", format!("{} ({} ago)", rfc3339(replica.since), since(replica.since, now)))
         .with("Restarts", replica.restarts)
+        .if_known("Next run", replica.next_run_at.map(rfc3339))
         .maybe("Process", replica.pid.as_ref())
         .with("Message", &replica.message)
         .with("Seen", format!("{} ago", age(replica.age_ms)))

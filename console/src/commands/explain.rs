@@ -4,7 +4,9 @@
 use std::collections::BTreeSet;
 
 use clap::Args;
-use codeco_protocol::api::{AppView, DecisionLevel, DecisionView, List, NodeView, ReplicaPhase, ReplicaView};
+use codeco_protocol::api::{
+    AppView, DecisionLevel, DecisionView, List, NodeView, ReplicaPhase, ReplicaView, RunView,
+};
 use codeco_protocol::ids::ClusterName;
 
 use super::{NamespaceArg, fetch_by_name, now};
@@ -12,8 +14,9 @@ use crate::client::Client;
 use crate::failure::Failure;
 use crate::object::{self, Kind, name_of};
 use crate::render::explain::{later_decision_note, render, why_not};
-use crate::render::present;
 use crate::render::rollout::rollback_line;
+use crate::render::runs::last_runs;
+use crate::render::{Row as _, TableOptions, present, table};
 use crate::session::{Output, Session};
 
 /// Arguments of `explain`.
@@ -74,6 +77,9 @@ impl ExplainArgs {
             let replicas = replicas.unwrap_or_default();
             (list.items, later_decisions) = effective_decisions(list.items, &replicas);
             current_state = present::render(&name, &replicas, &list.items, session.paint);
+            // A member of 0.2.0 has no list of runs.
+            let runs = client.list::<RunView>(RunView::PATH, &filter).map(|it| it.items).unwrap_or_default();
+            current_state += &render_last_runs(runs, &replicas, session);
         }
         // The default output is the current state. Scores follow only if a filter or `-o wide` asks for them.
         let shows_state = self.why_not.is_none() && self.output.yaml().is_none();
@@ -113,6 +119,16 @@ impl ExplainArgs {
             }
         }
     }
+}
+
+/// Renders the last run of each of the replicas; nothing if none has had one.
+fn render_last_runs(mut runs: Vec<RunView>, replicas: &[ReplicaView], session: &Session<'_>) -> String {
+    runs.retain(|run| replicas.iter().any(|it| it.service == run.service && it.index == run.index));
+    if runs.is_empty() {
+        return String::new();
+    }
+    let options = TableOptions { paint: session.paint, ..TableOptions::default() };
+    format!("\nLast runs:\n{}", table(&last_runs(runs), now()).render(options))
 }
 
 /// Returns two lists, with one decision per replica and level (clusters before nodes).

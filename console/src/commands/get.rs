@@ -7,7 +7,7 @@ use clap::{Args, ValueEnum};
 use codeco_hub::fleet::Filter;
 use codeco_protocol::api::{
     ActorView, AppView, CertView, ClusterView, DecisionView, EventView, LinkView, List, ModelView,
-    NAMESPACE_DEFAULT, NodeView, ReplicaView, Selector, TrafficView,
+    NAMESPACE_DEFAULT, NodeView, ReplicaView, RunView, Selector, TrafficView,
 };
 
 use super::manifests::to_yaml;
@@ -48,8 +48,8 @@ impl ValueEnum for GetFormat {
 /// Arguments of `get`.
 #[derive(Debug, Args)]
 pub(crate) struct GetArgs {
-    /// Kind of object, optionally followed by a name: apps, replicas, nodes, clusters, events, decisions,
-    /// actors, links, channels, certs or models.
+    /// Kind of object, optionally followed by a name: apps, replicas, runs, nodes, clusters, events,
+    /// decisions, actors, links, channels, certs or models. Runs take app/NAME.
     #[arg(num_args = 1..=2, required = true, value_name = "KIND [NAME]")]
     object: Vec<String>,
     /// Namespace of the applications.
@@ -70,7 +70,7 @@ pub(crate) struct GetArgs {
     /// Show only decisions about this replica: [APP/]SERVICE-INDEX.
     #[arg(long)]
     replica: Option<String>,
-    /// Show only events and decisions newer than this, such as 90s, 30m or 2h.
+    /// Show only events, decisions and runs newer than this, such as 90s, 30m or 2h.
     #[arg(long, value_parser = seconds, value_name = "TIME")]
     since: Option<u64>,
     /// Filter nodes by labels or facts, in kubectl's selector syntax: zone=a,tier!=test,disk in
@@ -119,6 +119,10 @@ impl GetArgs {
             }
             Kind::App => self.print::<AppView>(session, kind, name.as_deref(), &filter),
             Kind::Replica => self.print::<ReplicaView>(session, kind, name.as_deref(), &filter),
+            Kind::Run => match name.as_deref().and_then(|name| name.strip_prefix("app/")) {
+                Some(app) => self.print_runs_of(session, app, filter),
+                None => self.print::<RunView>(session, kind, name.as_deref(), &filter),
+            },
             Kind::Node => self.print::<NodeView>(session, kind, name.as_deref(), &filter),
             Kind::Cluster => self.print::<ClusterView>(session, kind, name.as_deref(), &filter),
             Kind::Event => self.print::<EventView>(session, kind, name.as_deref(), &filter),
@@ -129,6 +133,11 @@ impl GetArgs {
             Kind::Cert => self.print::<CertView>(session, kind, name.as_deref(), &filter),
             Kind::Model => self.print::<ModelView>(session, kind, name.as_deref(), &filter),
         }
+    }
+
+    /// Prints the runs of an application, which may have none yet.
+    fn print_runs_of(&self, session: &mut Session<'_>, app: &str, filter: Filter) -> Result<(), Failure> {
+        self.print::<RunView>(session, Kind::Run, None, &Filter { app: Some(parse_arg(app)?), ..filter })
     }
 
     fn filter(&self, kind: Kind) -> Result<Filter, Failure> {
@@ -142,7 +151,7 @@ impl GetArgs {
         };
         only_for(self.selector.is_some(), "selector", &[Kind::Node])?;
         only_for(self.replica.is_some(), "replica", &[Kind::Decision])?;
-        only_for(self.since.is_some(), "since", &[Kind::Event, Kind::Decision])?;
+        only_for(self.since.is_some(), "since", &[Kind::Event, Kind::Decision, Kind::Run])?;
         // Report an invalid selector before any request is sent.
         let selector = self.selector.as_deref().map(parse_arg::<Selector>).transpose()?;
         let namespaced = kind.is_namespaced() && !self.all_namespaces;
@@ -183,7 +192,7 @@ impl GetArgs {
         {
             // A single object that was requested by name is printed without the list around it.
             return match (name, list.items.as_slice()) {
-                (Some(_), [only]) => session.write_value(only, as_yaml),
+                (Some(_), [only]) if kind != Kind::Run => session.write_value(only, as_yaml),
                 _ => session.write_value(&list, as_yaml),
             };
         }

@@ -28,6 +28,7 @@ mod report;
 mod restart;
 mod rollout;
 mod rules;
+mod run;
 mod scale;
 mod simulate;
 mod site;
@@ -61,8 +62,10 @@ pub(crate) enum Command {
     Plan(plan::PlanArgs),
     /// Change the number of replicas of a service.
     Scale(scale::ScaleArgs),
-    /// Restart the replicas of an application one at a time, or run a job again.
+    /// Restart the replicas of an application one at a time. A job stops its run, and begins anew.
     Restart(restart::RestartArgs),
+    /// Run the jobs of an application once more, after any run that is under way. Other services are not touched.
+    Run(run::RunArgs),
     /// List the recent revisions of an application and the fields changed in each.
     History(history::HistoryArgs),
     /// Roll an application back to an earlier revision. Its services keep their numbers of replicas.
@@ -85,7 +88,7 @@ pub(crate) enum Command {
     /// Running replicas are not affected. If the former home is only disconnected, both homes make decisions
     /// and replicas can run twice.
     TakeOver(take_over::TakeOverArgs),
-    /// List apps, replicas, nodes, clusters, events, decisions, actors, links, channels, certs or models.
+    /// List apps, replicas, runs, nodes, clusters, events, decisions, actors, links, channels, certs or models.
     Get(get::GetArgs),
     /// Show the details of an app, replica, node or cluster.
     Describe(describe::DescribeArgs),
@@ -155,6 +158,7 @@ impl Command {
             Self::Plan(args) => args.run(session),
             Self::Scale(args) => args.run(session),
             Self::Restart(args) => args.run(session),
+            Self::Run(args) => args.run(session),
             Self::History(args) => args.run(session),
             Self::Rollback(args) => args.run(session),
             Self::Rollout(command) => command.run(session),

@@ -38,7 +38,7 @@ pub(super) struct Waiter<'a> {
 
 /// The result of one poll. Each text follows the application's name in a message, as in
 /// `app/web was deleted meanwhile`.
-enum State {
+pub(super) enum State {
     Done,
     Pending(String),
     /// Waiting longer cannot help.
@@ -94,7 +94,7 @@ impl<'a> Waiter<'a> {
 
     /// Polls the application and its replicas until `evaluate` returns `Done` or `Stuck`, or the deadline
     /// passes.
-    fn poll_until(
+    pub(super) fn poll_until(
         &self,
         session: &mut Session<'_>,
         namespace: &Namespace,

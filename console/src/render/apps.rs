@@ -1,6 +1,6 @@
 //! Table rows for applications. `--watch` ignores changes in a volatile column.
 
-use codeco_protocol::api::{AppPhase, AppView};
+use codeco_protocol::api::{AppPhase, AppView, JobKind};
 use codeco_protocol::units::WallTime;
 
 use super::numbers::since;
@@ -35,6 +35,12 @@ impl Row for AppView {
         // An application whose replicas have all finished is shown as `Finished`. One scaled to zero is not.
         let is_finished =
             self.phase == AppPhase::Running && self.replicas_finished >= self.replicas_wanted.max(1);
+        let has_schedule = self.services.iter().any(|service| service.job == Some(JobKind::Scheduled));
+        let status = match (is_finished, has_schedule) {
+            (true, true) => "Scheduled".to_owned(),
+            (true, false) => "Finished".to_owned(),
+            (false, _) => format!("{:?}", self.phase),
+        };
         let generation = if self.generation == self.observed_generation {
             self.generation.to_string()
         } else {
@@ -43,7 +49,7 @@ impl Row for AppView {
         vec![
             Cell::new(&self.namespace),
             Cell::new(&self.name),
-            Cell::toned(if is_finished { "Finished".to_owned() } else { format!("{:?}", self.phase) }, tone),
+            Cell::toned(status, tone),
             Cell::new(format!("{}/{}", self.replicas_ready + self.replicas_finished, self.replicas_wanted)),
             Cell::new(clusters.join(",")),
             Cell::new(self.profile),

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use codeco_protocol::api::{DecisionView, ReplicaPhase, ReplicaView};
 
 use super::explain::why;
-use super::replicas::phase_tone;
+use super::replicas::{phase_tone, status_of};
 use super::{Cell, Column, Table, TableOptions, clean, footprints};
 
 const COLUMNS: &[Column] =
@@ -47,7 +47,7 @@ pub(crate) fn render(app: &str, replicas: &[ReplicaView], decisions: &[DecisionV
         };
         vec![
             Cell::new(format!("{}-{}", replica.service, replica.index)),
-            Cell::toned(format!("{:?}", replica.phase), phase_tone(replica.phase)),
+            Cell::toned(status_of(replica), phase_tone(replica.phase)),
             Cell::new(place.collect::<Vec<_>>().join("/")),
             Cell::new(reason),
         ]

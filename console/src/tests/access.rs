@@ -33,6 +33,8 @@ const RELEASED: &[(&str, &str, ApiRole, Confined, Trail)] = &[
     ("POST", "plan", Operator, Always, Recorded),
     ("DELETE", "apps/NS/web", Operator, InOwnNamespace, Recorded),
     ("POST", "apps/NS/web/restart", Operator, InOwnNamespace, Recorded),
+    ("POST", "apps/NS/web/run", Operator, InOwnNamespace, Recorded),
+    ("GET", "runs?namespace=NS", Viewer, InOwnNamespace, Unrecorded),
     ("GET", "manifests?namespace=NS", Operator, InOwnNamespace, Recorded),
     ("HEAD", "manifests?namespace=NS", Operator, InOwnNamespace, Recorded),
     ("GET", "history/NS/web", Operator, InOwnNamespace, Recorded),

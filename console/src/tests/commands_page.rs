@@ -12,7 +12,18 @@ const MARK: &str = "<!-- Generated from the commands by a test; edit their doc c
 const GROUPS: &[(&str, &[&str])] = &[
     (
         "Change applications",
-        &["apply", "plan", "scale", "restart", "history", "rollback", "rollout", "delete", "take-over"],
+        &[
+            "apply",
+            "plan",
+            "scale",
+            "restart",
+            "run",
+            "history",
+            "rollback",
+            "rollout",
+            "delete",
+            "take-over",
+        ],
     ),
     (
         "Look inside",

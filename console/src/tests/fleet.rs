@@ -294,6 +294,17 @@ fn planned() -> Vec<PlannedReplica> {
     vec![web, waiting]
 }
 
+/// Returns a run of a job that has used up its retries.
+pub(crate) fn run() -> codeco_protocol::api::RunView {
+    let run = json!({
+        "name": "20270101T023000Z", "namespace": "default", "app": "backup", "uid": app().uid, "service": "dump",
+        "index": 0, "trigger": "Schedule", "scheduledAt": 1_798_770_600_000_u64, "generation": 1,
+        "node": "edge-1/edge-1-a", "token": "1.1.1.1", "startedAt": 1_000, "endedAt": 13_000, "tries": 3,
+        "triesMax": 3, "result": "BackoffLimitExceeded", "exitCode": 3,
+    });
+    serde_json::from_value(run).unwrap()
+}
+
 #[async_trait]
 impl Fleet for FakeFleet {
     fn rules(&self) -> codeco_hub::api::RulesView {
@@ -382,6 +393,20 @@ impl Fleet for FakeFleet {
 
     async fn history(&self, _: Namespace, _: AppName) -> Result<List<RevisionView>, ApiError> {
         Ok(List::new("Revision", Vec::new()))
+    }
+
+    async fn run(
+        &self,
+        namespace: Namespace,
+        name: AppName,
+        service: Option<ServiceName>,
+    ) -> Result<Applied, ApiError> {
+        Ok(Applied { action: "run ordered".to_owned(), ..self.restart(namespace, name, service).await? })
+    }
+
+    async fn runs(&self, filter: Filter) -> Result<List<codeco_protocol::api::RunView>, ApiError> {
+        let runs = [run()].into_iter().filter(|run| filter.includes_app(&run.namespace, &run.app));
+        Ok(List::new("Run", runs.collect()))
     }
 
     async fn restart(

@@ -32,6 +32,7 @@ fn query(metric: &MetricSpec, labels: &[&str]) -> String {
     match metric.kind {
         MetricKind::Counter => format!("sum {by} (rate({selected}[$__rate_interval]))"),
         // Grafana expects times in milliseconds.
+        MetricKind::Gauge if metric.name.starts_with("app_last_") => format!("1000 * max {by} ({selected})"),
         MetricKind::Gauge if metric.name.contains("timestamp") => format!("1000 * min {by} ({selected})"),
         MetricKind::Gauge if metric.name.ends_with("_ratio") => format!("avg {by} ({selected})"),
         MetricKind::Gauge

@@ -127,6 +127,9 @@ pub enum InspectRequest {
     /// An operator's order that every home must obey. Only members of protocol 5 can read it. Returns the number
     /// of replicas or brakes that it has released: eight bytes, little-endian.
     Home(HomeOrder),
+    /// Lists the node's runs of jobs, of one namespace and one application or of all, as JSON. Only members of
+    /// protocol 5 can read it.
+    Runs(Option<Namespace>, Option<AppName>),
 }
 
 /// An operator's order that concerns the applications of every home.

@@ -86,6 +86,14 @@ catalog! {
         "Replicas that do not run, because the node of their data cannot take them.";
     APP_ROLLED_BACK: Gauge "app_rolled_back" ["app_namespace", "app"], "homes",
         "1 from an automatic rollback of an application until its next change.";
+    APP_RUNS: Counter "app_runs" ["app_namespace", "app", "app_service", "result"], "agents",
+        "Runs of a job that have ended on this node.";
+    APP_LAST_SUCCESS_TIMESTAMP_SECONDS: Gauge "app_last_success_timestamp_seconds"
+        ["app_namespace", "app", "app_service"], "agents",
+        "Time at which a run of a job last succeeded on this node, in seconds since 1970.";
+    APP_LAST_FAILURE_TIMESTAMP_SECONDS: Gauge "app_last_failure_timestamp_seconds"
+        ["app_namespace", "app", "app_service"], "agents",
+        "Time at which a run of a job last failed on this node, in seconds since 1970.";
     REPLICA_RUNS_TWICE: Gauge "replica_runs_twice" ["app_namespace", "app", "app_replica", "copies"], "homes",
         "One sample for each fence replica that has two copies.";
     NODE_CPU_CORES: Gauge "node_cpu_cores" [], "agents",

@@ -372,6 +372,7 @@ pub(crate) fn inspect_requests() -> Vec<InspectRequest> {
         InspectRequest::ReplaceElectorate { version: 300, term: term(4, OTHER) },
         InspectRequest::Apps(Some(APP)),
         InspectRequest::Home(HomeOrder::Forget(vec![OTHER])),
+        InspectRequest::Runs(Some(namespace("default")), Some(app_name("shop"))),
     ]
 }
 

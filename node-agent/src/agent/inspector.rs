@@ -54,6 +54,7 @@ impl Inspector for AgentInspector {
                 | InspectRequest::Decisions(_)
                 | InspectRequest::Actors
                 | InspectRequest::Channels
+                | InspectRequest::Runs(..)
         );
         if !from.is_hub() && !is_same_cluster && !is_view {
             return Err("only hubs and members of the same cluster are answered".into());
@@ -109,6 +110,9 @@ impl Inspector for AgentInspector {
                 json(&NetworkMonitor::of(&self.member).links(&self.member.name), Keep::First)
             }
             InspectRequest::Channels => json(&self.carrier.views(), Keep::First),
+            InspectRequest::Runs(namespace, app) => {
+                json(&self.workloads.run_log.list(namespace.as_ref(), app.as_ref()), Keep::Last)
+            }
             InspectRequest::Measure(agent) => {
                 serde_json::to_vec(&self.carrier.channels.measure(agent)?).map_err(|e| e.to_string())
             }

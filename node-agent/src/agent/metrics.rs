@@ -17,6 +17,7 @@ use super::AgentError;
 use super::channels::Carrier;
 use super::energy::Energy;
 use super::options::AgentConfig;
+use super::workloads::RunLog;
 
 /// The sources of metrics.
 #[derive(Clone)]
@@ -25,6 +26,7 @@ pub(super) struct Exporter {
     home: HomeRef,
     energy: Arc<Energy>,
     carrier: Arc<Carrier>,
+    run_log: Arc<RunLog>,
     fleet: Option<String>,
     remote_write: Option<Arc<RemoteWrite>>,
 }
@@ -36,6 +38,7 @@ impl Exporter {
         home: HomeRef,
         energy: Arc<Energy>,
         carrier: Arc<Carrier>,
+        run_log: Arc<RunLog>,
     ) -> Result<Self, AgentError> {
         let cluster = member.shared_state.own.cluster().map(ToString::to_string).unwrap_or_default();
         let labels = [("cluster".to_owned(), cluster), ("member".to_owned(), member.name.clone())];
@@ -52,6 +55,7 @@ impl Exporter {
             home,
             energy,
             carrier,
+            run_log,
             fleet: config.fleet.clone(),
             remote_write,
         })
@@ -68,10 +72,11 @@ impl Exporter {
     pub(super) fn samples(&self, refusals: Option<Arc<Refusals>>) -> Samples {
         let (sources, runtime) = (self.clone(), tokio::runtime::Handle::current());
         let samples = Arc::new(move || {
-            let Self { member, home, energy, carrier, remote_write, .. } = &sources;
+            let Self { member, home, energy, carrier, run_log, remote_write, .. } = &sources;
             let mut metrics = member.metrics();
             metrics.extend(energy.metrics());
             metrics.extend(carrier.metrics());
+            metrics.extend(run_log.metrics());
             metrics.extend(cluster_metrics(member));
             metrics.extend(app_metrics(&runtime, home));
             metrics.push(member.components.get::<DuplicateReplicas>().metric());

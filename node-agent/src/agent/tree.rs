@@ -88,7 +88,8 @@ pub(super) async fn build(
     let mut acm = Acm::new(member, &tokens);
     let refusals = add_api(&mut acm, config, member, faults.clone()).await?;
 
-    let exporter = Exporter::open(config, member, acm.home.clone(), energy, Arc::clone(&carrier))?;
+    let run_log = Arc::clone(&workloads.run_log);
+    let exporter = Exporter::open(config, member, acm.home.clone(), energy, Arc::clone(&carrier), run_log)?;
     let health = HealthServer::new(http, member.readiness.clone(), exporter.samples(refusals));
     let links_config = links_config(config, member, &swm);
     let (links, links_ref) = links_child(Arc::clone(&member.shared_state), links_config, Policy::default());

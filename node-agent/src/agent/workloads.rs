@@ -6,20 +6,22 @@ mod events;
 mod hosts;
 mod listing;
 mod probation;
+mod run_log;
 mod wanted;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use codeco_fabric::clock::wall_now;
+use codeco_fabric::clock::{boot_now, wall_now};
 use codeco_fabric::cores::shell::{CoreMessage, InputBatcher};
 use codeco_fabric::evidence::NewEvent;
 use codeco_fabric::mailbox::Tracked;
 use codeco_fabric::process::Member;
 use codeco_fabric::supervision::{ChildRef, ChildSpec, OwnedTask, Policy, TaskGroup};
 use codeco_placement::ledger::{Ledger, LedgerInput, RuntimeFact};
-use codeco_protocol::api::EventType;
+use codeco_placement::run_list::RunEvent;
+use codeco_protocol::api::{EventType, StopCause};
 use codeco_protocol::checkpoint::Reference;
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::token::Token;
@@ -32,6 +34,7 @@ use tokio::sync::Notify;
 use crate::replica::{ReplicaPhase, StartError, StopError};
 use crate::runtime::Runtime;
 use probation::Probation;
+pub(super) use run_log::RunLog;
 use wanted::{DesiredCopies, StartGate};
 
 /// Delay before retrying a start that failed temporarily, or a stop that was not confirmed.
@@ -65,6 +68,8 @@ pub(super) struct RunStatus {
     pub(super) restarts: u32,
     pub(super) message: Option<String>,
     pub(super) since: WallTime,
+    /// The time of its first start in this life of the agent, from which a job's deadline counts.
+    first_start: BootTime,
     probation: Probation,
     /// The services to which the copy has channels.
     peers: Vec<String>,
@@ -81,6 +86,7 @@ pub(super) struct Workloads {
     /// Starts, stops and operators' commands in progress. They outlast a restart of the actor: a start that is
     /// dropped halfway may leave a copy that is listed and never runs.
     pub(super) tasks: TaskGroup,
+    pub(super) run_log: Arc<RunLog>,
     runs: Mutex<BTreeMap<ReplicaId, RunStatus>>,
     // The copies that should run. Each has a gate: a lock that is held while the copy is being started.
     wanted: DesiredCopies,
@@ -98,6 +104,7 @@ impl Workloads {
     pub(super) fn new(runtime: Arc<dyn Runtime>, member: Arc<Member>) -> Arc<Self> {
         Arc::new(Self {
             runtime,
+            run_log: Arc::new(RunLog::open(&member.state.join("runs.jsonl"))),
             member,
             ledger: OnceLock::new(),
             ledger_inputs: InputBatcher::default(),
@@ -131,6 +138,7 @@ impl Workloads {
             restarts: 0,
             message: None,
             since: wall_now(),
+            first_start: boot_now(),
             probation: Probation::default(),
             peers: Vec::new(),
             container_count: 0,
@@ -194,12 +202,17 @@ impl Workloads {
         }
         self.prepare(&workload).await;
         let mut confined = workload.clone();
+        let retries = self.run_log.announce(&workload);
+        if let Some(run) = self.run_of(&replica, token).filter(|_| retries > 0) {
+            confined.spec.deduct_from_run(retries, boot_now().since(run.first_start));
+        }
         if self.member.rules().get().is_some_and(|rules| !rules.is_privileged(&workload.spec.namespace)) {
             self.runtime.confine(&mut confined);
         }
         match self.runtime.start(confined).await {
             Ok(()) => {
                 self.update_run(&replica, token, |run| run.since = wall_now());
+                self.run_log.note(&replica, token, RunEvent::Started);
                 None
             }
             // A copy with a newer token has superseded this one.
@@ -212,6 +225,7 @@ impl Workloads {
                     "Rejected",
                     reason.to_string(),
                 );
+                self.run_log.note(&replica, token, RunEvent::Stopped(StopCause::Evicted));
                 self.wanted.remove(&replica, token);
                 self.forget(&replica, token);
                 self.report_to_ledger(&replica, token, RuntimeFact::Rejected(reason)).await;
@@ -234,7 +248,11 @@ impl Workloads {
                     "StartFailed",
                     error.to_string(),
                 );
-                self.report_to_ledger(&replica, token, refused_start_fact(&error)).await;
+                let fact = refused_start_fact(&error);
+                if fact == RuntimeFact::Failed {
+                    self.run_log.note(&replica, token, RunEvent::Failed(error.to_string()));
+                }
+                self.report_to_ledger(&replica, token, fact).await;
                 None
             }
         }
@@ -283,6 +301,7 @@ impl Workloads {
                 }
             }
         }
+        self.run_log.note(&replica, token, RunEvent::Stopped(StopCause::Ordered));
         let fact =
             self.checkpoint(&replica, token).await.map_or(RuntimeFact::Stopped, RuntimeFact::Checkpointed);
         self.forget(&replica, token);

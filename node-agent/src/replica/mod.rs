@@ -11,3 +11,7 @@ pub use types::{Exit, KillCause, ReplicaPhase, RunningReplica, RuntimeEvent, Run
 
 /// Maximum number of replicas in a runtime, including ended ones.
 pub const REPLICA_COUNT_MAX: usize = 1_024;
+/// The message with which every runtime reports that a job has failed by its deadline. The failure has no field for
+/// its kind, because guards and agents of different versions exchange it.
+pub(crate) const DEADLINE_EXCEEDED: &str =
+    "it has not ended within its activeDeadlineSeconds, and was stopped";

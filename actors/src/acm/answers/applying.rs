@@ -60,6 +60,7 @@ impl MemberFleet {
                 .flat_map(|enforces_limits| process_runtime_warnings(resolved, enforces_limits)),
         );
         warnings.extend(self.unprivileged_nodes_warning(&resolved.namespace));
+        warnings.extend(self.job_warnings(resolved));
         warnings
     }
 

@@ -10,7 +10,7 @@ use codeco_placement::home::App;
 use codeco_protocol::api::NodeView;
 use codeco_protocol::gossip::AppFact;
 use codeco_protocol::ids::{AppUid, ClusterName, MemberId};
-use codeco_transport::PeerConnection;
+use codeco_transport::{PROTOCOL_EXTENSIONS, PeerConnection};
 use futures::future::join_all;
 use serde::de::DeserializeOwned;
 
@@ -283,6 +283,9 @@ async fn ask_one<T: DeserializeOwned + QualifyNames>(
     request: &InspectRequest,
 ) -> Result<Vec<T>, String> {
     let name = format!("{}/{}", node.cluster, node.name);
+    if matches!(request, InspectRequest::Runs(..)) && link.protocol() < PROTOCOL_EXTENSIONS {
+        return Err(format!("node {name}: its version keeps no list of runs: not included"));
+    }
     let bytes = inspect(&link, request).await.map_err(|e| format!("node {name}: {e}: not included"))?;
     let mut items: Vec<T> = serde_json::from_slice(&bytes)
         .map_err(|e| format!("node {name}: its answer cannot be read ({e}): not included"))?;

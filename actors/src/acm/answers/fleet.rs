@@ -20,7 +20,7 @@ use codeco_placement::ledger::Maintenance;
 use codeco_protocol::api::{
     ActorView, AppView, BandwidthView, CaView, CertView, ClusterView, CodecoApp, DecisionView, DoctorView,
     ErrorBody, ErrorCode, EventView, ExecStep, ExecView, FleetRules, LinkView, List, LogMark, ModelView,
-    NodeView, PlanView, ReplicaView, RevisionView, RevokedView, Selector, SelectorError, ShadowView,
+    NodeView, PlanView, ReplicaView, RevisionView, RevokedView, RunView, Selector, SelectorError, ShadowView,
     TrafficView, codes,
 };
 use codeco_protocol::ids::{
@@ -425,6 +425,19 @@ impl Fleet for MemberFleet {
         service: Option<ServiceName>,
     ) -> Result<Applied, ApiError> {
         self.restart_app(namespace, name, service).await
+    }
+
+    async fn run(
+        &self,
+        namespace: Namespace,
+        name: AppName,
+        service: Option<ServiceName>,
+    ) -> Result<Applied, ApiError> {
+        self.order_runs(namespace, name, service).await
+    }
+
+    async fn runs(&self, filter: Filter) -> Result<List<RunView>, ApiError> {
+        self.list_runs(&filter).await
     }
 
     async fn forget_cluster(&self, cluster: ClusterName) -> Result<Vec<String>, ApiError> {

@@ -106,6 +106,12 @@ fn service_intents(service: &ResolvedService) -> Vec<IntentView> {
         };
         intents.push(view(field_path("dataPolicy"), &data.policy, effect));
     }
+    if let Some(schedule) = service.workload.schedule_text() {
+        intents.push(view(field_path("schedule"), &schedule, "it runs at these times"));
+    }
+    if let Some(limit) = service.workload.backoff_limit() {
+        intents.push(view(field_path("backoffLimit"), &limit, "a run that fails is retried this often"));
+    }
     if let Some(within) = service.workload.start_within() {
         intents.push(view(
             field_path("startWithin"),

@@ -7,6 +7,7 @@
 //! | `listing` | lists of applications and replicas; pages |
 //! | `applying` | applying applications |
 //! | `batches` | applying several applications in one request |
+//! | `runs` | the list of the runs of jobs, and orders for them |
 //! | `homes` | the home of a name, and taking an application over |
 //! | `views` | conversion of the member's state to API views |
 //! | `planning` | dry runs, and taking nodes out of use |
@@ -45,6 +46,7 @@ mod rebalancing;
 mod removal;
 mod replicas;
 mod rules;
+mod runs;
 mod stuck;
 mod versions;
 mod views;

@@ -2,7 +2,9 @@
 //! of many clusters side by side.
 
 use codeco_membership::View;
-use codeco_protocol::api::{ActorView, DecisionLevel, DecisionView, EventView, LinkView, TrafficView};
+use codeco_protocol::api::{
+    ActorView, DecisionLevel, DecisionView, EventView, LinkView, RunView, TrafficView,
+};
 use codeco_protocol::ids::ClusterName;
 
 /// Returns the display name of a member: `CLUSTER/NODE`, or the name of a hub.
@@ -30,6 +32,12 @@ impl QualifyNames for LinkView {
 }
 
 impl QualifyNames for TrafficView {
+    fn qualify_names(&mut self, cluster: &ClusterName, node: &str) {
+        self.node = format!("{cluster}/{node}");
+    }
+}
+
+impl QualifyNames for RunView {
     fn qualify_names(&mut self, cluster: &ClusterName, node: &str) {
         self.node = format!("{cluster}/{node}");
     }

@@ -9,7 +9,7 @@ use codeco_protocol::ids::{AppName, Namespace, ServiceName};
 use super::applying::apply_error;
 use super::fleet::{MemberFleet, error};
 
-fn not_found(name: &AppName, subject: &str) -> ApiError {
+pub(super) fn not_found(name: &AppName, subject: &str) -> ApiError {
     let next = "`codeco get apps -A` lists what is known, `codeco describe app/NAME` its services";
     error(
         404,

@@ -172,6 +172,7 @@ pub(super) fn replica_views(snapshot: &AppSnapshot, copies: &Copies) -> Vec<Repl
             .or_else(|| replica_copies.first());
         let mut row = main_row(snapshot, service, *index, replica, main);
         mark_finished(&snapshot.app, replica, main.is_some(), &mut row);
+        mark_next_run_after_failure(&snapshot.app, &mut row);
         if main.is_none() {
             mark_failed_without_copy(&snapshot.app, replica, &mut row);
         }
@@ -233,10 +234,21 @@ fn mark_finished(app: &App, replica: &HomeReplica, has_copy: bool, row: &mut Rep
         (row.phase, row.stale) = (ReplicaPhase::Finished, false);
         // A drained node no longer holds the finished copy.
         row.node = row.node.take().filter(|_| has_copy);
+        row.next_run_at = next_run;
         row.message = next_run.map_or_else(
             || "it has finished its work".to_owned(),
             |next_run| format!("its next run is at {}{delay}", rfc3339(next_run)),
         );
+    }
+}
+
+/// Adds the next time to the row of a scheduled job whose last run has failed.
+fn mark_next_run_after_failure(app: &App, row: &mut ReplicaView) {
+    let service = app.spec.services.iter().find(|service| service.name == row.service);
+    let service = service.filter(|_| row.phase == ReplicaPhase::Failed && !app.deleting);
+    if let Some(next_run) = service.and_then(|service| service.spec.schedule()?.next_after(wall_now())) {
+        row.next_run_at = Some(next_run);
+        row.message = join(&format!("its next run is at {}", rfc3339(next_run)), &row.message);
     }
 }
 
@@ -246,7 +258,7 @@ fn mark_failed_without_copy(app: &App, replica: &HomeReplica, row: &mut ReplicaV
     let held = replica.mandate.as_ref().filter(|held| !held.recalling);
     if service.zip(held).is_some_and(|(service, held)| service.has_failed(held)) {
         row.node = None;
-        row.message = "it has failed, and runs again only after a change or `codeco restart`".to_owned();
+        row.message = "it has failed, and runs again only after a change or `codeco run`".to_owned();
     }
 }
 
@@ -347,6 +359,7 @@ fn empty_row(snapshot: &AppSnapshot, service: &ServiceName, index: u32) -> Repli
         restarts: 0,
         message: String::new(),
         pid: None,
+        next_run_at: None,
         mandate: None,
         stale: false,
         age_ms: 0,

@@ -93,6 +93,7 @@ impl Workloads {
         if let Some(run) = self.runs().get_mut(&replica).filter(|run| run.token == token) {
             run.probation.on_event(boot_now(), &kind);
         }
+        self.run_log.note_runtime_event(&replica, token, &kind);
         let fact = match kind {
             RuntimeEventKind::Started { pid, .. } => {
                 self.update_run(&replica, token, |run| run.pid = run.pid.or(pid));

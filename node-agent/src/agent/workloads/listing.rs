@@ -19,6 +19,7 @@ impl Workloads {
     /// Returns the ledger's startup inputs: the runtime's copies and their states.
     pub(in crate::agent) async fn startup_inputs(&self, ledger: &Ledger) -> Result<Vec<LedgerInput>, String> {
         let running = self.runtime.list().await.map_err(|e| e.to_string())?;
+        self.run_log.note_listing(&running, &self.wanted.copies());
         let unexpired: Vec<&RunningReplica> =
             running.iter().filter(|r| r.phase != ReplicaPhase::LeaseExpired).collect();
         let mut inputs = vec![LedgerInput::Listed(unexpired.iter().map(|r| r.workload.clone()).collect())];

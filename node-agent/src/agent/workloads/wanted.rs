@@ -37,6 +37,11 @@ impl DesiredCopies {
         self.lock().get(replica).filter(|(wanted, _)| *wanted == token).map(|(_, gate)| Arc::clone(gate))
     }
 
+    /// Lists the wanted copies.
+    pub(super) fn copies(&self) -> Vec<(ReplicaId, Token)> {
+        self.lock().iter().map(|(replica, (token, _))| (replica.clone(), *token)).collect()
+    }
+
     /// Marks the copy with `token`, or an older one, as no longer wanted. The caller must lock the returned
     /// gate before stopping the copy.
     pub(super) fn remove(&self, replica: &ReplicaId, token: Token) -> Option<StartGate> {

@@ -5,7 +5,9 @@ use codeco_protocol::workload::{RestartPolicy, Workload};
 
 use super::back_off::BackOff;
 use super::{Action, Signal, Slot, SpawnFailure, has_fence_policy};
-use crate::replica::{Exit, KillCause, Lease, ReplicaPhase, RunningReplica, RuntimeEvent, RuntimeEventKind};
+use crate::replica::{
+    DEADLINE_EXCEEDED, Exit, KillCause, Lease, ReplicaPhase, RunningReplica, RuntimeEvent, RuntimeEventKind,
+};
 
 /// Number of consecutive starts that may fail because the node lacks something (about 13 s of back-off). The
 /// replica is then rejected, so that another node can try.
@@ -77,6 +79,8 @@ pub(super) struct Replica {
     /// The time at which a job that has not ended is stopped, and has failed.
     fails_at: Option<BootTime>,
     restarts: u32,
+    /// The restarts that followed a failure of the program, which count against a job's `backoffLimit`.
+    retries: u32,
     ready: bool,
     /// True from the notice until the lease ends or is renewed. The replica's end is reported only then,
     /// because the agent would start it again under the rest of the same lease.
@@ -104,6 +108,7 @@ impl Replica {
             waiters: Vec::new(),
             started_at: now,
             restarts: 0,
+            retries: 0,
             ready: false,
             is_on_notice: false,
             kill_cause: None,
@@ -183,8 +188,7 @@ impl Replica {
     pub(super) fn handle_time(&mut self, now: BootTime, out: &mut Vec<Action>) {
         match &mut self.state {
             State::Alive if self.fails_at.is_some_and(|at| now >= at) => {
-                let message = "it has not ended within its activeDeadlineSeconds, and was stopped".to_owned();
-                self.end_with_grace(now, EndCause::Failed(message), out);
+                self.end_with_grace(now, EndCause::Failed(DEADLINE_EXCEEDED.to_owned()), out);
             }
             State::Alive => {
                 for index in 0..self.containers.len() {
@@ -339,12 +343,15 @@ impl Replica {
             return self.finish_if_gone(out);
         }
         // A start that could not run the program is retried under every restart policy.
-        match (start_error, self.workload.spec.restart) {
+        match (start_error, self.workload.spec.restart_policy_after(self.retries)) {
             (Some(start_error), _) if gives_up => {
                 self.end_with_grace(now, EndCause::Rejected(start_error), out);
             }
             (Some(_), _) | (None, RestartPolicy::Always) => self.restart(now, index, out),
-            (None, RestartPolicy::OnFailure) if !exit.success() => self.restart(now, index, out),
+            (None, RestartPolicy::OnFailure) if !exit.success() => {
+                self.retries = self.retries.saturating_add(1);
+                self.restart(now, index, out);
+            }
             (None, RestartPolicy::OnFailure | RestartPolicy::Never) => self.conclude(out),
         }
     }
@@ -368,10 +375,14 @@ impl Replica {
         }
         let cause = match exits().find(|(_, exit)| !exit.success()) {
             None => EndCause::Finished,
-            Some((index, exit)) => EndCause::Failed(format!(
-                "container {:?} ended with {exit} and its restart policy does not start it again; see its log",
-                self.name(index)
-            )),
+            Some((index, exit)) => {
+                let is_limited = self.workload.spec.backoff_limit().is_some();
+                let rule = if is_limited { "backoffLimit" } else { "restart policy" };
+                EndCause::Failed(format!(
+                    "container {:?} ended with {exit} and its {rule} does not start it again; see its log",
+                    self.name(index)
+                ))
+            }
         };
         self.state = State::Ending { cause, kill_at: None };
         self.finish_if_gone(out);

@@ -213,6 +213,22 @@ fn job_is_stopped_at_its_deadline_and_has_failed_whatever_its_exit_status() {
 }
 
 #[test]
+fn job_has_failed_once_its_retries_are_used_up_under_either_policy() {
+    for policy in [RestartPolicy::Never, RestartPolicy::OnFailure] {
+        let mut job = workload(PartitionPolicy::Autonomous, policy, 1);
+        job.spec.set_backoff_limit(Some(1)).unwrap();
+        let mut harness = Harness::running(job);
+        harness.exit_container(at(1), 0, 3);
+        assert_eq!(harness.phase(), Some(ReplicaPhase::BackingOff));
+        let slot = harness.slot(0);
+        harness.feed(|s, out| s.handle_time(at(1_000), out));
+        harness.feed(|s, out| s.handle_spawned(at(1_000), &slot, Some(11), out));
+        harness.exit_container(at(1_001), 0, 3);
+        assert!(matches!(harness.phase(), Some(ReplicaPhase::Failed { .. })), "{policy:?}");
+    }
+}
+
+#[test]
 fn replica_finishes_only_if_all_containers_succeed() {
     for (code, finished) in [(0, true), (2, false)] {
         let mut harness = Harness::running(workload(PartitionPolicy::Autonomous, RestartPolicy::Never, 2));

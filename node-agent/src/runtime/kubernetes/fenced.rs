@@ -3,7 +3,8 @@
 //! has not registered with it. A run is one copy of a replica under one fencing token.
 //!
 //! The kubelet never restarts their containers. To restart one, the agent deletes the pod after a growing
-//! back-off. A new pod is then created, as for any pod that has disappeared.
+//! back-off. A new pod is then created, as for any pod that has disappeared. Jobs with a `backoffLimit` are
+//! retried in the same way.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,6 +12,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use codeco_fabric::clock::boot_now;
+use codeco_protocol::extension::numbers;
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::resources::Resources;
 use codeco_protocol::token::Token;
@@ -89,6 +91,8 @@ pub(super) fn is_fenced(workload: &Workload) -> bool {
 fn guard_workload(workload: &Workload, pod: &str) -> Workload {
     let mut guarded = workload.clone();
     guarded.spec.restart = RestartPolicy::Never;
+    // The guard would retry the container within a limit, whatever its policy.
+    guarded.spec.extensions.remove(numbers::BACKOFF_LIMIT);
     guarded.spec.pod_spec_json = String::new();
     guarded.spec.containers = vec![ContainerSpec {
         name: pod.to_owned(),
@@ -131,7 +135,7 @@ impl State {
             ReplicaPhase::Stopping => reported,
             // The guard is killing the pod or has killed it, regardless of the kubelet's reports.
             _ if !may_run => ReplicaPhase::LeaseExpired,
-            _ if pods::container_to_restart(pod, workload.spec.restart).is_some() => ReplicaPhase::BackingOff,
+            _ if pods::container_to_retry(pod, workload).is_some() => ReplicaPhase::BackingOff,
             _ => reported,
         }
     }
@@ -179,6 +183,8 @@ impl Shared {
         let guarded = &mut self.state().guarded;
         if guarded.registered.get(replica).is_some_and(|(registered, _)| *registered <= token) {
             guarded.registered.remove(replica);
+        }
+        if guarded.back_offs.get(replica).is_some_and(|(known, _)| *known <= token) {
             guarded.back_offs.remove(replica);
         }
         Ok(())
@@ -212,7 +218,7 @@ impl Shared {
     /// Schedules the restart of an exited container: after a back-off, deletes its pod so that a new one is
     /// created.
     pub(super) fn schedule_restart(self: &Arc<Self>, workload: &Workload, pod: &Pod) {
-        let Some((container, exit)) = pods::container_to_restart(pod, workload.spec.restart) else { return };
+        let Some((container, exit)) = pods::container_to_retry(pod, workload) else { return };
         let (replica, token) = (workload.replica.clone(), workload.token);
         let delay = {
             let mut state = self.state();

@@ -15,7 +15,7 @@ use codeco_protocol::resources::Resources;
 use codeco_protocol::taints::{Taint, TaintEffect, Toleration, untolerated};
 use codeco_protocol::token::Token;
 use codeco_protocol::units::{BootTime, Micros};
-use codeco_protocol::workload::Workload;
+use codeco_protocol::workload::{RestartPolicy, Workload};
 use futures::StreamExt as _;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::ResourceExt as _;
@@ -276,6 +276,8 @@ impl Shared {
         if is_fenced(&workload) {
             phase = state.fenced_phase(&workload, pod, phase);
             state.save_checkpoint(&workload, pod);
+        } else if phase != ReplicaPhase::Stopping && pods::container_to_retry(pod, &workload).is_some() {
+            phase = ReplicaPhase::BackingOff;
         }
         let (replica, token) = (workload.replica.clone(), workload.token);
         if state.late.contains(&(replica.clone(), token)) {
@@ -316,16 +318,23 @@ impl Shared {
         let should_become_ready = matches!(phase, ReplicaPhase::Starting | ReplicaPhase::BackingOff)
             && !run.stopping
             && !run.leaving;
-        // Exits are left out for fenced replicas, because `schedule_restart` reports them.
+        // Exits are left out where `schedule_restart` reports them.
+        let is_restarted_by_agent = pods::is_restarted_by_agent(&workload);
         let unready_reason =
-            super::unready::reason(pod, !is_fenced(&workload)).filter(|_| should_become_ready);
+            super::unready::reason(pod, !is_restarted_by_agent).filter(|_| should_become_ready);
         let is_new_reason =
             std::mem::replace(&mut run.unready_reason, unready_reason.clone()) != unready_reason;
         drop(state);
         if let Some(message) = unready_reason.filter(|_| is_new_reason) {
             self.emit(&replica, token, RuntimeEventKind::Unready { message });
         }
-        if phase != previous_phase && phase == ReplicaPhase::BackingOff && is_fenced(&workload) {
+        if phase != previous_phase
+            && matches!(phase, ReplicaPhase::Failed { .. })
+            && let Some((container, exit)) = pods::container_to_restart(pod, RestartPolicy::OnFailure)
+        {
+            self.emit(&replica, token, RuntimeEventKind::Exited { container, exit });
+        }
+        if phase != previous_phase && phase == ReplicaPhase::BackingOff && is_restarted_by_agent {
             self.schedule_restart(&workload, pod);
         } else {
             self.emit_phase_change(&workload, &previous_phase, &phase, has_restarted);

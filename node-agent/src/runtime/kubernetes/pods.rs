@@ -25,7 +25,7 @@ use serde_json::{Value, json};
 use crate::guard::pods::LABEL as FENCE_LABEL;
 use crate::guard::{ENV_REPLICA, replica_label};
 use crate::kubernetes::claims::SELECTED_NODE;
-use crate::replica::{Exit, ReplicaPhase};
+use crate::replica::{DEADLINE_EXCEEDED, Exit, ReplicaPhase};
 
 /// The field manager, and the value of the managed-by label.
 pub(super) const MANAGER: &str = "codeco";
@@ -116,10 +116,10 @@ pub(super) fn pod_of(workload: &Workload, node: &str, owner: &str) -> Result<Val
         }
     }
     let mut labels = json!(labels_of(spec.app.as_str(), replica.service.as_str()));
-    if spec.partition == PartitionPolicy::Fence {
-        // The kubelet must not restart a container that the guard has killed. The agent creates a new pod
-        // instead.
+    if is_restarted_by_agent(workload) {
         pod["restartPolicy"] = "Never".into();
+    }
+    if spec.partition == PartitionPolicy::Fence {
         labels[FENCE_LABEL] = node.into();
     }
     pod["schedulerName"] = MANAGER.into();
@@ -167,6 +167,19 @@ pub(super) fn pod_of(workload: &Workload, node: &str, owner: &str) -> Result<Val
         },
         "spec": pod,
     }))
+}
+
+/// Returns `true` if the agent replaces the pod to restart a container. The kubelet must not restart one that the
+/// guard has killed, and it knows no limit on retries.
+pub(super) fn is_restarted_by_agent(workload: &Workload) -> bool {
+    workload.spec.partition == PartitionPolicy::Fence || workload.spec.backoff_limit().is_some()
+}
+
+/// Returns the container for which the agent replaces the pod, and its exit. A pod's limit is what is left of its
+/// run's, so the pod itself has had no retry.
+pub(super) fn container_to_retry(pod: &Pod, workload: &Workload) -> Option<(String, Exit)> {
+    container_to_restart(pod, workload.spec.restart_policy_after(0))
+        .filter(|_| is_restarted_by_agent(workload))
 }
 
 /// Returns the labels that all pods of a service have.
@@ -252,6 +265,9 @@ pub(super) fn phase_of(pod: &Pod) -> (ReplicaPhase, u32) {
     let phase = match status.phase.as_deref() {
         _ if pod.metadata.deletion_timestamp.is_some() => ReplicaPhase::Stopping,
         Some("Succeeded") => ReplicaPhase::Finished,
+        Some("Failed") if status.reason.as_deref() == Some("DeadlineExceeded") => {
+            ReplicaPhase::Failed { message: DEADLINE_EXCEEDED.to_owned() }
+        }
         Some("Failed") => {
             let reason =
                 status.message.as_deref().or(status.reason.as_deref()).unwrap_or("a container failed");
@@ -277,8 +293,8 @@ pub(super) fn checkpoint_message(pod: &Pod) -> Option<(String, String)> {
     messages.filter(|(_, message)| !message.trim().is_empty()).min()
 }
 
-/// Returns the name and exit of a container that the user's restart policy would restart. Only for the pods
-/// of `fence` replicas, which the kubelet never restarts.
+/// Returns the name and exit of a container that the user's restart policy would restart. Only for pods
+/// that the kubelet never restarts.
 pub(super) fn container_to_restart(pod: &Pod, policy: RestartPolicy) -> Option<(String, Exit)> {
     let status = pod.status.as_ref()?;
     // A pod-level reason, such as eviction, means that the pod is not wanted on this node.
@@ -411,6 +427,22 @@ mod tests {
         assert_eq!(requests_of(&pod), Resources::new(MilliCpu(250), Bytes(128 << 20)));
         pod.metadata.labels.as_mut().unwrap().insert(MANAGED_BY.into(), "Helm".into());
         assert_eq!(workload_of(&pod), None, "it is somebody else's");
+    }
+
+    #[test]
+    fn pod_of_a_job_with_a_limit_is_replaced_by_the_agent_while_retries_are_left() {
+        let mut job = workload(1);
+        job.spec.partition = PartitionPolicy::Autonomous;
+        job.spec.restart = RestartPolicy::OnFailure;
+        let ended = json!({ "name": "c", "state": { "terminated": { "exitCode": 3 } } });
+        let status = json!({ "phase": "Failed", "containerStatuses": [ended] });
+        for (limit, is_retried) in [(None, false), (Some(1), true), (Some(0), false)] {
+            job.spec.set_backoff_limit(limit).unwrap();
+            let pod = Pod { status: serde_json::from_value(status.clone()).unwrap(), ..build_pod(&job) };
+            let policy = pod.spec.as_ref().unwrap().restart_policy.as_deref();
+            assert_eq!(policy == Some("Never"), limit.is_some());
+            assert_eq!(container_to_retry(&pod, &job).is_some(), is_retried, "{limit:?}");
+        }
     }
 
     #[test]

@@ -1,0 +1,160 @@
+//! The runs of jobs: their list, which each node keeps of its own, and the order for one more.
+
+use std::collections::BTreeMap;
+
+use codeco_api::fleet::{ApiError, Applied, Filter};
+use codeco_fabric::clock::wall_now;
+use codeco_fabric::cores::shell::ask;
+use codeco_fabric::peers::InspectRequest;
+use codeco_placement::home::RunOrderError;
+use codeco_protocol::api::{List, ResolvedApp, RunTrigger, RunView, StopCause, codes};
+use codeco_protocol::ids::{AppName, Namespace, ServiceName};
+
+use super::applying::apply_error;
+use super::fleet::{MemberFleet, error};
+use super::naming::display_name;
+use super::versions::not_found;
+use super::views::AppSnapshot;
+
+/// Maximum number of runs in one answer. The newest are kept.
+const RUNS_LISTED_MAX: usize = 10_000;
+/// Maximum number of members that one warning names.
+const MEMBERS_NAMED_MAX: usize = 5;
+/// The releases that know neither time zones, limits on retries nor ordered runs.
+const EARLIER_RELEASES: [&str; 2] = ["0.1.", "0.2."];
+
+fn has_job(snapshot: &AppSnapshot) -> bool {
+    snapshot.app.spec.services.iter().any(|service| service.spec.is_job())
+}
+
+/// Names the restart as the cause of a stop, if its run is the replica's next. A node is not told why it stops a copy.
+fn name_restarts(oldest_first: &mut [RunView]) {
+    let mut next_triggers = BTreeMap::new();
+    for run in oldest_first.iter_mut().rev() {
+        let next =
+            next_triggers.insert((run.uid, run.service.clone(), run.index), (run.trigger, run.generation));
+        let is_restarted = next.is_some_and(|(trigger, generation)| {
+            trigger == RunTrigger::Restart && generation > run.generation
+        });
+        if is_restarted && run.stop_cause == Some(StopCause::Ordered) {
+            run.stop_cause = Some(StopCause::Restart);
+        }
+    }
+}
+
+impl MemberFleet {
+    /// Collects the runs from the nodes, oldest first. It needs no home, so a site that is cut off lists its own.
+    pub(super) async fn list_runs(&self, filter: &Filter) -> Result<List<RunView>, ApiError> {
+        let apps = if filter.app.is_some() { self.all_apps(filter).await?.0 } else { Vec::new() };
+        // `describe` and `explain` ask about every application.
+        if !apps.is_empty() && !apps.iter().any(has_job) {
+            return Ok(List::new("Run", Vec::new()));
+        }
+        let request = InspectRequest::Runs(filter.namespace.clone(), filter.app.clone());
+        let (mut runs, mut warnings) = self.ask_nodes::<RunView>(filter, request.clone()).await;
+        let own = &self.member.shared_state.own;
+        if !own.is_hub() {
+            let answer = self.inspect_node(own.id, request).await.map_err(|why| why.to_string());
+            match answer.and_then(|bytes| serde_json::from_slice(&bytes).map_err(|why| why.to_string())) {
+                Ok(own_runs) => runs.extend(self.local_items::<RunView>(filter, own_runs)),
+                Err(why) => warnings.push(format!("node {}: {why}: not included", self.member.full_name())),
+            }
+        }
+        // Nodes also keep the runs of a deleted application that had the same name.
+        let is_superseded = |run: &RunView| {
+            let mut namesakes =
+                apps.iter().filter(|it| it.app.spec.context.namespace == run.namespace).peekable();
+            namesakes.peek().is_some() && namesakes.all(|it| it.uid != run.uid)
+        };
+        runs.retain(|run| filter.includes_app(&run.namespace, &run.app) && !is_superseded(run));
+        runs.sort_by_key(|run| run.started_at);
+        name_restarts(&mut runs);
+        runs.retain(|run| filter.since.is_none_or(|since| run.started_at.0 >= since));
+        let limit = filter.limit.map_or(usize::MAX, |limit| limit as usize);
+        if runs.len().min(limit) > RUNS_LISTED_MAX {
+            warnings
+                .push(format!("only the newest {RUNS_LISTED_MAX} runs are included: name one application"));
+        }
+        runs.drain(..runs.len().saturating_sub(limit.min(RUNS_LISTED_MAX)));
+        Ok(List { warnings, ..List::new("Run", runs) })
+    }
+
+    /// Has one job of an application, or all its jobs, run once more.
+    pub(super) async fn order_runs(
+        &self,
+        namespace: Namespace,
+        name: AppName,
+        service: Option<ServiceName>,
+    ) -> Result<Applied, ApiError> {
+        self.ensure_owned(&namespace, &name).await?;
+        let of_service = service.as_ref().map(|service| format!("service {service} of ")).unwrap_or_default();
+        let subject = format!("{of_service}app {namespace}/{name}");
+        let object = Some(format!("app/{name}"));
+        let key = (namespace.clone(), name.clone());
+        let answer = ask(&self.home, move |home, now, out| {
+            let (uid, _) = home.find(&key.0, &key.1).ok_or(RunOrderError::Unknown)?;
+            home.order_runs(now, wall_now(), uid, service.as_ref(), out)
+        });
+        let ordered = match answer.await {
+            Ok(Ok(ordered)) => ordered,
+            Ok(Err(RunOrderError::Unknown)) => return Err(not_found(&name, &subject)),
+            Ok(Err(RunOrderError::Refused(why))) => return Err(apply_error(&name, &why)),
+            Ok(Err(RunOrderError::NoJob)) => {
+                let next =
+                    "a job has restartPolicy OnFailure or Never; `codeco restart` replaces other copies";
+                return Err(error(
+                    409,
+                    codes::NOT_A_JOB,
+                    object,
+                    format!("{subject} has no job to run"),
+                    next,
+                ));
+            }
+            Err(why) => {
+                let message = format!("it is not known whether a run of {name} is ordered: {why}");
+                let next = "`codeco get runs` shows whether it begins";
+                return Err(error(503, codes::HOME_UNAVAILABLE, object, message, next));
+            }
+        };
+        let effect = "as a lead, such a node takes the order for a change, which stops a run under way and begins \
+                      no scheduled job";
+        Ok(Applied {
+            namespace,
+            name,
+            action: "run ordered".into(),
+            generation: ordered.generation,
+            durable_on: self.wait_for_backup(ordered.uid).await,
+            warnings: Vec::from_iter(self.earlier_nodes_warning("`codeco run`", effect)),
+        })
+    }
+
+    /// Returns a warning for each setting of a job that some nodes would ignore.
+    pub(super) fn job_warnings(&self, app: &ResolvedApp) -> Vec<String> {
+        let workloads = || app.services.iter().map(|service| &service.workload);
+        let mut warnings = Vec::new();
+        if workloads().any(|spec| spec.time_zone().is_some()) {
+            let effect = "as a lead, such a node runs the schedule in UTC";
+            warnings.extend(self.earlier_nodes_warning("timeZone", effect));
+        }
+        if workloads().any(|spec| spec.backoff_limit().is_some()) {
+            warnings.extend(self.earlier_nodes_warning("backoffLimit", "there restartPolicy alone decides"));
+        }
+        warnings
+    }
+
+    fn earlier_nodes_warning(&self, feature: &str, effect: &str) -> Option<String> {
+        let mut names: Vec<String> = self.member.shared_state.with_views(|views| {
+            let nodes = views.iter().filter(|view| !view.identity.is_hub());
+            let is_earlier = |version: &str| EARLIER_RELEASES.iter().any(|it| version.starts_with(it));
+            nodes
+                .filter(|view| view.member().is_some_and(|it| is_earlier(&it.version)))
+                .map(display_name)
+                .collect()
+        });
+        let count = names.len();
+        names.sort();
+        names.truncate(MEMBERS_NAMED_MAX);
+        let names = names.join(", ");
+        (count > 0).then(|| format!("{feature} is unknown to {count} nodes before 0.3.0 ({names}): {effect}"))
+    }
+}
