@@ -153,6 +153,11 @@ fn run_is_lost_between_clusters_unless_it_travels_with_the_mandate() {
 }
 
 #[test]
+fn order_runs_no_scheduled_job_unless_its_run_is_owed() {
+    assert_manifests_need(Rule::OrderedRunIsOwed, Invariant::Ordered, 2);
+}
+
+#[test]
 fn replica_leaves_its_data_unless_that_holds_its_node() {
     assert_manifests_need(Rule::DataHoldsItsNode, Invariant::Data, 3);
 }

@@ -48,6 +48,7 @@ mod released;
 mod restart;
 mod rollout;
 mod rules;
+mod runs;
 mod second_hub;
 mod sign_in;
 mod sites;
@@ -115,6 +116,7 @@ fn main() -> ExitCode {
             life::STORIES,
             daily::STORIES,
             kinds::STORIES,
+            runs::STORIES,
             rollout::STORIES,
             waves::STORIES,
             walls::STORIES,

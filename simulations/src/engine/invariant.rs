@@ -48,6 +48,10 @@ pub enum Invariant {
     Times,
     /// The last scheduled time is completed at least once.
     Owed,
+    /// `codeco run` is followed by a run.
+    Ordered,
+    /// A node's list of runs agrees with what its runtime has run.
+    RunList,
     /// Two runs of one replica never overlap.
     Overlap,
     /// A run is neither moved nor cut off by a change.
@@ -116,6 +120,8 @@ impl fmt::Display for Invariant {
             Self::Unchanged => "I6: new rules and changed settings stop no copy",
             Self::Drained => "drains: nothing is placed in a drained cluster",
             Self::Ports => "ports: two running copies on one node never hold the same",
+            Self::Ordered => "jobs: an ordered run of a job happens",
+            Self::RunList => "jobs: a node's list of runs agrees with what its runtime has run",
             Self::Agreement => "I8: at rest, a lead and its nodes have their home's specification",
             Self::Rest => "I8: once faults and orders stop, no copy is started again and again",
             Self::Brakes => "brakes: of what a lead misses nothing is moved while most of it is missing",

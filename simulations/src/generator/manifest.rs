@@ -47,6 +47,10 @@ impl Mapping {
         self.0.push(format!("{key}: {value}"));
     }
 
+    fn has(&self, key: &str) -> bool {
+        self.0.iter().any(|entry| entry.split(':').next() == Some(key))
+    }
+
     /// Sets `key` to one of `values` with the given probability.
     fn draw(&mut self, rng: &mut fastrand::Rng, percent: u32, key: &str, values: &[&str]) {
         if rng.chance(percent) {
@@ -165,6 +169,11 @@ impl Generator {
         if shape.is_job {
             // These are due once in a run, again and again, and never.
             rules.draw(rng, 60, "schedule", &["'0 22 * * *'", "'0 22 * * *'", "'@every 7s'", "'@daily'"]);
+            // In these zones the drawn evening is 22:00 and midnight, so each makes another daily schedule due.
+            if rules.has("schedule") {
+                rules.draw(rng, 25, "timeZone", &["Europe/Lisbon", "Europe/Athens"]);
+            }
+            rules.draw(rng, 25, "backoffLimit", &["0", "2"]);
         }
         match (shape.is_green, shape.is_job) {
             (true, true) => rules.draw(rng, 50, "startWithin", &["5s"]),

@@ -14,6 +14,7 @@ listed! {
         Plan,
         Scale,
         Restart,
+        Run,
         Rollback,
         Delete,
         Cordon,
@@ -69,6 +70,7 @@ impl Order {
         match (self, focus) {
             (Self::Change, Focus::Waves) => 12,
             (Self::Rollback, Focus::Waves) | (Self::SetRules | Self::Cordon, Focus::Places) => 3,
+            (Self::Run, Focus::Jobs) => 3,
             (Self::Change, _) => 5,
             (
                 Self::DrainNode | Self::UncordonNode | Self::DrainCluster | Self::UncordonCluster,

@@ -16,6 +16,8 @@ pub(crate) const EVENING: WallTime = WallTime(1_803_938_400_000);
 pub(crate) const CANARY: usize = 1;
 /// The name of the only volume claim.
 pub(crate) const CLAIM: &str = "store";
+/// Windows that open at [`EVENING`], close then, or never open.
+const WINDOWS: [&str; 4] = ["22:00-04:00", "00:00-06:00 Europe/Athens", "20:00-22:00", "never"];
 /// The label by which manifests select clusters.
 pub(super) const TIER_LABEL: &str = "tier";
 /// The name of the only `Placement` of Open Cluster Management.
@@ -30,7 +32,7 @@ pub(crate) fn cluster_labels(index: usize, rng: &mut fastrand::Rng) -> BTreeMap<
         labels.insert(GROUP_LABEL.to_owned(), "canary".to_owned());
     }
     if rng.chance(15) {
-        labels.insert(WINDOW_LABEL.to_owned(), rng.pick(&["22:00-04:00", "20:00-22:00", "never"]).to_owned());
+        labels.insert(WINDOW_LABEL.to_owned(), rng.pick(&WINDOWS).to_owned());
     }
     if rng.chance(70) {
         labels.insert(ocm::placement_label(NAMESPACE, OCM_PLACEMENT), ocm::SELECTED.to_owned());

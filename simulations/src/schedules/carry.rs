@@ -31,6 +31,11 @@ impl World {
     }
 
     pub(crate) fn feed_ledger(&mut self, node: usize, input: LedgerInput) -> Result<(), Violation> {
+        if self.draw == Draw::Manifests
+            && matches!(input, LedgerInput::Listed(_) | LedgerInput::Runtime { .. })
+        {
+            self.note_in_run_list(node, &input);
+        }
         let now = self.read_clock(node);
         let replayed = self.should_replay().then(|| input.clone());
         // A listing tells the ledger which copies already run. Those need not fit, so they skip the capacity

@@ -69,6 +69,7 @@ impl World {
             self.history.data_hosts.insert((workload.replica.app, workload.replica.service.clone(), node));
         }
         if workload.spec.is_job() {
+            self.note_run_start(node, &workload);
             let duration = self.rng.u64(300_000..5_000_000);
             self.after(duration, Event::ProcessEnds { node, process: id });
         }

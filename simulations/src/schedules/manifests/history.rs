@@ -12,6 +12,7 @@ use codeco_protocol::workload::Workload;
 
 use super::Seat;
 use super::changes::Watch;
+use super::run_lists::RunLists;
 use super::runs::{EndedRun, OwedRun};
 use crate::engine::invariant::{Invariant, Violation, check};
 use crate::generator::Sight;
@@ -53,6 +54,7 @@ pub(crate) struct History {
     pub(super) owed: BTreeMap<ReplicaId, OwedRun>,
     /// The number of orders that may each run an application's jobs once more.
     pub(super) runs_ordered: BTreeMap<AppUid, usize>,
+    pub(super) run_lists: RunLists,
     pub(super) watches: BTreeMap<(AppUid, ServiceName), Watch>,
     /// The time of the last order that may move any copy.
     pub(super) disturbed_at: Option<u64>,
@@ -102,6 +104,7 @@ impl World {
             HomeRecord::Lost { replica, mandate, .. } => self.note_lost_runs(replica, *mandate),
             HomeRecord::Pinned { replica, .. } => {
                 self.history.owed.remove(replica);
+                self.history.run_lists.unserved.remove(replica);
             }
 
             _ => {}
@@ -135,6 +138,13 @@ impl World {
         history.data_nodes.retain(|place, _| remains(place));
         history.tokens.retain(|place, _| remains(place));
         history.ended.values_mut().filter(|run| !remains(&run.place)).for_each(EndedRun::forget);
+        history.run_lists.unserved.retain(|replica, _| {
+            replica.app != app
+                || service_of(&replica.service).is_some_and(|service| {
+                    service.spec.schedule().is_some()
+                        && (replica.index < service.replicas || service.spec.each().is_some())
+                })
+        });
         history.owed.retain(|replica, owed| {
             replica.app != app
                 || service_of(&replica.service).is_some_and(|service| {

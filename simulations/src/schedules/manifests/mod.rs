@@ -10,6 +10,7 @@ mod homes;
 mod orders;
 mod rest;
 mod room;
+mod run_lists;
 mod runs;
 mod setting;
 

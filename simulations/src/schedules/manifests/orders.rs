@@ -89,6 +89,7 @@ impl World {
             Order::Plan => return self.on_an_app(Self::plan),
             Order::Scale => return self.on_an_app(Self::scale),
             Order::Restart => return self.on_an_app(Self::restart),
+            Order::Run => return self.on_an_app(Self::run_jobs),
             Order::Rollback => return self.on_an_app(Self::roll_back),
             Order::Delete => return self.on_an_app(Self::delete),
             Order::UncordonNode => return self.uncordon_a_node(),
@@ -214,6 +215,19 @@ impl World {
         let renew: Vec<ServiceName> = services.map(|service| service.name.clone()).collect();
         *self.history.runs_ordered.entry(target.uid).or_default() += 1;
         self.apply(&target, &renew)
+    }
+
+    #[allow(clippy::needless_pass_by_value, reason = "all orders about an application have one signature")]
+    fn run_jobs(&mut self, target: Target) -> Result<Effect, Violation> {
+        let wall = self.wall_of(self.home_machine());
+        let mut answer = None;
+        self.command_home(target.seat, |home, now, out| {
+            answer = Some(home.order_runs(now, wall, target.uid, None, out));
+        })?;
+        self.log.line(self.now, format_args!("{:?} is to run: {answer:?}", target.uid));
+        let Some(Ok(ordered)) = answer else { return Ok(Effect::Void) };
+        self.note_run_order(target.uid, ordered.generation);
+        Ok(Effect::Given)
     }
 
     fn roll_back(&mut self, target: Target) -> Result<Effect, Violation> {

@@ -68,6 +68,7 @@ impl World {
                 process.workload.replica
             )));
         }
+        self.check_run_lists()?;
         if let Some(problem) = self.leftovers() {
             return Err(unconverged(problem));
         }
@@ -239,6 +240,7 @@ impl World {
 
     /// Checks that each replica has run at or after the last time that was due before the faults ended.
     fn check_owed_runs(&self, uid: AppUid, app: &App, service: &ServiceSpec) -> Result<(), Violation> {
+        self.check_ordered_runs(uid, &service.name)?;
         let missed = self.history.owed.iter().find(|(replica, owed)| {
             replica.app == uid
                 && replica.service == service.name

@@ -53,14 +53,15 @@ pub(super) struct OwedRun {
 }
 
 impl World {
-    /// Ends a job's process, unless it is being stopped. With `OnFailure` the runtime retries until it succeeds.
+    /// Ends a job's process, unless it is being stopped. With `OnFailure` and no limit, it is retried until it succeeds.
     pub(crate) fn process_ends(&mut self, node: usize, id: u64) -> Result<(), Violation> {
         let process = self.nodes[node].runtime.by_id(id);
         let Some(process) = process.filter(|process| process.runs() && !process.stopping) else {
             return Ok(());
         };
         let spec = &process.workload.spec;
-        let fails = spec.restart == RestartPolicy::Never && (is_broken(spec) || self.rng.chance(25));
+        let fails = spec.restart_policy_after(u32::MAX) == RestartPolicy::Never
+            && (is_broken(spec) || self.rng.chance(25));
         let exit = if fails { Exit::Failure } else { Exit::Success };
         process.exit = Some(exit);
         let workload = process.workload.clone();
@@ -169,8 +170,9 @@ impl World {
         })?;
         let Some(schedule) = spec.schedule() else { return Ok(()) };
         let completed = earlier.iter().filter(|(_, run)| run.schedule == Some(schedule)).count();
-        let allowed =
-            self.times_due(replica, schedule) + self.history.runs_ordered.get(&replica.app).unwrap_or(&0);
+        let allowed = self.times_due(replica, schedule)
+            + self.history.runs_ordered.get(&replica.app).unwrap_or(&0)
+            + self.history.run_lists.orders.get(&replica.app).unwrap_or(&0);
         check(completed < allowed, Invariant::Times, || {
             format!("{replica} {token} starts after {completed} runs, and {allowed} were due or ordered")
         })
