@@ -29,6 +29,8 @@ pub(crate) struct History {
     pub(super) leaving_data: BTreeSet<AppUid>,
     pub(super) starting_alone: BTreeSet<AppUid>,
     pub(super) restarted: BTreeSet<AppUid>,
+    /// The applications for which `codeco run` was given.
+    pub(super) asked_to_run: BTreeSet<AppUid>,
     pub(super) ended: BTreeMap<(ReplicaId, Token), EndedRun>,
     pub(super) owed: BTreeMap<ReplicaId, OwedRun>,
     /// The operator's last word about the drain of each cluster.

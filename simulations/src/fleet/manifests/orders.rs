@@ -70,6 +70,7 @@ impl World {
             Order::Plan => return self.on_an_app(rng, Self::plan_change),
             Order::Scale => return self.on_an_app(rng, Self::scale),
             Order::Restart => return self.on_an_app(rng, Self::restart),
+            Order::Run => return self.on_an_app(rng, Self::run_jobs),
             Order::Rollback => return self.on_an_app(rng, Self::roll_back),
             Order::Delete => return self.on_an_app(rng, Self::delete),
             Order::UncordonNode => return self.uncordon_a_node(rng),

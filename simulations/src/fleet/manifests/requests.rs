@@ -147,6 +147,16 @@ impl World {
         self.apply_drawn(target, &renew)
     }
 
+    pub(super) fn run_jobs(&mut self, target: &mut Target, _: &mut Rng) -> Result<Effect, Violation> {
+        let wall = self.wall_of(target.host);
+        // A home that crashes before it answers may have stored the order.
+        self.history.asked_to_run.insert(target.uid);
+        let answer = self
+            .command_home(target.host, |home, now, out| home.order_runs(now, wall, target.uid, None, out))?;
+        self.note(target.host, format_args!("user runs {:?}: {answer:?}", target.uid));
+        Ok(if matches!(answer, Some(Err(_))) { Effect::Void } else { Effect::Given })
+    }
+
     pub(super) fn roll_back(&mut self, target: &mut Target, _: &mut Rng) -> Result<Effect, Violation> {
         let Some(earlier) = self.earlier_manifest(target) else { return Ok(Effect::Void) };
         target.manifest = generator::roll_back(earlier, target.manifest.clone());

@@ -54,14 +54,15 @@ pub(super) struct OwedRun {
 }
 
 impl World {
-    /// Ends a job's process, unless it is being stopped. With `OnFailure` the runtime retries until it succeeds.
+    /// Ends a job's process, unless it is being stopped. With `OnFailure` and no limit, it is retried until it succeeds.
     pub(crate) fn process_ends(&mut self, host: usize, id: u64) -> Result<(), Violation> {
         let process = self.machines[host].node.as_mut().and_then(|node| node.runtime.by_id(id));
         let Some(process) = process.filter(|process| process.runs() && !process.stopping) else {
             return Ok(());
         };
         let spec = &process.workload.spec;
-        let fails = spec.restart == RestartPolicy::Never && (is_broken(spec) || self.rng.chance(25));
+        let fails = spec.restart_policy_after(u32::MAX) == RestartPolicy::Never
+            && (is_broken(spec) || self.rng.chance(25));
         let exit = if fails { Exit::Failure } else { Exit::Success };
         process.exit = Some(exit);
         let workload = process.workload.clone();
@@ -170,8 +171,9 @@ impl World {
         check(repeated.is_none(), Invariant::Times, || {
             format!("{replica} {token} starts after {repeated:?}")
         })?;
+        let is_asked_for = spec.run().is_ordered && self.history.asked_to_run.contains(&replica.app);
         check(
-            self.was_due(schedule, due) || self.history.restarted.contains(&replica.app),
+            self.was_due(schedule, due) || is_asked_for || self.history.restarted.contains(&replica.app),
             Invariant::Times,
             || format!("{replica} {token} starts at {:?} for {due:?}, which was not due", self.wall()),
         )
