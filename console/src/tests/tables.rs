@@ -172,3 +172,22 @@ fn why_not_explains_each_kind_of_rejected_candidate() {
     cluster.candidates[1].bid.as_mut().unwrap().answer = BidAnswer::No;
     assert!(why_not(&cluster, "edge-2").unwrap().contains("its bid was no"));
 }
+
+#[test]
+fn run_shows_its_result_with_the_exit_status_and_its_tries() {
+    let text = plain(&[fleet::run()]);
+    let words: Vec<&str> = text.lines().nth(1).unwrap().split_whitespace().collect();
+    let expected =
+        "backup/dump-0 20270101T023000Z Schedule BackoffLimitExceeded (exit 3) 3/3 edge-1/edge-1-a";
+    assert!(words.join(" ").starts_with(expected) && words.last() == Some(&"12s"), "{text}");
+}
+
+#[test]
+fn job_that_waits_for_its_time_without_a_finished_copy_is_not_called_finished() {
+    let mut replica = fleet::replicas().remove(0);
+    replica.phase = codeco_protocol::api::ReplicaPhase::Finished;
+    replica.next_run_at = Some(NOW);
+    assert!(plain(&[replica.clone()]).contains("Finished"));
+    replica.node = None;
+    assert!(plain(&[replica]).contains("Scheduled"));
+}
