@@ -123,6 +123,26 @@ fn settings_replace_copies_unless_the_rollback_is_journalled() {
 }
 
 #[test]
+fn reopened_place_has_two_fence_copies_unless_it_keeps_its_index() {
+    assert_manifests_need(Rule::PlaceKeepsItsIndex, Invariant::Single, 1);
+}
+
+#[test]
+fn waiting_change_unguards_a_fence_copy_unless_it_keeps_its_silence_limit() {
+    assert_manifests_need(Rule::CopyKeepsItsSilenceLimit, Invariant::LostAfter, 4);
+}
+
+#[test]
+fn bad_version_stays_unless_a_failed_rollout_goes_back() {
+    assert_manifests_need(Rule::FailedRolloutGoesBack, Invariant::RolledBack, 4);
+}
+
+#[test]
+fn controller_repeats_a_bad_version_unless_the_withdrawn_manifest_stays_out() {
+    assert_manifests_need(Rule::WithdrawnManifestStaysOut, Invariant::Repeated, 4);
+}
+
+#[test]
 fn scheduled_run_is_skipped_unless_only_its_copy_ends_it() {
     assert_manifests_need(Rule::OnlyItsCopyEndsARun, Invariant::Owed, 2);
 }

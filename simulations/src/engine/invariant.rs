@@ -68,6 +68,12 @@ pub enum Invariant {
     Ports,
     /// At rest, a lead and its nodes have their home's specification.
     Agreement,
+    /// A failed change that asks for it goes back once, to a version that has served, and keeps its counts.
+    RolledBack,
+    /// A manifest that is applied again changes nothing, also after it was rolled back.
+    Repeated,
+    /// A `fence` copy ends when its home has been silent for the `lostAfter` that it started with.
+    LostAfter,
     /// Once faults and orders stop, no copy is started again and again.
     Rest,
     /// No replica of a missing node is moved while most nodes are missing.
@@ -123,6 +129,9 @@ impl fmt::Display for Invariant {
             Self::Ordered => "jobs: an ordered run of a job happens",
             Self::RunList => "jobs: a node's list of runs agrees with what its runtime has run",
             Self::Agreement => "I8: at rest, a lead and its nodes have their home's specification",
+            Self::RolledBack => "rollbacks: a failed change that asks for it goes back once, to a version that served",
+            Self::Repeated => "rollbacks: a manifest that is applied again changes nothing",
+            Self::LostAfter => "I2: a fence copy that is cut off ends after the lostAfter that it started with",
             Self::Rest => "I8: once faults and orders stop, no copy is started again and again",
             Self::Brakes => "brakes: of what a lead misses nothing is moved while most of it is missing",
             Self::Views => "views: what is known of a member is what it says in its present life",

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use codeco_placement::home::ServiceSpec;
+use codeco_placement::home::{App, Home, ServiceSpec};
 use codeco_protocol::api::{
-    CodecoApp, DisruptionBudget, Partition, Placement, PlacementRules, Rollout, load_manifests,
+    CodecoApp, DisruptionBudget, Partition, Placement, PlacementRules, load_manifests,
 };
+use codeco_protocol::ids::AppUid;
 use codeco_protocol::workload::WorkloadSpec;
 
 use super::sites::TIER_LABEL;
@@ -52,6 +53,12 @@ impl Generator {
     /// Changes a manifest at random. The result may break a rule of the reader, as a user's edit may.
     pub(crate) fn change(&self, manifest: &mut CodecoApp, rng: &mut fastrand::Rng) -> Change {
         let change = if rng.chance(20) { Change::Version } else { rng.pick(Change::ALL) };
+        self.make(change, manifest, rng);
+        change
+    }
+
+    /// Like [`Self::change`], for a given kind of change.
+    pub(crate) fn make(&self, change: Change, manifest: &mut CodecoApp, rng: &mut fastrand::Rng) {
         let service = rng.usize(..manifest.spec.services.len());
         let container = &mut manifest.spec.services[service].pod_spec.containers[0];
         match change {
@@ -85,7 +92,6 @@ impl Generator {
 
             Change::Rewrite => *manifest = self.manifest(&manifest.metadata.name, rng),
         }
-        change
     }
 
     /// Gives a manifest another section `rollout`, or none. That must replace no copy.
@@ -113,11 +119,12 @@ pub(crate) fn scale(manifest: &mut CodecoApp, rng: &mut fastrand::Rng) {
     }
 }
 
-/// Returns the manifest that `codeco rollback` applies: the earlier one, in waves if either has them.
-pub(crate) fn roll_back(mut earlier: CodecoApp, mut present: CodecoApp) -> CodecoApp {
-    let rollout = placement(&mut earlier).rollout.take().or(placement(&mut present).rollout.take());
-    placement(&mut earlier).rollout = rollout.map(|rollout| Rollout { emergency: None, ..rollout });
-    earlier
+/// Returns the manifest that a controller applies again, which must change nothing: the one that the home has
+/// rolled back by itself, or else the present one.
+pub(crate) fn repeated(home: &Home, uid: AppUid, present: &CodecoApp) -> CodecoApp {
+    let withdrawn = home.app(uid).and_then(App::rolled_back).map(|rollback| rollback.failed_generation);
+    let stored = home.versions(uid).find(|(generation, _)| Some(*generation) == withdrawn);
+    stored.map_or_else(|| present.clone(), |(_, json)| read_stored(json).with_counts_of(present))
 }
 
 /// Returns `true` for the workload of [`Change::BadVersion`].

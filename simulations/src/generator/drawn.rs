@@ -16,6 +16,7 @@ listed! {
         CopyWithDataStarted,
         ChangeWatched,
         WaveWatched,
+        RolledBackAutomatically,
         ClockJumped,
         HomeReplaced,
     }

@@ -192,7 +192,7 @@ impl Generator {
         rules.draw(rng, SELDOM, "residency", &["[eu]", "[eu, us]"]);
         rules.draw(rng, 20, "spread", &["{maxPerNode: 1}", "{maxPerCluster: 1}", "{maxPerZone: 2}"]);
         rules.draw(rng, 60, "partitionPolicy", &["fence", "fence", "autonomous"]);
-        rules.draw(rng, 25, "lostAfter", &["3s", "8s"]);
+        rules.draw(rng, if self.focus == Focus::Waves { 60 } else { 25 }, "lostAfter", &["3s", "8s"]);
         rules.draw(rng, 25, "onReconnect", &["keepOriginal", "keepNewest", "longestRunning", "bestScore"]);
         rules.draw(rng, SELDOM, "coldStart", &["askHome", "alone"]);
         rules.draw(rng, 25, "dataPolicy", &["stay", "leaveBehind"]);
@@ -278,9 +278,14 @@ fn rollout(rng: &mut fastrand::Rng) -> Mapping {
     rollout.set("waves", rng.pick(&["[1]", "[1]", "[1, 2]", "[30%, 100%]", "[{group: canary}]"]));
     // The default of a minute would outlast a run.
     rollout.set("soak", rng.pick(&["2s", "5s"]));
-    rollout.draw(rng, 60, "progressDeadline", &["6s", "15s"]);
+    if rng.chance(40) {
+        rollout.set("autoRollback", true);
+        rollout.set("progressDeadline", rng.pick(&["4s", "6s"]));
+    } else {
+        rollout.draw(rng, SELDOM, "autoRollback", &["false"]);
+        rollout.draw(rng, 60, "progressDeadline", &["6s", "15s"]);
+    }
     rollout.draw(rng, 25, "maxFailures", &["0", "1"]);
-    rollout.draw(rng, 40, "autoRollback", &["true", "true", "true", "false"]);
     rollout.draw(rng, 15, "emergency", &["leak"]);
     rollout
 }

@@ -7,14 +7,16 @@
 mod changes;
 mod dice;
 mod drawn;
+mod habits;
 mod manifest;
 mod orders;
 pub(crate) mod sites;
 
-pub(crate) use changes::{Change, is_broken, is_mistaken, mend, read_stored, roll_back, scale};
+pub(crate) use changes::{Change, is_broken, is_mistaken, mend, read_stored, repeated, scale};
 pub(crate) use dice::Dice;
 pub use drawn::Drawn;
 pub(crate) use drawn::Sight;
+pub(crate) use habits::{Habit, Pause, Step};
 pub use manifest::Focus;
 pub(crate) use manifest::{Generator, NAMESPACE};
 pub(crate) use orders::Order;

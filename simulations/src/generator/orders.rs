@@ -11,6 +11,8 @@ listed! {
         Change,
         /// `apply` of a manifest that differs only in its section `rollout`.
         ChangeSettings,
+        /// `apply` of the same manifest once more, as by a controller.
+        Reapply,
         Plan,
         Scale,
         Restart,

@@ -67,6 +67,7 @@ impl World {
             Order::Create => return self.create(rng),
             Order::Change => return self.on_an_app(rng, Self::change),
             Order::ChangeSettings => return self.on_an_app(rng, Self::change_settings),
+            Order::Reapply => return self.on_an_app(rng, Self::reapply),
             Order::Plan => return self.on_an_app(rng, Self::plan_change),
             Order::Scale => return self.on_an_app(rng, Self::scale),
             Order::Restart => return self.on_an_app(rng, Self::restart),

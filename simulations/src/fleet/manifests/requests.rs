@@ -122,6 +122,12 @@ impl World {
         self.apply_drawn(target, &[])
     }
 
+    pub(super) fn reapply(&mut self, target: &mut Target, _: &mut Rng) -> Result<Effect, Violation> {
+        let Some(home) = self.home_at(target.host) else { return Ok(Effect::Void) };
+        target.manifest = generator::repeated(home, target.uid, &target.manifest);
+        self.apply_drawn(target, &[])
+    }
+
     /// Begins the dry run of a change, and ends it before any cluster has answered.
     pub(super) fn plan_change(&mut self, target: &mut Target, rng: &mut Rng) -> Result<Effect, Violation> {
         self.generator().change(&mut target.manifest, rng);
@@ -159,7 +165,7 @@ impl World {
 
     pub(super) fn roll_back(&mut self, target: &mut Target, _: &mut Rng) -> Result<Effect, Violation> {
         let Some(earlier) = self.earlier_manifest(target) else { return Ok(Effect::Void) };
-        target.manifest = generator::roll_back(earlier, target.manifest.clone());
+        target.manifest = earlier.restored_over(&target.manifest);
         self.apply_drawn(target, &[])
     }
 
@@ -191,7 +197,7 @@ impl World {
             let mut rng = self.rng.fork();
             // A mended manifest often equals the one before the mistake, and is then a rollback.
             if let Some(earlier) = self.earlier_manifest(&target).filter(|_| rng.bool()) {
-                target.manifest = generator::roll_back(earlier, target.manifest);
+                target.manifest = earlier.restored_over(&target.manifest);
             }
             generator::mend(&mut target.manifest);
             if self.apply_drawn(&target, &[])? == Effect::Void {

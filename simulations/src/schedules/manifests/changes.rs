@@ -24,9 +24,9 @@ const MOVES_BEGIN_WITHIN: u64 = 4_000_000;
 
 /// A service whose copies all serve its present workload.
 pub(super) struct AtRest {
-    service: ServiceSpec,
+    pub(super) service: ServiceSpec,
     /// The place of each copy, with its cluster.
-    serving: Vec<(Spot, usize)>,
+    pub(super) serving: Vec<(Spot, usize)>,
 }
 
 /// The limits of the change that a service is going through.
@@ -54,6 +54,7 @@ impl World {
     /// Ends all watches, because an order may move any copy.
     pub(super) fn note_disturbance(&mut self) {
         self.history.watches.clear();
+        self.history.owed_rollbacks.clear();
         self.history.disturbed_at = Some(self.now);
     }
 

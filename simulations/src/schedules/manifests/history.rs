@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use codeco_placement::home::{AppSpec, HomeNote, HomeRecord};
+use codeco_placement::home::{AppSpec, HomeNote, HomeRecord, RollbackObstacle};
 use codeco_placement::lead::LeadNote;
 use codeco_protocol::api::{ColdStart, Each};
 use codeco_protocol::ids::{AppUid, ClusterName, MemberId, ReplicaId, ServiceName};
@@ -56,6 +56,14 @@ pub(crate) struct History {
     pub(super) runs_ordered: BTreeMap<AppUid, usize>,
     pub(super) run_lists: RunLists,
     pub(super) watches: BTreeMap<(AppUid, ServiceName), Watch>,
+    /// Every specification, by application and generation.
+    pub(super) specs: BTreeMap<(AppUid, u64), AppSpec>,
+    /// The generations that must be rolled back if the rollout of this service stops.
+    pub(super) owed_rollbacks: BTreeMap<(AppUid, u64), ServiceName>,
+    /// The time since which a lead has had another version than its home's, by replica and the home's generation.
+    pub(super) disagreeing_since: BTreeMap<(ReplicaId, u64), u64>,
+    /// The start of each cluster's latest cut.
+    pub(super) cut_off_at: BTreeMap<usize, u64>,
     /// The time of the last order that may move any copy.
     pub(super) disturbed_at: Option<u64>,
     /// The drains that each home has journalled.
@@ -84,7 +92,10 @@ impl World {
     /// Notes a home's decision, and checks that it places nothing in a cluster that it drains.
     pub(crate) fn note_home_record(&mut self, seat: Seat, record: &HomeRecord) -> Result<(), Violation> {
         match record {
-            HomeRecord::Applied { app, spec, .. } => self.note_applied(*app, spec),
+            HomeRecord::Applied { app, generation, spec, .. } => {
+                self.note_applied(*app, spec);
+                self.check_automatic_rollback(*app, *generation, spec)?;
+            }
             HomeRecord::ClusterDrained { cluster, drained: true } => {
                 self.history.drained.insert((seat, cluster.clone()));
             }
@@ -170,6 +181,9 @@ impl World {
 
     /// Notes an event of a home.
     pub(crate) fn note_home_event(&mut self, note: &HomeNote) {
+        if let HomeNote::NotRolledBack(.., RollbackObstacle::Invalid(_) | RollbackObstacle::Rules(_)) = note {
+            self.history.owed_rollbacks.clear();
+        }
         if let HomeNote::DataLeft(replica, ..) = note {
             self.history.said_to_leave_data.insert(replica.clone());
         }

@@ -9,6 +9,7 @@ mod history;
 mod homes;
 mod orders;
 mod rest;
+mod rollbacks;
 mod room;
 mod run_lists;
 mod runs;

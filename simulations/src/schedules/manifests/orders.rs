@@ -10,8 +10,8 @@ use codeco_protocol::api::{CodecoApp, FleetRules, WINDOW_LABEL};
 use codeco_protocol::ids::{AppUid, ServiceName};
 
 use super::{Seat, Weather};
-use crate::engine::invariant::Violation;
-use crate::generator::{self, Dice, Order, sites};
+use crate::engine::invariant::{Invariant, Violation, check};
+use crate::generator::{self, Change, Dice, Habit, Order, Pause, Step, sites};
 use crate::schedules::event::Event;
 use crate::schedules::world::World;
 
@@ -19,6 +19,8 @@ use crate::schedules::world::World;
 const NAMES: [&str; 3] = ["alpha", "beta", "gamma"];
 /// Maximum number of orders drawn until one can be given.
 const TRIES_MAX: usize = 8;
+/// Length of the cut in a habit: longer than every drawn `lostAfter` and the stop that follows it.
+const HABITUAL_CUT: u64 = 18_000_000;
 
 /// An order's effect on the schedule.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -52,6 +54,11 @@ impl World {
         if !self.faults_active {
             return Ok(());
         }
+        if let Some(habit) = self.setting.habit {
+            let delay = self.follow(habit)?.draw(&mut self.rng);
+            self.after(delay, Event::User);
+            return Ok(());
+        }
         let mut sequel = self.setting.sequel.take();
         for _ in 0..TRIES_MAX {
             let order = match sequel.take() {
@@ -78,6 +85,30 @@ impl World {
         Ok(())
     }
 
+    /// Takes the next step of a habit, or creates its application. Returns the pause that follows.
+    fn follow(&mut self, habit: Habit) -> Result<Pause, Violation> {
+        let (step, pause) = if self.setting.apps_created == 0 {
+            (Step::Give(Order::Create), Pause::Long)
+        } else {
+            self.setting.steps_taken += 1;
+            habit.step(self.setting.steps_taken - 1)
+        };
+        match step {
+            Step::Give(order) => {
+                if self.give(order)? == Effect::Given {
+                    self.drawn.count_order(order);
+                }
+            }
+            Step::Make(change) => {
+                if self.on_an_app(|world, target| world.make(change, target))? == Effect::Given {
+                    self.drawn.count_order(Order::Change);
+                }
+            }
+            Step::CutOff => (0..self.clusters.len()).for_each(|cluster| self.cut_off(cluster, HABITUAL_CUT)),
+        }
+        Ok(pause)
+    }
+
     fn give(&mut self, order: Order) -> Result<Effect, Violation> {
         self.log.line(self.now, format_args!("order {order:?}"));
         let node = self.rng.usize(..self.nodes.len());
@@ -86,6 +117,7 @@ impl World {
             Order::Create => return self.create(),
             Order::Change => return self.on_an_app(Self::change),
             Order::ChangeSettings => return self.on_an_app(Self::change_settings),
+            Order::Reapply => return self.on_an_app(Self::reapply),
             Order::Plan => return self.on_an_app(Self::plan),
             Order::Scale => return self.on_an_app(Self::scale),
             Order::Restart => return self.on_an_app(Self::restart),
@@ -125,7 +157,7 @@ impl World {
 
     fn on_an_app(
         &mut self,
-        order: fn(&mut Self, Target) -> Result<Effect, Violation>,
+        order: impl FnOnce(&mut Self, Target) -> Result<Effect, Violation>,
     ) -> Result<Effect, Violation> {
         let mut rng = self.rng.fork();
         let is_meant = |uid: &AppUid| self.setting.last_target.is_none_or(|last| last == *uid);
@@ -174,13 +206,23 @@ impl World {
         })?;
         self.log.line(self.now, format_args!("its answer: {answer:?}"));
         self.watch_change(target.uid, &target.manifest, &at_rest);
+        self.note_owed_rollback(target.uid, &at_rest);
         Ok(Effect::Given)
     }
 
     fn change(&mut self, mut target: Target) -> Result<Effect, Violation> {
         let change = self.setting.generator.change(&mut target.manifest, &mut self.rng);
+        self.apply_change(change, &target)
+    }
+
+    fn make(&mut self, change: Change, mut target: Target) -> Result<Effect, Violation> {
+        self.setting.generator.make(change, &mut target.manifest, &mut self.rng);
+        self.apply_change(change, &target)
+    }
+
+    fn apply_change(&mut self, change: Change, target: &Target) -> Result<Effect, Violation> {
         self.log.line(self.now, format_args!("change {change:?}"));
-        let effect = self.apply(&target, &[])?;
+        let effect = self.apply(target, &[])?;
         if effect == Effect::Given {
             self.drawn.count_change(change);
         }
@@ -190,6 +232,19 @@ impl World {
     fn change_settings(&mut self, mut target: Target) -> Result<Effect, Violation> {
         self.setting.generator.change_settings(&mut target.manifest, &mut self.rng);
         self.apply(&target, &[])
+    }
+
+    fn reapply(&mut self, mut target: Target) -> Result<Effect, Violation> {
+        let Some(home) = self.home_at(target.seat) else { return Ok(Effect::Void) };
+        target.manifest = generator::repeated(home, target.uid, &target.manifest);
+        let generation_of = |world: &Self| Some(world.home_at(target.seat)?.app(target.uid)?.generation);
+        let before = generation_of(self);
+        let effect = self.apply(&target, &[])?;
+        let after = generation_of(self);
+        check(after.is_none() || after == before, Invariant::Repeated, || {
+            format!("{:?} goes from generation {before:?} to {after:?}", target.uid)
+        })?;
+        Ok(effect)
     }
 
     /// Begins the dry run of a change, and ends it before any cluster has answered.
@@ -232,7 +287,7 @@ impl World {
 
     fn roll_back(&mut self, target: Target) -> Result<Effect, Violation> {
         let Some(earlier) = self.earlier_manifest(&target) else { return Ok(Effect::Void) };
-        let manifest = generator::roll_back(earlier, target.manifest);
+        let manifest = earlier.restored_over(&target.manifest);
         self.apply(&Target { manifest, ..target }, &[])
     }
 
@@ -418,7 +473,7 @@ impl World {
         for mut target in targets {
             // A mended manifest often equals the one before the mistake, and is then a rollback.
             if let Some(earlier) = self.earlier_manifest(&target).filter(|_| self.rng.bool()) {
-                target.manifest = generator::roll_back(earlier, target.manifest);
+                target.manifest = earlier.restored_over(&target.manifest);
             }
             generator::mend(&mut target.manifest);
             if self.apply(&target, &[])? == Effect::Void {

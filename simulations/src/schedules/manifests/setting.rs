@@ -14,7 +14,7 @@ use codeco_protocol::units::{Bytes, MilliWatts, WallTime};
 
 use crate::engine::invariant::Violation;
 use crate::engine::ports::host_network_label;
-use crate::generator::{Dice, Focus, Generator, Order, Sight, sites};
+use crate::generator::{Dice, Focus, Generator, Habit, Order, Sight, sites};
 use crate::schedules::event::Event;
 use crate::schedules::world::World;
 
@@ -49,6 +49,9 @@ pub(crate) struct Setting {
     /// The next order, if it follows up the last one, and the application that the last one was about.
     pub(super) sequel: Option<Order>,
     pub(super) last_target: Option<AppUid>,
+    /// The habit that takes the place of `orders`, if the run has one.
+    pub(super) habit: Option<Habit>,
+    pub(super) steps_taken: usize,
     pub(super) apps_created: u32,
     /// The labels of each cluster, before the rules correct them.
     pub(super) cluster_labels: Vec<BTreeMap<String, String>>,
@@ -73,6 +76,8 @@ impl Default for Setting {
             orders: Vec::new(),
             sequel: None,
             last_target: None,
+            habit: None,
+            steps_taken: 0,
             apps_created: 0,
             cluster_labels: Vec::new(),
             claims: BTreeSet::new(),
@@ -91,8 +96,16 @@ impl World {
     pub(crate) fn draw_setting(&mut self, focus: Focus) {
         let rng = &mut self.rng;
 
+        let habit = Habit::draw(focus, rng);
+        let weathers: &[Weather] = match habit {
+            None | Some(Habit::Reopening) => &[Weather::Calm, Weather::Outages, Weather::Storm],
+            Some(Habit::Stranding) => &[Weather::Outages],
+            // Most of what these habits are about is checked only in calm weather.
+            Some(_) => &[Weather::Calm, Weather::Calm, Weather::Calm, Weather::Outages],
+        };
         self.setting = Setting {
-            weather: rng.pick(&[Weather::Calm, Weather::Outages, Weather::Storm]),
+            weather: rng.pick(weathers),
+            habit,
             generator: Generator {
                 focus,
                 cluster: self.clusters[0].name.to_string(),
@@ -181,7 +194,9 @@ impl World {
         self.inform_homes()?;
         self.note_reported_runs();
         self.note_data_nodes();
-        Ok(())
+        self.check_owed_rollbacks()?;
+        self.check_specs_of_leads()?;
+        self.check_silence_limits()
     }
 
     /// Sets the wall clocks of a random cluster, or that of the homes.
@@ -218,13 +233,21 @@ impl World {
             4 => self.crash_home(),
             _ => {
                 let span = self.rng.u64(3_000_000..25_000_000);
-                let cluster = self.nodes[node].cluster;
-                self.log.line(self.now, format_args!("cluster {cluster} is cut off for {span} µs"));
-                for node in self.nodes_of(cluster) {
-                    self.cut_both_ways(node, self.home_machine(), span);
-                }
+                self.cut_off(self.nodes[node].cluster, span);
                 Ok(())
             }
+        }
+    }
+
+    /// Cuts a cluster off from the homes for `span`.
+    pub(super) fn cut_off(&mut self, cluster: usize, span: u64) {
+        self.log.line(self.now, format_args!("cluster {cluster} is cut off for {span} µs"));
+        let nodes = self.nodes_of(cluster);
+        if !nodes.iter().all(|node| self.network.is_cut(*node, self.home_machine())) {
+            self.history.cut_off_at.insert(cluster, self.now);
+        }
+        for node in nodes {
+            self.cut_both_ways(node, self.home_machine(), span);
         }
     }
 }

@@ -1,0 +1,91 @@
+//! Habits: short sequences of orders that people repeat, with the pauses between them.
+//!
+//! Some faults need three orders in a row, each at the right moment, and then calm. Among twenty kinds of orders at
+//! random times that happens in one run of thousands. So some runs keep to one habit. Their manifests, places and
+//! delays are drawn like all others.
+
+use super::{Change, Dice, Focus, Order};
+
+/// One step of a habit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Step {
+    Give(Order),
+    Make(Change),
+    /// Every cluster loses its way to the homes.
+    CutOff,
+}
+
+/// The time from one step to the next.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Pause {
+    /// The copies that were told to stop are still there.
+    Moment,
+    /// The leads have heard of the step, and a rollout is in its first wave.
+    Short,
+    /// The fleet has usually come to rest.
+    Long,
+}
+
+impl Pause {
+    /// Draws the pause's length in microseconds.
+    pub(crate) fn draw(self, rng: &mut fastrand::Rng) -> u64 {
+        match self {
+            Self::Moment => rng.u64(50_000..500_000),
+            Self::Short => rng.u64(600_000..2_000_000),
+            Self::Long => rng.u64(4_500_000..7_000_000),
+        }
+    }
+}
+
+/// The sequence that the people of one run repeat.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Habit {
+    /// A drain is taken back at once.
+    Reopening,
+    /// The fleet gets new rules while it is at rest.
+    Ruling,
+    /// A change is rolled back, and its settings are tidied up.
+    Withdrawing(Change),
+    /// A controller repeats a bad version.
+    Insisting,
+    /// The clusters are cut off while another partition policy is on its way.
+    Stranding,
+}
+
+impl Habit {
+    /// Draws the habit of a run, if it has one.
+    pub(crate) fn draw(focus: Focus, rng: &mut fastrand::Rng) -> Option<Self> {
+        let habits: &[Self] = match focus {
+            Focus::Places => &[Self::Reopening, Self::Ruling],
+            Focus::Waves => &[
+                Self::Withdrawing(Change::Policy),
+                Self::Withdrawing(Change::BadVersion),
+                Self::Insisting,
+                Self::Stranding,
+            ],
+            Focus::Anything | Focus::Jobs | Focus::Data => return None,
+        };
+        rng.chance(50).then(|| rng.pick(habits))
+    }
+
+    /// Returns the step at `position`, and the pause after it. The steps repeat.
+    pub(crate) fn step(self, position: usize) -> (Step, Pause) {
+        use Pause::{Long, Moment, Short};
+        use Step::{CutOff, Give, Make};
+        let steps: &[(Step, Pause)] = match self {
+            Self::Reopening => &[(Give(Order::DrainCluster), Moment), (Give(Order::UncordonCluster), Short)],
+            Self::Ruling => &[(Give(Order::SetRules), Long)],
+            Self::Withdrawing(change) => {
+                &[(Make(change), Short), (Give(Order::Rollback), Long), (Give(Order::ChangeSettings), Short)]
+            }
+            Self::Insisting => &[
+                (Make(Change::BadVersion), Long),
+                (Give(Order::Reapply), Short),
+                (Give(Order::Reapply), Short),
+                (Make(Change::Version), Long),
+            ],
+            Self::Stranding => &[(Make(Change::Policy), Short), (CutOff, Long)],
+        };
+        steps[position % steps.len()]
+    }
+}
