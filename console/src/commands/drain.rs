@@ -5,7 +5,9 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use codeco_hub::api::{MaintenanceMode, MaintenanceRequest};
 use codeco_hub::fleet::Filter;
-use codeco_protocol::api::{AppView, ClusterView, DataPolicy, DataView, NodeView, ReplicaView, codes};
+use codeco_protocol::api::{
+    AppView, ClusterView, DataPolicy, DataView, NodeView, ReplicaPhase, ReplicaView, codes,
+};
 use codeco_protocol::ids::{ClusterName, NodeName};
 use serde::Serialize;
 
@@ -93,7 +95,9 @@ impl DrainArgs {
         let target = find(&client, &self.place)?;
         let mode = MaintenanceMode::Draining;
         let prints_progress = self.output.yaml().is_none();
-        let initial = remaining_replicas(&client, &target)?;
+        let (of_predecessors, initial): (Vec<_>, Vec<_>) = remaining_replicas(&client, &target)?
+            .into_iter()
+            .partition(|row| is_of_a_predecessor(&target, row));
         let apps = client.list::<AppView>("apps", &Filter::default())?.items;
         let mut warnings = data_warnings(&target, &initial, &apps);
         session.warn(&warnings)?;
@@ -105,7 +109,8 @@ impl DrainArgs {
         }
         let (began, mut last_count) = (Instant::now(), initial.len());
         loop {
-            let remaining = remaining_replicas(&client, &target)?;
+            let mut remaining = remaining_replicas(&client, &target)?;
+            remaining.retain(|row| !of_predecessors.iter().any(|old| is_same_copy(old, row)));
             if prints_progress && remaining.len() != last_count && !remaining.is_empty() {
                 writeln!(session.stdout, "{target} {} left: {}", remaining.len(), names(&remaining))?;
                 session.stdout.flush()?;
@@ -136,6 +141,17 @@ impl DrainArgs {
             None => Ok(writeln!(session.stdout, "{object} drained")?),
         }
     }
+}
+
+/// Returns `true` for a copy that an earlier installation of the machine has reported, and that was replaced since.
+/// Only a node that answers can begin a drain, so a lost copy is not its own.
+fn is_of_a_predecessor(target: &MaintenanceTarget, row: &ReplicaView) -> bool {
+    matches!(target, MaintenanceTarget::Node(..)) && row.phase == ReplicaPhase::Lost && row.mandate.is_none()
+}
+
+fn is_same_copy(a: &ReplicaView, b: &ReplicaView) -> bool {
+    (&a.namespace, &a.app, &a.service, a.index, &a.token)
+        == (&b.namespace, &b.app, &b.service, b.index, &b.token)
 }
 
 /// Returns a warning for each of `replicas` that has data in the drained place.
@@ -211,6 +227,7 @@ fn find(client: &Client, name: &str) -> Result<MaintenanceTarget, Failure> {
     let wanted = name.strip_prefix("node/").unwrap_or(name);
     let mut nodes = client.list::<NodeView>("nodes", &Filter::default())?.items;
     nodes.retain(|node| node.name.as_str() == wanted || format!("{}/{}", node.cluster, node.name) == wanted);
+    NodeView::drop_predecessors(&mut nodes);
     // The length is read before `pop`, so it counts all matches.
     match (nodes.len(), nodes.pop()) {
         (1, Some(node)) => Ok(MaintenanceTarget::Node(node.cluster, node.name)),

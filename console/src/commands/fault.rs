@@ -198,7 +198,8 @@ fn members(client: &Client, target: &str) -> Result<(Vec<String>, bool), Failure
         return Ok((vec![target.strip_prefix("node/").unwrap_or(target).to_owned()], false));
     };
     let filter = Filter { cluster: Some(parse_arg(cluster)?), ..Filter::default() };
-    let nodes = client.list::<NodeView>("nodes", &filter)?.items;
+    let mut nodes = client.list::<NodeView>("nodes", &filter)?.items;
+    NodeView::drop_predecessors(&mut nodes);
     let members: Vec<String> = nodes
         .iter()
         .filter(|node| node.cluster.as_str() == cluster)

@@ -236,6 +236,7 @@ fn fetch_by_name<R: Row>(client: &Client, kind: Kind, name: &str) -> Result<R, F
 
 /// Returns the only element of `found`, or an error for none or several.
 fn exactly_one<R: Row>(mut found: Vec<R>, kind: Kind, name: &str) -> Result<R, Failure> {
+    R::drop_superseded(&mut found);
     match (found.len(), found.pop()) {
         (1, Some(only)) => Ok(only),
         (0, _) | (_, None) => {

@@ -4,7 +4,8 @@ use std::time::{Duration, Instant};
 
 use clap::Subcommand;
 use codeco_hub::api::ForgetResponse;
-use codeco_protocol::api::codes;
+use codeco_hub::fleet::Filter;
+use codeco_protocol::api::{NodeView, codes};
 use codeco_protocol::ids::{ClusterName, NodeName};
 
 use crate::client::Client;
@@ -57,9 +58,7 @@ impl NodeCommand {
         let (name, forgotten, outcome, output) = match self {
             Self::Leave { node, timeout, output } => {
                 let (name, cluster, node_name) = parse_node(&node)?;
-                client.leave(&cluster, &node_name)?;
-                let wait = Duration::from_secs(timeout);
-                (name, forget_with_retry(&client, &cluster, &node_name, wait)?, "left", output)
+                (name, leave(&client, &cluster, &node_name, Duration::from_secs(timeout))?, "left", output)
             }
             Self::Forget { node, force, output } => {
                 let (name, cluster, node_name) = parse_node(&node)?;
@@ -81,6 +80,25 @@ fn parse_node(node: &str) -> Result<(String, ClusterName, NodeName), Failure> {
         .split_once('/')
         .ok_or_else(|| Failure::usage(format!("{node:?} is no node")).next("write CLUSTER/NODE"))?;
     Ok((name.to_owned(), parse_arg(cluster)?, parse_arg(node_name)?))
+}
+
+/// Lets a node leave, and forgets it. The earlier installations of its machine go too, because `forget` takes the
+/// member that has been silent longest.
+fn leave(
+    client: &Client,
+    cluster: &ClusterName,
+    node: &NodeName,
+    wait: Duration,
+) -> Result<ForgetResponse, Failure> {
+    let filter = Filter { cluster: Some(cluster.clone()), node: Some(node.clone()), ..Filter::default() };
+    let listed = client.list::<NodeView>("nodes", &filter)?.items;
+    let members = listed.iter().filter(|it| it.cluster == *cluster && it.name == *node).count();
+    client.leave(cluster, node)?;
+    let mut forgotten = forget_with_retry(client, cluster, node, wait)?;
+    for _ in 1..members {
+        forgotten.warnings.extend(forget_with_retry(client, cluster, node, wait)?.warnings);
+    }
+    Ok(forgotten)
 }
 
 /// Retries `forget` for up to `wait`. A node cannot be forgotten until its process has exited, its lease has

@@ -44,6 +44,8 @@ pub(crate) trait Row: Serialize + DeserializeOwned {
     fn cells(&self, now: WallTime) -> Vec<Cell>;
     /// Returns `true` if `name`, as given on the command line, refers to this object.
     fn matches_name(&self, name: &str) -> bool;
+    /// Removes the objects whose name has passed to another one.
+    fn drop_superseded(_: &mut Vec<Self>) {}
 }
 
 /// Builds a table from `rows`.

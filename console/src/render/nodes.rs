@@ -69,4 +69,8 @@ impl Row for NodeView {
     fn matches_name(&self, name: &str) -> bool {
         self.name.as_str() == name || format!("{}/{}", self.cluster, self.name) == name
     }
+
+    fn drop_superseded(nodes: &mut Vec<Self>) {
+        Self::drop_predecessors(nodes);
+    }
 }

@@ -27,6 +27,8 @@ pub(super) struct FakeFleet {
     /// Signalled when the application named `held` is requested. The response then waits for `release`.
     pub(super) entered: Mutex<Option<mpsc::Sender<()>>>,
     pub(super) release: Notify,
+    /// Nodes that are listed before the usual ones.
+    pub(super) more_nodes: Mutex<Vec<NodeView>>,
 }
 
 impl FakeFleet {
@@ -540,7 +542,7 @@ impl Fleet for FakeFleet {
         if let Some(selector) = filter.selector {
             self.record(format!("nodes {selector}"));
         }
-        let mut nodes = nodes();
+        let mut nodes = [self.more_nodes.lock().unwrap().clone(), nodes()].concat();
         nodes.retain(|node| filter.cluster.as_ref().is_none_or(|cluster| node.cluster == *cluster));
         Ok(List::new("Node", nodes))
     }

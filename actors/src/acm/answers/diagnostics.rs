@@ -208,8 +208,10 @@ impl MemberFleet {
             return Ok(self.member.shared_state.own.id);
         }
         let hub = self.member.shared_state.with_views(|views| {
-            let mut hubs = views.iter().filter(|view| view.identity.is_hub());
-            hubs.find(|view| view.member().is_some_and(|fact| fact.name == name)).map(|view| view.identity.id)
+            let hubs = views.iter().filter(|view| view.identity.is_hub());
+            let named = hubs.filter(|view| view.member().is_some_and(|fact| fact.name == name));
+            let now = codeco_fabric::clock::boot_now();
+            named.min_by_key(|view| view.age(now)).map(|view| view.identity.id)
         });
         hub.map_or_else(|| self.find_node(name).map(|(id, _)| id), Ok)
     }

@@ -192,7 +192,9 @@ impl MemberFleet {
         let mut warnings = Vec::new();
         let mut requests = Vec::new();
         let involved = self.clusters_involved(filter).await;
-        for node in self.nodes_among(filter, involved.as_ref()) {
+        let mut nodes = self.nodes_among(filter, involved.as_ref());
+        NodeView::drop_predecessors(&mut nodes);
+        for node in nodes {
             if node.id == self.member.shared_state.own.id {
                 continue;
             }

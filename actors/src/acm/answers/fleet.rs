@@ -125,17 +125,17 @@ impl MemberFleet {
     }
 
     /// Finds a node by name, and returns its id and `CLUSTER/NODE`. Among namesakes in a cluster, the one
-    /// heard last wins.
+    /// that lives wins.
     pub(super) fn find_node(&self, member: &str) -> Result<(MemberId, String), ApiError> {
-        self.find_node_by(member, |node| node.age_ms)
+        self.find_node_by(member, NodeView::absence)
     }
 
     /// Finds a node by name. A reinstalled machine is a new member with the same name, so the match with the
     /// smallest `key` is chosen.
-    pub(super) fn find_node_by(
+    pub(super) fn find_node_by<K: Ord>(
         &self,
         member: &str,
-        key: fn(&NodeView) -> u64,
+        key: fn(&NodeView) -> K,
     ) -> Result<(MemberId, String), ApiError> {
         let nodes = self.nodes_now(&Filter::default());
         let mut found: Vec<&NodeView> = nodes

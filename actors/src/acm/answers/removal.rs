@@ -43,7 +43,8 @@ impl MemberFleet {
         forced: bool,
     ) -> Result<Vec<String>, ApiError> {
         // Of several members with this name, choose the one that has been silent longest.
-        let (id, name) = self.find_node_by(&format!("{cluster}/{node}"), |node| u64::MAX - node.age_ms)?;
+        let (id, name) =
+            self.find_node_by(&format!("{cluster}/{node}"), |node| std::cmp::Reverse(node.absence()))?;
         let object = Some(format!("node/{name}"));
         let refused = |why: String, next: &str| {
             error(409, codes::NODE_NOT_FORGOTTEN, object.clone(), format!("node {name}: {why}"), next)

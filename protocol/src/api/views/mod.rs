@@ -11,6 +11,7 @@ mod line;
 mod links;
 mod list;
 mod model;
+mod namesakes;
 mod output;
 mod plan;
 mod rollout;
