@@ -4,7 +4,7 @@
 //! calls, with their arguments: `app(replicas, cpu)`, `placed(replicas)`,
 //! `report_accepted(lead, index, generation)` and `return_mandate(lead, index)`.
 
-use codeco_protocol::ids::NodeId;
+use codeco_protocol::ids::{AppName, Namespace, NodeId};
 use codeco_protocol::messages::{
     AppContext, BidLine, ControlMessage as M, Demand, DrainOutlook, Profile, ReplacePolicy, RunPhase,
 };

@@ -1,0 +1,63 @@
+//! The events that a home reports.
+
+use codeco_protocol::api::RolledBack;
+use codeco_protocol::data::LocalData;
+use codeco_protocol::ids::{AppName, AppUid, ClusterName, MemberId, Namespace, NodeName, ReplicaId};
+use codeco_protocol::token::Epoch;
+use codeco_protocol::units::Micros;
+
+use super::{Claim, RollbackObstacle, WaveNote};
+use crate::rules::brake::Missing;
+
+/// An event for operators.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum HomeNote {
+    /// An application was created or changed; the number is its generation.
+    Applied(AppUid, AppName, u64),
+    /// A rollout is waiting for a copy: its replica, its generation, and the time it has not been ready.
+    Stalled(ReplicaId, u64, Micros),
+    /// A wave has started, or a rollout in waves has stopped or ended.
+    Wave(WaveNote),
+    /// A rollout has failed, and the home has gone back to the last complete version.
+    RolledBack(AppUid, AppName, RolledBack),
+    /// The rollout of this generation has failed, and the home cannot go back as the manifest asks.
+    NotRolledBack(AppName, u64, RollbackObstacle),
+    /// A job has finished.
+    Finished(ReplicaId),
+    /// An application was removed after all its mandates were returned.
+    Removed(AppUid, Namespace, AppName),
+    /// A cluster runs a replica.
+    Accepted(ReplicaId, ClusterName, NodeName),
+    /// A cluster gave a replica back.
+    HandedBack(ReplicaId, ClusterName, String),
+    /// No cluster can run a replica for now.
+    Unplaceable(ReplicaId, String),
+    /// A replica should leave its cluster, but no other cluster can run it for now.
+    CannotMigrate(ReplicaId, String),
+    /// A replica goes to the second cluster, and whatever it wrote to these volumes stays in the first.
+    DataLeft(ReplicaId, LocalData, ClusterName, ClusterName),
+    /// A cluster has been silent too long, so the replica may run elsewhere. The flag is true if the old copy
+    /// has surely stopped.
+    ClusterLost(ReplicaId, ClusterName, bool),
+    /// A replica had two copies: the one in the first cluster stays, and the one in the second is stopped.
+    Reconciled(ReplicaId, ClusterName, ClusterName),
+    /// Most clusters are silent at once, so none is treated as lost.
+    BrakeEngaged(Missing),
+    /// Enough clusters are reachable again.
+    BrakeReleased,
+    /// This home adopted an application whose former home (with the given epoch) was silent too long.
+    AdoptedApp(AppUid, AppName, Epoch),
+    /// An application was not adopted because one of its services has the `fence` policy.
+    NotAdopted(AppUid, AppName),
+    /// A deletion waits for these members to acknowledge it; otherwise they could adopt the deleted
+    /// application.
+    DeletionWaits(AppUid, AppName, Vec<MemberId>),
+    /// Another home now owns an application of this one, under the given epoch.
+    Superseded(AppUid, AppName, Epoch),
+    /// An application is being deleted because another home has an earlier one with the same name.
+    LostNameConflict(AppUid, Claim),
+    /// An application was updated from a keeper or a lead because the journal was out of date.
+    CaughtUp(AppUid, AppName),
+    /// This home took over an application on an operator's command; the epoch is the former one.
+    TookOver(AppUid, AppName, Epoch),
+}
