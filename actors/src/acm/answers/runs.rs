@@ -124,6 +124,7 @@ impl MemberFleet {
             action: "run ordered".into(),
             generation: ordered.generation,
             durable_on: self.wait_for_backup(ordered.uid).await,
+            rolled_back: None,
             warnings: Vec::from_iter(self.earlier_nodes_warning("`codeco run`", effect)),
         })
     }
