@@ -96,7 +96,10 @@ impl World {
         let nodes = self.reported_nodes(target.host);
         let answer = self.command_home(target.host, |home, now, out| {
             home.set_nodes(nodes);
-            home.apply_renewing(now, wall, spec, renew, out)
+            match renew {
+                [] => home.apply_unless_kept(now, wall, spec, &[], out),
+                _ => home.apply_renewing(now, wall, spec, renew, out),
+            }
         })?;
         self.note(target.host, format_args!("answers {answer:?}"));
         Ok(Effect::Given)
