@@ -9,6 +9,7 @@ mod terms;
 mod tests;
 mod trigger;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use codeco_protocol::data::LocalData;

@@ -3,6 +3,8 @@
 //! An elector is a node's election core and contains the lead. A snapshot is a compacted journal, which must
 //! recover to the same state as the full one.
 
+use std::fmt::Debug;
+
 use codeco_placement::election::elector::{ElectionRecord, Elector, ElectorInput, RecoveredJournal};
 use codeco_placement::home::{Home, HomeInput};
 use codeco_placement::lead::Lead;
@@ -18,6 +20,18 @@ use crate::schedules::event::Event;
 use crate::schedules::hosts::ElectorHost;
 use crate::schedules::schedule::Draw;
 use crate::schedules::world::World;
+
+/// Number of characters shown on each side of the first difference between two states.
+const CONTEXT: usize = 160;
+
+/// Describes where the state from a journal first differs from that of a snapshot. A whole state fills pages.
+fn difference(subject: &str, from_records: &impl Debug, from_snapshot: &impl Debug) -> String {
+    let texts = [format!("{from_records:?}"), format!("{from_snapshot:?}")];
+    let common = texts[0].chars().zip(texts[1].chars()).take_while(|(a, b)| a == b).count();
+    let [records, snapshot] =
+        texts.map(|text| text.chars().skip(common.saturating_sub(CONTEXT)).take(2 * CONTEXT).collect::<String>());
+    format!("{subject} differ:\n  from records …{records}…\n  from the snapshot …{snapshot}…")
+}
 
 impl World {
     /// Kills a node's agent and schedules its restart.
@@ -38,7 +52,7 @@ impl World {
         let from_snapshot = Ledger::recover(config, &snapshot, fresh_incarnation).0;
         self.counts.recoveries += 1;
         check(host.disk.is_empty() || from_records == from_snapshot, Invariant::Journal, || {
-            format!("ledger from records {from_records:?}\n  from its snapshot {from_snapshot:?}")
+            difference("ledger and its snapshot", &from_records, &from_snapshot)
         })?;
         // One crash in four also compacts the journal.
         if self.rng.u8(..) < 64 && !self.nodes[node].disk.is_empty() {
@@ -152,7 +166,7 @@ impl World {
         };
         let (from_records, from_snapshot) = (read(&host.disk), read(snapshot));
         check(from_records == from_snapshot && from_records.is_ok(), Invariant::Journal, || {
-            format!("elector from records {from_records:?}\n  from {label} {from_snapshot:?}")
+            difference(&format!("elector and {label}"), &from_records, &from_snapshot)
         })
     }
 
@@ -214,7 +228,7 @@ impl World {
         let from_snapshot = Home::recover(self.home.config.clone(), &snapshot);
         self.counts.recoveries += 1;
         check(from_records == from_snapshot, Invariant::Journal, || {
-            format!("home from records {from_records:?}\n  from its snapshot {from_snapshot:?}")
+            difference("home and its snapshot", &from_records, &from_snapshot)
         })?;
         // One crash in four also compacts the journal.
         if self.rng.u8(..) < 64 {
@@ -265,7 +279,7 @@ impl World {
             let from_records = Ledger::recover(host.config.clone(), &host.disk, fresh).0;
             let from_snapshot = Ledger::recover(host.config.clone(), &ledger.snapshot(), fresh).0;
             check(from_records == from_snapshot, Invariant::Journal, || {
-                format!("ledger from records {from_records:?}\n  from the live one {from_snapshot:?}")
+                difference("ledger and the live one", &from_records, &from_snapshot)
             })?;
         }
         for host in &self.electors {
@@ -278,7 +292,7 @@ impl World {
             let from_records = Home::recover(self.home.config.clone(), &self.home.disk);
             let from_snapshot = Home::recover(self.home.config.clone(), &home.snapshot());
             check(from_records == from_snapshot, Invariant::Journal, || {
-                format!("home from records {from_records:?}\n  from the live one {from_snapshot:?}")
+                difference("home and the live one", &from_records, &from_snapshot)
             })?;
         }
         Ok(())

@@ -35,7 +35,7 @@ impl Fixture {
         fixture
     }
 
-    fn drain_east(&mut self) -> Sent {
+    fn begin_to_drain_east(&mut self) -> Sent {
         let mut out = vec![];
         self.home.drain_cluster(self.now, &cluster(EAST), true, &mut out);
         self.carry_out(out)
@@ -69,7 +69,7 @@ impl Fixture {
 fn drain_of_a_cluster_recalls_a_job_after_its_run_and_passes_its_progress_on() {
     assert_needs(Rule::RunEndsByItself, || {
         let mut fixture = Fixture::with_job(job(HOURLY), RunPhase::Ready);
-        let asked = fixture.drain_east();
+        let asked = fixture.begin_to_drain_east();
         if !recalls(&fixture.go_on(asked)).is_empty() {
             return false;
         }
@@ -90,7 +90,7 @@ fn job_of_each_cluster_leaves_a_drained_one_after_its_run() {
         spec.services[0].spec.settings_mut().each = Some(codeco_protocol::api::Each::Cluster);
         let mut fixture = Fixture::with_job(spec, RunPhase::Ready);
         assert_eq!(fixture.holder(0), EAST);
-        let asked = fixture.drain_east();
+        let asked = fixture.begin_to_drain_east();
         let is_left_alone = recalls(&fixture.go_on(asked)).is_empty();
         let asked = fixture.report_accepted_as(EAST, 0, 1, RunPhase::Finished);
         is_left_alone && recalls(&fixture.go_on(asked)).contains(&0)
@@ -161,7 +161,7 @@ fn order_renews_only_the_jobs_and_stops_none() {
 fn server_that_becomes_a_job_is_not_awaited() {
     let mut fixture = Fixture::with_job(app(1, 100), RunPhase::Ready);
     let mut asked = fixture.apply(job(None));
-    asked.extend(fixture.drain_east());
+    asked.extend(fixture.begin_to_drain_east());
     assert!(recalls(&fixture.go_on(asked)).contains(&0));
 }
 
