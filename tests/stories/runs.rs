@@ -44,10 +44,12 @@ fn runs_are_ordered_limited_and_listed_without_a_hub() {
     assert_eq!(std::fs::read_to_string(&said).unwrap(), "backup g2\nflaky g3\nflaky g3\nflaky g3\n");
     assert_eq!(server()["token"], token);
     stage.await_output(&["explain", "app/shop"], "BackoffLimitExceeded");
+    // The jobs that have failed are no part of this restart.
+    stage.run(&["restart", "app/shop", "--service", "backup", "--wait"]).ok();
 
     // The node keeps the list on its disk, and answers by itself.
     let listed = stage.list(&["get", "runs", "app/shop"]);
-    assert_eq!(listed.iter().map(|run| run["tries"].clone()).collect::<Vec<_>>(), [1, 3, 1]);
+    assert_eq!(listed.iter().map(|run| run["tries"].clone()).collect::<Vec<_>>(), [1, 3, 1, 1]);
     stage.fleet.kill(None);
     stage.fleet.kill(Some(0));
     stage.fleet.start_agent(0).unwrap();

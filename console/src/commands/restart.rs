@@ -30,7 +30,7 @@ impl RestartArgs {
         let applied = client.restart(&namespace, &name, &request)?;
         print(session, &applied)?;
         if self.wait.wait {
-            Waiter::new(&client, &self.wait).wait_restarted(session, &applied)
+            Waiter::new(&client, &self.wait).wait_restarted(session, &applied, request.service.as_ref())
         } else {
             Ok(())
         }

@@ -7,7 +7,7 @@ use codeco_hub::fleet::{Applied, Filter};
 use codeco_protocol::api::{
     AppPhase, AppView, ConditionStatus, JobKind, ReplicaPhase, ReplicaView, RolledBack, RolloutPhase, codes,
 };
-use codeco_protocol::ids::{AppName, Namespace};
+use codeco_protocol::ids::{AppName, Namespace, ServiceName};
 
 use crate::client::Client;
 use crate::failure::{ExitClass, Failure};
@@ -68,12 +68,18 @@ impl<'a> Waiter<'a> {
     /// Waits until every replica serves under the applied specification or a later one. A job must have finished,
     /// unless it has a schedule.
     pub(super) fn wait_ready(&self, session: &mut Session<'_>, applied: &Applied) -> Result<(), Failure> {
-        self.wait_for(session, applied, &[JobKind::Once])
+        self.wait_for(session, applied, &[JobKind::Once], None)
     }
 
-    /// Like [`Self::wait_ready`], but also waits for the run that a restart gives a scheduled job.
-    pub(super) fn wait_restarted(&self, session: &mut Session<'_>, applied: &Applied) -> Result<(), Failure> {
-        self.wait_for(session, applied, &[JobKind::Once, JobKind::Scheduled])
+    /// Like [`Self::wait_ready`], but also waits for the run that a restart gives a scheduled job. If only one
+    /// service was restarted, other jobs do not count.
+    pub(super) fn wait_restarted(
+        &self,
+        session: &mut Session<'_>,
+        applied: &Applied,
+        only: Option<&ServiceName>,
+    ) -> Result<(), Failure> {
+        self.wait_for(session, applied, &[JobKind::Once, JobKind::Scheduled], only)
     }
 
     fn wait_for(
@@ -81,11 +87,12 @@ impl<'a> Waiter<'a> {
         session: &mut Session<'_>,
         applied: &Applied,
         awaited: &[JobKind],
+        only: Option<&ServiceName>,
     ) -> Result<(), Failure> {
         self.poll_until(session, &applied.namespace, &applied.name, |app, replicas| match app {
             Some(app) if app.phase != AppPhase::Deleting => match rollback_of(applied, app) {
                 Some(rollback) => State::Stuck(format!("has failed, and {rollback}")),
-                None => readiness(app, replicas, applied.generation, awaited),
+                None => readiness(app, &without_other_jobs(app, replicas, only), applied.generation, awaited),
             },
             _ => State::Stuck("was deleted meanwhile".to_owned()),
         })?;
@@ -144,6 +151,18 @@ impl<'a> Waiter<'a> {
     }
 }
 
+/// Leaves out the replicas of all jobs but `only`, if that is given.
+fn without_other_jobs(
+    app: &AppView,
+    replicas: &[ReplicaView],
+    only: Option<&ServiceName>,
+) -> Vec<ReplicaView> {
+    let counts = |it: &&ReplicaView| {
+        only.is_none_or(|name| *name == it.service) || app.job_kind(&it.service).is_none()
+    };
+    replicas.iter().filter(counts).cloned().collect()
+}
+
 /// Returns the automatic rollback that has taken back what was applied, if one has.
 fn rollback_of<'a>(applied: &'a Applied, app: &'a AppView) -> Option<&'a RolledBack> {
     let has_undone_it = |rollback: &&RolledBack| {
@@ -158,8 +177,13 @@ fn readiness(app: &AppView, replicas: &[ReplicaView], generation: u64, awaited: 
     let is_changing =
         app.conditions.iter().any(|c| c.kind == "Progressing" && c.status == ConditionStatus::True);
     let is_current = app.observed_generation >= generation;
-    let unready =
-        || replicas.iter().filter(|replica| !replica.ready && replica.phase != ReplicaPhase::Finished);
+    // A scheduled job stays failed until its next time, which says nothing about a change.
+    let has_ended = |replica: &ReplicaView| match replica.phase {
+        ReplicaPhase::Finished => true,
+        ReplicaPhase::Failed => app.job_kind(&replica.service).is_some_and(|it| !awaited.contains(&it)),
+        _ => false,
+    };
+    let unready = || replicas.iter().filter(|replica| !replica.ready && !has_ended(replica));
     let describe = |replica: &ReplicaView| {
         let why = if replica.message.is_empty() { String::new() } else { format!(": {}", replica.message) };
         format!("{}-{} is {:?}{why}", replica.service, replica.index, replica.phase)
@@ -222,5 +246,6 @@ mod tests {
         assert!(matches!(state_of_job(JobKind::Once, ReplicaPhase::Finished), State::Done));
         assert!(matches!(state_of_job(JobKind::Once, ReplicaPhase::Failed), State::Stuck(_)));
         assert!(matches!(state_of_job(JobKind::Scheduled, ReplicaPhase::Running), State::Done));
+        assert!(matches!(state_of_job(JobKind::Scheduled, ReplicaPhase::Failed), State::Done));
     }
 }
