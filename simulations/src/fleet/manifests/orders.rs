@@ -248,15 +248,15 @@ impl World {
         Ok(Effect::Given)
     }
 
-    /// Lets a keeper take an application over whose home is down.
+    /// Lets a hub take over an application whose home is down, from a keeper's backup.
     fn take_over(&mut self, rng: &mut Rng) -> Result<Effect, Violation> {
-        let mut backups = Vec::new();
-        for host in (0..self.machines.len()).filter(|host| self.has_idle_home(*host)) {
-            let kept = self.home_at(host).into_iter().flat_map(Home::backups);
-            let orphaned = kept.filter(|(_, backup)| self.home_at(machine_of(backup.epoch.owner)).is_none());
-            backups.extend(orphaned.filter_map(|(uid, backup)| Some((host, uid, backup.app(uid)?))));
-        }
-        let Some((host, uid, app)) = rng.choice(backups) else { return Ok(Effect::Void) };
+        let host = rng.usize(..self.scenario.fleet.hubs);
+        let kept = (0..self.machines.len()).filter_map(|keeper| self.home_at(keeper)).flat_map(Home::backups);
+        let orphaned = kept.filter(|(_, backup)| self.home_at(machine_of(backup.epoch.owner)).is_none());
+        let newest = orphaned.max_by_key(|(uid, backup)| (*uid, backup.epoch, backup.revision));
+        let Some((uid, app)) = newest.and_then(|(uid, backup)| Some((uid, backup.app(uid)?))) else {
+            return Ok(Effect::Void);
+        };
         let answer = self.command_home(host, |home, now, out| home.take_over(now, uid, &app, out))?;
         self.note(host, format_args!("takes {uid:?} over: {answer:?}"));
         Ok(Effect::Given)
