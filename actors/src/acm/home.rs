@@ -93,8 +93,9 @@ impl HomeEffects {
         self.member.shared_state.publish_apps(updates);
     }
 
-    /// Tells the fabric which other clusters the home needs. A hub dials none: all dial it.
+    /// Tells the fabric which sessions and other clusters the home needs. A hub dials none: all dial it.
     fn publish_needs(&self, home: &Home) {
+        self.member.shared_state.set_awaited(home.awaited_members());
         if self.member.shared_state.own.is_hub() {
             return;
         }

@@ -21,6 +21,8 @@ pub(super) struct Addresses {
     /// `None` on a hub, which dials no member.
     sites: Option<Sites>,
     needs: Needs,
+    /// The members with which the home needs a session, whatever their role.
+    awaited: BTreeSet<MemberId>,
     sites_wanted: usize,
 }
 
@@ -30,6 +32,7 @@ impl Default for Addresses {
             directory: Directory::default(),
             sites: None,
             needs: Needs::default(),
+            awaited: BTreeSet::new(),
             sites_wanted: SITES_HINTED,
         }
     }
@@ -61,6 +64,19 @@ impl SharedState {
             addresses.needs = needs;
             self.needs_changes.send_modify(|number| *number += 1);
         }
+    }
+
+    /// Records the members for whose answer this member's home waits. It opens a session to those that have none.
+    pub fn set_awaited(&self, members: BTreeSet<MemberId>) {
+        let mut addresses = self.addresses();
+        if addresses.awaited != members {
+            addresses.awaited = members;
+            self.needs_changes.send_modify(|number| *number += 1);
+        }
+    }
+
+    pub(super) fn awaited(&self) -> BTreeSet<MemberId> {
+        self.addresses().awaited.clone()
     }
 
     /// Updates the addresses at which peers are told to dial a member.
@@ -145,7 +161,7 @@ impl SharedState {
                 .collect()
         });
         let mut addresses = self.addresses();
-        let Addresses { sites: Some(sites), needs, directory, sites_wanted } = &mut *addresses else {
+        let Addresses { sites: Some(sites), needs, directory, sites_wanted, .. } = &mut *addresses else {
             return SitePlan::default();
         };
         let plan = sites.plan(now, leads, needs, &peers);

@@ -12,7 +12,7 @@
 //! Only applications without `fence` services can be adopted. A home that is partitioned but alive keeps
 //! giving mandates to the clusters it reaches, so a replica may run twice until the two homes reconnect.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use codeco_protocol::ids::{AppUid, MemberId, ReplicaId};
 use codeco_protocol::splitmix;
@@ -22,6 +22,7 @@ use codeco_protocol::wire;
 use codeco_protocol::workload::PartitionPolicy;
 
 use super::{App, AppRecords, Home, HomeMandate, HomeNote, HomeOutput, HomeRecord};
+use crate::rules::Rule;
 
 /// Number of mandate ids skipped at an adoption: the former home may have used them after its last backup.
 const MANDATE_IDS_SKIPPED: u64 = 1_000;
@@ -179,6 +180,15 @@ impl Home {
         keepers
             .filter(is_awaited)
             .chain(app.former_home.filter(|member| !app.taken_over && !forgotten.contains(member)))
+    }
+
+    /// Returns the members for whose acknowledgement a deletion waits. The shell must open a session to each: a
+    /// keeper that has restarted, and leads no longer, opens none by itself.
+    #[must_use]
+    pub fn awaited_members(&self) -> BTreeSet<MemberId> {
+        let waiting =
+            self.peers.waiting_deletions.keys().filter(|_| Rule::DeletionCallsItsKeepers.is_enabled());
+        waiting.filter_map(|uid| self.app(*uid)).flat_map(|app| self.unacknowledged_members(app)).collect()
     }
 
     /// Remembers that a backup was dropped at its home's request.

@@ -64,6 +64,8 @@ pub enum Rule {
     DataHoldsItsCluster,
     /// `home/sites.rs`: a cluster that gave a replica back ranks behind all that have not.
     DecliningClusterRanksLast,
+    /// `home/adoption.rs`: a home has a session opened to each keeper for which a deletion waits.
+    DeletionCallsItsKeepers,
     /// `lead/ports.rs`: a node on which another copy uses one of the ports is not asked.
     PortsAreResources,
     /// `lead/claims.rs`: a node that is known to lack a claim is not asked.

@@ -88,7 +88,9 @@ impl World {
         let (links, ring, monitor) = (&process.links, &process.ring, process.network_monitor.as_ref());
         let connectivity = SimConnectivity { links, ring, network_monitor: monitor, now };
         let (own, views) = (process.knowledge.own_view(clock), &process.knowledge.views);
-        let connected = links.values().filter(|link| link.may_keep).map(|link| &link.identity);
+        let awaited = home.awaited_members();
+        let with_session = links.values().filter(|link| link.may_keep || awaited.contains(&link.identity.id));
+        let connected = with_session.map(|link| &link.identity);
         let forgotten = process.routines.forgotten.clone();
         let changes = peer_changes_of(home, &own.identity, views, forgotten, &connectivity);
         let mut clusters = clusters_of(views, &own, &connectivity, clock);

@@ -144,12 +144,15 @@ impl LinksActor {
         let is_lead = lead == Some(self.shared_state.own.id);
         let pinned = self.config.observer.pinned_members();
         let links = self.shared_state.links();
-        // A session is missing if it is not up, and the peer is either a pinned member of this cluster or,
-        // for a lead, a hub.
+        let awaited = self.shared_state.awaited();
+        // A session is missing if it is not up, and the peer is a pinned member of this cluster, a hub of
+        // this lead, or awaited by the home.
         let wanted = links.iter().filter(|(member, linked)| {
             let peer = linked.connection.identity();
             let in_own_cluster = peer.cluster() == self.shared_state.own.cluster();
-            ((in_own_cluster && pinned.contains(member)) || (is_lead && peer.is_hub()))
+            ((in_own_cluster && pinned.contains(member))
+                || (is_lead && peer.is_hub())
+                || awaited.contains(member))
                 && !self.shared_state.sessions.is_up(peer)
         });
         let sessionless: BTreeMap<MemberId, Arc<PeerConnection>> =

@@ -391,9 +391,11 @@ fn deletion_waits_for_every_possible_adopter() {
     old.home.handle(old.now + Micros::from_secs(10), HomeInput::Tick, &mut out);
     let waits = HomeNote::DeletionWaits(AppUid(1), AppName::new("a").unwrap(), vec![OTHER]);
     assert!(out.contains(&HomeOutput::Note(waits)), "an event reports the wait: {out:?}");
+    assert_eq!(old.home.awaited_members(), BTreeSet::from([OTHER]));
     let others = PeerOverview { forgotten: BTreeSet::from([OTHER]), ..PeerOverview::default() };
     old.feed(HomeInput::Peers(others));
     assert_eq!(old.home.apps().count(), 0, "it is gone for good, and the keeper knows");
+    assert_eq!(old.home.awaited_members(), BTreeSet::new());
     // The keeper missed the `DropBackup`. Left alone, it completes the deletion and starts nothing.
     keeper.feed_peers(&[KEEPER], &[]);
     keeper.now = keeper.now + ADOPT_AFTER;
