@@ -66,6 +66,8 @@ pub enum Rule {
     DecliningClusterRanksLast,
     /// `home/adoption.rs`: a home has a session opened to each keeper for which a deletion waits.
     DeletionCallsItsKeepers,
+    /// `home/waves/mod.rs`: the halt of a rollout does not keep the first copy from the site that has caused it.
+    FailedSiteKeepsTrying,
     /// `lead/ports.rs`: a node on which another copy uses one of the ports is not asked.
     PortsAreResources,
     /// `lead/claims.rs`: a node that is known to lack a claim is not asked.

@@ -1,6 +1,7 @@
 //! Drains of a whole site.
 
 use codeco_placement::ledger::Maintenance::{Draining, Open};
+use codeco_protocol::api::RolloutPhase;
 
 use super::sites::Fleet;
 
@@ -66,5 +67,29 @@ fn each_rule_is_needed() {
     super::assert_each_fails_without_its_rule(&[(
         Rule::SuccessorPrecedesRecall,
         autonomous_copies_leave_one_at_a_time_and_each_after_its_successor_serves,
+    )]);
+}
+
+#[test]
+fn installation_that_has_stopped_at_a_drained_node_goes_on_after_uncordon() {
+    let mut fleet = Fleet::new(2, 1);
+    fleet.run(5);
+    for site in 0..2 {
+        fleet.maintain(site, 0, Draining);
+    }
+    fleet.apply("v1", "each: cluster, rollout: {waves: [1], soak: 2s, progressDeadline: 10s}");
+    fleet.run_until(super::is_in(RolloutPhase::Stopped));
+    for site in 0..2 {
+        fleet.maintain(site, 0, Open);
+    }
+    fleet.run_until(|fleet| fleet.copies() == [1, 1]);
+}
+
+#[cfg(debug_assertions)]
+#[test]
+fn installation_stays_stopped_unless_the_failed_site_keeps_trying() {
+    super::assert_each_fails_without_its_rule(&[(
+        codeco_placement::rules::Rule::FailedSiteKeepsTrying,
+        installation_that_has_stopped_at_a_drained_node_goes_on_after_uncordon,
     )]);
 }

@@ -26,6 +26,7 @@ use super::{
     ServiceSpec,
 };
 use crate::lead::is_available;
+use crate::rules::Rule;
 pub use fallback::RollbackObstacle;
 use policy::Policy;
 use run::{Facts, Run};
@@ -122,7 +123,10 @@ impl App {
             return policy::may_have_section(self);
         }
         self.waves.runs.get(service).is_some_and(|run| {
-            run.halt.is_some() || run.sites.get(&pin.cluster).is_none_or(|site| !site.is_admitted)
+            let Some(site) = run.sites.get(&pin.cluster).filter(|site| site.is_admitted) else { return true };
+            // A site may have failed because it had no room. Only its copy can end that halt.
+            let keeps_trying = site.state == SiteState::Failed && Rule::FailedSiteKeepsTrying.is_enabled();
+            run.halt.is_some() && !keeps_trying
         })
     }
 }
