@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use codeco_protocol::demands::HOST_NETWORK_LABEL;
 use codeco_protocol::ids::{NodeId, ReplicaId};
+use codeco_protocol::messages::{HeldBrief, HeldPhase, RunPhase};
 use codeco_protocol::workload::WorkloadSpec;
 
 use super::constraints::{NodeRequest, label};
@@ -82,7 +83,28 @@ impl Lead {
         let conflict = |(node, ports): (NodeId, &Ports)| {
             Some((node, wanted.shared_with(ports, self.members.get(&node)?.network())?))
         };
-        placed.chain(tentative.map(|(_, node, _)| (*node, wanted))).filter_map(conflict).collect()
+        // A node lists no ports, and a stray may be of any version. So it counts as having the wanted ones.
+        let has_stray = |member: &Member| {
+            member.held.values().any(|copy| copy.replica != *request.replica && self.is_stray(copy))
+        };
+        let with_strays = self.members.iter().filter(|(_, member)| has_stray(member)).map(|(node, _)| *node);
+        let assumed = with_strays.chain(tentative.map(|(_, node, _)| *node)).map(|node| (node, wanted));
+        assumed.chain(placed).filter_map(conflict).collect()
+    }
+
+    /// Returns `true` for a copy that was given up and may still run, such as one on a node that has just returned.
+    fn is_stray(&self, copy: &HeldBrief) -> bool {
+        let is_given_up = match self.mandates.get(&copy.replica) {
+            Some(mandate) => {
+                let outgoing = mandate.change.outgoing.as_ref().map(|outgoing| outgoing.placement);
+                mandate.stage.placement().into_iter().chain(outgoing).all(|placed| placed.token != copy.token)
+            }
+            None => copy.phase == HeldPhase::Stopping || self.was_handed_back(&copy.replica, copy.token),
+        };
+        is_given_up
+            && copy.phase != HeldPhase::Reserved
+            && !matches!(copy.run, RunPhase::Finished | RunPhase::Failed)
+            && Rule::StrayKeepsItsPorts.is_enabled()
     }
 
     /// Returns the ports of the newest replica of the same service in this cluster. A bid names no ports, and

@@ -70,6 +70,8 @@ pub enum Rule {
     FailedSiteKeepsTrying,
     /// `lead/ports.rs`: a node on which another copy uses one of the ports is not asked.
     PortsAreResources,
+    /// `lead/ports.rs`: a node that still runs a copy that was given up gets no other that needs a port.
+    StrayKeepsItsPorts,
     /// `lead/claims.rs`: a node that is known to lack a claim is not asked.
     ClaimsFilterNodes,
     /// `lead/data.rs`: room is made for a replica that its data keeps in a cluster.

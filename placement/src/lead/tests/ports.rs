@@ -88,3 +88,16 @@ fn bid_promises_no_more_copies_of_a_known_service_than_nodes_have_its_port_free(
     let [(HOME, M::Bid { lines, .. })] = &sent[..] else { panic!("{sent:?}") };
     assert_eq!(lines.iter().filter(|line| line.answer.is_ok()).count(), 1, "{lines:?}");
 }
+
+#[test]
+fn copy_that_was_given_up_keeps_its_port_until_its_node_has_closed_it() {
+    let mut harness = lead_of(&[N1, N2], "true");
+    let first = place(&mut harness, 0, WEB).unwrap();
+    let other = if first == N1 { N2 } else { N1 };
+    let token = harness.stage().placement().unwrap().token;
+    let stray = brief(Token { mandate: MandateId(0), ..token });
+    harness.lead.members.get_mut(&other).unwrap().held.insert(replica(), stray.clone());
+    assert_eq!(place(&mut harness, 1, WEB), None);
+    let sent = harness.send_closed(other, stray.token, ClosedReason::Stopped);
+    assert!(find_reserve(&sent).is_some() || place(&mut harness, 2, WEB) == Some(other), "{sent:?}");
+}
