@@ -324,6 +324,7 @@ impl Home {
                 entry.epoch = *epoch;
                 entry.generation = *generation;
                 entry.spec = spec.clone();
+                entry.drop_outdated_rollbacks();
             }
             HomeRecord::Deleting { app } => {
                 if let Some(app) = self.apps.get_mut(app) {

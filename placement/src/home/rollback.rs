@@ -86,6 +86,14 @@ impl App {
         }
     }
 
+    /// Forgets the rollbacks of the services that have changed since, as a snapshot does.
+    pub(super) fn drop_outdated_rollbacks(&mut self) {
+        let services = &self.spec.services;
+        self.restored.retain(|name, restored| {
+            services.iter().any(|it| it.name == *name && it.spec.generation == restored.newest)
+        });
+    }
+
     pub(super) fn restored_marks(&self) -> impl Iterator<Item = Mark> {
         self.spec.services.iter().flat_map(|service| {
             let mark = |generations| Mark::Restored { service: service.name.clone(), generations };
