@@ -65,6 +65,21 @@ impl World {
         }
     }
 
+    /// Gives each home new rules together with the labels that they correct, as its shell does.
+    pub(super) fn tell_homes_rules(&mut self) -> Result<(), Violation> {
+        for seat in Seat::BOTH {
+            let Some(home) = self.home_at(seat) else { continue };
+            let mut clusters: Vec<_> = home.clusters().cloned().collect();
+            self.describe_clusters(&mut clusters);
+            let rules = self.setting.rules.clone();
+            self.command_home(seat, |home, now, out| {
+                home.set_fleet_rules(rules);
+                home.handle(now, HomeInput::Clusters(clusters), out);
+            })?;
+        }
+        Ok(())
+    }
+
     /// Tells each home the time, the rules, the nodes that it can reach, and the state of the other home.
     pub(super) fn inform_homes(&mut self) -> Result<(), Violation> {
         let nodes = self.reachable_nodes();

@@ -354,6 +354,7 @@ impl World {
         self.log.line(self.now, format_args!("the rules are {rules:?}"));
         self.setting.rules = rules.map(Arc::new);
         (0..self.nodes.len()).try_for_each(|node| self.tell_rules(node))?;
+        self.tell_homes_rules()?;
         self.inform_homes()
     }
 
