@@ -19,6 +19,8 @@ pub(crate) struct SingleCopyOracle {
     running: BTreeMap<ReplicaId, BTreeSet<(usize, Token)>>,
     /// The highest mandate of each replica that a cluster has handed back to its home.
     returned: BTreeMap<ReplicaId, MandateId>,
+    /// The mandate that a home has kept when a replica had two copies. It outlives the return of a later one.
+    kept: BTreeMap<ReplicaId, MandateId>,
     /// Replicas that an operator has declared lost with their cluster, although it may still run them.
     pub(crate) excused: BTreeSet<ReplicaId>,
 }
@@ -35,11 +37,19 @@ impl SingleCopyOracle {
 
     /// Checks that no copy runs under a mandate that a home has journalled as handed back.
     pub(crate) fn on_home_record(&mut self, record: &HomeRecord) -> Result<(), Violation> {
+        if let HomeRecord::Reconciled { replica, keep } = record {
+            self.kept.insert(replica.clone(), *keep);
+        }
         let HomeRecord::HandedBack { replica, mandate } = record else { return Ok(()) };
+        if self.kept.get(replica) == Some(mandate) {
+            self.kept.remove(replica);
+        }
         let highest = self.returned.entry(replica.clone()).or_insert(*mandate);
         *highest = (*highest).max(*mandate);
         let copies = self.running.get(replica);
-        let running = copies.into_iter().flatten().find(|(_, token)| token.mandate <= *mandate);
+        let kept = self.kept.get(replica);
+        let is_returned = |token: &Token| token.mandate <= *mandate && Some(&token.mandate) != kept;
+        let running = copies.into_iter().flatten().find(|(_, token)| is_returned(token));
         check(running.is_none() || self.excused.contains(replica), Invariant::Returned, || {
             format!("{replica} mandate {} was handed back but still runs: {running:?}", mandate.0)
         })
@@ -47,6 +57,7 @@ impl SingleCopyOracle {
 
     pub(crate) fn is_returned(&self, replica: &ReplicaId, mandate: MandateId) -> bool {
         self.returned.get(replica).is_some_and(|highest| *highest >= mandate)
+            && self.kept.get(replica) != Some(&mandate)
     }
 }
 

@@ -208,11 +208,13 @@ impl World {
         Ok(())
     }
 
+    /// Orders a lead that misses nodes to release its brake. It refuses if none is engaged.
     fn release_a_lead_brake(&mut self) -> Result<Effect, Violation> {
-        let Some((cluster, host)) = self.find_lead(|lead| lead.brake().is_some()) else {
-            return Ok(Effect::Void);
-        };
-        self.oracles.brakes.overruled.insert(cluster);
+        let misses_nodes = |lead: &Lead| lead.brake().is_some() || lead.members().any(|(_, it)| it.lost);
+        let Some((cluster, host)) = self.find_lead(misses_nodes) else { return Ok(Effect::Void) };
+        if self.idle_lead(host).is_some_and(|lead| lead.brake().is_some()) {
+            self.oracles.brakes.overruled.insert(cluster);
+        }
         self.command_lead(host, Lead::release_brake)?;
         Ok(Effect::Given)
     }
