@@ -1,6 +1,7 @@
 //! The two databases: their examples, the preparation of a node, and their own clients.
 
 use std::fs::{self, Permissions};
+use std::net::IpAddr;
 use std::os::unix::fs::{PermissionsExt as _, chown};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -32,12 +33,13 @@ pub(super) const FIRST_MEMORY: Memory = Memory::Megabytes(32);
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Server {
     product: Product,
+    host: IpAddr,
     port: u16,
 }
 
 impl Server {
     pub(super) fn new(product: Product) -> Self {
-        Self { product, port: free_address().unwrap().port() }
+        Self { product, host: host(), port: free_address().unwrap().port() }
     }
 
     /// Returns the name of its application, claim and secret.
@@ -73,7 +75,7 @@ impl Server {
         codeco_transport::identity::write_private(&secret.join("password"), PASSWORD.as_bytes()).unwrap();
     }
 
-    /// Returns its example, with this machine's user and programs, the story's address, and `memory`.
+    /// Returns its example, with this machine's user and programs, its own address, and `memory`.
     pub(super) fn manifest(self, memory: Memory) -> String {
         let example = workspace(&format!("deploy/examples/{}-process.yaml", self.name()));
         let (usual_port, unit) = match self.product {
@@ -89,7 +91,7 @@ impl Server {
             .replace(usual_port, &self.port.to_string())
             .replace("runAsUser: 999", &format!("runAsUser: {}", self.user()))
             .replace("/usr/lib/postgresql/15/bin", postgresql_programs().unwrap().to_str().unwrap())
-            .replace("127.0.0.1", &host().to_string())
+            .replace("127.0.0.1", &self.host.to_string())
             .replace(&format!("value: 32{unit}"), &memory)
     }
 
@@ -108,7 +110,7 @@ impl Server {
                 redis_cli
             }
         };
-        client.args(["-h", &host().to_string(), "-p", &self.port.to_string()]);
+        client.args(["-h", &self.host.to_string(), "-p", &self.port.to_string()]);
         client
     }
 
