@@ -64,10 +64,13 @@ fn change_to_fence_during_a_move_starts_nothing_beside_the_old_copy() {
 #[cfg(debug_assertions)]
 fn each_rule_is_needed() {
     use codeco_placement::rules::Rule;
-    super::assert_each_fails_without_its_rule(&[(
-        Rule::SuccessorPrecedesRecall,
-        autonomous_copies_leave_one_at_a_time_and_each_after_its_successor_serves,
-    )]);
+    super::assert_each_fails_without_its_rule(&[
+        (
+            Rule::SuccessorPrecedesRecall,
+            autonomous_copies_leave_one_at_a_time_and_each_after_its_successor_serves,
+        ),
+        (Rule::FailedSiteKeepsTrying, installation_that_has_stopped_at_a_drained_node_goes_on_after_uncordon),
+    ]);
 }
 
 #[test]
@@ -83,13 +86,4 @@ fn installation_that_has_stopped_at_a_drained_node_goes_on_after_uncordon() {
         fleet.maintain(site, 0, Open);
     }
     fleet.run_until(|fleet| fleet.copies() == [1, 1]);
-}
-
-#[cfg(debug_assertions)]
-#[test]
-fn installation_stays_stopped_unless_the_failed_site_keeps_trying() {
-    super::assert_each_fails_without_its_rule(&[(
-        codeco_placement::rules::Rule::FailedSiteKeepsTrying,
-        installation_that_has_stopped_at_a_drained_node_goes_on_after_uncordon,
-    )]);
 }
