@@ -271,6 +271,10 @@ impl World {
             self.setting.ended_at = Some(self.wall());
             self.setting.clock_errors_ms.clear();
             self.set_rules(None)?;
+            if self.setting.keeps_drains {
+                let cluster = self.rng.usize(..self.clusters.len());
+                self.give_word(0, cluster, HomeOrder::Drain)?;
+            }
             for cluster in 0..self.clusters.len() {
                 let mut labels = self.cluster_labels(cluster);
                 if labels.remove(WINDOW_LABEL).is_some() {

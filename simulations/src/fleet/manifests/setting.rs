@@ -29,7 +29,7 @@ pub(crate) struct Setting {
     /// The nodes that publish their claims. The others stand for nodes of Kubernetes and of 0.2.0.
     pub(super) claim_reporters: BTreeSet<usize>,
     pub(crate) rules: Option<Arc<FleetRules>>,
-    /// True if the drains of clusters outlast the faults, and must then come to their end.
+    /// True if a cluster is drained after the faults. That drain and the earlier ones must come to their end.
     pub(super) keeps_drains: bool,
     /// The error of each machine's wall clock that has one.
     pub(super) clock_errors_ms: BTreeMap<usize, i64>,
@@ -50,7 +50,7 @@ impl World {
         self.setting = Setting {
             focus: Some(focus),
             orders: Order::draw_mix(focus, &mut rng),
-            keeps_drains: rng.chance(40),
+            keeps_drains: rng.chance(25),
             ..Setting::default()
         };
         // The evening, at which schedules are due and windows change, comes amid the faults.
