@@ -285,7 +285,10 @@ impl Fleet {
     /// Makes the running copies of a site fail.
     pub(super) fn crash_copies(&mut self, site: usize) {
         for member in 1..=self.sites[site].nodes.len() {
-            for (replica, token) in self.sites[site].nodes[member - 1].copies.clone().into_keys() {
+            let copies = &mut self.sites[site].nodes[member - 1].copies;
+            // A copy that fails while it starts never gets ready.
+            copies.values_mut().for_each(|(_, due)| *due = None);
+            for (replica, token) in copies.clone().into_keys() {
                 self.feed_ledger(
                     site,
                     member,
