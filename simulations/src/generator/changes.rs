@@ -83,8 +83,12 @@ impl Generator {
                 rules(manifest, service).cluster_selector = Some(selector(TIER_LABEL, tier));
             }
             Change::Policy => {
+                let name = manifest.spec.services[service].service_name.clone();
+                let policy = match placement(manifest).rules_for(&name).partition_policy {
+                    Some(Partition::Fence) => Partition::Autonomous,
+                    _ => rng.pick(&[Partition::Fence, Partition::Autonomous]),
+                };
                 let rules = rules(manifest, service);
-                let policy = rng.pick(&[Partition::Fence, Partition::Autonomous, Partition::Autonomous]);
                 let budget = if policy == Partition::Fence { 1 } else { rng.pick(&[0, 0, 1]) };
                 rules.partition_policy = Some(policy);
                 rules.disruption_budget = Some(DisruptionBudget { max_unavailable: Some(budget) });

@@ -1,8 +1,10 @@
 //! Habits: short sequences of orders that people repeat, with the pauses between them.
 //!
 //! Some faults need three orders in a row, each at the right moment, and then calm. Among twenty kinds of orders at
-//! random times that happens in one run of thousands. So some runs keep to one habit. Their manifests, places and
-//! delays are drawn like all others.
+//! random times that happens in one run of thousands. So some runs keep to one habit. Their places and delays
+//! are drawn like all others, and so is their manifest, until it has the few fields that the habit is about.
+
+use codeco_protocol::api::{CodecoApp, Partition};
 
 use super::{Change, Dice, Focus, Order};
 
@@ -68,6 +70,21 @@ impl Habit {
         rng.chance(50).then(|| rng.pick(habits))
     }
 
+    /// Returns `true` if a manifest has the fields without which the habit would be idle.
+    pub(crate) fn suits(self, manifest: &CodecoApp) -> bool {
+        let Some(placement) = &manifest.spec.placement else { return false };
+        let rules = placement.rules_for(&manifest.spec.services[0].service_name);
+        let is_fenced = rules.partition_policy == Some(Partition::Fence);
+        match (self, &placement.rollout) {
+            (Self::Reopening | Self::Ruling, _) => true,
+            (Self::Stranding, _) => is_fenced && rules.lost_after.is_some(),
+            (Self::Withdrawing(Change::Policy), Some(_)) => is_fenced,
+            (Self::Withdrawing(_), Some(_)) => rules.each.is_some(),
+            (Self::Insisting, Some(rollout)) => rollout.auto_rollback == Some(true),
+            (Self::Withdrawing(_) | Self::Insisting, None) => false,
+        }
+    }
+
     /// Returns the step at `position`, and the pause after it. The steps repeat.
     pub(crate) fn step(self, position: usize) -> (Step, Pause) {
         use Pause::{Long, Moment, Short};
@@ -76,7 +93,7 @@ impl Habit {
             Self::Reopening => &[(Give(Order::DrainCluster), Moment), (Give(Order::UncordonCluster), Short)],
             Self::Ruling => &[(Give(Order::SetRules), Long)],
             Self::Withdrawing(change) => {
-                &[(Make(change), Short), (Give(Order::Rollback), Long), (Give(Order::ChangeSettings), Short)]
+                &[(Make(change), Short), (Give(Order::Rollback), Long), (Give(Order::ChangeSettings), Long)]
             }
             Self::Insisting => &[
                 (Make(Change::BadVersion), Long),

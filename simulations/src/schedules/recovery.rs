@@ -28,8 +28,8 @@ const CONTEXT: usize = 160;
 fn difference(subject: &str, from_records: &impl Debug, from_snapshot: &impl Debug) -> String {
     let texts = [format!("{from_records:?}"), format!("{from_snapshot:?}")];
     let common = texts[0].chars().zip(texts[1].chars()).take_while(|(a, b)| a == b).count();
-    let [records, snapshot] =
-        texts.map(|text| text.chars().skip(common.saturating_sub(CONTEXT)).take(2 * CONTEXT).collect::<String>());
+    let [records, snapshot] = texts
+        .map(|text| text.chars().skip(common.saturating_sub(CONTEXT)).take(2 * CONTEXT).collect::<String>());
     format!("{subject} differ:\n  from records …{records}…\n  from the snapshot …{snapshot}…")
 }
 

@@ -19,6 +19,8 @@ use crate::schedules::world::World;
 const NAMES: [&str; 3] = ["alpha", "beta", "gamma"];
 /// Maximum number of orders drawn until one can be given.
 const TRIES_MAX: usize = 8;
+/// Maximum number of manifests drawn until one suits the habit.
+const MANIFESTS_MAX: usize = 16;
 /// Length of the cut in a habit: longer than every drawn `lostAfter` and the stop that follows it.
 const HABITUAL_CUT: u64 = 18_000_000;
 
@@ -181,7 +183,13 @@ impl World {
         self.setting.apps_created += 1;
         let uid = AppUid(u128::from(0xa000_0000 + self.setting.apps_created) << 96);
         self.history.created.insert(uid, self.true_wall());
-        let manifest = self.setting.generator.manifest(name, &mut self.rng);
+        let mut manifest = self.setting.generator.manifest(name, &mut self.rng);
+        for _ in 0..MANIFESTS_MAX {
+            if self.setting.habit.is_none_or(|habit| habit.suits(&manifest)) {
+                break;
+            }
+            manifest = self.setting.generator.manifest(name, &mut self.rng);
+        }
         self.apply(&Target { seat, uid, manifest }, &[])
     }
 
