@@ -29,7 +29,7 @@ pub(super) struct Restored {
 
 impl HomeMandate {
     /// Returns the generation that the lead last reported for the copy.
-    fn reported_generation(&self) -> Option<u64> {
+    pub(super) fn reported_generation(&self) -> Option<u64> {
         self.accepted.as_ref().map(|(generation, ..)| *generation)
     }
 }
