@@ -270,8 +270,12 @@ impl Home {
         // The replacement's cluster may be silent by now. Its last report is no reason to stop the original.
         let contact = self.contacts.get(&replacement.cluster).zip(replacement.silence_limit);
         let is_replacement_silent = contact.is_some_and(|(contact, limit)| now >= contact.silent_at(limit));
+        // Only the current mandate gets new versions, so an original with a bad one would never serve.
+        let is_original_spent =
+            !self.is_serving(original) && original.reported_generation() < replacement.reported_generation();
         let original_stays = match policy {
             _ if is_replacement_silent => true,
+            _ if is_original_spent => false,
             _ if self.drained.contains(&original.cluster) => false,
             OnReconnect::KeepOriginal => true,
             OnReconnect::KeepNewest => false,
