@@ -144,7 +144,7 @@ impl Lead {
         let refusal = self.rule_against_offer(&offer).map(Refusal::Other).or_else(|| {
             self.name_taken(&replica, &offer.context, offer.spec.partition == PartitionPolicy::Fence)
         });
-        continue_offered_run(&mut offer.spec, self.wall(now));
+        continue_offered_run(&mut offer.spec, offer.epoch, self.wall(now));
         self.record(offer.into_record(), out);
         self.inherit_checkpoint(&replica, out);
         self.wait_for_first_run(&replica, out);

@@ -5,6 +5,7 @@
 //! time, because a run that is left out does less harm than one that is repeated.
 
 use codeco_protocol::run::{Run, RunOrders, RunProgress};
+use codeco_protocol::token::{Epoch, ORIGIN};
 use codeco_protocol::units::WallTime;
 use codeco_protocol::workload::WorkloadSpec;
 
@@ -46,17 +47,26 @@ impl Mandate {
         let RunOrders { restarted_in, ordered_in: served_order, .. } = self.spec.run_orders();
         let progress =
             own.unwrap_or_else(|| RunProgress { restarted_in, served_order, ..RunProgress::default() });
-        next.set_run(run_after(Some(&progress), next, wall));
+        next.set_run(run_after(Some(&progress), next, self.epoch, wall));
     }
 }
 
 /// Gives the specification of a new mandate the run that follows from the progress in its offer.
-pub(super) fn continue_offered_run(spec: &mut WorkloadSpec, wall: WallTime) {
+pub(super) fn continue_offered_run(spec: &mut WorkloadSpec, epoch: Epoch, wall: WallTime) {
     let progress = spec.take_run_progress().filter(|_| Rule::RunTravelsWithMandate.is_enabled());
-    spec.set_run(run_after(progress.as_ref(), spec, wall));
+    spec.set_run(run_after(progress.as_ref(), spec, epoch, wall));
 }
 
-fn run_after(progress: Option<&RunProgress>, spec: &WorkloadSpec, wall: WallTime) -> Run {
+/// Returns `wall`, or the time of the application's creation if the clock is far behind that. A schedule that
+/// counted from such a clock would make up a run that was never due, as soon as the clock is set.
+fn not_before_creation(wall: WallTime, epoch: Epoch) -> WallTime {
+    // Epochs count milliseconds from `ORIGIN`; see `Epoch::first`.
+    let created_ms = ORIGIN.0.saturating_add(epoch.number);
+    let is_behind = epoch.is_clock_based() && created_ms.saturating_sub(wall.0) > CLOCK_ERROR_MAX_MS;
+    if is_behind { WallTime(created_ms) } else { wall }
+}
+
+fn run_after(progress: Option<&RunProgress>, spec: &WorkloadSpec, epoch: Epoch, wall: WallTime) -> Run {
     let Some(schedule) = spec.schedule_text() else {
         let has_failed = progress.is_some_and(|it| it.has_failed && it.generation == spec.generation);
         return Run { has_failed, ..Run::default() };
@@ -64,7 +74,8 @@ fn run_after(progress: Option<&RunProgress>, spec: &WorkloadSpec, wall: WallTime
     let orders = spec.run_orders();
     let served_order = progress.map_or(orders.ordered_in, |progress| progress.served_order);
     let waiting = |since_ms| Run { waits_since_ms: Some(since_ms), served_order, ..Run::default() };
-    let Some(progress) = progress else { return waiting(wall.0) };
+    let start = not_before_creation(wall, epoch);
+    let Some(progress) = progress else { return waiting(start.0) };
     let reached_ms = progress.owed_ms.or(progress.waits_since_ms).unwrap_or(0);
     if orders.restarted_in > progress.restarted_in {
         let name_ms = name_of_restart(reached_ms, orders, wall);
@@ -75,7 +86,7 @@ fn run_after(progress: Option<&RunProgress>, spec: &WorkloadSpec, wall: WallTime
     } else if progress.schedule == schedule {
         waiting(reached_ms)
     } else {
-        waiting(reached_ms.max(wall.0))
+        waiting(reached_ms.max(start.0))
     }
 }
 
