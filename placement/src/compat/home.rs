@@ -8,6 +8,7 @@ use codeco_protocol::api::CodecoApp;
 use codeco_protocol::compat::workload::may_confuse_variables;
 use codeco_protocol::ids::{AppUid, ReplicaId, ServiceName};
 use codeco_protocol::token::MandateId;
+use codeco_protocol::units::WallTime;
 
 use crate::home::{AppSpec, HomeRecord, Mark, Pick};
 
@@ -17,6 +18,8 @@ const FINISHED: MandateId = MandateId(0);
 /// A `Rolling` record with a mandate id from here on stands for `Marked`. Releases assign no such id, and
 /// skip the record. For [`Mark::Restored`], the id's excess over this one is the first generation.
 const MARKS: u64 = 1 << 63;
+/// The ids from here on, but for the last few, stand for [`Mark::ScheduleReached`]. The excess is its mandate.
+const SCHEDULE_REACHED: u64 = MARKS | (1 << 62);
 const DESELECTED: MandateId = MandateId(u64::MAX);
 const UNDATED: MandateId = MandateId(u64::MAX - 1);
 const OUTRANKS: MandateId = MandateId(u64::MAX - 2);
@@ -88,6 +91,9 @@ fn mark_as_rolling(app: AppUid, mark: &Mark) -> Result<HomeRecord, EncodeError> 
         Mark::Outranks { epoch } => (any, 0, OUTRANKS, *epoch),
         Mark::Complete { generation } => (any, 0, COMPLETE, *generation),
         Mark::Deselected { service, index, generation } => (service.clone(), *index, DESELECTED, *generation),
+        Mark::ScheduleReached { service, index, mandate, since } => {
+            (service.clone(), *index, MandateId(SCHEDULE_REACHED | mandate.0), since.0)
+        }
         Mark::Restored { service, generations } => {
             (service.clone(), 0, MandateId(MARKS | generations.start()), *generations.end())
         }
@@ -103,6 +109,10 @@ fn mark_from_rolling(replica: ReplicaId, mandate: MandateId, generation: u64) ->
         OUTRANKS => Mark::Outranks { epoch: generation },
         COMPLETE => Mark::Complete { generation },
         DESELECTED => Mark::Deselected { service, index, generation },
+        MandateId(id @ SCHEDULE_REACHED..) => {
+            let mandate = MandateId(id - SCHEDULE_REACHED);
+            Mark::ScheduleReached { service, index, mandate, since: WallTime(generation) }
+        }
         MandateId(id) => Mark::Restored { service, generations: id - MARKS..=generation },
     }
 }

@@ -1,8 +1,8 @@
 //! Jobs at their home. A finished job gets no further mandate, even if its cluster is lost, and a job at work is
 //! not recalled for another cluster until its run has ended.
 //!
-//! The home passes the progress of a job's runs from one mandate to the next. It keeps that in memory only,
-//! because no record that 0.2.0 can read has a place for it; the lead journals it.
+//! The home passes the progress of a job's runs from one mandate to the next. It journals only the time that the
+//! schedule has reached, because no record that 0.2.0 can read has room for more.
 
 use codeco_protocol::extension::Extensions;
 use codeco_protocol::ids::{AppUid, ClusterName, ReplicaId, ServiceName};
@@ -12,7 +12,7 @@ use codeco_protocol::token::MandateId;
 use codeco_protocol::units::WallTime;
 use codeco_protocol::workload::{RestartPolicy, WorkloadSpec};
 
-use super::{App, Home, HomeMandate, HomeNote, HomeOutput, HomeRecord, ServiceSpec};
+use super::{App, Home, HomeMandate, HomeNote, HomeOutput, HomeRecord, HomeReplica, Mark, ServiceSpec};
 use crate::rules::Rule;
 
 impl ServiceSpec {
@@ -64,6 +64,26 @@ impl ServiceSpec {
             && may_be_at_work
             && generation >= self.spec.run_orders().stops_before
             && Rule::RunEndsByItself.is_enabled()
+    }
+}
+
+impl HomeReplica {
+    /// Returns the progress to offer with `mandate`. A home that has restarted knows only the schedule's time.
+    pub(super) fn progress_for(&self, mandate: MandateId, spec: &WorkloadSpec) -> Option<RunProgress> {
+        if let Some(progress) = &self.run_progress {
+            return Some(RunProgress::clone(progress));
+        }
+        // A mandate in between may have gone on from that time.
+        let (_, since) = self.schedule_reached.filter(|(returned, _)| returned.0 + 1 == mandate.0)?;
+        let orders = spec.run_orders();
+        Some(RunProgress {
+            generation: spec.generation,
+            restarted_in: orders.restarted_in,
+            served_order: orders.ordered_in,
+            schedule: spec.schedule_text()?,
+            waits_since_ms: Some(since.0),
+            ..RunProgress::default()
+        })
     }
 }
 
@@ -162,7 +182,15 @@ impl Home {
             return;
         }
         let succeeded = progress.has_succeeded.then_some(progress.generation);
+        let since = progress.owed_ms.map(|name_ms| name_ms.saturating_sub(1)).or(progress.waits_since_ms);
+        let reached = since.map(|since_ms| (*mandate, WallTime(since_ms)));
+        let is_news = entry.schedule_reached != reached;
         entry.run_progress = Some(Box::new(progress));
+        if let Some((mandate, since)) = reached.filter(|_| is_news) {
+            let service = replica.service.clone();
+            let mark = Mark::ScheduleReached { service, index: replica.index, mandate, since };
+            self.record(HomeRecord::Marked { app: replica.app, mark }, out);
+        }
         if let Some(generation) = succeeded {
             self.note_finished(replica, generation, out);
         }

@@ -196,7 +196,7 @@ impl Home {
             spec.checkpoint = Some(Checkpoint { fresh, ..checkpoint });
         }
         let entry = app.replica(&replica.service, replica.index);
-        spec.set_run_progress(entry.and_then(|entry| entry.run_progress.as_deref()));
+        spec.set_run_progress(entry.and_then(|entry| entry.progress_for(mandate, &service.spec)).as_ref());
         let message = ControlMessage::Offer {
             term,
             epoch,

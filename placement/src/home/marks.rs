@@ -4,6 +4,8 @@
 use std::ops::RangeInclusive;
 
 use codeco_protocol::ids::{AppUid, ReplicaId, ServiceName};
+use codeco_protocol::token::MandateId;
+use codeco_protocol::units::WallTime;
 
 use super::pins::Absence;
 use super::undated::OUTRANKED_MAX;
@@ -33,6 +35,17 @@ pub enum Mark {
         /// The generation that was being rolled out.
         generation: u64,
     },
+    /// A scheduled job was handed back, and owes a run for the first scheduled time after `since`.
+    ScheduleReached {
+        /// The service.
+        service: ServiceName,
+        /// The replica's index.
+        index: u32,
+        /// The mandate that was handed back.
+        mandate: MandateId,
+        /// The time from which the schedule counts.
+        since: WallTime,
+    },
     /// A rollback has given a service's present generation the workload of earlier ones.
     Restored {
         /// The service.
@@ -56,6 +69,11 @@ impl App {
                     *deselected_by = Some(*generation);
                 }
             }
+            Mark::ScheduleReached { service, index, mandate, since } => {
+                if let Some(entry) = self.replicas.get_mut(&(service.clone(), *index)) {
+                    entry.schedule_reached = Some((*mandate, *since));
+                }
+            }
             Mark::Restored { service, generations } => self.add_restored(service, generations.clone()),
         }
     }
@@ -69,6 +87,9 @@ impl App {
         records.extend(self.last_complete.map(|generation| marked(Mark::Complete { generation })));
         records.extend(self.restored_marks().map(marked));
         for ((service, index), entry) in &self.replicas {
+            records.extend(entry.schedule_reached.map(|(mandate, since)| {
+                marked(Mark::ScheduleReached { service: service.clone(), index: *index, mandate, since })
+            }));
             let Some(absence) = &entry.absence else { continue };
             let replica = ReplicaId { app: uid, service: service.clone(), index: *index };
             records.push(HomeRecord::Pinned { replica: replica.clone(), pin: None });

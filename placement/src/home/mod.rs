@@ -335,6 +335,9 @@ pub struct HomeReplica {
     checkpoint: Option<(MandateId, Checkpoint)>,
     /// The progress of a job's runs, for the next lead that accepts the replica: see `jobs.rs`.
     run_progress: Option<Box<RunProgress>>,
+    /// The time from which a job's schedule counts, and the mandate that it was returned with. Unlike
+    /// `run_progress`, it outlasts a restart.
+    schedule_reached: Option<(MandateId, WallTime)>,
     /// True once the roll call has shown that no cluster holds a mandate missing from the journal.
     roll_call_done: bool,
 }

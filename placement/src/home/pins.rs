@@ -101,6 +101,7 @@ impl HomeReplica {
                 // The index gets another place, so drop what is left from the previous one.
                 self.finished = None;
                 self.checkpoint = None;
+                self.schedule_reached = None;
                 self.waiting = None;
             }
         } else if self.pin.is_none() {
