@@ -86,6 +86,9 @@ impl Oracle {
                     self.generations.insert((*app, service.name.clone()), service.spec.generation);
                     let (replicas, budget) = self.wanted.entry((*app, service.name.clone())).or_default();
                     *replicas = service.replicas;
+                    if service.spec.is_job() {
+                        self.stopped_while_serving.retain(|id| id.app != *app || id.service != service.name);
+                    }
                     // A lead may still use a permission that it got under a larger budget.
                     *budget = service.max_unavailable.max(*budget);
                 }
@@ -468,7 +471,9 @@ impl World {
         let unwanted = self.oracle.unwanted.contains(&(replica.clone(), token.mandate));
         // The budget applies only if the lead knew the copy to be serving, the copy and its replica are still
         // wanted, and no other copy serves.
-        if !by_choice || unwanted || !self.oracle.wants(replica) || serving != [token] {
+        // A server that becomes a job has no successor to wait for.
+        let is_now_a_job = mandate.is_some_and(|m| m.spec.is_job());
+        if !by_choice || unwanted || is_now_a_job || !self.oracle.wants(replica) || serving != [token] {
             return Ok(());
         }
         self.counts.stopped_before_replacement += 1;
