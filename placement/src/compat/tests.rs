@@ -76,6 +76,17 @@ fn marks_are_stored_as_rollouts_of_mandates_that_no_release_gives() {
         (Mark::Complete { generation: 4 }, any.clone(), u64::MAX - 3, 4),
         (Mark::Undated, any, u64::MAX - 1, 0_u64),
         (Mark::Deselected { service: service.clone(), index, generation: 6 }, replica(), u64::MAX, 6),
+        (
+            Mark::ScheduleReached {
+                service: service.clone(),
+                index,
+                mandate: MandateId(2),
+                since: WallTime(8),
+            },
+            replica(),
+            (3 << 62) + 2,
+            8,
+        ),
         (Mark::Restored { service, generations: 3..=5 }, first, (1 << 63) + 3, 5),
     ] {
         let released = (ROLLING, replica, MandateId(mandate), Some((generation, false)));

@@ -101,3 +101,19 @@ fn name_of_restart(reached_ms: u64, orders: RunOrders, wall: WallTime) -> u64 {
         wall.0.max(reached_ms.saturating_add(1))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use codeco_protocol::ids::MemberId;
+
+    use super::*;
+
+    #[test]
+    fn schedule_counts_from_the_creation_only_if_the_clock_is_far_behind_it() {
+        let created = WallTime(ORIGIN.0 + 1_000_000_000);
+        let start = |wall_ms| not_before_creation(WallTime(wall_ms), Epoch::first(created, MemberId(1))).0;
+        assert_eq!(start(0), created.0);
+        assert_eq!(start(created.0 - 1_000), created.0 - 1_000);
+        assert_eq!(start(created.0 + 1_000), created.0 + 1_000);
+    }
+}

@@ -32,12 +32,23 @@ fn in_the_east(partition: PartitionPolicy, on_reconnect: OnReconnect) -> Fixture
 impl Fixture {
     /// Delivers the lead's report that replica 0 is ready under this mandate and attempt.
     fn report_ready(&mut self, lead: MemberId, mandate: u64, attempt: u64) -> Vec<(MemberId, M)> {
+        self.report_copy(lead, mandate, attempt, 1, RunPhase::Ready)
+    }
+
+    fn report_copy(
+        &mut self,
+        lead: MemberId,
+        mandate: u64,
+        attempt: u64,
+        generation: u64,
+        run: RunPhase,
+    ) -> Vec<(MemberId, M)> {
         let (term, mandate) = (term(self.terms[&lead], lead), MandateId(mandate));
         let token = Token { term, mandate, attempt: Attempt(attempt), ..Token::default() };
         let node = NodeName::new("n").unwrap();
-        let (run, leaving, number) = (RunPhase::Ready, DrainOutlook::NotDraining, self.now.0);
+        let leaving = DrainOutlook::NotDraining;
+        let number = self.now.0;
         let (replica, uplink) = (replica(0), Default::default());
-        let generation = 1;
         self.receive(
             lead,
             M::Accepted { term, mandate, replica, generation, node, token, run, leaving, number, uplink },
@@ -252,6 +263,19 @@ fn recall_continues_after_its_cluster_is_lost() {
     let asked = fixture.until_asked(Micros::from_secs(30));
     assert_eq!(offers(&fixture.answer_bids(&asked, WEST)).len(), 1);
     assert_eq!(fixture.send_watch(EAST), [MandateId(1)]);
+}
+
+#[test]
+fn original_whose_old_version_does_not_serve_gives_way_to_its_replacement() {
+    let mut fixture = in_the_east(PartitionPolicy::Autonomous, OnReconnect::KeepOriginal);
+    let asked = fixture.until_asked(Micros::from_secs(40));
+    fixture.answer_bids(&asked, WEST);
+    let mut mended = spec(PartitionPolicy::Autonomous, OnReconnect::KeepOriginal);
+    mended.services[0].spec.stop_grace = Micros::from_secs(7);
+    fixture.apply(mended);
+    fixture.report_copy(WEST, 2, 1, 2, RunPhase::Ready);
+    fixture.report_copy(EAST, 1, 1, 1, RunPhase::Starting);
+    assert!(fixture.recalls_after(Micros::from_secs(1)).contains(&(EAST, MandateId(1))));
 }
 
 #[test]

@@ -83,6 +83,18 @@ fn drain_of_a_cluster_recalls_a_job_after_its_run_and_passes_its_progress_on() {
 }
 
 #[test]
+fn run_that_a_returned_job_owes_outlasts_a_restart_of_the_home() {
+    let mut fixture = Fixture::with_job(job(HOURLY), RunPhase::Waiting);
+    fixture.return_job(&RunProgress { generation: 1, owed_ms: Some(3_600_000), ..RunProgress::default() });
+    let mut restarted = Fixture::from_journal(fixture.home.snapshot());
+    let entry = restarted.home.replica_mut(&replica(0)).unwrap();
+    let since =
+        |mandate| entry.progress_for(MandateId(mandate), &job(HOURLY).services[0].spec)?.waits_since_ms;
+    assert_eq!(since(2), Some(3_599_999));
+    assert_eq!(since(3), None, "the second mandate may have had that run");
+}
+
+#[test]
 fn job_of_each_cluster_leaves_a_drained_one_after_its_run() {
     assert_needs(Rule::RunEndsByItself, || {
         let mut spec = job(None);
