@@ -112,8 +112,11 @@ impl Lead {
                 mandate.stage.close();
                 mandate.placed.next_send = now;
             }
-            // A `fence` copy that has started needs no confirmation from the home: see `cold_start`.
-            if run != RunPhase::Waiting && copy.spec.partition == PartitionPolicy::Fence {
+            // A `fence` copy that runs needs no confirmation from the home: see `cold_start`. The end of a job is
+            // read from the node's disk, and so does not show that the site was never off.
+            let is_from_disk = run == RunPhase::Waiting
+                || (copy.spec.is_job() && matches!(run, RunPhase::Finished | RunPhase::Failed));
+            if !is_from_disk && copy.spec.partition == PartitionPolicy::Fence {
                 self.confirm(now, &replica, out);
             }
             // The copy is wanted again, so it is no longer to be closed.
