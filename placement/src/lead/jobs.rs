@@ -75,6 +75,11 @@ impl Mandate {
         self.holds.finished.is_none() && self.spec.run().has_failed && self.spec.schedule().is_none()
     }
 
+    /// Returns `true` if the current copy is a job that has finished, whatever the next one is to be.
+    pub(super) fn has_finished_copy(&self) -> bool {
+        (self.spec.is_job() || self.placed.job.is_some()) && self.placed.run == RunPhase::Finished
+    }
+
     /// Returns `true` if a copy has ended the job's run and this is not journalled yet.
     pub(super) fn has_just_finished(&self) -> bool {
         let has_ended = match self.placed.run {

@@ -180,7 +180,7 @@ impl Lead {
         if m.lets_run_end(now) || (m.is_run_before_an_order() && !self.must_leave_node(replica)) {
             return ReplaceStep::Wait(WaitReason::RunIsUnderWay);
         }
-        if m.has_ended() || m.is_run_cancelled() || (m.spec.is_job() && m.placed.run == RunPhase::Finished) {
+        if m.has_ended() || m.is_run_cancelled() || m.has_finished_copy() {
             // Stopping a finished or restarted job loses nothing, and no other copy may run beside it.
             return ReplaceStep::StopFirst;
         }
@@ -334,7 +334,7 @@ impl Lead {
         let (must_leave, outdated) = (self.must_leave_node(replica), m.is_outdated());
         if (!must_leave && (!outdated || m.is_run_before_an_order()))
             || m.has_failed()
-            || (m.spec.is_job() && m.placed.run == RunPhase::Finished)
+            || m.has_finished_copy()
         {
             return DrainOutlook::NotDraining;
         }
