@@ -113,7 +113,7 @@ impl Lead {
         match self.mandates.get(replica).map(|held| (held.home, held.mandate)) {
             None => self.accept_mandate(now, from, offer, out),
             Some(held) if held == (*epoch, *mandate) => {
-                let offer = self.follow_rollback(offer, out);
+                let offer = self.follow_rollback(now, offer, out);
                 self.handle_repeated_offer(now, offer, out);
             }
             // A home gives a cluster a new mandate only after the last one was handed back, so this cluster's

@@ -4,8 +4,10 @@
 
 use codeco_protocol::extension::Extensions;
 use codeco_protocol::messages::{ReplacePolicy, Rollback};
+use codeco_protocol::units::BootTime;
 
 use super::offers::Offer;
+use super::state::PlacementHolds;
 use super::{Cause, Lead, LeadOutput, LeadRecord, Mandate};
 use crate::rules::attempt::Stage;
 
@@ -32,7 +34,12 @@ impl Mandate {
 impl Lead {
     /// Follows the rollback that an offer for a known mandate names. Returns the offer as it is to be
     /// handled.
-    pub(super) fn follow_rollback(&mut self, mut offer: Offer, out: &mut Vec<LeadOutput>) -> Offer {
+    pub(super) fn follow_rollback(
+        &mut self,
+        now: BootTime,
+        mut offer: Offer,
+        out: &mut Vec<LeadOutput>,
+    ) -> Offer {
         let Some(m) = self.mandates.get(&offer.replica) else { return offer };
         let offered = offer.spec.generation;
         // The rollback has overtaken this offer. The home relies on its never being taken.
@@ -51,13 +58,13 @@ impl Lead {
         }
         offer.spec.generation = rollback.restored;
         if has_later_spec {
-            self.restore_spec(&offer, out);
+            self.restore_spec(now, &offer, out);
         }
         offer
     }
 
     /// Journals the offer's specification in place of a later one, and leaves the copy as it is.
-    fn restore_spec(&mut self, offer: &Offer, out: &mut Vec<LeadOutput>) {
+    fn restore_spec(&mut self, now: BootTime, offer: &Offer, out: &mut Vec<LeadOutput>) {
         let replica = &offer.replica;
         // No copy without a lease can have been started while the `fence` copy is still there.
         let has_fenced_copy =
@@ -66,11 +73,13 @@ impl Lead {
             self.on_policy_change(replica, &offer.spec, out);
         }
         let Some(saved) = self.mandates.get(replica).cloned() else { return };
+        let mut spec = offer.spec.clone();
+        saved.continue_run_in(&mut spec, self.wall(now));
         let record = LeadRecord::Mandated {
             replica: replica.clone(),
             epoch: saved.epoch,
             mandate: saved.mandate,
-            spec: offer.spec.clone(),
+            spec,
             node_selector: offer.node_selector.clone(),
             context: saved.context.clone(),
             rules: saved.rules.clone(),
@@ -82,10 +91,11 @@ impl Lead {
         m.placed = saved.placed;
         m.search = saved.search;
         m.change = saved.change;
-        m.holds = saved.holds;
+        m.holds = PlacementHolds { finished: None, ..saved.holds };
         m.reporting = saved.reporting;
         if matches!(m.stage, Stage::Held(_)) {
             m.search.cause = Cause::Placed;
         }
+        self.wait_for_first_run(replica, out);
     }
 }
