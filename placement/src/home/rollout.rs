@@ -76,6 +76,8 @@ struct Unproven {
 #[derive(Default)]
 struct Budget {
     slots_taken: u32,
+    /// Number of those slots whose old copy serves and may not stop.
+    slots_awaiting_budget: u32,
     /// Number of replicas that are not known to be serving, or are permitted to stop.
     unavailable: u32,
     unproven: Vec<Unproven>,
@@ -96,6 +98,13 @@ impl Budget {
     fn lack_of_slot_for_update(&self, service: &ServiceSpec, relapsed: u32) -> Option<RolloutWait> {
         let is_blocked = self.slots_taken.saturating_add(relapsed) >= service.max_unavailable.max(1);
         self.lack_of_slot(service).or(is_blocked.then_some(RolloutWait::Relapse))
+    }
+
+    /// Like `lack_of_slot_for_update`, for a copy that does not serve. A pick that awaits the budget is not in its
+    /// way, because only such repairs can free the budget.
+    fn lack_of_slot_for_repair(&self, service: &ServiceSpec, relapsed: u32) -> Option<RolloutWait> {
+        let slots_taken = self.slots_taken.saturating_sub(self.slots_awaiting_budget);
+        Self { slots_taken, ..Self::default() }.lack_of_slot_for_update(service, relapsed)
     }
 }
 
@@ -229,6 +238,8 @@ impl Planner<'_> {
         // With waves, a cluster that is off uses no slot.
         budget.slots_taken += u32::from(pick.is_some() && (is_reachable || !app.has_waves(service)));
         budget.unavailable += u32::from(pick.is_some_and(|pick| pick.stop_first) || !is_serving);
+        budget.slots_awaiting_budget +=
+            u32::from(is_outdated && is_serving && pick.is_some_and(|pick| !pick.stop_first));
 
         let keeps_version_for = match clearance {
             Clearance::Given => None,
@@ -329,7 +340,9 @@ impl Planner<'_> {
             let is_trusted = budget.is_proven && budget.unproven.is_empty();
             let needs_slot = candidate.is_serving || (candidate.is_outdated && !is_trusted);
             // Relapsed copies hold up an update, but no drain.
-            let lack = if candidate.is_outdated {
+            let lack = if candidate.is_outdated && !candidate.is_serving {
+                budget.lack_of_slot_for_repair(service, relapsed)
+            } else if candidate.is_outdated {
                 budget.lack_of_slot_for_update(service, relapsed)
             } else {
                 budget.lack_of_slot(service)
