@@ -19,7 +19,7 @@ pub(crate) const CLAIM: &str = "store";
 /// Windows that open at [`EVENING`], close then, or never open.
 const WINDOWS: [&str; 4] = ["22:00-04:00", "00:00-06:00 Europe/Athens", "20:00-22:00", "never"];
 /// The label by which manifests select clusters.
-pub(super) const TIER_LABEL: &str = "tier";
+pub(crate) const TIER_LABEL: &str = "tier";
 /// The name of the only `Placement` of Open Cluster Management.
 pub(super) const OCM_PLACEMENT: &str = "chosen";
 

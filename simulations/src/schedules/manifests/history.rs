@@ -75,6 +75,8 @@ pub(crate) struct History {
     pub(super) starting_alone: BTreeSet<AppUid>,
     /// The services that have ever been a job or had `each`. Their indices do not name one line of copies.
     pub(crate) without_checkpoints: BTreeSet<(AppUid, ServiceName)>,
+    /// The newest generation in which a service was no job.
+    pub(super) server_generations: BTreeMap<(AppUid, ServiceName), u64>,
     /// A copy that has started since the last inspection, other than a scheduled run.
     pub(super) last_started: Option<ReplicaId>,
 }
@@ -131,6 +133,9 @@ impl World {
         for service in &spec.services {
             if service.spec.settings.cold_start == ColdStart::Alone {
                 history.starting_alone.insert(app);
+            }
+            if !service.spec.is_job() {
+                history.server_generations.insert((app, service.name.clone()), service.spec.generation);
             }
             if service.spec.is_job() || service.spec.each().is_some() {
                 history.without_checkpoints.insert((app, service.name.clone()));

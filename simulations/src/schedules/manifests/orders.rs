@@ -150,7 +150,14 @@ impl World {
             }
             Order::SetRules => {
                 let rules = sites::fleet_rules(&self.clusters[cluster].name, &mut self.rng);
-                self.watch_new_rules();
+                let gave_labels =
+                    self.setting.rules.as_ref().is_some_and(|old| old.sets_label(sites::TIER_LABEL));
+                if gave_labels && !rules.sets_label(sites::TIER_LABEL) {
+                    // A cluster gets its own label back, which counts as a new label of that place.
+                    self.note_disturbance();
+                } else {
+                    self.watch_new_rules();
+                }
                 self.set_rules(Some(rules))?;
             }
         }

@@ -132,4 +132,6 @@ pub(crate) fn has_unjudged_demands(app: &App, service: &ServiceSpec) -> bool {
     context.channels.iter().any(|channel| channel.assured)
         || context.demands.energy_limit_percent.is_some()
         || service.spread.per_zone.is_some()
+        // A replica that has finished keeps its share of a cluster, although it has no copy.
+        || (service.spec.is_job() && service.spread.per_cluster.is_some())
 }

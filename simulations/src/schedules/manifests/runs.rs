@@ -188,15 +188,18 @@ impl World {
         times.take_while(|time| time.0 <= self.true_wall().0 + error).count()
     }
 
-    /// Checks that a run is cut off only by a restart, a preemption or a loss, or if its replica is taken away.
+    /// Checks that a run is cut off only by a restart, a preemption or a loss, or if its replica is taken away
+    /// or becomes a server.
     pub(super) fn check_run_stops(&self, node: usize, workload: &Workload) -> Result<(), Violation> {
-        let Workload { replica, token, .. } = workload;
+        let Workload { replica, token, spec } = workload;
+        let service = (replica.app, replica.service.clone());
         let host = &self.nodes[node];
         // A drain does not wait for a copy that has long seemed unready, as it may amid faults.
         let is_drained = host.drained || self.history.ever_drained.contains(&host.cluster);
         let is_excused = self.oracle.is_unwanted(replica, token.mandate)
             || self.history.runs_ordered.contains_key(&replica.app)
             || (is_drained && self.setting.weather != Weather::Calm)
+            || self.history.server_generations.get(&service).is_some_and(|it| *it > spec.generation)
             || self.oracle.preempted.contains(&(replica.clone(), *token))
             || self.oracle.suspended.contains(replica)
             || self.may_be_given_up(node, replica);
