@@ -453,13 +453,13 @@ fn nodes_to_clear(adjust: impl Fn(&mut NodeFacts)) -> Option<Vec<bool>> {
     site.step();
     site.spec = WorkloadSpec { generation: 2, resources: size(400), ..site.spec };
     site.step();
-    site.nodes.values_mut().for_each(|facts| facts.free.cpu = size(0).cpu);
+    site.nodes.values_mut().for_each(|facts| facts.free = size(0));
     assert_eq!(site.start_next(), None);
     assert!(site.copy.is_none() && site.has_mandate());
     let survey = site.harness.lead.survey(site.harness.now);
     let allowed = survey.waiting.first().map(|waiting| survey.services[waiting.service].nodes.clone());
     assert_eq!(site.harness.lead.needs_room(site.harness.now), allowed.is_some());
-    site.facts_of(N1).free.cpu = size(400).cpu;
+    site.facts_of(N1).free = size(400);
     assert_eq!(site.start_next(), Some(N1));
     assert!(!site.harness.lead.needs_room(site.harness.now));
     allowed
