@@ -454,6 +454,7 @@ fn nodes_to_clear(adjust: impl Fn(&mut NodeFacts)) -> Option<Vec<bool>> {
     site.spec = WorkloadSpec { generation: 2, resources: size(400), ..site.spec };
     site.step();
     site.nodes.values_mut().for_each(|facts| facts.free = size(0));
+    site.step();
     assert_eq!(site.start_next(), None);
     assert!(site.copy.is_none() && site.has_mandate());
     let survey = site.harness.lead.survey(site.harness.now);
