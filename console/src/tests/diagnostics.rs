@@ -161,11 +161,11 @@ fn name_of_a_machine_that_was_installed_anew_means_the_node_that_lives() {
     let fixture = Fixture::new();
     let mut predecessor = fleet::nodes().remove(0);
     predecessor.status = codeco_protocol::api::NodeStatus::Unknown;
-    predecessor.version = "0.0.1".to_owned();
+    predecessor.version = "earlier".to_owned();
     // A view of a node that has just died may be younger than that of one that rests.
     predecessor.age_ms = 1;
     fixture.fleet.more_nodes.lock().unwrap().push(predecessor);
-    assert!(!run_ok(&fixture, &["describe", "node/edge-1-a"]).stdout.contains("0.0.1"));
+    assert!(!run_ok(&fixture, &["describe", "node/edge-1-a"]).stdout.contains("earlier"));
     run_ok(&fixture, &["cordon", "edge-1/edge-1-a"]);
     run_ok(&fixture, &["drain", "edge-1-a"]);
     run_ok(&fixture, &["node", "leave", "edge-1/edge-1-a"]);
