@@ -22,7 +22,7 @@ listed! {
     }
 }
 
-/// How often each field of a manifest, each kind of change and each order was drawn.
+/// The number of draws of each field of a manifest, each kind of change and each order.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Drawn {
     fields: BTreeMap<&'static str, u64>,

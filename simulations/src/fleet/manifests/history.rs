@@ -1,4 +1,4 @@
-//! What has happened to places, runs and data, as far as the invariants need to know it. A `host` is the index of a
+//! The history of places, runs and data, as far as the invariants need to know it. A `host` is the index of a
 //! machine.
 
 use std::collections::{BTreeMap, BTreeSet};

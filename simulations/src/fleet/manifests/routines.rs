@@ -31,7 +31,7 @@ const CLOCK_DRIFT_MAX_MS: u64 = 1_000;
 /// The carbon intensities of the clusters, in turn, in grams for each kilowatt-hour.
 const INTENSITIES: [u16; 3] = [600, 300, 50];
 
-/// What the tasks of one process remember.
+/// The memory of the tasks of one process.
 #[derive(Debug, Default)]
 pub(crate) struct Routines {
     /// The wall time of boot and the claims, as the elector was last told them.

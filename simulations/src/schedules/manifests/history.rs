@@ -1,4 +1,4 @@
-//! What has happened to places, runs and data, as far as the invariants need to know it.
+//! The history of places, runs and data, as far as the invariants need to know it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +18,7 @@ use crate::engine::invariant::{Invariant, Violation, check};
 use crate::generator::Sight;
 use crate::schedules::world::World;
 
-/// What tells a service's replicas apart for their users: the index, or with `each` the cluster or node.
+/// The mark by which users tell a service's replicas apart: the index, or with `each` the cluster or node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Spot {
     Index(u32),
