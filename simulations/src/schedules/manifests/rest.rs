@@ -124,10 +124,17 @@ impl World {
             || standings.iter().any(|(standing, _)| *standing == Standing::Blocked);
         let awaits_its_turn =
             is_held_up && (is_converting || (rollout.is_some() && service.spec.each().is_some()));
+        // A job that fails may have a bad version, so the change stops there.
+        let has_failed_run = self.history.ended.values().any(|run| {
+            (run.place.app, &run.place.service) == (uid, &service.name)
+                && run.generation >= service.spec.generation
+                && run.has_failed()
+        });
+        let has_earlier_run = |place: &Place| self.history.ended.values().any(|run| run.place == *place);
         for (standing, place) in &standings {
             let is_excused = match standing {
                 Standing::Settled | Standing::Blocked | Standing::Cordoned => true,
-                Standing::Missing => awaits_its_turn,
+                Standing::Missing => awaits_its_turn || (has_failed_run && has_earlier_run(place)),
                 Standing::Unsettled => is_held_up,
             };
             check(is_excused, Invariant::Converges, || format!("{place:?} is {standing:?}; {rollout:?}"))?;

@@ -40,6 +40,10 @@ pub(super) struct EndedRun {
 }
 
 impl EndedRun {
+    pub(super) fn has_failed(&self) -> bool {
+        self.exit != Exit::Success
+    }
+
     pub(super) fn forget(&mut self) {
         self.knowledge = Knowledge::Forgotten;
     }
