@@ -7,7 +7,7 @@
 
 use codeco_protocol::api::OnReconnect;
 use codeco_protocol::ids::{AppUid, ClusterName, MemberId, ReplicaId, ServiceName};
-use codeco_protocol::messages::ControlMessage;
+use codeco_protocol::messages::{ControlMessage, RunPhase};
 use codeco_protocol::token::{MandateId, Term};
 use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::workload::PartitionPolicy;
@@ -271,8 +271,9 @@ impl Home {
         let contact = self.contacts.get(&replacement.cluster).zip(replacement.silence_limit);
         let is_replacement_silent = contact.is_some_and(|(contact, limit)| now >= contact.silent_at(limit));
         // Only the current mandate gets new versions, so an original with a bad one would never serve.
-        let is_original_spent =
-            !self.is_serving(original) && original.reported_generation() < replacement.reported_generation();
+        let is_outdated = original.reported_generation() < replacement.reported_generation();
+        let has_failed = |held: &HomeMandate| held.phase == Some(RunPhase::Failed);
+        let is_original_spent = has_failed(original) || (is_outdated && !self.is_serving(original));
         let original_stays = match policy {
             _ if is_replacement_silent => true,
             _ if is_original_spent => false,
@@ -290,7 +291,8 @@ impl Home {
             }
         };
         let (winner, loser) = if original_stays { (original, replacement) } else { (replacement, original) };
-        self.is_serving(winner).then(|| (id_and_cluster(winner), id_and_cluster(loser)))
+        let is_decided = self.is_serving(winner) || (has_failed(winner) && has_failed(loser));
+        is_decided.then(|| (id_and_cluster(winner), id_and_cluster(loser)))
     }
 }
 
