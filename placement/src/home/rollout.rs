@@ -197,7 +197,8 @@ impl Planner<'_> {
         } else if home.is_leaving(held) {
             false
         } else if app.running_generation(service, held) >= Some(pick.generation) {
-            home.is_serving(held) || service.has_failed(held)
+            // A copy of a bad version that waits for a later wave must not keep its slot from the first one.
+            home.is_serving(held) || service.has_failed(held) || matches!(clearance, Clearance::Withheld(_))
         } else {
             matches!(clearance, Clearance::Withheld(_))
         };
