@@ -9,11 +9,28 @@ use codeco_protocol::ids::{AppUid, ClusterName, ReplicaId, ServiceName};
 use codeco_protocol::messages::{ControlMessage, RunPhase};
 use codeco_protocol::run::{RunOrders, RunProgress};
 use codeco_protocol::token::MandateId;
-use codeco_protocol::units::WallTime;
+use codeco_protocol::units::{BootTime, WallTime};
 use codeco_protocol::workload::{RestartPolicy, WorkloadSpec};
 
 use super::{App, Home, HomeMandate, HomeNote, HomeOutput, HomeRecord, HomeReplica, Mark, ServiceSpec};
+use crate::lead::stuck_after;
 use crate::rules::Rule;
+
+/// The first and the latest of the consecutive reports that a copy is starting.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct UnreadySpell {
+    first: BootTime,
+    last: BootTime,
+}
+
+impl HomeMandate {
+    /// Notes the phase that the lead reports.
+    pub(super) fn set_phase(&mut self, now: BootTime, phase: RunPhase) {
+        let first = self.unready.map_or(now, |spell| spell.first);
+        self.unready = (phase == RunPhase::Starting).then_some(UnreadySpell { first, last: now });
+        self.phase = Some(phase);
+    }
+}
 
 impl ServiceSpec {
     /// Carries the orders about a job's runs over from its specification before `generation`. No manifest has them.
@@ -56,7 +73,8 @@ impl ServiceSpec {
             None | Some(RunPhase::Ready) => true,
             // A copy that is retried, or that a change is meant to mend, may never get further.
             Some(RunPhase::Starting) => {
-                self.spec.restart == RestartPolicy::Never && generation == self.spec.generation
+                held.unready.is_none_or(|spell| spell.last.since(spell.first) < stuck_after(&self.spec))
+                    || (self.spec.restart == RestartPolicy::Never && generation == self.spec.generation)
             }
             Some(_) => false,
         };

@@ -273,7 +273,7 @@ impl Home {
         } else {
             now + Micros(ASK_SOON.0 * stretch).min(ASK_AGAIN)
         };
-        held.phase = Some(report.run);
+        held.set_phase(now, report.run);
         held.leaving = report.leaving;
         held.waits_for = report.waits_for;
         held.uplink.granted = report.uplink;

@@ -261,6 +261,8 @@ pub struct HomeMandate {
     report_order: Option<(Term, u64)>,
     /// The latest rollback that the lead has confirmed.
     confirmed_rollback: Option<Rollback>,
+    /// The time for which the copy has been starting, which tells a job that is stuck from one at work.
+    unready: Option<jobs::UnreadySpell>,
     /// The replica's reserved bandwidth on the cluster's connection to other clusters.
     pub uplink: UplinkShare,
     /// The state of moves to cleaner electricity.
@@ -290,6 +292,7 @@ impl HomeMandate {
             shift: shifting::Shift::default(),
             report_order: None,
             confirmed_rollback: None,
+            unready: None,
             uplink: UplinkShare::default(),
             next_send: BootTime(0),
             ask_again: BootTime(0),

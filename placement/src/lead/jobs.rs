@@ -26,6 +26,11 @@ use crate::rules::attempt::Stage;
 /// missing, or it fails again and again. Such a copy may never end, so nothing waits for it.
 const STUCK_AFTER: Micros = Micros::from_secs(10);
 
+/// Returns the time for which a job's copy may be unready and still count as at work.
+pub(crate) fn stuck_after(spec: &WorkloadSpec) -> Micros {
+    Micros(STUCK_AFTER.0.saturating_add(spec.settings.min_ready.map_or(0, |it| it.0)))
+}
+
 /// The run that a job's copy was started for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct PlacedRun {
@@ -115,8 +120,7 @@ impl Mandate {
     /// Returns `true` if the current copy is a job at work, which a change or a drain leaves to end by itself.
     pub(super) fn lets_run_end(&self, now: BootTime) -> bool {
         let Some(run) = self.placed.job else { return false };
-        let patience =
-            Micros(STUCK_AFTER.0.saturating_add(self.spec.settings.min_ready.map_or(0, |it| it.0)));
+        let patience = stuck_after(&self.spec);
         let is_at_work = match self.placed.run {
             RunPhase::Ready => true,
             RunPhase::Waiting | RunPhase::Starting => {

@@ -78,6 +78,7 @@ pub use forget::ForgetError;
 pub use io::{LeadConfig, LeadInput, LeadNote, LeadOutput};
 pub use preempt::Preemption;
 pub use record::{Hold, LeadRecord};
+pub(crate) use jobs::stuck_after;
 pub(crate) use replace::is_available;
 use state::HandedBack;
 pub use state::{Mandate, Member, PlacedCopy};
