@@ -34,6 +34,8 @@ pub(crate) struct Oracle {
     returned: BTreeSet<(ReplicaId, MandateId)>,
     /// Mandates of clusters that were declared lost. The checkpoints of their copies are lost too.
     lost: BTreeSet<(ReplicaId, MandateId)>,
+    /// Mandates that stayed when their replica had two copies. They outlive the return of a later one.
+    kept: BTreeSet<(ReplicaId, MandateId)>,
     // The newest mandate of each replica.
     newest: BTreeMap<ReplicaId, MandateId>,
     // The highest mandate of each replica that a lead has handed back.
@@ -116,6 +118,7 @@ impl Oracle {
                 self.newest.insert(replica.clone(), *mandate);
             }
             HomeRecord::Reconciled { replica, keep } => {
+                self.kept.insert((replica.clone(), *keep));
                 // Of a replica's two copies, the one under `keep` stays. If that is not the newest mandate,
                 // the newest is dropped.
                 let dropped = self
@@ -387,8 +390,11 @@ impl World {
     /// Checks that no copy runs under a mandate that was handed back to the home.
     pub(crate) fn check_home_record(&self, record: &HomeRecord) -> Result<(), Violation> {
         let HomeRecord::HandedBack { replica, mandate } = record else { return Ok(()) };
+        let is_back = |other: MandateId| {
+            other == *mandate || (other < *mandate && !self.oracle.kept.contains(&(replica.clone(), other)))
+        };
         for host in &self.nodes {
-            let running = fenced_copies(host, replica).find(|token| token.mandate <= *mandate);
+            let running = fenced_copies(host, replica).find(|token| is_back(token.mandate));
             check(
                 running.is_none() || self.oracle.excused.contains(&replica.app),
                 Invariant::Returned,

@@ -176,8 +176,15 @@ impl World {
         }
         let can_run = |node: &usize| self.can_run(*node, app, service, place);
         let has_room = match copies.first() {
-            // A `fence` copy must stop first.
+            // A `fence` copy must stop first, and so must a server that becomes a job.
             Some((_, process)) if service.max_unavailable == 0 && process.needs_lease() => false,
+            Some((_, process))
+                if service.max_unavailable == 0
+                    && service.spec.is_job()
+                    && !process.workload.spec.is_job() =>
+            {
+                false
+            }
             // A copy that may not stop first needs another node of its cluster.
             Some((own, _)) if service.max_unavailable == 0 => {
                 self.nodes_of(self.nodes[*own].cluster).iter().any(|node| node != own && can_run(node))
