@@ -6,6 +6,7 @@ use codeco_placement::home::{AppSpec, HomeNote, HomeRecord, RollbackObstacle};
 use codeco_placement::lead::LeadNote;
 use codeco_protocol::api::{ColdStart, Each};
 use codeco_protocol::ids::{AppUid, ClusterName, MemberId, ReplicaId, ServiceName};
+use codeco_protocol::schedule::Schedule;
 use codeco_protocol::token::Token;
 use codeco_protocol::units::WallTime;
 use codeco_protocol::workload::Workload;
@@ -77,6 +78,8 @@ pub(crate) struct History {
     pub(crate) without_checkpoints: BTreeSet<(AppUid, ServiceName)>,
     /// The newest generation in which a service was no job.
     pub(super) server_generations: BTreeMap<(AppUid, ServiceName), u64>,
+    /// The schedules that a service has had, in order. Each change may carry a run over that was owed.
+    pub(super) schedules: BTreeMap<(AppUid, ServiceName), Vec<Schedule>>,
     /// A copy that has started since the last inspection, other than a scheduled run.
     pub(super) last_started: Option<ReplicaId>,
 }
@@ -134,6 +137,9 @@ impl World {
             if service.spec.settings.cold_start == ColdStart::Alone {
                 history.starting_alone.insert(app);
             }
+            let schedules = history.schedules.entry((app, service.name.clone())).or_default();
+            schedules.extend(service.spec.schedule());
+            schedules.dedup();
             if !service.spec.is_job() {
                 history.server_generations.insert((app, service.name.clone()), service.spec.generation);
             }

@@ -177,6 +177,8 @@ impl World {
         let allowed = self.times_due(replica, schedule)
             + self.history.runs_ordered.get(&replica.app).unwrap_or(&0)
             + self.history.run_lists.orders.get(&replica.app).unwrap_or(&0);
+        let schedules = self.history.schedules.get(&(replica.app, replica.service.clone()));
+        let allowed = allowed + schedules.map_or(0, |all| all.len().saturating_sub(1));
         check(completed < allowed, Invariant::Times, || {
             format!("{replica} {token} starts after {completed} runs, and {allowed} were due or ordered")
         })
