@@ -45,7 +45,7 @@ fn runs_are_ordered_limited_and_listed_without_a_hub() {
     assert_eq!(server()["token"], token);
     stage.await_output(&["explain", "app/shop"], "BackoffLimitExceeded");
     // The jobs that have failed are no part of this restart.
-    stage.run(&["restart", "app/shop", "--service", "backup", "--wait"]).ok();
+    stage.run(&["restart", "app/shop", "--service", "backup", "--wait", "--timeout", "60s"]).ok();
 
     // The node keeps the list on its disk, and answers by itself.
     let listed = stage.list(&["get", "runs", "app/shop"]);
