@@ -94,7 +94,7 @@ fn assert_manifests_need(rule: Rule, invariant: Invariant, first: u64) {
 
 #[test]
 fn token_of_a_place_falls_unless_the_place_keeps_its_index() {
-    assert_manifests_need(Rule::PlaceKeepsItsIndex, Invariant::Tokens, 1);
+    assert_manifests_need(Rule::PlaceKeepsItsIndex, Invariant::Tokens, 41);
 }
 
 #[test]
@@ -104,42 +104,42 @@ fn selector_stops_all_places_unless_losing_them_is_a_change() {
 
 #[test]
 fn new_rules_stop_pinned_copies_unless_their_labels_are_spared() {
-    assert_manifests_need(Rule::RulesStopNoPinnedCopy, Invariant::Unchanged, 1);
+    assert_manifests_need(Rule::RulesStopNoPinnedCopy, Invariant::Unchanged, 36);
 }
 
 #[test]
 fn cordon_blocks_a_rollout_unless_it_takes_no_slot() {
-    assert_manifests_need(Rule::CordonTakesNoSlot, Invariant::Converges, 1);
+    assert_manifests_need(Rule::CordonTakesNoSlot, Invariant::Converges, 601);
 }
 
 #[test]
 fn lead_keeps_a_withdrawn_version_unless_the_rollback_reaches_it() {
-    assert_manifests_need(Rule::RollbackReachesLead, Invariant::Agreement, 4);
+    assert_manifests_need(Rule::RollbackReachesLead, Invariant::Agreement, 19);
 }
 
 #[test]
 fn settings_replace_copies_unless_the_rollback_is_journalled() {
-    assert_manifests_need(Rule::RollbackIsJournalled, Invariant::Unchanged, 4);
+    assert_manifests_need(Rule::RollbackIsJournalled, Invariant::Unchanged, 39);
 }
 
 #[test]
 fn reopened_place_has_two_fence_copies_unless_it_keeps_its_index() {
-    assert_manifests_need(Rule::PlaceKeepsItsIndex, Invariant::Single, 1);
+    assert_manifests_need(Rule::PlaceKeepsItsIndex, Invariant::Single, 16);
 }
 
 #[test]
 fn waiting_change_unguards_a_fence_copy_unless_it_keeps_its_silence_limit() {
-    assert_manifests_need(Rule::CopyKeepsItsSilenceLimit, Invariant::LostAfter, 4);
+    assert_manifests_need(Rule::CopyKeepsItsSilenceLimit, Invariant::LostAfter, 24);
 }
 
 #[test]
 fn bad_version_stays_unless_a_failed_rollout_goes_back() {
-    assert_manifests_need(Rule::FailedRolloutGoesBack, Invariant::RolledBack, 4);
+    assert_manifests_need(Rule::FailedRolloutGoesBack, Invariant::RolledBack, 19);
 }
 
 #[test]
 fn controller_repeats_a_bad_version_unless_the_withdrawn_manifest_stays_out() {
-    assert_manifests_need(Rule::WithdrawnManifestStaysOut, Invariant::Repeated, 4);
+    assert_manifests_need(Rule::WithdrawnManifestStaysOut, Invariant::Repeated, 19);
 }
 
 #[test]
@@ -149,50 +149,50 @@ fn scheduled_run_is_skipped_unless_only_its_copy_ends_it() {
 
 #[test]
 fn wrong_clock_adds_a_run_unless_a_schedule_never_goes_back() {
-    assert_manifests_need(Rule::ScheduleNeverGoesBack, Invariant::Times, 2);
+    assert_manifests_need(Rule::ScheduleNeverGoesBack, Invariant::Times, 387);
 }
 
 #[test]
 fn change_cuts_a_run_off_unless_it_ends_by_itself() {
-    assert_manifests_need(Rule::RunEndsByItself, Invariant::RunsToItsEnd, 2);
+    assert_manifests_need(Rule::RunEndsByItself, Invariant::RunsToItsEnd, 12);
 }
 
 #[test]
 fn runs_overlap_unless_jobs_never_move() {
-    assert_manifests_need(Rule::JobsNeverMove, Invariant::Overlap, 2);
+    assert_manifests_need(Rule::JobsNeverMove, Invariant::Overlap, 12);
 }
 
 #[test]
 fn failed_job_runs_again_unless_its_failure_is_kept() {
-    assert_manifests_need(Rule::FailedRunIsKept, Invariant::Once, 2);
+    assert_manifests_need(Rule::FailedRunIsKept, Invariant::Once, 187);
 }
 
 #[test]
 fn run_is_lost_between_clusters_unless_it_travels_with_the_mandate() {
-    assert_manifests_need(Rule::RunTravelsWithMandate, Invariant::Owed, 2);
+    assert_manifests_need(Rule::RunTravelsWithMandate, Invariant::Owed, 152);
 }
 
 #[test]
 fn order_runs_no_scheduled_job_unless_its_run_is_owed() {
-    assert_manifests_need(Rule::OrderedRunIsOwed, Invariant::Ordered, 2);
+    assert_manifests_need(Rule::OrderedRunIsOwed, Invariant::Ordered, 27);
 }
 
 #[test]
 fn replica_leaves_its_data_unless_that_holds_its_node() {
-    assert_manifests_need(Rule::DataHoldsItsNode, Invariant::Data, 3);
+    assert_manifests_need(Rule::DataHoldsItsNode, Invariant::Data, 8);
 }
 
 #[test]
 fn replica_leaves_its_data_unless_that_holds_its_cluster() {
-    assert_manifests_need(Rule::DataHoldsItsCluster, Invariant::Data, 3);
+    assert_manifests_need(Rule::DataHoldsItsCluster, Invariant::Data, 93);
 }
 
 #[test]
 fn replica_never_reaches_its_claim_unless_declining_clusters_rank_last() {
-    assert_manifests_need(Rule::DecliningClusterRanksLast, Invariant::Converges, 3);
+    assert_manifests_need(Rule::DecliningClusterRanksLast, Invariant::Converges, 38);
 }
 
 #[test]
 fn two_copies_hold_one_port_unless_ports_are_resources() {
-    assert_manifests_need(Rule::PortsAreResources, Invariant::Ports, 0);
+    assert_manifests_need(Rule::PortsAreResources, Invariant::Ports, 45);
 }
