@@ -36,6 +36,8 @@ pub mod numbers {
 
     registry! {
         // 1 to 999: facts and control messages.
+        /// A hub's orders to drain clusters and to open them again.
+        DRAINS = 10;
         /// A field of an offer and of its answer: [`crate::messages::Rollback`].
         ROLLBACK = 30;
         /// Kind of control message: [`crate::messages::NameOffered`].
@@ -52,9 +54,6 @@ pub mod numbers {
         NODE_CLAIMS = 51;
         /// Field of `BidRequest`: the claims that its services need.
         NEEDED_CLAIMS = 52;
-
-        /// A hub's orders to drain clusters and to open them again.
-        DRAINS = 10;
 
         // 1000 to 1999: specifications and journal records.
 
