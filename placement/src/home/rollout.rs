@@ -197,8 +197,11 @@ impl Planner<'_> {
         } else if home.is_leaving(held) {
             false
         } else if app.running_generation(service, held) >= Some(pick.generation) {
+            // A scheduled job that has failed does not serve before its next time, which may be a year away.
+            let has_failed = service.has_failed(held)
+                || (held.phase == Some(RunPhase::Failed) && service.spec.schedule().is_some());
             // A copy of a bad version that waits for a later wave must not keep its slot from the first one.
-            home.is_serving(held) || service.has_failed(held) || matches!(clearance, Clearance::Withheld(_))
+            home.is_serving(held) || has_failed || matches!(clearance, Clearance::Withheld(_))
         } else {
             matches!(clearance, Clearance::Withheld(_))
         };
