@@ -200,8 +200,7 @@ impl Planner<'_> {
             // A scheduled job that has failed does not serve before its next time, which may be a year away.
             let has_failed = service.has_failed(held)
                 || (held.phase == Some(RunPhase::Failed) && service.spec.schedule().is_some());
-            // A copy of a bad version that waits for a later wave must not keep its slot from the first one.
-            home.is_serving(held) || has_failed || matches!(clearance, Clearance::Withheld(_))
+            home.is_serving(held) || has_failed
         } else {
             matches!(clearance, Clearance::Withheld(_))
         };
@@ -239,8 +238,11 @@ impl Planner<'_> {
         if is_reachable && is_unready && running >= Some(newest) {
             budget.unproven.push(Unproven { index, is_picked: pick.is_some() });
         }
-        // With waves, a cluster that is off uses no slot.
-        budget.slots_taken += u32::from(pick.is_some() && (is_reachable || !app.has_waves(service)));
+        // With waves, a cluster that is off uses no slot. Nor does a copy of a bad version that waits for a later
+        // wave; it keeps its pick, by which it is repaired even outside its window.
+        let is_off = !is_reachable && app.has_waves(service);
+        let awaits_wave = matches!(clearance, Clearance::Withheld(_)) && !home.is_leaving(held);
+        budget.slots_taken += u32::from(pick.is_some() && !is_off && !awaits_wave);
         budget.unavailable += u32::from(pick.is_some_and(|pick| pick.stop_first) || !is_serving);
         budget.slots_awaiting_budget +=
             u32::from(is_outdated && is_serving && pick.is_some_and(|pick| !pick.stop_first));
