@@ -31,6 +31,8 @@ pub(crate) struct History {
     pub(super) restarted: BTreeSet<AppUid>,
     /// The applications for which `codeco run` was given.
     pub(super) asked_to_run: BTreeSet<AppUid>,
+    /// The newest generation in which a service was no job.
+    pub(super) server_generations: BTreeMap<(AppUid, ServiceName), u64>,
     pub(super) ended: BTreeMap<(ReplicaId, Token), EndedRun>,
     pub(super) owed: BTreeMap<ReplicaId, OwedRun>,
     /// The operator's last word about the drain of each cluster.
@@ -102,6 +104,9 @@ impl World {
         }
         if spec.services.iter().any(|service| service.spec.settings.cold_start == ColdStart::Alone) {
             history.starting_alone.insert(app);
+        }
+        for server in spec.services.iter().filter(|service| !service.spec.is_job()) {
+            history.server_generations.insert((app, server.name.clone()), server.spec.generation);
         }
         let service_of = |name: &ServiceName| spec.services.iter().find(|service| service.name == *name);
         // A replica that is taken away and wanted again is a new one.

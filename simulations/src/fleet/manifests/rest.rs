@@ -8,6 +8,7 @@ use codeco_protocol::workload::Workload;
 
 use super::super::world::World;
 use crate::engine::invariant::{Invariant, Violation, check};
+use crate::engine::runtime::Process;
 use crate::generator::sites::CANARY;
 use crate::schedules::manifests::{Place, Spot, has_data, has_unjudged_demands, is_same_version};
 
@@ -90,10 +91,17 @@ impl World {
         let is_held_up = awaits_group || is_blocked || (is_converting && service.max_unavailable == 0);
         let awaits_its_turn =
             is_held_up && (is_converting || (rollout.is_some() && service.spec.each().is_some()));
+        // A job that fails may have a bad version, so the change stops there.
+        let has_failed_run = self.history.ended.values().any(|run| {
+            (run.place.app, &run.place.service) == (uid, &service.name)
+                && run.generation >= service.spec.generation
+                && run.has_failed()
+        });
+        let has_earlier_run = |place: &Place| self.history.ended.values().any(|run| run.place == *place);
         for (standing, place) in &standings {
             let is_excused = match standing {
                 Standing::Settled | Standing::Blocked => true,
-                Standing::Missing => awaits_its_turn,
+                Standing::Missing => awaits_its_turn || (has_failed_run && has_earlier_run(place)),
                 Standing::Unsettled => is_held_up,
             };
             check(is_excused, Invariant::Converges, || format!("{place:?} is {standing:?}; {rollout:?}"))?;
@@ -133,9 +141,11 @@ impl World {
             _ => {}
         }
         let can_run = |host: usize| self.can_run(host, app, service, place);
+        // A `fence` copy must stop first, and so must a server that becomes a job.
+        let must_stop_first =
+            |process: &Process| process.needs_lease() || (service.spec.is_job() && !process.workload.spec.is_job());
         let has_room = match copies.first() {
-            // A `fence` copy must stop first.
-            Some((_, process)) if service.max_unavailable == 0 && process.needs_lease() => false,
+            Some((_, process)) if service.max_unavailable == 0 && must_stop_first(process) => false,
             // A copy that may not stop first needs another node of its cluster.
             Some((own, _)) if service.max_unavailable == 0 => {
                 self.nodes_of(self.cluster_of(*own)).any(|host| host != *own && can_run(host))

@@ -41,6 +41,10 @@ pub(super) struct EndedRun {
 }
 
 impl EndedRun {
+    pub(super) fn has_failed(&self) -> bool {
+        self.exit != Exit::Success
+    }
+
     pub(super) fn forget(&mut self) {
         self.knowledge = Knowledge::Forgotten;
     }
@@ -186,17 +190,20 @@ impl World {
             && time.0 <= self.wall().0 + DRIFT_MS + error
     }
 
-    /// Checks that a run is cut off only by a restart, a preemption or a loss, or if its replica is taken away.
+    /// Checks that a run is cut off only by a restart, a preemption or a loss, or if its replica is taken away
+    /// or becomes a server.
     pub(crate) fn check_run_stops(
         &self,
         host: usize,
         replica: &ReplicaId,
         token: Token,
     ) -> Result<(), Violation> {
+        let server_since = self.history.server_generations.get(&(replica.app, replica.service.clone()));
         let is_cut_off = self.copies().any(|(other, process)| {
             let copy = &process.workload;
             let is_meant = other == host && copy.replica == *replica && copy.token == token;
-            is_meant && copy.spec.is_job() && process.runs() && !process.stopping
+            let becomes_server = server_since.is_some_and(|since| *since > copy.spec.generation);
+            is_meant && copy.spec.is_job() && process.runs() && !process.stopping && !becomes_server
         });
         if !is_cut_off {
             return Ok(());

@@ -11,6 +11,7 @@ use super::history::{Place, Spot};
 use super::room::has_unjudged_demands;
 use super::{Seat, Weather};
 use crate::engine::invariant::{Invariant, Violation, check};
+use crate::engine::runtime::Process;
 use crate::generator::sites::CANARY;
 use crate::schedules::world::World;
 
@@ -175,16 +176,11 @@ impl World {
             _ => {}
         }
         let can_run = |node: &usize| self.can_run(*node, app, service, place);
+        // A `fence` copy must stop first, and so must a server that becomes a job.
+        let must_stop_first =
+            |process: &Process| process.needs_lease() || (service.spec.is_job() && !process.workload.spec.is_job());
         let has_room = match copies.first() {
-            // A `fence` copy must stop first, and so must a server that becomes a job.
-            Some((_, process)) if service.max_unavailable == 0 && process.needs_lease() => false,
-            Some((_, process))
-                if service.max_unavailable == 0
-                    && service.spec.is_job()
-                    && !process.workload.spec.is_job() =>
-            {
-                false
-            }
+            Some((_, process)) if service.max_unavailable == 0 && must_stop_first(process) => false,
             // A copy that may not stop first needs another node of its cluster.
             Some((own, _)) if service.max_unavailable == 0 => {
                 self.nodes_of(self.nodes[*own].cluster).iter().any(|node| node != own && can_run(node))
