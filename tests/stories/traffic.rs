@@ -7,7 +7,7 @@ use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock, Mutex, OnceLock};
 use std::thread::JoinHandle;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use codeco_console::kubernetes::{Cluster, KubernetesComponent};
 use codeco_console::local::{self, Api};
@@ -32,16 +32,18 @@ const SHAPE: FleetShape = FleetShape { clusters: 1, nodes: 3, lease: Lease::Shor
 static HOST: LazyLock<IpAddr> = LazyLock::new(host);
 /// Pause between two requests.
 const PAUSE: Duration = Duration::from_millis(20);
+/// The time for which a server goes on answering after SIGTERM, until the balancer has noticed.
+const LINGER: Duration = Duration::from_secs(3);
 
 /// Builds the manifest of a version. All nodes share this machine's network, so a copy's port is 18000 + 10 ×
 /// node number + replica index.
 fn manifest(folder: &Path, version: &str) -> String {
     let (address, pages) = (format!("{}:180${{NODE#node-}}$CODECO_INDEX", *HOST), folder.join(version));
     let pages = pages.display();
-    // The server keeps answering for a moment after SIGTERM, until the balancer has noticed.
+    let linger = LINGER.as_secs();
     let server_script = format!(
         "busybox mkdir -p {pages}; echo {version} > {pages}/index.html; trap '' TERM; busybox httpd -f -p {address} -h {pages} & \
-         trap 'sleep 3; exit 0' TERM; wait"
+         trap 'sleep {linger}; exit 0' TERM; wait"
     );
     let mut container = json!({
         "name": "web", "image": IMAGE, "command": ["/bin/sh", "-c", "sleep 0.4; exit 1"],
@@ -80,10 +82,11 @@ impl Balancer {
         let shared = Arc::clone(&balancer);
         let thread = std::thread::spawn(move || {
             for turn in (0..).take_while(|_| !shared.should_stop.load(Ordering::SeqCst)) {
+                let listed_at = Instant::now();
                 match api
                     .list("replicas")
                     .map_err(|error| error.to_string())
-                    .and_then(|replicas| shared.request(replicas, turn))
+                    .and_then(|replicas| shared.request(replicas, turn, listed_at))
                 {
                     Ok(()) => drop(shared.answered.fetch_add(1, Ordering::SeqCst)),
                     Err(error) => shared.failed.lock().unwrap().push(error),
@@ -95,7 +98,7 @@ impl Balancer {
     }
 
     /// Sends one request, to the ready copies in round-robin order by `turn`.
-    fn request(&self, replicas: Vec<Value>, turn: usize) -> Result<(), String> {
+    fn request(&self, replicas: Vec<Value>, turn: usize, listed_at: Instant) -> Result<(), String> {
         let ready: Vec<&Value> = replicas.iter().filter(|replica| replica["ready"] == true).collect();
         // Try each ready copy at most once, starting with the one whose turn it is.
         for copy in ready.iter().cycle().skip(turn % ready.len().max(1)).take(ready.len()) {
@@ -104,7 +107,11 @@ impl Balancer {
             match local::get(SocketAddr::new(*HOST, port), "/") {
                 Ok((200, _)) => return Ok(()),
                 _ if self.killed.get().is_some_and(|killed| killed == node) => {}
-                failure => return Err(format!("{failure:?} from {copy}")),
+                // A machine that stalls for longer than a server lingers has outdated the list.
+                failure if listed_at.elapsed() >= LINGER => {
+                    println!("retried after a stall of {:?}: {failure:?}", listed_at.elapsed());
+                }
+                failure => return Err(format!("{failure:?} after {:?} from {copy}", listed_at.elapsed())),
             }
         }
         Err(format!("no copy is ready: {}", Value::from(replicas)))
