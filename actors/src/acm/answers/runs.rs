@@ -156,6 +156,7 @@ impl MemberFleet {
         names.sort();
         names.truncate(MEMBERS_NAMED_MAX);
         let names = names.join(", ");
-        (count > 0).then(|| format!("{feature} is unknown to nodes before 0.3.0 ({count}: {names}); {effect}"))
+        (count > 0)
+            .then(|| format!("{feature} is unknown to nodes before 0.3.0 ({count}: {names}); {effect}"))
     }
 }

@@ -177,8 +177,9 @@ impl World {
         }
         let can_run = |node: &usize| self.can_run(*node, app, service, place);
         // A `fence` copy must stop first, and so must a server that becomes a job.
-        let must_stop_first =
-            |process: &Process| process.needs_lease() || (service.spec.is_job() && !process.workload.spec.is_job());
+        let must_stop_first = |process: &Process| {
+            process.needs_lease() || (service.spec.is_job() && !process.workload.spec.is_job())
+        };
         let has_room = match copies.first() {
             Some((_, process)) if service.max_unavailable == 0 && must_stop_first(process) => false,
             // A copy that may not stop first needs another node of its cluster.
