@@ -72,7 +72,7 @@ impl Generator {
                     .insert("cpu".to_owned(), rng.pick(&["200m", "1400m"]).to_owned());
             }
             Change::Slip if rng.bool() => {
-                rules(manifest, service).node_selector = Some(selector(SLIP, "ssd"))
+                rules(manifest, service).node_selector = Some(selector(SLIP, "ssd"));
             }
             Change::Slip => rules(manifest, service).cluster_selector = Some(selector(SLIP, "edge")),
             Change::Selector if rng.bool() => {

@@ -6,6 +6,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use codeco_placement::election::elector::ElectorInput;
+use codeco_placement::election::electorate::Electorate;
 use codeco_placement::home::Home;
 use codeco_placement::lead::{Lead, Preemption, Transfer};
 use codeco_placement::ledger::Maintenance;
@@ -234,8 +235,7 @@ impl World {
         let lead = self.nodes_of(cluster).find_map(|host| Some((host, self.idle_lead(host)?.term())));
         let Some((survivor, term)) = lead else { return Ok(Effect::Void) };
         let electorate = self.awake(survivor).and_then(|process| process.elector.as_ref()?.electorate());
-        let Some(version) = electorate.filter(|voters| voters.size() > 1).map(|voters| voters.version())
-        else {
+        let Some(version) = electorate.filter(|voters| voters.size() > 1).map(Electorate::version) else {
             return Ok(Effect::Void);
         };
         self.oracles.brakes.overruled.insert(cluster);

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use codeco_placement::election::elector::ElectorInput;
+use codeco_placement::election::electorate::Electorate;
 use codeco_placement::home::{App, AppSpec};
 use codeco_placement::ledger::{Ledger, Maintenance};
 use codeco_placement::spec::app_spec;
@@ -299,6 +300,7 @@ impl World {
         self.note_run_order(target.uid, ordered.generation);
         Ok(Effect::Given)
     }
+    #[allow(clippy::needless_pass_by_value, reason = "all orders about an application have one signature")]
 
     fn roll_back(&mut self, target: Target) -> Result<Effect, Violation> {
         let Some(earlier) = self.earlier_manifest(&target) else { return Ok(Effect::Void) };
@@ -436,8 +438,7 @@ impl World {
             return Ok(Effect::Void);
         };
         let electorate = self.electors[survivor].elector.as_ref().and_then(|elector| elector.electorate());
-        let Some(version) = electorate.filter(|voters| voters.size() > 1).map(|voters| voters.version())
-        else {
+        let Some(version) = electorate.filter(|voters| voters.size() > 1).map(Electorate::version) else {
             return Ok(Effect::Void);
         };
         for node in self.nodes_of(cluster).into_iter().filter(|node| *node != survivor) {

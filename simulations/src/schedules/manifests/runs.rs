@@ -8,7 +8,7 @@ use codeco_protocol::messages::RunPhase;
 use codeco_protocol::schedule::Schedule;
 use codeco_protocol::token::{MandateId, Token};
 use codeco_protocol::units::WallTime;
-use codeco_protocol::workload::{RestartPolicy, Workload};
+use codeco_protocol::workload::{RestartPolicy, Workload, WorkloadSpec};
 
 use super::Weather;
 use super::history::Place;
@@ -105,7 +105,7 @@ impl World {
                 }
                 let spec = self.service_of(&replica).map(|service| &service.spec);
                 let schedule =
-                    spec.filter(|spec| spec.generation == *generation).and_then(|spec| spec.schedule());
+                    spec.filter(|spec| spec.generation == *generation).and_then(WorkloadSpec::schedule);
                 // The lead's clock decides, so with clocks that jump no time is surely owed.
                 if let Some(schedule) = schedule.filter(|_| !held.recalling && !self.setting.do_clocks_jump) {
                     owed.extend(schedule.next_after(soon).map(|due| (replica, OwedRun { schedule, due })));
