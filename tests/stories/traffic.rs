@@ -32,8 +32,9 @@ const SHAPE: FleetShape = FleetShape { clusters: 1, nodes: 3, lease: Lease::Shor
 static HOST: LazyLock<IpAddr> = LazyLock::new(host);
 /// Pause between two requests.
 const PAUSE: Duration = Duration::from_millis(20);
-/// The time for which a server goes on answering after SIGTERM, until the balancer has noticed.
-const LINGER: Duration = Duration::from_secs(3);
+/// The time for which a server goes on answering after SIGTERM, until the balancer has noticed. A busy machine
+/// may hold a request up for seconds.
+const LINGER: Duration = Duration::from_secs(8);
 
 /// Builds the manifest of a version. All nodes share this machine's network, so a copy's port is 18000 + 10 ×
 /// node number + replica index.
@@ -107,10 +108,6 @@ impl Balancer {
             match local::get(SocketAddr::new(*HOST, port), "/") {
                 Ok((200, _)) => return Ok(()),
                 _ if self.killed.get().is_some_and(|killed| killed == node) => {}
-                // A machine that stalls for longer than a server lingers has outdated the list.
-                failure if listed_at.elapsed() >= LINGER => {
-                    println!("retried after a stall of {:?}: {failure:?}", listed_at.elapsed());
-                }
                 failure => return Err(format!("{failure:?} after {:?} from {copy}", listed_at.elapsed())),
             }
         }
