@@ -1,5 +1,6 @@
 //! Authorisation of control messages: the senders that each core accepts.
 
+use codeco_protocol::extension::numbers;
 use codeco_protocol::ids::{Identity, MemberId};
 use codeco_protocol::messages::{Addressee, ControlMessage};
 
@@ -20,6 +21,8 @@ pub fn may_send(own: &Identity, lead: Option<MemberId>, from: &Identity, message
             }
             ControlMessage::TakeOver { .. } => from.is_hub(),
             ControlMessage::BidRequest { .. } | ControlMessage::Watched { .. } => true,
+            // The lead itself compares the sender with the home of each mandate.
+            ControlMessage::Extension(kind) if kind.number == numbers::SUCCESSOR => true,
             _ => same_cluster,
         },
         Addressee::Home => message.is_between_homes() || from.cluster().is_some(),

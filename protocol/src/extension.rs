@@ -44,9 +44,13 @@ pub mod numbers {
         NAME_OFFERED = 31;
         /// Kind of control message: [`crate::messages::NameKept`].
         NAME_KEPT = 32;
+        /// Kind of control message: [`crate::messages::Successor`].
+        SUCCESSOR = 33;
         /// [`crate::run::RunProgress`], a field of the messages that hand a mandate back, and of an offer's
         /// specification.
         RUN_PROGRESS = 40;
+        /// Field of `Recall`: [`crate::run::AfterRun`].
+        AFTER_RUN = 41;
 
         /// Field of `Accepted`: what the replica waits for.
         WAITS_FOR = 50;

@@ -9,6 +9,7 @@ mod name_conflicts;
 mod refusals;
 mod rollback;
 mod routing;
+mod successor;
 mod waits;
 
 use bincode::{Decode, Encode};
@@ -32,6 +33,7 @@ pub use name_conflicts::{NameKept, NameOffered, Namesakes};
 pub use refusals::{Refusal, Rejection};
 pub use rollback::Rollback;
 pub use routing::Addressee;
+pub use successor::Successor;
 pub use waits::WaitsFor;
 
 /// Maximum number of messages in one batch.

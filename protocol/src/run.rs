@@ -55,6 +55,19 @@ impl Content for RunOrders {
     const NUMBER: u16 = numbers::RUN_ORDERS;
 }
 
+/// A field of a recall that only moves a job. The lead takes no notice of the recall while a run is under way, which
+/// may have begun since its last report. The home repeats the recall.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct AfterRun {
+    /// As in [`RunOrders`]. A home that recalls a mandate sends no further specification.
+    #[prost(uint64, tag = "1")]
+    pub stops_before: u64,
+}
+
+impl Content for AfterRun {
+    const NUMBER: u16 = numbers::AFTER_RUN;
+}
+
 /// The point that a job has reached under a mandate. It goes to the home as a field of the message that hands the
 /// mandate back, and to the next cluster in the specification of the offer.
 #[derive(Clone, PartialEq, Eq, prost::Message)]

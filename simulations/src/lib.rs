@@ -17,6 +17,7 @@ mod engine;
 pub mod fleet;
 mod generator;
 pub mod membership;
+mod places;
 pub mod schedules;
 
 pub use engine::invariant::{Invariant, Violation};

@@ -79,7 +79,7 @@ catalog! {
     CLUSTER_HEARD_SECONDS: Gauge "cluster_heard_seconds" ["cluster"], "hubs",
         "Time since the last sign of life from a cluster's lead.";
     APP_REPLICAS: Gauge "app_replicas" ["app_namespace", "app"], "homes",
-        "Desired replicas of an application.";
+        "Desired replicas of an application, without jobs that have finished or wait for their time.";
     APP_REPLICAS_READY: Gauge "app_replicas_ready" ["app_namespace", "app"], "homes",
         "Ready replicas of an application.";
     APP_REPLICAS_AWAITING_DATA: Gauge "app_replicas_awaiting_data" ["app_namespace", "app"], "homes",

@@ -202,8 +202,7 @@ impl Workloads {
         }
         self.prepare(&workload).await;
         let mut confined = workload.clone();
-        let retries = self.run_log.announce(&workload);
-        if let Some(run) = self.run_of(&replica, token).filter(|_| retries > 0) {
+        if let Some((retries, run)) = self.run_log.announce(&workload).zip(self.run_of(&replica, token)) {
             confined.spec.deduct_from_run(retries, boot_now().since(run.first_start));
         }
         if self.member.rules().get().is_some_and(|rules| !rules.is_privileged(&workload.spec.namespace)) {

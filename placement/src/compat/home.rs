@@ -10,7 +10,7 @@ use codeco_protocol::ids::{AppUid, ReplicaId, ServiceName};
 use codeco_protocol::token::MandateId;
 use codeco_protocol::units::WallTime;
 
-use crate::home::{AppSpec, HomeRecord, Mark, Pick};
+use crate::home::{AppSpec, HomeRecord, Mark, Pick, SchedulePoint};
 
 /// A mandate id that is never assigned. A `Rolling` record with it stands for `Finished`, because keepers of
 /// 0.1.0 refuse a backup with a kind of record that they do not know.
@@ -18,12 +18,14 @@ const FINISHED: MandateId = MandateId(0);
 /// A `Rolling` record with a mandate id from here on stands for `Marked`. Releases assign no such id, and
 /// skip the record. For [`Mark::Restored`], the id's excess over this one is the first generation.
 const MARKS: u64 = 1 << 63;
-/// The ids from here on, but for the last few, stand for [`Mark::ScheduleReached`]. The excess is its mandate.
+/// The ids from here on, but for the last few, stand for [`Mark::ScheduleReached`]. The excess is its mandate,
+/// and `stop_first` says that a run is owed.
 const SCHEDULE_REACHED: u64 = MARKS | (1 << 62);
 const DESELECTED: MandateId = MandateId(u64::MAX);
 const UNDATED: MandateId = MandateId(u64::MAX - 1);
 const OUTRANKS: MandateId = MandateId(u64::MAX - 2);
 const COMPLETE: MandateId = MandateId(u64::MAX - 3);
+const FAILED: MandateId = MandateId(u64::MAX - 4);
 
 plain_layout!(HomeRecord {
     0 => Applied { app, epoch, generation, spec, created },
@@ -74,7 +76,7 @@ impl<Context> Decode<Context> for HomeRecord {
                 Self::Finished { replica, generation: pick.generation }
             }
             Self::Rolling { replica, mandate, pick: Some(pick) } if mandate.0 >= MARKS => {
-                Self::Marked { app: replica.app, mark: mark_from_rolling(replica, mandate, pick.generation) }
+                Self::Marked { app: replica.app, mark: mark_from_rolling(replica, mandate, pick) }
             }
             other => other,
         })
@@ -91,27 +93,33 @@ fn mark_as_rolling(app: AppUid, mark: &Mark) -> Result<HomeRecord, EncodeError> 
         Mark::Outranks { epoch } => (any, 0, OUTRANKS, *epoch),
         Mark::Complete { generation } => (any, 0, COMPLETE, *generation),
         Mark::Deselected { service, index, generation } => (service.clone(), *index, DESELECTED, *generation),
-        Mark::ScheduleReached { service, index, mandate, since } => {
-            (service.clone(), *index, MandateId(SCHEDULE_REACHED | mandate.0), since.0)
+        Mark::Failed { service, index, generation } => (service.clone(), *index, FAILED, *generation),
+        Mark::ScheduleReached { service, index, mandate, point } => {
+            let (SchedulePoint::WaitsSince(time) | SchedulePoint::Owes(time)) = point;
+            (service.clone(), *index, MandateId(SCHEDULE_REACHED | mandate.0), time.0)
         }
         Mark::Restored { service, generations } => {
             (service.clone(), 0, MandateId(MARKS | generations.start()), *generations.end())
         }
     };
-    let pick = Some(Pick { generation, stop_first: false });
+    let stop_first = matches!(mark, Mark::ScheduleReached { point: SchedulePoint::Owes(_), .. });
+    let pick = Some(Pick { generation, stop_first });
     Ok(HomeRecord::Rolling { replica: ReplicaId { app, service, index }, mandate, pick })
 }
 
-fn mark_from_rolling(replica: ReplicaId, mandate: MandateId, generation: u64) -> Mark {
+fn mark_from_rolling(replica: ReplicaId, mandate: MandateId, pick: Pick) -> Mark {
+    let Pick { generation, stop_first: is_owed } = pick;
     let ReplicaId { service, index, .. } = replica;
     match mandate {
         UNDATED => Mark::Undated,
         OUTRANKS => Mark::Outranks { epoch: generation },
         COMPLETE => Mark::Complete { generation },
         DESELECTED => Mark::Deselected { service, index, generation },
+        FAILED => Mark::Failed { service, index, generation },
         MandateId(id @ SCHEDULE_REACHED..) => {
             let mandate = MandateId(id - SCHEDULE_REACHED);
-            Mark::ScheduleReached { service, index, mandate, since: WallTime(generation) }
+            let point = if is_owed { SchedulePoint::Owes } else { SchedulePoint::WaitsSince };
+            Mark::ScheduleReached { service, index, mandate, point: point(WallTime(generation)) }
         }
         MandateId(id) => Mark::Restored { service, generations: id - MARKS..=generation },
     }

@@ -74,6 +74,7 @@ fn marks_are_stored_as_rollouts_of_mandates_that_no_release_gives() {
     for (mark, replica, mandate, generation) in [
         (Mark::Outranks { epoch: 9 }, any.clone(), u64::MAX - 2, 9),
         (Mark::Complete { generation: 4 }, any.clone(), u64::MAX - 3, 4),
+        (Mark::Failed { service: service.clone(), index, generation: 7 }, replica(), u64::MAX - 4, 7),
         (Mark::Undated, any, u64::MAX - 1, 0_u64),
         (Mark::Deselected { service: service.clone(), index, generation: 6 }, replica(), u64::MAX, 6),
         (
@@ -81,7 +82,7 @@ fn marks_are_stored_as_rollouts_of_mandates_that_no_release_gives() {
                 service: service.clone(),
                 index,
                 mandate: MandateId(2),
-                since: WallTime(8),
+                point: crate::home::SchedulePoint::WaitsSince(WallTime(8)),
             },
             replica(),
             (3 << 62) + 2,

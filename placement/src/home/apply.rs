@@ -238,6 +238,8 @@ impl Home {
             || self.is_move_abandoned(app, key, held)
             // A finished job can leave a drained cluster without finding another one.
             || (self.drained.contains(&held.cluster) && app.has_finished(service, *index))
+            // It has no use for a copy in a lost cluster, whose lead may never report one.
+            || (app.has_finished(service, *index) && replica.lost.iter().any(|lost| lost.id == held.id))
     }
 
     /// Recalls the mandates of replicas that are no longer desired. Scaling down is rate-limited, so that a

@@ -165,6 +165,11 @@ impl Home {
         facts: &ClusterFacts,
     ) -> PlaceRules {
         let held = app.replicas.get(key).and_then(|r| r.mandate.as_ref()).filter(|h| h.cluster == facts.name);
+        // A request may have outlived the channel that it was made for.
+        let reserves = |channel: &ChannelSpec| {
+            channel.reserved_bandwidth().is_some() && channel.other_end(&key.0).is_some()
+        };
+        let held = held.filter(|_| app.spec.context.channels.iter().any(reserves));
         let requested = held.map_or(BitsPerSecond(0), |held| held.uplink.wanted);
         PlaceRules {
             spread: service.spread,

@@ -1,18 +1,20 @@
 //! Jobs at their home. A finished job gets no further mandate, even if its cluster is lost, and a job at work is
 //! not recalled for another cluster until its run has ended.
 //!
-//! The home passes the progress of a job's runs from one mandate to the next. It journals only the time that the
-//! schedule has reached, because no record that 0.2.0 can read has room for more.
+//! The home passes the progress of a job's runs from one mandate to the next. It journals only a failure and the
+//! time that the schedule has reached, because no record that 0.2.0 can read has room for more.
 
 use codeco_protocol::extension::Extensions;
 use codeco_protocol::ids::{AppUid, ClusterName, ReplicaId, ServiceName};
 use codeco_protocol::messages::{ControlMessage, RunPhase};
-use codeco_protocol::run::{RunOrders, RunProgress};
+use codeco_protocol::run::{AfterRun, RunOrders, RunProgress};
 use codeco_protocol::token::MandateId;
 use codeco_protocol::units::{BootTime, WallTime};
 use codeco_protocol::workload::{RestartPolicy, WorkloadSpec};
 
-use super::{App, Home, HomeMandate, HomeNote, HomeOutput, HomeRecord, HomeReplica, Mark, ServiceSpec};
+use super::{
+    App, Home, HomeMandate, HomeNote, HomeOutput, HomeRecord, HomeReplica, Mark, SchedulePoint, ServiceSpec,
+};
 use crate::lead::stuck_after;
 use crate::rules::Rule;
 
@@ -28,7 +30,14 @@ impl HomeMandate {
     pub(super) fn set_phase(&mut self, now: BootTime, phase: RunPhase) {
         let first = self.unready.map_or(now, |spell| spell.first);
         self.unready = (phase == RunPhase::Starting).then_some(UnreadySpell { first, last: now });
+        let first_report = self.phase.is_none().then_some(now);
+        self.unstarted_since = first_report.or(self.unstarted_since).filter(|_| phase == RunPhase::Waiting);
         self.phase = Some(phase);
+    }
+
+    /// Returns `true` if the copy has been starting for so long that it may never get further.
+    pub(super) fn is_stuck(&self, spec: &WorkloadSpec) -> bool {
+        self.unready.is_some_and(|spell| spell.last.since(spell.first) >= stuck_after(spec))
     }
 }
 
@@ -73,7 +82,7 @@ impl ServiceSpec {
             None | Some(RunPhase::Ready) => true,
             // A copy that is retried, or that a change is meant to mend, may never get further.
             Some(RunPhase::Starting) => {
-                held.unready.is_none_or(|spell| spell.last.since(spell.first) < stuck_after(&self.spec))
+                !held.is_stuck(&self.spec)
                     || (self.spec.restart == RestartPolicy::Never && generation == self.spec.generation)
             }
             Some(_) => false,
@@ -86,21 +95,27 @@ impl ServiceSpec {
 }
 
 impl HomeReplica {
-    /// Returns the progress to offer with `mandate`. A home that has restarted knows only the schedule's time.
+    /// Returns the progress to offer with `mandate`. A home that has restarted knows only what it has journalled.
     pub(super) fn progress_for(&self, mandate: MandateId, spec: &WorkloadSpec) -> Option<RunProgress> {
+        let orders = spec.run_orders();
+        let common = RunProgress {
+            generation: spec.generation,
+            restarted_in: orders.restarted_in,
+            served_order: orders.ordered_in,
+            ..RunProgress::default()
+        };
+        if self.failed == Some(spec.generation) {
+            return Some(RunProgress { has_failed: true, ..common });
+        }
         if let Some(progress) = &self.run_progress {
             return Some(RunProgress::clone(progress));
         }
         // A mandate in between may have gone on from that time.
-        let (_, since) = self.schedule_reached.filter(|(returned, _)| returned.0 + 1 == mandate.0)?;
-        let orders = spec.run_orders();
-        Some(RunProgress {
-            generation: spec.generation,
-            restarted_in: orders.restarted_in,
-            served_order: orders.ordered_in,
-            schedule: spec.schedule_text()?,
-            waits_since_ms: Some(since.0),
-            ..RunProgress::default()
+        let (_, point) = self.schedule_reached.filter(|(returned, _)| returned.0 + 1 == mandate.0)?;
+        let common = RunProgress { schedule: spec.schedule_text()?, ..common };
+        Some(match point {
+            SchedulePoint::WaitsSince(since) => RunProgress { waits_since_ms: Some(since.0), ..common },
+            SchedulePoint::Owes(name) => RunProgress { owed_ms: Some(name.0), ..common },
         })
     }
 }
@@ -111,6 +126,20 @@ impl App {
     pub fn has_finished(&self, service: &ServiceName, index: u32) -> bool {
         let finished = self.replica(service, index).and_then(|replica| replica.finished);
         finished.is_some() && finished >= self.generation_of(service)
+    }
+
+    /// Returns the fields of a recall. A job that only changes or loses its place may first end its run.
+    pub(super) fn recall_fields(&self, replica: &ReplicaId, mandate: MandateId) -> Extensions {
+        let entry = self.replica(&replica.service, replica.index);
+        let is_current =
+            entry.and_then(|entry| entry.mandate.as_ref()).is_some_and(|held| held.id == mandate);
+        let job = self.service(&replica.service).map(|service| &service.spec).filter(|spec| {
+            spec.is_job() && (spec.each().is_some() || self.wants(&replica.service, replica.index))
+        });
+        let job = job.filter(|_| is_current && !self.deleting);
+        job.map_or(Extensions::NONE, |job| {
+            Extensions::of(&AfterRun { stops_before: job.run_orders().stops_before })
+        })
     }
 
     /// Counts the desired replicas that have no copy at work and miss none: jobs that have finished, or that wait
@@ -158,24 +187,32 @@ impl Home {
             && service.is_some_and(|service| service.lets_run_end(held))
     }
 
-    /// Drops the progress that was offered, since the lead that reports `mandate` has gone on from it. A failure
-    /// is final, so it is kept for the next mandate in case this cluster is lost.
-    pub(super) fn note_reported_run(&mut self, replica: &ReplicaId, mandate: MandateId, generation: u64) {
+    /// Drops the progress that was offered, since the lead that reports `mandate` has gone on from it.
+    pub(super) fn note_reported_run(
+        &mut self,
+        replica: &ReplicaId,
+        mandate: MandateId,
+        generation: u64,
+        out: &mut Vec<HomeOutput>,
+    ) {
         let Some(app) = self.apps.get(&replica.app) else { return };
         let entry = app.replica(&replica.service, replica.index);
-        let Some(held) = entry.and_then(|it| it.mandate.as_ref()).filter(|it| it.id == mandate) else {
-            return;
-        };
-        let failed = app.service(&replica.service).filter(|service| service.has_failed(held));
-        let progress = failed.map(|service| RunProgress {
-            generation,
-            restarted_in: service.spec.run_orders().restarted_in,
-            served_order: service.spec.run_orders().ordered_in,
-            has_failed: true,
-            ..RunProgress::default()
-        });
-        if let Some(entry) = self.replica_mut(replica) {
-            entry.run_progress = progress.map(Box::new);
+        let held = entry.and_then(|it| it.mandate.iter().chain(&it.lost).find(|held| held.id == mandate));
+        if app.service(&replica.service).zip(held).is_some_and(|(service, held)| service.has_failed(held)) {
+            self.note_failed(replica, generation, out);
+        }
+        let is_current =
+            |entry: &&mut HomeReplica| entry.mandate.as_ref().is_some_and(|held| held.id == mandate);
+        if let Some(entry) = self.replica_mut(replica).filter(is_current) {
+            entry.run_progress = None;
+        }
+    }
+
+    /// Journals that a job has failed under `generation`. That is final, so every later mandate carries it.
+    fn note_failed(&mut self, replica: &ReplicaId, generation: u64, out: &mut Vec<HomeOutput>) {
+        if self.replica_mut(replica).is_some_and(|entry| entry.failed < Some(generation)) {
+            let mark = Mark::Failed { service: replica.service.clone(), index: replica.index, generation };
+            self.record(HomeRecord::Marked { app: replica.app, mark }, out);
         }
     }
 
@@ -200,14 +237,19 @@ impl Home {
             return;
         }
         let succeeded = progress.has_succeeded.then_some(progress.generation);
-        let since = progress.owed_ms.map(|name_ms| name_ms.saturating_sub(1)).or(progress.waits_since_ms);
-        let reached = since.map(|since_ms| (*mandate, WallTime(since_ms)));
+        let failed = progress.has_failed.then_some(progress.generation);
+        let owed = progress.owed_ms.map(WallTime).map(SchedulePoint::Owes);
+        let point = owed.or(progress.waits_since_ms.map(WallTime).map(SchedulePoint::WaitsSince));
+        let reached = point.map(|point| (*mandate, point));
         let is_news = entry.schedule_reached != reached;
         entry.run_progress = Some(Box::new(progress));
-        if let Some((mandate, since)) = reached.filter(|_| is_news) {
+        if let Some((mandate, point)) = reached.filter(|_| is_news) {
             let service = replica.service.clone();
-            let mark = Mark::ScheduleReached { service, index: replica.index, mandate, since };
+            let mark = Mark::ScheduleReached { service, index: replica.index, mandate, point };
             self.record(HomeRecord::Marked { app: replica.app, mark }, out);
+        }
+        if let Some(generation) = failed {
+            self.note_failed(replica, generation, out);
         }
         if let Some(generation) = succeeded {
             self.note_finished(replica, generation, out);

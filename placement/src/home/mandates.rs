@@ -161,6 +161,7 @@ impl Home {
         let epoch = app.epoch;
         if recalling {
             let message = ControlMessage::Recall { epoch, mandate, replica: replica.clone() };
+            let message = message.with_fields(app.recall_fields(replica, mandate));
             out.push(HomeOutput::Send { to: lead, message });
             return;
         }
@@ -290,7 +291,7 @@ impl Home {
         if is_available(report.run) {
             self.note_serving(replica, cluster, generation);
         }
-        self.note_reported_run(replica, mandate, generation);
+        self.note_reported_run(replica, mandate, generation, out);
         if report.run == RunPhase::Finished {
             self.note_finished(replica, generation, out);
         }

@@ -35,7 +35,16 @@ pub enum Mark {
         /// The generation that was being rolled out.
         generation: u64,
     },
-    /// A scheduled job was handed back, and owes a run for the first scheduled time after `since`.
+    /// A job without a schedule has failed, and is not repeated.
+    Failed {
+        /// The service.
+        service: ServiceName,
+        /// The replica's index.
+        index: u32,
+        /// The generation that has failed.
+        generation: u64,
+    },
+    /// A scheduled job was handed back.
     ScheduleReached {
         /// The service.
         service: ServiceName,
@@ -43,8 +52,8 @@ pub enum Mark {
         index: u32,
         /// The mandate that was handed back.
         mandate: MandateId,
-        /// The time from which the schedule counts.
-        since: WallTime,
+        /// The point that its runs had reached.
+        point: SchedulePoint,
     },
     /// A rollback has given a service's present generation the workload of earlier ones.
     Restored {
@@ -53,6 +62,15 @@ pub enum Mark {
         /// The earlier generations.
         generations: RangeInclusive<u64>,
     },
+}
+
+/// The point that a scheduled job has reached.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum SchedulePoint {
+    /// Its next run is due at the first scheduled time after this one.
+    WaitsSince(WallTime),
+    /// It owes the run with this name.
+    Owes(WallTime),
 }
 
 impl App {
@@ -69,9 +87,14 @@ impl App {
                     *deselected_by = Some(*generation);
                 }
             }
-            Mark::ScheduleReached { service, index, mandate, since } => {
+            Mark::Failed { service, index, generation } => {
                 if let Some(entry) = self.replicas.get_mut(&(service.clone(), *index)) {
-                    entry.schedule_reached = Some((*mandate, *since));
+                    entry.failed = Some(*generation);
+                }
+            }
+            Mark::ScheduleReached { service, index, mandate, point } => {
+                if let Some(entry) = self.replicas.get_mut(&(service.clone(), *index)) {
+                    entry.schedule_reached = Some((*mandate, *point));
                 }
             }
             Mark::Restored { service, generations } => self.add_restored(service, generations.clone()),
@@ -87,8 +110,11 @@ impl App {
         records.extend(self.last_complete.map(|generation| marked(Mark::Complete { generation })));
         records.extend(self.restored_marks().map(marked));
         for ((service, index), entry) in &self.replicas {
-            records.extend(entry.schedule_reached.map(|(mandate, since)| {
-                marked(Mark::ScheduleReached { service: service.clone(), index: *index, mandate, since })
+            records.extend(entry.failed.map(|generation| {
+                marked(Mark::Failed { service: service.clone(), index: *index, generation })
+            }));
+            records.extend(entry.schedule_reached.map(|(mandate, point)| {
+                marked(Mark::ScheduleReached { service: service.clone(), index: *index, mandate, point })
             }));
             let Some(absence) = &entry.absence else { continue };
             let replica = ReplicaId { app: uid, service: service.clone(), index: *index };

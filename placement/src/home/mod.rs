@@ -50,6 +50,7 @@ mod rollout;
 mod sampling;
 mod shifting;
 mod sites;
+mod successors;
 mod take_over;
 mod tombstones;
 mod undated;
@@ -86,7 +87,7 @@ pub use backups::{AppBackup, AppRecords, KEEPERS, ReportedCopy};
 pub use constraints::UplinkShare;
 pub use index::ChangeMark;
 pub use inquiry::INQUIRY_MAX;
-pub use marks::Mark;
+pub use marks::{Mark, SchedulePoint};
 pub use name_conflicts::Claim;
 pub use note::HomeNote;
 pub use ordered_runs::RunOrderError;
@@ -263,6 +264,8 @@ pub struct HomeMandate {
     confirmed_rollback: Option<Rollback>,
     /// The time for which the copy has been starting, which tells a job that is stuck from one at work.
     unready: Option<jobs::UnreadySpell>,
+    /// The time of the first report, while all reports say that the copy waits to start.
+    unstarted_since: Option<BootTime>,
     /// The replica's reserved bandwidth on the cluster's connection to other clusters.
     pub uplink: UplinkShare,
     /// The state of moves to cleaner electricity.
@@ -293,6 +296,7 @@ impl HomeMandate {
             report_order: None,
             confirmed_rollback: None,
             unready: None,
+            unstarted_since: None,
             uplink: UplinkShare::default(),
             next_send: BootTime(0),
             ask_again: BootTime(0),
@@ -319,6 +323,8 @@ pub struct HomeReplica {
     absence: Option<pins::Absence>,
     /// The last generation under which the replica finished.
     finished: Option<u64>,
+    /// The last generation under which the replica, a job without a schedule, failed for good.
+    failed: Option<u64>,
     /// The reason why the replica is not placed.
     pub waiting: Option<String>,
     wait: shifting::Wait,
@@ -338,9 +344,9 @@ pub struct HomeReplica {
     checkpoint: Option<(MandateId, Checkpoint)>,
     /// The progress of a job's runs, for the next lead that accepts the replica: see `jobs.rs`.
     run_progress: Option<Box<RunProgress>>,
-    /// The time from which a job's schedule counts, and the mandate that it was returned with. Unlike
+    /// The point that a job's schedule has reached, and the mandate that it was returned with. Unlike
     /// `run_progress`, it outlasts a restart.
-    schedule_reached: Option<(MandateId, WallTime)>,
+    schedule_reached: Option<(MandateId, SchedulePoint)>,
     /// True once the roll call has shown that no cluster holds a mandate missing from the journal.
     roll_call_done: bool,
 }
@@ -618,6 +624,7 @@ impl Home {
                 let holding = ReportedMandate { cluster, term, epoch, mandate, replica: &replica };
                 self.learn_mandate(&holding, out);
                 self.recall_if_void(&holding, out);
+                self.name_successor(&holding, out);
                 self.poll_if_unheard(now, &holding);
             }
             M::Watch { nonce, term, allowance } if term.owner == from => {

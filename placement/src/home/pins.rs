@@ -100,6 +100,7 @@ impl HomeReplica {
             if self.mandate.is_none() {
                 // The index gets another place, so drop what is left from the previous one.
                 self.finished = None;
+                self.failed = None;
                 self.checkpoint = None;
                 self.schedule_reached = None;
                 self.waiting = None;

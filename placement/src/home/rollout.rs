@@ -62,6 +62,8 @@ struct Candidate {
     /// The generation for its pick.
     generation: u64,
     is_serving: bool,
+    /// True if the copy is a job that has ended, so that stopping it costs nothing.
+    has_ended: bool,
     /// True if the copy is to be updated; false if it only has to leave its node or cluster.
     is_outdated: bool,
 }
@@ -277,6 +279,8 @@ impl Planner<'_> {
                 pick,
                 generation,
                 is_serving,
+                has_ended: held.phase == Some(RunPhase::Finished)
+                    || (held.phase == Some(RunPhase::Failed) && service.spec.is_job()),
                 is_outdated: is_to_update,
             });
         }
@@ -340,7 +344,8 @@ impl Planner<'_> {
         let service = self.service;
         let was_stopping_first = candidate.pick.is_some_and(|pick| pick.stop_first);
         let counts_as_unavailable = was_stopping_first || !candidate.is_serving;
-        let may_stop = budget.unavailable - u32::from(counts_as_unavailable) < service.max_unavailable;
+        let may_stop = candidate.has_ended
+            || budget.unavailable - u32::from(counts_as_unavailable) < service.max_unavailable;
         if candidate.pick.is_none() {
             // The newest version is trusted if one of its copies serves and none is starting or has failed.
             let is_trusted = budget.is_proven && budget.unproven.is_empty();

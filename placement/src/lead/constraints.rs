@@ -207,7 +207,7 @@ pub(super) fn copies_of<'a>(
         let current = m
             .stage
             .placement()
-            .filter(|_| !m.has_ended())
+            .filter(|_| !m.has_spent_copy())
             .map(|p| occupant(p.node, p.token, &m.spec.resources, m.placed.channels.as_slice(), false));
         let outgoing = m
             .change

@@ -8,10 +8,12 @@
 //! from a time before that one's name. Runs therefore never overlap, all runs missed in an outage are made up by
 //! a single one, and a clock that is behind repeats none.
 
+use codeco_protocol::extension::Extensions;
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::messages::{DrainOutlook, RunPhase};
-use codeco_protocol::run::Run;
+use codeco_protocol::run::{AfterRun, Run};
 use codeco_protocol::token::Token;
+use codeco_protocol::token::{Epoch, MandateId};
 use codeco_protocol::units::{BootTime, Micros, WallTime};
 use codeco_protocol::workload::WorkloadSpec;
 
@@ -83,6 +85,13 @@ impl Mandate {
     /// Returns `true` if the current copy is a job that has finished, whatever the next one is to be.
     pub(super) fn has_finished_copy(&self) -> bool {
         (self.spec.is_job() || self.placed.job.is_some()) && self.placed.run == RunPhase::Finished
+    }
+
+    /// Returns `true` if the current copy uses nothing of its node, because its run is over. The next one may be due.
+    pub(super) fn has_spent_copy(&self) -> bool {
+        let is_given_up = matches!(self.stage, Stage::Closing(_)) || self.is_outdated();
+        let has_failed_copy = self.placed.job.is_some() && self.placed.run == RunPhase::Failed && is_given_up;
+        self.has_ended() || self.has_finished_copy() || has_failed_copy
     }
 
     /// Returns `true` if a copy has ended the job's run and this is not journalled yet.
@@ -195,6 +204,19 @@ impl Lead {
     /// Sets the wall clock. A member that does not lead needs it too, for the moment at which it is elected.
     pub(crate) fn set_clock(&mut self, now: BootTime, wall: WallTime) {
         self.config.set_clock(now, wall);
+    }
+
+    /// Returns `true` if a recall with these `fields` must wait for the run that is under way.
+    pub(super) fn defers_recall(
+        &self,
+        now: BootTime,
+        replica: &ReplicaId,
+        recalled: (Epoch, MandateId),
+        fields: &Extensions,
+    ) -> bool {
+        let Ok(Some(AfterRun { stops_before })) = fields.get() else { return false };
+        let held = self.mandates.get(replica).filter(|m| (m.home, m.mandate) == recalled && !m.recalled);
+        held.is_some_and(|m| m.lets_run_end(now) && m.placed.generation >= stops_before)
     }
 
     /// Converts boot time (microseconds) to wall-clock time (milliseconds).

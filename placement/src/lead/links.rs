@@ -71,7 +71,10 @@ impl Lead {
     pub(super) fn links(&self, request: &NodeRequest<'_>, of_app: &[Occupant<'_>]) -> Option<Links> {
         let (channels, service, app) =
             (&request.context.channels, &request.replica.service, request.replica.app);
-        if !channels.iter().any(|channel| channel.reserved_bandwidth().is_some()) {
+        // The uplink may be asked for by a home whose channels this lead has yet to take.
+        if request.rules.uplink.0 == 0
+            && !channels.iter().any(|channel| channel.reserved_bandwidth().is_some())
+        {
             return None;
         }
         // Start with the other applications' reservations, and add this one's as `of_app` gives them.

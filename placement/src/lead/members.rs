@@ -57,7 +57,9 @@ impl Lead {
         }
         // A node omits its facts if it has already sent them to this lead. If the lead lacks them, it
         // requests a report below.
-        let stored_facts = self.members.get(&from).and_then(|member| member.facts.as_ref());
+        // Those of a late report from the node's previous life do not count.
+        let of_this_life = self.members.get(&from).filter(|member| member.order.life == order.life);
+        let stored_facts = of_this_life.and_then(|member| member.facts.as_ref());
         let has_facts = facts.is_some()
             || stored_facts.is_some_and(|stored_facts| stored_facts.incarnation == incarnation);
         if !term_seen.is_plausible_report() {
@@ -74,7 +76,7 @@ impl Lead {
         if has_facts {
             self.update_member(now, from, facts, held, order, out);
         }
-        let reported = self.members.get(&from).and_then(|member| member.reported);
+        let reported = self.members.get(&from).and_then(|member| member.reported).filter(|_| has_facts);
         if reported != Some(incarnation) || term_seen != self.term || self.has_adoptable_copy(from) {
             // A report is requested, and no lease is granted, if:
             // - this incarnation of the node has not reported its copies in this term;

@@ -396,10 +396,13 @@ impl Lead {
                 };
                 self.handle_offer(now, from, term, offer, out);
             }
+            M::Recall { epoch, mandate, replica }
+                if self.defers_recall(now, &replica, (epoch, mandate), &fields) => {}
             M::Recall { epoch, mandate, replica } => {
                 self.handle_recall(now, from, epoch, mandate, &replica, out);
             }
             M::TakeOver { app, epoch } => self.handle_take_over(from, app, epoch, out),
+            M::Extension(kind) => self.handle_successor(from, &kind, out),
             M::Watched { nonce, term, lost } => self.handle_watched(now, from, (nonce, term), lost, out),
             _ => {}
         }

@@ -1,7 +1,9 @@
 //! Name conflicts. To users, two applications of one name are the same application, even if their uids and
 //! homes differ.
 
+use codeco_protocol::extension::Extension;
 use codeco_protocol::ids::{AppUid, MemberId, ReplicaId};
+use codeco_protocol::messages::Successor;
 use codeco_protocol::messages::{AppContext, BidLine, Demand, Refusal};
 use codeco_protocol::token::Epoch;
 use codeco_protocol::units::BootTime;
@@ -79,6 +81,18 @@ impl Lead {
     pub(super) fn has_placed_conflict(&self, replica: &ReplicaId, m: &Mandate) -> bool {
         let is_fenced = m.spec.partition == PartitionPolicy::Fence;
         self.conflicting_mandates(replica, &m.context, is_fenced).any(|rival| rival.current_copy().is_some())
+    }
+
+    /// Handles a home's word that its application has another home now. One that cannot be read is repeated.
+    pub(super) fn handle_successor(&mut self, from: MemberId, kind: &Extension, out: &mut Vec<LeadOutput>) {
+        let Some((app, home)) = kind.get::<Successor>().ok().flatten().and_then(|it| it.read()) else {
+            return;
+        };
+        let of_sender = self.mandates.of_app(app).filter(|(_, m)| m.home.owner == from && m.home < home);
+        for replica in of_sender.map(|(replica, _)| replica.clone()).collect::<Vec<_>>() {
+            self.record(LeadRecord::Rehomed { replica: replica.clone(), home }, out);
+            out.push(LeadOutput::Note(LeadNote::Rehomed(replica, home)));
+        }
     }
 
     /// Handles a hub's takeover of an application at an operator's request. `home` is the hub's new epoch.

@@ -39,6 +39,12 @@ pub(super) fn weighing(context: &AppContext) -> ScoreWeights {
 }
 
 impl Mandate {
+    /// Returns the time until the next try, which grows with each rejection.
+    pub(super) fn pause_after_rejections(&self) -> Micros {
+        let doublings = self.search.rejections.min(REJECTED_RETRY_DOUBLINGS_MAX);
+        Micros(((1 << doublings) - 1) * RETRY.0)
+    }
+
     /// Returns the request for a node for this mandate's replica.
     pub(super) fn node_request<'a>(
         &'a self,
@@ -206,7 +212,11 @@ impl Lead {
             ttl: Micros(self.reserve_timeout.0 * 2).min(self.config.lease.duration),
         };
         self.send(node, order, out);
-        debug_assert!(self.overbooked_links().len() <= overbooked, "I7: no link is overbooked");
+        debug_assert!(
+            self.overbooked_links().len() <= overbooked,
+            "I7: {replica} overbooks a link: {:?}",
+            self.overbooked_links()
+        );
         Some(())
     }
 
@@ -495,8 +505,10 @@ impl Lead {
         self.on_attempt_ended(now, replica, token, cause, out);
         if let Some(m) = self.mandates.get_mut(replica).filter(|_| rejected && !is_search_for_volume) {
             // The first retry is immediate, since a rejection by one node says nothing about the next.
-            let doublings = m.search.rejections.min(REJECTED_RETRY_DOUBLINGS_MAX);
-            m.search.next_try = now + Micros(((1 << doublings) - 1) * RETRY.0);
+            // An outgoing copy becomes the current one again first, so that its home sees it and may replace it.
+            if m.change.outgoing.is_none() {
+                m.search.next_try = now + m.pause_after_rejections();
+            }
             m.search.rejections += 1;
         }
     }

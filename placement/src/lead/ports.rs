@@ -59,7 +59,7 @@ impl Member {
 impl Mandate {
     /// Returns the node and the ports of each copy. An outdated copy has those that it was placed with.
     fn ports_of_copies(&self) -> impl Iterator<Item = (NodeId, &Ports)> {
-        let current = self.stage.placement().filter(|_| self.holds.finished.is_none());
+        let current = self.stage.placement().filter(|_| !self.has_spent_copy());
         let current = current.map(|placement| (placement.node, &self.placed.ports));
         let outgoing = self.change.outgoing.as_ref().map(|copy| (copy.placement.node, &copy.ports));
         current.into_iter().chain(outgoing)

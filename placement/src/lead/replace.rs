@@ -375,7 +375,7 @@ impl Lead {
         m.placed.ports = outgoing.ports;
         m.search.idle_since = None;
         m.search.refused.clear();
-        m.search.next_try = now + RETRY;
+        m.search.next_try = now + RETRY.max(m.pause_after_rejections());
         let Placement { node, token, .. } = outgoing.placement;
         m.placed.run = self
             .members
@@ -434,8 +434,8 @@ impl Lead {
         let awaits_successor = m.stage == Stage::Idle && m.change.outgoing.is_some();
         let replace =
             if leaving || awaits_successor || m.is_outdated() { replace } else { ReplacePolicy::Keep };
-        // A changed permission is acted on at once.
-        if std::mem::replace(&mut m.change.replace, replace) != replace {
+        // A changed permission is acted on at once, but for the pause after a rejection.
+        if std::mem::replace(&mut m.change.replace, replace) != replace && m.search.rejections == 0 {
             m.search.next_try = m.search.next_try.min(now);
         }
     }

@@ -10,11 +10,19 @@ use super::{Addressee, ControlMessage};
 use crate::extension::{Extension, Extensions, numbers};
 
 /// The added kinds that this version knows, by [number](crate::extension::numbers), with their addressees.
-const KINDS: &[(u16, Addressee)] =
-    &[(numbers::NAME_OFFERED, Addressee::Home), (numbers::NAME_KEPT, Addressee::Home)];
+const KINDS: &[(u16, Addressee)] = &[
+    (numbers::NAME_OFFERED, Addressee::Home),
+    (numbers::NAME_KEPT, Addressee::Home),
+    (numbers::SUCCESSOR, Addressee::Lead),
+];
 /// The added fields that this version knows, by number.
-const FIELDS: &[u16] =
-    &[numbers::ROLLBACK, numbers::RUN_PROGRESS, numbers::WAITS_FOR, numbers::NEEDED_CLAIMS];
+const FIELDS: &[u16] = &[
+    numbers::ROLLBACK,
+    numbers::RUN_PROGRESS,
+    numbers::AFTER_RUN,
+    numbers::WAITS_FOR,
+    numbers::NEEDED_CLAIMS,
+];
 
 /// Number of the variants of [`ControlMessage`] that 0.2.0 has. They come first, and only they take fields.
 const PLAIN_VARIANTS: u8 = 33;

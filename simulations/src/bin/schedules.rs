@@ -9,9 +9,9 @@ use clap::Parser;
 use codeco_simulations::schedules::{Draw, Survey};
 
 /// Number of seeds that are printed for each kind of violation.
-const FINDINGS_SHOWN: usize = 8;
+const FINDINGS_SHOWN: usize = 64;
 /// Number of characters that are printed for each of them.
-const DETAIL_MAX: usize = 800;
+const DETAIL_MAX: usize = 2_000;
 
 /// Run seeded fault schedules against ledger, lead and home in virtual time, checking the invariants at every
 /// step. The same seed gives byte-identical events.

@@ -254,6 +254,9 @@ impl World {
                         if let LeadRecord::WaitedOut { node, .. } = record {
                             self.note_waited_out(*node);
                         }
+                        if self.draw == Draw::Manifests {
+                            self.check_lead_record(node, record)?;
+                        }
                         if !matches!(record, LeadRecord::Mandated { .. }) {
                             self.log.line(self.now, format_args!("lead {own_id:?} journals {record:?}"));
                         }

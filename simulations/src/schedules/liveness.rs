@@ -12,6 +12,7 @@ use codeco_protocol::messages::{HeldPhase, RunPhase};
 use codeco_protocol::token::Token;
 
 use crate::engine::runtime::State;
+use crate::places::Scene;
 use crate::schedules::world::World;
 
 impl World {
@@ -232,7 +233,10 @@ impl World {
                     app.replicas.get(&(replica.service.clone(), replica.index))?.mandate.as_ref()
                 });
                 let agrees = at_home.is_some_and(|m| m.id == mandate.mandate && m.cluster == host.name);
-                if !agrees {
+                if !(agrees
+                    || (self.draw == super::Draw::Manifests
+                        && self.awaits_survivor(replica, mandate.mandate)))
+                {
                     return Some(format!(
                         "lead {:?} has mandate {} of {replica}, its home {at_home:?}",
                         host.name, mandate.mandate.0

@@ -18,6 +18,7 @@ use codeco_protocol::token::{MandateId, Token};
 use codeco_protocol::workload::{PartitionPolicy, Workload};
 
 use crate::engine::invariant::{Invariant, Violation, check};
+use crate::places::Room;
 use crate::schedules::chores::Chore;
 use crate::schedules::hosts::NodeHost;
 use crate::schedules::world::World;
@@ -391,7 +392,10 @@ impl World {
     pub(crate) fn check_home_record(&self, record: &HomeRecord) -> Result<(), Violation> {
         let HomeRecord::HandedBack { replica, mandate } = record else { return Ok(()) };
         let is_back = |other: MandateId| {
-            other == *mandate || (other < *mandate && !self.oracle.kept.contains(&(replica.clone(), other)))
+            other == *mandate
+                || (other < *mandate
+                    && !self.oracle.kept.contains(&(replica.clone(), other))
+                    && !self.may_stay_in_lost_cluster(replica, other))
         };
         for host in &self.nodes {
             let running = fenced_copies(host, replica).find(|token| is_back(token.mandate));
@@ -478,7 +482,8 @@ impl World {
         // The budget applies only if the lead knew the copy to be serving, the copy and its replica are still
         // wanted, and no other copy serves.
         // A server that becomes a job has no successor to wait for.
-        let is_now_a_job = mandate.is_some_and(|m| m.spec.is_job());
+        let is_now_a_job = mandate.is_some_and(|m| m.spec.is_job())
+            || self.service_of(replica).is_some_and(|service| service.spec.is_job());
         if !by_choice || unwanted || is_now_a_job || !self.oracle.wants(replica) || serving != [token] {
             return Ok(());
         }

@@ -140,6 +140,10 @@ impl MemberFleet {
         if workloads().any(|spec| spec.backoff_limit().is_some()) {
             warnings.extend(self.earlier_nodes_warning("backoffLimit", "there restartPolicy alone decides"));
         }
+        if workloads().any(|spec| spec.run_deadline().is_some()) {
+            let effect = "with the runtime process, such a node lets a run go on";
+            warnings.extend(self.earlier_nodes_warning("activeDeadlineSeconds", effect));
+        }
         warnings
     }
 

@@ -7,8 +7,9 @@ use codeco_protocol::ids::MemberId;
 use codeco_protocol::messages::{
     BackupAnswer, BidLine, ClosedReason, ControlBatch, ControlMessage, Demand, DrainOutlook, FilterReason,
     HeldBrief, HeldPhase, HeldReplica, NameKept, NameOffered, Namesakes, Refusal, ReplacePolicy, ReportOrder,
-    Rollback, RunPhase, Shortage, WaitsFor,
+    Rollback, RunPhase, Shortage, Successor, WaitsFor,
 };
+use codeco_protocol::run::AfterRun;
 use codeco_protocol::run::RunProgress;
 use codeco_protocol::token::MandateId;
 use codeco_protocol::units::{BitsPerSecond, Micros, MilliWatts};
@@ -167,6 +168,9 @@ pub(crate) fn control() -> Vec<ControlMessage> {
     let apps = Namesakes::new(APP, APP);
     messages.push(M::Extension(Extension::of(&NameOffered { apps: apps.clone() })));
     messages.push(M::Extension(Extension::of(&NameKept { apps })));
+    messages.push(M::Extension(Extension::of(&Successor::new(APP, epoch(2, OTHER)))));
+    let recall = messages.iter().find(|message| matches!(message, M::Recall { .. })).cloned();
+    messages.extend(recall.map(|recall| recall.with_fields(Extensions::of(&AfterRun { stops_before: 2 }))));
     messages.extend(election().into_iter().map(M::Election));
     messages
 }

@@ -62,11 +62,12 @@ impl RunLog {
         }))
     }
 
-    /// Prepares the run of a copy that is about to start. Returns the retries that it has had on this node.
-    pub(super) fn announce(&self, workload: &Workload) -> u32 {
+    /// Prepares the run of a copy that is about to start. Returns the retries that it has had on this node,
+    /// unless this is its first start.
+    pub(super) fn announce(&self, workload: &Workload) -> Option<u32> {
         let list = &mut self.0.lock().list;
         list.announce(wall_now(), workload);
-        list.run_of(&workload.replica, workload.token).map_or(0, |run| run.tries.saturating_sub(1))
+        list.run_of(&workload.replica, workload.token)?.tries.checked_sub(1)
     }
 
     pub(super) fn note(&self, replica: &ReplicaId, token: Token, event: RunEvent) {

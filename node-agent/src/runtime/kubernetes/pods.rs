@@ -302,6 +302,12 @@ pub(super) fn container_to_restart(pod: &Pod, policy: RestartPolicy) -> Option<(
         return None;
     }
     let containers = status.container_statuses.iter().chain(&status.init_container_statuses).flatten();
+    // The kubelet restarts a sidecar itself, and stops it once the job has ended, often with an exit code other than
+    // zero: https://kubernetes.io/docs/concepts/workloads/pods/sidecar-containers/
+    let declared = pod.spec.iter().flat_map(|spec| spec.init_containers.iter().flatten());
+    let sidecars: Vec<&String> =
+        declared.filter(|it| it.restart_policy.as_deref() == Some("Always")).map(|it| &it.name).collect();
+    let containers = containers.filter(|it| policy == RestartPolicy::Always || !sidecars.contains(&&it.name));
     let ended = containers.filter_map(|container| {
         let exit = Exit::Code(container.state.as_ref()?.terminated.as_ref()?.exit_code);
         Some((container.name.clone(), exit))
@@ -442,6 +448,24 @@ mod tests {
             let policy = pod.spec.as_ref().unwrap().restart_policy.as_deref();
             assert_eq!(policy == Some("Never"), limit.is_some());
             assert_eq!(container_to_retry(&pod, &job).is_some(), is_retried, "{limit:?}");
+        }
+    }
+
+    #[test]
+    fn sidecar_that_is_stopped_after_a_job_is_no_reason_to_repeat_it() {
+        let ended = |name: &str, code: i32| {
+            serde_json::json!({
+                "name": name, "image": "", "imageID": "", "ready": false, "restartCount": 0,
+                "state": {"terminated": {"exitCode": code}},
+            })
+        };
+        for (restart_policy, is_repeated) in [(Some("Always"), false), (None, true)] {
+            let pod: Pod = serde_json::from_value(serde_json::json!({
+                "spec": {"containers": [], "initContainers": [{"name": "proxy", "restartPolicy": restart_policy}]},
+                "status": {"containerStatuses": [ended("main", 0)], "initContainerStatuses": [ended("proxy", 143)]},
+            }))
+            .unwrap();
+            assert_eq!(container_to_restart(&pod, RestartPolicy::OnFailure).is_some(), is_repeated);
         }
     }
 

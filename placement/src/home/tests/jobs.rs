@@ -88,10 +88,9 @@ fn run_that_a_returned_job_owes_outlasts_a_restart_of_the_home() {
     fixture.return_job(&RunProgress { generation: 1, owed_ms: Some(3_600_000), ..RunProgress::default() });
     let mut restarted = Fixture::from_journal(fixture.home.snapshot());
     let entry = restarted.home.replica_mut(&replica(0)).unwrap();
-    let since =
-        |mandate| entry.progress_for(MandateId(mandate), &job(HOURLY).services[0].spec)?.waits_since_ms;
-    assert_eq!(since(2), Some(3_599_999));
-    assert_eq!(since(3), None, "the second mandate may have had that run");
+    let owed = |mandate| entry.progress_for(MandateId(mandate), &job(HOURLY).services[0].spec)?.owed_ms;
+    assert_eq!(owed(2), Some(3_600_000));
+    assert_eq!(owed(3), None, "the second mandate may have had that run");
 }
 
 #[test]

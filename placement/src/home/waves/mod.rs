@@ -19,6 +19,7 @@ use codeco_protocol::api::{EventType, GROUP_LABEL, RolloutPhase, SiteState};
 use codeco_protocol::ids::{AppName, AppUid, ReplicaId, ServiceName};
 use codeco_protocol::messages::RunPhase;
 use codeco_protocol::units::{BootTime, Micros};
+use codeco_protocol::workload::PartitionPolicy;
 
 use super::pins::Absence;
 use super::{
@@ -152,6 +153,8 @@ impl Home {
             Clearance::Given
         } else if self.awaits_window(app, service, held) {
             Clearance::Withheld(RolloutWait::Window)
+        } else if run.is_some_and(|run| run.awaits_repair) && held.is_stuck(&service.spec) {
+            Clearance::Given
         } else if run.is_some_and(|run| !is_admitted(run)) {
             Clearance::Withheld(if is_halted { RolloutWait::Halt } else { RolloutWait::Wave })
         } else if is_halted {
@@ -159,6 +162,32 @@ impl Home {
         } else {
             Clearance::Given
         }
+    }
+
+    /// Returns `true` if a copy of an admitted site may not stop, and no new copy is about to change that. The copies
+    /// that an earlier version has broken then go first, whatever their wave, or each would wait for the other.
+    fn awaits_repair(&self, app: &App, service: &ServiceSpec, run: &Run) -> bool {
+        // With `each`, every cluster has a budget of its own.
+        if service.spec.each().is_some() || service.max_unavailable == 0 {
+            return false;
+        }
+        let (mut unavailable, mut is_held_up) = (0, false);
+        for (_, held) in app.mandates_of(&service.name) {
+            let is_outdated = app.running_generation(service, held) < Some(service.spec.generation);
+            let is_admitted = run.sites.get(&held.cluster).is_some_and(|site| site.is_admitted);
+            if self.is_serving(held) {
+                let must_stop_first = match held.rolling {
+                    Some(pick) => !pick.stop_first && held.waits_for.is_some(),
+                    None => service.spec.partition == PartitionPolicy::Fence,
+                };
+                is_held_up |= is_outdated && is_admitted && must_stop_first;
+            } else if is_outdated {
+                unavailable += 1;
+            } else {
+                return false;
+            }
+        }
+        is_held_up && unavailable >= service.max_unavailable
     }
 
     /// Advances the waves of the applications in `scope`.
@@ -227,7 +256,9 @@ impl Home {
         let surveys = self.survey(app, service).into_iter();
         let facts: Facts<'_> = surveys.map(|(cluster, survey)| (cluster, (survey, group(cluster)))).collect();
         let before = run.phase;
+        run.awaits_placement = self.is_placing(now, app, service);
         let admitted = run.advance(now, policy, &facts);
+        run.awaits_repair = self.awaits_repair(app, service, run);
         let wave = format!("wave {} of {}", run.wave + 1, policy.waves.len());
         let (phase, text) = match run.phase {
             _ if !admitted.is_empty() && run.announced != Some(run.wave) => {

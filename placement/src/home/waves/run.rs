@@ -37,6 +37,10 @@ pub(super) struct Run {
     pub(super) halt: Option<Halt>,
     /// True while deselected places keep their copies, because the version serves nowhere.
     pub(super) keeps_deselected: bool,
+    /// True while a replica is on its way to a cluster, where it gets the version whatever the wave.
+    pub(super) awaits_placement: bool,
+    /// True while an admitted site waits for a disruption budget that broken copies of other sites use up.
+    pub(super) awaits_repair: bool,
     pub(super) phase: RolloutPhase,
     pub(super) sites: BTreeMap<ClusterName, Site>,
 }
@@ -92,7 +96,9 @@ impl Run {
         self.skip_filled_waves(policy, facts);
         // A copy that fails after the end of a rollout does not reopen it.
         let was_complete = self.phase == RolloutPhase::Complete && !has_yet_to_begin;
-        if facts.values().all(|(survey, _)| survey.is_updated() || (was_complete && !survey.has_work())) {
+        let is_everywhere =
+            facts.values().all(|(survey, _)| survey.is_updated() || (was_complete && !survey.has_work()));
+        if is_everywhere && (was_complete || !self.awaits_placement) {
             (self.halt, self.soaking_since, self.phase) = (None, None, RolloutPhase::Complete);
             return Vec::new();
         }
@@ -145,7 +151,7 @@ impl Run {
         } else if failed + self.count(SiteState::Unready) > policy.failures_max {
             Some(Halt::Unready)
         } else {
-            (self.count(SiteState::Unknown) > 0).then_some(Halt::Unreported)
+            (self.count(SiteState::Unknown) > 0 || self.awaits_placement).then_some(Halt::Unreported)
         }
     }
 

@@ -66,6 +66,20 @@ impl Default for Site {
 }
 
 impl Home {
+    /// Returns `true` if a replica leaves its cluster for another, has yet to ask for one, or has just arrived.
+    pub(super) fn is_placing(&self, now: BootTime, app: &App, service: &ServiceSpec) -> bool {
+        let mut counted = (0..service.replicas).filter_map(|index| app.replica(&service.name, index));
+        counted.any(|entry| match &entry.mandate {
+            Some(held) => {
+                let has_just_arrived =
+                    held.unstarted_since.is_some_and(|since| now.since(since) < REPORT_WAIT_MAX)
+                        && held.reported_generation() >= Some(service.spec.generation);
+                (held.recalling || has_just_arrived) && self.is_reachable(&held.cluster)
+            }
+            None => entry.waiting.is_none(),
+        })
+    }
+
     /// Counts the replicas of a service by site.
     pub(super) fn survey<'a>(
         &self,

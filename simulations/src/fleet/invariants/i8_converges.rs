@@ -15,6 +15,7 @@ use codeco_protocol::token::Token;
 use super::super::world::World;
 use crate::engine::invariant::{Invariant, Violation};
 use crate::engine::runtime::State;
+use crate::places::Scene;
 
 /// A running copy: machine, token, generation and state.
 type RunningCopy = (usize, Token, u64, State);
@@ -314,7 +315,8 @@ impl World {
                 let agrees = at_home.is_some_and(|m| m.id == mandate.mandate && m.cluster == *cluster);
                 let home_is_gone =
                     self.machine(mandate.home.owner).is_some_and(|host| self.machines[host].is_gone());
-                if !agrees && !home_is_gone {
+                let stays = self.draws_manifests() && self.awaits_survivor(replica, mandate.mandate);
+                if !agrees && !home_is_gone && !stays {
                     let number = mandate.mandate.0;
                     return Some(format!(
                         "the lead of {cluster} has mandate {number} of {replica}, its home {at_home:?}"

@@ -8,24 +8,11 @@ use codeco_protocol::workload::{PartitionPolicy, Workload};
 use super::super::world::{Event, World};
 use crate::engine::invariant::{Invariant, Violation, check};
 use crate::engine::ports::check_ports;
-use crate::engine::runtime::{Process, State};
+use crate::engine::runtime::State;
 use crate::generator::sites;
-use crate::schedules::manifests::{Place, has_claim, has_data};
+use crate::places::{Place, Room, Scene, has_claim, has_data};
 
 impl World {
-    /// Returns the copies that have not ended, each with its node.
-    pub(super) fn copies(&self) -> impl Iterator<Item = (usize, &Process)> {
-        let all = self.nodes().flat_map(|(host, _, node)| node.runtime.processes().map(move |it| (host, it)));
-        all.filter(|(_, process)| process.exit.is_none())
-    }
-
-    /// Returns the copies of a place that have not ended, each with its node.
-    pub(super) fn copies_at<'a>(&'a self, place: &'a Place) -> impl Iterator<Item = (usize, &'a Process)> {
-        self.copies().filter(move |(host, process)| {
-            process.workload.replica.app == place.app && self.place_of(*host, &process.workload) == *place
-        })
-    }
-
     /// Refuses a pending copy whose claim the node lacks, as a runtime does.
     pub(crate) fn refuse_without_claim(&mut self, host: usize, id: u64) -> Result<(), Violation> {
         let Some(node) = &mut self.machines[host].node else { return Ok(()) };

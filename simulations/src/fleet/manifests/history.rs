@@ -8,13 +8,12 @@ use codeco_placement::lead::LeadNote;
 use codeco_protocol::api::{ColdStart, Each};
 use codeco_protocol::ids::{AppUid, ReplicaId, ServiceName};
 use codeco_protocol::token::{MandateId, Token};
-use codeco_protocol::workload::Workload;
 
 use super::super::world::World;
 use super::every_home::Word;
 use super::runs::{EndedRun, OwedRun};
 use crate::engine::invariant::Violation;
-use crate::schedules::manifests::{Place, Spot};
+use crate::places::{Place, Room, Spot, has_data};
 
 /// The history of one run. Without `users.manifests` it is empty.
 #[derive(Debug, Default)]
@@ -54,22 +53,19 @@ pub(crate) struct History {
 }
 
 impl World {
-    pub(super) fn place_of(&self, host: usize, workload: &Workload) -> Place {
-        let spot = match workload.spec.each() {
-            None => Spot::Index(workload.replica.index),
-            Some(Each::Cluster) => Spot::Cluster(self.cluster_of(host)),
-            Some(Each::Node) => Spot::Node(host),
-        };
-        Place { app: workload.replica.app, service: workload.replica.service.clone(), spot }
-    }
-
-    /// Returns the cluster of a node.
-    pub(super) fn cluster_of(&self, host: usize) -> usize {
-        self.machines[host].cluster().unwrap_or_default()
-    }
-
     /// Notes a home's decision, and checks that it places nothing in a drained cluster.
     pub(crate) fn note_home_record(&mut self, host: usize, record: &HomeRecord) -> Result<(), Violation> {
+        if let HomeRecord::Mandated { replica, .. } = record
+            && self.service_of(replica).is_some_and(|service| !has_data(&service.spec))
+        {
+            // A version without volumes may go anywhere, and a later one with volumes begins there.
+            let spot = Spot::Index(replica.index);
+            self.history.data_nodes.remove(&Place {
+                app: replica.app,
+                service: replica.service.clone(),
+                spot,
+            });
+        }
         match record {
             HomeRecord::Applied { app, spec, .. } => self.note_applied(*app, spec),
             HomeRecord::Mandated { replica, cluster, .. } if !self.oracles.excused.contains(&replica.app) => {

@@ -9,7 +9,7 @@
 //! | `orders`, `requests` | the orders of operators, and those about an application |
 //! | `every_home` | orders that every home must hear, and the invariant about drains |
 //! | `history`, `copies`, `runs` | the invariants about places, data and the runs of jobs |
-//! | `room`, `rest` | what must run in the end |
+//! | `scene`, `rest` | what must run in the end |
 
 mod copies;
 mod every_home;
@@ -17,9 +17,10 @@ mod history;
 mod orders;
 mod requests;
 mod rest;
-mod room;
+
 mod routines;
 mod runs;
+mod scene;
 mod setting;
 
 pub(crate) use history::History;

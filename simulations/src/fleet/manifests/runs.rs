@@ -14,7 +14,8 @@ use super::super::world::World;
 use crate::engine::invariant::{Invariant, Violation, check};
 use crate::engine::runtime::Exit;
 use crate::generator::{Dice, is_broken};
-use crate::schedules::manifests::{CLOCK_ERROR_MAX_MS, Place};
+use crate::places::{PastRun, Place, Scene};
+use crate::schedules::manifests::CLOCK_ERROR_MAX_MS;
 
 /// The most by which a lead's time differs from its wall clock: its agent tells it only of larger changes.
 const DRIFT_MS: u64 = 1_200;
@@ -41,8 +42,8 @@ pub(super) struct EndedRun {
 }
 
 impl EndedRun {
-    pub(super) fn has_failed(&self) -> bool {
-        self.exit != Exit::Success
+    pub(super) fn as_past(&self) -> PastRun<'_> {
+        PastRun { place: &self.place, generation: self.generation, has_failed: self.exit != Exit::Success }
     }
 
     pub(super) fn forget(&mut self) {

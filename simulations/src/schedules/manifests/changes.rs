@@ -13,10 +13,10 @@ use codeco_protocol::ids::AppUid;
 use codeco_protocol::units::{Micros, WallTime};
 use codeco_protocol::workload::Workload;
 
-use super::history::{Place, Spot};
 use super::{Seat, Weather};
 use crate::engine::invariant::{Invariant, Violation, check};
 use crate::generator::Sight;
+use crate::places::{Place, Room, Scene, Spot};
 use crate::schedules::world::World;
 
 /// Time after an order within which the moves that it causes have begun.
@@ -200,6 +200,8 @@ impl World {
             let copy = &process.workload;
             process.serves(&copy.replica) && (&copy.replica, copy.token) != (&stopped.replica, stopped.token)
         });
-        !serves && (self.is_wanted(place) || self.copies_at(place).next().is_some())
+        // A cordon may come between the end of a pinned copy and the start of the next.
+        let is_cordoned = matches!(place.spot, Spot::Node(node) if self.maintenance_of(node) == Some(Maintenance::Cordoned));
+        !serves && !is_cordoned && (self.is_wanted(place) || self.copies_at(place).next().is_some())
     }
 }

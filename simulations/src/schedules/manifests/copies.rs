@@ -4,40 +4,17 @@ use codeco_placement::ledger::{LedgerInput, RuntimeFact};
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::messages::{Rejection, RunPhase};
 use codeco_protocol::token::Token;
-use codeco_protocol::workload::{PartitionPolicy, Workload, WorkloadSpec};
+use codeco_protocol::workload::{PartitionPolicy, Workload};
 
-use super::history::Place;
 use crate::engine::invariant::{Invariant, Violation, check};
 use crate::engine::ports::check_ports;
-use crate::engine::runtime::Process;
+
 use crate::generator::{Sight, sites};
+use crate::places::{Place, Room, Scene, has_claim, has_data};
 use crate::schedules::event::Event;
 use crate::schedules::world::World;
 
-pub(crate) fn has_claim(spec: &WorkloadSpec) -> bool {
-    spec.pod_spec_json.contains("\"persistentVolumeClaim\"")
-}
-
-pub(crate) fn has_data(spec: &WorkloadSpec) -> bool {
-    has_claim(spec) || spec.pod_spec_json.contains("\"hostPath\"")
-}
-
 impl World {
-    /// Returns the copies that have not ended, each with its node.
-    pub(super) fn copies(&self) -> impl Iterator<Item = (usize, &Process)> {
-        self.nodes.iter().enumerate().flat_map(|(node, host)| {
-            host.runtime
-                .processes()
-                .filter(|process| process.exit.is_none())
-                .map(move |process| (node, process))
-        })
-    }
-
-    /// Returns the copies of a place that have not ended, each with its node.
-    pub(super) fn copies_at<'a>(&'a self, place: &'a Place) -> impl Iterator<Item = (usize, &'a Process)> {
-        self.copies().filter(move |(node, process)| self.place_of(*node, &process.workload) == *place)
-    }
-
     /// Refuses a copy whose claim the node lacks, as a runtime does. Returns `true` if it did.
     pub(crate) fn refuse_without_claim(&mut self, node: usize, id: u64) -> Result<bool, Violation> {
         let runtime = &mut self.nodes[node].runtime;

@@ -7,9 +7,8 @@ use codeco_placement::lead::LeadNote;
 use codeco_protocol::api::{ColdStart, Each};
 use codeco_protocol::ids::{AppUid, ClusterName, MemberId, ReplicaId, ServiceName};
 use codeco_protocol::schedule::Schedule;
-use codeco_protocol::token::Token;
+use codeco_protocol::token::{MandateId, Token};
 use codeco_protocol::units::WallTime;
-use codeco_protocol::workload::Workload;
 
 use super::Seat;
 use super::changes::Watch;
@@ -17,23 +16,8 @@ use super::run_lists::RunLists;
 use super::runs::{EndedRun, OwedRun};
 use crate::engine::invariant::{Invariant, Violation, check};
 use crate::generator::Sight;
+use crate::places::{Place, Room, Spot, has_data};
 use crate::schedules::world::World;
-
-/// The mark by which users tell a service's replicas apart: the index, or with `each` the cluster or node.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Spot {
-    Index(u32),
-    Cluster(usize),
-    Node(usize),
-}
-
-/// A replica as its users know it.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Place {
-    pub(crate) app: AppUid,
-    pub(crate) service: ServiceName,
-    pub(crate) spot: Spot,
-}
 
 /// The history of one schedule.
 #[derive(Debug, Default)]
@@ -53,6 +37,9 @@ pub(crate) struct History {
     pub(super) said_to_leave_data: BTreeSet<ReplicaId>,
     pub(super) ended: BTreeMap<(ReplicaId, Token), EndedRun>,
     pub(super) owed: BTreeMap<ReplicaId, OwedRun>,
+    /// The name of the scheduled run that the present lead of each cluster has begun.
+    pub(super) begun: BTreeMap<(usize, ReplicaId), u64>,
+    pub(super) lost_mandates: BTreeSet<(ReplicaId, MandateId)>,
     /// The number of orders that may each run an application's jobs once more.
     pub(super) runs_ordered: BTreeMap<AppUid, usize>,
     pub(super) run_lists: RunLists,
@@ -85,17 +72,19 @@ pub(crate) struct History {
 }
 
 impl World {
-    pub(super) fn place_of(&self, node: usize, workload: &Workload) -> Place {
-        let spot = match workload.spec.each() {
-            None => Spot::Index(workload.replica.index),
-            Some(Each::Cluster) => Spot::Cluster(self.nodes[node].cluster),
-            Some(Each::Node) => Spot::Node(node),
-        };
-        Place { app: workload.replica.app, service: workload.replica.service.clone(), spot }
-    }
-
     /// Notes a home's decision, and checks that it places nothing in a cluster that it drains.
     pub(crate) fn note_home_record(&mut self, seat: Seat, record: &HomeRecord) -> Result<(), Violation> {
+        if let HomeRecord::Mandated { replica, .. } = record
+            && self.service_of(replica).is_some_and(|service| !has_data(&service.spec))
+        {
+            // A version without volumes may go anywhere, and a later one with volumes begins there.
+            let spot = Spot::Index(replica.index);
+            self.history.data_nodes.remove(&Place {
+                app: replica.app,
+                service: replica.service.clone(),
+                spot,
+            });
+        }
         match record {
             HomeRecord::Applied { app, generation, spec, .. } => {
                 self.note_applied(*app, spec);

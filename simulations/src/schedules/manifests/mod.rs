@@ -10,14 +10,11 @@ mod homes;
 mod orders;
 mod rest;
 mod rollbacks;
-mod room;
 mod run_lists;
 mod runs;
+mod scene;
 mod setting;
 
-pub(crate) use copies::{has_claim, has_data};
-pub(crate) use history::{History, Place, Spot};
+pub(crate) use history::History;
 pub(crate) use homes::Seat;
-pub(crate) use rest::is_same_version;
-pub(crate) use room::has_unjudged_demands;
 pub(crate) use setting::{CLOCK_ERROR_MAX_MS, Setting, UNSET_CLOCK_MS, Weather};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use codeco_placement::election::elector::ElectorInput;
 use codeco_placement::election::electorate::Electorate;
 use codeco_placement::home::{App, AppSpec};
-use codeco_placement::ledger::{Ledger, Maintenance};
+use codeco_placement::ledger::Maintenance;
 use codeco_placement::spec::app_spec;
 use codeco_protocol::api::{CodecoApp, FleetRules, WINDOW_LABEL};
 use codeco_protocol::ids::{AppUid, ServiceName};
@@ -13,6 +13,7 @@ use codeco_protocol::ids::{AppUid, ServiceName};
 use super::{Seat, Weather};
 use crate::engine::invariant::{Invariant, Violation, check};
 use crate::generator::{self, Change, Dice, Habit, Order, Pause, Step, sites};
+use crate::places::Room;
 use crate::schedules::event::Event;
 use crate::schedules::world::World;
 
@@ -325,10 +326,6 @@ impl World {
         })?;
         self.log.line(self.now, format_args!("{:?} is deleted: {answer:?}", target.uid));
         Ok(Effect::Given)
-    }
-
-    pub(super) fn maintenance_of(&self, node: usize) -> Option<Maintenance> {
-        self.nodes[node].ledger.as_ref().map(Ledger::maintenance)
     }
 
     fn uncordon_a_node(&mut self) -> Result<Effect, Violation> {

@@ -8,9 +8,9 @@ use codeco_protocol::ids::{AppUid, ReplicaId};
 
 use super::Weather;
 use super::changes::AtRest;
-use super::rest::is_same_version;
 use crate::engine::invariant::{Invariant, Violation, check};
 use crate::generator::{Sight, is_broken};
+use crate::places::{Room, Scene, is_same_version};
 use crate::schedules::world::World;
 
 /// Time within which a lead has its home's version, once the home calls a service up to date.

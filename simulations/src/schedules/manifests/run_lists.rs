@@ -12,6 +12,7 @@ use codeco_protocol::workload::Workload;
 use super::Weather;
 use crate::engine::invariant::{Invariant, Violation, check};
 use crate::engine::runtime::{Exit, State};
+use crate::places::Room;
 use crate::schedules::world::World;
 
 /// The lists, and what they are compared with.

@@ -2,6 +2,7 @@
 //!
 //! A job may run twice if it ends while its node is cut off. So an end counts only once its home has heard of it.
 
+use codeco_placement::lead::LeadRecord;
 use codeco_placement::ledger::LedgerInput;
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::messages::RunPhase;
@@ -11,11 +12,11 @@ use codeco_protocol::units::WallTime;
 use codeco_protocol::workload::{RestartPolicy, Workload, WorkloadSpec};
 
 use super::Weather;
-use super::history::Place;
 use super::setting::CLOCK_ERROR_MAX_MS;
 use crate::engine::invariant::{Invariant, Violation, check};
 use crate::engine::runtime::Exit;
 use crate::generator::{Dice, Sight, is_broken};
+use crate::places::{PastRun, Place, Room, Scene};
 use crate::schedules::world::World;
 
 /// The most by which a lead's time differs from its wall clock, because its boot clock drifts between readings.
@@ -35,13 +36,14 @@ pub(super) struct EndedRun {
     pub(super) place: Place,
     pub(super) generation: u64,
     schedule: Option<Schedule>,
+    name_ms: u64,
     exit: Exit,
     knowledge: Knowledge,
 }
 
 impl EndedRun {
-    pub(super) fn has_failed(&self) -> bool {
-        self.exit != Exit::Success
+    pub(super) fn as_past(&self) -> PastRun<'_> {
+        PastRun { place: &self.place, generation: self.generation, has_failed: self.exit != Exit::Success }
     }
 
     pub(super) fn forget(&mut self) {
@@ -74,6 +76,7 @@ impl World {
             place: self.place_of(node, &workload),
             generation: workload.spec.generation,
             schedule: workload.spec.schedule(),
+            name_ms: workload.spec.run().name_ms,
             exit,
             knowledge: Knowledge::Unreported,
         };
@@ -124,9 +127,36 @@ impl World {
         }
     }
 
+    /// Checks that the lead on `node` counts a scheduled run as done only if a copy of that run has ended.
+    pub(crate) fn check_lead_record(&mut self, node: usize, record: &LeadRecord) -> Result<(), Violation> {
+        let begun = &mut self.history.begun;
+        match record {
+            LeadRecord::Mandated { replica, spec, .. } => {
+                let key = (self.nodes[node].cluster, replica.clone());
+                begun.remove(&key);
+                let run =
+                    Some(spec.run()).filter(|run| spec.schedule().is_some() && run.waits_since_ms.is_none());
+                begun.extend(run.map(|run| (key, run.name_ms)));
+            }
+            // The last lead's records may have been lost with it.
+            LeadRecord::Term(_) => begun.retain(|(cluster, _), _| *cluster != self.nodes[node].cluster),
+            LeadRecord::JobFinished { replica, .. } => {
+                let Some(name_ms) = begun.remove(&(self.nodes[node].cluster, replica.clone())) else {
+                    return Ok(());
+                };
+                let has_run =
+                    self.history.ended.iter().any(|((id, _), run)| id == replica && run.name_ms >= name_ms);
+                check(has_run, Invariant::Owed, || format!("{replica} counts the run {name_ms} as done"))?;
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
     /// Notes that a cluster was lost with a replica. Only the success of a job without a schedule outlives that.
     pub(super) fn note_lost_runs(&mut self, replica: &ReplicaId, mandate: MandateId) {
         self.history.owed.remove(replica);
+        self.history.lost_mandates.insert((replica.clone(), mandate));
         for ((id, token), run) in &mut self.history.ended {
             if id == replica
                 && token.mandate <= mandate
@@ -162,8 +192,12 @@ impl World {
             .iter()
             .filter(|(_, run)| run.place == *place && run.knowledge == Knowledge::Reported);
         let earlier: Vec<(Token, &EndedRun)> = reported.map(|((_, token), run)| (*token, run)).collect();
-        if is_stray && earlier.iter().any(|(other, _)| other > token) {
-            // A node that was given up has obeyed a late order.
+        let is_mandate_lost = self.history.lost_mandates.contains(&(replica.clone(), token.mandate));
+        let is_late = |other: &Token| {
+            (is_stray && other > token) || (is_mandate_lost && other.mandate != token.mandate)
+        };
+        if earlier.iter().any(|(other, _)| is_late(other)) {
+            // A node or a cluster that was given up has obeyed a late order.
             return Ok(());
         }
         let repeated = earlier.iter().find(|(other, run)| {

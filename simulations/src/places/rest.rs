@@ -1,0 +1,228 @@
+//! Invariant I8 for one service: what must hold some time after the faults and orders have ended.
+
+use codeco_placement::home::{App, Home, ServiceSpec};
+use codeco_placement::ledger::Maintenance;
+use codeco_placement::rules::attempt::Stage;
+use codeco_protocol::api::RolloutPhase;
+use codeco_protocol::workload::{Workload, WorkloadSpec};
+
+use super::room::has_unjudged_demands;
+use super::{Place, Room, Scene, Spot, has_data};
+use crate::engine::invariant::{Invariant, Violation, check};
+use crate::engine::runtime::Process;
+use crate::generator::sites::CANARY;
+
+/// The state of a wanted place.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Standing {
+    Settled,
+    /// No node can run its next copy, or its home cannot know of one.
+    Blocked,
+    /// Its copy is pinned to a cordoned node, where it keeps its version and holds up no other.
+    Cordoned,
+    /// It has no copy, although a node could run one.
+    Missing,
+    /// Its copies are outdated, not ready, too many or in a drained cluster, although a node could run the next one.
+    Unsettled,
+}
+
+/// A service in its world.
+pub(crate) struct Judged<'a, S> {
+    pub(crate) scene: &'a S,
+    pub(crate) home: &'a Home,
+    /// The cluster of the home, if that is an agent. Such a home does not know the nodes of other clusters.
+    pub(crate) home_cluster: Option<usize>,
+    pub(crate) app: &'a App,
+    pub(crate) service: &'a ServiceSpec,
+    /// True if the application has changed its home, which may give a generation's number to another specification.
+    pub(crate) has_changed_home: bool,
+}
+
+/// Returns `true` if two specifications stand for the same version. Homes and leads add to a workload, so they
+/// are not compared whole.
+pub(crate) fn is_same_version(a: &WorkloadSpec, b: &WorkloadSpec) -> bool {
+    a.containers
+        .iter()
+        .map(|container| &container.image)
+        .eq(b.containers.iter().map(|container| &container.image))
+        && a.resources == b.resources
+        && a.restart == b.restart
+        && a.partition == b.partition
+        && a.lost_after == b.lost_after
+        && a.each() == b.each()
+        && a.schedule() == b.schedule()
+}
+
+impl<S: Scene> Judged<'_, S> {
+    /// Checks that everything of the service runs that can. A scheduled job is left to `check_owed_runs`.
+    pub(crate) fn check(
+        &self,
+        check_owed_runs: impl FnOnce() -> Result<(), Violation>,
+    ) -> Result<(), Violation> {
+        self.check_places(check_owed_runs).map_err(|mut violation| {
+            violation.detail += &self.describe_views();
+            violation
+        })
+    }
+
+    fn check_places(&self, check_owed_runs: impl FnOnce() -> Result<(), Violation>) -> Result<(), Violation> {
+        let Self { scene, home, app, service, .. } = *self;
+        let uid = app.spec.context.uid;
+        let spots = scene.wanted_spots(service);
+        let mut standings = Vec::new();
+        for spot in &spots {
+            let place = Place { app: uid, service: service.name.clone(), spot: *spot };
+            standings.push((self.standing(&place)?, place));
+        }
+        if has_unjudged_demands(app, service) {
+            return Ok(());
+        }
+        let is_blocked = standings.iter().any(|(standing, _)| *standing == Standing::Blocked);
+        if service.spec.schedule().is_some() {
+            return if is_blocked { Ok(()) } else { check_owed_runs() };
+        }
+        let rollout = home.progress(uid, &service.name).rollout;
+        let all = scene.copies().map(|(host, process)| (host, &process.workload));
+        let copies: Vec<_> =
+            all.filter(|(_, it)| it.replica.app == uid && it.replica.service == service.name).collect();
+        let is_wanted = |(host, copy): &(usize, &Workload)| spots.contains(&scene.place_of(*host, copy).spot);
+        // After a change of `each`, an old copy may hold the index of a place until its turn comes.
+        let is_converting = copies.iter().any(|(_, copy)| copy.spec.each() != service.spec.each());
+        // A copy under a lost mandate gets no new version.
+        let mut current =
+            copies.iter().filter(|(_, copy)| !scene.awaits_survivor(&copy.replica, copy.token.mandate));
+        // A wave needs one healthy cluster, so a group without any waits.
+        let awaits_group = rollout.as_ref().is_some_and(|view| view.phase == RolloutPhase::Waiting)
+            && app.spec.manifest_json.contains("\"group\"")
+            && !current.any(|copy| scene.cluster_of(copy.0) == CANARY && is_wanted(copy));
+        // A blocked place uses up the budget or fails its wave, and so holds up the others.
+        let is_held_up = awaits_group || is_blocked || (is_converting && service.max_unavailable == 0);
+        let awaits_its_turn =
+            is_held_up && (is_converting || (rollout.is_some() && service.spec.each().is_some()));
+        // A job that fails may have a bad version, so the change stops there.
+        let has_failed_run = scene.past_runs().any(|run| {
+            (run.place.app, &run.place.service) == (uid, &service.name)
+                && run.generation >= service.spec.generation
+                && run.has_failed
+        });
+        let has_earlier_run = |place: &Place| scene.past_runs().any(|run| run.place == place);
+        for (standing, place) in &standings {
+            let is_excused = match standing {
+                Standing::Settled | Standing::Blocked | Standing::Cordoned => true,
+                // An earlier run that has ended waits for its turn like an outdated copy.
+                Standing::Missing => {
+                    awaits_its_turn || ((has_failed_run || is_held_up) && has_earlier_run(place))
+                }
+                Standing::Unsettled => is_held_up,
+            };
+            check(is_excused, Invariant::Converges, || format!("{place:?} is {standing:?}; {rollout:?}"))?;
+        }
+        // A change takes places away only after its version serves somewhere.
+        let is_unproven =
+            service.spec.each().is_some() && standings.iter().all(|(it, _)| *it != Standing::Settled);
+        for (host, copy) in copies.iter().filter(|copy| !is_wanted(copy)) {
+            let is_drained = scene.stays_drained(scene.cluster_of(*host)) && !is_converting;
+            let is_excused = if is_drained { has_data(&copy.spec) } else { is_held_up || is_unproven };
+            check(is_excused, if is_drained { Invariant::Drained } else { Invariant::Converges }, || {
+                format!("{} is not wanted and runs on node {host}; {rollout:?}", copy.replica)
+            })?;
+        }
+        Ok(())
+    }
+
+    fn standing(&self, place: &Place) -> Result<Standing, Violation> {
+        let Self { scene, app, service, .. } = *self;
+        let copies: Vec<_> = scene.copies_at(place).collect();
+        let has_run =
+            || scene.past_runs().any(|run| run.place == place && app.is_up_to_date(service, run.generation));
+        match copies[..] {
+            [] if service.spec.schedule().is_none() && has_run() => return Ok(Standing::Settled),
+            [(host, process)]
+                if !service.spec.is_job()
+                    && !scene.stays_drained(scene.cluster_of(host))
+                    && process.serves(&process.workload.replica)
+                    && app.is_up_to_date(service, process.workload.spec.generation) =>
+            {
+                self.check_agreement(host, &process.workload)?;
+                return Ok(Standing::Settled);
+            }
+            _ => {}
+        }
+        let is_unknown = matches!(place.spot, Spot::Node(host) if self.home_cluster.is_some_and(|own| own != scene.cluster_of(host)));
+        Ok(match copies[..] {
+            [(host, process)]
+                if place.spot == Spot::Node(host)
+                    && process.serves(&process.workload.replica)
+                    && scene.maintenance_of(host) == Some(Maintenance::Cordoned) =>
+            {
+                Standing::Cordoned
+            }
+            _ if is_unknown
+                || !self.has_room(place, copies.first())
+                || scene.may_await_data(app, service, place) =>
+            {
+                Standing::Blocked
+            }
+            [] => Standing::Missing,
+            _ => Standing::Unsettled,
+        })
+    }
+
+    /// Returns `true` if the next copy of a place can follow its `present` one.
+    fn has_room(&self, place: &Place, present: Option<&(usize, &Process)>) -> bool {
+        let Self { scene, app, service, .. } = *self;
+        let can_run = |host| scene.can_run(host, app, service, place);
+        // A `fence` copy must stop first, and so must a server that becomes a job.
+        let must_stop_first = |process: &Process| {
+            process.needs_lease() || (service.spec.is_job() && !process.workload.spec.is_job())
+        };
+        match present {
+            Some((_, process)) if service.max_unavailable == 0 && must_stop_first(process) => false,
+            // A copy that may not stop first needs another node of its cluster.
+            Some((own, _)) if service.max_unavailable == 0 => scene.neighbours(*own).any(can_run),
+            Some((own, process))
+                if process.serves(&process.workload.replica)
+                    && scene.is_successor_rejected(*own, app, service, place) =>
+            {
+                false
+            }
+            _ => scene.hosts().any(can_run),
+        }
+    }
+
+    /// Checks that node, lead and home agree on a copy that counts as up to date, and on its specification.
+    fn check_agreement(&self, host: usize, workload: &Workload) -> Result<(), Violation> {
+        let Self { scene, app, service, .. } = *self;
+        let Workload { replica, token, spec } = workload;
+        let lead = scene.lead(scene.cluster_of(host));
+        let at_lead = lead.and_then(|lead| lead.mandates().find(|(id, _)| *id == replica)).map(|(_, it)| it);
+        let stage = at_lead.map(|mandate| mandate.stage);
+        check(
+            matches!(stage, Some(Stage::Held(held)) if held.token == *token),
+            Invariant::Converges,
+            || format!("{replica} runs under {token}, its lead has {stage:?}"),
+        )?;
+        let entry = app.replicas.get(&(replica.service.clone(), replica.index));
+        let accepted = entry.and_then(|entry| entry.mandate.as_ref()?.accepted.as_ref());
+        check(accepted.is_some_and(|(.., accepted)| accepted == token), Invariant::Converges, || {
+            format!("{replica} runs under {token}, its home has {accepted:?}")
+        })?;
+        if self.has_changed_home {
+            return Ok(());
+        }
+        for (holder, held) in [("node", Some(spec)), ("lead", at_lead.map(|mandate| &mandate.spec))] {
+            check(
+                held.is_some_and(|held| is_same_version(held, &service.spec)),
+                Invariant::Agreement,
+                || {
+                    let generation = held.map(|held| held.generation);
+                    format!(
+                        "the {holder} of {replica} has generation {generation:?}, unlike {}",
+                        service.spec.generation
+                    )
+                },
+            )?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,159 @@
+//! The places that a service should have, and the nodes that can run it.
+
+use codeco_placement::home::{App, ServiceSpec};
+use codeco_placement::ledger::{Ledger, Maintenance};
+use codeco_protocol::api::Each;
+use codeco_protocol::demands::{Level, REGION_LABEL};
+use codeco_protocol::ids::{AppUid, ReplicaId, ServiceName};
+use codeco_protocol::workload::PartitionPolicy;
+
+use super::{Place, Scene, Spot, has_claim, has_data};
+use crate::engine::ports::ports_on;
+
+impl<S: Scene> Room for S {}
+
+/// The judgements about room that follow from a scene.
+pub(crate) trait Room: Scene {
+    /// Returns the present specification of a service, unless its home is down.
+    fn service(&self, app: AppUid, name: &ServiceName) -> Option<&ServiceSpec> {
+        self.home_of(app)?.1.spec.services.iter().find(|service| service.name == *name)
+    }
+
+    fn service_of(&self, replica: &ReplicaId) -> Option<&ServiceSpec> {
+        self.service(replica.app, &replica.service)
+    }
+
+    fn hosts(&self) -> impl Iterator<Item = usize> {
+        (0..self.host_count()).filter(|host| self.node(*host).is_some())
+    }
+
+    /// Returns the other nodes of a node's cluster.
+    fn neighbours(&self, own: usize) -> impl Iterator<Item = usize> {
+        self.hosts().filter(move |host| *host != own && self.cluster_of(*host) == self.cluster_of(own))
+    }
+
+    fn maintenance_of(&self, host: usize) -> Option<Maintenance> {
+        self.node(host)?.ledger.map(Ledger::maintenance)
+    }
+
+    fn is_cluster_selected(&self, cluster: usize, service: &ServiceSpec) -> bool {
+        let labels = self.labels_of(cluster);
+        let region = labels.get(REGION_LABEL);
+        service.cluster_selector.iter().all(|(label, value)| labels.get(label) == Some(value))
+            && (service.regions.is_empty() || region.is_some_and(|region| service.regions.contains(region)))
+    }
+
+    /// Returns `true` if a node and its cluster have the labels that a service asks for.
+    fn is_selected(&self, host: usize, service: &ServiceSpec) -> bool {
+        self.node(host).is_some_and(|node| {
+            service.node_selector.iter().all(|label| node.config.labels.contains(label))
+                && self.is_cluster_selected(node.cluster, service)
+        })
+    }
+
+    /// Returns the spots at which a service should have a replica.
+    fn wanted_spots(&self, service: &ServiceSpec) -> Vec<Spot> {
+        match service.spec.each() {
+            None => (0..service.replicas).map(Spot::Index).collect(),
+            Some(Each::Cluster) => (0..self.cluster_count())
+                .filter(|cluster| {
+                    !self.stays_drained(*cluster) && self.is_cluster_selected(*cluster, service)
+                })
+                .map(Spot::Cluster)
+                .collect(),
+            Some(Each::Node) => self
+                .hosts()
+                .filter(|host| {
+                    !self.stays_drained(self.cluster_of(*host)) && self.is_selected(*host, service)
+                })
+                .map(Spot::Node)
+                .collect(),
+        }
+    }
+
+    fn is_wanted(&self, place: &Place) -> bool {
+        self.service(place.app, &place.service)
+            .is_some_and(|service| self.wanted_spots(service).contains(&place.spot))
+    }
+
+    /// Returns `true` if a copy on `host` would belong to `spot`.
+    fn covers(&self, spot: Spot, host: usize) -> bool {
+        match spot {
+            Spot::Index(_) => true,
+            Spot::Cluster(cluster) => self.cluster_of(host) == cluster,
+            Spot::Node(pinned) => pinned == host,
+        }
+    }
+
+    /// Returns `true` if a node could run a place's next copy, once its present one is gone.
+    fn can_run(&self, host: usize, app: &App, service: &ServiceSpec, place: &Place) -> bool {
+        let Some(node) = self.node(host).filter(|_| self.covers(place.spot, host)) else { return false };
+        let own = self.copies_at(place).filter(|(other, _)| *other == host);
+        let free = own.fold(node.ledger.map(Ledger::free).unwrap_or_default(), |free, (_, process)| {
+            free.plus(&process.workload.spec.resources)
+        });
+        let demands = &app.spec.context.demands;
+        let meets =
+            |declared: Option<Level>, demanded| declared.unwrap_or_default().max(Level::Low) >= demanded;
+        self.maintenance_of(host) == Some(Maintenance::Open)
+            && !self.stays_drained(node.cluster)
+            && self.is_selected(host, service)
+            && service.spec.resources.fits_in(&free)
+            && meets(node.config.traits.security, demands.security)
+            && meets(node.config.traits.compliance, demands.compliance)
+            && (!has_claim(&service.spec) || node.has_claim)
+            && self.suits_other_copies(host, service, place)
+    }
+
+    /// Returns `true` if the other nodes of a copy's cluster try its successor, and all lack the claim. Nodes of
+    /// Kubernetes do not say so beforehand. The copy then stays, because the claim may exist nowhere.
+    fn is_successor_rejected(&self, own: usize, app: &App, service: &ServiceSpec, place: &Place) -> bool {
+        let lacks_claim = |host| self.node(host).is_some_and(|node| !node.has_claim);
+        has_claim(&service.spec)
+            && service.spec.partition == PartitionPolicy::Autonomous
+            && self.neighbours(own).any(|host| self.is_selected(host, service) && lacks_claim(host))
+            && !self.neighbours(own).any(|host| self.can_run(host, app, service, place))
+    }
+
+    /// Returns `true` if a place may wait for a node that has its service's data.
+    fn may_await_data(&self, app: &App, service: &ServiceSpec, place: &Place) -> bool {
+        let mut hosts =
+            self.hosts().filter(|host| self.has_held_data(place, *host) && self.covers(place.spot, *host));
+        // A copy that stays with its data cannot overlap with its successor.
+        has_data(&service.spec)
+            && hosts.any(|host| service.max_unavailable == 0 || !self.can_run(host, app, service, place))
+    }
+
+    /// Returns `true` if a copy on `host` would keep the limits of spread, and find its ports free.
+    fn suits_other_copies(&self, host: usize, service: &ServiceSpec, place: &Place) -> bool {
+        let Some(node) = self.node(host) else { return false };
+        let ports = ports_on(node.config, &service.spec);
+        let mut on_node = 0;
+        let mut in_cluster = 0;
+        for (other_host, process) in self.copies() {
+            let other = self.place_of(other_host, &process.workload);
+            if other == *place {
+                continue;
+            }
+            if other_host == host && !ports.is_disjoint(&ports_on(node.config, &process.workload.spec)) {
+                return false;
+            }
+            if other.app == place.app && other.service == place.service {
+                on_node += u32::from(other_host == host);
+                in_cluster += u32::from(self.cluster_of(other_host) == node.cluster);
+            }
+        }
+        service.spread.per_node.is_none_or(|limit| on_node < limit)
+            && service.spread.per_cluster.is_none_or(|limit| in_cluster < limit)
+    }
+}
+
+/// Returns `true` if a service has a demand that [`Room::can_run`] does not judge, and may thus wait anywhere.
+pub(super) fn has_unjudged_demands(app: &App, service: &ServiceSpec) -> bool {
+    let context = &app.spec.context;
+    context.channels.iter().any(|channel| channel.assured)
+        || context.demands.energy_limit_percent.is_some()
+        || service.spread.per_zone.is_some()
+        // A replica that has finished keeps its share of a cluster, although it has no copy.
+        || (service.spec.is_job() && service.spread.per_cluster.is_some())
+}
