@@ -153,6 +153,7 @@ impl Home {
         match message {
             M::StoreBackup { app, epoch, revision, records } if epoch.owner == from => {
                 self.retire_if_superseded(app, epoch, &records, out);
+                self.take_back_from_adopter(app, epoch, out);
                 if self.apps.get(&app).is_some_and(|local| !local.retired) {
                     // This home has the higher epoch. The backup it sends will make the other home retire.
                     self.note_former_home(app, from, out);

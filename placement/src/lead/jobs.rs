@@ -18,7 +18,7 @@ use codeco_protocol::units::{BootTime, Micros, WallTime};
 use codeco_protocol::workload::WorkloadSpec;
 
 use super::replace::HomeReport;
-use super::run_progress::CLOCK_ERROR_MAX_MS;
+use super::run_progress::{CLOCK_ERROR_MAX_MS, not_before_creation};
 use super::{Cause, Lead, LeadNote, LeadOutput, LeadRecord, Mandate};
 use crate::ranking::carbon::cleaner_start;
 use crate::rules::Rule;
@@ -186,6 +186,7 @@ impl Mandate {
         }
         let run = self.spec.run();
         let copy_name_ms = self.placed.job.map_or(0, |copy| copy.name_ms);
+        let wall = not_before_creation(wall, self.epoch);
         WallTime(wall.0.max(run.name_ms).max(copy_name_ms).max(run.waits_since_ms.unwrap_or(0)))
     }
 

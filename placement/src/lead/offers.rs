@@ -167,12 +167,18 @@ impl Lead {
             out.push(LeadOutput::Note(LeadNote::ChangeRefused(replica.clone(), rule)));
             return self.report_to_home(now, &replica, out);
         }
+        let must_leave = self.must_leave_node(&replica);
         let Some(mandate) = self.mandates.get_mut(&replica) else { return };
         // The permission is a policy and the token of the copy that it is for. One for an earlier copy does
         // not apply to the current one.
         let current_token = mandate.current_copy().map(|p| p.token);
-        let replace =
-            if offer.permission.1 == current_token { offer.permission.0 } else { ReplacePolicy::Keep };
+        // One that comes without this lead's version is only for a move, and ends when the home sees no need for that.
+        let has_cause = must_leave || offer.spec.generation >= mandate.spec.generation;
+        let replace = if offer.permission.1 == current_token && has_cause {
+            offer.permission.0
+        } else {
+            ReplacePolicy::Keep
+        };
         let has_copy = mandate.change.outgoing.is_some()
             || matches!(mandate.stage, Stage::Held(_) | Stage::Committing(_));
         // The successor of a lost copy keeps the old version, unless that fits nowhere or the job has

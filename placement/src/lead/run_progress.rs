@@ -59,7 +59,7 @@ pub(super) fn continue_offered_run(spec: &mut WorkloadSpec, epoch: Epoch, wall: 
 
 /// Returns `wall`, or the time of the application's creation if the clock is far behind that. A schedule that
 /// counted from such a clock would make up a run that was never due, as soon as the clock is set.
-fn not_before_creation(wall: WallTime, epoch: Epoch) -> WallTime {
+pub(super) fn not_before_creation(wall: WallTime, epoch: Epoch) -> WallTime {
     // Epochs count milliseconds from `ORIGIN`; see `Epoch::first`.
     let created_ms = ORIGIN.0.saturating_add(epoch.number);
     let is_behind = epoch.is_clock_based() && created_ms.saturating_sub(wall.0) > CLOCK_ERROR_MAX_MS;
@@ -78,7 +78,7 @@ fn run_after(progress: Option<&RunProgress>, spec: &WorkloadSpec, epoch: Epoch, 
     let Some(progress) = progress else { return waiting(start.0) };
     let reached_ms = progress.owed_ms.or(progress.waits_since_ms).unwrap_or(0);
     if orders.restarted_in > progress.restarted_in {
-        let name_ms = name_of_restart(reached_ms, orders, wall);
+        let name_ms = name_of_restart(reached_ms, orders, start);
         let served_order = orders.restarted_in.max(orders.ordered_in);
         Run { name_ms, served_order, is_ordered: true, ..Run::default() }
     } else if progress.owed_ms.is_some() {

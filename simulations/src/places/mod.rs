@@ -51,6 +51,7 @@ pub(crate) struct SceneNode<'a> {
 /// A run of a job that has ended by itself.
 pub(crate) struct PastRun<'a> {
     pub(crate) place: &'a Place,
+    pub(crate) index: u32,
     pub(crate) generation: u64,
     pub(crate) has_failed: bool,
 }

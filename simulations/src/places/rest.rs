@@ -105,7 +105,12 @@ impl<S: Scene> Judged<'_, S> {
                 && run.generation >= service.spec.generation
                 && run.has_failed
         });
-        let has_earlier_run = |place: &Place| scene.past_runs().any(|run| run.place == place);
+        // The run may be from a version with another `each`.
+        let has_earlier_run = |place: &Place| {
+            scene.past_runs().any(|run| {
+                run.place == place || Place { spot: Spot::Index(run.index), ..run.place.clone() } == *place
+            })
+        };
         for (standing, place) in &standings {
             let is_excused = match standing {
                 Standing::Settled | Standing::Blocked | Standing::Cordoned => true,

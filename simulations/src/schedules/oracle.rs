@@ -430,12 +430,16 @@ impl World {
                 self.oracle.ordered.insert((replica, token));
                 continue;
             }
-            let placed = self.electors[node]
-                .elector
-                .as_ref()
-                .map(Elector::lead)
-                .and_then(|lead| lead.mandates().find(|(id, _)| **id == replica))
-                .and_then(|(_, m)| m.stage.placement());
+            let lead = self.electors[node].elector.as_ref().map(Elector::lead);
+            let mandate =
+                lead.and_then(|lead| lead.mandates().find(|(id, _)| **id == replica)).map(|(_, m)| m);
+            let placed = mandate.and_then(|m| m.stage.placement());
+            // A new lead may order the stop before it notes that the home has not answered.
+            let lacks_home = lead.zip(mandate).is_some_and(|(lead, m)| {
+                m.spec.partition == PartitionPolicy::Fence
+                    && m.spec.lost_after.is_some()
+                    && lead.last_home_contact(m.home.owner).is_none()
+            });
             let replaced = placed.is_some_and(|p| p.token != token);
             let runs = self.nodes.iter().flat_map(|host| host.runtime.processes()).any(|process| {
                 process.runs() && process.workload.replica == replica && process.workload.token == token
@@ -454,6 +458,7 @@ impl World {
                 !runs
                     || already_ordered
                     || replaced
+                    || lacks_home
                     || drained
                     || self.oracle.has_newer_decision(&replica, token),
                 Invariant::Stops,

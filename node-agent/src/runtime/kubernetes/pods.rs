@@ -454,14 +454,12 @@ mod tests {
     #[test]
     fn sidecar_that_is_stopped_after_a_job_is_no_reason_to_repeat_it() {
         let ended = |name: &str, code: i32| {
-            serde_json::json!({
-                "name": name, "image": "", "imageID": "", "ready": false, "restartCount": 0,
+            json!({ "name": name, "image": "", "imageID": "", "ready": false, "restartCount": 0,
                 "state": {"terminated": {"exitCode": code}},
             })
         };
         for (restart_policy, is_repeated) in [(Some("Always"), false), (None, true)] {
-            let pod: Pod = serde_json::from_value(serde_json::json!({
-                "spec": {"containers": [], "initContainers": [{"name": "proxy", "restartPolicy": restart_policy}]},
+            let pod: Pod = serde_json::from_value(json!({ "spec": {"containers": [], "initContainers": [{"name": "proxy", "restartPolicy": restart_policy}]},
                 "status": {"containerStatuses": [ended("main", 0)], "initContainerStatuses": [ended("proxy", 143)]},
             }))
             .unwrap();

@@ -42,8 +42,13 @@ pub(super) struct EndedRun {
 }
 
 impl EndedRun {
-    pub(super) fn as_past(&self) -> PastRun<'_> {
-        PastRun { place: &self.place, generation: self.generation, has_failed: self.exit != Exit::Success }
+    pub(super) fn as_past(&self, index: u32) -> PastRun<'_> {
+        PastRun {
+            place: &self.place,
+            index,
+            generation: self.generation,
+            has_failed: self.exit != Exit::Success,
+        }
     }
 
     pub(super) fn forget(&mut self) {

@@ -7,7 +7,7 @@ use codeco_placement::lead::Lead;
 use codeco_protocol::ids::AppUid;
 
 use super::super::world::World;
-use super::runs::EndedRun;
+
 use crate::places::{PastRun, Place, Scene, SceneNode};
 
 impl Scene for World {
@@ -52,7 +52,7 @@ impl Scene for World {
     }
 
     fn past_runs(&self) -> impl Iterator<Item = PastRun<'_>> {
-        self.history.ended.values().map(EndedRun::as_past)
+        self.history.ended.iter().map(|((replica, _), run)| run.as_past(replica.index))
     }
 
     fn home_of(&self, app: AppUid) -> Option<(&Home, &App)> {
