@@ -29,3 +29,24 @@ pub fn may_send(own: &Identity, lead: Option<MemberId>, from: &Identity, message
         Addressee::Nobody => false,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use codeco_protocol::extension::Extension;
+    use codeco_protocol::ids::{AppUid, ClusterName, Role};
+    use codeco_protocol::messages::Successor;
+    use codeco_protocol::token::Epoch;
+
+    use super::*;
+
+    #[test]
+    fn home_outside_the_cluster_may_name_its_successor_to_a_lead() {
+        let node_of = |cluster: &str| Role::Node(ClusterName::new(cluster).unwrap());
+        let lead = Identity { role: node_of("east"), id: MemberId(1) };
+        let successor = Successor::new(AppUid(1), Epoch { number: 2, owner: MemberId(3) });
+        let message = ControlMessage::Extension(Extension::of(&successor));
+        for role in [Role::Hub, node_of("west")] {
+            assert!(may_send(&lead, Some(lead.id), &Identity { role, id: MemberId(2) }, &message));
+        }
+    }
+}

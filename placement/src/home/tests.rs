@@ -276,7 +276,7 @@ fn offers(sent: &[(MemberId, M)]) -> Vec<(MemberId, Term, MandateId)> {
 
 /// Returns the indices of the recalled replicas.
 fn recalls(sent: &[(MemberId, M)]) -> Vec<u32> {
-    let recall = |(_, message): &(MemberId, M)| match message {
+    let recall = |(_, message): &(MemberId, M)| match message.plain() {
         M::Recall { replica, .. } => Some(replica.index),
         _ => None,
     };
@@ -583,6 +583,7 @@ mod name_conflicts;
 mod places;
 mod plan;
 mod roll_call;
+mod rollouts;
 mod scale;
 mod shifting;
 

@@ -214,6 +214,24 @@ impl Harness {
         (node, token)
     }
 
+    /// Places `offer` as a job, ends its run in `phase` and changes it. The node has yet to close the ended copy.
+    fn end_and_change_job(&mut self, mut offer: M, phase: RunPhase) {
+        let M::Offer { spec, .. } = &mut offer else { unreachable!() };
+        spec.restart = RestartPolicy::Never;
+        let (node, token) = find_reserve(&self.receive(HOME, offer.clone())).expect("reserves");
+        self.receive(node, M::Reserved { replica: replica(), token });
+        self.receive(node, M::Committed { replica: replica(), token });
+        self.receive(
+            node,
+            M::Status { replica: replica(), token, run: phase, order: ReportOrder::default() },
+        );
+        let M::Offer { spec, replaces, .. } = &mut offer else { unreachable!() };
+        spec.generation += 1;
+        *replaces = Some(token);
+        self.receive(HOME, offer);
+        assert!(matches!(self.stage(), Stage::Closing(_)), "{:?}", self.stage());
+    }
+
     fn send_closed(&mut self, node: NodeId, token: Token, reason: ClosedReason) -> Vec<(MemberId, M)> {
         self.receive(node, M::Closed { replica: replica(), token, reason, free: size(50) })
     }
@@ -568,6 +586,32 @@ fn late_report_of_another_incarnation_does_not_end_a_current_copy() {
     assert_eq!(find_reserve(&sent), None, "the report was overtaken; the copy still runs");
     assert!(harness.stage().may_run(), "{:?}", harness.stage());
     assert_eq!(harness.stage().placement().map(|p| p.token), Some(token));
+}
+
+#[test]
+fn late_report_of_a_nodes_earlier_life_leaves_no_stale_facts() {
+    let mut harness = Harness::with_nodes();
+    let term = harness.lead.term();
+    let report = |life, free| M::Report {
+        term,
+        facts: facts(N1, free),
+        held: vec![],
+        order: ReportOrder { life, number: 1 },
+    };
+    let request_without_facts = |number| M::LeaseRequest {
+        nonce: number,
+        term_seen: term,
+        incarnation: facts(N1, 0).incarnation,
+        facts: None,
+        held: vec![],
+        order: ReportOrder { life: 8, number },
+    };
+    harness.receive(N1, report(8, 1_000));
+    harness.receive(N1, report(7, 0));
+    let sent = harness.receive(N1, request_without_facts(2));
+    assert!(matches!(sent[..], [(N1, M::Fence { .. })]), "a report is requested: {sent:?}");
+    harness.receive(N1, report(8, 1_000));
+    assert!(any_sent(&harness.receive(N1, request_without_facts(3)), |m| matches!(m, M::LeaseGrant { .. })));
 }
 
 #[test]

@@ -4,6 +4,7 @@
 //! another one has adopted its application. `app(1, 100)` is one replica of 100 millicores, and `recalls`
 //! lists the indices of the replicas whose mandates the home asks back.
 
+use codeco_protocol::messages::Successor;
 use codeco_protocol::wire;
 use codeco_protocol::workload::PartitionPolicy;
 
@@ -501,4 +502,57 @@ fn backups_and_acknowledgements_with_huge_numbers_are_refused() {
     old.receive_backup_message(KEEPER, kept);
     old.apply(app(2, 100));
     assert_eq!(old.home.apps().next().map(|(_, app)| app.generation), Some(2));
+}
+
+/// Returns the recipient and the epoch of each `Successor`.
+fn successors(sent: &[(MemberId, M)]) -> Vec<(MemberId, Epoch)> {
+    let successor = |(to, message): &(MemberId, M)| match message {
+        M::Extension(kind) => Some((*to, kind.get::<Successor>().unwrap()?.read()?.1)),
+        _ => None,
+    };
+    sent.iter().filter_map(successor).collect()
+}
+
+#[test]
+fn former_home_answers_a_reminder_with_its_successor() {
+    let (mut old, mut keeper, _) = adopted();
+    let epoch = old.epoch().unwrap();
+    let reminder = M::Holds { term: term(1, EAST), epoch, mandate: MandateId(1), replica: replica(0) };
+    assert_eq!(successors(&old.receive(EAST, reminder.clone())), [], "it knows of no adoption yet");
+    keeper.now = keeper.now + Micros::from_secs(1);
+    old.receive_backup_message(KEEPER, backup_sent_to(&keeper.feed_keepers(&[OTHER, WEST]), OLD));
+    for mut former in [old.restart(), old] {
+        assert_eq!(successors(&former.receive(EAST, reminder.clone())), [(EAST, keeper.epoch().unwrap())]);
+    }
+}
+
+#[test]
+fn home_whose_specification_forbids_adoption_takes_its_application_back() {
+    let mut without_delay = adoptable(PartitionPolicy::Autonomous);
+    without_delay.context.demands.adopt_after = None;
+    for forbidding in [without_delay, adoptable(PartitionPolicy::Fence)] {
+        let (mut old, mut keeper, _) = adopted();
+        old.apply(forbidding);
+        keeper.now = keeper.now + Micros::from_secs(1);
+        let backup = backup_sent_to(&keeper.feed_keepers(&[OTHER, WEST]), OLD);
+        let mut sent = old.receive_backup_message(KEEPER, backup);
+        let epoch = Epoch { number: 3, owner: OLD };
+        assert_eq!(successors(&sent), [(EAST, epoch), (WEST, epoch)]);
+        assert_eq!(old.restart().epoch(), Some(epoch));
+        sent.extend(old.advance(Micros::from_secs(2)));
+        keeper.receive_backup_message(OLD, backup_sent_to(&sent, KEEPER));
+        assert_eq!(keeper.epoch(), None, "the adopter retires");
+    }
+}
+
+#[test]
+fn home_takes_nothing_back_from_a_member_that_could_never_adopt() {
+    let (mut old, _) = home_and_keeper(PartitionPolicy::Fence);
+    let stranger = MemberId(23);
+    let records = wire::encode(&AppRecords(old.home.records_of(AppUid(1)))).unwrap().into();
+    let epoch = Epoch { number: 2, owner: stranger };
+    let sent =
+        old.receive_backup_message(stranger, M::StoreBackup { app: AppUid(1), epoch, revision: 1, records });
+    assert_eq!(successors(&sent), []);
+    assert_eq!(old.epoch(), Some(Epoch { number: 1, owner: OLD }));
 }

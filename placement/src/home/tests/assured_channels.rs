@@ -39,3 +39,13 @@ fn home_keeps_services_with_an_assured_channel_in_one_cluster() {
     // The two copies would score better apart, but then no cluster would suit the source.
     assert_eq!(offered.iter().map(|(lead, ..)| *lead).collect::<Vec<_>>(), [EAST; 3]);
 }
+
+#[test]
+fn request_for_the_uplink_does_not_outlive_its_channel() {
+    let mut fixture = Fixture::placed(1);
+    fixture.home.mandate_mut(&replica(0), MandateId(1)).unwrap().uplink.wanted = BitsPerSecond(60);
+    let (home, key) = (&fixture.home, (replica(0).service, 0));
+    let app = home.app(AppUid(1)).unwrap();
+    let rules = home.rules_for(app, &key, &app.spec.services[0], &home.clusters[&cluster(EAST)]);
+    assert_eq!(rules.uplink, BitsPerSecond(0));
+}

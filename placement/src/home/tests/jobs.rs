@@ -1,7 +1,7 @@
 //! Tests of jobs whose cluster is drained or lost, and of restarts. Each job has one replica, at first in the east.
 
 use codeco_protocol::extension::Extensions;
-use codeco_protocol::run::RunProgress;
+use codeco_protocol::run::{AfterRun, RunProgress};
 
 use super::*;
 use crate::rules::Rule;
@@ -183,5 +183,58 @@ fn only_a_job_that_has_finished_or_waits_for_its_time_counts_as_idle() {
             let fixture = Fixture::with_job(job(schedule), phase);
             assert_eq!(fixture.home.apps().next().unwrap().1.count_idle_jobs(), idle, "{phase:?}");
         }
+    }
+}
+
+#[test]
+fn failure_of_a_job_outlasts_a_restart_of_the_home() {
+    let mut reported = Fixture::with_job(job(None), RunPhase::Failed);
+    reported.return_mandate(EAST, 0);
+    let mut returned = Fixture::with_job(job(None), RunPhase::Ready);
+    returned.return_job(&RunProgress { generation: 1, has_failed: true, ..RunProgress::default() });
+    for journal in [reported.home.snapshot(), reported.journal, returned.journal] {
+        let mut restarted = Fixture::from_journal(journal);
+        let asked = restarted.advance(Micros::from_secs(1));
+        let progress = offered(restarted.go_on(asked)).unwrap().take_run_progress();
+        assert!(progress.is_some_and(|progress| progress.has_failed));
+    }
+}
+
+#[test]
+fn recall_lets_a_run_end_unless_the_job_is_restarted_or_deleted() {
+    let last_recall = |sent: Sent| -> Option<AfterRun> {
+        let (_, recall) = sent.into_iter().rfind(|(_, m)| matches!(m.plain(), M::Recall { .. })).unwrap();
+        recall.into_parts().1.get().unwrap()
+    };
+    let mut fixture = Fixture::with_job(job(HOURLY), RunPhase::Finished);
+    let asked = fixture.begin_to_drain_east();
+    assert_eq!(last_recall(fixture.go_on(asked)), Some(AfterRun { stops_before: 0 }));
+    fixture.restart_job(job(HOURLY));
+    assert_eq!(last_recall(fixture.go_on(vec![])), Some(AfterRun { stops_before: 2 }));
+    fixture.delete();
+    assert_eq!(last_recall(fixture.go_on(vec![])), None);
+}
+
+#[test]
+fn lost_mandate_of_a_finished_job_is_recalled_when_its_cluster_returns() {
+    let mut spec = job(None);
+    spec.services[0].spec.partition = PartitionPolicy::Autonomous;
+    let mut fixture = Fixture::with_job(spec, RunPhase::Finished);
+    fixture.terms.remove(&EAST);
+    fixture.feed_clusters();
+    fixture.home.cluster_lost(fixture.now, &cluster(EAST), &mut vec![]);
+    fixture.terms.insert(EAST, 2);
+    let asked = fixture.feed_clusters();
+    assert!(recalls(&fixture.go_on(asked)).contains(&0));
+}
+
+#[test]
+fn ended_job_leaves_a_drained_cluster_although_no_copy_may_be_unavailable() {
+    for (schedule, phase) in [(HOURLY, RunPhase::Finished), (None, RunPhase::Failed)] {
+        let mut spec = job(schedule);
+        spec.services[0].max_unavailable = 0;
+        let mut fixture = Fixture::with_job(spec, phase);
+        let asked = fixture.begin_to_drain_east();
+        assert!(recalls(&fixture.go_on(asked)).contains(&0), "{phase:?}");
     }
 }

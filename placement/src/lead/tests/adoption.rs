@@ -1,6 +1,9 @@
 //! Tests of the adoption of an application by another home. The two numbers of an offer are the mandate and
 //! the generation; a number after a node is its free millicores.
 
+use codeco_protocol::extension::Extension;
+use codeco_protocol::messages::Successor;
+
 use super::*;
 
 const NEW_HOME: MemberId = MemberId(11);
@@ -83,4 +86,15 @@ fn different_mandate_from_a_new_home_ends_the_held_one_first() {
     harness.send_closed(N1, token, ClosedReason::Stopped);
     let (_, next) = find_reserve(&harness.receive(NEW_HOME, offer)).expect("now it can");
     assert!(next > token, "under a token above the old one's");
+}
+
+#[test]
+fn lead_follows_a_successor_only_if_the_mandates_own_home_names_it() {
+    for (sender, follows) in [(HOME, true), (NEW_HOME, false)] {
+        let mut harness = Harness::with_nodes();
+        harness.place_replica(PartitionPolicy::Autonomous);
+        harness.receive(sender, M::Extension(Extension::of(&Successor::new(AppUid(1), NEW_HOME_EPOCH))));
+        let sent = harness.receive(NEW_HOME, harness.adoptable_offer(NEW_HOME_EPOCH, 1, 1));
+        assert_eq!(matches!(sent[..], [(NEW_HOME, M::Accepted { .. })]), follows, "{sender:?}: {sent:?}");
+    }
 }

@@ -88,6 +88,31 @@ fn outgoing_copy_counts_when_uplink_bandwidth_is_granted() {
     assert_eq!(harness.lead.overbooked_links(), Vec::<String>::new());
 }
 
+#[test]
+fn ended_copy_of_a_job_frees_its_link() {
+    for phase in [RunPhase::Finished, RunPhase::Failed] {
+        let mut harness = Harness::new();
+        harness.join_node(N1, 1_000);
+        harness.lead.config.uplink = Some(BitsPerSecond(1_000));
+        harness.lead.members.get_mut(&N1).unwrap().facts.as_mut().unwrap().traits.link = Some(LINK);
+        harness.end_and_change_job(offer(&harness, 0, 1, 60), phase);
+        let sent = harness.receive(HOME, offer(&harness, 1, 1, 60));
+        assert!(find_reserve(&sent).is_some(), "{phase:?}: {sent:?}");
+    }
+}
+
+#[test]
+fn request_for_the_uplink_is_checked_also_without_channels() {
+    for (uplink, fits) in [(50, true), (51, false)] {
+        let mut harness = Harness::with_nodes();
+        harness.lead.config.uplink = Some(BitsPerSecond(50));
+        let mut offer = offer(&harness, 0, 1, uplink);
+        let M::Offer { context, .. } = &mut offer else { unreachable!() };
+        context.channels.clear();
+        assert_eq!(find_reserve(&harness.receive(HOME, offer)).is_some(), fits, "{uplink}");
+    }
+}
+
 proptest! {
     // Each entry of `placed` is an existing copy: its service, its node, and a number that is zero if it uses
     // the uplink. `service` is that of the new copy; `capacities` are those of the three nodes' links.

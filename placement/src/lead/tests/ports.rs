@@ -101,3 +101,15 @@ fn copy_that_was_given_up_keeps_its_port_until_its_node_has_closed_it() {
     let sent = harness.send_closed(other, stray.token, ClosedReason::Stopped);
     assert!(find_reserve(&sent).is_some() || place(&mut harness, 2, WEB) == Some(other), "{sent:?}");
 }
+
+#[test]
+fn ended_copy_of_a_job_frees_its_port() {
+    for phase in [RunPhase::Finished, RunPhase::Failed] {
+        let mut harness = lead_of(&[N1], "true");
+        let mut job = harness.offer(1, 1, PartitionPolicy::Autonomous);
+        let M::Offer { spec, .. } = &mut job else { unreachable!() };
+        spec.pod_spec_json = format!(r#"{{"containers": [{{"ports": [{WEB}]}}]}}"#);
+        harness.end_and_change_job(job, phase);
+        assert_eq!(place(&mut harness, 1, WEB), Some(N1), "{phase:?}");
+    }
+}

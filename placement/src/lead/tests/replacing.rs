@@ -1,6 +1,7 @@
 //! Tests of the replacement of copies. The two numbers of an offer are the mandate and the generation; a
 //! number after a node is its free millicores.
 
+use codeco_protocol::messages::Rejection;
 use codeco_protocol::workload::ChannelSpec;
 
 use super::*;
@@ -105,4 +106,58 @@ fn lead_tells_the_home_what_a_replacement_waits_for() {
         let reason = reported_wait(&harness.receive(HOME, offer));
         assert_eq!(reason, Some(format!("its replacement waits: {expected}")));
     }
+}
+
+impl Harness {
+    /// Delivers an offer that lets a new copy start beside the current one, and stops none.
+    fn offer_overlap(&mut self, generation: u64, partition: PartitionPolicy) -> Vec<(MemberId, M)> {
+        let mut offer = self.offer(1, generation, partition);
+        let M::Offer { replace, .. } = &mut offer else { unreachable!() };
+        *replace = ReplacePolicy::Overlap;
+        self.receive(HOME, offer)
+    }
+}
+
+#[test]
+fn outgoing_copy_is_current_in_the_pause_after_rejections_and_a_later_version_is_taken() {
+    let mut harness = Harness::with_nodes();
+    let (_, old) = harness.place_replica(PartitionPolicy::Autonomous);
+    let next_second = |harness: &mut Harness| {
+        harness.request_lease(N2, 800, vec![]);
+        harness.advance(Micros::from_secs(1), N1, &[brief(old)])
+    };
+    let reject = |harness: &mut Harness, sent: Vec<(MemberId, M)>| {
+        let (node, token) = find_reserve(&sent).expect("a successor");
+        harness.receive(node, M::Reserved { replica: replica(), token });
+        harness.receive(node, M::Committed { replica: replica(), token });
+        harness.send_closed(node, token, ClosedReason::Rejected(Rejection::Other("no image".into())));
+    };
+    next_second(&mut harness);
+    let sent = harness.send_offer(1, 2, PartitionPolicy::Autonomous);
+    reject(&mut harness, sent);
+    let sent = next_second(&mut harness);
+    reject(&mut harness, sent);
+    assert!(matches!(harness.stage(), Stage::Held(p) if p.token == old), "{:?}", harness.stage());
+    assert_eq!(find_reserve(&next_second(&mut harness)), None, "the pause has grown");
+    let sent = harness.offer_overlap(2, PartitionPolicy::Autonomous);
+    assert_eq!(find_reserve(&sent), None, "another permission does not end it");
+    let (node, token) = find_reserve(&harness.send_offer(1, 3, PartitionPolicy::Autonomous)).unwrap();
+    let sent = harness.receive(node, M::Reserved { replica: replica(), token });
+    assert!(any_sent(&sent, |m| matches!(m, M::Commit { spec, .. } if spec.generation == 3)), "{sent:?}");
+}
+
+#[test]
+fn permission_for_a_move_does_not_replace_an_outdated_copy() {
+    let mut harness = Harness::with_nodes();
+    let (node, token) = harness.place_replica(PartitionPolicy::Fence);
+    harness.request_lease(node, 900, vec![brief(token)]);
+    harness.offer_overlap(2, PartitionPolicy::Fence);
+    let mut is_stopped_by = |generation| {
+        let mut sent = harness.send_offer(1, generation, PartitionPolicy::Fence);
+        sent.extend(harness.feed(LeadInput::Tick));
+        any_sent(&sent, |m| matches!(m, M::Close { .. }))
+    };
+    // The home offers generation 0 to move a copy without updating it.
+    assert!(!is_stopped_by(0));
+    assert!(is_stopped_by(2));
 }

@@ -1,7 +1,9 @@
 //! Tests of the runs of jobs through changes, drains, lost nodes, wrong clocks and other clusters. Each scenario
 //! returns `true` if it ends well, and is played with its rule and without. `HOURLY` jobs are applied at minute 61.
 
-use codeco_protocol::run::{RunOrders, RunProgress};
+use codeco_protocol::extension::Extensions;
+use codeco_protocol::run::{AfterRun, RunOrders, RunProgress};
+use codeco_protocol::token::ORIGIN;
 use codeco_protocol::units::WallTime;
 
 use super::*;
@@ -77,8 +79,13 @@ impl Harness {
     }
 
     fn offer_job(&mut self, job: WorkloadSpec) -> Sent {
+        self.offer_job_under(EPOCH, job)
+    }
+
+    fn offer_job_under(&mut self, home: Epoch, job: WorkloadSpec) -> Sent {
         let mut offer = self.offer(1, job.generation, job.partition);
-        if let M::Offer { spec, .. } = &mut offer {
+        if let M::Offer { epoch, spec, .. } = &mut offer {
+            *epoch = home;
             *spec = job;
         }
         let mut sent = self.receive(HOME, offer);
@@ -343,5 +350,47 @@ fn runs_need_no_record_that_0_2_0_cannot_read() {
         harness.report_run(&copy, RunPhase::Failed);
         assert!(!harness.journal.iter().any(|record| matches!(record, LeadRecord::Extended { .. })));
         assert_eq!(Lead::recover(config(), &harness.journal).snapshot(), harness.lead.snapshot());
+    }
+}
+
+#[test]
+fn recall_that_only_moves_a_job_waits_for_its_run_unless_it_was_restarted() {
+    let recall = |stops_before| {
+        let recall = M::Recall { epoch: EPOCH, mandate: MandateId(1), replica: replica() };
+        recall.with_fields(Extensions::of(&AfterRun { stops_before }))
+    };
+    let (mut harness, copy) = Harness::with_run(HOURLY);
+    assert!(is_quiet(&harness.receive(HOME, recall(0))));
+    harness.report_run(&copy, RunPhase::Finished);
+    assert!(closes(&harness.receive(HOME, recall(0))));
+    assert!(closes(&Harness::with_run(HOURLY).0.receive(HOME, recall(2))), "restarted in generation 2");
+    assert!(closes(&Harness::with_run(HOURLY).0.send_recall(1)), "a deletion does not wait");
+}
+
+#[test]
+fn restart_under_an_unset_clock_adds_no_run_when_the_clock_is_set() {
+    // The application was created one minute past a full hour.
+    let created = ORIGIN.0 / MINUTE_MS + 6_001;
+    let epoch = Epoch::first(WallTime(created * MINUTE_MS), HOME);
+    let mut harness = Harness::at_minute(61);
+    harness.offer_job_under(epoch, job(1, HOURLY));
+    let sent = harness.offer_job_under(epoch, restarted(2, HOURLY, 61));
+    let copy = harness.start_copy(&sent).unwrap();
+    harness.report_run(&copy, RunPhase::Finished);
+    assert!(is_quiet(&harness.set_minute(created + 1)));
+    assert!(closes(&harness.set_minute(created + 59)));
+}
+
+#[test]
+fn ended_job_that_is_read_from_a_disk_does_not_confirm_a_cold_start() {
+    for (phase, confirms) in [(RunPhase::Ready, true), (RunPhase::Finished, false), (RunPhase::Failed, false)]
+    {
+        let mut harness = Harness::at_minute(61);
+        let sent = harness.offer_job(WorkloadSpec { partition: PartitionPolicy::Fence, ..job(1, None) });
+        let copy = harness.start_copy(&sent).unwrap();
+        let mut harness = Harness::from_journal(harness.journal);
+        harness.feed(LeadInput::StartTermCold(harness.lead.term().next_for(LEAD)));
+        harness.send_report(copy.node, 900, vec![copy.held(phase)]);
+        assert_eq!(!harness.lead.mandates.get(&replica()).unwrap().holds.unconfirmed, confirms, "{phase:?}");
     }
 }
