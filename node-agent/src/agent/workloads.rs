@@ -25,13 +25,15 @@ use codeco_protocol::api::{EventType, StopCause};
 use codeco_protocol::checkpoint::Reference;
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::token::Token;
-use codeco_protocol::units::{BootTime, WallTime};
-use codeco_protocol::workload::Workload;
+use codeco_protocol::units::{BootTime, Micros, WallTime};
+use codeco_protocol::workload::{Workload, WorkloadSpec};
 use parking_lot::{Mutex, MutexGuard};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::sync::Notify;
 
-use crate::replica::{ReplicaPhase, StartError, StopError};
+use crate::replica::{
+    DEADLINE_EXCEEDED, ReplicaPhase, RuntimeEvent, RuntimeEventKind, StartError, StopError,
+};
 use crate::runtime::Runtime;
 use probation::Probation;
 pub(super) use run_log::RunLog;
@@ -68,12 +70,21 @@ pub(super) struct RunStatus {
     pub(super) restarts: u32,
     pub(super) message: Option<String>,
     pub(super) since: WallTime,
-    /// The time of its first start in this life of the agent, from which a job's deadline counts.
+    /// The time of its first start in this life of the agent.
     first_start: BootTime,
+    /// The age of a job's run at `first_start`. The wall clock is read only for this, because it may jump.
+    earlier_age: Micros,
     probation: Probation,
     /// The services to which the copy has channels.
     peers: Vec<String>,
     container_count: usize,
+}
+
+impl RunStatus {
+    /// Returns the time that counts against a job's deadline.
+    fn age(&self) -> Micros {
+        Micros(self.earlier_age.0.saturating_add(boot_now().since(self.first_start).0))
+    }
 }
 
 /// State shared by the actor and the tasks that use the runtime.
@@ -132,20 +143,21 @@ impl Workloads {
     /// by a fresh one.
     fn update_run(&self, replica: &ReplicaId, token: Token, change: impl FnOnce(&mut RunStatus)) {
         let mut runs = self.runs();
-        let fresh = RunStatus {
+        let fresh = || RunStatus {
             token,
             pid: None,
             restarts: 0,
             message: None,
             since: wall_now(),
             first_start: boot_now(),
+            earlier_age: self.run_log.age_of(wall_now(), replica, token),
             probation: Probation::default(),
             peers: Vec::new(),
             container_count: 0,
         };
-        let run = runs.entry(replica.clone()).or_insert_with(|| fresh.clone());
+        let run = runs.entry(replica.clone()).or_insert_with(fresh);
         if run.token != token {
-            *run = fresh;
+            *run = fresh();
         }
         change(run);
     }
@@ -203,7 +215,15 @@ impl Workloads {
         self.prepare(&workload).await;
         let mut confined = workload.clone();
         if let Some((retries, run)) = self.run_log.announce(&workload).zip(self.run_of(&replica, token)) {
-            confined.spec.deduct_from_run(retries, boot_now().since(run.first_start));
+            // A copy that the runtime still has is ended by the runtime.
+            if is_past_deadline(&workload.spec, run.age())
+                && matches!(self.runtime.phase(&replica, token).await, Ok(None))
+            {
+                let kind = RuntimeEventKind::Failed { message: DEADLINE_EXCEEDED.to_owned() };
+                self.handle_event(RuntimeEvent { replica, token, kind }).await;
+                return None;
+            }
+            confined.spec.deduct_from_run(retries, run.age());
         }
         if self.member.rules().get().is_some_and(|rules| !rules.is_privileged(&workload.spec.namespace)) {
             self.runtime.confine(&mut confined);
@@ -329,6 +349,12 @@ impl Workloads {
     }
 }
 
+/// Returns `true` if a run of this age gets no further try. A try has a deadline of at least a second, which one that
+/// fails at once never reaches.
+fn is_past_deadline(spec: &WorkloadSpec, age: Micros) -> bool {
+    spec.run_deadline().is_some_and(|deadline| age >= deadline)
+}
+
 /// Returns the fact to report to the ledger when all attempts to start a copy were refused.
 fn refused_start_fact(refusal: &StartError) -> RuntimeFact {
     match refusal {
@@ -398,6 +424,7 @@ pub(super) fn workloads_child(shared: &Arc<Workloads>) -> (ChildSpec, ChildRef<W
 
 #[cfg(test)]
 mod tests {
+    use codeco_protocol::api::load_manifests;
     use codeco_protocol::ids::{AppUid, ServiceName};
 
     use super::*;
@@ -412,5 +439,36 @@ mod tests {
             refused_start_fact(&StartError::TooMany { replica: replica(), count: 1 }),
             RuntimeFact::Failed
         );
+    }
+
+    #[test]
+    fn run_gets_no_try_after_its_deadline_even_from_a_restarted_agent() {
+        let text = "apiVersion: codeco.he-codeco.eu/v1alpha1
+kind: CodecoApp
+metadata: {name: shop}
+spec:
+  codecoapp-msspec:
+    - serviceName: job
+      podspec: {restartPolicy: Never, activeDeadlineSeconds: 4, containers: [{name: c, image: i}]}
+  placement: {backoffLimit: 7}
+";
+        let service =
+            load_manifests("shop.yaml", text).unwrap().remove(0).resolve(1).unwrap().services.remove(0);
+        let replica = ReplicaId { app: AppUid(1), service: service.name, index: 0 };
+        let job = Workload { replica, token: Token::default(), spec: service.workload };
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("runs.jsonl");
+        let log = RunLog::open(&path);
+        log.announce(&job);
+        log.note(&job.replica, job.token, RunEvent::Started);
+        let began = log.list(None, None)[0].started_at;
+        drop(log);
+
+        let log = RunLog::open(&path);
+        let is_over_at =
+            |wall_ms| is_past_deadline(&job.spec, log.age_of(WallTime(wall_ms), &job.replica, job.token));
+        assert!(!is_over_at(began.0 + 3_999));
+        assert!(is_over_at(began.0 + 4_000));
+        assert!(!is_over_at(0), "a clock that was set back ends no run");
     }
 }

@@ -89,7 +89,7 @@ impl Workloads {
         copies.iter().find(|copy| copy.workload.replica == *replica && copy.workload.token == token)?.pid
     }
 
-    async fn handle_event(&self, RuntimeEvent { replica, token, kind }: RuntimeEvent) {
+    pub(super) async fn handle_event(&self, RuntimeEvent { replica, token, kind }: RuntimeEvent) {
         if let Some(run) = self.runs().get_mut(&replica).filter(|run| run.token == token) {
             run.probation.on_event(boot_now(), &kind);
         }

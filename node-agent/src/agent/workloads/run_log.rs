@@ -10,7 +10,7 @@ use codeco_placement::run_list::{Change, Entry, RUNS_MAX, RunEvent, RunList, See
 use codeco_protocol::api::{JsonLine, RunResult, RunView, StopCause};
 use codeco_protocol::ids::{AppName, Namespace, ReplicaId, ServiceName};
 use codeco_protocol::token::Token;
-use codeco_protocol::units::WallTime;
+use codeco_protocol::units::{Micros, WallTime};
 use codeco_protocol::workload::Workload;
 use parking_lot::Mutex;
 
@@ -68,6 +68,12 @@ impl RunLog {
         let list = &mut self.0.lock().list;
         list.announce(wall_now(), workload);
         list.run_of(&workload.replica, workload.token)?.tries.checked_sub(1)
+    }
+
+    /// Returns the time since a copy's run began on this node; zero if it is not listed.
+    pub(super) fn age_of(&self, wall: WallTime, replica: &ReplicaId, token: Token) -> Micros {
+        let began = self.0.lock().list.run_of(replica, token).map_or(wall, |run| run.started_at);
+        Micros(wall.0.saturating_sub(began.0).saturating_mul(1_000))
     }
 
     pub(super) fn note(&self, replica: &ReplicaId, token: Token, event: RunEvent) {

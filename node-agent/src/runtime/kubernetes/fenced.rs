@@ -220,7 +220,7 @@ impl Shared {
     pub(super) fn schedule_restart(self: &Arc<Self>, workload: &Workload, pod: &Pod) {
         let Some((container, exit)) = pods::container_to_retry(pod, workload) else { return };
         let (replica, token) = (workload.replica.clone(), workload.token);
-        let delay = {
+        let (delay, run_length) = {
             let mut state = self.state();
             let Some(run) = state.runs.get(&replica) else { return };
             let run_length = boot_now().since(run.replica.started_at);
@@ -229,13 +229,17 @@ impl Shared {
             if entry.0 != token {
                 *entry = (token, BackOff::default());
             }
-            entry.1.next(run_length)
+            (entry.1.next(run_length), run_length)
         };
+        // The run fails at its deadline, not at the end of a pause that outlasts it. The agent finds that out when
+        // the pod is gone.
+        let time_left = workload.spec.run_deadline().map(|span| Micros(span.0.saturating_sub(run_length.0)));
+        let pause = time_left.map_or(delay, |left| left.min(delay));
         self.emit(&replica, token, RuntimeEventKind::Exited { container: container.clone(), exit });
         self.emit(&replica, token, RuntimeEventKind::Restarting { container, delay });
         let (shared, workload, uid) = (Arc::clone(self), workload.clone(), pod.metadata.uid.clone());
         self.cleanups.spawn(async move {
-            tokio::time::sleep(delay.to_duration()).await;
+            tokio::time::sleep(pause.to_duration()).await;
             let is_same_pod_present = || {
                 let state = shared.state();
                 state.runs.get(&workload.replica).is_some_and(|run| run.uid == uid && !run.stopping)

@@ -279,6 +279,11 @@ impl Shared {
         } else if phase != ReplicaPhase::Stopping && pods::container_to_retry(pod, &workload).is_some() {
             phase = ReplicaPhase::BackingOff;
         }
+        if let ReplicaPhase::Failed { message } = &mut phase
+            && let Some(cause) = pods::failure_of(pod, &workload)
+        {
+            *message = cause;
+        }
         let (replica, token) = (workload.replica.clone(), workload.token);
         if state.late.contains(&(replica.clone(), token)) {
             drop(state);

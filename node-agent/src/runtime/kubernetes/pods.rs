@@ -182,6 +182,15 @@ pub(super) fn container_to_retry(pod: &Pod, workload: &Workload) -> Option<(Stri
         .filter(|_| is_restarted_by_agent(workload))
 }
 
+/// Explains the failure of a pod by its container, in the words of the runtime `process`.
+pub(super) fn failure_of(pod: &Pod, workload: &Workload) -> Option<String> {
+    let (container, exit) = container_to_restart(pod, RestartPolicy::OnFailure)?;
+    let rule = if workload.spec.backoff_limit().is_some() { "backoffLimit" } else { "restart policy" };
+    Some(format!(
+        "container {container:?} ended with {exit} and its {rule} does not start it again; see its log"
+    ))
+}
+
 /// Returns the labels that all pods of a service have.
 pub(super) fn labels_of<'a>(app: &'a str, service: &'a str) -> BTreeMap<&'static str, &'a str> {
     // The Services of existing application manifests select on `serviceName`.
@@ -448,6 +457,7 @@ mod tests {
             let policy = pod.spec.as_ref().unwrap().restart_policy.as_deref();
             assert_eq!(policy == Some("Never"), limit.is_some());
             assert_eq!(container_to_retry(&pod, &job).is_some(), is_retried, "{limit:?}");
+            assert_eq!(failure_of(&pod, &job).unwrap().contains("its backoffLimit"), limit.is_some());
         }
     }
 
