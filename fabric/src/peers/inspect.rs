@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use bincode::{Decode, Encode};
 use codeco_protocol::api::{ExecStep, LogMark};
 use codeco_protocol::ids::{AppName, ClusterName, Identity, MemberId, Namespace, ReplicaId};
-use codeco_protocol::wire::WireMessage;
+use codeco_protocol::wire::{WireError, WireMessage};
 use codeco_transport::{PeerConnection, StreamKind};
 
 use crate::process::Fault;
@@ -187,20 +187,47 @@ pub enum InspectError {
 /// # Errors
 /// [`InspectError`].
 pub async fn inspect(peer: &PeerConnection, request: &InspectRequest) -> Result<Vec<u8>, InspectError> {
-    let unreachable = |e: String| InspectError::Unreachable(e);
     let exchange = async {
         let (mut send, mut recv) =
-            peer.open_bi(StreamKind::Introspection).await.map_err(|e| unreachable(e.to_string()))?;
+            peer.open_bi(StreamKind::Introspection).await.map_err(|error| lost(&error))?;
         codeco_transport::write_frame(&mut send, request, DEADLINE)
             .await
-            .map_err(|e| unreachable(e.to_string()))?;
-        let InspectReply(answer) = codeco_transport::read_frame(&mut recv, DEADLINE)
-            .await
-            .map_err(|e| unreachable(e.to_string()))?;
+            .map_err(|error| unanswered(&error))?;
+        let InspectReply(answer) =
+            codeco_transport::read_frame(&mut recv, DEADLINE).await.map_err(|error| unanswered(&error))?;
         answer.map_err(InspectError::Refused)
     };
     match tokio::time::timeout(DEADLINE, exchange).await {
         Ok(answer) => answer,
-        Err(_) => Err(unreachable(format!("no answer within {} s", DEADLINE.as_secs()))),
+        Err(_) => Err(late()),
+    }
+}
+
+fn late() -> InspectError {
+    InspectError::Unreachable(format!("no answer within {} s", DEADLINE.as_secs()))
+}
+
+fn lost(cause: &dyn std::fmt::Display) -> InspectError {
+    tracing::debug!(%cause, "a request to a member got no answer");
+    InspectError::Unreachable("the connection was lost before it answered".to_owned())
+}
+
+/// Puts a failed exchange into words for users, to whom streams and kinds of messages mean nothing.
+fn unanswered(error: &WireError) -> InspectError {
+    match error {
+        WireError::Stream { .. } => lost(error),
+        WireError::Deadline { .. } => late(),
+        _ => InspectError::Unreachable(error.to_string()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn broken_stream_is_told_in_plain_words() {
+        let error = unanswered(&WireError::Stream { kind: 65, detail: "closed".to_owned() });
+        assert_eq!(error.to_string(), "cannot be reached: the connection was lost before it answered");
     }
 }
