@@ -6,18 +6,60 @@
 //!
 //! Nothing here is journalled. A home that has restarted takes the cluster of the latest mandate.
 
-use codeco_protocol::api::DataPolicy;
+use std::collections::BTreeSet;
+
+use codeco_protocol::api::{DataPolicy, items};
 use codeco_protocol::claims::{Claims, NeededClaims};
 use codeco_protocol::data::LocalData;
 use codeco_protocol::extension::Extensions;
 use codeco_protocol::ids::{ClusterName, ReplicaId, ServiceName};
 use codeco_protocol::messages::FilterReason;
+use codeco_protocol::workload::WorkloadSpec;
+use serde_json::Value;
 
-use super::{App, Home, HomeNote, HomeOutput, HomeReplica, PlanAction, PlanEntry, ServiceSpec};
+use super::{App, AppSpec, Home, HomeNote, HomeOutput, HomeReplica, PlanAction, PlanEntry, ServiceSpec};
 use crate::ranking::score::Ranking;
 use crate::rules::Rule;
 
 type Key = (ServiceName, u32);
+
+/// Maximum number of places that a warning names.
+const PLACES_NAMED_MAX: usize = 5;
+
+/// The storage behind a volume. The volume's own name may differ between versions.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Source {
+    Claim(String),
+    HostPath(std::path::PathBuf),
+}
+
+impl Source {
+    fn of(volume: &Value) -> Option<Self> {
+        let claim =
+            volume["persistentVolumeClaim"]["claimName"].as_str().map(|name| Self::Claim(name.into()));
+        claim.or_else(|| volume["hostPath"]["path"].as_str().map(|path| Self::HostPath(path.into())))
+    }
+
+    /// Returns the sources that the containers of a workload mount, if only for reading.
+    fn mounted_by(spec: &WorkloadSpec) -> BTreeSet<Self> {
+        let pod: Value = serde_json::from_str(&spec.pod_spec_json).unwrap_or_default();
+        let containers = items(&pod, "containers").chain(items(&pod, "initContainers"));
+        let mounts =
+            containers.flat_map(|(_, it)| items(it, "volumeMounts").chain(items(it, "volumeDevices")));
+        let names: BTreeSet<Option<&str>> = mounts.map(|(_, mount)| mount["name"].as_str()).collect();
+        let volumes = items(&pod, "volumes").filter(|(_, volume)| names.contains(&volume["name"].as_str()));
+        volumes.filter_map(|(_, volume)| Self::of(volume)).collect()
+    }
+}
+
+/// Returns the part of a workload's data whose sources are meant.
+fn data_in(spec: &WorkloadSpec, is_meant: impl Fn(&Source) -> bool) -> Option<LocalData> {
+    let mut pod: Value = serde_json::from_str(&spec.pod_spec_json).ok()?;
+    pod.get_mut("volumes")?
+        .as_array_mut()?
+        .retain(|volume| Source::of(volume).is_some_and(|it| is_meant(&it)));
+    WorkloadSpec { pod_spec_json: pod.to_string(), ..spec.clone() }.local_data()
+}
 
 /// A home's knowledge of the cluster that has a replica's data.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -65,6 +107,56 @@ impl App {
         let held = self.replicas.values().filter_map(|entry| entry.mandate.as_ref());
         let waits = held.filter(|held| !held.recalling).filter_map(|held| held.waits_for.as_ref());
         u32::try_from(waits.filter(|wait| wait.awaits_data).count()).unwrap_or(u32::MAX)
+    }
+
+    /// Returns a warning for each service of `next` that takes volumes over from another, as after a renaming. Data
+    /// holds only the replica that wrote it, so that service may start anywhere.
+    #[must_use]
+    pub fn data_warnings(&self, next: &AppSpec) -> Vec<String> {
+        let sources = |spec: &AppSpec, name: &ServiceName| {
+            let service = spec.services.iter().find(|service| service.name == *name);
+            service.map(|service| Source::mounted_by(&service.spec)).unwrap_or_default()
+        };
+        let mut warnings = Vec::new();
+        for owner in self.spec.services.iter().filter(|service| service.spec.local_data().is_some()) {
+            let old = &owner.name;
+            let kept = sources(next, old);
+            if data_in(&owner.spec, |source| !kept.contains(source)).is_none() {
+                continue;
+            }
+            let Some(places) = self.data_places(old) else { continue };
+            for new in next.services.iter().map(|service| &service.name) {
+                let before = sources(&self.spec, new);
+                let after = sources(next, new);
+                let is_taken_over =
+                    |it: &Source| after.contains(it) && !before.contains(it) && !kept.contains(it);
+                let Some(volumes) = data_in(&owner.spec, is_taken_over) else { continue };
+                warnings.push(format!(
+                    "service {new} does not follow service {old} to its data ({volumes}) on {places}, and starts \
+                     without it anywhere else; keep the name {old}, or give {new} a nodeSelector for that place; \
+                     once this is applied, `codeco rollback` brings {old} back"
+                ));
+            }
+        }
+        warnings
+    }
+
+    /// Names the nodes that have a service's data. Of a replica without a copy the home knows only the cluster.
+    fn data_places(&self, service: &ServiceName) -> Option<String> {
+        let place_of = |entry: &HomeReplica| {
+            let copy = entry
+                .mandate
+                .as_ref()
+                .and_then(|held| Some(format!("node {}/{}", held.cluster, held.node()?)));
+            copy.or_else(|| entry.data_cluster().map(|cluster| format!("a node of cluster {cluster}")))
+        };
+        let places: BTreeSet<String> =
+            self.entries(service).filter_map(|(_, entry)| place_of(entry)).collect();
+        let named = places.iter().take(PLACES_NAMED_MAX).map(String::as_str).collect::<Vec<_>>().join(", ");
+        match places.len().saturating_sub(PLACES_NAMED_MAX) {
+            0 => (!named.is_empty()).then_some(named),
+            more => Some(format!("{named} and {more} more")),
+        }
     }
 
     /// Returns the fields of a bid request that name the claims of the services; none if they have no claims.
@@ -161,18 +253,34 @@ impl Home {
 }
 
 impl PlanEntry {
-    /// Adds the fate of the data that the present copy has written to `volumes`.
-    pub(super) fn name_data(&mut self, volumes: &LocalData) {
+    /// Adds the fate of the data that the copy of `present` has written. `next` is the version that replaces it.
+    pub(super) fn name_data(&mut self, present: &WorkloadSpec, next: Option<&WorkloadSpec>) {
         let Some((_, Some(node))) = &self.from else { return };
-        let next_node = self.to.as_ref().and_then(|(_, node)| node.as_ref());
-        let stays = next_node.map_or(volumes.policy == DataPolicy::Stay, |next| next == node);
-        let fate = match self.action {
-            PlanAction::Change if stays => format!("it stays with its data ({volumes}) on node {node}"),
-            PlanAction::Change | PlanAction::Remove => {
-                format!("what it wrote to {volumes} stays on node {node}")
+        let Some(volumes) = present.local_data() else { return };
+        let left = |volumes| format!("; what it wrote to {volumes} stays on node {node}");
+        let fate = match (self.action, next) {
+            (PlanAction::Create | PlanAction::Keep | PlanAction::Wait, _) => return,
+            (PlanAction::Remove, _) | (PlanAction::Change, None) => left(volumes),
+            (PlanAction::Change, Some(next)) => {
+                let next_node = self.to.as_ref().and_then(|(_, node)| node.as_ref());
+                // A version that only reads is not held by the data.
+                let stays = next.local_data().is_some_and(|data| {
+                    next_node.map_or(data.policy == DataPolicy::Stay, |next| next == node)
+                });
+                let mounted = Source::mounted_by(next);
+                let kept = data_in(present, |source| mounted.contains(source)).map(|kept| {
+                    if stays {
+                        format!("; it stays with its data ({kept}) on node {node}")
+                    } else {
+                        left(kept)
+                    }
+                });
+                let dropped = data_in(present, |source| !mounted.contains(source)).map(|dropped| {
+                    format!("; what it wrote to {dropped} on node {node} is no longer mounted")
+                });
+                kept.into_iter().chain(dropped).collect()
             }
-            PlanAction::Create | PlanAction::Keep | PlanAction::Wait => return,
         };
-        self.why = format!("{}; {fate}", self.why);
+        self.why += &fate;
     }
 }

@@ -69,6 +69,8 @@ pub struct Plan {
     pub replicas: Vec<PlanEntry>,
     /// Clusters that were asked and have not answered.
     pub silent: Vec<ClusterName>,
+    /// Warnings about data that a service would not find.
+    pub data_warnings: Vec<String>,
 }
 
 /// A plan that is waiting for bids.
@@ -201,7 +203,9 @@ impl Home {
     fn build_plan(&self, now: BootTime, planning: PendingPlan) -> Plan {
         let PendingPlan { before, mut app, mut bidding, .. } = planning;
         let uid = app.spec.context.uid;
-        let mut plan = Plan { generation: app.generation, replicas: Vec::new(), silent: Vec::new() };
+        let data_warnings = before.as_ref().map(|before| before.data_warnings(&app.spec)).unwrap_or_default();
+        let mut plan =
+            Plan { generation: app.generation, replicas: Vec::new(), silent: Vec::new(), data_warnings };
         plan.silent.extend(bidding.asked.iter().filter(|name| !bidding.answers.contains_key(*name)).cloned());
         let mut keys: Vec<(ServiceName, u32)> = app.replicas.keys().cloned().collect();
         // Followers are placed after the services that they follow, as in a real apply.
@@ -209,9 +213,9 @@ impl Home {
         for key in keys {
             let replica = ReplicaId { app: uid, service: key.0.clone(), index: key.1 };
             let mut planned = self.plan_replica(now, &mut app, before.as_ref(), &key, replica, &bidding);
-            let volumes = before.as_ref().and_then(|before| before.service(&key.0)?.spec.local_data());
-            if let Some((planned, volumes)) = planned.as_mut().zip(volumes) {
-                planned.name_data(&volumes);
+            let present = before.as_ref().and_then(|before| before.service(&key.0));
+            if let Some((planned, present)) = planned.as_mut().zip(present) {
+                planned.name_data(&present.spec, app.service(&key.0).map(|next| &next.spec));
             }
             if let Some(PlanEntry { action: PlanAction::Create, to: Some((cluster, _)), replica, .. }) =
                 &planned

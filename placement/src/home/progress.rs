@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use codeco_protocol::api::RolloutView;
+use codeco_protocol::api::{RolloutPhase, RolloutView};
 use codeco_protocol::ids::{AppUid, ReplicaId, ServiceName};
 use codeco_protocol::units::{BootTime, Micros};
 
@@ -61,6 +61,8 @@ pub enum RolloutWait {
     Confirmation,
     /// It is a job whose run is left to end by itself.
     Run,
+    /// It should leave its cluster, and its data holds it there.
+    Data,
 }
 
 impl fmt::Display for RolloutWait {
@@ -83,6 +85,7 @@ impl fmt::Display for RolloutWait {
             Self::Proof => "until the new version serves somewhere, because its selectors exclude this place",
             Self::Confirmation => "until its cluster confirms the rollback",
             Self::Run => "until its run has ended; `codeco restart` stops the run",
+            Self::Data => "because its data holds it in its cluster; `dataPolicy: leaveBehind` lets it go without the data",
         })
     }
 }
@@ -104,6 +107,8 @@ pub struct Progress {
     pub waits: BTreeMap<u32, RolloutWait>,
     /// The state of its waves and windows, if it has waves or waits for a window.
     pub rollout: Option<RolloutView>,
+    /// True if the change is done, and all that remains are moves for which no other cluster is found or allowed.
+    pub has_only_blocked_moves: bool,
 }
 
 impl Progress {
@@ -122,6 +127,38 @@ impl Progress {
         }
         groups
     }
+
+    /// Returns a sentence for each reason for which replicas of `service` wait.
+    #[must_use]
+    pub fn describe_waits(&self, service: &ServiceName) -> Vec<String> {
+        let describe = |(reason, indices): (RolloutWait, Vec<u32>)| match indices.as_slice() {
+            [] => None,
+            [only] => Some(format!("{service}-{only} waits {reason}")),
+            [first, others @ ..] => {
+                Some(format!("{service}-{first}, like {} more, waits {reason}", others.len()))
+            }
+        };
+        self.waits_by_reason().into_iter().filter_map(describe).collect()
+    }
+
+    fn unsettled(&self) -> impl Iterator<Item = u32> {
+        self.moving.iter().chain(&self.waiting).copied()
+    }
+
+    /// Says why replicas are left although the waves are complete. Those pass over cordoned and silent nodes, and
+    /// ignore moves.
+    fn qualify_completion(&mut self, service: &ServiceName) {
+        let waits = self.describe_waits(service);
+        let rest = if waits.is_empty() {
+            "some copies are still being replaced".to_owned()
+        } else {
+            waits.join("; ")
+        };
+        if let Some(rollout) = self.rollout.as_mut().filter(|rollout| rollout.phase == RolloutPhase::Complete)
+        {
+            rollout.message = format!("{}, but {rest}", rollout.message);
+        }
+    }
 }
 
 impl Home {
@@ -134,8 +171,40 @@ impl Home {
         progress.rollout = self.rollout_view(app, service);
         if progress.is_under_way() && !app.deleting {
             progress.waits = self.next_rollout_step(app, service).waits;
+            let held: Vec<u32> =
+                progress.unsettled().filter(|index| self.is_held_by_data(app, service, *index)).collect();
+            progress.waits.extend(held.into_iter().map(|index| (index, RolloutWait::Data)));
+            progress.has_only_blocked_moves = self.has_only_blocked_moves(app, service, &progress);
+            progress.qualify_completion(&service.name);
         }
         progress
+    }
+
+    /// Returns `true` if a replica should leave its cluster now, and its data rules out all others.
+    fn is_held_by_data(&self, app: &App, service: &ServiceSpec, index: u32) -> bool {
+        let key = (service.name.clone(), index);
+        let Some(held) = app.replicas.get(&key).and_then(|entry| entry.mandate.as_ref()) else {
+            return false;
+        };
+        // An outdated copy without a pick waits for its update first.
+        let is_due =
+            held.rolling.is_some() || app.running_generation(service, held) >= Some(service.spec.generation);
+        is_due
+            && self.is_serving(held)
+            && (self.must_leave_cluster(held) || self.is_misplaced(app, &key, held))
+            && self.tied_cluster(app, &key) == Some(&held.cluster)
+    }
+
+    fn has_only_blocked_moves(&self, app: &App, service: &ServiceSpec, progress: &Progress) -> bool {
+        let serves_newest = |index| {
+            let held = app.replica(&service.name, index).and_then(|entry| entry.mandate.as_ref());
+            held.is_some_and(|held| {
+                self.is_serving(held)
+                    && app.running_generation(service, held) >= Some(service.spec.generation)
+            })
+        };
+        progress.waits.values().any(|reason| matches!(reason, RolloutWait::Data | RolloutWait::Room))
+            && progress.unsettled().all(|index| progress.waits.contains_key(&index) && serves_newest(index))
     }
 
     pub(super) fn count_progress(&self, app: &App, service: &ServiceSpec) -> Progress {
@@ -192,5 +261,27 @@ impl App {
     #[must_use]
     pub fn stalled(&self, service: &ServiceName) -> Option<u32> {
         self.stalls.get(service).filter(|stall| stall.is_reported).map(|stall| stall.copy.index)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn complete_rollout_names_the_replica_that_it_has_passed_over() {
+        let service = ServiceName::new("web").unwrap();
+        let rollout = serde_json::json!({
+            "service": "web", "generation": 2, "phase": RolloutPhase::Complete, "wave": 1, "waves": 1, "clusters": 2,
+            "clustersUpdated": 2, "message": "every cluster has it", "sites": [],
+        });
+        let mut progress = Progress {
+            waits: BTreeMap::from([(3, RolloutWait::Cordon)]),
+            rollout: Some(serde_json::from_value(rollout).unwrap()),
+            ..Progress::default()
+        };
+        progress.qualify_completion(&service);
+        let expected = "every cluster has it, but web-3 waits until its node is uncordoned";
+        assert_eq!(progress.rollout.unwrap().message, expected);
     }
 }

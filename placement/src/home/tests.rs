@@ -575,6 +575,7 @@ mod bidding;
 mod brake;
 mod contact;
 mod data;
+mod data_messages;
 mod handover;
 mod jobs;
 mod journal;

@@ -5,10 +5,11 @@ use std::time::Duration;
 use codeco_api::fleet::{ApiError, Applied};
 use codeco_fabric::clock::boot_now;
 use codeco_fabric::cores::shell::ask;
+use codeco_fabric::evidence::NewEvent;
 use codeco_membership::View;
 use codeco_placement::home::{AppSpec, ApplyError, ClockState, ReportedNode};
 use codeco_placement::spec::app_spec;
-use codeco_protocol::api::{CodecoApp, Each, ErrorBody, ResolvedApp, codes};
+use codeco_protocol::api::{CodecoApp, Each, ErrorBody, EventType, ResolvedApp, codes};
 use codeco_protocol::ids::{AppName, AppUid};
 
 use super::fleet::{MemberFleet, error};
@@ -97,11 +98,13 @@ impl MemberFleet {
         self.ensure_allowed(&spec).await?;
         let nodes = self.nodes_for(&spec);
         let clock = self.member.shared_state.transport.clock().clone();
-        let applied = ask(&self.home, move |home, now, out| {
+        let (applied, data_warnings) = ask(&self.home, move |home, now, out| {
             nodes.into_iter().for_each(|nodes| home.set_nodes(nodes));
             home.set_clock_state(if clock.is_behind() { ClockState::Behind } else { ClockState::Known });
+            let present = home.find(&spec.context.namespace, &spec.context.name);
+            let data_warnings = present.map(|(_, app)| app.data_warnings(&spec)).unwrap_or_default();
             // The home may have given the application up since the checks above.
-            home.apply_unless_kept(now, clock.now(), spec, &ended, out)
+            (home.apply_unless_kept(now, clock.now(), spec, &ended, out), data_warnings)
         })
         .await
         .map_err(|e| {
@@ -121,6 +124,16 @@ impl MemberFleet {
             ApplyError::Elsewhere { home } => self.other_home_error(&namespace, &name, home),
             other => apply_error(&name, &other),
         })?;
+        for warning in data_warnings {
+            self.member.events.record(NewEvent {
+                kind: EventType::Warning,
+                reason: "DataLeftBehind",
+                object_kind: "App",
+                object: name.to_string(),
+                message: warning.clone(),
+            });
+            warnings.push(warning);
+        }
         let action = match (applied.created, applied.changed) {
             (true, _) => "created",
             (false, true) => "configured",

@@ -74,7 +74,8 @@ impl MemberFleet {
                 None => tokio::time::sleep(poll_pause(began.elapsed())).await,
             }
         };
-        let Plan { generation, replicas, silent } = plan;
+        let Plan { generation, replicas, silent, data_warnings } = plan;
+        warnings.extend(data_warnings);
         warnings.extend(silent.iter().map(|cluster| format!("cluster {cluster} did not bid in time")));
         let has_changes = existing.map(|(old_generation, _)| old_generation) != Some(generation);
         let replicas = replicas.into_iter().map(planned_view).collect();

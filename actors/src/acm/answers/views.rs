@@ -12,7 +12,7 @@ use codeco_membership::Liveness;
 use codeco_placement::home::{App, Home, HomeReplica, Progress};
 use codeco_protocol::api::{
     AppPhase, AppView, ChannelView, Condition, ConditionStatus, DataView, EnergyView, JobKind, ReplicaPhase,
-    ReplicaView, RolledBack, ServiceView, UsedEnergy, rfc3339,
+    ReplicaView, RolledBack, RolloutPhase, ServiceView, UsedEnergy, rfc3339,
 };
 use codeco_protocol::carbon::Consumption;
 use codeco_protocol::gossip::{APPS_METERED_MAX, EnergySource, ReplicaFact, SERVICES_ACCOUNTED_MAX};
@@ -555,11 +555,12 @@ fn progressing_condition(
             if !progress.moving.is_empty() {
                 text += &format!("; being replaced: {}", list(&progress.moving));
             }
-            if let Some(rollout) = &progress.rollout {
+            // The message of a complete rollout would repeat the waits.
+            if let Some(rollout) = progress.rollout.as_ref().filter(|it| it.phase != RolloutPhase::Complete) {
                 text += &format!("; {}", rollout.message);
             }
-            for (reason, indices) in progress.waits_by_reason() {
-                text += &format!("; {} {reason}", subject_of_wait(service, &indices));
+            for wait in progress.describe_waits(service) {
+                text += &format!("; {wait}");
             }
             if let Some(row) = stalled_row(service) {
                 text += &format!(
@@ -576,6 +577,8 @@ fn progressing_condition(
         status: ConditionStatus::True,
         reason: if changes.iter().any(|(service, _)| stalled_row(service).is_some()) {
             "Stalled"
+        } else if changes.iter().all(|(_, it)| !it.is_under_way() || it.has_only_blocked_moves) {
+            "MoveBlocked"
         } else {
             "Replacing"
         }
@@ -583,15 +586,6 @@ fn progressing_condition(
         message: messages.join("; "),
         last_transition_time: rows.iter().map(|row| row.since).max().unwrap_or_else(wall_now),
     })
-}
-
-/// Returns the start of a sentence about replicas that wait for the same thing.
-fn subject_of_wait(service: &ServiceName, indices: &[u32]) -> String {
-    match indices {
-        [] => String::new(),
-        [only] => format!("{service}-{only} waits"),
-        [first, others @ ..] => format!("{service}-{first}, like {} more, waits", others.len()),
-    }
 }
 
 /// Returns the conditions `Placed` and `Ready`.

@@ -22,6 +22,19 @@ pub(super) fn names<'a>(clusters: impl Iterator<Item = &'a ClusterName>) -> Stri
     if others.is_empty() { listed } else { format!("{listed} and {} more", others.len()) }
 }
 
+/// Explains a wait by the numbers of clusters whose window is closed, and that are off.
+fn describe_absent(closed: usize, off: usize) -> String {
+    let clusters = |count| if count == 1 { "1 cluster".to_owned() } else { format!("{count} clusters") };
+    match (closed, off) {
+        (0, 0) => "no cluster can be updated now".to_owned(),
+        (_, 0) => format!("waiting for {} with a closed window", clusters(closed)),
+        (0, _) => format!("waiting for {} that cannot be reached", clusters(off)),
+        _ => {
+            format!("waiting for {} with a closed window and {off} that cannot be reached", clusters(closed))
+        }
+    }
+}
+
 impl Run {
     pub(super) fn names_in(&self, state: SiteState) -> String {
         names(self.sites.iter().filter(|(_, site)| site.state == state).map(|(cluster, _)| cluster))
@@ -54,11 +67,7 @@ impl Run {
             (.., Some(Wave::Group(name))) => {
                 format!("no cluster with a replica and the label {GROUP_LABEL}={name} can be updated now")
             }
-            _ => format!(
-                "waiting for {} with a closed window and {} that cannot be reached",
-                self.count(SiteState::Closed),
-                self.count(SiteState::Off)
-            ),
+            _ => describe_absent(self.count(SiteState::Closed), self.count(SiteState::Off)),
         }
     }
 }
@@ -120,5 +129,17 @@ impl Home {
             falls_back_to: None,
             sites: closed.into_iter().map(|cluster| self.closed_site(cluster)).collect(),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn wait_names_no_count_of_zero() {
+        assert_eq!(describe_absent(0, 1), "waiting for 1 cluster that cannot be reached");
+        assert_eq!(describe_absent(2, 0), "waiting for 2 clusters with a closed window");
+        assert!(describe_absent(2, 1).ends_with("closed window and 1 that cannot be reached"));
     }
 }
