@@ -70,6 +70,6 @@ fn failed_version_is_rolled_back_and_stays_out() {
         let output = stage.run(&[command, &["app/shop"]].concat()).ok();
         assert!(output.contains(said), "{command:?}: {output}");
     }
-    let again = stage.run(&["rollback", "app/shop", "--wait"]).ok();
-    assert!(again.contains("goes back to generation 1"), "the failed version is passed over: {again}");
+    let again = stage.run(&["rollback", "app/shop"]).failed_with_exit_code(3);
+    assert!(again.contains("an earlier version"), "the failed and the restored one are passed over: {again}");
 }

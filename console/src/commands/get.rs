@@ -187,6 +187,9 @@ impl GetArgs {
         if let (Some(name), true) = (name, list.items.is_empty()) {
             return Err(Failure::not_found(format!("{kind}/{name}")).next(format!("codeco get {}", R::PATH)));
         }
+        if kind == Kind::Run && list.items.is_empty() && list.warnings.is_empty() {
+            ensure_app_exists(&client, filter)?;
+        }
         if let GetFormat::Common(output) = self.output
             && let Some(as_yaml) = output.yaml()
         {
@@ -254,6 +257,18 @@ impl GetArgs {
             std::thread::sleep(WATCH_PAUSE);
         }
     }
+}
+
+/// Fails if the filter names an application that no home has. An incomplete list proves nothing.
+fn ensure_app_exists(client: &Client, filter: &Filter) -> Result<(), Failure> {
+    let Some(name) = &filter.app else { return Ok(()) };
+    let by_name =
+        Filter { namespace: filter.namespace.clone(), app: Some(name.clone()), ..Filter::default() };
+    let apps = client.list::<AppView>(AppView::PATH, &by_name)?;
+    if apps.items.is_empty() && apps.warnings.is_empty() {
+        return Err(Failure::not_found(format!("app/{name}")).next("codeco get apps -A"));
+    }
+    Ok(())
 }
 
 /// Prints applications as YAML documents that `apply` accepts.

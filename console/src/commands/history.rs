@@ -1,8 +1,11 @@
 //! `codeco history` and `codeco rollback`: the revisions of an application. Each revision is numbered by its
-//! generation.
+//! last generation: a restart or an ordered run makes a generation, but no revision.
+
+use std::ops::RangeInclusive;
 
 use clap::Args;
 use codeco_protocol::api::{CodecoApp, ROLLED_BACK_ANNOTATION, RevisionView, differences, load_manifests};
+use codeco_protocol::ids::AppName;
 use serde_json::Value;
 
 use super::AppArg;
@@ -33,7 +36,7 @@ impl HistoryArgs {
         }
         for (index, version) in list.items.iter().enumerate() {
             let marker = if index + 1 == list.items.len() { " (present)" } else { "" };
-            writeln!(session.stdout, "generation {}{marker}", version.generation)?;
+            writeln!(session.stdout, "{}{marker}", title(&generations_of(&list.items, index)))?;
             let previous = list.items[..index].last();
             // A scaling keeps the note of the rollback before it.
             let is_new = previous.is_none_or(|previous| previous.rolled_back != version.rolled_back);
@@ -47,6 +50,54 @@ impl HistoryArgs {
         }
         Ok(())
     }
+}
+
+/// Returns the generations that a revision stands for. The first generation of the oldest one is unknown.
+fn generations_of(versions: &[RevisionView], index: usize) -> RangeInclusive<u64> {
+    let last = versions[index].generation;
+    let first = versions[..index].last().map_or(last, |previous| previous.generation.saturating_add(1));
+    first.min(last)..=last
+}
+
+fn numbers(generations: &RangeInclusive<u64>) -> String {
+    let (first, last) = (generations.start(), generations.end());
+    if first == last { last.to_string() } else { format!("{first}-{last}") }
+}
+
+fn title(generations: &RangeInclusive<u64>) -> String {
+    let plural = if generations.start() == generations.end() { "" } else { "s" };
+    format!("generation{plural} {}", numbers(generations))
+}
+
+/// Returns the revision that an application had in `generation`.
+fn revision_in(versions: &[RevisionView], generation: u64) -> Option<&RevisionView> {
+    let index = (0..versions.len()).find(|index| generations_of(versions, *index).contains(&generation))?;
+    versions.get(index)
+}
+
+fn manifest_of(version: &RevisionView) -> Option<CodecoApp> {
+    load_manifests("history", &version.manifest.to_string()).ok()?.pop()
+}
+
+/// Returns `true` if going back to `earlier` would at most remove the annotation of an automatic rollback.
+fn restores_nothing(earlier: &CodecoApp, present: &CodecoApp) -> bool {
+    let mut bare = present.clone();
+    bare.metadata.annotations.remove(ROLLED_BACK_ANNOTATION);
+    earlier.clone().restored_over(present).is_same_but_for_counts(&bare)
+}
+
+/// Returns the revision that a rollback without `--to` goes to.
+fn previous_revision(versions: &[RevisionView]) -> Option<&RevisionView> {
+    let (last, earlier) = versions.split_last()?;
+    let present = manifest_of(last);
+    let is_passed_over = |earlier: CodecoApp| {
+        let is_like = |present: &CodecoApp| {
+            earlier.is_same_but_for_counts(present) || restores_nothing(&earlier, present)
+        };
+        let mut rollbacks = versions.iter().filter_map(|version| version.rolled_back.as_ref());
+        present.as_ref().is_some_and(is_like) || rollbacks.any(|rollback| rollback.has_withdrawn(&earlier))
+    };
+    earlier.iter().rfind(|version| !manifest_of(version).is_some_and(is_passed_over))
 }
 
 /// Returns a revision's manifest without the annotation of an automatic rollback, which is printed in words.
@@ -82,40 +133,104 @@ impl RollbackArgs {
     pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
         let (namespace, name) = self.app.names()?;
         let versions: Vec<RevisionView> = session.client()?.history(&namespace, &name)?.items;
-        let load =
-            |version: &RevisionView| load_manifests(&format!("app/{name}"), &version.manifest.to_string());
-        let present = versions.last().and_then(|version| load(version).ok()?.pop());
-        let is_passed_over = |earlier: &CodecoApp| {
-            let mut rollbacks = versions.iter().filter_map(|version| version.rolled_back.as_ref());
-            present.as_ref().is_some_and(|present| earlier.is_same_but_for_counts(present))
-                || rollbacks.any(|rollback| rollback.has_withdrawn(earlier))
-        };
-        let is_candidate =
-            |version: &&RevisionView| !load(version).is_ok_and(|apps| apps.iter().any(is_passed_over));
         let wanted = match self.to {
-            Some(generation) => versions.iter().find(|version| version.generation == generation),
-            // The last entry is the present revision.
-            None => versions.iter().rev().skip(1).find(is_candidate),
+            Some(generation) => revision_in(&versions, generation),
+            None => previous_revision(&versions),
         };
-        let wanted = wanted.ok_or_else(|| {
-            let kept: Vec<String> = versions.iter().map(|version| version.generation.to_string()).collect();
-            let missing = self.to.map_or_else(
-                || "an earlier version".to_owned(),
-                |generation| format!("generation {generation}"),
-            );
-            Failure::not_found(format!("{missing} of app/{name}")).next(format!(
-                "a rollback leaves the number of replicas alone; its home keeps these generations: {}",
-                kept.join(", ")
-            ))
-        })?;
-        let mut apps = load(wanted).map_err(Failure::manifests)?;
+        let wanted = wanted.ok_or_else(|| self.nothing_found(&name, &versions))?;
+        let present = versions.last().and_then(manifest_of);
+        let mut apps = load_manifests(&format!("app/{name}"), &wanted.manifest.to_string())
+            .map_err(Failure::manifests)?;
         for app in &mut apps {
-            if let Some(present) = &present {
-                *app = app.clone().restored_over(present);
+            match &present {
+                // The annotation stays, because it keeps a withdrawn manifest out.
+                Some(present) if restores_nothing(app, present) => app.clone_from(present),
+                Some(present) => *app = app.clone().restored_over(present),
+                None => {}
             }
             self.emergency.declare_in(app);
         }
-        writeln!(session.stdout, "app/{name} goes back to generation {}", wanted.generation)?;
+        writeln!(
+            session.stdout,
+            "app/{name} goes back to generation {}",
+            self.to.unwrap_or(wanted.generation)
+        )?;
         apply_all(session, &apps, &self.wait)
+    }
+
+    fn nothing_found(&self, name: &AppName, versions: &[RevisionView]) -> Failure {
+        let kept: Vec<String> =
+            (0..versions.len()).map(|index| numbers(&generations_of(versions, index))).collect();
+        let kept = format!("its home keeps these generations: {}", kept.join(", "));
+        match self.to {
+            Some(generation) => {
+                Failure::not_found(format!("generation {generation} of app/{name}")).next(format!(
+                    "after a restart, the oldest version is listed under its last generation only; {kept}"
+                ))
+            }
+            None => Failure::not_found(format!("an earlier version of app/{name}")).next(format!(
+                "nothing was changed: without --to, a rollback passes over versions that were rolled back \
+                 automatically, or differ only in their numbers of replicas; {kept}"
+            )),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use codeco_protocol::api::RolledBack;
+
+    use super::*;
+
+    fn manifest(image: &str, replicas: u32) -> CodecoApp {
+        let text = format!(
+            "apiVersion: codeco.he-codeco.eu/v1alpha1
+kind: CodecoApp
+metadata: {{name: shop}}
+spec:
+  codecoapp-msspec:
+    - serviceName: web
+      podspec: {{containers: [{{name: c, image: {image}}}]}}
+  placement: {{replicas: {replicas}, rollout: {{waves: [1], autoRollback: true}}}}
+"
+        );
+        load_manifests("shop.yaml", &text).unwrap().remove(0)
+    }
+
+    fn revision(generation: u64, app: &CodecoApp) -> RevisionView {
+        let manifest = serde_json::to_value(app).unwrap();
+        RevisionView { generation, rolled_back: RolledBack::noted_in(&manifest.to_string()), manifest }
+    }
+
+    #[test]
+    fn rollback_passes_over_what_an_automatic_one_has_restored_or_withdrawn() {
+        let good = manifest("good", 1);
+        let bad = manifest("bad", 1);
+        let mut restored = good.clone().restored_over(&bad);
+        restored.note_rollback(&RolledBack {
+            failed_generation: 3,
+            restored_generation: 2,
+            reason: String::new(),
+            failed_manifest: bad.version_hash(),
+        });
+        let scaled = restored.clone().with_counts_of(&manifest("good", 3));
+        let apps = [manifest("old", 1), good, bad, restored, scaled];
+        let versions: Vec<RevisionView> =
+            (1..).zip(&apps).map(|(number, app)| revision(number, app)).collect();
+        assert_eq!(previous_revision(&versions).map(|it| it.generation), Some(1));
+        assert_eq!(previous_revision(&versions[1..]), None);
+        assert_eq!(previous_revision(&versions[1..4]), None);
+    }
+
+    #[test]
+    fn revision_stands_for_the_generations_since_the_one_before() {
+        let versions = [2, 4].map(|generation| revision(generation, &manifest("i", 1)));
+        let found =
+            [1, 2, 3, 4, 5].map(|generation| revision_in(&versions, generation).map(|it| it.generation));
+        assert_eq!(found, [None, Some(2), Some(4), Some(4), None]);
+        assert_eq!(
+            [0, 1].map(|index| title(&generations_of(&versions, index))),
+            ["generation 2", "generations 3-4"]
+        );
     }
 }

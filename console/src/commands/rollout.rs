@@ -3,10 +3,13 @@
 mod agents;
 
 use clap::{Args, Subcommand};
-use codeco_protocol::api::{AppView, CodecoApp, List, Placement, Rollout, rfc3339};
+use codeco_protocol::api::{
+    AppView, CodecoApp, List, Placement, RolledBack, Rollout, RolloutView, codes, rfc3339,
+};
+use serde::Serialize;
 
 use super::{AppArg, now};
-use crate::failure::Failure;
+use crate::failure::{ExitClass, Failure};
 use crate::object::Kind;
 use crate::render::rollout::status;
 use crate::session::{Output, Session};
@@ -47,14 +50,42 @@ impl StatusArgs {
         session.warn(&apps.warnings)?;
         let app = super::exactly_one(apps.items, Kind::App, name.as_str())?;
         if let Some(home) = &app.home {
-            return Err(Failure::usage(format!("only the home of app/{name} knows its rollout"))
-                .next(format!("use a context for {home}")));
+            return Err(away_from_home(&app, home, &apps.warnings));
         }
         if let Some(as_yaml) = self.output.yaml() {
-            return session.write_value(&List::new("Rollout", app.rollouts), as_yaml);
+            return session.write_value(&Status::of(app), as_yaml);
         }
         Ok(write!(session.stdout, "{}", status(&app, self.output == Output::Wide))?)
     }
+}
+
+/// The output of `rollout status` in JSON or YAML.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Status {
+    #[serde(flatten)]
+    rollouts: List<RolloutView>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rolled_back: Option<RolledBack>,
+}
+
+impl Status {
+    fn of(app: AppView) -> Self {
+        Self { rollouts: List::new("Rollout", app.rollouts), rolled_back: app.rolled_back }
+    }
+}
+
+/// Returns the error for an answer from another member than the home. `gaps` are the warnings of that answer, which
+/// has none if the home was heard.
+fn away_from_home(app: &AppView, home: &str, gaps: &[String]) -> Failure {
+    let (namespace, name) = (&app.namespace, &app.name);
+    let silence = if gaps.is_empty() { "" } else { ", which is not heard" };
+    let message =
+        format!("app {namespace}/{name} has its home at {home}{silence}; only the home knows its rollout");
+    Failure::new(ExitClass::Error, codes::APP_ELSEWHERE, message).next(format!(
+        "ask that member, with a context that names it: `codeco context import`; if it will not return: \
+         `codeco take-over app {name} -n {namespace}`"
+    ))
 }
 
 /// The `--emergency` option.
@@ -77,4 +108,31 @@ impl EmergencyArg {
 
 fn section(app: &mut CodecoApp) -> &mut Option<Rollout> {
     &mut app.spec.placement.get_or_insert_with(Placement::default).rollout
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::fleet;
+
+    #[test]
+    fn status_in_json_has_the_automatic_rollback_beside_the_list() {
+        let rollback = RolledBack {
+            failed_generation: 2,
+            restored_generation: 1,
+            reason: String::new(),
+            failed_manifest: String::new(),
+        };
+        let status = Status::of(AppView { rolled_back: Some(rollback), ..fleet::app() });
+        let json = serde_json::to_value(status).unwrap();
+        assert_eq!(json["kind"], "RolloutList");
+        assert_eq!(json["rolledBack"]["failedGeneration"], 2);
+    }
+
+    #[test]
+    fn silent_home_is_no_error_of_usage() {
+        let failure = away_from_home(&fleet::app(), "hub", &["the home is unreachable".to_owned()]);
+        assert_eq!(failure.class, ExitClass::Error);
+        assert!(failure.to_text().contains("at hub, which is not heard"), "{failure:?}");
+    }
 }

@@ -1,11 +1,13 @@
 //! Waits until applications are ready or deleted.
 
+use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 use clap::Args;
 use codeco_hub::fleet::{Applied, Filter};
 use codeco_protocol::api::{
-    AppPhase, AppView, ConditionStatus, JobKind, ReplicaPhase, ReplicaView, RolledBack, RolloutPhase, codes,
+    AppPhase, AppView, Condition, ConditionStatus, JobKind, ReplicaPhase, ReplicaView, RolledBack,
+    RolloutPhase, ServiceView, codes,
 };
 use codeco_protocol::ids::{AppName, Namespace, ServiceName};
 
@@ -89,14 +91,18 @@ impl<'a> Waiter<'a> {
         awaited: &[JobKind],
         only: Option<&ServiceName>,
     ) -> Result<(), Failure> {
-        self.poll_until(session, &applied.namespace, &applied.name, |app, replicas| match app {
-            Some(app) if app.phase != AppPhase::Deleting => match rollback_of(applied, app) {
+        let outcome = Cell::new("ready");
+        self.poll_until(session, &applied.namespace, &applied.name, |app, replicas| {
+            let Some(app) = app.filter(|app| app.phase != AppPhase::Deleting) else {
+                return State::Stuck("was deleted meanwhile".to_owned());
+            };
+            outcome.set(outcome_of(app, awaited, only));
+            match rollback_of(applied, app) {
                 Some(rollback) => State::Stuck(format!("has failed, and {rollback}")),
                 None => readiness(app, &without_other_jobs(app, replicas, only), applied.generation, awaited),
-            },
-            _ => State::Stuck("was deleted meanwhile".to_owned()),
+            }
         })?;
-        Ok(writeln!(session.stdout, "app/{} ready", applied.name)?)
+        Ok(writeln!(session.stdout, "app/{} {}", applied.name, outcome.get())?)
     }
 
     /// Polls the application and its replicas until `evaluate` returns `Done` or `Stuck`, or the deadline
@@ -113,18 +119,21 @@ impl<'a> Waiter<'a> {
         let poll = || {
             let apps = self.client.list::<AppView>("apps", &filter)?;
             let replicas = self.client.list::<ReplicaView>("replicas", &filter)?.items;
-            Ok::<_, Failure>(match (apps.items.first(), apps.warnings.first()) {
+            let state = match (apps.items.first(), apps.warnings.first()) {
                 // The application is missing from an incomplete list, so it may still exist.
                 (None, Some(warning)) => State::Pending(format!("is not known: {warning}")),
                 (app, _) => evaluate(app, &replicas),
-            })
+            };
+            let progress =
+                apps.items.first().and_then(progressing).map(|condition| condition.message.clone());
+            Ok::<_, Failure>((state, progress))
         };
         let hint = format!("`codeco describe app/{name} -n {namespace}` shows its replicas and events");
         let mut last_reported = String::new();
         loop {
-            let why = match poll() {
-                Ok(State::Done) => return Ok(()),
-                Ok(State::Stuck(why)) => {
+            let (why, progress) = match poll() {
+                Ok((State::Done, _)) => return Ok(()),
+                Ok((State::Stuck(why), _)) => {
                     return Err(Failure::new(
                         ExitClass::Error,
                         codes::APP_NOT_READY,
@@ -132,23 +141,50 @@ impl<'a> Waiter<'a> {
                     )
                     .next(hint));
                 }
-                Ok(State::Pending(why)) => why,
+                Ok((State::Pending(why), progress)) => (why, progress),
                 Err(failure) if matches!(failure.class, ExitClass::Unreachable | ExitClass::Timeout) => {
-                    format!("is not known: {}", failure.body.message)
+                    (format!("is not known: {}", failure.body.message), None)
                 }
                 Err(failure) => return Err(failure),
             };
             if self.began.elapsed() >= self.timeout {
+                let why = with_progress(&why, progress.as_deref());
                 let message = format!("after {} s app/{name} {why}", self.timeout.as_secs());
                 return Err(Failure::new(ExitClass::Timeout, codes::TIMEOUT, message).next(hint));
             }
-            if why != last_reported {
+            if without_ages(&why) != without_ages(&last_reported) {
                 writeln!(session.stderr, "app/{name} {}", clean(&why))?;
                 last_reported = why;
             }
             std::thread::sleep(POLL_INTERVAL);
         }
     }
+}
+
+fn progressing(app: &AppView) -> Option<&Condition> {
+    app.conditions.iter().find(|it| it.kind == "Progressing" && it.status == ConditionStatus::True)
+}
+
+/// Adds the parts of the rollout's progress that `why` lacks. They name what each replica waits for.
+fn with_progress(why: &str, progress: Option<&str>) -> String {
+    let parts = progress.into_iter().flat_map(|text| text.split("; ")).filter(|part| !why.contains(part));
+    std::iter::once(why).chain(parts).collect::<Vec<_>>().join("; ")
+}
+
+/// Returns the words of a message without its numbers of seconds, which grow while nothing happens.
+fn without_ages(message: &str) -> Vec<&str> {
+    let words: Vec<&str> = message.split([' ', ';', ':', ',']).collect();
+    let is_age = |index: usize| words[index].parse::<u64>().is_ok() && words.get(index + 1) == Some(&"s");
+    (0..words.len()).filter(|index| !is_age(*index)).map(|index| words[index]).collect()
+}
+
+/// Returns the last word of a wait: that of `codeco run` if it was for nothing but jobs.
+fn outcome_of(app: &AppView, awaited: &[JobKind], only: Option<&ServiceName>) -> &'static str {
+    let counts = |it: &&ServiceView| it.replicas_wanted > 0 && only.is_none_or(|name| *name == it.name);
+    let mut services = app.services.iter().filter(counts).peekable();
+    let are_jobs =
+        services.peek().is_some() && services.all(|it| it.job.is_some_and(|kind| awaited.contains(&kind)));
+    if are_jobs { "succeeded" } else { "ready" }
 }
 
 /// Leaves out the replicas of all jobs but `only`, if that is given.
@@ -174,8 +210,8 @@ fn rollback_of<'a>(applied: &'a Applied, app: &'a AppView) -> Option<&'a RolledB
 /// Decides whether the application is ready in `generation`, the version number of its specification, or in a
 /// later one. Jobs of the `awaited` kinds must have finished.
 fn readiness(app: &AppView, replicas: &[ReplicaView], generation: u64, awaited: &[JobKind]) -> State {
-    let is_changing =
-        app.conditions.iter().any(|c| c.kind == "Progressing" && c.status == ConditionStatus::True);
+    // A copy that has the change and cannot leave its cluster holds up the drain, not the change.
+    let is_changing = progressing(app).is_some_and(|condition| condition.reason != "MoveBlocked");
     let is_current = app.observed_generation >= generation;
     // A scheduled job stays failed until its next time, which says nothing about a change.
     let has_ended = |replica: &ReplicaView| match replica.phase {
@@ -247,5 +283,43 @@ mod tests {
         assert!(matches!(state_of_job(JobKind::Once, ReplicaPhase::Failed), State::Stuck(_)));
         assert!(matches!(state_of_job(JobKind::Scheduled, ReplicaPhase::Running), State::Done));
         assert!(matches!(state_of_job(JobKind::Scheduled, ReplicaPhase::Failed), State::Done));
+    }
+
+    #[test]
+    fn wait_for_nothing_but_jobs_ends_with_succeeded() {
+        let mut app = fleet::app();
+        for (job, expected) in
+            [(None, "ready"), (Some(JobKind::Scheduled), "ready"), (Some(JobKind::Once), "succeeded")]
+        {
+            app.services[0].job = job;
+            assert_eq!(outcome_of(&app, &[JobKind::Once], None), expected);
+        }
+    }
+
+    #[test]
+    fn blocked_move_does_not_hold_up_a_change_that_is_done() {
+        let state = |reason: &str| {
+            let mut app = fleet::app();
+            app.conditions[0].kind = "Progressing".to_owned();
+            app.conditions[0].reason = reason.to_owned();
+            readiness(&app, &[], app.generation, &[])
+        };
+        assert!(matches!(state("MoveBlocked"), State::Done));
+        assert!(matches!(state("Replacing"), State::Pending(_)));
+    }
+
+    #[test]
+    fn timeout_names_what_the_rollout_waits_for() {
+        let progress = "updating east; web-3 waits until its node is uncordoned";
+        assert_eq!(
+            with_progress("has 3 ready; updating east", Some(progress)),
+            format!("has 3 ready; {progress}")
+        );
+    }
+
+    #[test]
+    fn growing_age_is_no_news() {
+        assert_eq!(without_ages("not heard for 9 s; x"), without_ages("not heard for 10 s; x"));
+        assert_ne!(without_ages("has 1 of 3 replicas ready"), without_ages("has 2 of 3 replicas ready"));
     }
 }

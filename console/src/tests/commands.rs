@@ -267,3 +267,11 @@ fn timeouts_take_units_and_bare_seconds() {
         run_ok(&fixture, &["node", "leave", "edge-1/edge-1-a", "--timeout", timeout]);
     }
 }
+
+#[test]
+fn runs_of_an_unknown_application_are_not_found_unless_nodes_keep_some() {
+    let fixture = Fixture::new();
+    assert!(fixture.run(&["get", "runs", "app/absent"]).stderr.contains("app/absent was not found"));
+    assert!(fixture.run(&["get", "runs", "app/media"]).stderr.contains("No runs found"));
+    assert!(fixture.run(&["get", "runs", "app/backup"]).stdout.contains("backup/dump-0"));
+}

@@ -331,8 +331,9 @@ impl Fleet for FakeFleet {
 
     async fn apps(&self, filter: Filter) -> Result<List<AppView>, ApiError> {
         let requested = filter.app.as_ref().map_or("", |app| app.as_str());
-        // Two names are special: `never` gets no answer, and `held` waits for `release`.
+        // Three names are special: `never` gets no answer, `held` waits for `release`, and `absent` gets a complete list.
         match requested {
+            "absent" => return Ok(List::new("App", Vec::new())),
             "never" => std::future::pending().await,
             "held" => {
                 if let Some(entered) = self.entered.lock().unwrap().take() {
