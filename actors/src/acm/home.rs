@@ -100,9 +100,10 @@ impl HomeEffects {
             return;
         }
         self.member.shared_state.set_needs(Needs {
-            is_home: home.apps().next().is_some(),
+            is_home: home.is_needed_by_leads(),
             clusters: home.needed_clusters().cloned().collect(),
             members: home.needed_members(),
+            awaited: home.awaited_members(),
             // A changed application may fit a cluster that the search has passed.
             search: home.is_searching().then(|| self.changes.load(Ordering::Relaxed)),
         });

@@ -62,6 +62,8 @@ pub struct Needs {
     pub clusters: BTreeSet<ClusterName>,
     /// Its keepers, and the homes whose backups it keeps.
     pub members: BTreeSet<MemberId>,
+    /// The keepers for whose answer a deletion waits.
+    pub awaited: BTreeSet<MemberId>,
     /// Set while it looks for further clusters. A new value begins the search afresh.
     pub search: Option<u64>,
 }
@@ -209,8 +211,9 @@ impl Sites {
             let absent = site.members.iter().filter(|(id, _)| !connected.contains(id));
             plan.dial.extend(absent.map(|member| hint(place, *member)));
         }
+        self.dial_members(&needs.awaited, &connected, &mut plan.dial);
         if !self.is_small_fleet() {
-            self.dial_needed_members(needs, &connected, &mut plan.dial);
+            self.dial_members(&needs.members, &connected, &mut plan.dial);
             // Any member of a wanted site may name its lead.
             let is_needed = |peer: &&SitePeer| {
                 let is_wanted = |place| wanted.contains(&place) && (peer.is_lead || !led.contains(&place));
@@ -228,8 +231,13 @@ impl Sites {
 
     /// Dials keepers and homes that are not connected: a keeper must not take a home for dead that has only
     /// restarted.
-    fn dial_needed_members(&self, needs: &Needs, connected: &BTreeSet<MemberId>, dial: &mut Vec<Hint>) {
-        let absent: BTreeSet<&MemberId> = needs.members.difference(connected).collect();
+    fn dial_members(
+        &self,
+        members: &BTreeSet<MemberId>,
+        connected: &BTreeSet<MemberId>,
+        dial: &mut Vec<Hint>,
+    ) {
+        let absent: BTreeSet<&MemberId> = members.difference(connected).collect();
         for (place, site) in self.known.iter().filter(|_| !absent.is_empty()) {
             dial.extend(site.members.iter().filter(|(id, _)| absent.contains(id)).map(|it| hint(place, *it)));
         }

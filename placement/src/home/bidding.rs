@@ -360,6 +360,11 @@ impl Home {
         replica: &ReplicaId,
         bidding: &Bidding,
     ) -> Option<String> {
+        if let Some(cluster) = self.may_run_unleased(app, replica) {
+            return Some(format!(
+                "cluster {cluster} may still run a copy that needs no lease; if it does not: `codeco cluster lost {cluster}`"
+            ));
+        }
         let key = (replica.service.clone(), replica.index);
         let has_answered = |name: &ClusterName| bidding.is_plan() || bidding.answers.contains_key(name);
         app.veto(now, replica, bidding).or_else(|| self.roll_call_wait_reason(now, app, &key, has_answered))

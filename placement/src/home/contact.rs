@@ -123,8 +123,11 @@ impl Home {
     ) {
         // A `fence` mandate is always recalled. An `autonomous` copy may stay after a reconnect, so its
         // mandate is recalled only if that had begun already.
-        let recalled = fenced || self.mandate_mut(&replica, mandate).is_some_and(|held| held.recalling);
-        self.record(HomeRecord::Lost { replica: replica.clone(), mandate, recalled }, out);
+        let was_recalled = self.mandate_mut(&replica, mandate).is_some_and(|held| held.recalling);
+        self.record(HomeRecord::Lost { replica: replica.clone(), mandate, recalled: fenced }, out);
+        if was_recalled && !fenced {
+            self.record(HomeRecord::Recalling { replica: replica.clone(), mandate }, out);
+        }
         if let Some(entry) = self.replica_mut(&replica) {
             entry.next_try = now;
             entry.reported_waiting = None;
@@ -221,6 +224,16 @@ impl Home {
         count
     }
 
+    /// Returns the lost cluster that may still run a replica as `autonomous`, if the service has since changed to
+    /// `fence`. A recall is no proof that the copy has ended, unless an operator has declared its cluster lost.
+    pub(super) fn may_run_unleased<'a>(&self, app: &'a App, replica: &ReplicaId) -> Option<&'a ClusterName> {
+        let has_ended =
+            |held: &HomeMandate| held.recalling && self.written_off.clusters.contains(&held.cluster);
+        let entry = app.replica(&replica.service, replica.index)?;
+        let lost = entry.lost.iter().find(|held| held.may_run_on && !has_ended(held))?;
+        (app.partition(&replica.service) == PartitionPolicy::Fence).then_some(&lost.cluster)
+    }
+
     /// Resolves replicas that have two copies after a lost cluster has returned: one copy stays, and the
     /// other drains once the first is serving.
     pub(super) fn reconcile(&mut self, now: BootTime, scope: Scope, out: &mut Vec<HomeOutput>) {
@@ -297,13 +310,6 @@ impl Home {
 }
 
 impl App {
-    /// Returns the lost cluster that may still run a replica as `autonomous`, if the service has since
-    /// changed to `fence`.
-    pub(super) fn may_run_unleased(&self, service: &ServiceName, index: u32) -> Option<&ClusterName> {
-        let lost = self.replica(service, index)?.lost.iter().find(|held| !held.recalling)?;
-        (self.partition(service) == PartitionPolicy::Fence).then_some(&lost.cluster)
-    }
-
     pub(super) fn partition(&self, service: &ServiceName) -> PartitionPolicy {
         let found = self.service(service);
         // A removed service is only ever recalled, so the stricter policy is a safe default.

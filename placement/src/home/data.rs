@@ -101,6 +101,15 @@ impl ServiceSpec {
 }
 
 impl App {
+    /// Notes the services that have data in the specification that was just applied.
+    pub(super) fn track_versions_with_data(&mut self) {
+        let with_data = self.spec.services.iter().filter(|service| service.spec.local_data().is_some());
+        let since = |service: &ServiceSpec| {
+            self.data_since.get(&service.name).copied().unwrap_or(service.spec.generation)
+        };
+        self.data_since = with_data.map(|service| (service.name.clone(), since(service))).collect();
+    }
+
     /// Counts the replicas that have no copy, because they cannot start where their data is.
     #[must_use]
     pub fn count_awaiting_data(&self) -> u32 {
@@ -204,9 +213,11 @@ impl Home {
     /// Notes that a copy of `generation` serves in `cluster`.
     pub(super) fn note_serving(&mut self, replica: &ReplicaId, cluster: &ClusterName, generation: u64) {
         let Some(app) = self.apps.get(&replica.app) else { return };
-        // The version of an outdated copy may have had other volumes.
+        // The version of an outdated copy may have had no volumes.
         let service = app.service(&replica.service).filter(|service| app.is_up_to_date(service, generation));
-        let has_data = service.map(|service| service.spec.local_data().is_some());
+        let had_data = app.data_since.get(&replica.service).is_some_and(|since| generation >= *since);
+        let has_data =
+            service.map(|service| service.spec.local_data().is_some()).or(had_data.then_some(true));
         let is_current = |entry: &&mut HomeReplica| {
             entry.mandate.as_ref().is_some_and(|held| held.cluster == *cluster && held.node().is_some())
         };

@@ -264,6 +264,13 @@ impl Home {
             .then(|| self.index.changes.range(first..).copied().collect())
     }
 
+    /// Returns `true` if leads must be able to reach this home. A cluster that was written off may return, and then
+    /// asks whether its mandates still hold.
+    #[must_use]
+    pub fn is_needed_by_leads(&self) -> bool {
+        !self.apps.is_empty() || !self.written_off.mandates.is_empty()
+    }
+
     /// Returns the clusters that hold a current or lost mandate, or a pin.
     pub fn needed_clusters(&self) -> impl Iterator<Item = &ClusterName> {
         self.index.clusters.apps.keys()

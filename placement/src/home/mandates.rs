@@ -267,7 +267,8 @@ impl Home {
         let generation = report.accepted.0;
         // A lead that has had no offer in its term may be waiting for one.
         let awaits_offer = stretch > 1 && held.offers.offered_to < Some(report.order.0);
-        held.ask_again = if held.rolling.is_some() || awaits_offer {
+        held.withdrawn_at.take_if(|at| now.since(*at) >= ASK_SOON);
+        held.ask_again = if held.rolling.is_some() || held.withdrawn_at.is_some() || awaits_offer {
             now + ASK_SOON
         } else if is_available(report.run) {
             next_poll

@@ -241,6 +241,8 @@ pub struct HomeMandate {
     pub offers: MandateRule,
     /// True if the mandate is being recalled.
     pub recalling: bool,
+    /// True if the mandate was set aside while its copy was free to run on. Only its return proves that copy's end.
+    may_run_on: bool,
     /// Generation, node and token of the copy, as last reported by the lead.
     pub accepted: Option<(u64, NodeName, Token)>,
     /// Phase of the copy, as last reported by the lead.
@@ -251,6 +253,8 @@ pub struct HomeMandate {
     pub waits_for: Option<WaitsFor>,
     /// The permission to replace the copy, while it is the copy's turn in a rollout.
     pub rolling: Option<Pick>,
+    /// The time at which a permission to stop the copy was withdrawn, while its lead may still have used it.
+    withdrawn_at: Option<BootTime>,
     /// Longest time that the cluster may be silent under any specification it was offered; `None` means no
     /// limit.
     pub silence_limit: Option<Micros>,
@@ -284,6 +288,8 @@ impl HomeMandate {
             cluster,
             offers: MandateRule::default(),
             recalling: false,
+            may_run_on: false,
+            withdrawn_at: None,
             accepted: None,
             phase: None,
             leaving: DrainOutlook::NotDraining,
@@ -420,6 +426,8 @@ pub struct App {
     /// Rollouts that are waiting for a new copy, by service.
     stalls: BTreeMap<ServiceName, progress::Stall>,
     restored: BTreeMap<ServiceName, rollback::Restored>,
+    /// For each service with data, the generation from which all its versions are known to have had some.
+    data_since: BTreeMap<ServiceName, u64>,
     /// True if the application was created while its home did not know the time.
     is_undated: bool,
     /// The epoch numbers of the undated rivals to which the application never gives way.

@@ -27,7 +27,7 @@ impl Home {
     }
 
     /// Returns `true` for a mandate in a drained cluster that can be reached.
-    pub(super) fn is_left_behind(&self, held: &HomeMandate) -> bool {
+    fn is_left_behind(&self, held: &HomeMandate) -> bool {
         self.drained.contains(&held.cluster) && self.is_reachable(&held.cluster)
     }
 

@@ -76,11 +76,6 @@ impl App {
 
     /// Returns a reason that rules out every cluster because a copy with this name may be running somewhere.
     pub(super) fn veto(&self, now: BootTime, replica: &ReplicaId, bidding: &Bidding) -> Option<String> {
-        if let Some(cluster) = self.may_run_unleased(&replica.service, replica.index) {
-            return Some(format!(
-                "cluster {cluster} may still run a copy that needs no lease; if it does not: `codeco cluster lost {cluster}`"
-            ));
-        }
         let entry = self.replica(&replica.service, replica.index)?;
         // Collect `(cluster, reason)` from the recent declines of this replica's offers, and from this
         // round's refused bids.

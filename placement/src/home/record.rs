@@ -325,6 +325,7 @@ impl Home {
                 entry.generation = *generation;
                 entry.spec = spec.clone();
                 entry.drop_outdated_rollbacks();
+                entry.track_versions_with_data();
             }
             HomeRecord::Deleting { app } => {
                 if let Some(app) = self.apps.get_mut(app) {
@@ -425,6 +426,7 @@ impl Home {
                 let Some(entry) = self.replica_mut(replica) else { return };
                 if let Some(mut held) = entry.mandate.take_if(|held| held.id == *mandate) {
                     held.recalling = *recalled;
+                    held.may_run_on = !recalled;
                     held.token_before_loss = held.accepted.take().map(|(.., token)| token);
                     held.phase = None;
                     held.rolling = None;
@@ -437,8 +439,10 @@ impl Home {
                 let Some(entry) = self.replica_mut(replica) else { return };
                 // If a lost mandate stays, it swaps places with the current one.
                 if let Some(position) = entry.lost.iter().position(|held| held.id == *keep) {
-                    let kept = entry.lost.remove(position);
-                    entry.lost.extend(entry.mandate.replace(kept));
+                    let kept = HomeMandate { may_run_on: false, ..entry.lost.remove(position) };
+                    entry.lost.extend(
+                        entry.mandate.replace(kept).map(|held| HomeMandate { may_run_on: true, ..held }),
+                    );
                 }
                 for held in &mut entry.lost {
                     held.recalling = true;
@@ -585,6 +589,7 @@ impl App {
             new_until: BootTime(0),
             stalls: std::collections::BTreeMap::new(),
             restored: std::collections::BTreeMap::new(),
+            data_since: std::collections::BTreeMap::new(),
             is_undated: false,
             outranked: std::collections::BTreeSet::new(),
             last_complete: None,
@@ -639,7 +644,10 @@ fn snapshot_replica(replica: &ReplicaId, entry: &HomeReplica, records: &mut Vec<
     records.extend(entry.finished.map(|generation| HomeRecord::Finished { replica: replica(), generation }));
     for held in &entry.lost {
         snapshot_mandate(&replica(), held, records);
-        records.push(HomeRecord::Lost { replica: replica(), mandate: held.id, recalled: held.recalling });
+        records.push(HomeRecord::Lost { replica: replica(), mandate: held.id, recalled: !held.may_run_on });
+        if held.may_run_on && held.recalling {
+            records.push(HomeRecord::Recalling { replica: replica(), mandate: held.id });
+        }
     }
     if entry.next_mandate > 0 && entry.newest_held() != Some(MandateId(entry.next_mandate - 1)) {
         // Mandate ids are never reused, so record the last one even if no cluster holds it.

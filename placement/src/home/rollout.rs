@@ -52,6 +52,8 @@ pub(super) struct RolloutStep {
     pub(super) waits: BTreeMap<u32, RolloutWait>,
     /// The replica whose new copy holds up the rollout.
     awaited: Option<u32>,
+    /// The replicas that lose the permission to stop their old copies.
+    withdrawn: Vec<u32>,
 }
 
 /// A replica to be replaced.
@@ -245,7 +247,12 @@ impl Planner<'_> {
         let is_off = !is_reachable && app.has_waves(service);
         let awaits_wave = matches!(clearance, Clearance::Withheld(_)) && !home.is_leaving(held);
         budget.slots_taken += u32::from(pick.is_some() && !is_off && !awaits_wave);
-        budget.unavailable += u32::from(pick.is_some_and(|pick| pick.stop_first) || !is_serving);
+        // A permission that is withdrawn may be on its way.
+        let is_withdrawn = is_outdated && pick.is_none() && held.rolling.is_some_and(|pick| pick.stop_first);
+        self.step.withdrawn.extend(is_withdrawn.then_some(index));
+        let may_stop =
+            is_withdrawn || held.withdrawn_at.is_some() || pick.is_some_and(|pick| pick.stop_first);
+        budget.unavailable += u32::from(may_stop || !is_serving);
         budget.slots_awaiting_budget +=
             u32::from(is_outdated && is_serving && pick.is_some_and(|pick| !pick.stop_first));
 
@@ -388,10 +395,16 @@ impl Home {
         self.advance_waves(now, scope, out);
         let mut records = Vec::new();
         let mut stalls = Vec::new();
+        let mut withdrawn = Vec::new();
         for (uid, app) in self.apps.range(scope).filter(|(_, app)| !app.deleting) {
             for service in &app.spec.services {
                 let step = self.next_rollout_step(app, service);
                 records.extend(step.records);
+                withdrawn.extend(step.withdrawn.into_iter().map(|index| ReplicaId {
+                    app: *uid,
+                    service: service.name.clone(),
+                    index,
+                }));
                 let generation = service.spec.generation;
                 let awaited = step.awaited.map(|index| AwaitedCopy { generation, index });
                 if awaited.is_some() || app.stalls.contains_key(&service.name) {
@@ -401,6 +414,11 @@ impl Home {
         }
         for record in records {
             self.record(record, out);
+        }
+        for replica in withdrawn {
+            if let Some(held) = self.replica_mut(&replica).and_then(|entry| entry.mandate.as_mut()) {
+                held.withdrawn_at = Some(now);
+            }
         }
         for (uid, service, awaited) in stalls {
             let note = self.apps.get_mut(&uid).and_then(|app| app.note_stall(now, service, awaited));
@@ -463,13 +481,11 @@ impl Home {
         let service = app.spec.services.iter().find(|s| s.name == replica.service);
         let Some(entry) = app.replica(&replica.service, replica.index) else { return no_permission };
         let Some((service, held)) = service.zip(entry.mandate.as_ref()) else { return no_permission };
-        let is_fenced = service.spec.partition == PartitionPolicy::Fence;
         match (&held.accepted, held.rolling) {
-            // A lost cluster may still run a copy without a lease. The first copy with a lease must wait
+            // A lost or drained cluster may still run a copy without a lease. The first copy with a lease must wait
             // until that has stopped.
-            _ if app.may_run_unleased(&replica.service, replica.index).is_some() => no_permission,
-            // So may a drained cluster, until it has returned the mandate of a copy that has moved out.
-            _ if is_fenced && entry.lost.iter().any(|old| self.is_left_behind(old)) => no_permission,
+            _ if self.may_run_unleased(app, replica).is_some() => no_permission,
+
             // A copy that must move to another cluster stays untouched until that cluster is found.
             (Some(_), Some(_)) if self.is_misplaced(app, &(replica.service.clone(), replica.index), held) => {
                 no_permission

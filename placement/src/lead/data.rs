@@ -9,9 +9,6 @@
 //! The node is a field of the specification in the record `Mandated`, which a lead repeats when the node
 //! changes. Unlike `Extended`, that record is one that voters of 0.2.0 can store.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
-
 use codeco_protocol::api::DataPolicy;
 use codeco_protocol::data::{DataNode, LocalData};
 use codeco_protocol::ids::{NodeId, NodeName, ReplicaId};
@@ -38,10 +35,6 @@ pub(super) struct ReplicaData {
     is_awaited: bool,
 }
 
-/// The mandates that were handed back with data on a node, without their workloads. A replica that comes back,
-/// as after its service was scaled to zero, finds its node here. An entry ends with the history of its mandate.
-pub(super) type ReturnedWithData = BTreeMap<ReplicaId, Mandate>;
-
 /// The limit that its data puts on the place of a replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Tie {
@@ -64,6 +57,12 @@ impl ReplicaData {
     /// Reads the volumes of a journalled specification, and takes the node out of it.
     pub(super) fn take_from(spec: &mut WorkloadSpec) -> Self {
         Self { node: spec.take_data_node(), local: spec.local_data(), is_awaited: false }
+    }
+
+    /// Returns what outlasts a hand-back: the node, if a copy has served there.
+    pub(super) fn kept_after_hand_back(&self) -> Option<Self> {
+        let node = self.node.clone().filter(|node| node.has_served)?;
+        Some(Self { node: Some(node), ..Self::default() })
     }
 
     fn placed(&self) -> Option<(&LocalData, &DataNode)> {
@@ -192,7 +191,7 @@ impl Lead {
     /// Replays the data of a record `Mandated`, from which `mandate` was built. Returns the mandate, unless the
     /// record has changed nothing else.
     pub(super) fn replay_data(&mut self, replica: &ReplicaId, mut mandate: Mandate) -> Option<Mandate> {
-        let returned = self.returned_with_data.remove(replica);
+        let returned = self.returned.remove(replica);
         let earlier_node = match self.mandates.get_mut(replica) {
             Some(known) if known.is_repeated_by(&mandate) => {
                 known.data.node = mandate.data.node;
@@ -203,39 +202,6 @@ impl Lead {
         };
         mandate.data.node = mandate.data.node.or(earlier_node);
         Some(mandate)
-    }
-
-    /// Remembers the node of a mandate that is about to be handed back.
-    pub(super) fn keep_data_node(&mut self, replica: &ReplicaId) {
-        let has_served = |m: &&Mandate| m.data.node.as_ref().is_some_and(|node| node.has_served);
-        let Some(m) = self.mandates.get(replica).filter(has_served) else { return };
-        // The workload may hold passwords, which must not outlast a deleted application.
-        let spec = WorkloadSpec {
-            containers: Vec::new(),
-            pod_spec_json: String::new(),
-            settings: Arc::default(),
-            checkpoint: None,
-            ..m.spec.clone()
-        };
-        let mut kept = Mandate::new(m.epoch, m.mandate, spec, Vec::new(), m.context.clone(), m.rules.clone());
-        kept.data.node.clone_from(&m.data.node);
-        self.returned_with_data.insert(replica.clone(), kept);
-    }
-
-    /// Forgets the nodes of the mandates that have left the history.
-    pub(super) fn prune_data_nodes(&mut self) {
-        let history = &self.handed_back;
-        self.returned_with_data.retain(|replica, m| history.contains_key(&(replica.clone(), m.epoch.owner)));
-    }
-
-    /// Returns the records that reproduce the nodes of returned mandates. They come before the history, which
-    /// then corrects the entries that they add to it.
-    pub(super) fn returned_data_records(&self) -> impl Iterator<Item = LeadRecord> {
-        self.returned_with_data.iter().flat_map(|(replica, m)| {
-            let handed_back =
-                LeadRecord::HandedBack { replica: replica.clone(), epoch: m.epoch, mandate: m.mandate };
-            [m.record(replica), handed_back]
-        })
     }
 
     /// Journals the nodes of the copies that have become ready, or were adopted.

@@ -176,7 +176,7 @@ impl Lead {
         let handed_back = self.handed_back.get(&(replica.clone(), epoch.owner));
         let handed_back = handed_back.filter(|handed_back| handed_back.mandate == mandate);
         let stored = handed_back.and_then(|handed_back| handed_back.checkpoint.as_ref());
-        let run_progress = handed_back.and_then(|handed_back| handed_back.run_progress.as_ref());
+        let run_progress = self.returned_progress(&replica, mandate);
         let message = match (stored, declined) {
             (Some(stored), declined) => {
                 let checkpoint = stored.checkpoint(None);
@@ -185,6 +185,6 @@ impl Lead {
             (None, Some(reason)) => ControlMessage::Declined { term, epoch, mandate, replica, reason },
             (None, None) => ControlMessage::Returned { term, epoch, mandate, replica },
         };
-        message.with_fields(run_progress.map(Extensions::of).unwrap_or_default())
+        message.with_fields(run_progress.as_ref().map(Extensions::of).unwrap_or_default())
     }
 }

@@ -89,9 +89,9 @@ impl Mandate {
 
     /// Returns `true` if the current copy uses nothing of its node, because its run is over. The next one may be due.
     pub(super) fn has_spent_copy(&self) -> bool {
-        let is_given_up = matches!(self.stage, Stage::Closing(_)) || self.is_outdated();
+        let is_given_up = self.has_ended() || matches!(self.stage, Stage::Closing(_)) || self.is_outdated();
         let has_failed_copy = self.placed.job.is_some() && self.placed.run == RunPhase::Failed && is_given_up;
-        self.has_ended() || self.has_finished_copy() || has_failed_copy
+        self.has_finished_copy() || has_failed_copy
     }
 
     /// Returns `true` if a copy has ended the job's run and this is not journalled yet.

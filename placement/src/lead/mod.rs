@@ -40,6 +40,7 @@ mod record;
 mod replace;
 mod rest;
 mod retries;
+mod returned;
 mod rollback;
 mod run_progress;
 mod score_scale;
@@ -111,7 +112,7 @@ pub struct Lead {
     /// Mandates that were handed back, kept to recognise late offers and late copies. The key includes the
     /// home, so that another member cannot affect its entries.
     handed_back: BTreeMap<(ReplicaId, MemberId), HandedBack>,
-    returned_with_data: data::ReturnedWithData,
+    returned: returned::Returned,
     /// Owed copies: those left on lost nodes or being replaced. Each must still be stopped or adopted again.
     owed: BTreeMap<NodeId, BTreeMap<ReplicaId, Token>>,
     /// The last term in which each node was waited out. A new lead does not know the copies of a node that is
@@ -179,7 +180,7 @@ impl Lead {
             members: BTreeMap::new(),
             mandates: mandates::Mandates::default(),
             handed_back: BTreeMap::new(),
-            returned_with_data: BTreeMap::new(),
+            returned: BTreeMap::new(),
             owed: BTreeMap::new(),
             waited_out: BTreeMap::new(),
             brake: Brake::default(),

@@ -394,16 +394,14 @@ impl Lead {
         let Some(m) = self.mandates.get(replica) else { return };
         debug_assert!(!m.stage.may_run(), "a mandate goes back only when no copy may run");
         let (original_epoch, epoch, mandate, home) = (m.epoch, m.home, m.mandate, m.home.owner);
-        let run_progress = m.run_progress();
+
         self.record(LeadRecord::HandedBack { replica: replica.clone(), epoch: original_epoch, mandate }, out);
         if original_epoch != epoch {
             // Record both epochs: a late copy carries the original one in its token, and a late offer carries
             // the new home's.
             self.record(LeadRecord::HandedBack { replica: replica.clone(), epoch, mandate }, out);
         }
-        if let Some(entry) = self.handed_back.get_mut(&(replica.clone(), home)) {
-            entry.run_progress = run_progress;
-        }
+
         let replica = replica.clone();
         let why = declined.as_ref().map_or_else(|| "recalled by its home".into(), Refusal::to_string);
         out.push(LeadOutput::Note(LeadNote::HandedBack(replica.clone(), why)));

@@ -246,19 +246,13 @@ impl Lead {
                 }
             }
             LeadRecord::HandedBack { replica, epoch, mandate } => {
-                self.keep_data_node(replica);
+                self.keep_returned(replica);
                 let checkpoint = self
                     .mandates
                     .remove(replica)
                     .filter(|m| m.mandate == *mandate)
                     .and_then(|m| m.checkpoint);
-                let entry = HandedBack {
-                    epoch: *epoch,
-                    mandate: *mandate,
-                    term: self.term,
-                    checkpoint,
-                    run_progress: None,
-                };
+                let entry = HandedBack { epoch: *epoch, mandate: *mandate, term: self.term, checkpoint };
                 self.handed_back.insert((replica.clone(), epoch.owner), entry);
             }
             LeadRecord::Owed { node, replica, token } => {
@@ -310,7 +304,7 @@ impl Lead {
             LeadRecord::HistoryForgotten => {
                 let term = self.term;
                 self.handed_back.retain(|_, entry| entry.term >= term);
-                self.prune_data_nodes();
+                self.prune_returned();
             }
             LeadRecord::Held { replica, hold } | LeadRecord::Released { replica, hold } => {
                 let Some(mandate) = self.mandates.get_mut(replica) else { return };
@@ -366,7 +360,7 @@ impl Lead {
     /// Returns the current state as a compacted journal.
     #[must_use]
     pub fn snapshot(&self) -> Vec<LeadRecord> {
-        let mut records: Vec<LeadRecord> = self.returned_data_records().collect();
+        let mut records: Vec<LeadRecord> = self.returned_records().collect();
         // History comes before mandates, because replaying a `HandedBack` would remove a newer mandate. It is
         // sorted by term, because replay files each entry under the latest `Term` record before it.
         let mut history: Vec<_> = self.handed_back.iter().collect();

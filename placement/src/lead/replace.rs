@@ -332,7 +332,9 @@ impl Lead {
         let Some(m) = self.mandates.get(replica) else { return DrainOutlook::NotDraining };
         let Some(p) = m.stage.placement() else { return DrainOutlook::NotDraining };
         let (must_leave, outdated) = (self.must_leave_node(replica), m.is_outdated());
-        if (!must_leave && (!outdated || m.is_run_before_an_order()))
+        // A version that the home has replaced already is no reason to leave.
+        let is_superseded = m.spec.generation < m.reporting.newest_generation;
+        if (!must_leave && (!outdated || is_superseded || m.is_run_before_an_order()))
             || m.has_failed()
             || m.has_finished_copy()
         {

@@ -8,7 +8,6 @@ use codeco_protocol::messages::{
     AppContext, HeldBrief, NodeFacts, ReplacePolicy, ReportOrder, Rollback, RunPhase,
 };
 use codeco_protocol::resources::Resources;
-use codeco_protocol::run::RunProgress;
 use codeco_protocol::token::{Epoch, MandateId, Term, Token};
 use codeco_protocol::units::{BootTime, Micros, WallTime};
 use codeco_protocol::workload::{ChannelSpec, WorkloadSpec};
@@ -211,8 +210,6 @@ pub(super) struct HandedBack {
     pub(super) term: Term,
     /// The checkpoint that goes back with it, for a copy in another cluster.
     pub(super) checkpoint: Option<StoredCheckpoint>,
-    /// The progress of a job's runs, which goes back with it. It is not journalled.
-    pub(super) run_progress: Option<RunProgress>,
 }
 
 impl Member {

@@ -9,7 +9,7 @@ mod views;
 
 use std::collections::BTreeMap;
 
-use codeco_placement::home::{App, Home};
+use codeco_placement::home::{App, Home, ServiceSpec};
 use codeco_placement::lead::Lead;
 use codeco_placement::ledger::{Ledger, LedgerConfig};
 use codeco_protocol::api::Each;
@@ -114,6 +114,16 @@ pub(crate) trait Scene {
     fn copies_at<'a>(&'a self, place: &'a Place) -> impl Iterator<Item = (usize, &'a Process)> {
         self.copies().filter(move |(host, process)| {
             process.workload.replica.app == place.app && self.place_of(*host, &process.workload) == *place
+        })
+    }
+
+    /// Returns `true` if a run of the service's newest version has failed. That may be a bad version, so the change
+    /// stops there.
+    fn has_failed_run(&self, app: AppUid, service: &ServiceSpec) -> bool {
+        self.past_runs().any(|run| {
+            (run.place.app, &run.place.service) == (app, &service.name)
+                && run.generation >= service.spec.generation
+                && run.has_failed
         })
     }
 

@@ -88,23 +88,24 @@ impl<S: Scene> Judged<'_, S> {
         let is_wanted = |(host, copy): &(usize, &Workload)| spots.contains(&scene.place_of(*host, copy).spot);
         // After a change of `each`, an old copy may hold the index of a place until its turn comes.
         let is_converting = copies.iter().any(|(_, copy)| copy.spec.each() != service.spec.each());
-        // A copy under a lost mandate gets no new version.
-        let mut current =
-            copies.iter().filter(|(_, copy)| !scene.awaits_survivor(&copy.replica, copy.token.mandate));
+        // A copy under a lost mandate gets no new version, nor does one that is pinned to a cordoned node.
+        let mut current = copies.iter().filter(|(host, copy)| {
+            let place = scene.place_of(*host, copy);
+            !scene.awaits_survivor(&copy.replica, copy.token.mandate)
+                && !standings.contains(&(Standing::Cordoned, place))
+        });
         // A wave needs one healthy cluster, so a group without any waits.
         let awaits_group = rollout.as_ref().is_some_and(|view| view.phase == RolloutPhase::Waiting)
             && app.spec.manifest_json.contains("\"group\"")
             && !current.any(|copy| scene.cluster_of(copy.0) == CANARY && is_wanted(copy));
         // A blocked place uses up the budget or fails its wave, and so holds up the others.
-        let is_held_up = awaits_group || is_blocked || (is_converting && service.max_unavailable == 0);
+        let is_held_up = awaits_group
+            || is_blocked
+            || scene.has_failed_run(uid, service)
+            || (is_converting && service.max_unavailable == 0);
         let awaits_its_turn =
             is_held_up && (is_converting || (rollout.is_some() && service.spec.each().is_some()));
-        // A job that fails may have a bad version, so the change stops there.
-        let has_failed_run = scene.past_runs().any(|run| {
-            (run.place.app, &run.place.service) == (uid, &service.name)
-                && run.generation >= service.spec.generation
-                && run.has_failed
-        });
+
         // The run may be from a version with another `each`.
         let has_earlier_run = |place: &Place| {
             scene.past_runs().any(|run| {
@@ -115,9 +116,7 @@ impl<S: Scene> Judged<'_, S> {
             let is_excused = match standing {
                 Standing::Settled | Standing::Blocked | Standing::Cordoned => true,
                 // An earlier run that has ended waits for its turn like an outdated copy.
-                Standing::Missing => {
-                    awaits_its_turn || ((has_failed_run || is_held_up) && has_earlier_run(place))
-                }
+                Standing::Missing => awaits_its_turn || (is_held_up && has_earlier_run(place)),
                 Standing::Unsettled => is_held_up,
             };
             check(is_excused, Invariant::Converges, || format!("{place:?} is {standing:?}; {rollout:?}"))?;

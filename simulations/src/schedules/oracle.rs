@@ -343,7 +343,9 @@ impl World {
             .iter()
             .filter(|(_, end)| self.now < *end)
             .map(|(workload, _)| (None, workload));
-        let copies = running.chain(originals).filter(|(_, workload)| excludes(started, workload));
+        let copies = running.chain(originals).filter(|(_, workload)| {
+            excludes(started, workload) && !self.oracle.excused.contains(&workload.replica.app)
+        });
         let copies: Vec<(Option<MemberId>, String)> =
             copies.map(|(host_id, workload)| (host_id, workload.token.to_string())).collect();
         check(copies.len() == 1, Invariant::Single, || {

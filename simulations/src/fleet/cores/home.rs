@@ -148,9 +148,10 @@ impl World {
         // A hub dials no cluster: all dial it.
         if !process.knowledge.own.is_hub() {
             let needs = Needs {
-                is_home: home.apps().next().is_some(),
+                is_home: home.is_needed_by_leads(),
                 clusters: home.needed_clusters().cloned().collect(),
                 members: home.needed_members(),
+                awaited: home.awaited_members(),
                 search: home.is_searching().then_some(process.app_changes),
             };
             if process.needs != needs {

@@ -233,6 +233,8 @@ impl World {
     /// Destroys all nodes of a cluster but its lead, which continues alone. They come back without their promises.
     fn replace_electorate(&mut self, cluster: usize, rng: &mut Rng) -> Result<Effect, Violation> {
         let lead = self.nodes_of(cluster).find_map(|host| Some((host, self.idle_lead(host)?.term())));
+        // An operator whose command fails for a full disk would repeat it.
+        let lead = lead.filter(|(host, _)| self.machines[*host].disk.full_until <= self.now);
         let Some((survivor, term)) = lead else { return Ok(Effect::Void) };
         let electorate = self.awake(survivor).and_then(|process| process.elector.as_ref()?.electorate());
         let Some(version) = electorate.filter(|voters| voters.size() > 1).map(Electorate::version) else {

@@ -53,7 +53,15 @@ impl World {
 
     /// Checks that each replica has run at or after the last time that was due before the faults ended.
     fn check_owed_runs(&self, uid: AppUid, app: &App, service: &ServiceSpec) -> Result<(), Violation> {
-        self.check_ordered_runs(uid, &service.name)?;
+        // An order waits behind a change that its replica has yet to get.
+        let is_behind = |index: u32| {
+            let held =
+                app.replicas.get(&(service.name.clone(), index)).and_then(|entry| entry.mandate.as_ref());
+            held.and_then(|held| held.accepted.as_ref()).is_some_and(|(it, ..)| *it < service.spec.generation)
+        };
+        if !(self.has_failed_run(uid, service) && app.wanted(service).any(is_behind)) {
+            self.check_ordered_runs(uid, &service.name)?;
+        }
         let missed = self.history.owed.iter().find(|(replica, owed)| {
             replica.app == uid
                 && replica.service == service.name
