@@ -325,7 +325,7 @@ impl Home {
                 entry.generation = *generation;
                 entry.spec = spec.clone();
                 entry.drop_outdated_rollbacks();
-                entry.track_versions_with_data();
+                
             }
             HomeRecord::Deleting { app } => {
                 if let Some(app) = self.apps.get_mut(app) {

@@ -125,9 +125,7 @@ impl Lead {
             let held = self.mandates.get(&replica);
             if held.is_some_and(|m| m.home.owner == from && m.mandate == mandate && !m.recalled) {
                 self.record(LeadRecord::Recalled { replica: replica.clone() }, out);
-                if self.ready {
-                    self.close_if_unwanted(now, &replica, out);
-                }
+                self.close_if_unwanted(now, &replica, out);
             }
         }
         if self.contacts.get_mut(&from).is_some_and(|contact| contact.on_answer(nonce)) {

@@ -480,7 +480,9 @@ impl Mandate {
         if is_available(self.placed.run) && !is_available(run) && run != RunPhase::Failed {
             self.placed.ready_grace_until = now + READY_GRACE;
         }
-        (self.placed.run, self.placed.run_order) = (run, order);
+        // A replacement that has waited for the end of a run goes on at once.
+if self.placed.job.is_some() && run != self.placed.run && matches!(run, RunPhase::Finished | RunPhase::Failed) { self.search.next_try = self.search.next_try.min(now); }
+(self.placed.run, self.placed.run_order) = (run, order);
         true
     }
 

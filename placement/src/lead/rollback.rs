@@ -26,7 +26,7 @@ impl Mandate {
     /// Returns `true` if neither the specification nor the copy has gone beyond what a rollback can undo.
     fn may_follow(&self, rollback: Rollback) -> bool {
         (rollback.restored..=rollback.newest).contains(&self.spec.generation)
-            && (self.stage.placement().is_none() || self.placed.generation == rollback.restored)
+            && (!self.stage.may_run() || self.placed.generation == rollback.restored)
             && self.reporting.rollback.is_none_or(|known| known.newest <= rollback.newest)
     }
 }
@@ -93,6 +93,7 @@ impl Lead {
         m.change = saved.change;
         m.holds = PlacementHolds { finished: None, ..saved.holds };
         m.reporting = saved.reporting;
+if matches!(m.stage, Stage::Reserving(_)) && m.placed.generation != m.spec.generation { m.stage.close(); }
         if matches!(m.stage, Stage::Held(_)) {
             m.search.cause = Cause::Placed;
         }

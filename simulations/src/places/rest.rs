@@ -36,6 +36,7 @@ pub(crate) struct Judged<'a, S> {
     pub(crate) service: &'a ServiceSpec,
     /// True if the application has changed its home, which may give a generation's number to another specification.
     pub(crate) has_changed_home: bool,
+pub(crate) has_home_restarted: bool,
 }
 
 /// Returns `true` if two specifications stand for the same version. Homes and leads add to a workload, so they
@@ -162,7 +163,7 @@ impl<S: Scene> Judged<'_, S> {
                 Standing::Cordoned
             }
             _ if is_unknown
-                || !self.has_room(place, copies.first())
+                || !self.has_room(place, copies.first().copied().or_else(|| self.converting_copy(place)))
                 || scene.may_await_data(app, service, place) =>
             {
                 Standing::Blocked
@@ -172,8 +173,16 @@ impl<S: Scene> Judged<'_, S> {
         })
     }
 
+    /// Returns the copy of a version with `each` that still has the index of a place.
+    fn converting_copy(&self, place: &Place) -> Option<(usize, &Process)> {
+        self.scene.copies().find(|(_, process)| {
+            let replica = &process.workload.replica;
+            (replica.app, &replica.service, Spot::Index(replica.index)) == (place.app, &place.service, place.spot)
+        })
+    }
+
     /// Returns `true` if the next copy of a place can follow its `present` one.
-    fn has_room(&self, place: &Place, present: Option<&(usize, &Process)>) -> bool {
+    fn has_room(&self, place: &Place, present: Option<(usize, &Process)>) -> bool {
         let Self { scene, app, service, .. } = *self;
         let can_run = |host| scene.can_run(host, app, service, place);
         // A `fence` copy must stop first, and so must a server that becomes a job.
@@ -183,14 +192,16 @@ impl<S: Scene> Judged<'_, S> {
         match present {
             Some((_, process)) if service.max_unavailable == 0 && must_stop_first(process) => false,
             // A copy that may not stop first needs another node of its cluster.
-            Some((own, _)) if service.max_unavailable == 0 => scene.neighbours(*own).any(can_run),
+            Some((own, _)) if service.max_unavailable == 0 => scene.neighbours(own).any(can_run),
             Some((own, process))
                 if process.serves(&process.workload.replica)
-                    && scene.is_successor_rejected(*own, app, service, place) =>
+                    && scene.is_successor_rejected(own, app, service, place) =>
             {
                 false
             }
-            _ => scene.hosts().any(can_run),
+            // A home that has restarted takes it that the present copy has written data too.
+Some((own, _)) if self.has_home_restarted && has_data(&service.spec) => can_run(own) || scene.neighbours(own).any(can_run),
+_ => scene.hosts().any(can_run),
         }
     }
 

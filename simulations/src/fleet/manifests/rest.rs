@@ -27,7 +27,7 @@ impl World {
                 let Some(home) = self.home_at(host) else { continue };
                 let home_cluster = self.machines[host].cluster();
                 let has_changed_home = self.oracles.excused.contains(&uid);
-                let judged = Judged { scene: self, home, home_cluster, app, service, has_changed_home };
+                let judged = Judged { scene: self, home, home_cluster, app, service, has_changed_home, has_home_restarted: self.machines[host].life > 0 };
                 judged.check(|| self.check_owed_runs(app, service))?;
             }
         }

@@ -135,8 +135,8 @@ impl World {
     /// Returns `true` if a cluster's maintenance window is closed.
     fn is_closed(&self, cluster: usize) -> bool {
         let window = self.setting.cluster_labels[cluster].get(WINDOW_LABEL);
-        // The home's time may lag by the error of its last reading.
-        let moments = [0, 1_000].map(|lag_ms| WallTime(self.true_wall().0 - lag_ms));
+        // The home's time may lag by the age of its last reading, or be ahead by the drift of its clock since.
+let moments = [-1_000, 0, 50].map(|error_ms| WallTime(self.true_wall().0.saturating_add_signed(error_ms)));
         window
             .and_then(|text| text.parse::<Window>().ok())
             .is_some_and(|window| moments.iter().all(|moment| !window.is_open(*moment)))

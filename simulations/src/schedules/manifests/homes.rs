@@ -5,10 +5,8 @@ use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::ids::{AppUid, MemberId};
 use codeco_protocol::token::MandateId;
 use codeco_protocol::units::BootTime;
-use codeco_protocol::workload::PartitionPolicy;
 
 use crate::engine::invariant::Violation;
-use crate::places::Room;
 use crate::schedules::peer::gossip_view_of;
 use crate::schedules::world::World;
 
@@ -47,17 +45,14 @@ impl World {
         self.apps().find(|(_, other, _)| *other == uid).map(|(.., app)| app)
     }
 
-    /// Returns `true` for a mandate that its home has given up as `autonomous`, and does not recall. Its lead may
+    /// Returns `true` for a mandate that its home has given up as `autonomous`, and still waits for. Its lead may
     /// still have an earlier version with `fence`.
     pub(crate) fn may_stay_in_lost_cluster(&self, replica: &ReplicaId, mandate: MandateId) -> bool {
         let entry =
             self.app(replica.app).and_then(|app| app.replicas.get(&(replica.service.clone(), replica.index)));
-        let is_autonomous =
-            self.service_of(replica).is_some_and(|it| it.spec.partition == PartitionPolicy::Autonomous);
+        
         let mut held = entry.into_iter().flat_map(|entry| entry.mandate.iter().chain(&entry.lost));
-        is_autonomous
-            && self.history.lost_mandates.contains(&(replica.clone(), mandate))
-            && held.any(|held| held.id == mandate && !held.recalling)
+        self.history.spared_mandates.contains(&(replica.clone(), mandate)) && held.any(|held| held.id == mandate)
     }
 
     /// Runs a command on a home that is up, and executes its outputs.

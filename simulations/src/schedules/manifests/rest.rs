@@ -3,7 +3,7 @@
 use codeco_placement::home::{App, ServiceSpec};
 use codeco_protocol::ids::AppUid;
 
-use super::Weather;
+use super::{Seat, Weather};
 use crate::engine::invariant::{Invariant, Violation, check};
 use crate::places::{Judged, Room, Scene};
 use crate::schedules::world::World;
@@ -25,7 +25,7 @@ impl World {
                 let Some(home) = self.home_at(seat) else { continue };
                 let has_changed_home = self.oracle.excused.contains(&uid);
                 let judged =
-                    Judged { scene: &*self, home, home_cluster: None, app, service, has_changed_home };
+                    Judged { scene: &*self, home, home_cluster: None, app, service, has_changed_home, has_home_restarted: seat == Seat::First && self.home.life > 0 };
                 judged.check(|| self.check_owed_runs(uid, app, service))?;
             }
         }
