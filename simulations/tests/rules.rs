@@ -144,7 +144,7 @@ fn controller_repeats_a_bad_version_unless_the_withdrawn_manifest_stays_out() {
 
 #[test]
 fn scheduled_run_is_skipped_unless_only_its_copy_ends_it() {
-    assert_manifests_need(Rule::OnlyItsCopyEndsARun, Invariant::Owed, 2);
+    assert_manifests_need(Rule::OnlyItsCopyEndsARun, Invariant::Owed, 27);
 }
 
 #[test]
@@ -169,7 +169,7 @@ fn failed_job_runs_again_unless_its_failure_is_kept() {
 
 #[test]
 fn run_is_lost_between_clusters_unless_it_travels_with_the_mandate() {
-    assert_manifests_need(Rule::RunTravelsWithMandate, Invariant::Owed, 152);
+    assert_manifests_need(Rule::RunTravelsWithMandate, Invariant::Owed, 787);
 }
 
 #[test]
@@ -194,5 +194,5 @@ fn replica_never_reaches_its_claim_unless_declining_clusters_rank_last() {
 
 #[test]
 fn two_copies_hold_one_port_unless_ports_are_resources() {
-    assert_manifests_need(Rule::PortsAreResources, Invariant::Ports, 45);
+    assert_manifests_need(Rule::PortsAreResources, Invariant::Ports, 125);
 }

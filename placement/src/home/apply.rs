@@ -188,8 +188,8 @@ impl Home {
         let Some(app) = self.apps.get_mut(&uid) else { return };
         out.push(HomeOutput::Note(HomeNote::Applied(uid, app.spec.context.name.clone(), generation)));
         app.sync_replica_entries();
-app.track_versions_with_data();
-self.run_pass_for_user(now, uid, out);
+        app.track_versions_with_data();
+        self.run_pass_for_user(now, uid, out);
     }
 
     /// Starts deleting an application by recalling all its mandates. It is removed once the last one has been

@@ -13,7 +13,9 @@ use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::workload::PartitionPolicy;
 
 use super::data::DataCluster;
-use super::{App, AppSpec, Home, HomeMandate, HomeNote, HomeOutput, HomeRecord, HomeReplica, Scope};
+use super::{
+    App, AppSpec, Home, HomeMandate, HomeNote, HomeOutput, HomeRecord, HomeReplica, Scope, ServiceSpec,
+};
 use crate::rules::contact::HomeContact;
 
 /// The allowance assumed until a cluster reports its own. An allowance is the time that the cluster's lead
@@ -240,9 +242,10 @@ impl Home {
         let mut decided = Vec::new();
         for (uid, app) in self.apps.range(scope) {
             for ((service, index), replica) in &app.replicas {
-                let policy = app.spec.services.iter().find(|s| s.name == *service).map(|s| s.on_reconnect);
-                let Some(policy) = policy.filter(|_| app.wants(service, *index)) else { continue };
-                if let Some((keep, drop)) = self.choose_survivor(now, replica, policy) {
+                let Some(wanted) = app.service(service).filter(|_| app.wants(service, *index)) else {
+                    continue;
+                };
+                if let Some((keep, drop)) = self.choose_survivor(now, replica, wanted) {
                     let id = ReplicaId { app: *uid, service: service.clone(), index: *index };
                     decided.push((id, keep, drop));
                 }
@@ -268,7 +271,7 @@ impl Home {
         &self,
         now: BootTime,
         replica: &HomeReplica,
-        policy: OnReconnect,
+        service: &ServiceSpec,
     ) -> Option<((MandateId, ClusterName), (MandateId, ClusterName))> {
         let original = replica.lost.iter().find(|held| !held.recalling)?;
         // The original's state is unknown until its cluster reports again.
@@ -287,8 +290,14 @@ impl Home {
         let is_outdated = original.reported_generation() < replacement.reported_generation();
         let has_failed = |held: &HomeMandate| held.phase == Some(RunPhase::Failed);
         let is_original_spent = has_failed(original) || (is_outdated && !self.is_serving(original));
-        let original_stays = match policy {
+        // No `fence` copy may start while there are two, so a broken one cannot wait to be replaced.
+        let blocks_repair = |held: &HomeMandate| {
+            service.spec.partition == PartitionPolicy::Fence && held.is_stuck(&service.spec)
+        };
+        let original_stays = match service.on_reconnect {
             _ if is_replacement_silent => true,
+            _ if blocks_repair(original) => false,
+            _ if blocks_repair(replacement) && self.is_serving(original) => true,
             _ if is_original_spent => false,
             _ if self.drained.contains(&original.cluster) => false,
             OnReconnect::KeepOriginal => true,
@@ -304,7 +313,8 @@ impl Home {
             }
         };
         let (winner, loser) = if original_stays { (original, replacement) } else { (replacement, original) };
-        let is_decided = self.is_serving(winner) || (has_failed(winner) && has_failed(loser));
+        let is_decided =
+            self.is_serving(winner) || (has_failed(winner) && has_failed(loser)) || blocks_repair(loser);
         is_decided.then(|| (id_and_cluster(winner), id_and_cluster(loser)))
     }
 }

@@ -181,7 +181,7 @@ impl Home {
     }
 
     /// Returns `true` if a replica should leave its cluster now, and its data rules out all others.
-    fn is_held_by_data(&self, app: &App, service: &ServiceSpec, index: u32) -> bool {
+    pub(super) fn is_held_by_data(&self, app: &App, service: &ServiceSpec, index: u32) -> bool {
         let key = (service.name.clone(), index);
         let Some(held) = app.replicas.get(&key).and_then(|entry| entry.mandate.as_ref()) else {
             return false;

@@ -325,7 +325,6 @@ impl Home {
                 entry.generation = *generation;
                 entry.spec = spec.clone();
                 entry.drop_outdated_rollbacks();
-                
             }
             HomeRecord::Deleting { app } => {
                 if let Some(app) = self.apps.get_mut(app) {

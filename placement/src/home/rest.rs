@@ -120,7 +120,9 @@ impl Home {
             // Time zero leaves out the ends of rests, which the agenda's alarms cover.
             debug_assert!(
                 self.rest_of(BootTime(0), *uid, app).is_some(),
-                "a sleeping application is at rest"
+                "a sleeping application is at rest: {:?}, {:?}",
+                app.spec.context.uid,
+                app.replicas
             );
             debug_assert!(
                 app.deleting || app.is_awaiting_keepers() || self.pin_changes(app).is_empty(),

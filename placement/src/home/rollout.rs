@@ -199,7 +199,10 @@ impl Planner<'_> {
         let has_ended = if app.has_finished(&service.name, index) {
             true
         } else if home.is_leaving(held) {
-            false
+            // A pick that only waited for a drain has taken no slot, so the next update needs a new one.
+            let is_used_up = (KEEP_VERSION + 1..service.spec.generation).contains(&pick.generation)
+                && app.running_generation(service, held) >= Some(pick.generation);
+            is_used_up && held.leaving == DrainOutlook::NotDraining && home.is_serving(held)
         } else if app.running_generation(service, held) >= Some(pick.generation) {
             // A scheduled job that has failed does not serve before its next time, which may be a year away.
             let has_failed = service.has_failed(held)
@@ -246,13 +249,17 @@ impl Planner<'_> {
         // wave; it keeps its pick, by which it is repaired even outside its window.
         let is_off = !is_reachable && app.has_waves(service);
         let awaits_wave = matches!(clearance, Clearance::Withheld(_)) && !home.is_leaving(held);
-        budget.slots_taken += u32::from(pick.is_some() && !is_off && !awaits_wave);
+        // A copy that its data holds in a drained cluster would keep its slot for ever.
+        let stays = !is_outdated
+            && held.leaving == DrainOutlook::NotDraining
+            && home.is_held_by_data(app, service, index);
+        budget.slots_taken += u32::from(pick.is_some() && !is_off && !awaits_wave && !stays);
         // A permission that is withdrawn may be on its way.
         let is_withdrawn = is_outdated && pick.is_none() && held.rolling.is_some_and(|pick| pick.stop_first);
         self.step.withdrawn.extend(is_withdrawn.then_some(index));
         let may_stop =
             is_withdrawn || held.withdrawn_at.is_some() || pick.is_some_and(|pick| pick.stop_first);
-        budget.unavailable += u32::from(may_stop || !is_serving);
+        budget.unavailable += u32::from((may_stop && !stays) || !is_serving);
         budget.slots_awaiting_budget +=
             u32::from(is_outdated && is_serving && pick.is_some_and(|pick| !pick.stop_first));
 
@@ -277,7 +284,7 @@ impl Planner<'_> {
         } else if let Some(reason) = pick.and_then(|pick| self.wait_of_picked(held, pick)) {
             self.wait(index, reason);
         }
-        if is_due {
+        if is_due && !(stays && pick.is_some()) {
             let generation = if keeps_version_for.is_some() { KEEP_VERSION } else { newest };
             let mandate = held.id;
             budget.candidates.push(Candidate {

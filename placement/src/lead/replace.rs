@@ -481,8 +481,13 @@ impl Mandate {
             self.placed.ready_grace_until = now + READY_GRACE;
         }
         // A replacement that has waited for the end of a run goes on at once.
-if self.placed.job.is_some() && run != self.placed.run && matches!(run, RunPhase::Finished | RunPhase::Failed) { self.search.next_try = self.search.next_try.min(now); }
-(self.placed.run, self.placed.run_order) = (run, order);
+        if self.placed.job.is_some()
+            && run != self.placed.run
+            && matches!(run, RunPhase::Finished | RunPhase::Failed)
+        {
+            self.search.next_try = self.search.next_try.min(now);
+        }
+        (self.placed.run, self.placed.run_order) = (run, order);
         true
     }
 

@@ -93,7 +93,9 @@ impl Lead {
         m.change = saved.change;
         m.holds = PlacementHolds { finished: None, ..saved.holds };
         m.reporting = saved.reporting;
-if matches!(m.stage, Stage::Reserving(_)) && m.placed.generation != m.spec.generation { m.stage.close(); }
+        if matches!(m.stage, Stage::Reserving(_)) && m.placed.generation != m.spec.generation {
+            m.stage.close();
+        }
         if matches!(m.stage, Stage::Held(_)) {
             m.search.cause = Cause::Placed;
         }

@@ -268,6 +268,8 @@ impl Ledger {
         #[cfg(debug_assertions)]
         let before = self.before_step(&input, out);
         // A node whose capacity has shrunk keeps its copies, so it may already be overcommitted.
+        // A list of copies that the journal lacks does not show which of them have ended.
+        let is_list = matches!(input, LedgerInput::Listed(_));
         let was_overcommitted = cfg!(debug_assertions) && !self.is_within_capacity();
         self.note_news(&input);
         match input {
@@ -309,7 +311,10 @@ impl Ledger {
             }
         }
         self.wake_if_changed(now, out);
-        debug_assert!(was_overcommitted || self.is_within_capacity(), "I1: allocations fit the capacity");
+        debug_assert!(
+            was_overcommitted || is_list || self.is_within_capacity(),
+            "I1: allocations fit the capacity"
+        );
         #[cfg(debug_assertions)]
         self.check_step(now, &before, out);
     }

@@ -127,11 +127,13 @@ pub(crate) trait Scene {
         })
     }
 
-    /// Returns `true` for a lost mandate that stays, because no copy of its replica serves.
+    /// Returns `true` for a lost mandate that stays, because no other copy of its replica serves.
     fn awaits_survivor(&self, replica: &ReplicaId, mandate: MandateId) -> bool {
         let key = (replica.service.clone(), replica.index);
         let entry = self.home_of(replica.app).and_then(|(_, app)| app.replicas.get(&key));
         entry.is_some_and(|entry| entry.lost.iter().any(|held| held.id == mandate && !held.recalling))
-            && !self.copies().any(|(_, process)| process.serves(replica))
+            && !self
+                .copies()
+                .any(|(_, process)| process.serves(replica) && process.workload.token.mandate != mandate)
     }
 }

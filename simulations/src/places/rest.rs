@@ -36,7 +36,9 @@ pub(crate) struct Judged<'a, S> {
     pub(crate) service: &'a ServiceSpec,
     /// True if the application has changed its home, which may give a generation's number to another specification.
     pub(crate) has_changed_home: bool,
-pub(crate) has_home_restarted: bool,
+    pub(crate) has_home_restarted: bool,
+    /// True if a home that this one does not hear has an application of the same name.
+    pub(crate) has_unheard_rival: bool,
 }
 
 /// Returns `true` if two specifications stand for the same version. Homes and leads add to a workload, so they
@@ -163,6 +165,7 @@ impl<S: Scene> Judged<'_, S> {
                 Standing::Cordoned
             }
             _ if is_unknown
+                || self.has_unheard_rival
                 || !self.has_room(place, copies.first().copied().or_else(|| self.converting_copy(place)))
                 || scene.may_await_data(app, service, place) =>
             {
@@ -177,7 +180,8 @@ impl<S: Scene> Judged<'_, S> {
     fn converting_copy(&self, place: &Place) -> Option<(usize, &Process)> {
         self.scene.copies().find(|(_, process)| {
             let replica = &process.workload.replica;
-            (replica.app, &replica.service, Spot::Index(replica.index)) == (place.app, &place.service, place.spot)
+            (replica.app, &replica.service, Spot::Index(replica.index))
+                == (place.app, &place.service, place.spot)
         })
     }
 
@@ -200,8 +204,10 @@ impl<S: Scene> Judged<'_, S> {
                 false
             }
             // A home that has restarted takes it that the present copy has written data too.
-Some((own, _)) if self.has_home_restarted && has_data(&service.spec) => can_run(own) || scene.neighbours(own).any(can_run),
-_ => scene.hosts().any(can_run),
+            Some((own, _)) if self.has_home_restarted && has_data(&service.spec) => {
+                can_run(own) || scene.neighbours(own).any(can_run)
+            }
+            _ => scene.hosts().any(can_run),
         }
     }
 

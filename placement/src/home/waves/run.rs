@@ -124,7 +124,8 @@ impl Run {
         };
         let reached = self.reached();
         // A replica that changes its cluster may overfill a wave that is under way, which must soak all the same.
-let is_overfull = self.announced.is_none() && policy.waves.get(self.wave).is_some_and(|wave| reached > size(wave, facts));
+        let is_overfull = self.announced.is_none()
+            && policy.waves.get(self.wave).is_some_and(|wave| reached > size(wave, facts));
         let proven =
             facts.values().filter(|(s, _)| s.is_reachable && s.restored > 0 && s.serving > 0).count();
         let wave = last_filled_by(reached)

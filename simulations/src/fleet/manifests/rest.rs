@@ -27,7 +27,16 @@ impl World {
                 let Some(home) = self.home_at(host) else { continue };
                 let home_cluster = self.machines[host].cluster();
                 let has_changed_home = self.oracles.excused.contains(&uid);
-                let judged = Judged { scene: self, home, home_cluster, app, service, has_changed_home, has_home_restarted: self.machines[host].life > 0 };
+                let judged = Judged {
+                    scene: self,
+                    home,
+                    home_cluster,
+                    app,
+                    service,
+                    has_changed_home,
+                    has_unheard_rival: self.has_unheard_rival(host, app),
+                    has_home_restarted: self.machines[host].life > 0,
+                };
                 judged.check(|| self.check_owed_runs(app, service))?;
             }
         }
@@ -38,6 +47,16 @@ impl World {
         unconverged(self.leftovers())?;
         let recent = self.history.last_started.as_ref().filter(|(_, at)| self.now < at + QUIET_FOR);
         check(recent.is_none(), Invariant::Rest, || format!("{recent:?} is started again and again"))
+    }
+
+    /// Returns `true` if the home on `host` has no link to another whose application has the same name. Agents of
+    /// different clusters connect only to each other's leads, which then refuse the name.
+    fn has_unheard_rival(&self, host: usize, app: &App) -> bool {
+        let is_linked =
+            |other: usize| self.awake(host).is_some_and(|process| process.links.contains_key(&other));
+        self.apps().values().any(|(other, rival)| {
+            *other != host && rival.spec.context.name == app.spec.context.name && !is_linked(*other)
+        })
     }
 
     /// Checks that each replica has run at or after every time that was due until just after the faults.

@@ -136,7 +136,8 @@ impl World {
     fn is_closed(&self, cluster: usize) -> bool {
         let window = self.setting.cluster_labels[cluster].get(WINDOW_LABEL);
         // The home's time may lag by the age of its last reading, or be ahead by the drift of its clock since.
-let moments = [-1_000, 0, 50].map(|error_ms| WallTime(self.true_wall().0.saturating_add_signed(error_ms)));
+        let moments =
+            [-1_000, 0, 50].map(|error_ms| WallTime(self.true_wall().0.saturating_add_signed(error_ms)));
         window
             .and_then(|text| text.parse::<Window>().ok())
             .is_some_and(|window| moments.iter().all(|moment| !window.is_open(*moment)))
@@ -172,7 +173,19 @@ let moments = [-1_000, 0, 50].map(|error_ms| WallTime(self.true_wall().0.saturat
             format!("{replica} {token} is stopped in cluster {cluster}, whose window is closed")
         })?;
         let mut reached = limits.reached.clone();
-        reached.insert(cluster);
+        // A replica that the change has sent here from the first wave has brought the version with it.
+        let newest = self.service_of(replica).map(|service| service.spec.generation);
+        let has_arrival = self.copies().any(|(other, process)| {
+            let copy = &process.workload;
+            self.nodes[other].cluster == cluster
+                && (copy.replica.app, &copy.replica.service) == (replica.app, &replica.service)
+                && Some(copy.spec.generation) == newest
+                && watch
+                    .serving
+                    .iter()
+                    .any(|(spot, from)| *spot == Spot::Index(copy.replica.index) && *from != cluster)
+        });
+        reached.extend((!has_arrival).then_some(cluster));
         check(
             reached.len() <= limits.first_wave || self.now >= limits.first_wave_until,
             Invariant::Waves,

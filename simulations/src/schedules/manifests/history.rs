@@ -40,8 +40,8 @@ pub(crate) struct History {
     /// The name of the scheduled run that the present lead of each cluster has begun.
     pub(super) begun: BTreeMap<(usize, ReplicaId), u64>,
     pub(super) lost_mandates: BTreeSet<(ReplicaId, MandateId)>,
-/// Those of them that were not recalled at once.
-pub(super) spared_mandates: BTreeSet<(ReplicaId, MandateId)>,
+    /// Those of them that were not recalled at once.
+    pub(super) spared_mandates: BTreeSet<(ReplicaId, MandateId)>,
     /// The number of orders that may each run an application's jobs once more.
     pub(super) runs_ordered: BTreeMap<AppUid, usize>,
     pub(super) run_lists: RunLists,
@@ -109,9 +109,9 @@ impl World {
                 self.oracle.excused.insert(*app);
             }
             HomeRecord::Lost { replica, mandate, recalled } => {
-self.history.spared_mandates.extend((!recalled).then(|| (replica.clone(), *mandate)));
-self.note_lost_runs(replica, *mandate);
-}
+                self.history.spared_mandates.extend((!recalled).then(|| (replica.clone(), *mandate)));
+                self.note_lost_runs(replica, *mandate);
+            }
             HomeRecord::Pinned { replica, .. } => {
                 self.history.owed.remove(replica);
                 self.history.run_lists.unserved.remove(replica);

@@ -50,9 +50,10 @@ impl World {
     pub(crate) fn may_stay_in_lost_cluster(&self, replica: &ReplicaId, mandate: MandateId) -> bool {
         let entry =
             self.app(replica.app).and_then(|app| app.replicas.get(&(replica.service.clone(), replica.index)));
-        
+
         let mut held = entry.into_iter().flat_map(|entry| entry.mandate.iter().chain(&entry.lost));
-        self.history.spared_mandates.contains(&(replica.clone(), mandate)) && held.any(|held| held.id == mandate)
+        self.history.spared_mandates.contains(&(replica.clone(), mandate))
+            && held.any(|held| held.id == mandate)
     }
 
     /// Runs a command on a home that is up, and executes its outputs.

@@ -24,8 +24,16 @@ impl World {
             for service in &app.spec.services {
                 let Some(home) = self.home_at(seat) else { continue };
                 let has_changed_home = self.oracle.excused.contains(&uid);
-                let judged =
-                    Judged { scene: &*self, home, home_cluster: None, app, service, has_changed_home, has_home_restarted: seat == Seat::First && self.home.life > 0 };
+                let judged = Judged {
+                    scene: &*self,
+                    home,
+                    home_cluster: None,
+                    app,
+                    service,
+                    has_changed_home,
+                    has_unheard_rival: false,
+                    has_home_restarted: seat == Seat::First && self.home.life > 0,
+                };
                 judged.check(|| self.check_owed_runs(uid, app, service))?;
             }
         }
