@@ -302,7 +302,6 @@ impl World {
         Ok(Effect::Given)
     }
     #[allow(clippy::needless_pass_by_value, reason = "all orders about an application have one signature")]
-
     fn roll_back(&mut self, target: Target) -> Result<Effect, Violation> {
         let Some(earlier) = self.earlier_manifest(&target) else { return Ok(Effect::Void) };
         let manifest = earlier.restored_over(&target.manifest);
