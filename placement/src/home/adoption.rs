@@ -182,13 +182,16 @@ impl Home {
             .chain(app.former_home.filter(|member| !app.taken_over && !forgotten.contains(member)))
     }
 
-    /// Returns the members for whose acknowledgement a deletion waits. The shell must open a session to each: a
-    /// keeper that has restarted, and leads no longer, opens none by itself.
+    /// Returns the members for whose acknowledgement a deletion waits, and the former homes that are back and have yet
+    /// to retire. The shell must open a session to each: one that has restarted, and leads no longer, opens none.
     #[must_use]
     pub fn awaited_members(&self) -> BTreeSet<MemberId> {
         let waiting =
             self.peers.waiting_deletions.keys().filter(|_| Rule::DeletionCallsItsKeepers.is_enabled());
-        waiting.filter_map(|uid| self.app(*uid)).flat_map(|app| self.unacknowledged_members(app)).collect()
+        let keepers =
+            waiting.filter_map(|uid| self.app(*uid)).flat_map(|app| self.unacknowledged_members(app));
+        let former = self.index.with_former_home.iter().filter_map(|uid| self.app(*uid)?.former_home);
+        keepers.chain(former.filter(|member| self.peers.overview.alive.contains(member))).collect()
     }
 
     /// Remembers that a backup was dropped at its home's request.

@@ -66,6 +66,8 @@ pub(super) struct Index {
     pub(super) keepers: Relation<MemberId>,
     /// Applications with lost mandates.
     pub(super) with_lost: BTreeSet<AppUid>,
+    /// The applications whose former home had yet to retire at their last pass.
+    pub(super) with_former_home: BTreeSet<AppUid>,
     /// Applications with a service that has one replica for each cluster or node.
     pub(super) pinning: BTreeSet<AppUid>,
     /// Those of them with one for each node.
@@ -123,6 +125,7 @@ impl Index {
         let kinds = || app.into_iter().flat_map(|app| &app.spec.services).filter_map(|s| s.spec.each());
         include(&mut self.pinning, uid, kinds().next().is_some());
         include(&mut self.pinning_nodes, uid, kinds().any(|each| each == Each::Node));
+        include(&mut self.with_former_home, uid, app.is_some_and(|app| app.former_home.is_some()));
         include(&mut self.with_lost, uid, replicas().any(|replica| !replica.lost.is_empty()));
         let count = replicas().filter(|replica| replica.mandate.is_some()).count();
         let before = match count {

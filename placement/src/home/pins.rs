@@ -312,7 +312,12 @@ impl Home {
             .collect();
         let mut without_copy = Vec::new();
         for pin in new_pins {
-            if let Some(position) = copies.iter().position(|(_, held)| !pin.excludes(held)) {
+            // The place's last copy may still be stopping, and only its own index waits for that.
+            let is_occupied = unpinned.values().any(|entry| {
+                entry.idle_pin().is_some_and(|idle| idle.target() == pin.target())
+                    && entry.mandate.as_ref().is_some_and(|held| held.recalling)
+            });
+            if let Some(position) = copies.iter().position(|(_, held)| !pin.excludes(held) && !is_occupied) {
                 let (index, _) = copies.remove(position);
                 unpinned.remove(&index);
                 assign(index, pin);

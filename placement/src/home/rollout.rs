@@ -233,6 +233,12 @@ impl Planner<'_> {
         let is_serving = home.is_serving(held) || service.has_failed(held);
         budget.is_proven |= is_serving && running >= Some(newest);
 
+        if !is_outdated
+            && held.leaving == DrainOutlook::NotDraining
+            && home.is_held_by_data(app, service, index)
+        {
+            return self.let_stay(index, held.id, pick);
+        }
         let is_reachable = home.is_reachable(&held.cluster);
         let is_out_of_reach = !is_reachable || matches!(held.phase, None | Some(RunPhase::Waiting));
         if service.spec.each().is_some() && is_out_of_reach && pick.is_none() {
@@ -249,17 +255,14 @@ impl Planner<'_> {
         // wave; it keeps its pick, by which it is repaired even outside its window.
         let is_off = !is_reachable && app.has_waves(service);
         let awaits_wave = matches!(clearance, Clearance::Withheld(_)) && !home.is_leaving(held);
-        // A copy that its data holds in a drained cluster would keep its slot for ever.
-        let stays = !is_outdated
-            && held.leaving == DrainOutlook::NotDraining
-            && home.is_held_by_data(app, service, index);
-        budget.slots_taken += u32::from(pick.is_some() && !is_off && !awaits_wave && !stays);
+
+        budget.slots_taken += u32::from(pick.is_some() && !is_off && !awaits_wave);
         // A permission that is withdrawn may be on its way.
         let is_withdrawn = is_outdated && pick.is_none() && held.rolling.is_some_and(|pick| pick.stop_first);
         self.step.withdrawn.extend(is_withdrawn.then_some(index));
         let may_stop =
             is_withdrawn || held.withdrawn_at.is_some() || pick.is_some_and(|pick| pick.stop_first);
-        budget.unavailable += u32::from((may_stop && !stays) || !is_serving);
+        budget.unavailable += u32::from(may_stop || !is_serving);
         budget.slots_awaiting_budget +=
             u32::from(is_outdated && is_serving && pick.is_some_and(|pick| !pick.stop_first));
 
@@ -284,7 +287,7 @@ impl Planner<'_> {
         } else if let Some(reason) = pick.and_then(|pick| self.wait_of_picked(held, pick)) {
             self.wait(index, reason);
         }
-        if is_due && !(stays && pick.is_some()) {
+        if is_due {
             let generation = if keeps_version_for.is_some() { KEEP_VERSION } else { newest };
             let mandate = held.id;
             budget.candidates.push(Candidate {
@@ -298,6 +301,16 @@ impl Planner<'_> {
                 is_outdated: is_to_update,
             });
         }
+    }
+
+    /// Handles a copy that its data holds in a drained cluster. It would keep a slot for ever, so it takes none. Its
+    /// pick stops nothing, and only has the home ask for a place and say why there is none.
+    fn let_stay(&mut self, index: u32, mandate: MandateId, pick: Option<Pick>) {
+        let harmless = Some(Pick { generation: self.service.spec.generation, stop_first: false });
+        if pick != harmless {
+            self.set_pick(index, mandate, harmless);
+        }
+        self.wait(index, RolloutWait::Room);
     }
 
     /// Returns what a picked replica waits for while its old copy still serves.
@@ -520,8 +533,11 @@ impl Home {
     /// mandate is recalled.
     pub(super) fn wants_to_migrate(&self, app: &App, key: &(ServiceName, u32)) -> bool {
         app.replicas.get(key).and_then(|r| r.mandate.as_ref()).is_some_and(|held| {
-            held.rolling.is_some_and(|pick| pick.stop_first || self.may_start_successor_first(app, key))
-                && !held.recalling
+            held.rolling.is_some_and(|pick| {
+                pick.stop_first
+                    || self.may_start_successor_first(app, key)
+                    || self.tied_cluster(app, key) == Some(&held.cluster)
+            }) && !held.recalling
                 && !app.service(&key.0).is_some_and(|service| service.lets_run_end(held))
                 && (self.must_migrate(held) || self.is_misplaced(app, key, held))
         })
