@@ -30,6 +30,7 @@ mod kubernetes_faults;
 mod kubernetes_guard;
 mod kubernetes_hubs;
 mod kubernetes_install;
+mod kubernetes_jobs;
 mod kubernetes_pods;
 mod kubernetes_scheduler;
 mod kubernetes_volumes;
@@ -89,6 +90,7 @@ fn main() -> ExitCode {
             kubernetes_install::versions::STORIES,
             kubernetes_install::rights::STORIES,
             kubernetes_install::platforms::STORIES,
+            kubernetes_jobs::STORIES,
             kubernetes_volumes::STORIES,
             kubernetes_pods::STORIES,
             addresses::STORIES,
