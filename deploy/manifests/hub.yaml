@@ -304,6 +304,13 @@ spec:
                       Only allowed if no service uses `fence`.
                     nullable: true
                     type: string
+                  backoffLimit:
+                    description: Number of times that a failed run of a job is retried,
+                      0 to 1000. Defaults to none with the restart policy `Never`,
+                      and to no limit with `OnFailure`.
+                    minimum: 0
+                    nullable: true
+                    type: integer
                   clusterSelector:
                     additionalProperties:
                       type: string
@@ -316,6 +323,15 @@ spec:
                     enum:
                     - askHome
                     - alone
+                    - ""
+                    nullable: true
+                    type: string
+                  dataPolicy:
+                    description: Behaviour of a replica with a claim or a host path
+                      when its node cannot run it.
+                    enum:
+                    - stay
+                    - leaveBehind
                     - ""
                     nullable: true
                     type: string
@@ -407,6 +423,11 @@ spec:
                     description: The pace at which a change reaches the clusters.
                     nullable: true
                     properties:
+                      autoRollback:
+                        description: True if a change that fails is replaced by the
+                          last version that was complete. Defaults to false.
+                        nullable: true
+                        type: boolean
                       emergency:
                         description: A reason to ignore the clusters' maintenance
                           windows. It covers the apply that introduces this text,
@@ -438,7 +459,7 @@ spec:
                         type: array
                     type: object
                   schedule:
-                    description: Schedule of a job, in cron format, in UTC.
+                    description: Schedule of a job, in cron format.
                     nullable: true
                     type: string
                   services:
@@ -446,6 +467,13 @@ spec:
                       description: Placement constraints and partition behaviour of
                         replicas.
                       properties:
+                        backoffLimit:
+                          description: Number of times that a failed run of a job
+                            is retried, 0 to 1000. Defaults to none with the restart
+                            policy `Never`, and to no limit with `OnFailure`.
+                          minimum: 0
+                          nullable: true
+                          type: integer
                         clusterSelector:
                           additionalProperties:
                             type: string
@@ -458,6 +486,15 @@ spec:
                           enum:
                           - askHome
                           - alone
+                          - ""
+                          nullable: true
+                          type: string
+                        dataPolicy:
+                          description: Behaviour of a replica with a claim or a host
+                            path when its node cannot run it.
+                          enum:
+                          - stay
+                          - leaveBehind
                           - ""
                           nullable: true
                           type: string
@@ -548,7 +585,7 @@ spec:
                           nullable: true
                           type: array
                         schedule:
-                          description: Schedule of a job, in cron format, in UTC.
+                          description: Schedule of a job, in cron format.
                           nullable: true
                           type: string
                         spread:
@@ -575,6 +612,11 @@ spec:
                         startWithin:
                           description: Time for which a job may wait for cleaner electricity.
                             Needs the profile `Greenness`.
+                          nullable: true
+                          type: string
+                        timeZone:
+                          description: IANA name of the time zone of the schedule,
+                            such as `Europe/Berlin`. Defaults to UTC.
                           nullable: true
                           type: string
                         values:
@@ -613,6 +655,11 @@ spec:
                   startWithin:
                     description: Time for which a job may wait for cleaner electricity.
                       Needs the profile `Greenness`.
+                    nullable: true
+                    type: string
+                  timeZone:
+                    description: IANA name of the time zone of the schedule, such
+                      as `Europe/Berlin`. Defaults to UTC.
                     nullable: true
                     type: string
                   values:

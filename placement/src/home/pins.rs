@@ -154,6 +154,17 @@ impl App {
     }
 
     pub(super) fn set_pin(&mut self, key: (ServiceName, u32), pin: Option<Pin>) {
+        let has_copy = self.replicas.get(&key).is_some_and(|entry| entry.mandate.is_some());
+        if let Some(pin) = pin.as_ref().filter(|_| has_copy) {
+            // A copy that is in a place already brings its own index, which takes that place over from an idle one.
+            let entries = self.replicas.range_mut((key.0.clone(), 0)..=(key.0.clone(), u32::MAX));
+            let others = entries
+                .filter(|(other, entry)| **other != key && entry.next_mandate > 0)
+                .map(|(_, entry)| entry);
+            others
+                .filter(|entry| entry.idle_pin().is_some_and(|idle| idle.target() == pin.target()))
+                .for_each(|entry| entry.absence = None);
+        }
         let entry = self.replicas.entry(key).or_default();
         match pin {
             Some(pin) => entry.pin_to(pin),

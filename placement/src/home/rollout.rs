@@ -233,10 +233,9 @@ impl Planner<'_> {
         let is_serving = home.is_serving(held) || service.has_failed(held);
         budget.is_proven |= is_serving && running >= Some(newest);
 
-        if !is_outdated
-            && held.leaving == DrainOutlook::NotDraining
-            && home.is_held_by_data(app, service, index)
-        {
+        let is_only_in_drained_cluster =
+            held.leaving == DrainOutlook::NotDraining && home.must_leave_cluster(held);
+        if !is_outdated && is_only_in_drained_cluster && home.is_held_by_data(app, service, index) {
             return self.let_stay(index, held.id, pick);
         }
         let is_reachable = home.is_reachable(&held.cluster);

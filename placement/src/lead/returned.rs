@@ -1,4 +1,4 @@
-//! What a lead keeps of the mandates that it has handed back.
+//! The remains of the mandates that a lead has handed back.
 //!
 //! A replica that comes back, as after its service was scaled to zero, finds the node of its data here. A home that has
 //! missed the hand-back of a job gets the progress of its runs from here, also from a later lead. An entry ends with

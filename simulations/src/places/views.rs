@@ -1,4 +1,4 @@
-//! What the home and the leads believe about a service, for the report of a run that has not come to rest.
+//! The beliefs of the home and the leads about a service, for the report of a run that has not come to rest.
 
 use std::fmt::Write as _;
 

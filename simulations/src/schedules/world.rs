@@ -38,6 +38,8 @@ use crate::schedules::schedule::Draw;
 
 /// The age at which a summary no longer shows that its lead is reachable.
 const SUMMARY_AGE_MAX: u64 = 3_000_000;
+/// Maximum number of events in a schedule, far above the usual. A storm of messages would otherwise fill the memory.
+const EVENTS_MAX: u64 = 1_000_000;
 
 pub(crate) struct World {
     pub(crate) draw: Draw,
@@ -204,6 +206,9 @@ impl World {
     /// Handles one event.
     pub(crate) fn handle(&mut self, event: Event) -> Result<(), Violation> {
         self.counts.events += 1;
+        check(self.counts.events < EVENTS_MAX, Invariant::Rest, || {
+            "the members answer each other without end".into()
+        })?;
         match event {
             Event::Deliver { from, to, message } => self.deliver(from, to, message),
             Event::LedgerTick { node, life } => {

@@ -63,6 +63,8 @@ fn change_is_done_although_data_holds_the_replica_in_a_drained_cluster() {
     let mut fixture = serving(CLAIM);
     fixture.home.drain_cluster(fixture.now, &cluster(EAST), true, &mut vec![]);
     assert_eq!(progress(&fixture).waits[&0], RolloutWait::Data);
+    let pick = fixture.home.mandate_mut(&replica(0), MandateId(1)).unwrap().rolling;
+    assert!(!pick.unwrap().stop_first, "it uses none of the budget");
 
     let mut changed = mounting("s", CLAIM);
     changed.services[0].spec.stop_grace = Micros(0);

@@ -7,7 +7,7 @@ use codeco_placement::home::{AppSpec, HomeRecord};
 use codeco_placement::lead::LeadNote;
 use codeco_protocol::api::{ColdStart, Each};
 use codeco_protocol::ids::{AppUid, ReplicaId, ServiceName};
-use codeco_protocol::token::{MandateId, Token};
+use codeco_protocol::token::{MandateId, Term, Token};
 
 use super::super::world::World;
 use super::every_home::Word;
@@ -37,6 +37,8 @@ pub(crate) struct History {
     /// The operator's last word about the drain of each cluster.
     pub(super) words: BTreeMap<usize, Word>,
     pub(super) ever_drained: BTreeSet<usize>,
+    /// The nodes that were told to continue alone, each with the version of the electorate and the term before that.
+    pub(super) impositions: BTreeMap<usize, (u64, Term)>,
     /// The nodes that a lead has ever waited out, and those that an operator has declared gone.
     waited_out: BTreeSet<usize>,
     pub(super) written_off: BTreeSet<usize>,

@@ -233,8 +233,7 @@ impl World {
     /// Destroys all nodes of a cluster but its lead, which continues alone. They come back without their promises.
     fn replace_electorate(&mut self, cluster: usize, rng: &mut Rng) -> Result<Effect, Violation> {
         let lead = self.nodes_of(cluster).find_map(|host| Some((host, self.idle_lead(host)?.term())));
-        // An operator whose command fails for a full disk would repeat it.
-        let lead = lead.filter(|(host, _)| self.machines[*host].disk.full_until <= self.now);
+
         let Some((survivor, term)) = lead else { return Ok(Effect::Void) };
         let electorate = self.awake(survivor).and_then(|process| process.elector.as_ref()?.electorate());
         let Some(version) = electorate.filter(|voters| voters.size() > 1).map(Electorate::version) else {
@@ -248,8 +247,21 @@ impl World {
                 |event| !matches!(event, Event::Control { from, to, .. } if [*from, *to].contains(&host)),
             );
         }
+        self.history.impositions.insert(survivor, (version, term));
         self.feed_elector(survivor, ElectorInput::Impose { version, term })?;
         Ok(Effect::Given)
+    }
+
+    /// Repeats each replacement of an electorate that a crash has swallowed, as its operator would.
+    fn repeat_impositions(&mut self) -> Result<(), Violation> {
+        for (survivor, (version, term)) in self.history.impositions.clone() {
+            let process = self.awake(survivor).filter(|process| !process.syncing.elector.is_syncing());
+            let electorate = process.and_then(|process| process.elector.as_ref()?.electorate());
+            if electorate.is_some_and(|voters| voters.version() == version) {
+                self.feed_elector(survivor, ElectorInput::Impose { version, term })?;
+            }
+        }
+        Ok(())
     }
 
     /// Lets a hub take over an application whose home is down, from a keeper's backup.
@@ -289,6 +301,7 @@ impl World {
             }
         }
         self.repeat_words()?;
+        self.repeat_impositions()?;
         self.mend_mistakes()
     }
 }

@@ -67,7 +67,8 @@ impl World {
                 app.replicas.get(&(service.name.clone(), index)).and_then(|entry| entry.mandate.as_ref());
             held.and_then(|held| held.accepted.as_ref()).is_some_and(|(it, ..)| *it < service.spec.generation)
         };
-        if !(self.has_failed_run(uid, service) && app.wanted(service).any(is_behind)) {
+        let is_change_stopped = self.has_failed_run(uid, service) || self.wanted_spots(service).is_empty();
+        if !(is_change_stopped && app.wanted(service).any(is_behind)) {
             self.check_ordered_runs(uid, &service.name)?;
         }
         let missed = self.history.owed.iter().find(|(replica, owed)| {

@@ -197,7 +197,11 @@ impl World {
             .iter()
             .filter(|(_, run)| run.place == *place && run.knowledge == Knowledge::Reported);
         let earlier: Vec<(Token, &EndedRun)> = reported.map(|((_, token), run)| (*token, run)).collect();
-        let is_mandate_lost = self.history.lost_mandates.contains(&(replica.clone(), token.mandate));
+        let entry =
+            self.app(replica.app).and_then(|app| app.replicas.get(&(replica.service.clone(), replica.index)));
+        // The mandate of the copy that goes after a reconnect is lost too.
+        let is_mandate_lost = self.history.lost_mandates.contains(&(replica.clone(), token.mandate))
+            || entry.is_some_and(|entry| entry.lost.iter().any(|held| held.id == token.mandate));
         let is_late = |other: &Token| {
             (is_stray && other > token) || (is_mandate_lost && other.mandate != token.mandate)
         };
