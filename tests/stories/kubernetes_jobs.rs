@@ -19,6 +19,8 @@ fn container(name: &str, script: &str) -> Value {
 fn job(app: &str, script: &str, retries: usize, mut pod: Value) -> String {
     pod["restartPolicy"] = "Never".into();
     pod["hostNetwork"] = true.into();
+    // The first node has no kubelet.
+    pod["nodeSelector"] = json!({ "kubernetes.io/hostname": "node-2" });
     pod["terminationGracePeriodSeconds"] = 1.into();
     pod["containers"] = json!([container("main", script)]);
     let services = json!([{ "serviceName": "main", "podspec": pod }]);
