@@ -60,7 +60,8 @@ fn generations_of(versions: &[RevisionView], index: usize) -> RangeInclusive<u64
 }
 
 fn numbers(generations: &RangeInclusive<u64>) -> String {
-    let (first, last) = (generations.start(), generations.end());
+    let first = generations.start();
+    let last = generations.end();
     if first == last { last.to_string() } else { format!("{first}-{last}") }
 }
 

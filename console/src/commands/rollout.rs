@@ -78,7 +78,8 @@ impl Status {
 /// Returns the error for an answer from another member than the home. `gaps` are the warnings of that answer, which
 /// has none if the home was heard.
 fn away_from_home(app: &AppView, home: &str, gaps: &[String]) -> Failure {
-    let (namespace, name) = (&app.namespace, &app.name);
+    let namespace = &app.namespace;
+    let name = &app.name;
     let silence = if gaps.is_empty() { "" } else { ", which is not heard" };
     let message =
         format!("app {namespace}/{name} has its home at {home}{silence}; only the home knows its rollout");
