@@ -123,8 +123,9 @@ fn settings_replace_copies_unless_the_rollback_is_journalled() {
 }
 
 #[test]
-fn reopened_place_has_two_fence_copies_unless_it_keeps_its_index() {
-    assert_manifests_need(Rule::PlaceKeepsItsIndex, Invariant::Single, 16);
+fn reopened_place_has_two_fence_copies_unless_it_keeps_its_index_or_awaits_its_copy() {
+    Rule::PlaceAwaitsItsCopy
+        .with_disabled(|| assert_manifests_need(Rule::PlaceKeepsItsIndex, Invariant::Single, 16));
 }
 
 #[test]

@@ -21,6 +21,8 @@ const MARKS: u64 = 1 << 63;
 /// The ids from here on, but for the last few, stand for [`Mark::ScheduleReached`]. The excess is its mandate,
 /// and `stop_first` says that a run is owed.
 const SCHEDULE_REACHED: u64 = MARKS | (1 << 62);
+/// The bit of such an id that says that the run is owed to an order.
+const OWED_TO_ORDER: u64 = 1 << 61;
 const DESELECTED: MandateId = MandateId(u64::MAX);
 const UNDATED: MandateId = MandateId(u64::MAX - 1);
 const OUTRANKS: MandateId = MandateId(u64::MAX - 2);
@@ -95,14 +97,20 @@ fn mark_as_rolling(app: AppUid, mark: &Mark) -> Result<HomeRecord, EncodeError> 
         Mark::Deselected { service, index, generation } => (service.clone(), *index, DESELECTED, *generation),
         Mark::Failed { service, index, generation } => (service.clone(), *index, FAILED, *generation),
         Mark::ScheduleReached { service, index, mandate, point } => {
-            let (SchedulePoint::WaitsSince(time) | SchedulePoint::Owes(time)) = point;
-            (service.clone(), *index, MandateId(SCHEDULE_REACHED | mandate.0), time.0)
+            let (time, kind) = match point {
+                SchedulePoint::WaitsSince(time) | SchedulePoint::Owes(time) => (time, SCHEDULE_REACHED),
+                SchedulePoint::OwesOrder(time) => (time, SCHEDULE_REACHED | OWED_TO_ORDER),
+            };
+            (service.clone(), *index, MandateId(kind | mandate.0), time.0)
         }
         Mark::Restored { service, generations } => {
             (service.clone(), 0, MandateId(MARKS | generations.start()), *generations.end())
         }
     };
-    let stop_first = matches!(mark, Mark::ScheduleReached { point: SchedulePoint::Owes(_), .. });
+    let stop_first = matches!(
+        mark,
+        Mark::ScheduleReached { point: SchedulePoint::Owes(_) | SchedulePoint::OwesOrder(_), .. }
+    );
     let pick = Some(Pick { generation, stop_first });
     Ok(HomeRecord::Rolling { replica: ReplicaId { app, service, index }, mandate, pick })
 }
@@ -117,8 +125,12 @@ fn mark_from_rolling(replica: ReplicaId, mandate: MandateId, pick: Pick) -> Mark
         DESELECTED => Mark::Deselected { service, index, generation },
         FAILED => Mark::Failed { service, index, generation },
         MandateId(id @ SCHEDULE_REACHED..) => {
-            let mandate = MandateId(id - SCHEDULE_REACHED);
-            let point = if is_owed { SchedulePoint::Owes } else { SchedulePoint::WaitsSince };
+            let mandate = MandateId((id - SCHEDULE_REACHED) & !OWED_TO_ORDER);
+            let point = match is_owed {
+                true if id & OWED_TO_ORDER != 0 => SchedulePoint::OwesOrder,
+                true => SchedulePoint::Owes,
+                false => SchedulePoint::WaitsSince,
+            };
             Mark::ScheduleReached { service, index, mandate, point: point(WallTime(generation)) }
         }
         MandateId(id) => Mark::Restored { service, generations: id - MARKS..=generation },

@@ -117,9 +117,11 @@ impl Home {
         let Some(app) = self.apps.get(&uid) else { return };
         let (mut wanted, mut blocked, mut judged) = (Vec::new(), Vec::new(), Vec::new());
         let recheck = Micros(self.stretched(RETRY_MAX).0 / 10);
+        let leaving = app.leaving_mandates();
         // A lead does not answer larger requests.
         for key in self.due_replicas(app, now).take(REPLICAS_PER_APP_MAX as usize) {
-            let (wait, obstacle) = match self.wait_reason(now, app, key) {
+            let reason = self.wait_reason(now, app, key).or_else(|| app.occupied_reason(key, &leaving));
+            let (wait, obstacle) = match reason {
                 Some(reason) => (Wait::No, Some((reason, recheck))),
                 None => self.deferral(now, app, key, claims).unwrap_or_default(),
             };
@@ -129,6 +131,8 @@ impl Home {
                 None => wanted.push(key.clone()),
             }
         }
+        // A replica that clusters keep giving back must not take the only room from one that has had no try.
+        wanted.sort_by_key(|key| !app.replicas[key].declined.is_empty());
         let is_roll_call = wanted.iter().any(|key| app.asks_every_cluster(now, key));
         // In a large fleet one roll call fills what a shell has in flight, so they take turns.
         let is_wide = is_roll_call && self.is_fleet_large();

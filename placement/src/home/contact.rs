@@ -130,10 +130,14 @@ impl Home {
         if was_recalled && !fenced {
             self.record(HomeRecord::Recalling { replica: replica.clone(), mandate }, out);
         }
+        let service = self.app(replica.app).and_then(|app| app.service(&replica.service));
+        let has_volumes = service.is_some_and(|service| service.spec.local_data().is_some());
         if let Some(entry) = self.replica_mut(&replica) {
             entry.next_try = now;
             entry.reported_waiting = None;
-            entry.data = DataCluster::Left(cluster.clone());
+            if has_volumes || entry.data != DataCluster::Nowhere {
+                entry.data = DataCluster::Left(cluster.clone());
+            }
             entry.waiting = Some(format!("cluster {cluster} has been silent for too long"));
         }
         out.push(HomeOutput::Note(HomeNote::ClusterLost(replica, cluster, fenced)));

@@ -14,10 +14,13 @@ use codeco_protocol::data::LocalData;
 use codeco_protocol::extension::Extensions;
 use codeco_protocol::ids::{ClusterName, ReplicaId, ServiceName};
 use codeco_protocol::messages::FilterReason;
+use codeco_protocol::token::MandateId;
 use codeco_protocol::workload::WorkloadSpec;
 use serde_json::Value;
 
-use super::{App, AppSpec, Home, HomeNote, HomeOutput, HomeReplica, PlanAction, PlanEntry, ServiceSpec};
+use super::{
+    App, AppSpec, Home, HomeMandate, HomeNote, HomeOutput, HomeReplica, PlanAction, PlanEntry, ServiceSpec,
+};
 use crate::ranking::score::Ranking;
 use crate::rules::Rule;
 
@@ -108,6 +111,14 @@ impl App {
             self.data_since.get(&service.name).copied().unwrap_or(service.spec.generation)
         };
         self.data_since = with_data.map(|service| (service.name.clone(), since(service))).collect();
+    }
+
+    /// Returns `true` if a mandate's lead has reported a version from before the service got its present volumes. That
+    /// lead gives the replica back without regard to the data.
+    pub(super) fn predates_data(&self, replica: &ReplicaId, mandate: MandateId) -> bool {
+        let held = self.replica(&replica.service, replica.index).and_then(|entry| entry.mandate.as_ref());
+        let running = held.filter(|held| held.id == mandate).and_then(HomeMandate::reported_generation);
+        running.zip(self.data_since.get(&replica.service)).is_some_and(|(running, since)| running < *since)
     }
 
     /// Counts the replicas that have no copy, because they cannot start where their data is.

@@ -116,6 +116,9 @@ impl HomeReplica {
         Some(match point {
             SchedulePoint::WaitsSince(since) => RunProgress { waits_since_ms: Some(since.0), ..common },
             SchedulePoint::Owes(name) => RunProgress { owed_ms: Some(name.0), ..common },
+            SchedulePoint::OwesOrder(name) => {
+                RunProgress { owed_ms: Some(name.0), is_ordered: true, ..common }
+            }
         })
     }
 }
@@ -238,7 +241,8 @@ impl Home {
         }
         let succeeded = progress.has_succeeded.then_some(progress.generation);
         let failed = progress.has_failed.then_some(progress.generation);
-        let owed = progress.owed_ms.map(WallTime).map(SchedulePoint::Owes);
+        let owes = if progress.is_ordered { SchedulePoint::OwesOrder } else { SchedulePoint::Owes };
+        let owed = progress.owed_ms.map(WallTime).map(owes);
         let point = owed.or(progress.waits_since_ms.map(WallTime).map(SchedulePoint::WaitsSince));
         let reached = point.map(|point| (*mandate, point));
         let is_news = entry.schedule_reached != reached;
@@ -253,6 +257,19 @@ impl Home {
         }
         if let Some(generation) = succeeded {
             self.note_finished(replica, generation, out);
+        }
+    }
+
+    /// Lets the next mandate serve a restart or an order that the current one, which is being handed back, has not got.
+    pub(super) fn owe_missed_orders(&mut self, replica: &ReplicaId, mandate: MandateId) {
+        let service = self.apps.get(&replica.app).and_then(|app| app.service(&replica.service));
+        let scheduled = service.filter(|service| service.spec.schedule().is_some());
+        let Some(orders) = scheduled.map(|service| service.spec.run_orders()) else { return };
+        let Some(entry) = self.replica_mut(replica) else { return };
+        let held = entry.mandate.as_ref().filter(|held| held.id == mandate);
+        let running = held.and_then(HomeMandate::reported_generation);
+        if running.is_some_and(|running| running < orders.ordered_in.max(orders.restarted_in)) {
+            entry.run_progress.get_or_insert_default();
         }
     }
 

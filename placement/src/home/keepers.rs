@@ -56,6 +56,7 @@ impl Home {
         let awaited_until = self.keepers.awaited_until.or(begins_wait.then(|| now + RETURN_WAIT));
         let keepers = Keepers { list, ranks, has_had_any: true, awaited_until };
         let before = std::mem::replace(&mut self.keepers, keepers);
+        self.wake_unkept();
         let after = &self.keepers;
         if before.list.len().min(after.list.len()) <= FEW_CANDIDATES_MAX {
             return self.agenda.wake_all(self.apps.keys().copied());
@@ -64,6 +65,18 @@ impl Home {
         for member in gone.chain(after.list.iter().filter(|member| !before.contains(member))) {
             self.agenda.wake_all(self.index.keepers.apps_of(member));
         }
+    }
+
+    /// Wakes the applications that lack a keeper. The fleet's rules may allow only hubs and certain leads, and those
+    /// have changed.
+    pub(super) fn wake_unkept(&mut self) {
+        if self.fleet_rules.is_none() {
+            return;
+        }
+        let keepers = &self.keepers;
+        let is_unkept =
+            |app: &App| app.backup_recipients.iter().filter(|it| keepers.contains(it)).count() < KEEPERS;
+        self.agenda.wake_all(self.apps.iter().filter(|(_, app)| is_unkept(app)).map(|(uid, _)| *uid));
     }
 
     /// Ends the wait for absent keepers if it is over, and wakes their applications.

@@ -45,7 +45,10 @@ impl Home {
     pub(super) fn handle_clusters(&mut self, now: BootTime, list: Vec<ClusterFacts>) {
         let mut before = std::mem::take(&mut self.clusters);
         self.clusters = list.into_iter().map(|facts| (facts.name.clone(), facts)).collect();
-        let (mut changed, mut to_ask, mut has_new_traits) = (Vec::new(), Vec::new(), false);
+        let mut changed = Vec::new();
+        let mut to_ask = Vec::new();
+        let mut has_new_traits = false;
+        let mut has_new_lead = false;
         for facts in self.clusters.values() {
             let previous = before.remove(&facts.name);
             let previous = previous.as_ref();
@@ -57,11 +60,15 @@ impl Home {
             }) {
                 changed.push(facts.name.clone());
             }
+            has_new_lead |= previous.is_some_and(|was| was.lead != facts.lead);
             has_new_traits |= previous.is_some_and(|was| was.traits != facts.traits);
         }
         for cluster in changed.iter().chain(before.keys()) {
             self.brake.settled = None;
             self.wake_for_cluster(cluster);
+        }
+        if has_new_lead || !changed.is_empty() || !before.is_empty() {
+            self.wake_unkept();
         }
         if has_new_traits {
             self.agenda.wake_all(self.index.pinning_nodes.iter().copied());
@@ -174,7 +181,10 @@ impl Home {
         if current.is_some_and(|held| self.is_move_abandoned(app, &key, held)) {
             return;
         }
-        let rollback = current.and_then(|held| app.unconfirmed_rollback(service, held));
+        // A rollback may lead to `fence` too, and then waits like any such version.
+        let rollback = current
+            .filter(|_| self.may_run_unleased(app, replica).is_none())
+            .and_then(|held| app.unconfirmed_rollback(service, held));
         // Only the current mandate's copy may be replaced; the offer for a lost mandate just asks for its
         // state.
         // `replace` is the lead's permission to replace the copy in a rollout, and `replaces` is that copy's
@@ -363,6 +373,8 @@ impl Home {
         if recalled && held.node().is_some() {
             self.note_recalled_copy(replica, cluster);
         }
+        let predates_data = self.app(replica.app).is_some_and(|app| app.predates_data(replica, mandate));
+        self.owe_missed_orders(replica, mandate);
         self.record_checkpoint(replica, mandate, checkpoint, out);
         self.take_back(replica, mandate, out);
         let reason = declined.unwrap_or_else(|| "returned".into());
@@ -377,7 +389,9 @@ impl Home {
                 if entry.mandate.is_none() {
                     entry.waiting = Some(format!("{cluster} gave it back: {reason}"));
                 }
-                entry.release_data(cluster);
+                if !predates_data {
+                    entry.release_data(cluster);
+                }
                 entry.declined.insert(cluster.clone(), (paused_until, reason));
             }
         }

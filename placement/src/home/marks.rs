@@ -71,6 +71,8 @@ pub enum SchedulePoint {
     WaitsSince(WallTime),
     /// It owes the run with this name.
     Owes(WallTime),
+    /// It owes the run with this name to an order or a restart.
+    OwesOrder(WallTime),
 }
 
 impl App {

@@ -99,6 +99,7 @@ pub use record::HomeRecord;
 pub use rollout::Pick;
 pub use take_over::TakeOverError;
 pub use undated::ClockState;
+pub(crate) use waves::KEEP_VERSION;
 pub use waves::{RollbackObstacle, WaveNote};
 
 /// Maximum number of applications per home.
@@ -645,6 +646,7 @@ impl Home {
                     facts.term = term;
                     facts.lead = from;
                     self.poll_cluster(now, cluster);
+                    self.wake_unkept();
                 }
             }
             _ => {}

@@ -162,6 +162,9 @@ impl Home {
     /// Takes the sets of members from `members`, and tracks silent homes and stray applications. `changed`
     /// lists the applications that have new holders.
     fn update_members(&mut self, now: BootTime, members: PeerOverview, changed: Vec<AppUid>) {
+        if self.peers.overview.hubs != members.hubs {
+            self.wake_unkept();
+        }
         let PeerTracker { overview, strays, silent_homes, refusals_reported, .. } = &mut self.peers;
         if overview.forgotten != members.forgotten {
             self.agenda.wake_all(self.index.pinning_nodes.iter().copied());

@@ -17,6 +17,8 @@ use codeco_protocol::demands::{HOSTNAME_LABEL, REGION_LABEL};
 use codeco_protocol::ids::{AppUid, ClusterName, MemberId, NodeName, ReplicaId, ServiceName};
 use codeco_protocol::messages::{Demand, NodeFacts};
 
+use codeco_protocol::workload::{PartitionPolicy, WorkloadSpec};
+
 use super::{App, ClusterFacts, Home, HomeMandate, HomeOutput, HomeRecord, HomeReplica, ServiceSpec};
 use crate::lead::is_eligible_for_demand;
 use crate::rules::Rule;
@@ -136,6 +138,33 @@ impl App {
         (0..service.replicas).chain(pinned.map(|(index, _)| index))
     }
 
+    /// Returns the mandates that are on their way out, of the services that never run twice in one place.
+    pub(super) fn leaving_mandates(&self) -> Vec<(&(ServiceName, u32), &HomeMandate)> {
+        let is_exclusive = |spec: &WorkloadSpec| {
+            (spec.partition == PartitionPolicy::Fence || spec.is_job())
+                && Rule::PlaceAwaitsItsCopy.is_enabled()
+        };
+        let services =
+            self.spec.services.iter().filter(|it| it.spec.each().is_some() && is_exclusive(&it.spec));
+        let mandates = services.flat_map(|service| self.mandates_of(&service.name));
+        mandates.filter(|((service, index), held)| held.recalling || !self.wants(service, *index)).collect()
+    }
+
+    /// Returns the reason why a pinned replica waits, if one of the `leaving` copies is in its place. That copy has
+    /// another index only after a change of `each`.
+    pub(super) fn occupied_reason(
+        &self,
+        key: &(ServiceName, u32),
+        leaving: &[(&(ServiceName, u32), &HomeMandate)],
+    ) -> Option<String> {
+        let (cluster, node) = self.pin(key)?.target();
+        let is_in_place =
+            |held: &HomeMandate| held.cluster == *cluster && node.is_none_or(|it| held.node() == Some(it));
+        let ((service, index), _) =
+            leaving.iter().find(|(other, held)| other.0 == key.0 && is_in_place(held))?;
+        Some(format!("waits until {service}-{index}, an earlier replica in its place, has stopped"))
+    }
+
     /// Returns the number of a service's desired replicas.
     #[must_use]
     pub fn count_wanted(&self, service: &ServiceSpec) -> u32 {
@@ -148,7 +177,11 @@ impl App {
 
     /// Returns the labels that a replica's node must have, including the host name of a pinned node.
     pub(super) fn selector(&self, service: &ServiceSpec, index: u32) -> Vec<(String, String)> {
-        let node = self.replica(&service.name, index).and_then(|entry| entry.pin.as_ref()?.target().1);
+        // A job may end its run in a place that has lost its pin, and must not go on elsewhere.
+        let entry = self.replica(&service.name, index);
+        let pin = entry
+            .and_then(|entry| if service.spec.each().is_some() { entry.place() } else { entry.pin.as_ref() });
+        let node = pin.and_then(|pin| pin.target().1);
         let hostname = node.map(|node| (HOSTNAME_LABEL.to_owned(), node.to_string()));
         service.node_selector.iter().cloned().chain(hostname).collect()
     }
@@ -319,7 +352,7 @@ impl Home {
         let mut copies: Vec<(u32, &HomeMandate)> = unpinned
             .iter()
             .filter_map(|(index, entry)| Some((*index, entry.mandate.as_ref()?)))
-            .filter(|(_, held)| !held.recalling && held.node().is_some())
+            .filter(|(_, held)| !held.recalling)
             .collect();
         let mut without_copy = Vec::new();
         for pin in new_pins {
@@ -328,7 +361,13 @@ impl Home {
                 entry.idle_pin().is_some_and(|idle| idle.target() == pin.target())
                     && entry.mandate.as_ref().is_some_and(|held| held.recalling)
             });
-            if let Some(position) = copies.iter().position(|(_, held)| !pin.excludes(held) && !is_occupied) {
+            // The replica that had the place before has its data, even if it has no copy now.
+            let had_place =
+                |index: &u32| unpinned[index].idle_pin().is_some_and(|idle| idle.target() == pin.target());
+            let in_place = copies.iter().enumerate().filter(|(_, (index, held))| {
+                (held.node().is_some() || had_place(index)) && !pin.excludes(held) && !is_occupied
+            });
+            if let Some((position, _)) = in_place.min_by_key(|(_, (index, _))| !had_place(index)) {
                 let (index, _) = copies.remove(position);
                 unpinned.remove(&index);
                 assign(index, pin);

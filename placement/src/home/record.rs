@@ -9,6 +9,7 @@ use codeco_protocol::token::{Epoch, MandateId, Term};
 use codeco_protocol::units::{BootTime, Micros, WallTime};
 use codeco_protocol::wire::Opaque;
 
+use super::pins::Absence;
 use super::{App, AppBackup, AppSpec, Home, HomeMandate, HomeReplica, Mark, Pick, Pin, ReportedCopy};
 use crate::extensions::ExtensionChange;
 
@@ -439,6 +440,7 @@ impl Home {
                 // If a lost mandate stays, it swaps places with the current one.
                 if let Some(position) = entry.lost.iter().position(|held| held.id == *keep) {
                     let kept = HomeMandate { may_run_on: false, ..entry.lost.remove(position) };
+                    entry.absence.take_if(|absence| *absence == Absence::Returning);
                     entry.lost.extend(
                         entry.mandate.replace(kept).map(|held| HomeMandate { may_run_on: true, ..held }),
                     );

@@ -108,7 +108,11 @@ impl Home {
         let newest = service.spec.generation;
         let Some(entry) = app.replica(&replica.service, replica.index) else { return newest };
         // The newest specification is not meant for this place.
-        if self.is_deselected(service, entry) {
+        if self.is_deselected(service, entry) || !app.wants(&replica.service, replica.index) {
+            return KEEP_VERSION;
+        }
+        // A lead without a copy takes a new version unasked, and would start a `fence` copy beside the lost one.
+        if self.may_run_unleased(app, replica).is_some() {
             return KEEP_VERSION;
         }
         let Some(held) = &entry.mandate else { return newest };

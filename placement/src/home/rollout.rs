@@ -179,7 +179,8 @@ impl Planner<'_> {
             budget.slots_taken += u32::from(home.is_moving_out(entry));
             return self.count_copy(index, held, budget);
         }
-        if held.rolling.is_some() {
+        // A pick is the only sign that the lead may still have a version that a rollback has withdrawn.
+        if held.rolling.is_some() && (is_removal || app.unconfirmed_rollback(service, held).is_none()) {
             self.set_pick(index, held.id, None);
         }
         match home.clearance(app, service, held) {
@@ -377,7 +378,7 @@ impl Planner<'_> {
             let is_trusted = budget.is_proven && budget.unproven.is_empty();
             let needs_slot = candidate.is_serving || (candidate.is_outdated && !is_trusted);
             // Relapsed copies hold up an update, but no drain.
-            let lack = if candidate.is_outdated && !candidate.is_serving {
+            let lack = if candidate.is_outdated && (!candidate.is_serving || candidate.has_ended) {
                 budget.lack_of_slot_for_repair(service, relapsed)
             } else if candidate.is_outdated {
                 budget.lack_of_slot_for_update(service, relapsed)
@@ -434,14 +435,17 @@ impl Home {
         for record in records {
             self.record(record, out);
         }
-        for replica in withdrawn {
-            if let Some(held) = self.replica_mut(&replica).and_then(|entry| entry.mandate.as_mut()) {
-                held.withdrawn_at = Some(now);
-            }
-        }
+        withdrawn.iter().for_each(|replica| self.note_withdrawn(now, replica));
         for (uid, service, awaited) in stalls {
             let note = self.apps.get_mut(&uid).and_then(|app| app.note_stall(now, service, awaited));
             out.extend(note.map(HomeOutput::Note));
+        }
+    }
+
+    /// Counts a copy as unavailable until its lead reports again, because that lead may have used the pick that ends.
+    pub(super) fn note_withdrawn(&mut self, now: BootTime, replica: &ReplicaId) {
+        if let Some(held) = self.replica_mut(replica).and_then(|entry| entry.mandate.as_mut()) {
+            held.withdrawn_at = Some(now);
         }
     }
 
@@ -532,8 +536,12 @@ impl Home {
     /// mandate is recalled.
     pub(super) fn wants_to_migrate(&self, app: &App, key: &(ServiceName, u32)) -> bool {
         app.replicas.get(key).and_then(|r| r.mandate.as_ref()).is_some_and(|held| {
+            // Stopping a broken copy costs nothing, and only its successor can free the budget.
+            let is_broken = held.phase == Some(RunPhase::Failed)
+                || app.service(&key.0).is_some_and(|service| held.is_stuck(&service.spec));
             held.rolling.is_some_and(|pick| {
                 pick.stop_first
+                    || is_broken
                     || self.may_start_successor_first(app, key)
                     || self.tied_cluster(app, key) == Some(&held.cluster)
             }) && !held.recalling

@@ -64,6 +64,13 @@ impl Home {
     fn other_home(&self, app: AppUid) -> Option<Epoch> {
         let claims = self.peers.overview.claims.iter().filter(|claim| claim.uid == app);
         let kept = self.backups.get(&app).map(|backup| backup.epoch);
-        claims.map(|claim| claim.epoch).chain(kept).filter(|epoch| epoch.owner != self.config.id).max()
+        // A home that has deleted the application recalls the mandates that it is reminded of.
+        let dropped = self.tombstones.of(app);
+        claims
+            .map(|claim| claim.epoch)
+            .chain(kept)
+            .chain(dropped)
+            .filter(|epoch| epoch.owner != self.config.id)
+            .max()
     }
 }

@@ -87,7 +87,7 @@ impl Lead {
             mandate.placed.generation = copy.spec.generation;
             mandate.placed.fenced = copy.spec.partition == PartitionPolicy::Fence;
             mandate.placed.lost_after = copy.spec.lost_after;
-            mandate.placed.job = PlacedRun::of(&copy.spec);
+            mandate.placed.job = PlacedRun::adopted(&copy.spec);
             mandate.placed.adopted_with_data = copy.spec.local_data().map(|_| token);
             mandate.placed.resources = copy.spec.resources.clone();
             mandate.placed.ports = Ports::of(&copy.spec);
@@ -125,6 +125,10 @@ impl Lead {
             }
             let name = self.name_of(node);
             out.push(LeadOutput::Note(LeadNote::Adopted(replica.clone(), name, token)));
+            // The suspension had no copy to stop, and so no event. Now this one is stopped.
+            if self.mandates.get(&replica).is_some_and(|m| m.holds.suspended && !m.holds.unconfirmed) {
+                out.push(LeadOutput::Note(LeadNote::HomeLost(replica.clone())));
+            }
             self.report_to_home(now, &replica, out);
         }
         self.close_if_unwanted(now, &replica, out);

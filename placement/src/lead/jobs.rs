@@ -38,12 +38,19 @@ pub(crate) fn stuck_after(spec: &WorkloadSpec) -> Micros {
 pub(super) struct PlacedRun {
     name_ms: u64,
     unready_since: Option<BootTime>,
+    /// False for an adopted copy until it is seen at work. It may have ended at any time since its start.
+    is_witnessed: bool,
 }
 
 impl PlacedRun {
     /// Returns the run of a copy with this specification; `None` for a server.
     pub(super) fn of(spec: &WorkloadSpec) -> Option<Self> {
-        spec.is_job().then(|| Self { name_ms: spec.run().name_ms, unready_since: None })
+        spec.is_job().then(|| Self { name_ms: spec.run().name_ms, unready_since: None, is_witnessed: true })
+    }
+
+    /// Like [`Self::of`], for a copy that this lead has not placed.
+    pub(super) fn adopted(spec: &WorkloadSpec) -> Option<Self> {
+        Self::of(spec).map(|run| Self { is_witnessed: false, ..run })
     }
 }
 
@@ -186,8 +193,12 @@ impl Mandate {
         }
         let run = self.spec.run();
         let copy_name_ms = self.placed.job.map_or(0, |copy| copy.name_ms);
-        let wall = not_before_creation(wall, self.epoch);
-        WallTime(wall.0.max(run.name_ms).max(copy_name_ms).max(run.waits_since_ms.unwrap_or(0)))
+        let reached_ms = run.name_ms.max(copy_name_ms).max(run.waits_since_ms.unwrap_or(0));
+        // A run whose end nobody has seen stands for no later time.
+        if self.spec.schedule().is_some() && self.placed.job.is_some_and(|copy| !copy.is_witnessed) {
+            return WallTime(reached_ms);
+        }
+        WallTime(not_before_creation(wall, self.epoch).0.max(reached_ms))
     }
 
     /// Closes the copy of the last run, which was kept for its log, so that the next one is placed.
@@ -240,6 +251,7 @@ impl Lead {
             if let Some(run) = &mut m.placed.job {
                 let since = run.unready_since.unwrap_or(now);
                 run.unready_since = (m.placed.run != RunPhase::Ready).then_some(since);
+                run.is_witnessed |= m.placed.run == RunPhase::Ready;
             }
             if m.has_just_finished() {
                 ended.push(replica.clone());

@@ -281,6 +281,7 @@ impl Lead {
         // - it needs a lease;
         // - its mandate is recalled;
         // - its replacement is ready;
+        // - it is the outgoing copy of what has become a job, and that needs no copy now;
         // - it belongs to another mandate; or
         // - it has not started yet, and another copy may exist: the lead's takeover is incomplete
         //   (`!self.ready`), or the replica has an open attempt.
@@ -288,6 +289,7 @@ impl Lead {
             self.needs_lease(m, token)
                 || m.recalled
                 || (matches!(m.stage, Stage::Held(_)) && super::is_available(m.placed.run))
+                || (m.has_ended() && m.change.outgoing.as_ref().is_some_and(|it| it.placement.token == token))
                 || (m.epoch, m.mandate) != (token.epoch, token.mandate)
                 || ((!self.ready || m.stage.placement().is_some()) && self.waits_for_a_lease(replica, token))
         })

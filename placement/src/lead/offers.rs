@@ -19,6 +19,7 @@ use super::replace::HomeReport;
 use super::run_progress::continue_offered_run;
 use super::state::{HomeExchange, PlacementHolds, Replacement};
 use super::{Cause, Lead, LeadNote, LeadOutput, LeadRecord, MANDATES_MAX};
+use crate::home::KEEP_VERSION;
 use crate::ranking::joint_placement::place_jointly;
 use crate::ranking::score;
 use crate::ranking::score_scale::ScoreScale;
@@ -58,6 +59,14 @@ impl BidRequest {
 }
 
 impl Offer {
+    /// Returns the reason to decline a first offer that only lets a lead keep its version. The home withholds a `fence`
+    /// version in this way while another cluster may run a copy without a lease.
+    fn lack_of_version(&self) -> Option<String> {
+        let is_withheld =
+            self.spec.generation == KEEP_VERSION && self.spec.partition == PartitionPolicy::Fence;
+        is_withheld
+            .then(|| "the new version may not start yet, and the cluster has no earlier one".to_owned())
+    }
     /// Converts the offer to its journal record.
     fn into_record(self) -> LeadRecord {
         let Self { epoch, mandate, replica, spec, node_selector, context, rules, .. } = self;
@@ -141,7 +150,8 @@ impl Lead {
         }
         let replica = offer.replica.clone();
         // A mandate that is refused is journalled too, and then handed back like any other.
-        let refusal = self.rule_against_offer(&offer).map(Refusal::Other).or_else(|| {
+        let refusal = offer.lack_of_version().or_else(|| self.rule_against_offer(&offer));
+        let refusal = refusal.map(Refusal::Other).or_else(|| {
             self.name_taken(&replica, &offer.context, offer.spec.partition == PartitionPolicy::Fence)
         });
         continue_offered_run(&mut offer.spec, offer.epoch, self.wall(now));
@@ -234,7 +244,8 @@ impl Lead {
     /// Reports a replica's node, generation and phase to its home, or that the copy last reported is gone.
     pub(super) fn report_to_home(&mut self, now: BootTime, replica: &ReplicaId, out: &mut Vec<LeadOutput>) {
         let Some(m) = self.mandates.get(replica) else { return };
-        if m.recalled {
+        // The end of a run is journalled first. A later lead must not repeat a run that the home knows to be over.
+        if m.recalled || m.has_just_finished() {
             return;
         }
         let without_copy = m.finished_job_report().or_else(|| m.awaited_data_report());

@@ -108,10 +108,11 @@ impl Lead {
     }
 
     /// Returns the ports of the newest replica of the same service in this cluster. A bid names no ports, and
-    /// would otherwise promise a node that the offer cannot get.
+    /// would otherwise promise a node that the offer cannot get. Those of a version that the home has replaced do not count.
     fn ports_of_service(&self, replica: &ReplicaId) -> Option<&Ports> {
         let siblings = self.mandates.of_app(replica.app).filter(|(other, _)| is_sibling(other, replica));
-        siblings.max_by_key(|(_, mandate)| mandate.spec.generation).map(|(_, mandate)| &mandate.ports)
+        let (_, newest) = siblings.max_by_key(|(_, m)| (m.reporting.newest_generation, m.spec.generation))?;
+        (newest.spec.generation >= newest.reporting.newest_generation).then_some(&newest.ports)
     }
 }
 

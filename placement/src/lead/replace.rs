@@ -332,9 +332,10 @@ impl Lead {
         let Some(m) = self.mandates.get(replica) else { return DrainOutlook::NotDraining };
         let Some(p) = m.stage.placement() else { return DrainOutlook::NotDraining };
         let (must_leave, outdated) = (self.must_leave_node(replica), m.is_outdated());
-        // A version that the home has replaced already is no reason to leave.
+        // A version that the home has replaced already, or does not let start, is no reason to leave.
         let is_superseded = m.spec.generation < m.reporting.newest_generation;
-        if (!must_leave && (!outdated || is_superseded || m.is_run_before_an_order()))
+        let is_withheld = m.change.replace == ReplacePolicy::Keep;
+        if (!must_leave && (!outdated || is_superseded || is_withheld || m.is_run_before_an_order()))
             || m.has_failed()
             || m.has_finished_copy()
         {
@@ -394,9 +395,11 @@ impl Lead {
         let resend = self.config.resend;
         let mut orders = Vec::new();
         self.mandates.for_each_awake(|replica, m| {
+            // A job that waits for its time, or has failed, will have no ready copy to wait for.
+            let needs_no_copy = m.recalled || m.has_ended();
             let Some(outgoing) = &mut m.change.outgoing else { return };
             let replacement_is_ready = matches!(m.stage, Stage::Held(_)) && is_available(m.placed.run);
-            if (replacement_is_ready || m.recalled) && outgoing.next_close <= now {
+            if (replacement_is_ready || needs_no_copy) && outgoing.next_close <= now {
                 outgoing.next_close = now + resend;
                 orders.push((replica.clone(), outgoing.placement));
             }

@@ -32,6 +32,8 @@ pub enum Rule {
     /// `home/pins.rs`: a place that loses its replica keeps its index, and with it its mandates' count and
     /// its finished job.
     PlaceKeepsItsIndex,
+    /// `home/pins.rs`: a place gets no `fence` copy or job while the copy of another index is still leaving it.
+    PlaceAwaitsItsCopy,
     /// `home/pins.rs`: a pin ends when its node is alive under another name.
     PinEndsWithItsName,
     /// `home/deselection.rs`: a place that a new specification excludes loses its replica in the rollout.
@@ -98,24 +100,24 @@ pub enum Rule {
 
 #[cfg(debug_assertions)]
 thread_local! {
-    static DISABLED: std::cell::Cell<Option<Rule>> = const { std::cell::Cell::new(None) };
+    static DISABLED: std::cell::RefCell<Vec<Rule>> = const { std::cell::RefCell::new(Vec::new()) };
 }
 
 impl Rule {
     pub(crate) fn is_enabled(self) -> bool {
         #[cfg(debug_assertions)]
-        if DISABLED.get() == Some(self) {
+        if DISABLED.with_borrow(|rules| rules.contains(&self)) {
             return false;
         }
         true
     }
 
-    /// Runs a closure with this rule disabled on the current thread.
+    /// Runs a closure with this rule disabled on the current thread. Calls nest, for a fault that two rules prevent.
     #[cfg(debug_assertions)]
     pub fn with_disabled<T>(self, run: impl FnOnce() -> T) -> T {
-        DISABLED.set(Some(self));
+        DISABLED.with_borrow_mut(|rules| rules.push(self));
         let outcome = run();
-        DISABLED.set(None);
+        DISABLED.with_borrow_mut(Vec::pop);
         outcome
     }
 }

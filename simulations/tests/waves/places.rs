@@ -183,8 +183,12 @@ fn machine_that_is_installed_anew_takes_over_the_place_of_its_name() {
 #[cfg(debug_assertions)]
 fn each_rule_is_needed() {
     use codeco_placement::rules::Rule;
+    // Either of these two rules keeps a second copy out of a place.
+    Rule::PlaceAwaitsItsCopy.with_disabled(|| {
+        let test = site_that_is_opened_while_its_fence_copy_stops_gets_the_next_after_that;
+        super::assert_each_fails_without_its_rule(&[(Rule::PlaceKeepsItsIndex, test)]);
+    });
     super::assert_each_fails_without_its_rule(&[
-        (Rule::PlaceKeepsItsIndex, site_that_is_opened_while_its_fence_copy_stops_gets_the_next_after_that),
         (Rule::PlaceKeepsItsIndex, tokens_of_a_node_rise_in_whatever_order_nodes_are_opened),
         (Rule::PlaceKeepsItsIndex, finished_job_does_not_run_again_after_a_drain_of_its_node),
         (Rule::LosingPlacesIsAChange, selector_that_matches_no_place_stops_nothing),

@@ -556,3 +556,27 @@ fn home_takes_nothing_back_from_a_member_that_could_never_adopt() {
     assert_eq!(successors(&sent), []);
     assert_eq!(old.epoch(), Some(Epoch { number: 1, owner: OLD }));
 }
+
+#[test]
+fn former_home_names_a_successor_that_has_deleted_the_application() {
+    let successor = Epoch { number: 2, owner: KEEPER };
+    let mut old = Fixture::for_member(OLD, vec![HomeRecord::Tombstone { app: AppUid(1), epoch: successor }]);
+    let epoch = Epoch { number: 1, owner: OLD };
+    let reminder = M::Holds { term: term(1, EAST), epoch, mandate: MandateId(1), replica: replica(0) };
+    assert_eq!(successors(&old.receive(EAST, reminder)), [(EAST, successor)]);
+}
+
+#[test]
+fn application_at_rest_gets_a_keeper_once_the_rules_allow_one() {
+    use codeco_protocol::api::{API_VERSION, FleetRules};
+    let text = format!(
+        "apiVersion: {API_VERSION}\nkind: FleetRules\nnamespaces: [{{names: [default], clusters: [east]}}]"
+    );
+    let mut fixture = Fixture::placed(1);
+    fixture.home.set_fleet_rules(Some(FleetRules::parse(&text).unwrap().into()));
+    fixture.feed_keepers(&[KEEPER]);
+    fixture.advance(Micros::from_secs(1));
+    fixture.advance(Micros::from_secs(1));
+    let hubs = PeerOverview { hubs: BTreeSet::from([KEEPER]), ..PeerOverview::default() };
+    backup_sent_to(&fixture.feed(HomeInput::Peers(hubs)), KEEPER);
+}

@@ -105,3 +105,15 @@ fn bids_for_an_earlier_life_of_the_home_are_ignored() {
     assert_eq!(offers(&fixture.answer_bids(&earlier, EAST)), []);
     assert_eq!(offers(&fixture.answer_bids(&asked, WEST)), [(WEST, term(1, WEST), MandateId(1))]);
 }
+
+#[test]
+fn replica_that_was_given_back_is_asked_for_after_one_that_has_had_no_try() {
+    let mut fixture = Fixture::new();
+    fixture.feed(HomeInput::Clusters(Vec::new()));
+    fixture.apply(app(2, 100));
+    let declined = &mut fixture.home.replica_mut(&replica(0)).unwrap().declined;
+    declined.insert(cluster(EAST), (BootTime(0), "no claim".into()));
+    let asked = [fixture.feed_clusters(), fixture.advance(Micros::from_secs(1))].concat();
+    let Some((_, M::BidRequest { demands, .. })) = asked.first() else { panic!("{asked:?}") };
+    assert_eq!(Vec::from_iter(demands.iter().map(|demand| demand.replica.index)), [1, 0]);
+}

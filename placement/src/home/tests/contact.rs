@@ -3,11 +3,13 @@
 //! `EAST` and `WEST` are the leads of two clusters. A `Watch` is a lead's periodic check of its home. The
 //! home *recalls* a mandate to get it back.
 
+use std::collections::BTreeSet;
+
 use codeco_protocol::api::OnReconnect;
 use codeco_protocol::workload::PartitionPolicy;
 
 use super::*;
-use crate::home::Pick;
+use crate::home::{KEEP_VERSION, Pick};
 
 const LOST_AFTER: Micros = Micros::from_secs(20);
 
@@ -343,4 +345,31 @@ fn home_snapshot_equals_its_journal_after_loss_and_reconciliation() {
             assert_eq!(from_snapshot, home, "after {:?}", &history[..end]);
         }
     }
+}
+
+/// Returns the recipient and the generation of each offer.
+fn offered_generations(sent: &[(MemberId, M)]) -> Vec<(MemberId, u64)> {
+    let generation = |(to, message): &(MemberId, M)| match message.plain() {
+        M::Offer { spec, .. } => Some((*to, spec.generation)),
+        _ => None,
+    };
+    sent.iter().filter_map(generation).collect()
+}
+
+#[test]
+fn change_to_fence_reaches_no_lead_while_a_lost_copy_may_run() {
+    let mut fixture = in_the_east(PartitionPolicy::Autonomous, OnReconnect::KeepNewest);
+    let asked = fixture.until_asked(Micros::from_secs(40));
+    fixture.answer_bids(&asked, WEST);
+    fixture.report_ready(WEST, 2, 1);
+    let mut sent = fixture.apply(spec(PartitionPolicy::Fence, OnReconnect::KeepNewest));
+    sent.extend(fixture.advance(Micros::from_secs(1)));
+    let withheld: BTreeSet<_> = offered_generations(&sent).into_iter().collect();
+    assert_eq!(withheld, [(EAST, KEEP_VERSION), (WEST, KEEP_VERSION)].into());
+
+    fixture.report_ready(EAST, 1, 1);
+    assert_eq!(fixture.recalls_after(Micros::from_secs(1)), [(EAST, MandateId(1))]);
+    let mut sent = fixture.hand_back(EAST, 1);
+    sent.extend(fixture.advance(Micros::from_secs(2)));
+    assert!(offered_generations(&sent).contains(&(WEST, 2)), "{sent:?}");
 }

@@ -217,3 +217,23 @@ fn bid_request_names_the_claims_of_its_services() {
     let needed: codeco_protocol::claims::NeededClaims = fields.get().unwrap().unwrap();
     assert_eq!(needed.by_service["s"].names, ["default/books"]);
 }
+
+#[test]
+fn replica_goes_back_to_its_data_if_a_version_without_volumes_was_given_back() {
+    let mut fixture = Fixture::with_data(DataPolicy::Stay);
+    fixture.apply(app(1, 100));
+    fixture.report_accepted(EAST, 0, 2);
+    fixture.apply(with_claim(1, DataPolicy::Stay));
+    let asked = fixture.return_mandate(EAST, 0);
+    fixture.bid_for_a_while(asked);
+    assert_eq!((fixture.holder(0), fixture.data_events()), (EAST, vec![]));
+}
+
+#[test]
+fn loss_of_a_cluster_leaves_no_data_there_if_the_service_has_had_no_volumes() {
+    let mut fixture = Fixture::placed(1);
+    fixture.home.cluster_lost(fixture.now, &cluster(EAST), &mut vec![]);
+    let asked = fixture.apply(with_claim(1, DataPolicy::Stay));
+    fixture.bid_for_a_while(asked);
+    assert_eq!((fixture.holder(0), fixture.data_events()), (WEST, vec![]));
+}

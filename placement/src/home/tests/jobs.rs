@@ -238,3 +238,44 @@ fn ended_job_leaves_a_drained_cluster_although_no_copy_may_be_unavailable() {
         assert!(recalls(&fixture.go_on(asked)).contains(&0), "{phase:?}");
     }
 }
+
+#[test]
+fn ordered_run_that_is_owed_stays_an_ordered_one_after_a_restart_of_the_home() {
+    let mut fixture = Fixture::with_job(job(HOURLY), RunPhase::Waiting);
+    fixture.return_job(&RunProgress {
+        generation: 1,
+        owed_ms: Some(7),
+        is_ordered: true,
+        ..RunProgress::default()
+    });
+    let stored = codeco_protocol::wire::encode(&AppRecords(fixture.home.snapshot())).unwrap();
+    let AppRecords(records) = codeco_protocol::wire::decode(&stored).unwrap();
+    let mut restarted = Fixture::from_journal(records);
+    let entry = restarted.home.replica_mut(&replica(0)).unwrap();
+    let progress = entry.progress_for(MandateId(2), &job(HOURLY).services[0].spec).unwrap();
+    assert_eq!((progress.owed_ms, progress.is_ordered), (Some(7), true));
+}
+
+#[test]
+fn order_that_a_returned_mandate_never_got_is_owed_to_the_next() {
+    let mut fixture = Fixture::with_job(app(1, 100), RunPhase::Ready);
+    fixture.apply(job(HOURLY));
+    fixture.home.order_runs(fixture.now, WallTime(5), AppUid(1), None, &mut vec![]).unwrap();
+    let asked = fixture.return_mandate(EAST, 0);
+    let mut spec = offered(fixture.go_on(asked)).unwrap();
+    assert!(spec.take_run_progress().unwrap().served_order < spec.run_orders().ordered_in);
+}
+
+#[test]
+fn job_that_ends_its_run_in_a_drained_cluster_gets_no_new_version_there() {
+    let mut spec = job(None);
+    spec.services[0].replicas = 0;
+    spec.services[0].spec.settings_mut().each = Some(codeco_protocol::api::Each::Cluster);
+    let mut fixture = Fixture::with_job(spec.clone(), RunPhase::Ready);
+    fixture.begin_to_drain_east();
+    spec.services[0].spec.stop_grace = Micros::from_secs(7);
+    fixture.apply(spec);
+    let mut sent = fixture.advance(Micros::from_secs(11));
+    sent.retain(|(to, _)| *to == EAST);
+    assert_eq!(offered(sent).unwrap().generation, crate::home::KEEP_VERSION);
+}

@@ -46,3 +46,84 @@ fn plan_removes_deselected_places_unless_no_place_would_be_left() {
     assert_eq!(actions("shop"), [PlanAction::Change, PlanAction::Remove]);
     assert_eq!(actions("Shop"), [PlanAction::Wait, PlanAction::Wait]);
 }
+
+/// Returns a home with the application `each_cluster`, after these records about its replicas.
+fn with_history(records: Vec<HomeRecord>) -> Fixture {
+    let mut fixture = Fixture::new();
+    fixture.feed(HomeInput::Clusters(Vec::new()));
+    fixture.apply(each_cluster(&[]));
+    for record in records {
+        fixture.home.replay(&record);
+    }
+    fixture
+}
+
+fn pinned_in_the_east(index: u32, node: Option<&str>) -> HomeRecord {
+    let node = node.map(|name| (NodeName::new(name).unwrap(), MemberId(77)));
+    HomeRecord::Pinned { replica: replica(index), pin: Some(Pin { cluster: cluster(EAST), node }) }
+}
+
+fn unpinned(index: u32) -> HomeRecord {
+    HomeRecord::Pinned { replica: replica(index), pin: None }
+}
+
+fn given_to_the_east(index: u32) -> [HomeRecord; 2] {
+    let mandate = MandateId(1);
+    [
+        HomeRecord::Mandated { replica: replica(index), mandate, cluster: cluster(EAST) },
+        HomeRecord::Offered { replica: replica(index), mandate, term: term(1, EAST) },
+    ]
+}
+
+/// Lets three seconds pass in which all bids are answered, and counts the offers of mandates.
+fn count_offers(fixture: &mut Fixture, mut asked: Vec<(MemberId, M)>) -> usize {
+    let mut count = 0;
+    for _ in 0..3 {
+        count += offers(&fixture.answer_bids(&asked, EAST)).len();
+        asked = fixture.advance(Micros::from_secs(1));
+    }
+    count
+}
+
+#[test]
+fn fence_replica_of_a_cluster_waits_for_the_copy_that_one_of_its_nodes_still_has() {
+    crate::testing::assert_needs(crate::rules::Rule::PlaceAwaitsItsCopy, || {
+        let mut history = vec![pinned_in_the_east(0, Some("n"))];
+        history.extend(given_to_the_east(0));
+        history.extend([unpinned(0), HomeRecord::Recalling { replica: replica(0), mandate: MandateId(1) }]);
+        let mut fixture = with_history(history);
+        fixture.terms.remove(&WEST);
+        let asked = fixture.feed_clusters();
+        let has_waited = count_offers(&mut fixture, asked) == 0;
+        let asked = fixture.return_mandate(EAST, 0);
+        has_waited && count_offers(&mut fixture, asked) == 1
+    });
+}
+
+#[test]
+fn place_goes_back_to_the_one_of_its_copies_that_had_it_before() {
+    let mut fixture = Fixture::placed(3);
+    let in_the_east: Vec<u32> = (0..3).filter(|index| fixture.holder(*index) == EAST).collect();
+    let [_, .., last] = in_the_east[..] else { panic!("{in_the_east:?}") };
+    fixture.home.replay(&pinned_in_the_east(last, None));
+    fixture.home.replay(&unpinned(last));
+    fixture.apply(each_cluster(&[]));
+    assert!(fixture.home.replica_mut(&replica(last)).unwrap().pin.is_some());
+}
+
+#[test]
+fn snapshot_equals_the_journal_if_a_place_returns_to_its_lost_mandate() {
+    let mandate = MandateId(1);
+    let mut journal = with_history(Vec::new()).journal;
+    journal.push(pinned_in_the_east(0, None));
+    journal.extend(given_to_the_east(0));
+    journal.extend([
+        HomeRecord::Lost { replica: replica(0), mandate, recalled: false },
+        unpinned(0),
+        pinned_in_the_east(0, None),
+        HomeRecord::Reconciled { replica: replica(0), keep: mandate },
+    ]);
+    let config = HomeConfig::new(HOME, 1);
+    let home = Home::recover(config.clone(), &journal);
+    assert_eq!(Home::recover(config, &home.snapshot()), home);
+}

@@ -87,3 +87,73 @@ fn repair_takes_a_slot_although_a_pick_awaits_the_budget() {
     fixture.feed_clusters();
     assert_eq!(fixture.updating(), [0, 1]);
 }
+
+/// Lets the copy of a replica be starting for so long that it counts as broken.
+fn break_copy(fixture: &mut Fixture, index: u32) -> Vec<(MemberId, M)> {
+    fixture.report_accepted_as(fixture.holder(index), index, 1, RunPhase::Starting);
+    fixture.advance(Micros::from_secs(10));
+    fixture.report_accepted_as(fixture.holder(index), index, 1, RunPhase::Starting)
+}
+
+/// Returns the specification with a selector that no present cluster matches.
+fn sent_elsewhere(mut spec: AppSpec) -> AppSpec {
+    spec.services[0].cluster_selector = vec![("tier".into(), "core".into())];
+    spec
+}
+
+#[test]
+fn broken_copy_leaves_a_deselected_cluster_although_the_budget_is_used_up() {
+    let mut fixture = Fixture::in_east_and_west(&app(2, 100));
+    break_copy(&mut fixture, 0);
+    break_copy(&mut fixture, 1);
+    let asked = fixture.apply(sent_elsewhere(app(2, 100)));
+    let asked = [asked, fixture.advance(Micros::from_secs(1))].concat();
+    assert!(asked.iter().any(|(_, message)| matches!(message.plain(), M::BidRequest { .. })), "{asked:?}");
+}
+
+#[test]
+fn broken_copy_is_repaired_ahead_of_a_wave_whose_replica_must_change_its_cluster() {
+    let mut spec = in_waves();
+    spec.services[0].spec.partition = PartitionPolicy::Autonomous;
+    let mut fixture = Fixture::in_east_and_west(&spec);
+    break_copy(&mut fixture, 1);
+    fixture.apply(sent_elsewhere(spec));
+    fixture.advance(Micros::from_secs(1));
+    assert_eq!(fixture.updating(), [0, 1]);
+}
+
+#[test]
+fn copy_that_may_have_stopped_while_its_site_was_off_counts_against_the_budget_until_it_is_reported() {
+    let mut fixture = Fixture::in_east_and_west(&in_waves());
+    fixture.apply_next_version(in_waves());
+    assert_eq!(fixture.updating(), [0]);
+    fixture.terms.remove(&EAST);
+    fixture.feed_clusters();
+    fixture.advance(Micros::from_secs(1));
+    fixture.terms.insert(EAST, 1);
+    fixture.feed_clusters();
+    assert!(!fixture.updating().contains(&1));
+}
+
+#[test]
+fn failed_job_that_becomes_a_server_leaves_a_deselected_cluster_without_a_budget() {
+    let mut spec = app(2, 100);
+    spec.services[0].spec.partition = PartitionPolicy::Autonomous;
+    spec.services[0].max_unavailable = 0;
+    let mut fixture = Fixture::in_east_and_west(&spec);
+    fixture.report_accepted_as(EAST, 0, 1, RunPhase::Failed);
+    let asked = [fixture.apply(sent_elsewhere(spec)), fixture.advance(Micros::from_secs(1))].concat();
+    assert!(asked.iter().any(|(_, message)| matches!(message.plain(), M::BidRequest { .. })), "{asked:?}");
+}
+
+#[test]
+fn ended_job_is_updated_although_a_pick_awaits_the_budget() {
+    let mut spec = app(2, 100);
+    spec.services[0].spec.partition = PartitionPolicy::Autonomous;
+    spec.services[0].max_unavailable = 0;
+    let mut fixture = Fixture::in_east_and_west(&spec);
+    fixture.report_accepted_as(WEST, 1, 1, RunPhase::Finished);
+    fixture.apply_next_version(spec);
+    fixture.advance(Micros::from_secs(1));
+    assert_eq!(fixture.updating(), [0, 1]);
+}

@@ -35,7 +35,7 @@ pub(super) use windows::WallClock;
 
 /// The generation of a pick that moves a copy without updating it. A lead keeps its own specification when it
 /// is offered a lower generation, and every real one is higher.
-pub(super) const KEEP_VERSION: u64 = 0;
+pub(crate) const KEEP_VERSION: u64 = 0;
 /// Time after a change from which an unready copy of the previous rollout is broken, and not just starting.
 const START_WAIT: Micros = Micros::from_secs(30);
 /// Status message of a pinned replica whose cluster has not been admitted.
@@ -171,13 +171,15 @@ impl Home {
         if service.spec.each().is_some() || service.max_unavailable == 0 {
             return false;
         }
-        let (mut unavailable, mut is_held_up) = (0, false);
-        for (_, held) in app.mandates_of(&service.name) {
+        let mut unavailable = 0;
+        let mut is_held_up = false;
+        for (key, held) in app.mandates_of(&service.name) {
             let is_outdated = app.running_generation(service, held) < Some(service.spec.generation);
             let is_admitted = run.sites.get(&held.cluster).is_some_and(|site| site.is_admitted);
             if self.is_serving(held) {
                 let must_stop_first = match held.rolling {
-                    Some(pick) => !pick.stop_first && held.waits_for.is_some(),
+                    Some(pick) if pick.stop_first => false,
+                    Some(_) => held.waits_for.is_some() || self.is_misplaced(app, key, held),
                     None => service.spec.partition == PartitionPolicy::Fence,
                 };
                 is_held_up |= is_outdated && is_admitted && must_stop_first;
@@ -211,7 +213,12 @@ impl Home {
                 app.waves.runs = runs;
                 app.explain_waiting_pins();
             }
-            records.into_iter().for_each(|record| self.record(record, out));
+            for record in records {
+                if let HomeRecord::Rolling { replica, pick: None, .. } = &record {
+                    self.note_withdrawn(now, replica);
+                }
+                self.record(record, out);
+            }
         }
     }
 

@@ -131,3 +131,21 @@ fn lead_keeps_an_autonomous_replica_however_long_its_home_is_silent() {
     assert!(sent.iter().any(|(_, m)| matches!(m, M::Reserve { .. })), "{sent:?}");
     assert!(!has_close(&harness.tick_after(Micros::from_secs(1_000))));
 }
+
+#[test]
+fn lead_declines_a_first_offer_whose_fence_version_is_withheld() {
+    let mut harness = Harness::with_nodes();
+    let sent = harness.send_offer(1, crate::home::KEEP_VERSION, PartitionPolicy::Fence);
+    assert!(matches!(sent[..], [(HOME, M::Declined { .. })]), "{sent:?}");
+}
+
+#[test]
+fn copy_that_is_reported_after_the_suspension_is_stopped_with_an_event() {
+    let mut harness = Harness::with_lost_after();
+    let brief = harness.held(harness.token()).remove(0);
+    let mut harness = Harness::from_journal(std::mem::take(&mut harness.journal));
+    let spec = harness.lead.mandates().next().unwrap().1.spec.clone();
+    harness.tick_after(Micros::from_secs(1));
+    assert!(has_close(&harness.send_report(N1, 900, vec![HeldReplica { brief, spec }])));
+    assert!(harness.notes.contains(&LeadNote::HomeLost(replica())), "{:?}", harness.notes);
+}

@@ -1,6 +1,7 @@
 //! Tests of nodes that CODECO does not control alone: taints, evicted or rejected pods, and pod limits. A
 //! number after a node is its free millicores. Every offer starts as mandate 1, generation 1.
 
+use codeco_protocol::messages::DrainOutlook;
 use codeco_protocol::resources::PODS;
 use codeco_protocol::taints::{Taint, TaintEffect, Toleration};
 
@@ -211,4 +212,25 @@ fn node_is_found_by_either_name_of_its_architecture() {
             "{wanted}"
         );
     }
+}
+
+#[test]
+fn version_that_fits_nowhere_is_no_reason_to_leave_the_cluster_once_it_is_withheld() {
+    let outlook = |sent: Vec<(MemberId, M)>| {
+        sent.iter().rev().find_map(|(_, message)| match message.plain() {
+            M::Accepted { leaving, .. } => Some(*leaving),
+            _ => None,
+        })
+    };
+    let mut harness = Harness::with_nodes();
+    let (node, token) = harness.place_replica(PartitionPolicy::Autonomous);
+    harness.receive(node, status(RunPhase::Ready, token));
+    let mut slip = harness.offer(1, 2, PartitionPolicy::Autonomous);
+    if let M::Offer { node_selector, .. } = &mut slip {
+        *node_selector = vec![("dsik".into(), "ssd".into())];
+    }
+    harness.receive(HOME, slip.clone());
+    assert_eq!(outlook(harness.receive(HOME, slip)), Some(DrainOutlook::MustLeaveCluster));
+    let withheld = harness.send_offer(1, crate::home::KEEP_VERSION, PartitionPolicy::Autonomous);
+    assert_eq!(outlook(withheld), Some(DrainOutlook::NotDraining));
 }

@@ -71,10 +71,8 @@ fn outdated_copy_keeps_its_port_until_it_has_stopped() {
     assert_eq!(place(&mut harness, 1, WEB), None);
 }
 
-#[test]
-fn bid_promises_no_more_copies_of_a_known_service_than_nodes_have_its_port_free() {
-    let mut harness = lead_of(&[N1, N2], "true");
-    place(&mut harness, 0, WEB).unwrap();
+/// Asks for bids on the replicas 1 and 2, and counts those that the lead would take.
+fn count_bids(harness: &mut Harness) -> usize {
     let M::Offer { context, .. } = harness.offer(1, 1, PartitionPolicy::Autonomous) else { unreachable!() };
     let demand = |index| Demand {
         replica: ReplicaId { index, ..replica() },
@@ -86,7 +84,26 @@ fn bid_promises_no_more_copies_of_a_known_service_than_nodes_have_its_port_free(
     let sent =
         harness.receive(HOME, M::BidRequest { request: 1, context, demands: vec![demand(1), demand(2)] });
     let [(HOME, M::Bid { lines, .. })] = &sent[..] else { panic!("{sent:?}") };
-    assert_eq!(lines.iter().filter(|line| line.answer.is_ok()).count(), 1, "{lines:?}");
+    lines.iter().filter(|line| line.answer.is_ok()).count()
+}
+
+#[test]
+fn bid_promises_no_more_copies_of_a_known_service_than_nodes_have_its_port_free() {
+    let mut harness = lead_of(&[N1, N2], "true");
+    place(&mut harness, 0, WEB).unwrap();
+    assert_eq!(count_bids(&mut harness), 1);
+}
+
+#[test]
+fn bid_does_not_assume_the_ports_of_a_version_that_the_home_has_replaced() {
+    let mut harness = lead_of(&[N1], "true");
+    place(&mut harness, 0, WEB).unwrap();
+    let mut newer = harness.offer(1, 2, PartitionPolicy::Autonomous);
+    if let M::Offer { replace, .. } = &mut newer {
+        *replace = ReplacePolicy::Keep;
+    }
+    harness.receive(HOME, newer);
+    assert_eq!(count_bids(&mut harness), 2);
 }
 
 #[test]

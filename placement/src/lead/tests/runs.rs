@@ -394,3 +394,44 @@ fn ended_job_that_is_read_from_a_disk_does_not_confirm_a_cold_start() {
         assert_eq!(!harness.lead.mandates.get(&replica()).unwrap().holds.unconfirmed, confirms, "{phase:?}");
     }
 }
+
+#[test]
+fn run_whose_end_no_lead_has_seen_does_not_stand_for_a_later_time() {
+    let (harness, copy) = Harness::with_run(HOURLY);
+    let mut harness = Harness::from_journal(harness.journal);
+    harness.set_minute(181);
+    harness.send_report(N2, 800, vec![]);
+    let mut sent = harness.send_report(N1, 1_000, vec![copy.held(RunPhase::Finished)]);
+    sent.extend(harness.feed(LeadInput::Tick));
+    assert!(closes(&sent), "the run of minute 180 is made up: {sent:?}");
+}
+
+#[test]
+fn end_of_an_adopted_run_is_journalled_before_it_is_reported() {
+    let (harness, copy) = Harness::with_run(None);
+    let mut harness = Harness::from_journal(harness.journal);
+    harness.send_report(N2, 800, vec![]);
+    let held = vec![copy.held(RunPhase::Finished)];
+    let message =
+        M::Report { term: harness.lead.term(), facts: facts(N1, 900), held, order: ReportOrder::default() };
+    let mut out = vec![];
+    harness.lead.handle(harness.now, LeadInput::Message { from: N1, message }, &mut out);
+    let journalled =
+        out.iter().position(|it| matches!(it, LeadOutput::Journal(LeadRecord::JobFinished { .. })));
+    let reported = out.iter().position(|it| matches!(it, LeadOutput::Send { to: HOME, .. }));
+    assert!(journalled.unwrap() < reported.unwrap(), "{out:?}");
+}
+
+#[test]
+fn outgoing_server_is_closed_once_the_service_is_a_job_that_waits_for_its_time() {
+    let mut harness = Harness::at_minute(61);
+    let (node, old) = harness.place_replica(PartitionPolicy::Autonomous);
+    let order = ReportOrder::default();
+    harness.receive(node, M::Status { replica: replica(), token: old, run: RunPhase::Ready, order });
+    let (next, token) = find_reserve(&harness.send_offer(1, 2, PartitionPolicy::Autonomous)).unwrap();
+    harness.receive(next, M::Reserved { replica: replica(), token });
+    harness.receive(next, M::Committed { replica: replica(), token });
+    let mut sent = harness.offer_job(job(3, HOURLY));
+    sent.extend(harness.send_closed(next, token, ClosedReason::Stopped));
+    assert!(any_sent(&sent, |m| matches!(m, M::Close { token, .. } if *token == old)), "{sent:?}");
+}
