@@ -76,7 +76,11 @@ fn main() -> ExitCode {
     let seed_count = arguments.seeds.end - arguments.seeds.start;
     let began = Instant::now();
     if arguments.keep_going {
-        return print_survey(&arguments.draw.survey(arguments.seeds, threads), seed_count);
+        let survey = arguments.draw.survey(arguments.seeds, threads);
+        if arguments.draw == Draw::Manifests {
+            print!("{}", survey.drawn);
+        }
+        return print_survey(&survey, seed_count);
     }
     match arguments.draw.run_seeds(arguments.seeds, threads, &|_| {}) {
         Ok(batch) => {

@@ -127,13 +127,19 @@ pub(crate) trait Scene {
         })
     }
 
-    /// Returns `true` for a lost mandate that stays, because no other copy of its replica serves.
+    /// Returns `true` for a lost mandate that stays, because no other copy of its replica serves, or because it waits
+    /// for the node of the data, which its replacement does not have.
     fn awaits_survivor(&self, replica: &ReplicaId, mandate: MandateId) -> bool {
         let key = (replica.service.clone(), replica.index);
         let entry = self.home_of(replica.app).and_then(|(_, app)| app.replicas.get(&key));
-        entry.is_some_and(|entry| entry.lost.iter().any(|held| held.id == mandate && !held.recalling))
-            && !self
-                .copies()
-                .any(|(_, process)| process.serves(replica) && process.workload.token.mandate != mandate)
+        let mut lost = entry.into_iter().flat_map(|entry| &entry.lost);
+        let Some(held) = lost.find(|held| held.id == mandate && !held.recalling) else { return false };
+        let serving = || self.copies().filter(|(_, process)| process.serves(replica));
+        let is_own = |(_, process): (usize, &Process)| process.workload.token.mandate == held.id;
+        let mut at_leads =
+            (0..self.cluster_count()).filter_map(|cluster| self.lead(cluster)).flat_map(Lead::mandates);
+        let has_data =
+            at_leads.any(|(id, it)| id == replica && it.mandate == held.id && it.data_node().is_some());
+        serving().all(is_own) || (has_data && !serving().any(is_own))
     }
 }

@@ -1,6 +1,7 @@
 //! Invariant I8 for one service: what must hold some time after the faults and orders have ended.
 
-use codeco_placement::home::{App, Home, ServiceSpec};
+use codeco_placement::home::{App, Home, RolloutWait, ServiceSpec};
+use codeco_placement::lead::{Lead, Mandate};
 use codeco_placement::ledger::Maintenance;
 use codeco_placement::rules::attempt::Stage;
 use codeco_protocol::api::RolloutPhase;
@@ -77,7 +78,7 @@ impl<S: Scene> Judged<'_, S> {
             let place = Place { app: uid, service: service.name.clone(), spot: *spot };
             standings.push((self.standing(&place)?, place));
         }
-        if has_unjudged_demands(app, service) {
+        if has_unjudged_demands(app, service) || self.has_share_of_earlier_job() {
             return Ok(());
         }
         let is_blocked = standings.iter().any(|(standing, _)| *standing == Standing::Blocked);
@@ -119,7 +120,10 @@ impl<S: Scene> Judged<'_, S> {
             let is_excused = match standing {
                 Standing::Settled | Standing::Blocked | Standing::Cordoned => true,
                 // An earlier run that has ended waits for its turn like an outdated copy.
-                Standing::Missing => awaits_its_turn || (is_held_up && has_earlier_run(place)),
+                Standing::Missing => {
+                    awaits_its_turn
+                        || (is_held_up && (has_earlier_run(place) || self.has_outdated_mandate(place)))
+                }
                 Standing::Unsettled => is_held_up,
             };
             check(is_excused, Invariant::Converges, || format!("{place:?} is {standing:?}; {rollout:?}"))?;
@@ -129,7 +133,11 @@ impl<S: Scene> Judged<'_, S> {
             service.spec.each().is_some() && standings.iter().all(|(it, _)| *it != Standing::Settled);
         for (host, copy) in copies.iter().filter(|copy| !is_wanted(copy)) {
             let is_drained = scene.stays_drained(scene.cluster_of(*host)) && !is_converting;
-            let is_excused = if is_drained { has_data(&copy.spec) } else { is_held_up || is_unproven };
+            let is_excused = if is_drained {
+                has_data(&copy.spec)
+            } else {
+                is_held_up || is_unproven || self.is_unknown(scene.place_of(*host, copy).spot)
+            };
             check(is_excused, if is_drained { Invariant::Drained } else { Invariant::Converges }, || {
                 format!("{} is not wanted and runs on node {host}; {rollout:?}", copy.replica)
             })?;
@@ -155,7 +163,9 @@ impl<S: Scene> Judged<'_, S> {
             }
             _ => {}
         }
-        let is_unknown = matches!(place.spot, Spot::Node(host) if self.home_cluster.is_some_and(|own| own != scene.cluster_of(host)));
+        // An adopter lacks the last changes of the former home, and leaves their copies alone.
+        let is_ahead = self.has_changed_home
+            && copies.iter().any(|(_, process)| process.workload.spec.generation > service.spec.generation);
         Ok(match copies[..] {
             [(host, process)]
                 if place.spot == Spot::Node(host)
@@ -164,7 +174,9 @@ impl<S: Scene> Judged<'_, S> {
             {
                 Standing::Cordoned
             }
-            _ if is_unknown
+            _ if self.is_unknown(place.spot)
+                || is_ahead
+                || self.awaits_data_of_past_run(place)
                 || self.has_unheard_rival
                 || !self.has_room(place, copies.first().copied().or_else(|| self.converting_copy(place)))
                 || scene.may_await_data(app, service, place) =>
@@ -174,6 +186,53 @@ impl<S: Scene> Judged<'_, S> {
             [] => Standing::Missing,
             _ => Standing::Unsettled,
         })
+    }
+
+    /// Returns the mandates of the service's earlier versions that a cluster holds.
+    fn outdated_mandates(&self, cluster: usize) -> impl Iterator<Item = &Mandate> {
+        let Self { scene, app, service, .. } = *self;
+        let mandates = scene.lead(cluster).into_iter().flat_map(Lead::mandates);
+        let own =
+            mandates.filter(move |(id, _)| id.app == app.spec.context.uid && id.service == service.name);
+        own.map(|(_, mandate)| mandate).filter(move |it| !app.is_up_to_date(service, it.spec.generation))
+    }
+
+    /// Returns `true` if a place of a service with `each` has a replica of an earlier version.
+    fn has_outdated_mandate(&self, place: &Place) -> bool {
+        match place.spot {
+            Spot::Index(_) => false,
+            Spot::Cluster(cluster) => self.outdated_mandates(cluster).next().is_some(),
+            Spot::Node(host) => {
+                let id = self.scene.node(host).map(|node| node.config.id);
+                let mut mandates = self.outdated_mandates(self.scene.cluster_of(host));
+                mandates.any(|mandate| mandate.stage.placement().map(|copy| copy.node) == id)
+            }
+        }
+    }
+
+    /// Returns `true` if a replica that is still a job has a share of `maxPerCluster`, with a copy or without.
+    fn has_share_of_earlier_job(&self) -> bool {
+        let mut mandates =
+            (0..self.scene.cluster_count()).flat_map(|cluster| self.outdated_mandates(cluster));
+        self.service.spread.per_cluster.is_some() && mandates.any(|mandate| mandate.spec.is_job())
+    }
+
+    /// Returns `true` for a node that the home does not know.
+    fn is_unknown(&self, spot: Spot) -> bool {
+        matches!(spot, Spot::Node(host) if self.home_cluster.is_some_and(|own| own != self.scene.cluster_of(host)))
+    }
+
+    /// Returns `true` if the home cannot know that an earlier version has left no data.
+    fn may_assume_data(&self) -> bool {
+        (self.has_home_restarted || self.has_changed_home) && has_data(&self.service.spec)
+    }
+
+    /// Returns `true` if a place stays in the cluster where it has run as a job, for the data that it may have left.
+    fn awaits_data_of_past_run(&self, place: &Place) -> bool {
+        let Spot::Index(index) = place.spot else { return false };
+        self.may_assume_data()
+            && self.scene.past_runs().any(|run| run.place == place)
+            && self.home.progress(place.app, &place.service).waits.get(&index) == Some(&RolloutWait::Data)
     }
 
     /// Returns the copy of a version with `each` that still has the index of a place.
@@ -203,10 +262,8 @@ impl<S: Scene> Judged<'_, S> {
             {
                 false
             }
-            // A home that has restarted takes it that the present copy has written data too.
-            Some((own, _)) if self.has_home_restarted && has_data(&service.spec) => {
-                can_run(own) || scene.neighbours(own).any(can_run)
-            }
+            // A home that is new or has restarted takes it that the present copy has written data too.
+            Some((own, _)) if self.may_assume_data() => can_run(own) || scene.neighbours(own).any(can_run),
             _ => scene.hosts().any(can_run),
         }
     }

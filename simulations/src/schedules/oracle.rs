@@ -59,6 +59,8 @@ pub(crate) struct Oracle {
     closing: BTreeMap<(ReplicaId, Token), bool>,
     /// Replicas that a lead stopped on purpose while they were serving, and that are not serving again yet.
     stopped_while_serving: BTreeSet<ReplicaId>,
+    /// Replicas that may stop under the budget of their cluster, which their service has as long as it has `each`.
+    permitted_in_place: BTreeSet<ReplicaId>,
     /// Copies that were chosen for preemption.
     pub(crate) preempted: BTreeSet<(ReplicaId, Token)>,
     /// The copy that ran last, for each `fence` replica.
@@ -103,8 +105,18 @@ impl Oracle {
                     self.recalled.iter().filter(|(replica, _)| !self.wants(replica)).cloned().collect();
                 self.unwanted.extend(scaled_away);
             }
+            HomeRecord::Rolling { replica, pick: Some(pick), .. }
+                if pick.stop_first && !self.wants(replica) =>
+            {
+                self.permitted_in_place.insert(replica.clone());
+            }
+            HomeRecord::Rolling { replica, pick: None, .. } => {
+                self.permitted_in_place.remove(replica);
+            }
             HomeRecord::Deleting { app } => {
                 self.deleting.insert(*app);
+                self.unwanted
+                    .extend(self.recalled.iter().filter(|(replica, _)| replica.app == *app).cloned());
             }
             HomeRecord::Removed { app } => {
                 self.removed.insert(*app);
@@ -170,7 +182,16 @@ impl Oracle {
         for (replica, m) in lead.mandates() {
             match m.stage {
                 Stage::Closing(p) => {
-                    self.closing.entry((replica.clone(), p.token)).or_insert(m.placed.run == RunPhase::Ready);
+                    // A server that becomes a job has no successor to wait for.
+                    let is_missed = m.placed.run == RunPhase::Ready && !m.spec.is_job();
+                    self.closing.entry((replica.clone(), p.token)).or_insert(is_missed);
+                    // The order may be held back until after the home has answered.
+                    if m.spec.partition == PartitionPolicy::Fence
+                        && m.spec.lost_after.is_some()
+                        && lead.last_home_contact(m.home.owner).is_none()
+                    {
+                        self.suspended.insert(replica.clone());
+                    }
                 }
                 Stage::Held(p) => {
                     self.closing.remove(&(replica.clone(), p.token));
@@ -436,11 +457,11 @@ impl World {
             let mandate =
                 lead.and_then(|lead| lead.mandates().find(|(id, _)| **id == replica)).map(|(_, m)| m);
             let placed = mandate.and_then(|m| m.stage.placement());
-            // A new lead may order the stop before it notes that the home has not answered.
+            // A lead may order the stop before it notes that the home has not answered.
             let lacks_home = lead.zip(mandate).is_some_and(|(lead, m)| {
-                m.spec.partition == PartitionPolicy::Fence
-                    && m.spec.lost_after.is_some()
-                    && lead.last_home_contact(m.home.owner).is_none()
+                let contact = lead.last_home_contact(m.home.owner);
+                let has_expired = |limit| contact.is_none_or(|at| at + limit <= self.read_clock(node));
+                m.spec.partition == PartitionPolicy::Fence && m.spec.lost_after.is_some_and(has_expired)
             });
             let replaced = placed.is_some_and(|p| p.token != token);
             let runs = self.nodes.iter().flat_map(|host| host.runtime.processes()).any(|process| {
@@ -491,7 +512,13 @@ impl World {
         // A server that becomes a job has no successor to wait for.
         let is_now_a_job = mandate.is_some_and(|m| m.spec.is_job())
             || self.service_of(replica).is_some_and(|service| service.spec.is_job());
-        if !by_choice || unwanted || is_now_a_job || !self.oracle.wants(replica) || serving != [token] {
+        if !by_choice
+            || unwanted
+            || self.oracle.permitted_in_place.contains(replica)
+            || is_now_a_job
+            || !self.oracle.wants(replica)
+            || serving != [token]
+        {
             return Ok(());
         }
         self.counts.stopped_before_replacement += 1;

@@ -55,6 +55,8 @@ pub struct Finding {
 pub struct Survey {
     /// The schedules that have violated each invariant first, in the order of their seeds.
     pub findings: BTreeMap<Invariant, Vec<Finding>>,
+    /// The fields and orders that were drawn in the other schedules.
+    pub drawn: Drawn,
 }
 
 impl Draw {
@@ -98,10 +100,13 @@ impl Draw {
     /// Runs all `seeds` on `threads` threads, however many of them fail.
     #[must_use]
     pub fn survey(self, seeds: Range<u64>, threads: usize) -> Survey {
-        let violation_of =
-            |seed| Ok::<_, Infallible>(self.search(seed).err().map(|failure| failure.violation));
+        let drawn = Mutex::new(Drawn::default());
+        let violation_of = |seed| {
+            let result = self.search(seed).map(|outcome| drawn.lock().add(&outcome.drawn));
+            Ok::<_, Infallible>(result.err().map(|failure| failure.violation))
+        };
         let Ok(violations) = run_all(seeds, threads, violation_of);
-        let mut survey = Survey::default();
+        let mut survey = Survey { drawn: drawn.into_inner(), ..Survey::default() };
         for (seed, violation) in violations {
             let Some(violation) = violation else { continue };
             survey

@@ -256,7 +256,7 @@ impl World {
     fn on_lead_note(&mut self, host: usize, note: &LeadNote) -> Result<(), Violation> {
         let cluster = self.machines[host].cluster().unwrap_or(0);
         if self.draws_manifests() {
-            self.note_lead_event(cluster, note);
+            self.note_lead_event(note);
         }
         match note {
             LeadNote::TermStarted(term) => {

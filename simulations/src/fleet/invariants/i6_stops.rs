@@ -160,6 +160,9 @@ impl World {
         let elector = self.machines[host].process.as_ref().and_then(|process| process.elector.as_ref());
         let is_lead = elector.is_some_and(|elector| elector.elected_lead().is_some());
         let ElectionRecord::Appended { entry: Entry::Lead(record), .. } = record else { return };
+        if let LeadRecord::WaitedOut { node, .. } = record {
+            self.note_waited_out(*node);
+        }
         if let (LeadRecord::HandedBack { replica, mandate, .. }, true) = (record, is_lead) {
             self.counts.handed_back += 1;
             let stops = &mut self.oracles.stops;

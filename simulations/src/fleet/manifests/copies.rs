@@ -88,7 +88,11 @@ impl World {
                 .is_some_and(|(.., token)| *token == copy.token)
         };
         let ready = self.copies().filter(|(_, process)| {
-            !process.stopping && has_data(&process.workload.spec) && is_reported(&process.workload)
+            let Workload { replica, spec, .. } = &process.workload;
+            // After a change of `each` the place of an outdated copy is gone, and would be a new one if it came back.
+            let has_place =
+                self.service_of(replica).is_some_and(|service| service.spec.each() == spec.each());
+            !process.stopping && has_data(spec) && has_place && is_reported(&process.workload)
         });
         let nodes: Vec<_> =
             ready.map(|(host, process)| (self.place_of(host, &process.workload), host)).collect();
@@ -100,7 +104,10 @@ impl World {
     fn check_data(&mut self, host: usize, place: &Place, workload: &Workload) -> Result<(), Violation> {
         let Workload { replica, token, spec } = workload;
         let last = self.history.data_nodes.get(place).copied();
-        if last == Some(host) && has_data(spec) {
+        // A node that was given up starts its old copy again when it boots, until its lead says otherwise.
+        let has_successor = self.copies_at(place).any(|(_, other)| other.workload.token > *token);
+        let is_stray = has_successor && self.may_be_given_up(host, replica);
+        if (last == Some(host) || is_stray) && has_data(spec) {
             return Ok(());
         }
         self.history.data_nodes.remove(place);

@@ -6,7 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use codeco_placement::home::{AppSpec, HomeRecord};
 use codeco_placement::lead::LeadNote;
 use codeco_protocol::api::{ColdStart, Each};
-use codeco_protocol::ids::{AppUid, ReplicaId, ServiceName};
+use codeco_protocol::ids::{AppUid, MemberId, ReplicaId, ServiceName};
+use codeco_protocol::schedule::Schedule;
 use codeco_protocol::token::{MandateId, Term, Token};
 
 use super::super::world::World;
@@ -32,6 +33,8 @@ pub(crate) struct History {
     pub(super) asked_to_run: BTreeSet<AppUid>,
     /// The newest generation in which a service was no job.
     pub(super) server_generations: BTreeMap<(AppUid, ServiceName), u64>,
+    /// The schedules that a service has had. A change carries over a run that was owed under an earlier one.
+    pub(super) schedules: BTreeMap<(AppUid, ServiceName), Vec<Schedule>>,
     pub(super) ended: BTreeMap<(ReplicaId, Token), EndedRun>,
     pub(super) owed: BTreeMap<ReplicaId, OwedRun>,
     /// The operator's last word about the drain of each cluster.
@@ -87,7 +90,8 @@ impl World {
                 self.history.lost.insert(replica.clone());
                 self.note_lost_runs(replica, *mandate);
             }
-            HomeRecord::Pinned { replica, .. } => {
+            // The cluster that stays does not know the other's scheduled runs.
+            HomeRecord::Reconciled { replica, .. } | HomeRecord::Pinned { replica, .. } => {
                 self.history.owed.remove(replica);
             }
             _ => {}
@@ -105,6 +109,9 @@ impl World {
         }
         for server in spec.services.iter().filter(|service| !service.spec.is_job()) {
             history.server_generations.insert((app, server.name.clone()), server.spec.generation);
+        }
+        for service in &spec.services {
+            history.schedules.entry((app, service.name.clone())).or_default().extend(service.spec.schedule());
         }
         let service_of = |name: &ServiceName| spec.services.iter().find(|service| service.name == *name);
         // A replica that is taken away and wanted again is a new one.
@@ -128,18 +135,17 @@ impl World {
         });
     }
 
-    /// Notes an event of the lead of `cluster`.
-    pub(crate) fn note_lead_event(&mut self, cluster: usize, note: &LeadNote) {
-        match note {
-            LeadNote::HomeLost(replica) | LeadNote::AwaitsHome(replica) => {
-                self.history.suspended.insert(replica.clone());
-            }
-            LeadNote::NodeLost(name) => {
-                let host = self.nodes_of(cluster).find(|host| self.machines[*host].name == name.as_str());
-                self.history.waited_out.extend(host);
-            }
-            _ => {}
+    /// Notes an event of a lead.
+    pub(crate) fn note_lead_event(&mut self, note: &LeadNote) {
+        if let LeadNote::HomeLost(replica) | LeadNote::AwaitsHome(replica) = note {
+            self.history.suspended.insert(replica.clone());
         }
+    }
+
+    /// Notes a lead's record that it has waited a node out. The event about it may be lost in a crash.
+    pub(crate) fn note_waited_out(&mut self, node: MemberId) {
+        let host = self.machines.iter().position(|machine| machine.id() == node);
+        self.history.waited_out.extend(host);
     }
 
     /// Returns `true` if the fleet may have given a copy up for lost, with its node or with its cluster.

@@ -182,8 +182,10 @@ impl World {
             format!("{replica} {token} starts after {repeated:?}")
         })?;
         let is_asked_for = spec.run().is_ordered && self.history.asked_to_run.contains(&replica.app);
+        let schedules = self.history.schedules.get(&(replica.app, replica.service.clone()));
+        let was_due = schedules.into_iter().flatten().any(|schedule| self.was_due(*schedule, due));
         check(
-            self.was_due(schedule, due) || is_asked_for || self.history.restarted.contains(&replica.app),
+            was_due || is_asked_for || self.history.restarted.contains(&replica.app),
             Invariant::Times,
             || format!("{replica} {token} starts at {:?} for {due:?}, which was not due", self.wall()),
         )

@@ -134,13 +134,21 @@ impl World {
 
     /// Returns `true` if a cluster's maintenance window is closed.
     fn is_closed(&self, cluster: usize) -> bool {
+        self.closed_moments(cluster).iter().all(|is_closed| *is_closed)
+    }
+
+    fn may_be_closed(&self, cluster: usize) -> bool {
+        self.closed_moments(cluster).contains(&true)
+    }
+
+    /// Returns, for each time that the home may take for the present, `true` if a cluster's window is closed then.
+    fn closed_moments(&self, cluster: usize) -> [bool; 3] {
         let window = self.setting.cluster_labels[cluster].get(WINDOW_LABEL);
         // The home's time may lag by the age of its last reading, or be ahead by the drift of its clock since.
         let moments =
             [-1_000, 0, 50].map(|error_ms| WallTime(self.true_wall().0.saturating_add_signed(error_ms)));
-        window
-            .and_then(|text| text.parse::<Window>().ok())
-            .is_some_and(|window| moments.iter().all(|moment| !window.is_open(*moment)))
+        let window = window.and_then(|text| text.parse::<Window>().ok());
+        moments.map(|moment| window.as_ref().is_some_and(|window| !window.is_open(moment)))
     }
 
     /// Begins to watch all services at rest, because new rules stop nothing.
@@ -185,6 +193,8 @@ impl World {
                     .iter()
                     .any(|(spot, from)| *spot == Spot::Index(copy.replica.index) && *from != cluster)
         });
+        // A cluster whose window has closed leaves its place in the wave to another.
+        reached.retain(|other| !self.may_be_closed(*other));
         reached.extend((!has_arrival).then_some(cluster));
         check(
             reached.len() <= limits.first_wave || self.now >= limits.first_wave_until,

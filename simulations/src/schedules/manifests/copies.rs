@@ -88,7 +88,11 @@ impl World {
                 .is_some_and(|(.., token)| *token == copy.token)
         };
         let ready = self.copies().filter(|(_, process)| {
-            !process.stopping && has_data(&process.workload.spec) && is_reported(&process.workload)
+            let Workload { replica, spec, .. } = &process.workload;
+            // After a change of `each` the place of an outdated copy is gone, and would be a new one if it came back.
+            let has_place =
+                self.service_of(replica).is_some_and(|service| service.spec.each() == spec.each());
+            !process.stopping && has_data(spec) && has_place && is_reported(&process.workload)
         });
         let nodes: Vec<_> =
             ready.map(|(node, process)| (self.place_of(node, &process.workload), node)).collect();
@@ -106,6 +110,11 @@ impl World {
         let Some(last) = self.history.data_nodes.get(place).copied().filter(|last| *last != node) else {
             return Ok(());
         };
+        // A node that was given up starts its old copy again when it boots, until its lead says otherwise.
+        let has_successor = self.copies_at(place).any(|(_, other)| other.workload.token > workload.token);
+        if has_successor && self.may_be_given_up(node, replica) {
+            return Ok(());
+        }
         self.history.data_nodes.remove(place);
         // A selector that excludes the node is its owner's word.
         let is_sent_away = self.service_of(replica).is_none_or(|service| !self.is_selected(last, service));

@@ -7,7 +7,7 @@ use codeco_placement::lead::LeadNote;
 use codeco_protocol::api::{ColdStart, Each};
 use codeco_protocol::ids::{AppUid, ClusterName, MemberId, ReplicaId, ServiceName};
 use codeco_protocol::schedule::Schedule;
-use codeco_protocol::token::{MandateId, Token};
+use codeco_protocol::token::{MandateId, Term, Token};
 use codeco_protocol::units::WallTime;
 
 use super::Seat;
@@ -59,6 +59,8 @@ pub(crate) struct History {
     /// The drains that each home has journalled.
     pub(super) drained: BTreeSet<(Seat, ClusterName)>,
     pub(super) ever_drained: BTreeSet<usize>,
+    /// The nodes that were told to continue alone, each with the version of the electorate and the term before that.
+    pub(super) impositions: BTreeMap<usize, (u64, Term)>,
     /// The nodes that a lead has ever waited out.
     pub(super) ever_lost: BTreeSet<MemberId>,
     /// The applications that have ever had `coldStart: alone`.
@@ -68,7 +70,7 @@ pub(crate) struct History {
     /// The newest generation in which a service was no job.
     pub(super) server_generations: BTreeMap<(AppUid, ServiceName), u64>,
     /// The schedules that a service has had, in order. Each change may carry a run over that was owed.
-    pub(super) schedules: BTreeMap<(AppUid, ServiceName), Vec<Schedule>>,
+    pub(super) schedules: BTreeMap<(AppUid, ServiceName), Vec<Option<Schedule>>>,
     /// A copy that has started since the last inspection, other than a scheduled run.
     pub(super) last_started: Option<ReplicaId>,
 }
@@ -112,6 +114,7 @@ impl World {
                 self.history.spared_mandates.extend((!recalled).then(|| (replica.clone(), *mandate)));
                 self.note_lost_runs(replica, *mandate);
             }
+            HomeRecord::Reconciled { replica, keep } => self.note_dropped_runs(replica, *keep),
             HomeRecord::Pinned { replica, .. } => {
                 self.history.owed.remove(replica);
                 self.history.run_lists.unserved.remove(replica);
@@ -132,7 +135,9 @@ impl World {
                 history.starting_alone.insert(app);
             }
             let schedules = history.schedules.entry((app, service.name.clone())).or_default();
-            schedules.extend(service.spec.schedule());
+            if !schedules.is_empty() || service.spec.schedule().is_some() {
+                schedules.push(service.spec.schedule());
+            }
             schedules.dedup();
             if !service.spec.is_job() {
                 history.server_generations.insert((app, service.name.clone()), service.spec.generation);

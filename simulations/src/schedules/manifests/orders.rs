@@ -444,8 +444,21 @@ impl World {
             self.nodes[node].reported_commits.clear();
             self.electors[node].disk.clear();
         }
+        self.history.impositions.insert(survivor, (version, term));
         self.feed_elector(survivor, ElectorInput::Impose { version, term })?;
         Ok(Effect::Given)
+    }
+
+    /// Repeats each replacement of an electorate that a crash has swallowed, as its operator would.
+    fn repeat_impositions(&mut self) -> Result<(), Violation> {
+        for (survivor, (version, term)) in self.history.impositions.clone() {
+            let electorate =
+                self.electors[survivor].elector.as_ref().and_then(|elector| elector.electorate());
+            if electorate.is_some_and(|voters| voters.version() == version) {
+                self.feed_elector(survivor, ElectorInput::Impose { version, term })?;
+            }
+        }
+        Ok(())
     }
 
     /// Lets the second home take an application over while the first is down.
@@ -472,6 +485,7 @@ impl World {
             }
             self.set_rules(None)?;
         }
+        self.repeat_impositions()?;
         for _ in 0..self.clusters.len() {
             self.uncordon_a_cluster()?;
         }

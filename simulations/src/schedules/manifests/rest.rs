@@ -76,6 +76,8 @@ impl World {
                 && replica.service == service.name
                 && app.wants(&replica.service, replica.index)
                 && Some(owed.due) <= self.setting.ended_at
+                // The demands of a version that has no place hold for the copies of earlier ones too.
+                && !(is_behind(replica.index) && self.wanted_spots(service).is_empty())
         });
         check(missed.is_none() || self.oracle.excused.contains(&uid), Invariant::Owed, || {
             format!("{:?} has not run", missed.map(|(replica, owed)| (replica.to_string(), owed.due)))

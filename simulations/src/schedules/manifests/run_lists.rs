@@ -27,6 +27,13 @@ pub(super) struct RunLists {
     pub(super) unserved: BTreeMap<ReplicaId, u64>,
 }
 
+impl RunLists {
+    /// Returns `true` if the process of a job's copy has started more than once.
+    pub(super) fn has_started_again(&self, replica: &ReplicaId, token: Token) -> bool {
+        self.starts.get(&(replica.clone(), token)) > Some(&1)
+    }
+}
+
 impl World {
     /// Passes a report of the runtime to the list of a node whose agent runs.
     pub(crate) fn note_in_run_list(&mut self, node: usize, input: &LedgerInput) {
@@ -117,7 +124,7 @@ impl World {
                 };
                 let listed = list.run_of(replica, *token);
                 // A node that loses the end of a run in a crash repeats it, and its list keeps the first result.
-                let is_repeated = lists.starts.get(&(replica.clone(), *token)) > Some(&1);
+                let is_repeated = lists.has_started_again(replica, *token);
                 let agrees = listed
                     .is_some_and(|run| run.name == spec.run_label() && (run.result == result || is_repeated));
                 check(agrees, Invariant::RunList, || {

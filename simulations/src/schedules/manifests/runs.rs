@@ -2,6 +2,8 @@
 //!
 //! A job may run twice if it ends while its node is cut off. So an end counts only once its home has heard of it.
 
+use std::collections::BTreeSet;
+
 use codeco_placement::lead::LeadRecord;
 use codeco_placement::ledger::LedgerInput;
 use codeco_protocol::ids::ReplicaId;
@@ -12,6 +14,7 @@ use codeco_protocol::units::WallTime;
 use codeco_protocol::workload::{RestartPolicy, Workload, WorkloadSpec};
 
 use super::Weather;
+use super::history::History;
 use super::setting::CLOCK_ERROR_MAX_MS;
 use crate::engine::invariant::{Invariant, Violation, check};
 use crate::engine::runtime::Exit;
@@ -21,6 +24,8 @@ use crate::schedules::world::World;
 
 /// The most by which a lead's time differs from its wall clock, because its boot clock drifts between readings.
 const DRIFT_MS: u64 = 200;
+/// The time within which a lead hears of the end of a run, or gives its node up.
+const HEARD_WITHIN_MS: u64 = 3_500;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Knowledge {
@@ -37,6 +42,7 @@ pub(super) struct EndedRun {
     pub(super) generation: u64,
     schedule: Option<Schedule>,
     name_ms: u64,
+    ended_at: WallTime,
     exit: Exit,
     knowledge: Knowledge,
 }
@@ -82,6 +88,7 @@ impl World {
             generation: workload.spec.generation,
             schedule: workload.spec.schedule(),
             name_ms: workload.spec.run().name_ms,
+            ended_at: self.true_wall(),
             exit,
             knowledge: Knowledge::Unreported,
         };
@@ -132,8 +139,22 @@ impl World {
         }
     }
 
+    /// Notes that a lead has heard at `since` of the end of a run. For all it knows, the run has lasted until then.
+    fn note_heard_end(&mut self, replica: &ReplicaId, since: WallTime) {
+        let History { owed, ended, .. } = &mut self.history;
+        let is_just_over = |((id, _), run): (&(ReplicaId, Token), &EndedRun)| {
+            id == replica && run.schedule.is_some() && since.0 <= run.ended_at.0 + HEARD_WITHIN_MS
+        };
+        if owed.get(replica).is_some_and(|owed| owed.due <= since) && ended.iter().any(is_just_over) {
+            owed.remove(replica);
+        }
+    }
+
     /// Checks that the lead on `node` counts a scheduled run as done only if a copy of that run has ended.
     pub(crate) fn check_lead_record(&mut self, node: usize, record: &LeadRecord) -> Result<(), Violation> {
+        if let LeadRecord::JobFinished { replica, since, .. } = record {
+            self.note_heard_end(replica, *since);
+        }
         let begun = &mut self.history.begun;
         match record {
             LeadRecord::Mandated { replica, spec, .. } => {
@@ -172,6 +193,20 @@ impl World {
         }
     }
 
+    /// Notes that of two clusters with a replica only `kept` stays. It does not know the other's scheduled runs.
+    pub(super) fn note_dropped_runs(&mut self, replica: &ReplicaId, kept: MandateId) {
+        let key = (replica.service.clone(), replica.index);
+        let entry = self.app(replica.app).and_then(|app| app.replicas.get(&key));
+        let dropped = entry.into_iter().flat_map(|entry| &entry.lost).map(|held| (replica.clone(), held.id));
+        self.history.lost_mandates.extend(dropped.collect::<Vec<_>>());
+        self.history.owed.remove(replica);
+        for ((id, token), run) in &mut self.history.ended {
+            if id == replica && token.mandate != kept && run.schedule.is_some() {
+                run.forget();
+            }
+        }
+    }
+
     /// Checks that a run that has just started overlaps no other, and repeats none.
     pub(super) fn check_run_starts(
         &mut self,
@@ -197,16 +232,14 @@ impl World {
             .iter()
             .filter(|(_, run)| run.place == *place && run.knowledge == Knowledge::Reported);
         let earlier: Vec<(Token, &EndedRun)> = reported.map(|((_, token), run)| (*token, run)).collect();
-        let entry =
-            self.app(replica.app).and_then(|app| app.replicas.get(&(replica.service.clone(), replica.index)));
-        // The mandate of the copy that goes after a reconnect is lost too.
-        let is_mandate_lost = self.history.lost_mandates.contains(&(replica.clone(), token.mandate))
-            || entry.is_some_and(|entry| entry.lost.iter().any(|held| held.id == token.mandate));
+        let is_mandate_lost = self.history.lost_mandates.contains(&(replica.clone(), token.mandate));
+        let is_resumed = self.history.run_lists.has_started_again(replica, *token);
         let is_late = |other: &Token| {
-            (is_stray && other > token) || (is_mandate_lost && other.mandate != token.mandate)
+            (is_stray && (other > token || (is_resumed && other != token)))
+                || (is_mandate_lost && other.mandate != token.mandate)
         };
         if earlier.iter().any(|(other, _)| is_late(other)) {
-            // A node or a cluster that was given up has obeyed a late order.
+            // A node or a cluster that was given up has obeyed a late order, or resumed a run after a reboot.
             return Ok(());
         }
         let repeated = earlier.iter().find(|(other, run)| {
@@ -216,7 +249,10 @@ impl World {
             format!("{replica} {token} starts after {repeated:?}")
         })?;
         let Some(schedule) = spec.schedule() else { return Ok(()) };
-        let completed = earlier.iter().filter(|(_, run)| run.schedule == Some(schedule)).count();
+        // A run that was repeated after the loss of its node has ended twice.
+        let names =
+            earlier.iter().filter(|(_, run)| run.schedule == Some(schedule)).map(|(_, run)| run.name_ms);
+        let completed = names.collect::<BTreeSet<_>>().len();
         let allowed = self.times_due(replica, schedule)
             + self.history.runs_ordered.get(&replica.app).unwrap_or(&0)
             + self.history.run_lists.orders.get(&replica.app).unwrap_or(&0);
