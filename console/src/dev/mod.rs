@@ -1,6 +1,7 @@
 //! `codeco dev`: a whole fleet on this machine, in one command.
 
 mod kubernetes;
+mod readiness;
 mod screen;
 mod shadow;
 
@@ -131,14 +132,15 @@ impl DevCommand {
             counted(self.nodes, "node"),
             state.display()
         )?;
-        let took = fleet.start().map_err(|e| failed(&e))?;
+        let until_joined = fleet.start().map_err(|e| failed(&e))?;
+        let access = fleet.access().map_err(|e| failed(&e))?;
+        let took = until_joined + readiness::await_gossip(&fleet, &access, clusters as usize);
         writeln!(
             session.stdout,
             "fleet ready in {:.2} s: hub and {} agents joined, each a process of its own",
             took.as_secs_f64(),
             fleet.agents().len()
         )?;
-        let access = fleet.access().map_err(|e| failed(&e))?;
         let context = Context {
             name: "dev".into(),
             server: access.server,
