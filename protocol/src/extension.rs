@@ -81,6 +81,8 @@ pub mod numbers {
         ADMISSION = 1070;
         /// Field of the specification of a copy that is promised less than it requests: the request.
         TRIMMED_FROM = 1071;
+        /// Field of a specification: the objects that travel with it, [`crate::objects::Carried`].
+        CARRIED = 1080;
 
         /// Never given a meaning, so that tests can play a later version.
         UNASSIGNED = 65535;

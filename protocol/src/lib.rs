@@ -25,6 +25,7 @@ pub mod ids;
 pub mod job;
 pub mod journal;
 pub mod messages;
+pub mod objects;
 pub mod ocm;
 pub mod path;
 pub mod resources;
