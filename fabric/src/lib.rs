@@ -13,6 +13,7 @@ pub mod journal;
 pub mod kubernetes;
 pub mod mailbox;
 pub mod monitoring;
+pub mod parcels;
 pub mod peers;
 pub mod process;
 pub mod rules;

@@ -27,6 +27,7 @@ use super::reports;
 use crate::cores::router::ControlRouter;
 use crate::evidence::{AuditEntry, AuditTrail, DecisionLog, EventLog, NewEvent};
 use crate::mailbox::Introspection;
+use crate::parcels::ParcelStore;
 use crate::peers::{Components, SharedState};
 use crate::process::catalog;
 use crate::rules::RulesStore;
@@ -101,6 +102,8 @@ pub struct Member {
     pub readiness: Readiness,
     /// Folder for all persistent state.
     pub state: PathBuf,
+    /// The contents of the objects that travel with applications.
+    pub parcels: ParcelStore,
     /// Hubs it dials, if it dials any.
     pub hubs: OnceLock<super::Hubs>,
     /// True if members of other clusters cannot dial this one.
@@ -198,6 +201,7 @@ impl Member {
         let reports = reports::child(&events, refusal_receiver, session_events, &shared_state.sessions);
         let member = Self {
             name: config.name,
+            parcels: ParcelStore::open(&config.state),
             state: config.state,
             hubs: OnceLock::new(),
             traces: OnceLock::new(),

@@ -149,7 +149,7 @@ async fn run_until(
         renew: Some(Arc::clone(&renewals) as Arc<dyn RenewHandler>),
     };
     let member = Member::start(member_config, &credentials, clock.clone(), None).await?;
-    let (runtime, events) = RuntimeHandle::connect(&config, helpers).await?;
+    let (runtime, events) = RuntimeHandle::connect(&config, helpers, &member.parcels).await?;
     runtime.describe_node(&mut config, &member);
     config.power = config.power.or_else(|| energy::power_from_labels(&config.labels));
     let tree = tree::build(&config, &cluster, &member, &runtime, events, &renewals).await?;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use codeco_fabric::evidence::NewEvent;
+use codeco_fabric::parcels::ParcelStore;
 use codeco_fabric::process::Member;
 use codeco_fabric::supervision::{ChildSpec, loop_child, subtree};
 use codeco_protocol::api::EventType;
@@ -31,6 +32,7 @@ impl RuntimeHandle {
     pub(super) async fn connect(
         config: &AgentConfig,
         helpers: Helpers,
+        parcels: &ParcelStore,
     ) -> Result<(Self, mpsc::Receiver<RuntimeEvent>), AgentError> {
         let folder = config.state.join("guard");
         match config.runtime {
@@ -52,6 +54,7 @@ impl RuntimeHandle {
                     config.name.as_str(),
                     guard,
                     config.kubelet.clone(),
+                    parcels.clone(),
                 )
                 .await?;
                 Ok((Self::Kubernetes(Arc::new(runtime)), events))

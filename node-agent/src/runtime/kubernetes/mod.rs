@@ -49,6 +49,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use codeco_fabric::parcels::ParcelStore;
 use codeco_fabric::supervision::{ChildSpec, Policy, TaskGroup, consumer_child, loop_child, task_child};
 use codeco_protocol::checkpoint::Reference;
 use codeco_protocol::ids::ReplicaId;
@@ -122,6 +123,8 @@ struct Shared {
     client: Client,
     node: String,
     kubelet: Kubelet,
+    /// The contents of travelling objects. The agent has fetched those of a copy before it starts it.
+    parcels: ParcelStore,
     events: Outbox,
     state: Mutex<State>,
     /// The node's guard, or the reason why there is none.
@@ -153,6 +156,7 @@ impl KubernetesRuntime {
         node: &str,
         guard_settings: Option<GuardSettings>,
         kubelet: KubeletSettings,
+        parcels: ParcelStore,
     ) -> Result<(Self, mpsc::Receiver<RuntimeEvent>), KubernetesError> {
         let failed =
             |detail: String| KubernetesError { node: node.to_owned(), from: from.to_owned(), detail };
@@ -169,6 +173,7 @@ impl KubernetesRuntime {
             client: client.clone(),
             node: node.to_owned(),
             kubelet: Kubelet::new(from, kubelet),
+            parcels,
             events: Outbox::new(events),
             state: Mutex::default(),
             guard,
