@@ -83,6 +83,10 @@ pub mod numbers {
         TRIMMED_FROM = 1071;
         /// Field of a specification: the objects that travel with it, [`crate::objects::Carried`].
         CARRIED = 1080;
+        /// Field of a specification: its `podMetadata`, unless that is empty.
+        POD_METADATA = 1085;
+        /// Field of a specification: its `service`, unless that is empty.
+        SERVICE = 1086;
 
         /// Never given a meaning, so that tests can play a later version.
         UNASSIGNED = 65535;

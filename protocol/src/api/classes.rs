@@ -71,6 +71,36 @@ choice! {
 }
 
 choice! {
+    /// Type of the Kubernetes Service that leads to a service's pods.
+    ServiceType {
+        /// An address within the cluster.
+        #[default]
+        ClusterIp = "ClusterIP",
+        /// Also a port of every node.
+        NodePort = "NodePort",
+        /// Also an address of the cluster's load balancer.
+        LoadBalancer = "LoadBalancer",
+        /// No address of its own: the name resolves to the pods.
+        Headless = "Headless",
+        /// No Service.
+        None = "None",
+    }
+}
+
+choice! {
+    /// Protocol of a port. Defaults to `TCP`.
+    PortProtocol {
+        /// TCP.
+        #[default]
+        Tcp = "TCP",
+        /// UDP.
+        Udp = "UDP",
+        /// SCTP.
+        Sctp = "SCTP",
+    }
+}
+
+choice! {
     /// Security level required of nodes. Defaults to `None`.
     SecurityClass {
         /// Highest level.

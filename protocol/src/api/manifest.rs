@@ -10,6 +10,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::classes::{ComplianceClass, FailureTolerance, Profile, QosClass, SecurityClass, ServiceClass};
+use super::exposure::{PodMetadata, ServiceSettings};
 use super::placement::Placement;
 use super::pod::PodSpec;
 use super::read;
@@ -106,6 +107,12 @@ pub struct ServiceSpec {
     /// Pod spec of each replica.
     #[serde(rename = "podspec")]
     pub pod_spec: PodSpec,
+    /// Labels and annotations of each pod. Only Kubernetes uses them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pod_metadata: Option<PodMetadata>,
+    /// The Service that leads to the pods. Only Kubernetes uses it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub service: Option<ServiceSettings>,
     /// Outgoing channels of this service, at most [`CHANNELS_PER_SERVICE_MAX`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub service_channels: Vec<Channel>,

@@ -9,6 +9,7 @@ mod classes;
 pub mod codes;
 mod edge_cluster;
 mod error;
+mod exposure;
 mod fields;
 mod fleet_rules;
 mod lifecycle;
@@ -40,11 +41,15 @@ mod window;
 pub use affinity::{NODE_AFFINITY, meets_affinity};
 pub use classes::{
     AdmitBy, Choice, ColdStart, ComplianceClass, DataPolicy, Each, FailureTolerance, OnReconnect, Partition,
-    Profile, QosClass, Restart, SecurityClass, ServiceClass,
+    PortProtocol, Profile, QosClass, Restart, SecurityClass, ServiceClass, ServiceType,
 };
 pub use codes::ErrorCode;
 pub use edge_cluster::{EdgeClusterSpec, EdgeClusterStatus, StatusCondition};
 pub use error::ManifestError;
+pub use exposure::{
+    ANNOTATIONS_BYTES_MAX, METADATA_ENTRIES_MAX, PodMetadata, SERVICE_PORTS_MAX, ServicePort,
+    ServiceSettings, TargetPort, is_reserved_annotation, is_reserved_label,
+};
 pub use fields::manifest_fields;
 pub use fleet_rules::{
     FleetRules, Grant, RULES_BYTES_MAX, RULES_KIND, SignInRule, is_private_url, listed_namespaces,

@@ -251,6 +251,12 @@ impl CodecoApp {
         workload
             .set_data_policy(rules.data_policy.unwrap_or_default())
             .map_err(|error| self.field_error("dataPolicy", "room for it in the workload", &error))?;
+        workload
+            .set_pod_metadata(service.pod_metadata.as_ref())
+            .map_err(|error| self.field_error("podMetadata", "room for it in the workload", &error))?;
+        workload
+            .set_service_settings(service.service.as_ref())
+            .map_err(|error| self.field_error("service", "room for it in the workload", &error))?;
         let admit_by = rules.admit_by.unwrap_or_default();
         let admission =
             Admission { cpu: admit_by.cpu.unwrap_or_default(), memory: admit_by.memory.unwrap_or_default() };

@@ -39,6 +39,7 @@ impl CodecoApp {
             });
             let all = [
                 self.variable_warnings(service),
+                self.metadata_warnings(service),
                 ignored.collect(),
                 field_warnings(&service.pod_spec),
                 amount_warnings(&service.pod_spec),
@@ -74,11 +75,17 @@ fn field_warnings(pod: &PodSpec) -> Vec<String> {
     let mut warnings: Vec<String> = ignored
         .map(|(field, instead)| format!("{field} counts for nothing in placement; {instead}"))
         .collect();
+    if pod.other.contains_key("metadata") {
+        warnings.push("metadata is no field of a pod spec; use podMetadata, beside podspec".to_owned());
+    }
     let mut note_unknown = |prefix: &str, other: &Map<String, Value>, known: &[&str]| {
-        // Not reported: known fields, `x-` fields, which hold YAML anchors, and `replicas`, which has its own
-        // warning.
-        let is_unknown =
-            |key: &&String| !known.contains(&key.as_str()) && !key.starts_with("x-") && *key != "replicas";
+        // Not reported: known fields, `x-` fields, which hold YAML anchors, and those with a warning of their own.
+        let is_unknown = |key: &&String| {
+            !known.contains(&key.as_str())
+                && !key.starts_with("x-")
+                && *key != "replicas"
+                && !(prefix.is_empty() && *key == "metadata")
+        };
         let unknown = other.keys().filter(is_unknown).take(WARNINGS_MAX);
         warnings.extend(
             unknown.map(|key| format!("{prefix}{key:.64} is no field of Kubernetes that is known here")),

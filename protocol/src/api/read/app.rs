@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::exposure::{check_service_names, read_pod_metadata, read_service_settings};
 use super::fields::UniqueNames;
 use super::placement::{check_placement, read_placement};
 use super::pod::read_pod;
@@ -102,6 +103,7 @@ fn read_spec(fields: &Fields<'_>, metadata_name: &str) -> AppSpec {
         placement: fields.get("placement").and_then(|node| node.object()).map(|f| read_placement(&f)),
     };
     check_channels(fields, &spec, metadata_name);
+    check_service_names(fields, &spec);
     check_placement(fields, &spec);
     spec
 }
@@ -132,18 +134,22 @@ fn read_service(node: &Node<'_>, names: &mut UniqueNames) -> ServiceSpec {
     let Some(fields) = node.object() else { return ServiceSpec::default() };
     // Fields of an earlier CRD version; accepted and ignored.
     let obsolete = ["nwbandwidth", "nwlatency"];
-    fields.reject_unknown(&["serviceName", "podspec", "serviceChannels"], &obsolete, &[REPLICAS_HINT]);
+    let known = ["serviceName", "podspec", "podMetadata", "service", "serviceChannels"];
+    fields.reject_unknown(&known, &obsolete, &[REPLICAS_HINT, ("metadata", "did you mean \"podMetadata\"?")]);
     let service_name = fields.require("serviceName", "the name of the service").and_then(|n| n.name());
     if let Some(name) = &service_name {
         names.check(&fields, "serviceName", name, "service of this application");
     }
     let pod_spec = fields.require("podspec", "a pod spec with at least one container").map(|n| read_pod(&n));
+    let pod_spec = pod_spec.unwrap_or_default();
     let channels =
         fields.get("serviceChannels").map(|n| n.list(CHANNELS_PER_SERVICE_MAX)).unwrap_or_default();
     let mut channel_names = UniqueNames::default();
     ServiceSpec {
         service_name: service_name.unwrap_or_default(),
-        pod_spec: pod_spec.unwrap_or_default(),
+        pod_metadata: fields.get("podMetadata").and_then(|node| read_pod_metadata(&node)),
+        service: fields.get("service").and_then(|node| read_service_settings(&node, &pod_spec)),
+        pod_spec,
         service_channels: channels.iter().map(|n| read_channel(n, &mut channel_names)).collect(),
     }
 }

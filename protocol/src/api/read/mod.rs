@@ -2,6 +2,7 @@
 //! reports all problems. Their results are valid only if no problem was recorded.
 
 pub(super) mod app;
+mod exposure;
 mod fields;
 mod foreign;
 mod job;
