@@ -10,6 +10,7 @@ use codeco_protocol::api::{
 use codeco_protocol::ids::{AppName, Namespace};
 use codeco_protocol::text;
 
+use crate::bypass::BypassQuery;
 use crate::call::{Call, RequestBody};
 use crate::fleet::{ApiError, Applied, Filter, LogQuery, ReplicaName};
 use crate::reply::{Accepted, Answer, Done, Reply};
@@ -88,16 +89,29 @@ pub(crate) async fn list(call: &Call, filter: Filter) -> Reply<List<AppView>> {
     sifting::page(filter, &|filter| call.fleet().apps(filter)).await
 }
 
-pub(crate) async fn apply(call: &Call, manifests: Manifests) -> Reply<Vec<Applied>> {
-    call.fleet().apply(manifests.admit(call)?).await
+pub(crate) async fn apply(call: &Call, bypass: BypassQuery, manifests: Manifests) -> Reply<Vec<Applied>> {
+    let apps = manifests.admit(call)?;
+    let names: Vec<_> =
+        apps.iter().map(|app| (app.metadata.namespace.clone(), app.metadata.name.clone())).collect();
+    bypass.admit(call, &names)?;
+    let applied = call.fleet().apply(apps).await?;
+    bypass.note(call, &names).await?;
+    Ok(applied)
 }
 
 pub(crate) async fn plan(call: &Call, manifests: Manifests) -> Reply<Vec<PlanView>> {
     call.fleet().plan(manifests.admit(call)?).await
 }
 
-pub(crate) async fn delete(call: &Call, (namespace, name): (Namespace, AppName)) -> Reply<Accepted> {
+pub(crate) async fn delete(
+    call: &Call,
+    (namespace, name): (Namespace, AppName),
+    bypass: BypassQuery,
+) -> Reply<Accepted> {
+    let names = [(namespace.to_string(), name.to_string())];
+    bypass.admit(call, &names)?;
     call.fleet().delete(namespace, name).await?;
+    bypass.note(call, &names).await?;
     Ok(Accepted)
 }
 

@@ -152,6 +152,15 @@ pub trait Fleet: crate::feed::Feed {
     async fn runs(&self, filter: Filter) -> Result<List<RunView>, ApiError>;
     /// Creates or updates applications, in their order. An error names those that were applied before it.
     async fn apply(&self, apps: Vec<CodecoApp>) -> Result<Vec<Applied>, ApiError>;
+    /// Fails if a Kubernetes object owns the application. By default there are no objects.
+    fn ensure_no_object(&self, _namespace: &str, _name: &str) -> Result<(), ApiError> {
+        Ok(())
+    }
+    /// Saves that an application was changed past its Kubernetes object, so that the change stands until the
+    /// object's next one.
+    async fn note_bypass(&self, _namespace: &str, _name: &str, _reason: &str) -> Result<(), ApiError> {
+        Ok(())
+    }
     /// Returns the changes that an apply would make, without making them.
     async fn plan(&self, apps: Vec<CodecoApp>) -> Result<Vec<PlanView>, ApiError>;
     /// Cordons, drains or uncordons a node.

@@ -12,6 +12,7 @@
 //! | `routes`, `route` | the table of routes, and its columns |
 //! | `router`, `guard` | the way of a request to its handler: token, role and scope |
 //! | `call` | a request's path, query and body |
+//! | `bypass` | the guard of applications that a Kubernetes object owns |
 //! | `*_routes`, `sign_in` | the handlers, most of which call the [`Fleet`](crate::fleet::Fleet) |
 //! | `reasons` | the reasons for a replica's place, for the routes and for `codeco explain` |
 //! | `feed` | the summary, its past and its stream: views, queries, and the interface to the log of changes |
@@ -33,6 +34,7 @@ mod actor_views;
 pub mod alto;
 mod alto_routes;
 mod app_routes;
+mod bypass;
 mod call;
 mod caller;
 mod cert_routes;
@@ -69,6 +71,7 @@ pub use actor_views::{
 };
 pub use alto_routes::{AltoDocument, AltoUpdates};
 pub use app_routes::LogBytes;
+pub use bypass::BypassQuery;
 pub use codeco_fabric::evidence::{AuditEntry, AuditQuery};
 pub use codeco_fabric::http::Limits;
 pub use codeco_protocol::api::{ApiRole, TokenScope};

@@ -23,6 +23,7 @@ use crate::actor_views::{
 };
 use crate::alto_routes::AltoRequest;
 use crate::app_routes::Manifests;
+use crate::bypass::BypassQuery;
 use crate::feed::{
     AppRow, ChangesQuery, ChangesView, NodeRow, ReplicaRow, RowQuery, SummaryQuery, SummaryView, WatchQuery,
     WhoAmIView,
@@ -80,7 +81,7 @@ table! {
 
         /// Creates or updates applications.
         APPLY = POST "/apps", Token(Operator), Changes, EachObject, ["apply"],
-            app_routes::apply(body: Manifests) -> Vec<Applied>;
+            app_routes::apply(query: BypassQuery, body: Manifests) -> Vec<Applied>;
 
         /// Returns the changes that applying would make.
         PLAN = POST "/plan", Token(Operator), Reveals, EachObject, ["plan"],
@@ -88,7 +89,7 @@ table! {
 
         /// Begins to delete an application. The deletion continues after the answer.
         DELETE_APP = DELETE "/apps/{namespace}/{name}", Token(Operator), Changes, NamespaceInPath, ["delete"],
-            app_routes::delete(path: (Namespace, AppName)) -> Accepted;
+            app_routes::delete(path: (Namespace, AppName), query: BypassQuery) -> Accepted;
 
         /// Replaces the copies of an application, or of one service.
         RESTART_APP = POST "/apps/{namespace}/{name}/restart", Token(Operator), Changes, NamespaceInPath, ["restart"],

@@ -4,7 +4,7 @@ use std::fs::OpenOptions;
 use std::io::Write as _;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use codeco_fabric::clock::wall_now;
@@ -13,7 +13,7 @@ use codeco_fabric::process::{Member, RelayStatus};
 use codeco_protocol::api::{CheckUp, CheckView, LinkStatus, Verdict};
 use codeco_protocol::units::{Bytes, Micros, WallTime};
 use codeco_transport::{ReachError, probe_udp};
-use futures::future::join_all;
+use futures::future::{BoxFuture, OptionFuture, join_all};
 
 use crate::netma::NetworkMonitor;
 
@@ -36,14 +36,31 @@ const DISK_LOW: (u64, u64) = (1 << 30, 64 << 20);
 /// Remaining lifetime below which a certificate should already have been renewed.
 pub(super) const CERTIFICATE_LOW_MS: u64 = 4 * 3_600_000;
 
+/// Runs a check of a member's API server.
+type ApiServerCheckFn = dyn Fn() -> BoxFuture<'static, CheckView> + Send + Sync;
+
+#[derive(Default)]
+struct ApiServerCheck(OnceLock<Box<ApiServerCheckFn>>);
+
+/// Gives a member that uses Kubernetes its check of the API server. Only the first call counts.
+pub fn set_api_server_check(
+    member: &Member,
+    check: impl Fn() -> BoxFuture<'static, CheckView> + Send + Sync + 'static,
+) {
+    let _ = member.components.get::<ApiServerCheck>().0.set(Box::new(check));
+}
+
 /// Runs all checks of this process.
 pub async fn check_up(member: &Arc<Member>) -> CheckUp {
     let hubs = member.hubs.get().cloned().unwrap_or_default();
     let udp = join_all(hubs.addresses().into_iter().map(|hub| check_hub(member, hub)));
     let state = member.state.clone();
     let disk = tokio::task::spawn_blocking(move || vec![journal_sync(&state), disk_free(&state)]);
-    let (udp, own_port, disk) = tokio::join!(udp, check_own_port(member), disk);
+    let api_server =
+        OptionFuture::from(member.components.get::<ApiServerCheck>().0.get().map(|check| check()));
+    let (udp, own_port, disk, api_server) = tokio::join!(udp, check_own_port(member), disk, api_server);
     let mut checks = udp;
+    checks.extend(api_server);
     checks.extend(hubs.unresolved().into_iter().map(|(name, why)| {
         let mut check = CheckView::new(format!("hub {name}"), Verdict::Failed, "looked up its name", why);
         check.next = Some("check the name, and the DNS servers of this node".to_owned());

@@ -1,37 +1,194 @@
 //! The applications that have a `CodecoApp` object in the Kubernetes cluster that a hub serves.
+//!
+//! The object is the only writer of such an application. An operator may *bypass* it, as while its cluster is down;
+//! that change stands until the object's next one. The list is saved, so both hold after a restart without the API
+//! server.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use codeco_api::fleet::ApiError;
+use codeco_fabric::clock::wall_now;
+use codeco_protocol::api::{ObjectView, codes, rfc3339};
+use codeco_protocol::atomic_file::{self, Durability};
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 
-/// The namespaces and names of the objects. The controller writes them, and plans warn of them.
+/// The file in a hub's state folder.
+pub const FILE: &str = "kubernetes-objects.json";
+
+/// The namespace and name of an object.
+pub type Key = (String, String);
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+struct Entry {
+    /// A text that differs after each change of the object.
+    revision: String,
+    /// The author, time and reason of the last bypass of this revision.
+    bypass: Option<String>,
+}
+
+#[derive(Debug, Default)]
+struct Known {
+    entries: BTreeMap<Key, Entry>,
+    is_unsaved: bool,
+}
+
+/// The objects, as the controller has last seen them. The default has no file.
 #[derive(Debug, Clone, Default)]
-pub struct KubernetesObjects(Arc<Mutex<BTreeSet<(String, String)>>>);
+pub struct KubernetesObjects {
+    known: Arc<Mutex<Known>>,
+    /// Locked while the file is written.
+    path: Arc<Mutex<Option<PathBuf>>>,
+}
 
 impl KubernetesObjects {
-    /// Notes an object.
-    pub fn insert(&self, key: (String, String)) {
-        self.0.lock().insert(key);
+    /// Reads the list in a state folder, which may have none yet.
+    ///
+    /// # Errors
+    /// The file cannot be read or parsed.
+    pub fn open(state: &Path) -> io::Result<Self> {
+        let path = state.join(FILE);
+        let entries: Vec<(Key, Entry)> = match std::fs::read(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+            read => serde_json::from_slice(&read?)?,
+        };
+        let known = Known { entries: entries.into_iter().collect(), is_unsaved: false };
+        Ok(Self { known: Arc::new(Mutex::new(known)), path: Arc::new(Mutex::new(Some(path))) })
+    }
+
+    /// Notes an object. A new revision ends its bypass.
+    pub fn insert(&self, key: Key, revision: String) {
+        let mut known = self.known.lock();
+        if known.entries.get(&key).is_none_or(|entry| entry.revision != revision) {
+            known.entries.insert(key, Entry { revision, bypass: None });
+            known.is_unsaved = true;
+        }
     }
 
     /// Forgets an object.
-    pub fn remove(&self, key: &(String, String)) {
-        self.0.lock().remove(key);
+    pub fn remove(&self, key: &Key) {
+        let mut known = self.known.lock();
+        let removed = known.entries.remove(key);
+        known.is_unsaved |= removed.is_some();
     }
 
     /// Forgets all objects but these.
-    pub fn keep_only(&self, keys: &BTreeSet<(String, String)>) {
-        self.0.lock().retain(|key| keys.contains(key));
+    pub fn keep_only(&self, keys: &BTreeSet<Key>) {
+        let mut known = self.known.lock();
+        let before = known.entries.len();
+        known.entries.retain(|key, _| keys.contains(key));
+        known.is_unsaved |= known.entries.len() != before;
     }
 
-    /// Returns the warning for a change of an application that bypasses its object, if it has one.
-    pub(super) fn warning(&self, namespace: &str, name: &str) -> Option<String> {
-        self.0.lock().contains(&(namespace.to_owned(), name.to_owned())).then(|| {
-            format!(
-                "app/{name} has a CodecoApp object in Kubernetes, which overwrites this change when the object \
-                 changes or the hub restarts: change the object instead"
-            )
+    /// Returns the object of an application, if it has one.
+    #[must_use]
+    pub fn of(&self, namespace: &str, name: &str) -> Option<ObjectView> {
+        let known = self.known.lock();
+        let entry = known.entries.get(&(namespace.to_owned(), name.to_owned()))?;
+        Some(ObjectView {
+            namespace: namespace.to_owned(),
+            name: name.to_owned(),
+            bypass: entry.bypass.clone(),
         })
+    }
+
+    /// Writes the list to disk, if it has changed.
+    ///
+    /// # Errors
+    /// The file is as it was, and the next call tries again.
+    pub async fn save(&self) -> io::Result<()> {
+        if !self.known.lock().is_unsaved {
+            return Ok(());
+        }
+        self.write_in_background().await
+    }
+
+    async fn write_in_background(&self) -> io::Result<()> {
+        let objects = self.clone();
+        tokio::task::spawn_blocking(move || objects.write()).await?
+    }
+
+    fn write(&self) -> io::Result<()> {
+        let path = self.path.lock();
+        let bytes = {
+            let mut known = self.known.lock();
+            known.is_unsaved = false;
+            serde_json::to_vec(&Vec::from_iter(&known.entries))?
+        };
+        let Some(path) = path.as_deref() else { return Ok(()) };
+        let written = atomic_file::replace(path, &bytes, atomic_file::PRIVATE, Durability::Synced);
+        self.known.lock().is_unsaved |= written.is_err();
+        Ok(written?)
+    }
+
+    /// Fails if an object owns the application.
+    pub(super) fn ensure_none(&self, namespace: &str, name: &str) -> Result<(), ApiError> {
+        let Some(object) = self.of(namespace, name) else { return Ok(()) };
+        let next = format!(
+            "{}; while its cluster is down, add `--bypass-object REASON`; nothing was changed",
+            object.remedy()
+        );
+        let message = format!("app/{name} is owned by {object}");
+        Err(super::answers::error(409, codes::APP_HAS_OBJECT, Some(format!("app/{name}")), message, &next))
+    }
+
+    /// Saves that an application was changed past its object, if it has one.
+    pub(super) async fn note_bypass(
+        &self,
+        namespace: &str,
+        name: &str,
+        reason: &str,
+    ) -> Result<(), ApiError> {
+        let author = codeco_api::author().unwrap_or_else(|| "an operator".into());
+        let bypass = format!("by {author} at {}: {reason}", rfc3339(wall_now()));
+        match self.known.lock().entries.get_mut(&(namespace.to_owned(), name.to_owned())) {
+            Some(entry) => entry.bypass = Some(bypass),
+            None => return Ok(()),
+        }
+        self.write_in_background().await.map_err(|error| {
+            let message = format!("app/{name} was changed, but a restart of the hub may undo that: {error}");
+            let next = "make the hub's state folder writable";
+            super::answers::error(500, codes::INTERNAL, Some(format!("app/{name}")), message, next)
+        })
+    }
+
+    /// Returns the warning of a plan for an application that has an object.
+    pub(super) fn warning(&self, namespace: &str, name: &str) -> Option<String> {
+        let object = self.of(namespace, name)?;
+        Some(format!("app/{name} is owned by {object}, so an apply is refused: {}", object.remedy()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn ownership_and_bypass_outlast_a_restart_and_end_with_the_object() {
+        let state = tempfile::tempdir().unwrap();
+        let restarted = || KubernetesObjects::open(state.path()).unwrap();
+        let key = ("shop".to_owned(), "web".to_owned());
+        let bypass = |objects: &KubernetesObjects| objects.of("shop", "web").unwrap().bypass;
+
+        let objects = restarted();
+        objects.insert(key.clone(), "1".to_owned());
+        objects.save().await.unwrap();
+        let refusal = restarted().ensure_none("shop", "web").unwrap_err();
+        assert!(refusal.body.next.unwrap().contains("kubectl -n shop edit codecoapp web"));
+        restarted().ensure_none("other", "web").unwrap();
+
+        objects.note_bypass("shop", "web", "outage").await.unwrap();
+        let objects = restarted();
+        objects.insert(key.clone(), "1".to_owned());
+        assert!(bypass(&objects).unwrap().ends_with(": outage"));
+        objects.insert(key, "2".to_owned());
+        assert_eq!(bypass(&objects), None);
+
+        objects.keep_only(&BTreeSet::new());
+        objects.save().await.unwrap();
+        restarted().ensure_none("shop", "web").unwrap();
     }
 }

@@ -65,6 +65,8 @@ pub(crate) struct Client {
     context: String,
     /// All that it takes to ask an agent to which another refers.
     referrals: referral::Referrals,
+    /// The query of each apply and deletion.
+    bypass: codeco_api::BypassQuery,
 }
 
 /// The answer to a request that has succeeded.
@@ -157,6 +159,7 @@ impl Client {
             reports_fallback: true,
             context: context.name.clone(),
             referrals,
+            bypass: codeco_api::BypassQuery::default(),
         })
     }
 
@@ -222,6 +225,11 @@ impl Client {
     /// Makes this client print nothing, for an owner that draws the whole screen.
     pub(crate) fn silent(self) -> Self {
         Self { reports_fallback: false, ..self }
+    }
+
+    /// Makes this client change applications past their Kubernetes objects, if there is a reason.
+    pub(crate) fn bypassing(self, reason: Option<String>) -> Self {
+        Self { bypass: codeco_api::BypassQuery { bypass_object: reason }, ..self }
     }
 
     /// Returns `true` if the hub gave the last answer.

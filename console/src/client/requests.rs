@@ -28,7 +28,7 @@ impl Client {
     /// Applies the manifests in `text`.
     pub(crate) fn apply(&self, file_name: &str, text: &str) -> Result<Vec<Applied>, Failure> {
         let method = &routes::APPLY.method;
-        let path = routes::APPLY.path(&[]);
+        let path = routes::APPLY.path(&[]) + &query(&self.bypass);
         // Only a single application follows its home: further ones would get that member as their home too.
         let is_single = || load_manifests(file_name, text).is_ok_and(|apps| apps.len() == 1);
         let answer = match self.call(method, &path, text.as_bytes(), Some(file_name)) {
@@ -58,7 +58,7 @@ impl Client {
     /// Requests the deletion of an application.
     pub(crate) fn delete(&self, namespace: &Namespace, name: &AppName) -> Result<(), Failure> {
         let method = &routes::DELETE_APP.method;
-        let path = routes::DELETE_APP.path(&[namespace, name]);
+        let path = routes::DELETE_APP.path(&[namespace, name]) + &query(&self.bypass);
         let answer = self.call(method, &path, &[], None);
         answer.or_else(|refusal| self.ask_home(refusal, method, &path, &[], None)).map(drop)
     }

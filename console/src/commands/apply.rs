@@ -7,6 +7,7 @@ use codeco_hub::api::note_partial_change;
 use codeco_hub::fleet::Applied;
 use codeco_protocol::api::{CodecoApp, codes};
 
+use super::bypass::BypassArg;
 use super::manifests::{read_all, to_yaml};
 use super::rollout::EmergencyArg;
 use super::waiting::{WaitArgs, Waiter};
@@ -24,6 +25,8 @@ pub(crate) struct ApplyArgs {
     #[command(flatten)]
     wait: WaitArgs,
     #[command(flatten)]
+    bypass: BypassArg,
+    #[command(flatten)]
     emergency: EmergencyArg,
 }
 
@@ -31,7 +34,7 @@ impl ApplyArgs {
     pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
         let mut apps = read_all(&self.files, session)?;
         apps.iter_mut().for_each(|app| self.emergency.declare_in(app));
-        apply_all(session, &apps, &self.wait)
+        apply_all(session, &apps, &self.wait, &self.bypass)
     }
 }
 
@@ -59,8 +62,9 @@ pub(super) fn apply_all(
     session: &mut Session<'_>,
     apps: &[CodecoApp],
     wait: &WaitArgs,
+    bypass: &BypassArg,
 ) -> Result<(), Failure> {
-    let client = session.client()?;
+    let client = bypass.client(session)?;
     let waiter = Waiter::new(&client, wait);
     let names: Vec<String> = apps.iter().map(|app| format!("app/{}", app.metadata.name)).collect();
     let mut results = Vec::new();

@@ -7,6 +7,7 @@ use codeco_hub::api::note_partial_change;
 use codeco_protocol::ids::{AppName, Namespace};
 
 use super::NamespaceArg;
+use super::bypass::BypassArg;
 use super::manifests::read_all;
 use super::waiting::{WaitArgs, Waiter};
 use crate::failure::Failure;
@@ -26,6 +27,8 @@ pub(crate) struct DeleteArgs {
     namespace: NamespaceArg,
     #[command(flatten)]
     wait: WaitArgs,
+    #[command(flatten)]
+    bypass: BypassArg,
 }
 
 impl DeleteArgs {
@@ -39,7 +42,7 @@ impl DeleteArgs {
         for app in read_all(&self.files, session)? {
             targets.push((parse_arg(&app.metadata.namespace)?, parse_arg(&app.metadata.name)?));
         }
-        let client = session.client()?;
+        let client = self.bypass.client(session)?;
         let names: Vec<String> = targets.iter().map(|(_, name)| format!("app/{name}")).collect();
         // A closed output must not leave the file half deleted.
         let mut printed = Ok(());

@@ -287,6 +287,8 @@ fn app_fields(app: &AppView, now: WallTime) -> Fields {
         .with("Name", &app.name)
         .with("Namespace", &app.namespace)
         .with("Uid", app.uid)
+        .if_known("Owner", app.object.as_ref().map(ToString::to_string))
+        .if_known("Bypassed", app.object.as_ref().and_then(|object| object.bypass.clone()))
         .with("Status", app.status())
         .with("Ready", format!("{}/{}", app.replicas_ready, app.replicas_wanted))
         .with("Profile", app.profile)

@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use super::AppArg;
 use super::apply::apply_all;
+use super::bypass::BypassArg;
 use super::rollout::EmergencyArg;
 use super::waiting::WaitArgs;
 use crate::client::Client;
@@ -130,6 +131,8 @@ pub(crate) struct RollbackArgs {
     #[command(flatten)]
     wait: WaitArgs,
     #[command(flatten)]
+    bypass: BypassArg,
+    #[command(flatten)]
     emergency: EmergencyArg,
 }
 
@@ -141,7 +144,7 @@ impl RollbackArgs {
         session.warn(warning.as_slice())?;
         apps.iter_mut().for_each(|app| self.emergency.declare_in(app));
         writeln!(session.stdout, "app/{name} goes back to generation {generation}")?;
-        apply_all(session, &apps, &self.wait)
+        apply_all(session, &apps, &self.wait, &self.bypass)
     }
 }
 

@@ -4,6 +4,7 @@ mod actors;
 mod apply;
 mod audit;
 mod brake;
+mod bypass;
 mod certs;
 mod changes;
 mod cluster;

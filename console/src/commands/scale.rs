@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use super::NamespaceArg;
 use super::apply::apply_all;
+use super::bypass::BypassArg;
 use super::waiting::WaitArgs;
 use crate::client::Client;
 use crate::failure::Failure;
@@ -30,6 +31,8 @@ pub(crate) struct ScaleArgs {
     namespace: NamespaceArg,
     #[command(flatten)]
     wait: WaitArgs,
+    #[command(flatten)]
+    bypass: BypassArg,
 }
 
 impl ScaleArgs {
@@ -38,7 +41,7 @@ impl ScaleArgs {
         let client = session.client()?;
         let namespace = parse_arg(&self.namespace.namespace)?;
         let apps = scaled(&client, &namespace, &name, self.service.as_deref(), self.replicas)?;
-        apply_all(session, &apps, &self.wait)
+        apply_all(session, &apps, &self.wait, &self.bypass)
     }
 }
 

@@ -6,8 +6,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use codeco_hub::fleet::{Applied, Filter};
 use codeco_protocol::api::{
-    AppPhase, AppView, Condition, ConditionStatus, JobKind, ReplicaPhase, ReplicaView, RolledBack,
-    RolloutPhase, ServiceView, codes,
+    AppPhase, AppView, JobKind, Readiness, ReplicaView, RolledBack, ServiceView, codes,
 };
 use codeco_protocol::ids::{AppName, Namespace, ServiceName};
 
@@ -135,7 +134,7 @@ impl<'a> Waiter<'a> {
                 (app, _) => evaluate(app, &replicas),
             };
             let progress =
-                apps.items.first().and_then(progressing).map(|condition| condition.message.clone());
+                apps.items.first().and_then(AppView::progressing).map(|condition| condition.message.clone());
             Ok::<_, Failure>((state, progress))
         };
         let hint = format!("`codeco describe app/{name} -n {namespace}` shows its replicas and events");
@@ -169,10 +168,6 @@ impl<'a> Waiter<'a> {
             std::thread::sleep(POLL_INTERVAL);
         }
     }
-}
-
-fn progressing(app: &AppView) -> Option<&Condition> {
-    app.conditions.iter().find(|it| it.kind == "Progressing" && it.status == ConditionStatus::True)
 }
 
 /// Adds the parts of the rollout's progress that `why` lacks. They name what each replica waits for.
@@ -217,63 +212,25 @@ fn rollback_of<'a>(applied: &'a Applied, app: &'a AppView) -> Option<&'a RolledB
     applied.rolled_back.as_ref().or(app.rolled_back.as_ref().filter(has_undone_it))
 }
 
-/// Decides whether the application is ready in `generation`, the version number of its specification, or in a
-/// later one. Jobs of the `awaited` kinds must have finished.
+/// Puts the readiness of an application in `generation` into words.
 fn readiness(app: &AppView, replicas: &[ReplicaView], generation: u64, awaited: &[JobKind]) -> State {
-    // A copy that has the change and cannot leave its cluster holds up the drain, not the change.
-    let is_changing = progressing(app).is_some_and(|condition| condition.reason != "MoveBlocked");
-    let is_current = app.observed_generation >= generation;
-    // A scheduled job stays failed until its next time, which says nothing about a change.
-    let has_ended = |replica: &ReplicaView| match replica.phase {
-        ReplicaPhase::Finished => true,
-        ReplicaPhase::Failed => app.job_kind(&replica.service).is_some_and(|it| !awaited.contains(&it)),
-        _ => false,
-    };
-    let unready = || replicas.iter().filter(|replica| !replica.ready && !has_ended(replica));
-    let describe = |replica: &ReplicaView| {
-        let why = if replica.message.is_empty() { String::new() } else { format!(": {}", replica.message) };
-        format!("{}-{} is {:?}{why}", replica.service, replica.index, replica.phase)
-    };
-    if let Some(rollout) = app.rollouts.iter().find(|rollout| rollout.phase == RolloutPhase::Stopped) {
-        let (wave, waves) = (rollout.wave, rollout.waves);
-        return State::Stuck(format!("has stopped in wave {wave} of {waves}: {}", rollout.message));
+    match app.readiness(replicas, generation, awaited) {
+        Readiness::Done => State::Done,
+        Readiness::Changing(why) => State::Pending(format!(
+            "has {} of {} replicas ready; {why}",
+            app.replicas_ready, app.replicas_wanted
+        )),
+        Readiness::JobRuns(job) => State::Pending(format!("waits for the end of {job}")),
+        Readiness::Stopped(why) => State::Stuck(why),
+        Readiness::CopyFailed(why) => State::Stuck(format!("does not get ready: {why}")),
+        Readiness::JobFailed(why) => State::Stuck(format!("has failed: {why}")),
     }
-    // A failed copy is final only in the current generation. One of an earlier generation is about to be
-    // replaced. A node may report the failure before the home has rolled it back.
-    let may_be_rolled_back = |replica: &ReplicaView| {
-        app.rollouts.iter().any(|it| it.service == replica.service && it.falls_back_to.is_some())
-    };
-    if let Some(failed) = unready()
-        .find(|it| it.phase == ReplicaPhase::Failed && !may_be_rolled_back(it))
-        .filter(|_| is_current)
-    {
-        let outcome =
-            if app.job_kind(&failed.service).is_some() { "has failed" } else { "does not get ready" };
-        return State::Stuck(format!("{outcome}: {}", describe(failed)));
-    }
-    // An unready copy is tolerated only if it has a fencing token but no mandate: it is a surplus copy on an
-    // unresponsive node.
-    let are_wanted_copies_ready =
-        unready().all(|replica| replica.mandate.is_none() && replica.token.is_some());
-    if is_current && !is_changing && are_wanted_copies_ready {
-        let is_awaited =
-            |replica: &ReplicaView| app.job_kind(&replica.service).is_some_and(|it| awaited.contains(&it));
-        let running = replicas.iter().find(|replica| replica.ready && is_awaited(replica));
-        return running.map_or(State::Done, |job| {
-            State::Pending(format!("waits for the end of {}-{}", job.service, job.index))
-        });
-    }
-    // Report the most informative replica: preferably one that is not stopping, then one that has a message.
-    let first =
-        unready().min_by_key(|replica| (replica.phase == ReplicaPhase::Stopping, replica.message.is_empty()));
-    let rollout = app.rollouts.iter().find(|rollout| rollout.phase != RolloutPhase::Complete);
-    let why = rollout.map(|rollout| rollout.message.clone()).or_else(|| first.map(describe));
-    let why = why.unwrap_or_else(|| "copies are being replaced".to_owned());
-    State::Pending(format!("has {} of {} replicas ready; {why}", app.replicas_ready, app.replicas_wanted))
 }
 
 #[cfg(test)]
 mod tests {
+    use codeco_protocol::api::ReplicaPhase;
+
     use super::*;
     use crate::tests::fleet;
 

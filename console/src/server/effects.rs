@@ -142,6 +142,14 @@ impl Preview {
                 "A service has at most {REPLICAS_PER_SERVICE_MAX} replicas. Choose a smaller number."
             )));
         }
+        if let Action::Scale { namespace, app, .. } | Action::Rollback { namespace, app, .. } = action
+            && let Some(object) = fetch_app(client, namespace, app).ok().and_then(|view| view.object)
+        {
+            return Err(Obstacle::Refusal(format!(
+                "The application {app} is owned by {object}. Next step: {}.",
+                object.remedy()
+            )));
+        }
         match action {
             Action::Cordon(place) => {
                 drain::find(client, &place.word())?;

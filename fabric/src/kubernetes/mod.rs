@@ -1,5 +1,6 @@
 //! Kubernetes clients, and leader election among the processes that act in one cluster.
 
+mod diagnosis;
 pub mod lease;
 
 use std::net::SocketAddr;
@@ -22,6 +23,7 @@ use tower::ServiceBuilder;
 use tower::retry::RetryLayer;
 
 use crate::monitoring::authorities;
+pub use diagnosis::{check_api_server, with_causes};
 
 /// Used instead of a kubeconfig path to select the cluster of this process's own pod.
 pub const IN_CLUSTER: &str = "in-cluster";

@@ -1,11 +1,11 @@
-//! Kubernetes events, as listed by `kubectl describe codecoapp`: the placement of each replica, and the cause
-//! if one cannot be placed. They use the same reasons as kube-scheduler does for pods.
+//! Kubernetes events, as listed by `kubectl describe codecoapp`: the placement of each replica, with the reasons
+//! that kube-scheduler uses for pods; the outcomes of a change; and copies of the fleet's warnings about replicas.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use codeco_actors::acm::answers::ASKING_FOR_BIDS;
 use codeco_fabric::supervision::TaskGroup;
-use codeco_protocol::api::{ReplicaPhase, ReplicaView};
+use codeco_protocol::api::{EventView, REPLICAS_PER_APP_MAX, ReplicaPhase, ReplicaView};
 use k8s_openapi::api::core::v1::ObjectReference;
 use k8s_openapi::api::events::v1::Event;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
@@ -15,40 +15,109 @@ use kube::{Client, ResourceExt as _};
 use tokio::sync::mpsc;
 
 use super::objects::resource;
-use super::status::{AppStatus, Placed, ROLLED_BACK};
+use super::signs::replica_of;
+use super::status::{AppStatus, BYPASSED, COMPLETE, FAILED, Placed, ROLLED_BACK, STALLED};
 
 /// Name of the reporting controller.
 const REPORTER: &str = "codeco";
 /// Maximum number of replicas of one application that get their own event per reconciliation. The status
 /// lists them all.
 const REPLICA_EVENTS_MAX: usize = 32;
+/// Maximum number of nodes that are announced for a replica that does not come to run.
+const TRIES_ANNOUNCED_MAX: usize = 3;
+/// Maximum number of the fleet's warnings that are copied for one change.
+const COPIES_MAX: usize = 64;
 /// Capacity of the event queue. Further events are dropped; they are only informational.
 const QUEUE_LEN: usize = 1_024;
-/// Maximum length of an event's note in Kubernetes.
+/// Maximum length of an event's note in Kubernetes, in bytes.
 const NOTE_LEN: usize = 1_024;
 
 /// An event to be recorded.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct AppEvent {
     is_warning: bool,
-    reason: &'static str,
+    reason: String,
     note: String,
+}
+
+/// The events that an object has had, so that a replica that fails again and again does not repeat them.
+#[derive(Debug, Default)]
+pub(super) struct Announced {
+    /// The nodes of each replica since it last ran.
+    nodes: BTreeMap<(String, u32), Vec<String>>,
+    /// The reasons of the copied warnings, and their messages without digits.
+    warnings: BTreeSet<(String, String)>,
+}
+
+impl Announced {
+    /// Returns the state after the events of this status.
+    pub(super) fn after(status: Option<&AppStatus>) -> Self {
+        let mut announced = Self::default();
+        announced.new_placements(status.map_or(&[][..], |status| status.placements.as_slice()));
+        announced
+    }
+
+    /// Lets the warnings of a new change be copied, even if they repeat earlier ones.
+    pub(super) fn begin_change(&mut self) {
+        self.warnings.clear();
+    }
+
+    /// Returns the placements that deserve an event, and notes them.
+    fn new_placements<'a>(&mut self, placements: &'a [Placed]) -> Vec<&'a Placed> {
+        let mut by_replica: BTreeMap<(String, u32), Vec<&Placed>> = BTreeMap::new();
+        for placed in placements {
+            by_replica.entry((placed.service_name.clone(), placed.index)).or_default().push(placed);
+        }
+        // A replica is missing from the list while it changes clusters, so only a surplus is forgotten.
+        if self.nodes.len() > REPLICAS_PER_APP_MAX as usize {
+            self.nodes.retain(|replica, _| by_replica.contains_key(replica));
+        }
+        let mut new = Vec::new();
+        for (replica, copies) in by_replica {
+            let nodes = self.nodes.entry(replica).or_default();
+            for &placed in &copies {
+                let Some(node) =
+                    placed.node_name.as_ref().map(|node| format!("{}/{node}", placed.cluster_name))
+                else {
+                    continue;
+                };
+                let runs_alone = copies.len() == 1 && placed.phase == "Running";
+                if !nodes.contains(&node) && (runs_alone || nodes.len() < TRIES_ANNOUNCED_MAX) {
+                    nodes.push(node.clone());
+                    new.push(placed);
+                }
+                if runs_alone {
+                    *nodes = vec![node];
+                }
+            }
+        }
+        new
+    }
+
+    /// Returns copies of those of the fleet's warnings that say something new.
+    pub(super) fn copies_of(&mut self, warnings: &[EventView]) -> Vec<AppEvent> {
+        let mut copies = Vec::new();
+        // `FailedScheduling` stands for `Unplaceable`.
+        for warning in warnings.iter().filter(|warning| warning.reason != "Unplaceable") {
+            let gist = warning.message.replace(|c: char| c.is_ascii_digit(), "");
+            if self.warnings.len() < COPIES_MAX && self.warnings.insert((warning.reason.clone(), gist)) {
+                let note = format!("{}: {}", replica_of(warning), warning.message);
+                copies.push(AppEvent { is_warning: true, reason: warning.reason.clone(), note });
+            }
+        }
+        copies
+    }
 }
 
 /// Returns the events for the changes since `before`.
 pub(super) fn events_since(
+    announced: &mut Announced,
     before: Option<&AppStatus>,
     current: &AppStatus,
     replicas: &[ReplicaView],
 ) -> Vec<AppEvent> {
-    let key = |placed: &Placed| (placed.service_name.clone(), placed.index, placed.node_name.clone());
-    let old_placements: BTreeSet<_> = before.iter().flat_map(|before| &before.placements).map(key).collect();
-    let new_placements: Vec<&Placed> = current
-        .placements
-        .iter()
-        .filter(|placed| placed.node_name.is_some() && !old_placements.contains(&key(placed)))
-        .collect();
-    let scheduled = |note| AppEvent { is_warning: false, reason: "Scheduled", note };
+    let new_placements = announced.new_placements(&current.placements);
+    let scheduled = |note| AppEvent { is_warning: false, reason: "Scheduled".to_owned(), note };
     let mut events: Vec<AppEvent> = new_placements
         .iter()
         .take(REPLICA_EVENTS_MAX)
@@ -67,22 +136,28 @@ pub(super) fn events_since(
             && !replica.message.is_empty()
             && replica.message != ASKING_FOR_BIDS
     };
-    // Warn only if the status's error message has changed in more than its digits.
-    if before.is_none_or(|before| before.without_numbers().error_msg != current.without_numbers().error_msg)
-        && let Some(first) = replicas.iter().find(is_unschedulable)
-    {
-        let note = format!("{}-{}: {}", first.service, first.index, first.message);
-        events.push(AppEvent { is_warning: true, reason: "FailedScheduling", note });
+    if let Some(first) = replicas.iter().find(is_unschedulable) {
+        let reason = "FailedScheduling".to_owned();
+        let gist = first.message.replace(|c: char| c.is_ascii_digit(), "");
+        if announced.warnings.len() < COPIES_MAX && announced.warnings.insert((reason.clone(), gist)) {
+            let note = format!("{}-{}: {}", first.service, first.index, first.message);
+            events.push(AppEvent { is_warning: true, reason, note });
+        }
     }
-    let rollback_in = |status: &AppStatus| {
-        status.conditions.iter().find(|it| it.kind == ROLLED_BACK).map(|it| it.message.clone())
-    };
-    if let Some(note) =
-        rollback_in(current).filter(|note| before.and_then(rollback_in).as_ref() != Some(note))
-    {
-        events.push(AppEvent { is_warning: true, reason: ROLLED_BACK, note });
+    // The other failures imply `Stalled`, and one event says it all.
+    let failure = [ROLLED_BACK, BYPASSED, FAILED, STALLED].into_iter().find_map(|kind| current.holding(kind));
+    for outcome in failure.into_iter().chain(current.holding(COMPLETE)) {
+        let earlier = before.and_then(|before| before.holding(&outcome.kind));
+        if earlier.is_none_or(|earlier| earlier.observed_generation != outcome.observed_generation) {
+            let is_warning = outcome.kind != COMPLETE;
+            events.push(AppEvent { is_warning, reason: outcome.kind.clone(), note: outcome.message.clone() });
+        }
     }
     events
+}
+
+fn within_bytes(text: &str, len_max: usize) -> &str {
+    (0..=len_max.min(text.len())).rev().find_map(|len| text.get(..len)).unwrap_or_default()
 }
 
 /// Writes events from a background task, so that they never delay reconciliation.
@@ -121,11 +196,10 @@ impl AppEventRecorder {
             let mut event = Event {
                 event_time: Some(MicroTime(now)),
                 regarding: Some(regarding.clone()),
-                reason: Some(app_event.reason.to_owned()),
+                reason: Some(app_event.reason),
                 action: Some("Scheduling".to_owned()),
                 type_: Some(if app_event.is_warning { "Warning" } else { "Normal" }.to_owned()),
-                // `NOTE_LEN` counts bytes, and a character takes up to four.
-                note: Some(app_event.note.chars().take(NOTE_LEN / 4).collect()),
+                note: Some(within_bytes(&app_event.note, NOTE_LEN).to_owned()),
                 reporting_controller: Some(REPORTER.to_owned()),
                 reporting_instance: Some(REPORTER.to_owned()),
                 ..Event::default()
@@ -142,6 +216,7 @@ impl AppEventRecorder {
 mod tests {
     use super::*;
     use crate::kubernetes::AppHealth;
+    use crate::kubernetes::judge::{Judgement, Reason};
 
     /// Returns a status in which replica `i` of the service `front` runs on `nodes[i]`.
     fn status(nodes: &[&str], message: &str) -> AppStatus {
@@ -183,25 +258,43 @@ mod tests {
 
     #[test]
     fn rolled_back_spec_is_not_ready_and_gets_one_event() {
-        let rollback = codeco_protocol::api::RolledBack {
-            failed_generation: 2,
-            restored_generation: 1,
-            reason: "front has failed in edge-1".to_owned(),
-            failed_manifest: String::new(),
-        };
-        let before = status(&["n1"], "");
-        let after = before.clone().with_rollback(Some(&rollback), "");
+        let message = "generation 2 was rolled back".to_owned();
+        let after = AppStatus::new(2, &Judgement::stalled(Reason::RolledBack, message), "");
         let conditions = after.conditions.iter().map(|it| (it.kind.as_str(), it.status.as_str()));
-        assert_eq!(Vec::from_iter(conditions), [("Ready", "False"), ("RolledBack", "True")]);
-        let events = events_since(Some(&before), &after, &[]);
+        assert_eq!(
+            Vec::from_iter(conditions),
+            [("Accepted", "True"), ("Ready", "False"), ("Stalled", "True"), ("RolledBack", "True")]
+        );
+        let events = events_since(&mut Announced::default(), Some(&status(&["n1"], "")), &after, &[]);
         assert!(matches!(&events[..], [only] if only.note.starts_with("generation 2 was rolled back")));
-        assert_eq!(events_since(Some(&after), &after, &[]), []);
+        assert_eq!(events_since(&mut Announced::default(), Some(&after), &after, &[]), []);
+    }
+
+    #[test]
+    fn replica_that_every_node_refuses_gets_few_events() {
+        let mut announced = Announced::default();
+        let mut count = |node: &str, phase: &str| {
+            let mut tried = status(&[node], "");
+            tried.placements[0].phase = phase.to_owned();
+            events_since(&mut announced, None, &tried, &[]).len()
+        };
+        let tries = ["a", "b", "a", "c", "d", "b"].map(|node| count(node, "Starting"));
+        assert_eq!(tries, [1, 1, 0, 1, 0, 0]);
+        assert_eq!([count("d", "Running"), count("a", "Starting")], [1, 1]);
+    }
+
+    #[test]
+    fn long_note_is_cut_between_characters() {
+        assert_eq!([1, 2, 3, 9].map(|len| within_bytes("aä", len)), ["a", "a", "aä", "aä"]);
     }
 
     #[test]
     fn replica_gets_one_event_per_placement() {
         let notes = |before: Option<&AppStatus>, now: &AppStatus| {
-            events_since(before, now, &[]).into_iter().map(|event| event.note).collect::<Vec<_>>()
+            events_since(&mut Announced::after(before), before, now, &[])
+                .into_iter()
+                .map(|event| event.note)
+                .collect::<Vec<_>>()
         };
         let one = status(&["n1"], "");
         assert_eq!(notes(None, &one), ["Successfully assigned front-0 to edge-1/n1"]);

@@ -2,7 +2,9 @@
 //!
 //! | file | concept |
 //! |---|---|
-//! | `controller` | applies objects to the fleet and writes their status back |
+//! | `controller` | watches the objects, and reconciles them in rounds |
+//! | `serving`, `tracked` | the step for one object: applying it and writing its status; its state between rounds |
+//! | `judge`, `signs` | the judgement of a change over time; the signs of silence and failure in replicas |
 //! | `claim` | assigns objects to hubs; the holder of a [`Lease`](codeco_fabric::kubernetes::lease) takes new
 //! ones |
 //! | `objects`, `status`, `events` | writes to the API server |
@@ -12,8 +14,12 @@ mod claim;
 mod controller;
 pub mod definitions;
 mod events;
+mod judge;
 mod objects;
+mod serving;
+mod signs;
 mod status;
+mod tracked;
 
 pub(crate) use controller::{KubernetesError, Server, connect};
 pub use status::{AppHealth, AppStatus, Placed};

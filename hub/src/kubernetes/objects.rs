@@ -17,6 +17,8 @@ use super::status::AppStatus;
 /// Keeps the object until the fleet has removed all its replicas. If its hub is permanently gone, remove the
 /// finalizer with `kubectl patch`.
 pub(super) const FINALIZER: &str = "codeco.he-codeco.eu/replicas";
+/// An annotation whose change has the hub apply the object again, which ends a bypass.
+pub(super) const REAPPLY: &str = "codeco.he-codeco.eu/reapply";
 /// Timeout of a patch.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -24,6 +26,15 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) fn resource() -> ApiResource {
     let (group, version) = group_and_version();
     ApiResource::from_gvk_with_plural(&GroupVersionKind::gvk(group, version, KIND), PLURAL)
+}
+
+/// Returns a text that differs after each change that the hub must apply.
+pub(super) fn revision(object: &DynamicObject) -> String {
+    let uid = object.uid().unwrap_or_default();
+    let generation = object.metadata.generation.unwrap_or_default();
+    // A checksum bounds the length.
+    let order = object.annotations().get(REAPPLY).map_or(0, |value| crc32fast::hash(value.as_bytes()));
+    format!("{uid}/{generation}/{order:x}")
 }
 
 /// Converts an object to a manifest: the fields that its user wrote, without those that the API server adds.
@@ -58,7 +69,7 @@ async fn patch(
         Ok(Ok(_)) => Ok(()),
         // The object was deleted meanwhile.
         Ok(Err(kube::Error::Api(answer))) if answer.code == 404 => Ok(()),
-        Ok(Err(error)) => Err(error.to_string()),
+        Ok(Err(error)) => Err(codeco_fabric::kubernetes::with_causes(&error)),
         Err(_) => Err(format!("no answer within {} s", REQUEST_TIMEOUT.as_secs())),
     }
 }

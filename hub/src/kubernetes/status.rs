@@ -1,24 +1,40 @@
 //! The status of a `CodecoApp`: the fields of CODECO's published API, and this implementation's extensions.
+//!
+//! Delivery tools read it through kstatus (`checkGenericProperties` and `Compute` in pkg/kstatus/status of
+//! kubernetes-sigs/cli-utils). That compares `observedGeneration`, then takes the first true one of `Reconciling` and
+//! `Stalled`, then looks at `Ready`, and counts an object without any of them as done. So `Ready` is always there, and
+//! at most one of the other two.
 
-use codeco_protocol::api::StatusCondition;
-use codeco_protocol::api::{AppPhase, AppView, EnergyView, ReplicaView, RolledBack};
+use std::collections::BTreeSet;
+
+use codeco_protocol::api::{
+    AppPhase, ConditionStatus, EnergyView, ReplicaPhase, ReplicaView, StatusCondition,
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::ocm::Delivery;
+use super::judge::{Acceptance, Judgement, Reason, Sight, Stage, ready_of_wanted};
+use super::signs::rests_on_hearsay;
 
 /// Maximum number of replicas listed, because the size of an object is limited.
 const PLACEMENTS_MAX: usize = 256;
 
-/// The type of the condition, and the reason of the event, of an automatic rollback.
+// The types of conditions.
+const ACCEPTED: &str = "Accepted";
+const READY: &str = "Ready";
+const RECONCILING: &str = "Reconciling";
+pub(super) const STALLED: &str = "Stalled";
+pub(super) const COMPLETE: &str = "Complete";
+pub(super) const FAILED: &str = "Failed";
 pub(super) const ROLLED_BACK: &str = "RolledBack";
+pub(super) const BYPASSED: &str = "Bypassed";
 
 /// Overall state of an application.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum AppHealth {
     /// All replicas are ready.
     OK,
-    /// Some replicas are not ready, a change is in progress, or the spec was rolled back.
+    /// Some replicas are not ready or not heard, a change is in progress, or another version runs.
     Warning,
     /// The spec was rejected.
     Error,
@@ -33,7 +49,7 @@ pub struct AppStatus {
     /// Description of the problem and its remedy.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub error_msg: String,
-    /// Generation of the object that this status describes.
+    /// Generation of the object that this status describes; -1 until a hub has seen the object.
     pub observed_generation: i64,
     /// Ready replicas out of the desired number, such as `2/3`.
     #[serde(default)]
@@ -47,7 +63,8 @@ pub struct AppStatus {
     /// Carbon dioxide equivalents of that energy, such as `1.10 g`. Absent if unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub carbon: Option<String>,
-    /// Standard Kubernetes conditions.
+    /// `Accepted` and `Ready`, and those of `Reconciling`, `Stalled`, `Complete`, `Failed`, `RolledBack` and `Bypassed`
+    /// that hold.
     #[serde(default)]
     pub conditions: Vec<StatusCondition>,
     /// Placement of each replica.
@@ -68,7 +85,8 @@ pub struct Placed {
     /// Name of the node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node_name: Option<String>,
-    /// Phase of the replica, or `Scheduled` for a job that waits for its time.
+    /// Phase of the replica: `Unknown` while its cluster is not heard, and `Scheduled` for a job that waits for its
+    /// time.
     pub phase: String,
     /// Id of the decision that placed the replica; `codeco explain` shows the reasons.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -76,138 +94,124 @@ pub struct Placed {
 }
 
 impl AppStatus {
-    /// Returns the status of an application that the fleet has accepted. `now` is in RFC 3339 format.
-    pub(super) fn of(generation: i64, app: &AppView, replicas: &[ReplicaView], now: &str) -> Self {
-        let is_ready = app.phase == AppPhase::Running;
-        let ready = format!("{}/{}", app.replicas_ready + app.replicas_finished, app.replicas_wanted);
-        let clusters: Vec<&str> =
-            app.clusters.iter().map(codeco_protocol::ids::ClusterName::as_str).collect();
-        // The first replica that is neither ready nor finished, and says why.
-        let waiting = replicas.iter().find(|replica| {
-            !replica.ready
-                && replica.phase != codeco_protocol::api::ReplicaPhase::Finished
-                && !replica.message.is_empty()
-        });
-        let message = match waiting {
-            Some(replica) => format!(
-                "{ready} replicas are ready; {}-{}: {}",
-                replica.service, replica.index, replica.message
-            ),
-            None if app.replicas_scheduled > 0 => {
-                format!(
-                    "{ready} replicas are ready, counting {} between scheduled runs",
-                    app.replicas_scheduled
-                )
-            }
-            None => format!("{ready} replicas are ready"),
-        };
-        let reason = if is_ready { "AllReplicasReady" } else { "ReplicasNotReady" };
-        let placed = replicas.iter().filter_map(|replica| {
-            Some(Placed {
-                service_name: replica.service.to_string(),
-                index: replica.index,
-                cluster_name: replica.cluster.as_ref()?.to_string(),
-                node_name: replica.node.as_ref().map(ToString::to_string),
-                phase: replica.status(),
-                decision: replica.decision.map(|decision| decision.to_string()),
-            })
-        });
-        Self {
-            status: if is_ready { AppHealth::OK } else { AppHealth::Warning },
-            error_msg: if is_ready { String::new() } else { message.clone() },
+    /// Returns the status for a judgement, without any replicas. `now` is in RFC 3339 format.
+    pub(super) fn new(generation: i64, judgement: &Judgement, now: &str) -> Self {
+        use ConditionStatus::{False, True, Unknown};
+        let Judgement { acceptance, stage, reason, message, is_complete } = judgement;
+        let condition = |kind: &str, status: ConditionStatus, reason: &str, message: &str| StatusCondition {
+            kind: kind.to_owned(),
+            status: format!("{status:?}"),
+            reason: reason.to_owned(),
+            message: message.to_owned(),
+            last_transition_time: now.to_owned(),
             observed_generation: generation,
-            ready,
-            clusters: clusters.join(","),
-            energy: (!app.energy.used.is_empty()).then(|| round_energy(&app.energy).to_string()),
-            carbon: rounded_carbon(&app.energy),
-            conditions: vec![
-                condition("Accepted", true, "Applied", "the fleet has it", generation, now),
-                condition("Ready", is_ready, reason, &message, generation, now),
-            ],
-            placements: placed.take(PLACEMENTS_MAX).collect(),
-        }
-    }
-
-    /// Adds the services that travel as `ManifestWork`s, of which the fleet knows nothing.
-    pub(super) fn with_deliveries(mut self, app: &AppView, deliveries: &[Delivery], now: &str) -> Self {
-        if deliveries.is_empty() {
-            return self;
-        }
-        let ready =
-            app.replicas_ready + app.replicas_finished + deliveries.iter().map(|it| it.ready).sum::<u32>();
-        let wanted = app.replicas_wanted + deliveries.iter().map(|it| it.wanted).sum::<u32>();
-        self.ready = format!("{ready}/{wanted}");
-        let waiting = deliveries.iter().find(|delivery| !delivery.message.is_empty());
-        let reason = waiting.map(|it| format!("{} in {}: {}", it.service, it.cluster, it.message));
-        let reason = reason.or_else(|| Some(self.error_msg.split_once("; ")?.1.to_owned()));
-        let is_ready = waiting.is_none() && (self.status == AppHealth::OK || app.replicas_wanted == 0);
-        let message = format!(
-            "{} replicas are ready{}",
-            self.ready,
-            reason.map(|it| format!("; {it}")).unwrap_or_default()
+        };
+        let word = format!("{reason:?}");
+        let accepted = match acceptance {
+            Acceptance::Taken => condition(ACCEPTED, True, "Applied", "the fleet has it"),
+            Acceptance::Refused => condition(ACCEPTED, False, "Invalid", message),
+            Acceptance::Delayed => condition(ACCEPTED, False, &word, message),
+        };
+        let ready = match stage {
+            Stage::Ready => True,
+            Stage::Reconciling | Stage::Stalled => False,
+            Stage::Unknown => Unknown,
+        };
+        let mut conditions = vec![accepted, condition(READY, ready, &word, message)];
+        conditions.extend(match stage {
+            Stage::Reconciling => Some(condition(RECONCILING, True, &word, message)),
+            Stage::Stalled => Some(condition(STALLED, True, &word, message)),
+            Stage::Ready | Stage::Unknown => None,
+        });
+        conditions.extend(match reason {
+            Reason::JobFailed => Some(condition(FAILED, True, &word, message)),
+            Reason::RolledBack => Some(condition(ROLLED_BACK, True, "RolloutFailed", message)),
+            Reason::Bypassed => Some(condition(BYPASSED, True, &word, message)),
+            _ => None,
+        });
+        conditions.extend(
+            is_complete.then(|| condition(COMPLETE, True, "JobsSucceeded", "all jobs have succeeded")),
         );
-        let cause = if is_ready { "AllReplicasReady" } else { "ReplicasNotReady" };
-        self.conditions.retain(|condition| condition.kind != "Ready");
-        self.conditions.push(condition("Ready", is_ready, cause, &message, self.observed_generation, now));
-        (self.status, self.error_msg) =
-            if is_ready { (AppHealth::OK, String::new()) } else { (AppHealth::Warning, message) };
-        let clusters = app
-            .clusters
-            .iter()
-            .map(ToString::to_string)
-            .chain(deliveries.iter().map(|it| it.cluster.clone()));
-        self.clusters = Vec::from_iter(std::collections::BTreeSet::from_iter(clusters)).join(",");
-        self
-    }
-
-    /// Says that the fleet runs an earlier version in place of this spec. `Ready` is false then, because
-    /// `kubectl wait` and delivery tools take it for the success of the spec.
-    pub(super) fn with_rollback(mut self, rollback: Option<&RolledBack>, now: &str) -> Self {
-        let Some(rollback) = rollback else { return self };
-        let generation = self.observed_generation;
-        let message = format!("{rollback}; change the spec to try again");
-        self.conditions.retain(|condition| condition.kind != "Ready");
-        self.conditions.push(condition("Ready", false, ROLLED_BACK, &message, generation, now));
-        self.conditions.push(condition(ROLLED_BACK, true, "RolloutFailed", &message, generation, now));
-        self.status = AppHealth::Warning;
-        self.error_msg = message;
-        self
-    }
-
-    /// Returns `true` if this status says that the fleet has taken the spec of `generation`.
-    pub(super) fn accepts(&self, generation: i64) -> bool {
-        self.observed_generation == generation
-            && self
-                .conditions
-                .iter()
-                .any(|condition| condition.kind == "Accepted" && condition.status == "True")
-    }
-
-    /// Returns the status of an application whose spec was rejected.
-    pub(super) fn refused(generation: i64, message: &str, now: &str) -> Self {
+        let (status, error_msg) = match (acceptance, stage) {
+            (Acceptance::Refused, _) => (AppHealth::Error, message.clone()),
+            (_, Stage::Ready) => (AppHealth::OK, String::new()),
+            _ => (AppHealth::Warning, message.clone()),
+        };
         Self {
-            status: AppHealth::Error,
-            error_msg: message.to_owned(),
+            status,
+            error_msg,
             observed_generation: generation,
             ready: String::new(),
             clusters: String::new(),
             energy: None,
             carbon: None,
-            conditions: vec![condition("Accepted", false, "Invalid", message, generation, now)],
+            conditions,
             placements: Vec::new(),
         }
     }
 
-    /// Returns the status of an application that was changed or deleted while its hub is unreachable. Other
-    /// fields keep their values.
+    /// Adds what runs, also the services that travel as `ManifestWork`s, of which the fleet knows nothing.
+    pub(super) fn with_replicas(mut self, sight: &Sight<'_>) -> Self {
+        let Sight { app, replicas, deliveries, unheard, .. } = *sight;
+        self.ready = ready_of_wanted(app, deliveries);
+        let clusters = app.clusters.iter().map(codeco_protocol::ids::ClusterName::as_str);
+        let clusters: BTreeSet<&str> =
+            clusters.chain(deliveries.iter().map(|it| it.cluster.as_str())).collect();
+        self.clusters = Vec::from_iter(clusters).join(",");
+        self.energy = (!app.energy.used.is_empty()).then(|| round_energy(&app.energy).to_string());
+        self.carbon = rounded_carbon(&app.energy);
+        let placed = |replica: &ReplicaView| {
+            let cluster = replica.cluster.as_ref()?;
+            let is_unknown = unheard.contains(cluster) && rests_on_hearsay(replica);
+            Some(Placed {
+                service_name: replica.service.to_string(),
+                index: replica.index,
+                cluster_name: cluster.to_string(),
+                node_name: replica.node.as_ref().map(ToString::to_string),
+                phase: if is_unknown { "Unknown".to_owned() } else { replica.status() },
+                decision: replica.decision.map(|decision| decision.to_string()),
+            })
+        };
+        self.placements = replicas.iter().filter_map(placed).take(PLACEMENTS_MAX).collect();
+        // The failed run of a scheduled job holds up no change, as with a CronJob, but it deserves a warning.
+        let failed_run = replicas.iter().find(|replica| replica.phase == ReplicaPhase::Failed);
+        if let Some(run) =
+            failed_run.filter(|_| self.status == AppHealth::OK && app.phase != AppPhase::Running)
+        {
+            self.status = AppHealth::Warning;
+            self.error_msg = format!("{} replicas are ready; {}", self.ready, run.clause());
+        }
+        self
+    }
+
+    /// Returns the condition of this type, if it is true.
+    pub(super) fn holding(&self, kind: &str) -> Option<&StatusCondition> {
+        self.conditions.iter().find(|condition| condition.kind == kind && condition.status == "True")
+    }
+
+    /// Returns `true` if this status says that the fleet has taken the spec of `generation`.
+    pub(super) fn accepts(&self, generation: i64) -> bool {
+        self.observed_generation == generation && self.holding(ACCEPTED).is_some()
+    }
+
+    pub(super) fn is_ready(&self) -> bool {
+        self.holding(READY).is_some()
+    }
+
+    /// Returns the status of an application that was changed or deleted while its hub is unreachable. All but the
+    /// verdict keeps its value, also the generation, which no hub has acted on.
     pub(super) fn waiting(before: Option<&Self>, generation: i64, message: &str, now: &str) -> Self {
-        let accepted = condition("Accepted", false, "HubNotHeard", message, generation, now);
-        // Without an earlier status, start from that of a refusal: it has no replicas, and generation 0.
-        let mut status = before.cloned().unwrap_or_else(|| Self::refused(0, message, now));
-        (status.status, status.error_msg) = (AppHealth::Warning, message.to_owned());
-        status.conditions.retain(|existing| existing.kind != accepted.kind);
-        status.conditions.insert(0, accepted);
-        status
+        let judgement = Judgement::delayed(Reason::HubNotHeard, message.to_owned());
+        let fresh = Self::new(generation, &judgement, now);
+        match before.cloned() {
+            Some(before) => Self {
+                status: fresh.status,
+                error_msg: fresh.error_msg,
+                conditions: fresh.conditions,
+                ..before
+            },
+            None => Self { observed_generation: 0, ..fresh },
+        }
     }
 
     /// Returns this status without the digits in its messages, for comparison: ages and amounts change all
@@ -252,22 +256,4 @@ fn rounded_carbon(energy: &EnergyView) -> Option<String> {
     let mut total = energy.total();
     round(&mut total.micrograms.0);
     total.carbon().map(|_| total.carbon_text())
-}
-
-fn condition(
-    kind: &str,
-    is_true: bool,
-    reason: &str,
-    message: &str,
-    generation: i64,
-    now: &str,
-) -> StatusCondition {
-    StatusCondition {
-        kind: kind.to_owned(),
-        status: if is_true { "True" } else { "False" }.to_owned(),
-        reason: reason.to_owned(),
-        message: message.to_owned(),
-        last_transition_time: now.to_owned(),
-        observed_generation: generation,
-    }
 }

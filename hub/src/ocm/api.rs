@@ -131,8 +131,8 @@ impl Watch {
         let writer = Writer::<DynamicObject>::new(versions[0].resource());
         let watch = Self { store: writer.as_reader(), problem: Arc::default() };
         let (client, problem) = (client.clone(), Arc::clone(&watch.problem));
-        let note = move |error: &dyn std::fmt::Display| {
-            let text = format!("{}: {error}", versions[0].2);
+        let note = move |error: &dyn std::error::Error| {
+            let text = format!("{}: {}", versions[0].2, codeco_fabric::kubernetes::with_causes(error));
             if std::mem::replace(&mut *problem.lock(), text.clone()) != text {
                 tracing::warn!(problem = text, "cannot watch Open Cluster Management; retrying");
             }

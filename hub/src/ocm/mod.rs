@@ -72,6 +72,7 @@ pub(crate) async fn fetch_labels(client: Client, member: Arc<Member>) -> Result<
 
 /// Returns the actor `ocm`. Each start lists OCM's objects anew, and nothing changes until it has.
 pub(crate) fn child(server: Server, member: Arc<Member>, home: HomeRef, lease: LeaseExpiry) -> ChildSpec {
+    server.deliveries.note_round(boot_now());
     task_child("ocm", Policy::default(), move || {
         let watches = TaskGroup::default();
         let addon = Addon::start(server.client.clone(), Arc::clone(&member), &watches);
@@ -113,7 +114,7 @@ impl Addon {
     ) {
         let mut tokens = tokens::Tokens::default();
         let mut scores = scores::Scores::default();
-        let mut works = works::Works::new(deliveries);
+        let mut works = works::Works::new(deliveries.clone());
         let mut reported = Vec::new();
         loop {
             if self.watches.are_listed() {
@@ -122,7 +123,9 @@ impl Addon {
                     problems.extend(tokens.renew(&self, fleet.as_ref()).await.err());
                     problems.extend(scores.publish(&self).await.err());
                 }
+                let began = boot_now();
                 problems.extend(works.deliver(&self, &home).await.err());
+                deliveries.note_round(began);
                 for problem in problems.iter().filter(|problem| !reported.contains(*problem)) {
                     self.member.events.record(NewEvent {
                         kind: EventType::Warning,

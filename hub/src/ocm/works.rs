@@ -46,13 +46,26 @@ pub(crate) struct Delivery {
 
 /// Deliveries by namespace and application.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Deliveries(Arc<Mutex<ByApp>>);
+pub(crate) struct Deliveries {
+    by_app: Arc<Mutex<ByApp>>,
+    /// The start of the last round; `None` without the add-on.
+    as_of: Arc<Mutex<Option<BootTime>>>,
+}
 
 type ByApp = BTreeMap<(String, String), Vec<Delivery>>;
 
 impl Deliveries {
+    pub(super) fn note_round(&self, began: BootTime) {
+        *self.as_of.lock() = Some(began);
+    }
+
+    /// Returns `true` if the add-on has yet to look at what was applied at `time`.
+    pub(crate) fn predate(&self, time: BootTime) -> bool {
+        self.as_of.lock().is_some_and(|as_of| as_of <= time)
+    }
+
     pub(crate) fn of(&self, namespace: &str, app: &str) -> Vec<Delivery> {
-        let all = self.0.lock();
+        let all = self.by_app.lock();
         all.get(&(namespace.to_owned(), app.to_owned())).cloned().unwrap_or_default()
     }
 }
@@ -197,7 +210,7 @@ impl Works {
                     .push(delivery);
             }
         }
-        *self.deliveries.0.lock() = deliveries;
+        *self.deliveries.by_app.lock() = deliveries;
         round.existing.retain(|(cluster, _), work| {
             let is_own = work.labels().get(HUB_LABEL) == Some(&round.hub);
             is_own && round.attached.contains_key(cluster) && work.metadata.deletion_timestamp.is_none()

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use codeco_actors::acm::Acm;
 use codeco_actors::acm::answers::{CertAuthority, MemberFleet};
 use codeco_actors::acm::duplicates::DuplicateReplicas;
 use codeco_actors::acm::home::HomeRef;
@@ -12,7 +13,6 @@ use codeco_actors::acm::metrics::{app_metrics, cluster_metrics};
 use codeco_actors::acm::objects::KubernetesObjects;
 use codeco_actors::acm::orders::OrderGate;
 use codeco_actors::acm::serve::{ApiParts, refusals_metric};
-use codeco_actors::acm::{Acm, clusters};
 use codeco_actors::{netma, pdlc};
 use codeco_api::fleet::Fleet;
 use codeco_api::{ApiTokens, Refusals};
@@ -54,7 +54,14 @@ pub(super) fn build(
 ) -> Result<(SupervisorSpec, HealthServer), HubError> {
     let HubParts { registrar, keys, tokens, api, http, kubernetes } = parts;
     let mut acm = Acm::new(member, &tokens);
-    let objects = KubernetesObjects::default();
+    // Without a cluster to serve, no object owns an application.
+    let objects = match &kubernetes {
+        Some(_) => KubernetesObjects::open(&config.state).map_err(|error| HubError::State {
+            path: config.state.join(codeco_actors::acm::objects::FILE),
+            detail: format!("{error}; delete the file, and the hub makes it anew from the cluster"),
+        })?,
+        None => KubernetesObjects::default(),
+    };
     let fleet: Arc<dyn Fleet> = Arc::new(MemberFleet {
         member: Arc::clone(member),
         home: acm.home.clone(),
@@ -106,15 +113,14 @@ fn add_kubernetes(
     fleet: Arc<dyn Fleet>,
     objects: KubernetesObjects,
 ) {
-    let shared_state = Arc::clone(&member.shared_state);
     let server = Server {
         client,
         fleet,
         objects,
-        hub_id: member.shared_state.own.id,
-        alive_members: Arc::new(move || clusters::others(&shared_state).alive),
+        member: Arc::clone(member),
         deliveries: crate::ocm::Deliveries::default(),
     };
+    server.offer_check();
     let (expiry, lease) = watch::channel(None);
     acm.add(server.clone().subtree(expiry));
     if config.ocm_addon {

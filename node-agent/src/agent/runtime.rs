@@ -136,6 +136,7 @@ impl RuntimeHandle {
         match self {
             Self::Simulated(_) => {}
             Self::Kubernetes(runtime) => {
+                runtime.offer_check(member);
                 // Configured labels take precedence over the Kubernetes node's labels.
                 let is_new = |key: &String| !config.labels.iter().any(|(configured, _)| configured == key);
                 let labels: Vec<_> =

@@ -1,5 +1,6 @@
 //! Requests to the API server, each with a timeout.
 
+use codeco_fabric::kubernetes::with_causes;
 use kube::api::{Api, Patch, PatchParams, PostParams};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -47,7 +48,7 @@ pub(crate) async fn call<T>(request: impl Future<Output = Result<T, kube::Error>
             Err(CallError::Refused(status.code, status.message.clone()))
         }
         Ok(Err(kube::Error::Api(status))) => Err(CallError::Inconclusive(status.message.clone())),
-        Ok(Err(error)) => Err(CallError::Inconclusive(error.to_string())),
+        Ok(Err(error)) => Err(CallError::Inconclusive(with_causes(&error))),
         Err(_) => Err(CallError::Inconclusive(format!("no answer within {} s", REQUEST_TIMEOUT.as_secs()))),
     }
 }

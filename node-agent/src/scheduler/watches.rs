@@ -105,7 +105,11 @@ impl Watches {
     fn handle_event(&mut self, raw: WatchEvent) {
         if let WatchEvent::Failed(error) = raw {
             if !std::mem::replace(&mut self.has_warned, true) {
-                tracing::warn!(%error, "the cluster cannot be watched; trying again, no pod gets a node meanwhile");
+                let error = codeco_fabric::kubernetes::with_causes(&error);
+                tracing::warn!(
+                    error,
+                    "the cluster cannot be watched; trying again, no pod gets a node meanwhile"
+                );
             }
             return;
         }

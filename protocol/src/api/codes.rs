@@ -63,6 +63,9 @@ codes! {
     APP_ELSEWHERE = "app-elsewhere", exit 1: "Another member is the application's home";
         aftermath: "nothing was changed";
         remedy: "send the request to the member named: only the home of the application can change or delete it; use `codeco take-over` if it will not return".
+    APP_HAS_OBJECT = "app-has-object", exit 1: "A `CodecoApp` object in Kubernetes owns the application";
+        aftermath: "nothing was changed";
+        remedy: "change or delete the object named; while its cluster is down, add `--bypass-object REASON`".
     APP_NOT_FOUND = "app-not-found", exit 3: "The hub knows no such application";
         aftermath: "nothing was changed";
         remedy: "`codeco get apps -A` lists all applications".

@@ -62,7 +62,7 @@ pub struct MemberFleet {
     pub objects: crate::acm::objects::KubernetesObjects,
 }
 
-pub(super) fn error(
+pub(in crate::acm) fn error(
     status: u16,
     code: ErrorCode,
     object: Option<String>,
@@ -222,6 +222,14 @@ impl Fleet for MemberFleet {
 
     async fn apply(&self, apps: Vec<CodecoApp>) -> Result<Vec<Applied>, ApiError> {
         self.apply_all(&apps).await
+    }
+
+    fn ensure_no_object(&self, namespace: &str, name: &str) -> Result<(), ApiError> {
+        self.objects.ensure_none(namespace, name)
+    }
+
+    async fn note_bypass(&self, namespace: &str, name: &str, reason: &str) -> Result<(), ApiError> {
+        self.objects.note_bypass(namespace, name, reason).await
     }
 
     async fn plan(&self, apps: Vec<CodecoApp>) -> Result<Vec<PlanView>, ApiError> {

@@ -148,6 +148,7 @@ impl MemberFleet {
         let views = apps.iter().map(|snapshot| {
             let mut view = app_view(snapshot, &replica_views(snapshot, &copies), &copies);
             view.intents = effective_intents(&snapshot.app.spec.manifest_json);
+            view.object = self.objects.of(view.namespace.as_str(), view.name.as_str());
             view.conditions.extend(
                 self.member.components.get::<DuplicateReplicas>().condition(&view.namespace, &view.name),
             );

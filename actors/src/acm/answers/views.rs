@@ -29,6 +29,8 @@ use crate::acm::directory::{Directory, own_node_view};
 
 /// Status message of a replica for which no cluster has bid yet.
 pub const ASKING_FOR_BIDS: &str = "asking clusters for bids";
+/// End of the message in a row that rests on the lead's report alone.
+pub const NODE_NOT_HEARD: &str = "its node has not been heard on it";
 /// Start of the message in the row of a further copy; `is_extra_copy` recognises the row by it.
 const FURTHER_COPY: &str = "a further copy of this replica";
 /// A view older than this is stale: its owner's heartbeat is late.
@@ -380,8 +382,7 @@ fn main_row(
             Some(run) => {
                 row.phase = phase_of_run(run);
                 row.ready = row.phase == ReplicaPhase::Running;
-                row.message =
-                    format!("as the lead of {} says; its node has not been heard on it", mandate.cluster);
+                row.message = format!("as the lead of {} says; {NODE_NOT_HEARD}", mandate.cluster);
             }
             None => {
                 row.phase = ReplicaPhase::Unknown;
@@ -543,7 +544,8 @@ pub(super) fn app_view(snapshot: &AppSnapshot, rows: &[ReplicaView], copies: &Co
         let is_current = service.zip(promised).is_some_and(|(s, promised)| app.is_up_to_date(s, promised));
         !app.wants(&key.0, key.1) || app.has_finished(&key.0, key.1) || is_current
     };
-    let all_settled = app.replicas.iter().all(|(key, replica)| is_settled(key, replica));
+    let all_settled = app.replicas.iter().all(|(key, replica)| is_settled(key, replica))
+        && !rows.iter().any(|row| shows_outdated_copy(app, row));
     let rolled_back = app.rolled_back();
     AppView {
         namespace: app.spec.context.namespace.clone(),
@@ -606,7 +608,21 @@ pub(super) fn app_view(snapshot: &AppSnapshot, rows: &[ReplicaView], copies: &Co
         energy: copies.energy_of(snapshot.uid),
         rollouts: snapshot.changes.iter().filter_map(|(_, progress)| progress.rollout.clone()).collect(),
         rolled_back,
+        object: None,
     }
+}
+
+/// Returns `true` if a wanted replica still shows an earlier version. A lead's report of the new copy may arrive before
+/// the node's, and the old copy's state says nothing about the change.
+fn shows_outdated_copy(app: &App, row: &ReplicaView) -> bool {
+    let service = app.spec.services.iter().find(|service| service.name == row.service);
+    let Some((service, generation)) = service.zip(row.generation) else { return false };
+    !app.is_up_to_date(service, generation)
+        && (row.ready || !is_extra_copy(row))
+        && app.wants(&row.service, row.index)
+        && !app.has_finished(&row.service, row.index)
+        // The last run of a scheduled job stays until the next one.
+        && row.next_run_at.is_none()
 }
 
 /// Returns `true` if the row shows a copy other than the replica's main one, or has no mandate and has not

@@ -84,6 +84,8 @@ use fenced::{Guard, GuardedReplicas};
 
 /// Maximum number of concurrent write requests. Each uses a connection.
 const WRITES_MAX: usize = 16;
+/// Timeout of the check of the API server. The member that asks for a node's checks waits little longer.
+const CHECK_TIMEOUT: Duration = Duration::from_millis(900);
 /// Time beyond its grace period that a pod may take to disappear.
 const DELETION_SLACK: Duration = Duration::from_secs(20);
 
@@ -145,6 +147,21 @@ impl std::fmt::Debug for Shared {
 }
 
 impl KubernetesRuntime {
+    /// Has `codeco doctor` check that this agent can read its node.
+    pub(crate) fn offer_check(&self, member: &codeco_fabric::process::Member) {
+        let nodes = Api::<Node>::all(self.shared.client.clone());
+        let name = self.shared.node.clone();
+        codeco_actors::acm::doctor::set_api_server_check(member, move || {
+            let (nodes, name) = (nodes.clone(), name.clone());
+            Box::pin(async move {
+                let did = "read its Node from the API server";
+                let if_late = codeco_protocol::api::Verdict::Warning;
+                codeco_fabric::kubernetes::check_api_server(did, nodes.get(&name), CHECK_TIMEOUT, if_late)
+                    .await
+            })
+        });
+    }
+
     /// Connects to the API server and adopts the managed pods that already run on the node. Returns the
     /// runtime and its events. `from` is a kubeconfig file, or `in-cluster`. `guard_settings` locates the
     /// guard; without one, the runtime refuses replicas that must run at most once.

@@ -187,7 +187,8 @@ pub(super) async fn follow(shared: Arc<Shared>) {
         let failed = tokio::select! {
             event = pods.next() => match event {
                 Some(Ok(event)) => {
-                    has_warned = false;
+                    // The watcher sends `Init` before every try to list, also during an outage.
+                    has_warned &= matches!(event, Event::Init);
                     shared.on_pod_event(event);
                     None
                 }
@@ -217,7 +218,8 @@ pub(super) async fn follow(shared: Arc<Shared>) {
         if let Some(error) = failed
             && !std::mem::replace(&mut has_warned, true)
         {
-            tracing::warn!(%error, "node and pods cannot be watched; trying again, pods keep running");
+            let error = codeco_fabric::kubernetes::with_causes(&error);
+            tracing::warn!(error, "node and pods cannot be watched; trying again, pods keep running");
         }
     }
 }

@@ -115,6 +115,40 @@ pub struct AppView {
     /// The automatic rollback that has made the present version, if one has.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rolled_back: Option<RolledBack>,
+    /// The Kubernetes object that owns the application. Only a hub that serves its cluster reports it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub object: Option<ObjectView>,
+}
+
+/// A `CodecoApp` object in Kubernetes, which is the only writer of its application.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct ObjectView {
+    /// Namespace.
+    pub namespace: String,
+    /// Name.
+    pub name: String,
+    /// The author, time and reason of a change that has bypassed the object. It stands until the object changes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bypass: Option<String>,
+}
+
+impl ObjectView {
+    /// Returns the commands that change or delete the application, as a clause.
+    #[must_use]
+    pub fn remedy(&self) -> String {
+        let Self { namespace, name, .. } = self;
+        format!(
+            "change the object or its source, as with `kubectl -n {namespace} edit codecoapp {name}` or \
+             `kubectl -n {namespace} delete codecoapp {name}`"
+        )
+    }
+}
+
+impl fmt::Display for ObjectView {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "the CodecoApp object {}/{} in Kubernetes", self.namespace, self.name)
+    }
 }
 
 impl AppView {

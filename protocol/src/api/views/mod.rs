@@ -15,6 +15,7 @@ mod model;
 mod namesakes;
 mod output;
 mod plan;
+mod readiness;
 mod rollout;
 mod run;
 mod shadow;
@@ -24,7 +25,7 @@ mod usage;
 pub use actor::{ActorState, ActorTrouble, ActorView};
 pub use app::{
     AppPhase, AppView, ChannelView, Condition, ConditionStatus, DataView, EnergyView, IntentView, JobKind,
-    ReplicaPhase, ReplicaView, ServiceView, UsedEnergy,
+    ObjectView, ReplicaPhase, ReplicaView, ServiceView, UsedEnergy,
 };
 pub use certs::{CaView, CertState, CertView, RevokedView};
 pub use decision::{
@@ -43,6 +44,7 @@ pub use list::{ErrorBody, List, Referral, ReferredAgent};
 pub use model::{LossView, ModelState, ModelView};
 pub use output::{ExecStep, ExecView, LogMark};
 pub use plan::{PlanView, PlannedAction, PlannedReplica};
+pub use readiness::Readiness;
 pub use rollout::{RolloutPhase, RolloutView, SiteState, SiteView};
 pub use run::{RunResult, RunTrigger, RunView, StopCause};
 pub use shadow::{Dissent, ShadowReport, ShadowView};

@@ -1,0 +1,60 @@
+//! The signs of silence and of failure in the rows of replicas.
+
+use std::collections::BTreeSet;
+
+use codeco_actors::acm::answers::NODE_NOT_HEARD;
+use codeco_protocol::api::{AppView, EventView, ReplicaPhase, ReplicaView};
+use codeco_protocol::ids::ClusterName;
+
+/// Number of restarts from which a copy counts as failing. Fewer are usual while it waits for another service.
+const RESTARTS_FAILING: u32 = 3;
+/// The kubelet's reasons for a container that it cannot start (pkg/kubelet/images/types.go,
+/// pkg/kubelet/kuberuntime/kuberuntime_container.go, pkg/kubelet/events/event.go). Agents pass them on in messages. A
+/// failing probe is not among them: that is also how a slow start looks.
+const KUBELET_FAILURES: [&str; 8] = [
+    "ErrImagePull",
+    "ImagePullBackOff",
+    "ErrImageNeverPull",
+    "InvalidImageName",
+    "CreateContainerConfigError",
+    "CreateContainerError",
+    "RunContainerError",
+    "FailedMount",
+];
+
+/// Returns `true` unless the replica's own node says that it is ready, or it has ended.
+pub(super) fn rests_on_hearsay(replica: &ReplicaView) -> bool {
+    let has_ended = matches!(replica.phase, ReplicaPhase::Finished | ReplicaPhase::Failed);
+    !has_ended && (!replica.ready || replica.message.ends_with(NODE_NOT_HEARD))
+}
+
+/// Returns `true` if the replica may well run: its node or its cluster is not heard.
+pub(super) fn is_unheard(replica: &ReplicaView, unheard: &BTreeSet<ClusterName>) -> bool {
+    match replica.phase {
+        ReplicaPhase::Lost => true,
+        ReplicaPhase::Unknown if replica.stale => true,
+        _ => rests_on_hearsay(replica) && replica.cluster.as_ref().is_some_and(|it| unheard.contains(it)),
+    }
+}
+
+/// Returns `true` if the copy's node says that it is starting.
+pub(super) fn is_starting(replica: &ReplicaView) -> bool {
+    replica.phase == ReplicaPhase::Starting && !replica.message.ends_with(NODE_NOT_HEARD)
+}
+
+/// Returns `true` for a copy whose start fails, unless it waits for its wave to replace it.
+pub(super) fn is_failing(app: &AppView, replica: &ReplicaView) -> bool {
+    let is_outdated = app
+        .rollouts
+        .iter()
+        .any(|it| it.service == replica.service && replica.generation < Some(it.generation));
+    // A job has its own limit on retries.
+    let keeps_ending = replica.restarts >= RESTARTS_FAILING && app.job_kind(&replica.service).is_none();
+    let cannot_start = KUBELET_FAILURES.iter().any(|reason| replica.message.contains(reason));
+    is_starting(replica) && !is_outdated && (keeps_ending || cannot_start)
+}
+
+/// Returns `SERVICE-INDEX` for an event about `APP/SERVICE-INDEX`.
+pub(super) fn replica_of(event: &EventView) -> &str {
+    event.object.name.rsplit('/').next().unwrap_or_default()
+}
