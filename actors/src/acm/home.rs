@@ -19,6 +19,7 @@ use parking_lot::Mutex;
 use super::changes::HomeWatch;
 use super::clusters::WantsNodes;
 use super::home_events::record_home_note;
+use super::parcels::Deliveries;
 use crate::acm::duplicates::DuplicateReplicas;
 
 /// The home's actor.
@@ -69,6 +70,7 @@ struct HomeEffects {
     changes: AtomicU64,
     /// Finds the applications that the log of changes must judge again.
     watch: Arc<HomeWatch>,
+    deliveries: Arc<Deliveries>,
 }
 
 impl HomeEffects {
@@ -76,6 +78,7 @@ impl HomeEffects {
     fn new(member: Arc<Member>) -> Self {
         Self {
             watch: member.components.get(),
+            deliveries: Deliveries::of(&member),
             member,
             published: Mutex::default(),
             changes: AtomicU64::new(0),
@@ -142,6 +145,7 @@ impl Effects<Home> for HomeEffects {
     fn observe(&self, home: &Home) {
         // The home has recovered, which is one condition of the member's readiness.
         self.member.readiness.met("home");
+        self.deliveries.observe_home(home);
         self.publish_apps(home);
         self.publish_needs(home);
         if self.watch.observe(home) {

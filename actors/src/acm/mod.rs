@@ -18,6 +18,7 @@
 //! | [`orders`] | the orders that members give each other |
 //! | `home_orders`, `drains` | an operator's orders to every home; the drains that hubs publish |
 //! | [`apps`] | transfer of a home's applications to other members |
+//! | [`parcels`] | the way of travelling objects from the home to the nodes |
 //! | [`clusters`] | clusters as their leads describe them |
 //! | [`metrics`] | clusters and applications for Prometheus |
 
@@ -43,6 +44,7 @@ pub mod managed_clusters;
 pub mod metrics;
 pub mod objects;
 pub mod orders;
+pub mod parcels;
 mod passing;
 pub mod serve;
 mod tree;

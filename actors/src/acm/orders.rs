@@ -18,6 +18,7 @@ use codeco_transport::identity::TokenKey;
 use super::answers::{display_name, site_page};
 use super::apps::page;
 use super::home_orders::obey;
+use super::parcels::answer_parcel;
 use super::passing::pass_on;
 use crate::pdlc::usage::{Learner, receive_profiles};
 use crate::swm::keep_events;
@@ -49,6 +50,8 @@ fn classify(request: &InspectRequest) -> Option<(&'static str, Sender, bool)> {
         R::Measure(_) => ("measure", Person(ApiRole::Operator), false),
         R::Channels | R::Runs(..) | R::Usage(..) | R::Profiles { .. } | R::ShareProfiles(_) => return None,
         R::Changes(_) => return None,
+        // No role gives a right to a parcel: only a member's part in the application does.
+        R::Parcel(_) => return None,
         R::Site(_) | R::PassOn { .. } | R::SelectEvents(_) | R::KeepEvents(_) => return None,
         R::Actor(ActorRequest::Digest | ActorRequest::Tree | ActorRequest::Hubs) => return None,
         R::Actor(ActorRequest::Restart(_)) => ("restart actor", Person(ApiRole::Operator), true),
@@ -197,6 +200,7 @@ impl<I: Inspector> OrderGate<I> {
                 .page(namespace.as_ref(), app.as_ref(), after.as_ref())
                 .to_bytes()),
             InspectRequest::Choices(request) => answer_choices(&self.member, from, request).await,
+            InspectRequest::Parcel(request) => answer_parcel(&self.member, from, request).await,
             InspectRequest::ShareProfiles(batch) => receive_profiles(&self.member, from, &batch),
             InspectRequest::Changes(query) => super::answers::answer_changes(&self.member, &query).await,
             InspectRequest::Site(after) => site_page(&self.member.shared_state, after),

@@ -189,7 +189,10 @@ mod tests {
         assert!(may_pass(&here, &hub, &hub, &InspectRequest::Actor(ActorRequest::Tree)));
         assert!(!may_pass(&here, &hub, &hub, &InspectRequest::Actor(ActorRequest::Restart("api".into()))));
         let for_person = InspectRequest::ForPerson { proof: String::new(), request: Vec::new() };
-        for order in [InspectRequest::Leave, InspectRequest::Forget(MemberId(3)), for_person] {
+        let digest = codeco_protocol::objects::Digest::of(b"");
+        let parcel =
+            InspectRequest::Parcel(codeco_fabric::peers::ParcelRequest { digest, offset: 0, len_max: 1 });
+        for order in [InspectRequest::Leave, InspectRequest::Forget(MemberId(3)), for_person, parcel] {
             assert!(!may_pass(&here, &here, &here, &order), "{order:?}");
         }
     }

@@ -13,6 +13,7 @@ use super::answers::recorder_child;
 use super::clusters::update_home;
 use super::drains::drains_child;
 use super::home::{HomeRef, home_child};
+use super::parcels::courier_child;
 use super::serve::{ApiParts, api_children};
 
 /// The subtree `acm` while it is being built. Its children stop in the reverse order of their adding.
@@ -25,7 +26,7 @@ pub struct Acm {
 }
 
 impl Acm {
-    /// Begins with the actors of every member: `home`, `clusters`, `drains`, `tokens` and `changes`.
+    /// Begins with the actors of every member: `home`, `clusters`, `drains`, `tokens`, `changes` and `parcels`.
     #[must_use]
     pub fn new(member: &Arc<Member>, tokens: &Arc<ApiTokens>) -> Self {
         let policy = Policy::default();
@@ -37,7 +38,9 @@ impl Acm {
         };
         let drains = drains_child(member, &home, policy);
         let changes = recorder_child(member, &home, policy);
-        let children = vec![home_actor, clusters_child(member, home.clone()), drains, token_actor, changes];
+        let parcels = courier_child(member, policy);
+        let children =
+            vec![home_actor, clusters_child(member, home.clone()), drains, token_actor, changes, parcels];
         Self { home, member: Arc::clone(member), tokens: Arc::clone(tokens), children }
     }
 

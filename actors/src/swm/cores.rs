@@ -36,6 +36,7 @@ use super::lead_events::record_lead_note;
 use super::presence::PresenceFeed;
 use super::rebalancing::PLAN_WITHIN;
 use super::watch::ElectorStatus;
+use crate::acm::parcels::Deliveries;
 
 /// Restores the ledger from its journal, the node's capacity and the runtime's list of replicas.
 pub(super) fn restore_ledger(
@@ -171,6 +172,7 @@ pub(super) struct LedgerEffects {
     pub(super) node: Arc<dyn LocalNode>,
     pub(super) published: Mutex<PublishedCopies>,
     pub(super) reasons: Arc<super::reasons::KeptReasons>,
+    pub(super) deliveries: Arc<Deliveries>,
     pub(super) room: tokio::sync::watch::Sender<(Use, Use)>,
 }
 
@@ -210,6 +212,7 @@ impl Effects<Ledger> for LedgerEffects {
         let mut published = self.published.lock();
         let updates = published.updates(ledger, |replica, token| self.node.run_details(replica, token));
         self.reasons.observe(&updates);
+        self.deliveries.observe_ledger(ledger, !updates.is_empty());
         self.room.send_if_modified(|known| std::mem::replace(known, room) != room || !updates.is_empty());
         if !updates.is_empty() {
             self.node.on_copies_changed(ledger);
@@ -293,6 +296,7 @@ pub(super) struct ElectorEffects {
     pub(super) name: NodeName,
     pub(super) labels: Vec<(String, String)>,
     pub(super) elector_status: Arc<ElectorStatus>,
+    pub(super) deliveries: Arc<Deliveries>,
     /// Boot time and wall time at which the current brake engaged.
     pub(super) braked: Mutex<Option<(BootTime, WallTime)>>,
     pub(super) node: Arc<dyn LocalNode>,
@@ -331,6 +335,7 @@ impl Effects<Elector> for ElectorEffects {
 
     fn observe(&self, elector: &Elector) {
         let now = boot_now();
+        self.deliveries.observe_elector(elector);
         let elected = elector.elected_lead();
         if self.elector_status.set(elected.map(Lead::term), elector.peers().collect()) {
             self.member.shared_state.notify_fleet_change();

@@ -42,6 +42,8 @@ use codeco_protocol::usage::Use;
 use codeco_protocol::workload::Workload;
 use parking_lot::Mutex;
 
+use crate::acm::parcels::Deliveries;
+
 pub use cores::{found_electorate, set_journals_aside};
 pub(crate) use kept_events::keep_events;
 pub use rebalancing::Rebalancer;
@@ -166,6 +168,7 @@ impl Swm {
             node: Arc::clone(node),
             published: Mutex::default(),
             reasons: reasons::KeptReasons::of(member),
+            deliveries: Deliveries::of(member),
         };
         let (ledger_actor, ledger) = core_child(policy, restore, Arc::clone(router), Arc::new(effects));
         let node_actors = actors.before_ledger.into_iter().chain([ledger_actor]).collect();
@@ -177,6 +180,7 @@ impl Swm {
             name: config.name.clone(),
             labels: config.cluster_labels.clone(),
             elector_status: watcher.elector_status(),
+            deliveries: Deliveries::of(member),
             braked: Mutex::default(),
             node: Arc::clone(node),
             drained,

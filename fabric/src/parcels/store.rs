@@ -22,8 +22,9 @@ const KEY_FILE: &str = "parcels.key";
 /// Time for which a parcel stays after it was stored. An apply stores its parcels before the home journals their
 /// digests, and may wait for the home for half of this.
 const STAY_MIN: Duration = Duration::from_secs(10);
-/// The same for a parcel that nothing has needed since, because its apply failed or is very late.
-const STAY_UNCLAIMED: Duration = Duration::from_secs(120);
+/// The same for a parcel that nothing has needed since it was stored, or found at the start. Its apply may be very
+/// late, and a home with an old journal has yet to hear from its keepers.
+const STAY_UNCLAIMED: Duration = Duration::from_secs(600);
 
 /// A member's parcels. Folder and key are made with the first. Clones share one store, and a process has only one
 /// for a folder. All calls may block on the disk.
@@ -46,15 +47,15 @@ type Index = BTreeMap<Digest, Entry>;
 struct Entry {
     /// `None` if the file cannot be opened.
     owner: Option<(Namespace, AppName)>,
-    /// The last `put` in this life of the process.
-    stored_at: Option<Instant>,
+    /// The time of the last `put`, or at which the folder was read.
+    stored_at: Instant,
     /// True if a sweep has found it needed since.
     is_claimed: bool,
 }
 
 impl Entry {
-    fn stays_until(&self) -> Option<Instant> {
-        self.stored_at.map(|at| at + if self.is_claimed { STAY_MIN } else { STAY_UNCLAIMED })
+    fn stays_until(&self) -> Instant {
+        self.stored_at + if self.is_claimed { STAY_MIN } else { STAY_UNCLAIMED }
     }
 }
 
@@ -102,7 +103,7 @@ impl ParcelStore {
             // The folder's own entry may be new.
             File::open(&self.0.state)?.sync_all()?;
         }
-        let entry = Entry { owner: Some(parcel.owner()), stored_at: Some(Instant::now()), is_claimed: false };
+        let entry = Entry { owner: Some(parcel.owner()), stored_at: Instant::now(), is_claimed: false };
         self.0.index.lock().get_or_insert_default().insert(digest, entry);
         self.0.changes.send_modify(|count| *count += 1);
         Ok(())
@@ -165,9 +166,10 @@ impl ParcelStore {
         let mut sweep = Sweep::default();
         let mut unneeded = Vec::new();
         for (digest, entry) in self.0.index.lock().iter_mut().flatten() {
+            let until = entry.stays_until();
             if needed.contains(digest) {
                 entry.is_claimed = true;
-            } else if let Some(until) = entry.stays_until().filter(|until| now < *until) {
+            } else if now < until {
                 sweep.next = Some(sweep.next.map_or(until, |next| next.min(until)));
             } else {
                 unneeded.push(*digest);
@@ -231,7 +233,7 @@ impl ParcelStore {
             let name = file.file_name().to_string_lossy().into_owned();
             if let Ok(digest) = name.parse::<Digest>() {
                 let owner = self.read(digest)?.map(|parcel| parcel.owner());
-                index.insert(digest, Entry { owner, stored_at: None, is_claimed: false });
+                index.insert(digest, Entry { owner, stored_at: Instant::now(), is_claimed: false });
             } else if name.ends_with(".new") {
                 // A crash has left it, and it does no harm if it stays.
                 let _ = fs::remove_file(file.path());
@@ -282,7 +284,13 @@ mod tests {
             assert_eq!(fs::metadata(private).unwrap().permissions().mode() & 0o777, 0o600);
         }
         let (namespace, app) = owner("shop");
-        let found = ParcelStore::open(state.path()).of_app(&namespace, &app).unwrap();
+        let restarted = ParcelStore::open(state.path());
+        assert_eq!(
+            restarted.sweep(Instant::now(), &BTreeSet::new()).unwrap().removed,
+            0,
+            "needs may come late"
+        );
+        let found = restarted.of_app(&namespace, &app).unwrap();
         assert_eq!(found.iter().map(Parcel::as_bytes).collect::<Vec<_>>(), [shop.as_bytes()]);
     }
 

@@ -169,6 +169,19 @@ pub enum InspectRequest {
     Choices(ChoicesRequest),
     /// Asks the lead for the filters that its nodes fail now, as JSON. Only members of protocol 6 can read it.
     JudgeNodes(Box<codeco_placement::lead::NodeQuestion>),
+    /// Returns a piece of a parcel, if the sender may have it. Only members of protocol 6 can read it.
+    Parcel(ParcelRequest),
+}
+
+/// A request for a piece of a parcel.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+pub struct ParcelRequest {
+    /// The parcel.
+    pub digest: codeco_protocol::objects::Digest,
+    /// The number of bytes before the piece.
+    pub offset: u32,
+    /// Maximum length of the piece in bytes.
+    pub len_max: u32,
 }
 
 /// A request about the actors of a member.

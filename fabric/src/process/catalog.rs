@@ -56,6 +56,14 @@ catalog! {
         "Gossip messages sent.";
     PASSED_REQUESTS: Counter "passed_requests" ["result"], "agents",
         "Requests that took a route through other agents: `answered`, `failed`, or `shed` because too many waited.";
+    PARCELS: Gauge "parcels" [], "all",
+        "Contents of travelling objects that the member stores.";
+    PARCELS_MISSING: Gauge "parcels_missing" [], "all",
+        "Contents that the member needs and does not have yet.";
+    PARCEL_FETCHES: Counter "parcel_fetches" ["result"], "all",
+        "Tries to get a content from other members: `fetched` or `failed`.";
+    PARCEL_REQUESTS: Counter "parcel_requests" ["result"], "all",
+        "Requests of other members for a stored content: `given`, or `refused` because they have no part in its application.";
     CONTROL_LETTERS: Counter "control_letters" ["result"], "all",
         "Batches of control messages sent.";
     ACTOR_MAILBOX_MESSAGES: Gauge "actor_mailbox_messages" ["actor"], "all",

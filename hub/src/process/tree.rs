@@ -190,6 +190,7 @@ fn samples(member: Arc<Member>, home: HomeRef, refusals: Arc<Refusals>) -> Sampl
         metrics.extend(member.traces.get().into_iter().flat_map(|exporter| exporter.metrics()));
         metrics.extend(cluster_metrics(&member));
         metrics.extend(codeco_actors::acm::changes::change_metrics(&member));
+        metrics.extend(codeco_actors::acm::parcels::Deliveries::of(&member).metrics());
         metrics.extend(pdlc::usage::usage_metrics(&member));
         metrics.extend(app_metrics(&runtime, &home));
         metrics.push(member.components.get::<DuplicateReplicas>().metric());

@@ -154,6 +154,7 @@ impl Inspector for AgentInspector {
             | InspectRequest::Profiles { .. }
             | InspectRequest::ShareProfiles(_)
             | InspectRequest::Site(_)
+            | InspectRequest::Parcel(_)
             | InspectRequest::PassOn { .. }
             | InspectRequest::KeepEvents(_)
             | InspectRequest::ForPerson { .. } => Err("a request names one person".into()),

@@ -85,6 +85,7 @@ impl Exporter {
             metrics.push(codeco_actors::swm::reasons::KeptReasons::of(member).metric());
             metrics.extend(refusals.as_deref().map(refusals_metric));
             metrics.push(codeco_actors::acm::passed_requests_metric(member));
+            metrics.extend(codeco_actors::acm::parcels::Deliveries::of(member).metrics());
             metrics.extend(node_metrics(member));
             metrics.extend(usage_metrics(member));
             metrics.extend(member.traces.get().into_iter().flat_map(|exporter| exporter.metrics()));

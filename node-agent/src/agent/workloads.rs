@@ -2,6 +2,7 @@
 //! workload is a copy with its specification and fencing token. Probation is the time for which a copy must
 //! stay ready before it is reported as ready.
 
+mod contents;
 mod events;
 mod eviction;
 mod hosts;
@@ -424,9 +425,11 @@ impl Actor for WorkloadsActor {
                 self.shared.promises.set(&workload.replica, workload.token, &workload.spec);
                 let shared = Arc::clone(&self.shared);
                 self.shared.tasks.spawn(async move {
+                    shared.await_contents(&workload).await;
                     let mut next = shared.start(workload, 0).await;
                     while let Some((workload, tries)) = next {
                         tokio::time::sleep(RETRY * tries.clamp(1, BACKOFF_FACTOR_MAX)).await;
+                        shared.await_contents(&workload).await;
                         next = shared.start(workload, tries).await;
                     }
                 });
