@@ -4,11 +4,15 @@ use std::fs;
 use std::path::PathBuf;
 
 use codeco_fabric::clock::boot_now;
+use codeco_fabric::parcels::ParcelStore;
 use codeco_node_agent::guard::probe_namespaces;
 use codeco_node_agent::replica::{ReplicaPhase, RuntimeEventKind};
 use codeco_node_agent::runtime::{ProcessRuntime, Runtime};
 use codeco_protocol::checkpoint::Reference;
+use codeco_protocol::ids::AppName;
+use codeco_protocol::objects::{Carried, Need, Parcel};
 use codeco_protocol::units::Micros;
+use codeco_protocol::workload::Workload;
 use serde_json::{Value, json};
 
 use super::support::*;
@@ -39,6 +43,22 @@ impl Site {
         let temporary = self.path("beside");
         fs::write(&temporary, text).unwrap();
         fs::rename(temporary, self.path(path)).unwrap();
+    }
+
+    /// Stores a Secret or ConfigMap of the application `owner` as a parcel, and lets it travel with `workload`.
+    fn deliver(&self, workload: &mut Workload, owner: &str, kind: &str, name: &str, keys: Value) {
+        let mut object = json!({"apiVersion": "v1", "kind": kind, "metadata": {"name": name}});
+        object[if kind == "Secret" { "stringData" } else { "data" }] = keys;
+        let parcel =
+            Parcel::pack(&workload.spec.namespace, &AppName::new(owner).unwrap(), &object, [1; 32]).unwrap();
+        ParcelStore::open(self.state.path()).put(&parcel).unwrap();
+        let mut carried = workload.spec.carried();
+        carried.push(Carried {
+            object: parcel.name().clone(),
+            digest: parcel.digest(),
+            need: Need::NamedByPod,
+        });
+        workload.spec.set_carried(&carried).unwrap();
     }
 }
 
@@ -73,6 +93,85 @@ async fn variables_resolve_references_node_files_and_replica_fields() {
         log_of(&runtime, "web").await,
         "se$(HOST)cret@db.example/$(NAME) $(URL) $(UNKNOWN) 0 trial-web-0 0.0.0.1\n"
     );
+}
+
+#[tokio::test]
+async fn travelling_variables_yield_to_the_nodes_own_and_outlast_the_agent() {
+    let (site, runtime, _events) = Site::new().await;
+    site.write("configmaps/default/place/SITE", "local");
+    let container = json!({
+        "envFrom": [{"configMapRef": {"name": "place"}}, {"prefix": "DB_", "secretRef": {"name": "db"}}],
+        "env": [
+            {"name": "LINE", "valueFrom": {"secretKeyRef": {"name": "db", "key": "line"}}},
+            {"name": "NONE", "valueFrom": {"secretKeyRef": {"name": "db", "key": "none", "optional": true}}},
+        ],
+    });
+    let (go, seen) = (site.path("go"), site.path("seen"));
+    let script = format!(
+        r#"echo "$SITE $DB_user [$LINE] ${{NONE-unset}}" >> {}; until rm {}; do sleep 0.02; done 2>/dev/null"#,
+        seen.display(),
+        go.display()
+    );
+    let mut workload = of_pod("web", &json!({"containers": [shell(&script, container)]}));
+    site.deliver(&mut workload, "trial", "ConfigMap", "place", json!({"SITE": "travelled"}));
+    site.deliver(&mut workload, "trial", "Secret", "db", json!({"user": "ada", "line": "a\n"}));
+    runtime.start(workload).await.unwrap();
+    let has_run =
+        |times| fs::read_to_string(&seen).is_ok_and(|text| text == "local ada [a\n] unset\n".repeat(times));
+    until("the first run", || has_run(1)).await;
+    drop(runtime);
+    site.write("go", "");
+    until("the restart without an agent", || has_run(2)).await;
+    assert_eq!(fs::read_to_string(site.path("configmaps/default/place/SITE")).unwrap(), "local");
+}
+
+#[tokio::test]
+async fn content_of_another_application_is_not_opened() {
+    let (site, runtime, mut events) = Site::new().await;
+    let container = json!({"envFrom": [{"secretRef": {"name": "db"}}]});
+    let mut workload = of_pod("web", &json!({"containers": [shell("sleep 1000", container)]}));
+    site.deliver(&mut workload, "other", "Secret", "db", json!({"a": "b"}));
+    runtime.start(workload).await.unwrap();
+    let message = wait_for_unready(&mut events, &replica("web")).await;
+    assert!(message.contains("the content of secrets/db has not reached this node"), "{message}");
+}
+
+#[tokio::test]
+async fn travelling_and_projected_volumes_exist_only_in_the_container() {
+    let (site, runtime, mut events) = Site::new().await;
+    site.write("configmaps/default/own/local", "here");
+    let mount = |name: &str| json!({"name": name, "mountPath": site.path(name)});
+    let single = json!({"name": "texts", "mountPath": site.path("single"), "subPath": "greeting"});
+    let mounts = json!([mount("db"), mount("texts"), mount("all"), single]);
+    let container = json!({"volumeMounts": mounts, "workingDir": site.state.path()});
+    let script = "for file in db/* texts/* all/*/* all/local single; do echo $file `stat -c %a $file` `cat $file`; done; \
+                  touch db/new 2>/dev/null || echo done; exec sleep 1000";
+    let sources = json!([
+        {"secret": {"name": "db", "items": [{"key": "password", "path": "in/key", "mode": 0o440}]}},
+        {"configMap": {"name": "own"}},
+        {"secret": {"name": "none", "optional": true}},
+    ]);
+    let pod = json!({"containers": [shell(script, container)], "volumes": [
+        {"name": "db", "secret": {"secretName": "db"}},
+        {"name": "texts", "configMap": {"name": "texts"}},
+        {"name": "all", "projected": {"defaultMode": 0o600, "sources": sources}},
+    ]});
+    let mut workload = of_pod("web", &pod);
+    site.deliver(&mut workload, "trial", "Secret", "db", json!({"password": "hunter2"}));
+    site.deliver(&mut workload, "trial", "ConfigMap", "texts", json!({"greeting": "hello"}));
+    runtime.start(workload).await.unwrap();
+    if probe_namespaces().is_err() {
+        return assert!(wait_for_unready(&mut events, &replica("web")).await.contains("CAP_SYS_ADMIN"));
+    }
+    wait_for_log(&runtime, "web", "done\n").await;
+    assert_eq!(
+        log_of(&runtime, "web").await,
+        "db/password 400 hunter2\ntexts/greeting 644 hello\nall/in/key 440 hunter2\nall/local 600 here\n\
+         single 644 hello\ndone\n"
+    );
+    for outside in ["db", "all", "staging"] {
+        assert_eq!(fs::read_dir(site.path(outside)).unwrap().count(), 0, "{outside}");
+    }
 }
 
 #[tokio::test]

@@ -70,9 +70,11 @@ fn is_supported_mount(pod: &Value, mount: &Value) -> bool {
     let Some((_, volume)) = items(pod, "volumes").find(|(_, volume)| volume["name"] == mount["name"]) else {
         return true;
     };
-    // A volume that selects single keys in its field `items` is not supported.
-    let is_supported_kind = |kind: &&str| volume.get(kind).is_some_and(|source| !is_filled(&source["items"]));
-    VOLUMES.iter().any(is_supported_kind) && !is_filled(&mount["subPathExpr"])
+    let projects_only_keys = volume["projected"].is_object()
+        && items(&volume["projected"], "sources")
+            .all(|(_, source)| source["secret"].is_object() || source["configMap"].is_object());
+    let is_supported_kind = projects_only_keys || VOLUMES.iter().any(|kind| volume.get(kind).is_some());
+    is_supported_kind && !is_filled(&mount["subPathExpr"])
 }
 
 /// Returns the paths of fields that the `process` runtime ignores. `enforces_limits` is true if all its nodes

@@ -6,12 +6,13 @@ use super::items;
 use super::warnings::is_filled;
 
 /// The kinds of volume that the runtime provides, each with the options that it honours.
-const VOLUME_OPTIONS: [(&str, &[&str]); 5] = [
+const VOLUME_OPTIONS: [(&str, &[&str]); 6] = [
     ("emptyDir", &[]),
     ("hostPath", &["path", "type"]),
     ("persistentVolumeClaim", &["claimName", "readOnly"]),
-    ("secret", &["secretName", "optional", "defaultMode"]),
-    ("configMap", &["name", "optional", "defaultMode"]),
+    ("secret", &["secretName", "optional", "defaultMode", "items"]),
+    ("configMap", &["name", "optional", "defaultMode", "items"]),
+    ("projected", &["sources", "defaultMode"]),
 ];
 const MOUNT_OPTIONS: [&str; 4] = ["name", "mountPath", "subPath", "readOnly"];
 /// Values with which `mountPropagation` and `recursiveReadOnly` ask for nothing.
@@ -45,7 +46,22 @@ pub(super) fn ignored_volume_options(pod: &Value) -> Vec<String> {
 mod tests {
     use serde_json::json;
 
-    use crate::api::ignored_by_processes;
+    use crate::api::{ignored_by_processes, needs_kubernetes};
+
+    #[test]
+    fn only_projections_of_other_things_than_keys_need_kubernetes() {
+        let secret = json!({"secret": {"name": "db", "items": [{"key": "a", "path": "b"}]}});
+        let pod = json!({
+            "volumes": [
+                {"name": "some", "configMap": {"name": "c", "items": [{"key": "a", "path": "b"}]}},
+                {"name": "keys", "projected": {"sources": [secret]}},
+                {"name": "token", "projected": {"sources": [secret, {"serviceAccountToken": {"path": "t"}}]}},
+            ],
+            "containers": [{"volumeMounts": [{"name": "some"}, {"name": "keys"}, {"name": "token"}]}],
+        });
+        assert_eq!(needs_kubernetes(&pod), ["containers[0].volumeMounts[2]"]);
+        assert_eq!(ignored_by_processes(&pod, true), [""; 0]);
+    }
 
     #[test]
     fn options_without_effect_are_named() {

@@ -12,6 +12,7 @@ use codeco_protocol::api::{
     needs_kubernetes,
 };
 use codeco_protocol::demands::{Level, SpreadPreference};
+use codeco_protocol::objects::{Need, ObjectName};
 use codeco_protocol::workload::PartitionPolicy;
 
 /// Maximum number of fields in one warning.
@@ -214,7 +215,21 @@ pub(super) fn process_runtime_warnings(resolved: &ResolvedApp, enforces_limits: 
             ));
         }
     }
+    warnings.extend(unused_objects_warning(resolved));
     warnings
+}
+
+/// Names the listed objects, which only Kubernetes creates. A process gets the Secrets and ConfigMaps that it names.
+fn unused_objects_warning(resolved: &ResolvedApp) -> Option<String> {
+    let carried: Vec<_> = resolved.services.iter().flat_map(|service| service.workload.carried()).collect();
+    let is_named =
+        |object: &ObjectName| carried.iter().any(|it| it.need == Need::NamedByPod && it.object == *object);
+    let unused = carried.iter().map(|it| &it.object).filter(|object| !is_named(object));
+    let unused: std::collections::BTreeSet<String> = unused.map(ToString::to_string).collect();
+    let names: Vec<String> = unused.into_iter().take(FIELDS_NAMED_MAX).collect();
+    (!names.is_empty()).then(|| {
+        format!("spec.objects: {} has no effect on nodes with the runtime process", names.join(", "))
+    })
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 //! The node's folder is mounted itself where it fits, so that the container sees later changes. Otherwise the
 //! container gets a copy in memory that belongs to its user. The node's files are never changed.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File, Permissions};
 use std::io;
 use std::os::fd::OwnedFd;
@@ -67,14 +68,8 @@ pub(super) fn copy_if_needed(
     if fit(&entries, &source, demands) {
         return Ok(None);
     }
-    let files = entries.iter().filter(|entry| entry.metadata.is_file());
-    if files.map(|entry| entry.metadata.len()).fold(0, u64::saturating_add) > BYTES_MAX {
-        return Err(io::Error::other(format!("it has more than {BYTES_MAX} bytes")));
-    }
-    let staging = node_folder.join(STAGING_FOLDER);
-    fs::create_dir_all(&staging)?;
-    mount("tmpfs", &staging, "tmpfs", MountFlags::NOSUID | MountFlags::NODEV, c"mode=0700")?;
-    let copy = staging.join("volume");
+    check_size(entries.len(), bytes_of(&entries))?;
+    let copy = stage(node_folder)?;
     for entry in &entries {
         let target = entry.below(&copy);
         let mode = if entry.metadata.is_dir() {
@@ -88,6 +83,40 @@ pub(super) fn copy_if_needed(
         demands.user.map_or(Ok(()), |user| user.take(open_trusted(&target)?))?;
     }
     open_trusted(&copy).map(Some)
+}
+
+/// Mounts new memory, and returns the path in it at which the caller makes a volume.
+pub(super) fn stage(node_folder: &Path) -> io::Result<PathBuf> {
+    let staging = node_folder.join(STAGING_FOLDER);
+    fs::create_dir_all(&staging)?;
+    mount("tmpfs", &staging, "tmpfs", MountFlags::NOSUID | MountFlags::NODEV, c"mode=0700")?;
+    Ok(staging.join("volume"))
+}
+
+/// Checks that a volume of this size may be held in memory.
+pub(super) fn check_size(entries: usize, bytes: u64) -> io::Result<()> {
+    if entries > ENTRIES_MAX {
+        Err(io::Error::other(format!("it has more than {ENTRIES_MAX} files")))
+    } else if bytes > BYTES_MAX {
+        Err(io::Error::other(format!("it has more than {BYTES_MAX} bytes")))
+    } else {
+        Ok(())
+    }
+}
+
+fn bytes_of(entries: &[Entry]) -> u64 {
+    let files = entries.iter().filter(|entry| entry.metadata.is_file());
+    files.map(|entry| entry.metadata.len()).fold(0, u64::saturating_add)
+}
+
+/// Reads the files of one of the node's folders, by their paths in it.
+pub(super) fn read_keys(folder: &Path) -> io::Result<BTreeMap<String, Vec<u8>>> {
+    let entries = list(folder)?;
+    check_size(entries.len(), bytes_of(&entries))?;
+    let files = entries.iter().skip(1).filter(|entry| entry.metadata.is_file());
+    files
+        .map(|entry| Ok((entry.path.to_string_lossy().into_owned(), fs::read(entry.below(folder))?)))
+        .collect()
 }
 
 /// Lists the files and folders of a volume, each folder before its content.

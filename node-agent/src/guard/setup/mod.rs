@@ -8,10 +8,12 @@
 //! container's mount namespace, so any path that it uses after [`prepare`] must be protected in `mounts`.
 
 mod claims;
+mod composed;
 mod hosts;
 mod key_files;
 mod mounts;
 mod namespace_user;
+mod travelling;
 mod user;
 mod variables;
 mod volumes;
@@ -36,8 +38,13 @@ use super::init::Launch;
 use super::{checkpoint_files, shim};
 pub(crate) use hosts::HOSTS_FOLDER;
 pub(crate) use namespace_user::proposed_user;
+pub(crate) use travelling::name_contents;
 use user::RunAs;
 pub(super) use user::User;
+
+/// The folders of the agent's state with the node's own secrets and config maps.
+const SECRETS: &str = "secrets";
+const CONFIG_MAPS: &str = "configmaps";
 
 /// The pod spec and paths that the guard sends to an init. They follow the [`Launch`], which holds the
 /// command, so that older inits ignore them. Older guards do not send them.
@@ -88,6 +95,9 @@ pub(super) struct PreparedContainer {
 struct NodeFiles<'a> {
     folder: &'a Path,
     namespace: &'a str,
+    app: &'a str,
+    /// The digests of those that travel with the copy instead.
+    contents: &'a Value,
 }
 
 impl NodeFiles<'_> {
@@ -121,7 +131,9 @@ pub(super) fn prepare(launch: Launch, setup: &Setup) -> Result<PreparedContainer
     let container = container.map_or(&Value::Null, |(_, container)| container);
     let base_env: BTreeMap<String, String> = launch.environment.into_iter().collect();
     let namespace = base_env.get(codeco_protocol::api::ENV_NAMESPACE).map_or("", String::as_str);
-    let files = NodeFiles { folder: path(&setup.node_folder), namespace };
+    let app = base_env.get(codeco_protocol::api::ENV_APP).map_or("", String::as_str);
+    let files =
+        NodeFiles { folder: path(&setup.node_folder), namespace, app, contents: &pod[travelling::FIELD] };
     let container = &hosts::set_up_peer_names(container, &base_env, files.folder);
     let environment = variables::resolve(container, &base_env, &files)?;
     let run_as = user::resolve(&pod, container, &files)?;

@@ -10,13 +10,11 @@ use codeco_protocol::api::{
 use codeco_protocol::text;
 use serde_json::Value;
 
-use super::{NodeFiles, file_name, items};
+use super::{CONFIG_MAPS, NodeFiles, SECRETS, file_name, items};
 use crate::guard::spawn::{ENV_NODE, GUARD_VARIABLES};
 
 /// Maximum length of a variable or argument that the kernel accepts (execve(2), `MAX_ARG_STRLEN`).
 const VALUE_LEN_MAX: usize = 128 * 1024;
-const SECRETS: &str = "secrets";
-const CONFIG_MAPS: &str = "configmaps";
 
 type Variables = BTreeMap<String, String>;
 
@@ -55,6 +53,14 @@ fn value_from(from: &Value, base_env: &Variables, files: &NodeFiles<'_>) -> Resu
         None if from["secretKeyRef"].is_object() => (SECRETS, &from["secretKeyRef"]),
         None => (CONFIG_MAPS, &from["configMapKeyRef"]),
     };
+    if let Some(keys) = files.travelled(kind, &source["name"])? {
+        let key = file_name(&source["key"])?;
+        return match keys.get(key) {
+            Some(value) => text_of(key, value).map(Some),
+            None if source["optional"] == true => Ok(None),
+            None => Err(format!("{} has no key {key:?}", source["name"])),
+        };
+    }
     let file = files.folder_of(kind, &source["name"])?.join(file_name(&source["key"])?);
     require_unless_optional(source, &file, read(&file))
 }
@@ -68,6 +74,15 @@ fn env_from(from: &Value, files: &NodeFiles<'_>) -> Result<Variables, String> {
     };
     let (folder, prefix) =
         (files.folder_of(kind, &source["name"])?, from["prefix"].as_str().unwrap_or_default());
+    if let Some(keys) = files.travelled(kind, &source["name"])? {
+        if keys.len() > CONTAINER_ITEMS_MAX {
+            return Err(format!("{} has more than {CONTAINER_ITEMS_MAX} keys", source["name"]));
+        }
+        return keys
+            .iter()
+            .map(|(key, value)| Ok((format!("{prefix}{key}"), text_of(key, value)?)))
+            .collect();
+    }
     let mut variables = Variables::new();
     for entry in
         require_unless_optional(source, &folder, fs::read_dir(&folder))?.into_iter().flatten().flatten()
@@ -86,6 +101,15 @@ fn env_from(from: &Value, files: &NodeFiles<'_>) -> Result<Variables, String> {
         );
     }
     Ok(variables)
+}
+
+/// Returns a value that has travelled. It keeps its line end, as in Kubernetes.
+fn text_of(key: &str, value: &[u8]) -> Result<String, String> {
+    let text =
+        std::str::from_utf8(value).ok().filter(|text| text.len() <= VALUE_LEN_MAX && !text.contains('\0'));
+    text.map(str::to_owned).ok_or_else(|| {
+        format!("key {key:?} is no text of at most {VALUE_LEN_MAX} bytes; mount it as a volume instead")
+    })
 }
 
 /// Reads a value from a file. The trailing newline of a single-line file is dropped, since editors add it.
@@ -164,7 +188,8 @@ mod tests {
         // Each of the 64 entries doubles the value of `A`.
         let doubled = (0..64).map(|_| json!({"name": "A", "value": "$(A)$(A)"}));
         let container = json!({"env": doubled.collect::<Vec<_>>()});
-        let files = NodeFiles { folder: Path::new(""), namespace: "default" };
+        let files =
+            NodeFiles { folder: Path::new(""), namespace: "default", app: "shop", contents: &Value::Null };
         assert!(
             resolve(&container, &Variables::new(), &files).unwrap_err().contains("longer than 131072 bytes")
         );

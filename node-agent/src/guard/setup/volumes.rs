@@ -8,6 +8,7 @@ use std::path::{Component, Path, PathBuf};
 
 use serde_json::Value;
 
+use super::composed::Composed;
 use super::key_files::{self, Demands};
 use super::mounts::{self, Access};
 use super::user::RunAs;
@@ -29,8 +30,9 @@ enum Kind {
 #[derive(Debug)]
 struct Mount<'a> {
     kind: Kind,
-    /// Path of the volume on the node.
+    /// Path of the volume on the node, or the name of a composed one.
     volume: PathBuf,
+    composed: Option<Composed>,
     sub_path: Option<&'a Path>,
     target: &'a Path,
     access: Access,
@@ -80,10 +82,14 @@ impl<'a> Mount<'a> {
         let name = &mount["name"];
         let spec = items(pod, "volumes").find(|(_, volume)| volume["name"] == *name);
         let (_, spec) = spec.ok_or_else(|| format!("the pod spec has no volume {name}"))?;
-        let (kind, volume) = locate(spec, files, scratch)?;
+        let composed = Composed::of(spec, files)?;
+        let (kind, volume) = match composed {
+            Some(_) => (Kind::Keys(None), PathBuf::from(format!("volume {name}"))),
+            None => locate(spec, files, scratch)?,
+        };
         // A claim's folder is never created: on a new node, an empty folder would be mistaken for the
         // service's state.
-        if matches!(kind, Kind::Keys(_) | Kind::Claim) && !volume.exists() {
+        if matches!(kind, Kind::Keys(_) | Kind::Claim) && composed.is_none() && !volume.exists() {
             let is_optional = spec["secret"]["optional"] == true || spec["configMap"]["optional"] == true;
             return if is_optional {
                 Ok(None)
@@ -103,7 +109,7 @@ impl<'a> Mount<'a> {
             || mount["readOnly"] == true
             || spec["persistentVolumeClaim"]["readOnly"] == true;
         let access = if is_read_only { Access::ReadOnly } else { Access::ReadWrite };
-        Ok(Some(Self { kind, volume, sub_path, target, access }))
+        Ok(Some(Self { kind, volume, composed, sub_path, target, access }))
     }
 
     /// Returns `true` for a writable path at its own place, which needs no mount.
@@ -137,6 +143,9 @@ impl<'a> Mount<'a> {
     }
 
     fn open_volume(&self, files: &NodeFiles<'_>, run_as: RunAs) -> io::Result<OwnedFd> {
+        if let Some(composed) = &self.composed {
+            return composed.write(run_as.user(), files.folder);
+        }
         let path = &self.volume;
         match (self.kind, run_as) {
             // Only an application that is older than the rules has such a volume.

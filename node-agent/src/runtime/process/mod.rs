@@ -30,7 +30,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::guard::groups::limits;
 use crate::guard::messages::{Answer, RequestBody};
-use crate::guard::{HOSTS_FOLDER, checkpoint_files, enter, kill_inits, logs, mark_of};
+use crate::guard::{HOSTS_FOLDER, checkpoint_files, enter, kill_inits, logs, mark_of, name_contents};
 use crate::replica::{
     LogsError, REPLICA_COUNT_MAX, ResizeError, RunningReplica, RuntimeEvent, StartError, StopError,
     Unavailable,
@@ -226,9 +226,10 @@ impl Runtime for ProcessRuntime {
             .collect())
     }
 
-    async fn start(&self, workload: Workload) -> Result<(), StartError> {
+    async fn start(&self, mut workload: Workload) -> Result<(), StartError> {
         let (replica, grace) = (workload.replica.clone(), workload.spec.stop_grace);
         if let Some(usage) = &self.usage {
+            name_contents(&mut workload.spec);
             usage.add(&workload).await;
         }
         match self.ask(RequestBody::Start(Box::new(workload)), ANSWER_TIME_MAX).await?.answer {
