@@ -42,6 +42,7 @@ mod looking;
 mod machine_faults;
 mod monitoring;
 mod netlab;
+mod objects;
 mod once;
 mod partition;
 mod reasons;
@@ -109,6 +110,7 @@ fn main() -> ExitCode {
             kubernetes_hubs::STORIES,
             kepler::STORIES,
             kubernetes::STORIES,
+            objects::STORIES,
             crash::STORIES,
             partition::STORIES,
             election::STORIES,
