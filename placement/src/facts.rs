@@ -365,6 +365,7 @@ mod tests {
             power: None,
             traits: Default::default(),
             lease: LeaseConfig::default(),
+            failover: None,
             first_nonce: 1,
         };
         Ledger::recover(config, &[], Incarnation(5)).0

@@ -169,6 +169,7 @@ fn read_ledger(folder: &Path, cluster: String) -> Result<LedgerJournal, TestErro
         power: None,
         traits: Default::default(),
         lease: LeaseConfig::default(),
+        failover: None,
         first_nonce: 0,
     };
     let (ledger, _) = Ledger::recover(config, &records, Incarnation(0));

@@ -53,6 +53,7 @@ pub(super) fn restore_ledger(
         power: config.power,
         traits: config.traits,
         lease: config.lease,
+        failover: config.failover,
         first_nonce: 0,
     };
     let node = Arc::clone(node);
@@ -92,6 +93,7 @@ pub(super) fn restore_elector(
     lead_config.moves_per_second = config.moves_per_second;
     lead_config.plan_within = PLAN_WITHIN;
     lead_config.restart_grace = config.restart_grace;
+    lead_config.failover = config.failover;
     // The wall time at which this machine booted, in milliseconds.
     lead_config.booted.0 = codeco_fabric::clock::wall_now().0.saturating_sub(boot_now().0 / 1_000);
     // The seed mixes the upper half of the member id with the time since boot.

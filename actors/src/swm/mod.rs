@@ -78,6 +78,8 @@ pub struct SwmConfig {
     pub uplink: Option<BitsPerSecond>,
     /// The timing of leases.
     pub lease: LeaseConfig,
+    /// The base of the timers that no `fence` copy relies on; `None` for the lease.
+    pub failover: Option<Micros>,
     /// The timing of the failure detector.
     pub membership: RingConfig,
     /// Time that a lead waits for a node that restarts.

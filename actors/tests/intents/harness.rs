@@ -122,6 +122,7 @@ impl Harness {
                 power: node.power.map(|(idle, full)| (MilliWatts(idle * 1_000), MilliWatts(full * 1_000))),
                 traits: node.traits,
                 lease: LeaseConfig::default(),
+                failover: None,
                 first_nonce: 1,
             };
             let (ledger, _) = Ledger::recover(config, &[], Incarnation(member.0));

@@ -485,6 +485,7 @@ mod tests {
             power: None,
             traits: Default::default(),
             lease: LeaseConfig::default(),
+            failover: None,
             first_nonce: 1,
         };
         let (core, _) = Ledger::recover(config, &[], Incarnation(5));

@@ -26,6 +26,7 @@ fn ledger_caps_its_replicas_and_reports_the_overflow() {
         power: None,
         traits: Default::default(),
         lease: LeaseConfig::default(),
+        failover: None,
         first_nonce: 0,
     };
     let admitted = [

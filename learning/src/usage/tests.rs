@@ -154,6 +154,7 @@ fn copy_that_grows_while_it_stops_is_evicted_and_teaches_nothing() {
         power: None,
         traits: Default::default(),
         lease: Default::default(),
+        failover: None,
         first_nonce: 0,
     };
     let records = [

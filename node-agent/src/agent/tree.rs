@@ -186,6 +186,7 @@ fn swm_config(config: &AgentConfig, cluster: &ClusterName) -> SwmConfig {
         traits: config.traits,
         uplink: config.uplink,
         lease: config.lease,
+        failover: config.failover,
         membership: config.membership,
         restart_grace: config.restart_grace,
         moves_per_second: config.moves_per_second,

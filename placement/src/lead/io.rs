@@ -23,6 +23,8 @@ pub struct LeadConfig {
     pub cluster: ClusterName,
     /// The length of leases, and their margins.
     pub lease: LeaseConfig,
+    /// The base of the timers that no `fence` copy relies on; `None` for the lease.
+    pub failover: Option<Micros>,
     /// The initial and minimum timeout for a reservation. The timeout grows if nodes answer late.
     pub reserve_timeout_min: Micros,
     /// Time between repeats of an unanswered order.
@@ -50,6 +52,7 @@ impl LeadConfig {
             id,
             cluster,
             lease,
+            failover: None,
             reserve_timeout_min: Micros(Micros::from_secs(1).0.min(lease.duration.0)),
             resend: Micros::from_millis(300),
             hand_back_after: Micros::from_secs(5),

@@ -61,6 +61,8 @@ pub struct LedgerConfig {
     pub traits: codeco_protocol::demands::NodeTraits,
     /// Lease settings.
     pub lease: LeaseConfig,
+    /// The base of the interval between requests for a lease; `None` for the lease.
+    pub failover: Option<Micros>,
     /// The first nonce of this life of the process.
     pub first_nonce: u64,
 }

@@ -20,6 +20,7 @@ fn config() -> LedgerConfig {
         power: None,
         traits: Default::default(),
         lease: LeaseConfig::default(),
+        failover: None,
         first_nonce: 1,
     }
 }

@@ -78,6 +78,7 @@ impl Cluster {
                 power: None,
                 traits: Default::default(),
                 lease,
+                failover: None,
                 first_nonce: seed << 32,
             };
             let ledger = Ledger::recover(config, &[], incarnation).0;

@@ -429,6 +429,7 @@ fn node_part(
             )),
             traits: NodeTraits { link: Some(BitsPerSecond(1_000)), ..NodeTraits::default() },
             lease,
+            failover: None,
             first_nonce: 0,
         },
         elector,

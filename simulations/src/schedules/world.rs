@@ -539,6 +539,7 @@ fn node_host(number: u32, cluster: u32, lease: LeaseConfig, rng: &mut fastrand::
             power: None,
             traits: NodeTraits { link: Some(BitsPerSecond(100)), ..NodeTraits::default() },
             lease,
+            failover: None,
             first_nonce: 0,
         },
         cluster: cluster as usize,

@@ -167,6 +167,7 @@ impl Fleet {
             power: None,
             traits: Default::default(),
             lease: lease(),
+            failover: None,
             first_nonce: self.now.0,
         };
         let (ledger, out) = Ledger::recover(config, &node.journal, Incarnation(id(site, member).0));

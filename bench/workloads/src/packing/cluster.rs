@@ -149,6 +149,7 @@ impl Cluster {
                 power: None,
                 traits: Default::default(),
                 lease: LeaseConfig::default(),
+                failover: None,
                 first_nonce: 1,
             };
             self.ledgers.push(Ledger::recover(config, &[], Incarnation(1)).0);

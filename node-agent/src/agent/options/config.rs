@@ -104,6 +104,8 @@ pub struct AgentConfig {
     pub uplink: Option<BitsPerSecond>,
     /// Lease timing.
     pub lease: LeaseConfig,
+    /// The base of the timers that no `fence` copy relies on, if it is shorter than the lease.
+    pub failover: Option<Micros>,
     /// Maximum number of replicas from lost nodes to reschedule per second.
     pub moves_per_second: u64,
     /// Maximum number of automatic rebalancing moves per hour.
@@ -147,6 +149,10 @@ impl AgentOptions {
         let lease_ms = self.lease_ms.unwrap_or(2_000);
         if !(200..=600_000).contains(&lease_ms) {
             return Err(invalid_value("lease-ms", &lease_ms.to_string(), "200 to 600000"));
+        }
+        let failover_ms = self.failover_ms.unwrap_or(lease_ms);
+        if !(200..=600_000).contains(&failover_ms) {
+            return Err(invalid_value("failover-ms", &failover_ms.to_string(), "200 to 600000"));
         }
         let restart_grace_ms = self.restart_grace_ms.unwrap_or(0);
         if restart_grace_ms > 600_000 {
@@ -215,6 +221,7 @@ impl AgentOptions {
             uplink: self.uplink.as_deref().map(|text| bandwidth("uplink", text)).transpose()?,
             // Clocks may drift by 10,000 parts per million, which is 1%.
             lease: LeaseConfig { duration, drift_ppm: 10_000, margin },
+            failover: (failover_ms < lease_ms).then(|| Micros::from_millis(failover_ms)),
             moves_per_second,
             moves_per_hour,
             neighbours,

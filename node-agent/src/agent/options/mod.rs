@@ -254,6 +254,10 @@ pub struct AgentOptions {
     /// [default: 2000].
     #[arg(long, env = "CODECO_LEASE_MS")]
     pub lease_ms: Option<u64>,
+    /// Time in milliseconds in place of the lease for all that needs no lease: the failover of `autonomous`
+    /// replicas, and elections. A value above the lease counts as the lease [default: the lease].
+    #[arg(long, env = "CODECO_FAILOVER_MS")]
+    pub failover_ms: Option<u64>,
     /// Time in milliseconds for which a node's replicas stay where they are after its agent has stopped in order,
     /// as for an update. Used while this node is the lead [default: 0, no longer than after a crash].
     #[arg(long, env = "CODECO_RESTART_GRACE_MS")]
