@@ -71,8 +71,9 @@ pub async fn kubelet_client(source: &str, address: SocketAddr, ca: Option<&Path>
     let mut config = load_config(USER_AGENT, source).await?;
     config.cluster_url =
         format!("https://{address}").parse().map_err(|error| format!("{address}: {error}"))?;
-    config.root_cert =
-        ca.map(authorities).transpose()?.map(|all| all.iter().map(|der| der.to_vec()).collect());
+    // Without a list, kube loads the system's authorities, and fails in an image, which has none.
+    let trusted = ca.map(authorities).transpose()?.unwrap_or_default();
+    config.root_cert = Some(trusted.iter().map(|der| der.to_vec()).collect());
     config.root_cert_file = None;
     config.accept_invalid_certs = ca.is_none();
     config.tls_server_name = None;
