@@ -6,6 +6,7 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub mod accounts;
+pub mod bed;
 mod closed_port;
 mod error;
 #[cfg(test)]
@@ -42,9 +43,10 @@ pub use kubernetes::{cluster, kubernetes};
 pub use lease_length::Lease;
 pub use manifest::{FENCED, app};
 pub use needs::{
-    CHANNELS, CONTAINERS, DATABASES, FAKETIME, KEPLER, KUBERNETES, KUBERNETES_AND_RELEASE_0_2_0,
-    KUBERNETES_IN_NETWORKS, MEASURED_PROCESSES, NETWORKS, OCM, OCM_DEFINITIONS, OTLP_RECEIVER, POD_NETWORKS,
-    PROMETHEUS, PROMETHEUS_AND_FAKETIME, RELEASE_0_1_0, RELEASE_0_2_0, ROOT, THANOS, postgresql_programs,
+    BED, BED_AND_REGISTRY, CHANNELS, CONTAINERS, DATABASES, FAKETIME, KEPLER, KUBERNETES,
+    KUBERNETES_AND_RELEASE_0_2_0, KUBERNETES_IN_NETWORKS, MEASURED_PROCESSES, NETWORKS, OCM, OCM_DEFINITIONS,
+    OTLP_RECEIVER, POD_NETWORKS, PROMETHEUS, PROMETHEUS_AND_FAKETIME, RELEASE_0_1_0, RELEASE_0_2_0, ROOT,
+    THANOS, postgresql_programs,
 };
 pub use outside::{Daemon, kepler, ocm_definitions, ocm_program, otlp_receiver, thanos};
 pub use pods::{PodEvent, PodLog};

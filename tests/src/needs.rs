@@ -50,6 +50,13 @@ pub static POD_NETWORKS: Need = Need {
     prepare: build,
 };
 
+/// Several real nodes in one cluster.
+pub static BED: Need = Need { missing: || (POD_NETWORKS.missing)(), prepare: build };
+
+/// Those, and a registry of images.
+pub static BED_AND_REGISTRY: Need =
+    Need { missing: || (BED.missing)().or_else(|| missing_program("docker-registry")), prepare: build };
+
 /// The Kubernetes binaries and the program of 0.2.0.
 pub static KUBERNETES_AND_RELEASE_0_2_0: Need = Need {
     missing: || Tools::missing().or_else(|| CODECO_OF_0_2_0.missing()),

@@ -29,7 +29,7 @@ const PROGRAMS: [(&str, &str); 4] =
 const RESTART_PAUSE: Duration = Duration::from_secs(1);
 
 /// Folder of the CNI plugins in Debian's package.
-const CNI_PLUGINS: &str = "/usr/lib/cni";
+pub(crate) const CNI_PLUGINS: &str = "/usr/lib/cni";
 
 /// Shell script that builds an archive of [`IMAGE`]. Its arguments are the folder and the image's name.
 const PACK_SCRIPT: &str = r#"set -e
@@ -69,10 +69,10 @@ pub struct RealNode {
 /// A control group in each hierarchy, below which one kubelet makes those of its pods. Two kubelets with one root
 /// would end each other's pods. It is removed on drop.
 #[derive(Debug)]
-struct GroupRoot(Vec<PathBuf>);
+pub(crate) struct GroupRoot(Vec<PathBuf>);
 
 impl GroupRoot {
-    fn make(name: &str) -> Result<Self, TestError> {
+    pub(crate) fn make(name: &str) -> Result<Self, TestError> {
         let root = Path::new("/sys/fs/cgroup");
         let hierarchies =
             if root.join("cgroup.procs").exists() { vec![root.to_owned()] } else { folders_in(root) };
@@ -187,9 +187,7 @@ impl Containers {
         let process = spawn(Path::new("containerd"), &[format!("--config={}", config.display())], folder)?;
         let this = Self { folder: folder.to_owned(), process };
         until("containerd answers", || this.ctr(&["version"]).map(drop))?;
-        let pack = ["-c", PACK_SCRIPT, "pack", &folder.display().to_string(), IMAGE];
-        run(Command::new("sh").args(pack)).map_err(|stderr| tool_error("pack an image", stderr))?;
-        this.import(&folder.join("image.tar"))?;
+        this.import(&pack_image(folder)?)?;
         Ok(this)
     }
 
@@ -412,13 +410,20 @@ impl RealNode {
     }
 }
 
-fn write(folder: &Path, name: &str, text: &str) -> Result<PathBuf, TestError> {
+/// Makes an archive of [`IMAGE`] in `folder`, and returns its path.
+pub(crate) fn pack_image(folder: &Path) -> Result<PathBuf, TestError> {
+    let pack = ["-c", PACK_SCRIPT, "pack", &folder.display().to_string(), IMAGE];
+    run(Command::new("sh").args(pack)).map_err(|stderr| tool_error("pack an image", stderr))?;
+    Ok(folder.join("image.tar"))
+}
+
+pub(crate) fn write(folder: &Path, name: &str, text: &str) -> Result<PathBuf, TestError> {
     let path = folder.join(name);
     fs::write(&path, text).map_err(TestError::file(&path)).map(|()| path)
 }
 
 /// Starts a program that logs into `folder`. The kernel kills it when this process dies.
-fn spawn(program: &Path, arguments: &[String], folder: &Path) -> Result<Child, TestError> {
+pub(crate) fn spawn(program: &Path, arguments: &[String], folder: &Path) -> Result<Child, TestError> {
     let name = program.file_name().unwrap_or_default().to_string_lossy();
     let path = folder.join(format!("{name}.log"));
     let log = fs::File::options().create(true).append(true).open(&path).map_err(TestError::file(&path))?;

@@ -26,6 +26,7 @@ mod identity;
 mod kepler;
 mod kinds;
 mod kubernetes;
+mod kubernetes_bed;
 mod kubernetes_examples;
 mod kubernetes_faults;
 mod kubernetes_guard;
@@ -74,6 +75,10 @@ fn main() -> ExitCode {
     codeco_tests::story::main(
         env!("CARGO_BIN_EXE_codeco-under-test"),
         &[
+            kubernetes_bed::nodes::STORIES,
+            kubernetes_bed::objects::STORIES,
+            kubernetes_bed::releases::STORIES,
+            kubernetes_bed::STORIES,
             changes::STORIES,
             kubernetes_install::ocm::STORIES,
             thanos::STORIES,

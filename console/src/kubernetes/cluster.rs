@@ -162,6 +162,27 @@ impl Cluster {
         Ok(cluster)
     }
 
+    /// Starts a cluster for real kubelets: with the scheduler, with tokens in pods, and without kwok. The API
+    /// server gets `arguments` after the usual ones, which they override.
+    ///
+    /// # Errors
+    /// As [`Self::start`].
+    pub fn start_for_kubelets(
+        tools: &Tools,
+        folder: &Path,
+        name: &str,
+        arguments: &[String],
+    ) -> Result<Self, KubernetesError> {
+        let mut cluster = Self::prepare(tools, folder, name)?;
+        cluster.mounts_tokens = true;
+        cluster.start_component(KubernetesComponent::Etcd)?;
+        cluster.restart_with(KubernetesComponent::ApiServer, arguments)?;
+        for component in [KubernetesComponent::ControllerManager, KubernetesComponent::Scheduler] {
+            cluster.start_component(component)?;
+        }
+        Ok(cluster)
+    }
+
     /// Picks the ports and writes the keys and configuration files. Starts no process.
     fn prepare(tools: &Tools, folder: &Path, name: &str) -> Result<Self, KubernetesError> {
         // `file(path, action)` turns an I/O error into "`path`: cannot `action`".

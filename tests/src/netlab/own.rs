@@ -16,6 +16,9 @@ impl OwnNetwork {
     /// The first address of a /24 whose addresses are all local.
     pub const LOCAL: Ipv4Addr = Ipv4Addr::new(10, 98, 0, 0);
 
+    /// The namespace's own address, which Kubernetes' programs take for theirs.
+    pub const ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 97, 0, 2);
+
     /// Creates the namespace and enters it.
     ///
     /// # Errors
@@ -27,12 +30,27 @@ impl OwnNetwork {
         let setup = format!(
             "set -e; ip link set lo up; ip route add local {}/24 dev lo
              ip link add out type veth peer name end; ip link set out up; ip link set end up
-             ip address add 10.97.0.2/24 dev out; ip route add default via 10.97.0.1",
-            Self::LOCAL
+             ip address add {}/24 dev out; ip route add default via 10.97.0.1",
+            Self::LOCAL,
+            Self::ADDRESS
         );
         let this = Self { _guard: NamespaceGuard::new(&name)?, name };
         script(&this.name, &setup)?;
         Ok(this)
+    }
+
+    /// The name by which `ip netns` knows the namespace.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Forwards packets between the namespace's links.
+    ///
+    /// # Errors
+    /// [`TestError::Tool`].
+    pub fn forward(&self) -> Result<(), TestError> {
+        script(&self.name, "echo 1 >/proc/sys/net/ipv4/ip_forward").map(drop)
     }
 
     /// Sends pods' TCP connections for `service` to a port on loopback, as kube-proxy would, and before it does.

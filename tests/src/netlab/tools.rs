@@ -66,10 +66,17 @@ pub(crate) struct NamespaceGuard {
 
 impl NamespaceGuard {
     pub(crate) fn new(namespace: &str) -> Result<Self, TestError> {
+        Self::at(&Path::new("/run/netns").join(namespace))
+    }
+
+    /// Enters the namespace that a file stands for, such as `/proc/PID/ns/net`.
+    pub(crate) fn at(namespace: &Path) -> Result<Self, TestError> {
         let open = |path: &Path| File::open(path).map_err(TestError::file(path));
         let original = open(Path::new("/proc/thread-self/ns/net"))?;
-        enter_namespace(&open(&Path::new("/run/netns").join(namespace))?)
-            .map_err(|e| TestError::Tool { command: format!("entering {namespace}"), said: e.to_string() })?;
+        enter_namespace(&open(namespace)?).map_err(|error| TestError::Tool {
+            command: format!("entering {}", namespace.display()),
+            said: error.to_string(),
+        })?;
         Ok(Self { original })
     }
 }

@@ -25,8 +25,8 @@ const SLOT_VARIABLE: &str = "CODECO_STORY_NUMBER";
 const EXIT_VIOLATION: i32 = 3;
 /// Time limit of a story; only a story that hangs reaches it.
 const DEADLINE: Duration = Duration::from_secs(900);
-/// The same for stories at the size of their published figures.
-const DEADLINE_FOR_FIGURES: Duration = Duration::from_secs(3_600);
+/// The same for the long tier, and for stories at the size of their published figures.
+const LONG_DEADLINE: Duration = Duration::from_secs(3_600);
 /// Maximum output lines shown on failure; the story's folder has all of them.
 const TAIL_LINES: usize = 160;
 
@@ -97,7 +97,7 @@ pub(super) fn run(name: &str, program: &str, slot: usize, show_output: bool) -> 
     let code = loop {
         match child.try_wait()? {
             Some(status) => break status.code(),
-            None if began.elapsed() > deadline() => {
+            None if began.elapsed() > deadline(name) => {
                 child.kill()?;
                 child.wait()?;
                 break None;
@@ -128,6 +128,10 @@ fn keep_logs(folder: Folder, log: &Path) -> String {
     format!("{}\nall logs: {}", lines.join("\n"), folder.display())
 }
 
-fn deadline() -> Duration {
-    if std::env::var_os("CODECO_FIGURES").is_some() { DEADLINE_FOR_FIGURES } else { DEADLINE }
+fn deadline(name: &str) -> Duration {
+    if crate::bed::is_held() {
+        return Duration::MAX;
+    }
+    let is_long = name.contains("::long_") || std::env::var_os("CODECO_FIGURES").is_some();
+    if is_long { LONG_DEADLINE } else { DEADLINE }
 }
