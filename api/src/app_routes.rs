@@ -4,10 +4,11 @@ use axum::body::Bytes;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use codeco_protocol::api::{
-    AppView, CodecoApp, DecisionView, ExecStep, ExecView, List, PlanView, ReplicaView, RevisionView, RunView,
-    codes, load_manifests,
+    AppView, DecisionView, Documents, ExecStep, ExecView, List, PlanView, ReplicaView, RevisionView, RunView,
+    Submission, codes,
 };
 use codeco_protocol::ids::{AppName, Namespace};
+use codeco_protocol::objects::OBJECTS_MAX;
 use codeco_protocol::text;
 
 use crate::bypass::BypassQuery;
@@ -28,8 +29,8 @@ const COMMAND_BYTES_MAX: usize = 12 << 10;
 /// Maximum number of characters of a file name that messages repeat.
 const FILE_NAME_MAX: usize = 200;
 
-/// The applications of a body in YAML or JSON. Errors name the file given in the request's header.
-pub(crate) struct Manifests(Vec<CodecoApp>);
+/// The applications and objects of a body in YAML or JSON. Errors name the file given in the request's header.
+pub(crate) struct Manifests(Submission);
 
 impl RequestBody for Manifests {
     async fn parse(call: &Call, bytes: Bytes) -> Reply<Self> {
@@ -50,8 +51,10 @@ impl Manifests {
     fn load(file_name: &str, bytes: &[u8]) -> Reply<Self> {
         let text = text::decode(bytes)
             .map_err(|e| ApiError::invalid(format!("{file_name}: {e}")).about(file_name))?;
-        let apps =
-            load_manifests(file_name, &text).map_err(|errors| ApiError::manifest(file_name, errors))?;
+        let submission = Documents::load(file_name, &text)
+            .and_then(Documents::into_submission)
+            .map_err(|errors| ApiError::manifest(file_name, errors))?;
+        let apps = &submission.apps;
         if apps.len() > APPS_PER_REQUEST_MAX {
             let message = format!(
                 "{file_name} has {} applications, one request takes at most {APPS_PER_REQUEST_MAX}",
@@ -59,16 +62,21 @@ impl Manifests {
             );
             return Err(ApiError::invalid(message).next("send them in parts, as `codeco apply` does"));
         }
-        Ok(Self(apps))
+        Ok(Self(submission))
     }
 
-    /// Returns the applications, or refuses all if one exceeds the caller's scope.
-    fn admit(self, call: &Call) -> Reply<Vec<CodecoApp>> {
+    /// Returns the applications, or refuses all if one exceeds the caller's scope. Each object is in the namespace of
+    /// one of them.
+    fn admit(self, call: &Call) -> Reply<Submission> {
         let caller = call.caller()?;
-        for app in &self.0 {
+        for app in &self.0.apps {
             caller.concerns(&format!("app/{}/{}", app.metadata.namespace, app.metadata.name));
         }
-        for app in &self.0 {
+        for object in self.0.objects.iter().take(OBJECTS_MAX) {
+            let name = object.name();
+            caller.concerns(&format!("{}/{}/{}", name.kind, object.namespace(), name.name));
+        }
+        for app in &self.0.apps {
             caller.bearer.scope.check_app(app).map_err(|problem| caller.refuse_scope(&problem))?;
         }
         Ok(self.0)
@@ -90,17 +98,25 @@ pub(crate) async fn list(call: &Call, filter: Filter) -> Reply<List<AppView>> {
 }
 
 pub(crate) async fn apply(call: &Call, bypass: BypassQuery, manifests: Manifests) -> Reply<Vec<Applied>> {
-    let apps = manifests.admit(call)?;
+    let Submission { apps, objects, warnings } = manifests.admit(call)?;
     let names: Vec<_> =
         apps.iter().map(|app| (app.metadata.namespace.clone(), app.metadata.name.clone())).collect();
     bypass.admit(call, &names)?;
-    let applied = call.fleet().apply(apps).await?;
+    let mut applied = call.fleet().apply(apps, objects).await?;
     bypass.note(call, &names).await?;
+    if let Some(first) = applied.first_mut() {
+        first.warnings.extend(warnings);
+    }
     Ok(applied)
 }
 
 pub(crate) async fn plan(call: &Call, manifests: Manifests) -> Reply<Vec<PlanView>> {
-    call.fleet().plan(manifests.admit(call)?).await
+    let Submission { apps, objects, warnings } = manifests.admit(call)?;
+    let mut plans = call.fleet().plan(apps, objects).await?;
+    if let Some(first) = plans.first_mut() {
+        first.warnings.extend(warnings);
+    }
+    Ok(plans)
 }
 
 pub(crate) async fn delete(

@@ -10,6 +10,7 @@ use codeco_protocol::api::{
     ServiceUsageView, ShadowView, TrafficView,
 };
 use codeco_protocol::ids::{AppName, ClusterName, DecisionId, Namespace, NodeName, Role, ServiceName};
+use codeco_protocol::objects::GivenObject;
 use codeco_protocol::units::WallTime;
 use codeco_transport::identity::{Invitation, TokenId};
 use serde::{Deserialize, Serialize};
@@ -150,8 +151,9 @@ pub trait Fleet: crate::feed::Feed {
     ) -> Result<Applied, ApiError>;
     /// Lists the recent runs of jobs, oldest first.
     async fn runs(&self, filter: Filter) -> Result<List<RunView>, ApiError>;
-    /// Creates or updates applications, in their order. An error names those that were applied before it.
-    async fn apply(&self, apps: Vec<CodecoApp>) -> Result<Vec<Applied>, ApiError>;
+    /// Creates or updates applications, in their order. An error names those that were applied before it. Of
+    /// `objects`, each application takes those that it names or lists.
+    async fn apply(&self, apps: Vec<CodecoApp>, objects: Vec<GivenObject>) -> Result<Vec<Applied>, ApiError>;
     /// Fails if a Kubernetes object owns the application. By default there are no objects.
     fn ensure_no_object(&self, _namespace: &str, _name: &str) -> Result<(), ApiError> {
         Ok(())
@@ -162,7 +164,7 @@ pub trait Fleet: crate::feed::Feed {
         Ok(())
     }
     /// Returns the changes that an apply would make, without making them.
-    async fn plan(&self, apps: Vec<CodecoApp>) -> Result<Vec<PlanView>, ApiError>;
+    async fn plan(&self, apps: Vec<CodecoApp>, objects: Vec<GivenObject>) -> Result<Vec<PlanView>, ApiError>;
     /// Cordons, drains or uncordons a node.
     async fn node_maintenance(
         &self,

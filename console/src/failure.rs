@@ -140,7 +140,12 @@ impl Failure {
             401 | 403 => ExitClass::Refused,
             404 => ExitClass::NotFound,
             408 | 504 => ExitClass::Timeout,
-            422 if body.code == codes::INVALID_MANIFEST.as_str() => ExitClass::InvalidManifest,
+            422 if [codes::INVALID_MANIFEST, codes::OBJECT_MISSING, codes::OBJECT_REFUSED]
+                .iter()
+                .any(|code| body.code == code.as_str()) =>
+            {
+                ExitClass::InvalidManifest
+            }
             503 => ExitClass::Unreachable,
             _ => ExitClass::Error,
         };

@@ -16,11 +16,20 @@ use crate::extension::{Content, ExtensionError, numbers};
 use crate::workload::WorkloadSpec;
 
 mod clean;
+mod given;
+mod kinds;
+mod named;
 mod parcel;
+mod pin;
 #[cfg(test)]
 mod tests;
 
+pub use given::{GivenObject, Stays, TRAVELS_ANNOTATION};
+pub(crate) use kinds::check_kind_entry;
+pub use kinds::check_kinds;
+pub use named::named_by_pod;
 pub use parcel::{Parcel, ParcelError, Salt};
+pub use pin::{PinError, Pinned, Pinning};
 
 /// Maximum length of a parcel in bytes. One fits into a message between members.
 pub const PARCEL_LEN_MAX: usize = 512 << 10;

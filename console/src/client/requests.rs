@@ -14,8 +14,8 @@ use codeco_api::{
     TokenRequest, VersionView, routes,
 };
 use codeco_protocol::api::{
-    BandwidthView, CaView, DoctorView, ExecStep, ExecView, List, PlanView, ReplicaView, RevisionView,
-    RevokedView, load_manifests,
+    BandwidthView, CaView, DoctorView, Documents, ExecStep, ExecView, List, PlanView, ReplicaView,
+    RevisionView, RevokedView,
 };
 use codeco_protocol::ids::{AppName, ClusterName, Namespace, NodeName};
 use serde::Serialize;
@@ -30,7 +30,7 @@ impl Client {
         let method = &routes::APPLY.method;
         let path = routes::APPLY.path(&[]) + &query(&self.bypass);
         // Only a single application follows its home: further ones would get that member as their home too.
-        let is_single = || load_manifests(file_name, text).is_ok_and(|apps| apps.len() == 1);
+        let is_single = || Documents::load(file_name, text).is_ok_and(|documents| documents.apps.len() == 1);
         let answer = match self.call(method, &path, text.as_bytes(), Some(file_name)) {
             Err(refusal) if is_single() => {
                 self.ask_home(refusal, method, &path, text.as_bytes(), Some(file_name))

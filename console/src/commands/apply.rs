@@ -5,10 +5,11 @@ use std::path::PathBuf;
 use clap::Args;
 use codeco_hub::api::note_partial_change;
 use codeco_hub::fleet::Applied;
-use codeco_protocol::api::{CodecoApp, codes};
+use codeco_protocol::api::{CodecoApp, Submission, codes};
+use codeco_protocol::objects::GivenObject;
 
 use super::bypass::BypassArg;
-use super::manifests::{read_all, to_yaml};
+use super::manifests::{explain_refused_objects, read_all, request_body};
 use super::rollout::EmergencyArg;
 use super::waiting::{WaitArgs, Waiter};
 use crate::client::Client;
@@ -32,9 +33,10 @@ pub(crate) struct ApplyArgs {
 
 impl ApplyArgs {
     pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
-        let mut apps = read_all(&self.files, session)?;
+        let Submission { mut apps, objects, warnings } = read_all(&self.files, session)?;
+        session.warn(&warnings)?;
         apps.iter_mut().for_each(|app| self.emergency.declare_in(app));
-        apply_all(session, &apps, &self.wait, &self.bypass)
+        apply_all(session, &apps, &objects, &self.wait, &self.bypass)
     }
 }
 
@@ -44,16 +46,17 @@ fn apply_one(
     client: &Client,
     waiter: &Waiter<'_>,
     app: &CodecoApp,
+    objects: &[GivenObject],
 ) -> Result<Vec<Applied>, Failure> {
     let name = &app.metadata.name;
-    let text = to_yaml(app)?;
+    let text = request_body(app, objects)?;
     let apply = || client.apply(&format!("app/{name}"), &text);
     match apply() {
         Err(refusal) if refusal.body.code == codes::APP_DELETING.as_str() => {
             waiter.wait_deleted(session, &parse_arg(&app.metadata.namespace)?, &parse_arg(name)?)?;
             apply()
         }
-        other => other,
+        other => other.map_err(explain_refused_objects),
     }
 }
 
@@ -61,6 +64,7 @@ fn apply_one(
 pub(super) fn apply_all(
     session: &mut Session<'_>,
     apps: &[CodecoApp],
+    objects: &[GivenObject],
     wait: &WaitArgs,
     bypass: &BypassArg,
 ) -> Result<(), Failure> {
@@ -71,7 +75,7 @@ pub(super) fn apply_all(
     // A closed output must not leave the file half applied.
     let mut printed = Ok(());
     for (index, app) in apps.iter().enumerate() {
-        let response = apply_one(session, &client, &waiter, app).map_err(|mut failure| {
+        let response = apply_one(session, &client, &waiter, app, objects).map_err(|mut failure| {
             note_partial_change(&mut failure.body, "applied", &names, index);
             failure
         });

@@ -39,7 +39,7 @@ impl DeleteArgs {
             targets.push((parse_arg(&self.namespace.namespace)?, parse_arg(&name)?));
         }
         // Exactly one of the name and `--filename` is given, so this loop is empty after the branch above.
-        for app in read_all(&self.files, session)? {
+        for app in read_all(&self.files, session)?.apps {
             targets.push((parse_arg(&app.metadata.namespace)?, parse_arg(&app.metadata.name)?));
         }
         let client = self.bypass.client(session)?;

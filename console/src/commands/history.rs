@@ -144,7 +144,7 @@ impl RollbackArgs {
         session.warn(warning.as_slice())?;
         apps.iter_mut().for_each(|app| self.emergency.declare_in(app));
         writeln!(session.stdout, "app/{name} goes back to generation {generation}")?;
-        apply_all(session, &apps, &self.wait, &self.bypass)
+        apply_all(session, &apps, &[], &self.wait, &self.bypass)
     }
 }
 
@@ -178,6 +178,10 @@ pub(crate) fn restored(
             Some(present) if restores_nothing(app, present) => app.clone_from(present),
             Some(present) => *app = app.clone().restored_over(present),
             None => {}
+        }
+        // Without the field, the home would continue the present contents.
+        if present.as_ref().is_some_and(|present| present.spec.contents.is_some()) {
+            app.spec.contents.get_or_insert_default();
         }
     }
     let generation = to.unwrap_or(wanted.generation);

@@ -5,8 +5,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use codeco_protocol::api::{
-    CodecoApp, FILE_BYTES_MAX, FILE_DOCUMENTS_MAX, ManifestError, codes, load_manifests,
+    CodecoApp, Documents, FILE_BYTES_MAX, FILE_DOCUMENTS_MAX, ManifestError, Submission, codes,
 };
+use codeco_protocol::objects::{GivenObject, PARCELS_LEN_MAX, PinError};
 use codeco_protocol::text;
 use serde::Serialize;
 
@@ -16,13 +17,14 @@ use crate::session::Session;
 /// Maximum number of applications, and therefore of files, in one command.
 const APPS_MAX: usize = FILE_DOCUMENTS_MAX;
 
-/// Reads and validates every file.
-pub(super) fn read_all(paths: &[PathBuf], session: &mut Session<'_>) -> Result<Vec<CodecoApp>, Failure> {
+/// Reads and validates every file. An application may use the objects of any of them.
+pub(super) fn read_all(paths: &[PathBuf], session: &mut Session<'_>) -> Result<Submission, Failure> {
     let files = paths.iter().map(|path| files_of(path)).collect::<Result<Vec<_>, _>>()?.concat();
-    let (mut unique_apps, mut errors) = (Vec::new(), Vec::new());
+    let mut all = Documents::default();
+    let mut errors = Vec::new();
     let mut file_by_app: BTreeMap<(String, String), &Path> = BTreeMap::new();
     for file in &files {
-        if files.len().max(unique_apps.len()) > APPS_MAX {
+        if files.len().max(all.apps.len()) > APPS_MAX {
             return Err(Failure::usage(format!("more than {APPS_MAX} files or applications"))
                 .next("split them over several commands"));
         }
@@ -32,19 +34,54 @@ pub(super) fn read_all(paths: &[PathBuf], session: &mut Session<'_>) -> Result<V
         } else {
             text::read_file(file, FILE_BYTES_MAX)
         };
-        let apps = load_manifests(&name, &text.map_err(|error| unreadable(&name, &error))?);
+        let loaded = Documents::load(&name, &text.map_err(|error| unreadable(&name, &error))?);
         // Collect the errors of an invalid file and continue, so that all errors are reported at once.
-        for app in apps.map_err(|file_errors| errors.extend(file_errors)).unwrap_or_default() {
+        let mut documents = loaded.map_err(|file_errors| errors.extend(file_errors)).unwrap_or_default();
+        all.take_objects_of(&mut documents);
+        for app in documents.apps {
             // `insert` returns the file that has already defined an application of this name, if any.
             match file_by_app.insert((app.metadata.namespace.clone(), app.metadata.name.clone()), file) {
-                None => unique_apps.push(app),
+                None => all.apps.push(app),
                 // The same file may be given both directly and through its directory.
-                Some(_) if unique_apps.contains(&app) => {}
+                Some(_) if all.apps.contains(&app) => {}
                 Some(first) => errors.push(duplicate_error(&name, &app, first)),
             }
         }
     }
-    if errors.is_empty() { Ok(unique_apps) } else { Err(Failure::manifests(errors)) }
+    if !errors.is_empty() {
+        return Err(Failure::manifests(errors));
+    }
+    all.into_submission().map_err(Failure::manifests)
+}
+
+/// Returns the body of the request for one application, with those of `objects` that it uses. A member before 0.3.0
+/// refuses a body with objects, so none is dropped in silence.
+pub(super) fn request_body(app: &CodecoApp, objects: &[GivenObject]) -> Result<String, Failure> {
+    let own = app.objects_among(objects);
+    if own.is_empty() {
+        return to_yaml(app);
+    }
+    // The member would refuse a much larger body before it reads it, and could not name the reason.
+    let len: usize = own.iter().map(|object| object.json_len()).sum();
+    if len > PARCELS_LEN_MAX {
+        let why = PinError::TooLarge(len);
+        let failure = Failure::new(ExitClass::InvalidManifest, codes::OBJECT_REFUSED, why.to_string());
+        return Err(failure.about(format!("app/{}", app.metadata.name)).next(why.advice()));
+    }
+    // JSON, because that is the form in which the objects were measured.
+    let manifest = serde_json::to_string(app)
+        .map_err(|error| Failure::new(ExitClass::Error, codes::OUTPUT, error.to_string()))?;
+    let documents = own.iter().map(|object| object.to_document().to_string());
+    Ok(std::iter::once(manifest).chain(documents).collect::<Vec<_>>().join("\n"))
+}
+
+/// Corrects the advice of a member that takes an object for a faulty application. Only earlier versions do.
+pub(super) fn explain_refused_objects(refusal: Failure) -> Failure {
+    if refusal.body.details.iter().any(|error| error.document > 1 && error.field == "kind") {
+        return refusal
+            .next("objects travel since 0.3.0: upgrade the member that was asked, or leave them out");
+    }
+    refusal
 }
 
 /// Serializes one application. Each is sent in its own request, so the request size limit does not apply to a

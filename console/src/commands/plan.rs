@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use codeco_protocol::api::{PlanView, PlannedAction, PlannedReplica, codes};
+use codeco_protocol::api::{PlanView, PlannedAction, PlannedReplica, Submission, codes};
 
-use super::manifests::{read_all, to_yaml};
+use super::manifests::{explain_refused_objects, read_all, request_body};
 use crate::failure::{ExitClass, Failure};
 use crate::render::{clean, differences, weeks};
 use crate::session::{Output, Session};
@@ -26,11 +26,13 @@ pub(crate) struct PlanArgs {
 
 impl PlanArgs {
     pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
-        let apps = read_all(&self.files, session)?;
+        let Submission { apps, objects, warnings } = read_all(&self.files, session)?;
+        session.warn(&warnings)?;
         let client = session.client()?;
         let mut plans = Vec::new();
         for app in &apps {
-            plans.extend(client.plan(&format!("app/{}", app.metadata.name), &to_yaml(app)?)?);
+            let planned = client.plan(&format!("app/{}", app.metadata.name), &request_body(app, &objects)?);
+            plans.extend(planned.map_err(explain_refused_objects)?);
         }
         match self.output.yaml() {
             Some(as_yaml) => session.write_value(&plans, as_yaml)?,

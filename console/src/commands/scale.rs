@@ -41,7 +41,7 @@ impl ScaleArgs {
         let client = session.client()?;
         let namespace = parse_arg(&self.namespace.namespace)?;
         let apps = scaled(&client, &namespace, &name, self.service.as_deref(), self.replicas)?;
-        apply_all(session, &apps, &self.wait, &self.bypass)
+        apply_all(session, &apps, &[], &self.wait, &self.bypass)
     }
 }
 

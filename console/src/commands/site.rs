@@ -160,6 +160,7 @@ fn find_secrets<'a>(value: &'a Value, report: &mut impl FnMut(Found<'a>) -> bool
                 "secret" | "secretKeyRef" | "secretRef" | "nodePublishSecretRef" | "imagePullSecrets" => {
                     name.map(Found::Secret)
                 }
+                "contents" if item["kind"] == "Secret" => name.map(Found::Secret),
                 "env" if item["value"].is_string() => name.map(Found::Variable),
                 _ => None,
             };

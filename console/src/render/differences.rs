@@ -10,7 +10,11 @@ const VALUE_MAX: usize = 200;
 
 /// Renders one line per difference.
 pub(crate) fn lines(differences: &[Difference]) -> String {
-    let line = |Difference { field, from, to }: &Difference| {
+    let line = |difference: &Difference| {
+        if let Some((sign, words)) = change_of_object(difference) {
+            return clean(&format!("  {sign} {words}")) + "\n";
+        }
+        let Difference { field, from, to } = difference;
         let line = match (from.as_ref().map(truncated), to.as_ref().map(truncated)) {
             (Some(from), Some(to)) => format!("  ~ {field}: {from} -> {to}"),
             (Some(from), None) => format!("  - {field}: {from}"),
@@ -34,7 +38,20 @@ pub(crate) fn sentences(differences: &[Difference], count_max: usize) -> Vec<Str
         (None, to) => format!("{field} is set to {}.", to.unwrap_or_default()),
     };
     let rest = (differences.len() > count_max).then(|| "Further fields change.".to_owned());
-    differences.iter().take(count_max).map(sentence).chain(rest).collect()
+    let in_words = |difference: &Difference| {
+        change_of_object(difference).map_or_else(|| sentence(difference), |(_, words)| words + ".")
+    };
+    differences.iter().take(count_max).map(in_words).chain(rest).collect()
+}
+
+/// Returns the sign and the words for a change of what travels. Its digests would tell a person nothing.
+fn change_of_object(difference: &Difference) -> Option<(char, String)> {
+    let object = difference.travelling_object()?;
+    Some(match (&difference.from, &difference.to) {
+        (Some(_), Some(_)) => ('~', format!("{object}: content changed")),
+        (Some(_), None) => ('-', format!("{object}: travels no longer")),
+        (None, _) => ('+', format!("{object}: begins to travel")),
+    })
 }
 
 fn truncated(value: &Value) -> String {

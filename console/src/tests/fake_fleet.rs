@@ -14,6 +14,7 @@ use codeco_protocol::api::{
     RevokedView, ServiceUsageView, ShadowView, TrafficView, Verdict,
 };
 use codeco_protocol::ids::{AppName, ClusterName, MemberId, Namespace, NodeName, Role, ServiceName};
+use codeco_protocol::objects::GivenObject;
 use codeco_protocol::units::WallTime;
 use codeco_transport::identity::Invitation;
 use tokio::sync::Notify;
@@ -202,7 +203,10 @@ impl Fleet for FakeFleet {
         Ok(Vec::new())
     }
 
-    async fn apply(&self, apps: Vec<CodecoApp>) -> Result<Vec<Applied>, ApiError> {
+    async fn apply(&self, apps: Vec<CodecoApp>, objects: Vec<GivenObject>) -> Result<Vec<Applied>, ApiError> {
+        for object in &objects {
+            self.record(format!("take {}", object.name()));
+        }
         let applied = |app: CodecoApp| {
             self.record(format!("apply {}/{}", app.metadata.namespace, app.metadata.name));
             Applied {
@@ -218,7 +222,7 @@ impl Fleet for FakeFleet {
         Ok(apps.into_iter().map(applied).collect())
     }
 
-    async fn plan(&self, apps: Vec<CodecoApp>) -> Result<Vec<PlanView>, ApiError> {
+    async fn plan(&self, apps: Vec<CodecoApp>, _: Vec<GivenObject>) -> Result<Vec<PlanView>, ApiError> {
         let plan_view = |app: CodecoApp| PlanView {
             differences: Vec::new(),
             namespace: app.metadata.namespace.parse().unwrap(),

@@ -20,6 +20,12 @@ imagePullSecrets: []
 applications:
   serve: true
   installDefinition: true
+  objects:
+    # Whether the ConfigMaps, Secrets and service accounts that a CodecoApp names, and the Services, Ingresses and
+    # network policies that it lists, travel with it. The hub may then read these kinds in every namespace.
+    travel: true
+    # Further kinds that the hub may read, such as {apiGroup: gateway.networking.k8s.io, resource: httproutes}.
+    furtherKinds: []
 
 service:
   # ClusterIP: only agents of this very cluster reach the hub. Others need LoadBalancer or NodePort.

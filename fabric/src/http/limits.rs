@@ -19,7 +19,7 @@ pub struct Limits {
     pub connection: Duration,
     /// Time for requests in flight to finish at shutdown. 5 s.
     pub grace: Duration,
-    /// Maximum size of a body. 1 MiB.
+    /// Maximum size of a body. 3 MiB, which holds an application with all its objects.
     pub body_bytes_max: usize,
     /// Maximum number of headers in a request. 64.
     pub headers_max: usize,
@@ -40,7 +40,7 @@ impl Default for Limits {
             request: Duration::from_secs(30),
             connection: Duration::from_secs(300),
             grace: Duration::from_secs(5),
-            body_bytes_max: 1 << 20,
+            body_bytes_max: 3 << 20,
             headers_max: 64,
             buffer_bytes: 32 << 10,
             connections_max: 256,

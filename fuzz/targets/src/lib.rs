@@ -14,6 +14,7 @@ mod input;
 mod membership;
 mod mutate;
 mod network;
+mod objects;
 mod samples;
 mod session;
 mod state;
@@ -76,6 +77,7 @@ targets! {
     session_frames in crate::session, 200_000;
     guard_messages in crate::guard, 50_000;
     manifest in crate::text, 400;
+    parcels in crate::objects, 20_000;
     texts in crate::text, 60_000;
     intensities in crate::text, 20_000;
     identity_texts in crate::identity, 60_000;

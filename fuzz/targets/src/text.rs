@@ -2,12 +2,13 @@
 
 /// Parses, checks and resolves manifests.
 pub(crate) mod manifest {
-    use codeco_protocol::api::{FILE_ERRORS_MAX, load_manifests};
+    use codeco_protocol::api::{Documents, FILE_ERRORS_MAX, load_manifests};
 
     use crate::samples;
 
     pub(crate) fn run(data: &[u8]) {
         let text = String::from_utf8_lossy(data);
+        let _ = Documents::load("app.yaml", &text).and_then(Documents::into_submission);
         let Ok(apps) = load_manifests("app.yaml", &text).inspect_err(|errors| {
             assert!((1..=FILE_ERRORS_MAX).contains(&errors.len()), "a bounded list of errors");
         }) else {

@@ -35,6 +35,7 @@ use super::claim::{ClaimContext, claimed_by};
 use super::events::AppEventRecorder;
 use super::objects::{resource, revision};
 use super::serving::{Listed, Round};
+use super::sources::Sources;
 use super::tracked::TrackedObject;
 use crate::fleet::Filter;
 
@@ -85,12 +86,15 @@ pub(crate) struct Server {
     pub(crate) member: Arc<Member>,
     /// The services that travel as `ManifestWork`s.
     pub(crate) deliveries: crate::ocm::Deliveries,
+    /// True if no ConfigMaps, Secrets or listed objects travel from this cluster.
+    pub(crate) skips_objects: bool,
 }
 
 struct Controller {
     server: Server,
     lease_expiry: LeaseExpiry,
     recorder: AppEventRecorder,
+    sources: Option<Sources>,
     objects: BTreeMap<Key, TrackedObject>,
     /// Keys received while the watch lists all objects anew. Objects that are not among them at the end have
     /// been deleted.
@@ -168,10 +172,12 @@ async fn serve(server: Server, lease_expiry: LeaseExpiry, tasks: &TaskGroup) {
     let events = watcher(api, watcher::Config::default()).backoff(WatchBackoff::within(WATCH_BACKOFF_MAX));
     let mut events = std::pin::pin!(events);
     let recorder = AppEventRecorder::new(server.client.clone(), tasks);
+    let sources = (!server.skips_objects).then(|| Sources::new(server.client.clone(), tasks));
     let mut controller = Controller {
         server,
         lease_expiry,
         recorder,
+        sources,
         objects: BTreeMap::new(),
         relisted: None,
         is_saving_failing: false,
@@ -287,6 +293,7 @@ impl Controller {
         let round = &Round {
             server,
             recorder: &self.recorder,
+            sources: self.sources.as_ref(),
             unheard: &unheard,
             failure: failure.as_deref(),
             // A warning means that a home is unreachable, so an application that is not listed may still exist.

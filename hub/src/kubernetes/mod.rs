@@ -7,6 +7,7 @@
 //! | `judge`, `signs` | the judgement of a change over time; the signs of silence and failure in replicas |
 //! | `claim` | assigns objects to hubs; the holder of a [`Lease`](codeco_fabric::kubernetes::lease) takes new
 //! ones |
+//! | `sources` | reads and watches the objects that travel with an application |
 //! | `objects`, `status`, `events` | writes to the API server |
 //! | `definitions` | the definition of the resource |
 
@@ -18,6 +19,7 @@ mod judge;
 mod objects;
 mod serving;
 mod signs;
+mod sources;
 mod status;
 mod tracked;
 

@@ -7,8 +7,11 @@ use std::time::Duration;
 
 use codeco_api::as_author;
 use codeco_fabric::clock::{boot_now, wall_now};
-use codeco_protocol::api::{AppPhase, AppView, EventType, ReplicaView, RolledBack, codes, rfc3339};
+use codeco_protocol::api::{
+    AppPhase, AppView, CodecoApp, EventType, ReplicaView, RolledBack, codes, rfc3339,
+};
 use codeco_protocol::ids::{AppName, ClusterName, Namespace};
+use codeco_protocol::objects::GivenObject;
 use codeco_protocol::units::Micros;
 use kube::ResourceExt as _;
 use kube::api::DynamicObject;
@@ -18,6 +21,7 @@ use super::controller::Server;
 use super::events::{AppEventRecorder, events_since};
 use super::judge::{Judgement, Reason, Sight, Stage};
 use super::objects::{FINALIZER, REAPPLY, claim_object, manifest, remove_finalizer, write_status};
+use super::sources::{SourceError, Sources, Watched};
 use super::status::{AppHealth, AppStatus, BYPASSED};
 use super::tracked::{Attempt, Outcome, TrackedObject, Wait};
 use crate::fleet::Filter;
@@ -52,6 +56,8 @@ pub(super) struct Listed<'a> {
 pub(super) struct Round<'a> {
     pub(super) server: &'a Server,
     pub(super) recorder: &'a AppEventRecorder,
+    /// `None` if no objects travel from this cluster.
+    pub(super) sources: Option<&'a Sources>,
     pub(super) unheard: &'a BTreeSet<ClusterName>,
     /// The reason why the fleet lists nothing.
     pub(super) failure: Option<&'a str>,
@@ -170,22 +176,14 @@ impl Round<'_> {
     async fn apply(&self, tracked: &mut TrackedObject) {
         let wait = Wait::begin();
         let (outcome, retry_after) = match manifest(&tracked.object) {
-            Ok(app) => match as_author(AUTHOR, self.server.fleet.apply(vec![app])).await {
-                Ok(applied) => (Outcome::Taken(applied.first().map_or(0, |it| it.generation)), None),
-                // The hub applied this spec before it restarted, and another member has adopted the application.
-                Err(error) if error.body.code == codes::APP_ELSEWHERE.as_str() && tracked.was_accepted() => {
-                    (Outcome::Taken(0), None)
-                }
-                // The spec was refused. A conflict ends, and the fleet's rules may change.
-                Err(error) if (400..500).contains(&error.status) => {
-                    let may_pass =
-                        error.status == CONFLICT || error.body.code == codes::RULES_REFUSED.as_str();
-                    (Outcome::Refused(error.body.message), may_pass.then_some(CONFLICT_RETRY))
-                }
-                Err(_) if tracked.was_accepted() => (Outcome::TakenEarlier, Some(CONFLICT_RETRY)),
-                Err(error) => (Outcome::Unanswered(error.body.message), Some(UNANSWERED_RETRY)),
+            Ok(app) => match self.read_objects(&app, tracked).await {
+                Ok(objects) => self.submit(tracked, app, objects).await,
+                Err(error) => (Outcome::Refused(error.to_string()), Some(CONFLICT_RETRY)),
             },
-            Err(error) => (Outcome::Refused(error), None),
+            Err(error) => {
+                tracked.sources = Watched::default();
+                (Outcome::Refused(error), None)
+            }
         };
         // A retry that changes nothing continues the wait.
         let is_same = |attempt: &Attempt| match (&attempt.outcome, &outcome) {
@@ -196,6 +194,42 @@ impl Round<'_> {
             tracked.begin_wait(wait);
         }
         tracked.note_attempt(outcome, retry_after);
+    }
+
+    async fn read_objects(
+        &self,
+        app: &CodecoApp,
+        tracked: &mut TrackedObject,
+    ) -> Result<Vec<GivenObject>, SourceError> {
+        match self.sources {
+            Some(sources) => sources.read(app, &mut tracked.sources).await,
+            None => Ok(Vec::new()),
+        }
+    }
+
+    /// Gives an application to the fleet. Returns the outcome, and the pause before a retry.
+    async fn submit(
+        &self,
+        tracked: &TrackedObject,
+        app: CodecoApp,
+        objects: Vec<GivenObject>,
+    ) -> (Outcome, Option<Micros>) {
+        match as_author(AUTHOR, self.server.fleet.apply(vec![app], objects)).await {
+            Ok(applied) => (Outcome::Taken(applied.first().map_or(0, |it| it.generation)), None),
+            // The hub applied this spec before it restarted, and another member has adopted the application.
+            Err(error) if error.body.code == codes::APP_ELSEWHERE.as_str() && tracked.was_accepted() => {
+                (Outcome::Taken(0), None)
+            }
+            // The spec was refused. A conflict ends, the fleet's rules may change, and a listed object may follow.
+            Err(error) if (400..500).contains(&error.status) => {
+                let may_pass = error.status == CONFLICT
+                    || error.body.code == codes::OBJECT_MISSING.as_str()
+                    || error.body.code == codes::RULES_REFUSED.as_str();
+                (Outcome::Refused(error.body.message), may_pass.then_some(CONFLICT_RETRY))
+            }
+            Err(_) if tracked.was_accepted() => (Outcome::TakenEarlier, Some(CONFLICT_RETRY)),
+            Err(error) => (Outcome::Unanswered(error.body.message), Some(UNANSWERED_RETRY)),
+        }
     }
 
     fn deliveries(&self, app: &AppView) -> Vec<Delivery> {
@@ -228,7 +262,7 @@ impl Round<'_> {
     /// Judges an application that the fleet has taken.
     async fn judge(&self, tracked: &mut TrackedObject, listed: Listed<'_>) -> Judgement {
         let has_withdrawn = |rollback: &&RolledBack| {
-            manifest(&tracked.object).is_ok_and(|spec| rollback.has_withdrawn(&spec))
+            manifest(&tracked.object).is_ok_and(|spec| rollback.has_withdrawn_but_for_contents(&spec))
         };
         if let Some(rollback) = listed.app.rolled_back.as_ref().filter(has_withdrawn) {
             return Judgement::stalled(

@@ -9,6 +9,7 @@ use serde_json::Value;
 use super::events::Announced;
 use super::judge::{Judge, Terms};
 use super::objects::revision;
+use super::sources::Watched;
 use super::status::AppStatus;
 
 /// Shortest and longest pause between two reads of the fleet's warnings. Between them, it is half of the time waited.
@@ -67,6 +68,8 @@ impl Wait {
 pub(super) struct TrackedObject {
     pub(super) object: DynamicObject,
     pub(super) attempt: Option<Attempt>,
+    /// The objects that travel with the application, as the last apply has read them.
+    pub(super) sources: Watched,
     pub(super) wait: Wait,
     pub(super) announced: Announced,
     /// The status last written to the object.
@@ -88,6 +91,7 @@ impl TrackedObject {
             written_status,
             object,
             attempt: None,
+            sources: Watched::default(),
             wait: Wait::begin(),
             written_at: BootTime(0),
         }
@@ -115,6 +119,7 @@ impl TrackedObject {
     /// Returns `true` if the object must be applied to the fleet now.
     pub(super) fn is_due(&self, now: BootTime) -> bool {
         self.current_attempt().is_none_or(|attempt| attempt.retry_at.is_some_and(|at| at <= now))
+            || self.sources.is_outdated(now)
     }
 
     pub(super) fn note_attempt(&mut self, outcome: Outcome, retry_after: Option<Micros>) {

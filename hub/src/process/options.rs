@@ -106,6 +106,10 @@ pub struct HubOptions {
     /// selects the cluster of the hub's own pod [default: none].
     #[arg(long, env = "CODECO_KUBECONFIG", value_name = "FILE")]
     pub kubeconfig: Option<String>,
+    /// Read no ConfigMaps, Secrets, service accounts or listed objects from the cluster of --kubeconfig, so that
+    /// none of them travels.
+    #[arg(long, env = "CODECO_SKIP_OBJECTS")]
+    pub skip_objects: bool,
     /// Act as the add-on of Open Cluster Management, whose hub is the cluster of --kubeconfig.
     #[arg(long, env = "CODECO_OCM_ADDON")]
     pub ocm_addon: bool,
@@ -186,6 +190,8 @@ pub struct HubConfig {
     pub usage_hour_ms: u32,
     /// Kubeconfig of the cluster whose `CodecoApp`s are served.
     pub kubeconfig: Option<String>,
+    /// True if no objects travel from that cluster.
+    pub skip_objects: bool,
     /// True if this hub is the add-on of Open Cluster Management.
     pub ocm_addon: bool,
     /// Name of the fleet, for labels of metrics.
@@ -300,6 +306,7 @@ impl HubOptions {
             load_step_ms: load_step,
             usage_hour_ms: usage_hour_ms(self.usage_hour_ms)?,
             kubeconfig: self.kubeconfig.clone(),
+            skip_objects: self.skip_objects,
             ocm_addon: self.ocm_addon,
             fleet: fleet_name(self.fleet.as_deref())?,
             past_usage: prometheus.clone().map(past_usage).transpose()?,

@@ -119,6 +119,7 @@ fn add_kubernetes(
         objects,
         member: Arc::clone(member),
         deliveries: crate::ocm::Deliveries::default(),
+        skips_objects: config.skip_objects,
     };
     server.offer_check();
     let (expiry, lease) = watch::channel(None);

@@ -171,6 +171,12 @@ codes! {
     NOT_FOUND = "not-found", exit 3: "The object named does not exist";
         aftermath: "nothing was changed";
         remedy: "`codeco get` lists the existing objects".
+    OBJECT_MISSING = "object-missing", exit 6: "An application lists an object that was not given, or names a content that its home does not have";
+        aftermath: "nothing was changed";
+        remedy: "apply the application together with the object".
+    OBJECT_REFUSED = "object-refused", exit 6: "An object cannot travel with its application, or the objects exceed a limit";
+        aftermath: "nothing was changed";
+        remedy: "the message names the object and the limit; docs/objects.md says how an object stays behind".
     OUTPUT = "output", exit 1: "The output could not be written";
         aftermath: "the command's request may have taken effect";
         remedy: "free space at the output's destination, and check the result with `codeco get`".

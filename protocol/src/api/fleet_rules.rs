@@ -12,6 +12,7 @@ use super::tree::{self, TreeError};
 use super::{API_VERSION, QosClass, Quota, TOKEN_NAMESPACES_MAX, beyond_baseline};
 use crate::demands::{Demands, Level, Priority, REGION_LABEL};
 use crate::ids::{ClusterName, Namespace};
+use crate::objects::{check_kind_entry, check_kinds};
 use crate::workload::WorkloadSpec;
 
 /// The `kind` of a file of rules.
@@ -114,6 +115,9 @@ struct NamespaceRule {
     /// The amount that each of these namespaces may request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     quota: Option<Quota>,
+    /// The kinds that their applications may list in `spec.objects`, in place of the default ones.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    object_kinds: Option<Vec<String>>,
 }
 
 impl NamespaceRule {
@@ -306,6 +310,10 @@ impl FleetRules {
             if let Some(quota) = &rule.quota {
                 quota.check().map_err(|mistake| format!("namespaces[{index}].quota.{mistake}"))?;
             }
+            for entry in rule.object_kinds.iter().flatten() {
+                check_kind_entry(entry)
+                    .map_err(|mistake| format!("namespaces[{index}].objectKinds: {mistake}"))?;
+            }
         }
         for (index, rule) in rules.clusters.iter().enumerate() {
             rule.names.check(&format!("clusters[{index}].names"))?;
@@ -351,7 +359,9 @@ impl FleetRules {
     /// Returns `true` if the rules have a field that 0.2.0 does not know. Such a member refuses them whole.
     #[must_use]
     pub fn is_unknown_to_0_2_0(&self) -> bool {
-        self.namespaces.iter().any(|rule| rule.max_qos_class.is_some() || rule.quota.is_some())
+        self.namespaces
+            .iter()
+            .any(|rule| rule.max_qos_class.is_some() || rule.quota.is_some() || rule.object_kinds.is_some())
             || self.sign_in.iter().any(|rule| rule.assume_email_verified || !rule.trusted_clients.is_empty())
     }
 
@@ -410,7 +420,12 @@ impl FleetRules {
     /// # Errors
     /// The rule that it breaks.
     pub fn check_workload(&self, spec: &WorkloadSpec) -> Result<(), String> {
-        if self.of_namespace(&spec.namespace)?.1 == SecurityStandard::Privileged {
+        let (_, standard) = self.of_namespace(&spec.namespace)?;
+        check_kinds(
+            &spec.carried(),
+            self.rule_of(&spec.namespace).and_then(|rule| rule.object_kinds.as_deref()),
+        )?;
+        if standard == SecurityStandard::Privileged {
             return Ok(());
         }
         let pod = serde_json::from_str(&spec.pod_spec_json).map_err(|_| "its pod spec cannot be read")?;
@@ -581,6 +596,7 @@ mod tests {
             ),
             ("namespaces: [{names: [a], quota: {cpu: much}}]".to_owned(), "namespaces[0].quota.cpu: found"),
             ("namespaces: [{names: [a], maxQosClass: Tin}]".to_owned(), "namespaces[0].maxQosClass"),
+            ("namespaces: [{names: [a], objectKinds: ['*']}]".to_owned(), "namespaces[0].objectKinds: found"),
             ("#".repeat(RULES_BYTES_MAX), "expected at most"),
         ] {
             let error = rules(&body).unwrap_err();

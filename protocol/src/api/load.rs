@@ -6,10 +6,12 @@ use serde::de::IgnoredAny;
 use serde_json::Value;
 
 use super::causes::{self, Cause};
+use super::documents::{Documents, Located};
 use super::error::ManifestError;
 use super::locate::{line_of, source_text_at};
 use super::manifest::CodecoApp;
 use super::read::app::read_app;
+use super::read::objects::{is_other_object, read_given};
 use super::read::{Node, Problem, QUOTE_IT, Report};
 use super::tree::{Chunk, TreeError, parse, split, split_json};
 
@@ -24,12 +26,29 @@ pub const FILE_ERRORS_MAX: usize = 64;
 const FILE_WEIGHT_MAX: f64 = 64.0;
 /// Maximum number of bytes re-parsed to find the line numbers of errors. Later errors have no line number.
 const SEARCH_BYTES_MAX: usize = 1024 * 1024;
+const SECRET_IS_NOT_QUOTED: &str =
+    "a Secret is not quoted here, so look at that line; a value may need quotes";
 
-/// Reads every application of a file. `file_name` appears in messages.
+/// The treatment of documents of Kubernetes that are no applications.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum OtherKinds {
+    Refused,
+    Taken,
+}
+
+/// Reads every application of a file that holds nothing else. `file_name` appears in messages.
 ///
 /// # Errors
 /// Returns all errors found, in file order. If any document is invalid, no application is returned.
 pub fn load_manifests(file_name: &str, text: &str) -> Result<Vec<CodecoApp>, Vec<ManifestError>> {
+    load(file_name, text, OtherKinds::Refused).map(|documents| documents.apps)
+}
+
+pub(super) fn load(
+    file_name: &str,
+    text: &str,
+    other_kinds: OtherKinds,
+) -> Result<Documents, Vec<ManifestError>> {
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     let file_error = |found: String, expected: String| ManifestError {
         file: file_name.to_owned(),
@@ -56,7 +75,9 @@ pub fn load_manifests(file_name: &str, text: &str) -> Result<Vec<CodecoApp>, Vec
         is_json: json,
         documents: 0,
         weight: 0.0,
+        other_kinds,
         apps: Vec::new(),
+        given: Vec::new(),
         errors: Vec::new(),
         search_bytes: SEARCH_BYTES_MAX,
         seen: BTreeSet::new(),
@@ -71,11 +92,15 @@ pub fn load_manifests(file_name: &str, text: &str) -> Result<Vec<CodecoApp>, Vec
             return Err(vec![file_error(found, "less in one file: split it".to_owned())]);
         }
     }
-    if file.apps.is_empty() && file.errors.is_empty() {
+    if file.apps.is_empty() && file.given.is_empty() && file.errors.is_empty() {
         file.errors.push(file_error("no document".to_owned(), "at least one CodecoApp".to_owned()));
     }
     file.errors.truncate(FILE_ERRORS_MAX);
-    if file.errors.is_empty() { Ok(file.apps) } else { Err(file.errors) }
+    if file.errors.is_empty() {
+        Ok(Documents { apps: file.apps, given: file.given })
+    } else {
+        Err(file.errors)
+    }
 }
 
 /// Returns `true` if the text should be parsed as JSON. JSON is nearly YAML, but it allows tab indentation
@@ -91,6 +116,11 @@ fn is_json(file_name: &str, text: &str) -> bool {
     text.trim_start().starts_with(['{', '[']) && (parses() || (has_json_extension && !has_markers()))
 }
 
+/// Returns `true` if a document that cannot be parsed may be a Secret, or a list with one.
+fn may_hold_secret(text: &str) -> bool {
+    text.contains("stringData") || text.lines().any(|line| line.contains("kind") && line.contains("Secret"))
+}
+
 struct File<'a> {
     name: &'a str,
     is_json: bool,
@@ -98,7 +128,9 @@ struct File<'a> {
     documents: u32,
     /// Total size of the documents, in multiples of the maximum document size.
     weight: f64,
+    other_kinds: OtherKinds,
     apps: Vec<CodecoApp>,
+    given: Vec<Located>,
     errors: Vec<ManifestError>,
     /// Remaining budget of bytes to re-parse for line numbers.
     search_bytes: usize,
@@ -120,6 +152,10 @@ impl File<'_> {
         };
         self.weight += weight;
         for node in Node::root(&tree, &report).documents(FILE_DOCUMENTS_MAX) {
+            if self.other_kinds == OtherKinds::Taken && is_other_object(node.value) {
+                self.read_object(chunk, &node);
+                continue;
+            }
             let app = read_app(&node);
             let identity = (app.metadata.namespace.clone(), app.metadata.name.clone());
             // A document without a name is no duplicate.
@@ -138,6 +174,17 @@ impl File<'_> {
             report.into_problems().into_iter().map(|problem| self.locate_problem(chunk, problem)).collect();
         errors.sort_by_key(|error| error.line.unwrap_or(u64::MAX));
         self.errors.append(&mut errors);
+    }
+
+    /// Reads an object that may travel. Whether an application uses it is known only once all files are read.
+    fn read_object(&mut self, chunk: Chunk<'_>, node: &Node<'_>) {
+        let Some(object) = read_given(node) else { return };
+        let report = Report::default();
+        read_app(&node.reporting_to(&report));
+        if let Some(problem) = report.into_problems().pop() {
+            let no_app = self.locate_problem(chunk, problem);
+            self.given.push(Located { object, no_app });
+        }
     }
 
     /// Converts a problem to an error, adding its line number and details that are only in the source text.
@@ -170,6 +217,8 @@ impl File<'_> {
         let language = if self.is_json { "JSON" } else { "YAML" };
         match error {
             TreeError::Syntax { message, line } => {
+                // The parser quotes the text at which it fails.
+                let message = if may_hold_secret(chunk.text) { SECRET_IS_NOT_QUOTED } else { &message };
                 match line.and_then(|line| causes::find_cause(chunk.text, line)) {
                     Some(Cause { line, found, expected, hint }) => {
                         self.error(chunk, Some(line), found, expected.to_owned(), Some(hint.to_owned()))

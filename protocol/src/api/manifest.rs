@@ -11,6 +11,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use super::classes::{ComplianceClass, FailureTolerance, Profile, QosClass, SecurityClass, ServiceClass};
 use super::exposure::{PodMetadata, ServiceSettings};
+use super::objects::{ListedObject, PinnedObject};
 use super::placement::Placement;
 use super::pod::PodSpec;
 use super::read;
@@ -96,6 +97,14 @@ pub struct AppSpec {
     /// Replica counts, placement constraints and partition behaviour.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub placement: Option<Placement>,
+    /// Further objects of this namespace that travel to the clusters that run the application, such as an Ingress.
+    /// The ConfigMaps, Secrets and service accounts that pod specs name need no entry.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub objects: Vec<ListedObject>,
+    /// The contents that travel, as the home has pinned them. If this is left out, an object that is no longer given
+    /// keeps its content. An empty list lets only the given objects travel.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub contents: Option<Vec<PinnedObject>>,
 }
 
 /// One service.

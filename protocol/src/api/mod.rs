@@ -7,6 +7,7 @@ mod affinity;
 mod causes;
 mod classes;
 pub mod codes;
+mod documents;
 mod edge_cluster;
 mod error;
 mod exposure;
@@ -16,6 +17,7 @@ mod lifecycle;
 mod load;
 mod locate;
 mod manifest;
+mod objects;
 mod placement;
 mod pod;
 mod pod_security;
@@ -44,6 +46,7 @@ pub use classes::{
     PortProtocol, Profile, QosClass, Restart, SecurityClass, ServiceClass, ServiceType,
 };
 pub use codes::ErrorCode;
+pub use documents::{Documents, Submission};
 pub use edge_cluster::{EdgeClusterSpec, EdgeClusterStatus, StatusCondition};
 pub use error::ManifestError;
 pub use exposure::{
@@ -60,6 +63,7 @@ pub use manifest::{
     API_VERSION, AppSpec, CHANNELS_PER_SERVICE_MAX, Channel, ChannelSettings, CodecoApp, KIND, Metadata,
     NAMESPACE_DEFAULT, OtherService, SERVICES_MAX, ServiceSpec,
 };
+pub use objects::{ListedObject, PinnedObject};
 pub use placement::{
     AdmissionRules, DisruptionBudget, MAX_UNAVAILABLE_DEFAULT, Placement, PlacementRules, REPLICAS_DEFAULT,
     REPLICAS_PER_APP_MAX, REPLICAS_PER_SERVICE_MAX, SELECTOR_LABELS_MAX, Spread,

@@ -270,6 +270,9 @@ impl CodecoApp {
         workload
             .set_backoff_limit(backoff_limit)
             .map_err(|error| self.field_error("backoffLimit", "room for it in the workload", &error))?;
+        workload
+            .set_carried(&self.carried_by(service))
+            .map_err(|error| self.field_error("spec.contents", "room for it in the workload", &error))?;
         let mut cluster_selector = rules.cluster_selector.unwrap_or_default();
         let placement =
             rules.ocm_placement.map(|name| crate::ocm::placement_label(namespace.as_str(), &name));

@@ -15,6 +15,9 @@ use crate::splitmix;
 /// The annotation of a manifest that a home has restored by itself. Its value is a [`RolledBack`] in JSON.
 pub const ROLLED_BACK_ANNOTATION: &str = "codeco.he-codeco.eu/rolled-back";
 
+/// Separates the hash of a manifest from that of its contents.
+const CONTENTS_MARK: char = '-';
+
 /// An automatic rollback.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
@@ -44,6 +47,13 @@ impl RolledBack {
     #[must_use]
     pub fn has_withdrawn(&self, manifest: &CodecoApp) -> bool {
         self.failed_manifest == manifest.version_hash()
+    }
+
+    /// Like [`Self::has_withdrawn`], for a manifest whose contents no home has pinned.
+    #[must_use]
+    pub fn has_withdrawn_but_for_contents(&self, manifest: &CodecoApp) -> bool {
+        self.failed_manifest.split(CONTENTS_MARK).next()
+            == manifest.version_hash().split(CONTENTS_MARK).next()
     }
 }
 
@@ -96,8 +106,11 @@ impl CodecoApp {
     /// Returns a hash that all manifests share which differ only in their numbers of replicas.
     #[must_use]
     pub fn version_hash(&self) -> String {
-        let json = serde_json::to_vec(&self.without_counts()).unwrap_or_default();
-        format!("{:016x}", json.into_iter().fold(0, |hash, byte| splitmix::mix(hash ^ u64::from(byte))))
+        let mut bare = self.without_counts();
+        match bare.spec.contents.take() {
+            None => hash_of(&bare),
+            Some(contents) => format!("{}{CONTENTS_MARK}{}", hash_of(&bare), hash_of(&contents)),
+        }
     }
 
     /// Writes the annotation of an automatic rollback.
@@ -141,6 +154,11 @@ impl CodecoApp {
         placement.services = self.service_names().into_iter().map(effective).collect();
         bare
     }
+}
+
+fn hash_of(value: &impl Serialize) -> String {
+    let json = serde_json::to_vec(value).unwrap_or_default();
+    format!("{:016x}", json.into_iter().fold(0, |hash, byte| splitmix::mix(hash ^ u64::from(byte))))
 }
 
 #[cfg(test)]

@@ -54,6 +54,14 @@ impl TokenScope {
     /// As [`Self::check_namespace`].
     pub fn check_app(&self, app: &CodecoApp) -> Result<(), String> {
         self.check_namespace(Some(&app.metadata.namespace))?;
+        // Any other kind could run a pod that this check never sees.
+        let unusual = app.listed_objects().into_iter().find(|object| !object.is_of_default_kind());
+        if let Some(object) = unusual.filter(|_| self.baseline) {
+            return Err(format!(
+                "is held to pod security baseline, and {} lists {object}",
+                app.metadata.name
+            ));
+        }
         for service in app.spec.services.iter().filter(|_| self.baseline) {
             let pod = serde_json::to_value(&service.pod_spec).map_err(|error| error.to_string())?;
             let mut fields = beyond_baseline(&pod);

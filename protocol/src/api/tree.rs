@@ -19,7 +19,7 @@ pub const DOCUMENT_VALUES_MAX: usize = 50_000;
 /// Maximum bytes of strings in one document, after alias expansion.
 pub const DOCUMENT_TEXT_MAX: usize = 1024 * 1024;
 
-/// Multiplier of the size limits for a list of applications.
+/// Multiplier of the size limits for a list of applications, and for an object with files.
 const LIST_FACTOR: usize = 16;
 
 /// One document of a file.
@@ -98,12 +98,14 @@ pub(super) enum TreeError {
 /// Parses one document. Also returns its weight: its size after alias expansion, as a multiple of the limit
 /// for one document. Duplicate fields are recorded in `report`.
 pub(super) fn parse(text: &str, json: bool, report: &Report) -> Result<(Value, f64), TreeError> {
-    // A list gets larger limits. The kind is guessed from the text here, and checked after parsing.
-    let looks_like_list = |line: &str| line.contains("kind") && line.contains("List");
-    let budget = Budget {
-        factor: if text.lines().any(looks_like_list) { LIST_FACTOR } else { 1 },
-        ..Budget::default()
+    // These kinds get larger limits. The kind is guessed from the text here, and checked after parsing.
+    let looks_large = |line: &str| {
+        line.contains("kind") && ["List", "ConfigMap", "Secret"].iter().any(|kind| line.contains(*kind))
     };
+    let is_large =
+        |value: &Value| is_list(value) || matches!(value["kind"].as_str(), Some("ConfigMap" | "Secret"));
+    let budget =
+        Budget { factor: if text.lines().any(looks_large) { LIST_FACTOR } else { 1 }, ..Budget::default() };
     let too_long = |factor: usize| {
         let expected = format!("at most {} KiB", DOCUMENT_BYTES_MAX * factor / 1024);
         TreeError::Limit { found: format!("{} bytes", text.len()), expected }
@@ -118,8 +120,8 @@ pub(super) fn parse(text: &str, json: bool, report: &Report) -> Result<(Value, f
     }
     let seed = TreeBuilder { budget: &budget, report, path: Path::root(), depth: 0 };
     let (message, line) = match if json { read_json(text, seed) } else { read_yaml(text, seed) } {
-        Ok(value) if budget.factor == 1 || is_list(&value) => return Ok((value, budget.weight())),
-        // The document only looked like a list, so the next two arms apply the normal limits.
+        Ok(value) if budget.factor == 1 || is_large(&value) => return Ok((value, budget.weight())),
+        // The document only looked like one of them, so the next two arms apply the normal limits.
         Ok(_) if text.len() > DOCUMENT_BYTES_MAX => return Err(too_long(1)),
         Ok(_) if budget.weight() > 1.0 => {
             let found = "too much once aliases are written out".to_owned();

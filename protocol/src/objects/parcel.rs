@@ -222,7 +222,7 @@ pub(super) fn decoded(object: &Value, field: &'static str) -> Result<BTreeMap<St
     Ok(files)
 }
 
-fn files_of(name: &ObjectName, object: &Value) -> Result<BTreeMap<String, Vec<u8>>, ParcelError> {
+pub(super) fn files_of(name: &ObjectName, object: &Value) -> Result<BTreeMap<String, Vec<u8>>, ParcelError> {
     if name.is_secret() {
         return decoded(object, "data");
     }

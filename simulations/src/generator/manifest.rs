@@ -177,6 +177,8 @@ impl Generator {
         }
         spec.set("codecoapp-msspec", format_args!("[{}]", services.join(", ")));
         spec.set("placement", placement);
+        // A generator of its own leaves the other draws of a seed as they are.
+        objects(&mut spec, &mut fastrand::Rng::with_seed(!rng.get_seed()));
         format!("apiVersion: {API_VERSION}\nkind: {KIND}\nmetadata: {metadata}\nspec: {spec}\n")
     }
 
@@ -321,6 +323,24 @@ fn rollout(rng: &mut fastrand::Rng) -> Mapping {
     rollout.draw(rng, 25, "maxFailures", &["0", "1"]);
     rollout.draw(rng, 15, "emergency", &["leak"]);
     rollout
+}
+
+/// Lets objects travel, as a home has pinned them. To the cores another digest is another workload, and the
+/// invariants about versions judge it as that.
+fn objects(spec: &mut Mapping, rng: &mut fastrand::Rng) {
+    if !rng.chance(20) {
+        return;
+    }
+    let account = "apiVersion: v1, kind: ServiceAccount, name: puller";
+    let secret = "apiVersion: v1, kind: Secret, name: registry";
+    let digest = rng.pick(&["a", "b"]).repeat(64);
+    spec.set("objects", format_args!("[{{{account}}}]"));
+    spec.set(
+        "contents",
+        format_args!(
+            "[{{{secret}, digest: {digest}}}, {{{account}, digest: {digest}, pullSecrets: [registry]}}]"
+        ),
+    );
 }
 
 #[cfg(test)]

@@ -286,6 +286,7 @@ fn helm_installation_uses_exactly_its_rights_and_never_disturbs_user_pods() {
     assert_eq!(pods(&stage), running, "the upgrade disturbs no user pod");
 
     ordinary_work(&stage);
+    super::sources::carry_objects_of_the_cluster(&stage);
     schedule_foreign_pods(&stage);
     let written = until("the lead has written the links between all nodes", || {
         let spec = &object(&stage.cluster, &["-n", "agents", "networktopology", "codeco"])["spec"];

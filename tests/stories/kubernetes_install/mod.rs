@@ -28,6 +28,7 @@ pub(crate) mod outage;
 pub(crate) mod platforms;
 mod pods;
 pub(crate) mod rights;
+mod sources;
 mod stage;
 pub(crate) mod usage;
 pub(crate) mod versions;

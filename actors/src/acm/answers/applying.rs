@@ -11,6 +11,7 @@ use codeco_placement::home::{AppSpec, ApplyError, ClockState, ReportedNode};
 use codeco_placement::spec::app_spec;
 use codeco_protocol::api::{CodecoApp, Each, ErrorBody, EventType, ResolvedApp, codes};
 use codeco_protocol::ids::{AppName, AppUid};
+use codeco_protocol::objects::Parcel;
 
 use super::fleet::{MemberFleet, error};
 use super::intents::{process_runtime_warnings, without_effect};
@@ -62,6 +63,7 @@ impl MemberFleet {
         );
         warnings.extend(self.unprivileged_nodes_warning(&resolved.namespace));
         warnings.extend(self.job_warnings(resolved));
+        warnings.extend(self.object_warnings(resolved));
         warnings.extend(self.admission_warnings(resolved));
         warnings
     }
@@ -72,16 +74,16 @@ impl MemberFleet {
         needs_nodes.then(|| crate::acm::clusters::nodes(&self.member.shared_state))
     }
 
-    pub(super) async fn apply_one(&self, app: &CodecoApp) -> Result<Applied, ApiError> {
+    pub(super) async fn apply_one(&self, app: &CodecoApp, parcels: &[Parcel]) -> Result<Applied, ApiError> {
         let Some((stand_in, rollback)) = self.stand_in_for(app).await else {
-            return self.check_and_apply(app).await;
+            return self.check_and_apply(app, parcels).await;
         };
-        let mut applied = self.check_and_apply(&stand_in).await?;
+        let mut applied = self.check_and_apply(&stand_in, &[]).await?;
         applied.warnings.push(withdrawn_warning(&rollback));
         Ok(Applied { rolled_back: Some(rollback), ..applied })
     }
 
-    async fn check_and_apply(&self, app: &CodecoApp) -> Result<Applied, ApiError> {
+    async fn check_and_apply(&self, app: &CodecoApp, parcels: &[Parcel]) -> Result<Applied, ApiError> {
         let resolved = self.resolved(app)?;
         let (namespace, name) = (resolved.namespace.clone(), resolved.name.clone());
         self.ensure_unclaimed(&namespace, &name).await?;
@@ -97,6 +99,7 @@ impl MemberFleet {
         let spec = app_spec(resolved, app, AppUid::random());
         let turn = self.quota_turn(&namespace).await;
         self.ensure_allowed(&spec).await?;
+        self.store_parcels(&name, parcels).await?;
         let nodes = self.nodes_for(&spec);
         let clock = self.member.shared_state.transport.clock().clone();
         self.change_log().expect_order(&namespace, &name, crate::acm::changes::Verb::Apply);

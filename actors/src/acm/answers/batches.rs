@@ -6,19 +6,31 @@ use codeco_api::note_partial_change;
 use codeco_placement::spec::app_spec;
 use codeco_protocol::api::CodecoApp;
 use codeco_protocol::ids::AppUid;
+use codeco_protocol::objects::{GivenObject, Pinned};
 
 use super::fleet::MemberFleet;
 
 impl MemberFleet {
-    pub(super) async fn apply_all(&self, apps: &[CodecoApp]) -> Result<Vec<Applied>, ApiError> {
-        if apps.len() > 1 {
-            self.check_all(apps).await?;
+    pub(super) async fn apply_all(
+        &self,
+        apps: &[CodecoApp],
+        objects: &[GivenObject],
+    ) -> Result<Vec<Applied>, ApiError> {
+        let mut all = Vec::with_capacity(apps.len());
+        for app in apps {
+            all.push(self.pinned(app, objects).await?);
+        }
+        if all.len() > 1 {
+            self.check_all(&all).await?;
         }
         let names: Vec<String> = apps.iter().map(|app| format!("app/{}", app.metadata.name)).collect();
         let mut applied = Vec::with_capacity(apps.len());
-        for app in apps {
-            match self.apply_one(app).await {
-                Ok(one) => applied.push(one),
+        for Pinned { app, parcels, warnings } in all {
+            match self.apply_one(&app, &parcels).await {
+                Ok(mut one) => {
+                    one.warnings.extend(warnings);
+                    applied.push(one);
+                }
                 Err(mut error) => {
                     note_partial_change(&mut error.body, "applied", &names, applied.len());
                     return Err(error);
@@ -28,9 +40,9 @@ impl MemberFleet {
         Ok(applied)
     }
 
-    async fn check_all(&self, apps: &[CodecoApp]) -> Result<(), ApiError> {
+    async fn check_all(&self, apps: &[Pinned]) -> Result<(), ApiError> {
         let mut specs = Vec::with_capacity(apps.len());
-        for app in apps {
+        for Pinned { app, .. } in apps {
             let spec = app_spec(self.resolved(app)?, app, AppUid::random());
             self.ensure_owned(&spec.context.namespace, &spec.context.name).await?;
             specs.push(spec);

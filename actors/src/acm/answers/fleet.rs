@@ -27,6 +27,7 @@ use codeco_protocol::api::{
 use codeco_protocol::ids::{
     AppName, ClusterName, DecisionId, Identity, Namespace, NodeName, Role, ServiceName,
 };
+use codeco_protocol::objects::GivenObject;
 use codeco_protocol::units::WallTime;
 use codeco_transport::identity::{Invitation, Registrar, TokenId};
 
@@ -220,8 +221,8 @@ impl Fleet for MemberFleet {
         self.list_manifests(&filter).await
     }
 
-    async fn apply(&self, apps: Vec<CodecoApp>) -> Result<Vec<Applied>, ApiError> {
-        self.apply_all(&apps).await
+    async fn apply(&self, apps: Vec<CodecoApp>, objects: Vec<GivenObject>) -> Result<Vec<Applied>, ApiError> {
+        self.apply_all(&apps, &objects).await
     }
 
     fn ensure_no_object(&self, namespace: &str, name: &str) -> Result<(), ApiError> {
@@ -232,10 +233,13 @@ impl Fleet for MemberFleet {
         self.objects.note_bypass(namespace, name, reason).await
     }
 
-    async fn plan(&self, apps: Vec<CodecoApp>) -> Result<Vec<PlanView>, ApiError> {
+    async fn plan(&self, apps: Vec<CodecoApp>, objects: Vec<GivenObject>) -> Result<Vec<PlanView>, ApiError> {
         let mut plans = Vec::with_capacity(apps.len());
         for app in &apps {
-            plans.push(self.plan_one(app).await?);
+            let pinned = self.pinned(app, &objects).await?;
+            let mut plan = self.plan_one(&pinned.app).await?;
+            plan.warnings.extend(pinned.warnings);
+            plans.push(plan);
         }
         Ok(plans)
     }

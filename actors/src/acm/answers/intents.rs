@@ -28,6 +28,7 @@ pub(super) fn effective_intents(manifest_json: &str) -> Vec<IntentView> {
     for service in &resolved.services {
         intents.extend(service_intents(service));
     }
+    intents.extend(super::pinning::object_intents(&resolved));
     intents
 }
 

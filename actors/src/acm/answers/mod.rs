@@ -11,6 +11,7 @@
 //! | `feed` | the summary, its past and its stream; the actor that records changes |
 //! | `listing` | lists of applications and replicas; pages |
 //! | `applying` | applying applications |
+//! | `pinning` | the objects that travel with an application |
 //! | `batches` | applying several applications in one request |
 //! | `runs` | the list of the runs of jobs, and orders for them |
 //! | `usage` | the live use of copies, services and nodes |
@@ -54,6 +55,7 @@ mod listing;
 mod naming;
 mod network;
 mod node_views;
+mod pinning;
 mod planning;
 mod quotas;
 mod reasons;

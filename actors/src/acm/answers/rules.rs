@@ -7,6 +7,7 @@ use codeco_api::fleet::{ApiError, Filter};
 use codeco_placement::home::{App, AppSpec};
 use codeco_protocol::api::{FleetRules, codes};
 use codeco_protocol::ids::ClusterName;
+use codeco_protocol::objects::check_kinds;
 use codeco_transport::PROTOCOL_EXTENSIONS;
 
 use super::fleet::{MemberFleet, error};
@@ -48,6 +49,12 @@ pub(super) fn refusal(spec: &AppSpec, why: String) -> ApiError {
     error(403, codes::RULES_REFUSED, object, why, "`codeco rules show` prints them; nothing was changed")
 }
 
+/// Refuses the kinds of object that only rules can allow.
+fn ensure_default_kinds(spec: &AppSpec) -> Result<(), ApiError> {
+    let checked = spec.services.iter().try_for_each(|service| check_kinds(&service.spec.carried(), None));
+    checked.map_err(|why| refusal(spec, why))
+}
+
 /// Shortens a list of names or warnings for an answer.
 pub(super) fn cut(mut names: Vec<String>) -> Vec<String> {
     if names.len() > NAMED_MAX {
@@ -65,7 +72,9 @@ impl MemberFleet {
 
     /// Like `ensure_allowed`, for applications that are applied in this order.
     pub(super) async fn ensure_all_allowed(&self, specs: &[AppSpec]) -> Result<(), ApiError> {
-        let Some(rules) = self.member.rules().get() else { return Ok(()) };
+        let Some(rules) = self.member.rules().get() else {
+            return specs.iter().try_for_each(ensure_default_kinds);
+        };
         for spec in specs {
             check_workloads(&rules, spec).map_err(|why| refusal(spec, why))?;
         }
@@ -122,8 +131,8 @@ impl MemberFleet {
             links.values().filter(|linked| linked.connection.protocol() < PROTOCOL_EXTENSIONS).count();
         (older > 0 && rules.is_unknown_to_0_2_0()).then(|| {
             format!(
-                "{older} members of an earlier version cannot read maxQosClass, quota, trustedClients and \
-                 assumeEmailVerified, and keep their present rules until they are upgraded"
+                "{older} members of an earlier version cannot read maxQosClass, quota, objectKinds, \
+                 trustedClients and assumeEmailVerified, and keep their present rules until they are upgraded"
             )
         })
     }

@@ -25,6 +25,20 @@ rules:
   - apiGroups: [events.k8s.io]
     resources: [events]
     verbs: [create]
+  {{- if dig "objects" "travel" true .Values.applications }}
+  # The objects that travel with applications. The hub gets them by name, and watches only their metadata.
+  - apiGroups: [""]
+    resources: [configmaps, secrets, serviceaccounts, services]
+    verbs: [get, list, watch]
+  - apiGroups: [networking.k8s.io]
+    resources: [ingresses, networkpolicies]
+    verbs: [get, list, watch]
+  {{- range dig "objects" "furtherKinds" list .Values.applications }}
+  - apiGroups: [{{ .apiGroup | quote }}]
+    resources: [{{ .resource }}]
+    verbs: [get, list, watch]
+  {{- end }}
+  {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

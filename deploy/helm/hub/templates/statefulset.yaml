@@ -65,6 +65,10 @@ spec:
             {{- if .Values.applications.serve }}
             - name: CODECO_KUBECONFIG
               value: in-cluster
+            {{- if not (dig "objects" "travel" true .Values.applications) }}
+            - name: CODECO_SKIP_OBJECTS
+              value: "true"
+            {{- end }}
             {{- end }}
             {{- if .Values.authoritySecret }}
             - name: CODECO_CA_FROM

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::exposure::{check_service_names, read_pod_metadata, read_service_settings};
 use super::fields::UniqueNames;
+use super::objects::{read_contents, read_listed};
 use super::placement::{check_placement, read_placement};
 use super::pod::read_pod;
 use super::{Fields, Node, foreign, quoted};
@@ -89,6 +90,8 @@ fn read_spec(fields: &Fields<'_>, metadata_name: &str) -> AppSpec {
         "performanceProfile",
         "codecoapp-msspec",
         "placement",
+        "objects",
+        "contents",
     ];
     fields.reject_unknown(&known, &[], &[REPLICAS_HINT, ("name", "did you mean \"appName\"?")]);
     let spec = AppSpec {
@@ -101,6 +104,8 @@ fn read_spec(fields: &Fields<'_>, metadata_name: &str) -> AppSpec {
         performance_profile: fields.choice("performanceProfile"),
         services: read_services(fields),
         placement: fields.get("placement").and_then(|node| node.object()).map(|f| read_placement(&f)),
+        objects: read_listed(fields),
+        contents: read_contents(fields),
     };
     check_channels(fields, &spec, metadata_name);
     check_service_names(fields, &spec);

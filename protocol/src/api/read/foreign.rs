@@ -47,9 +47,10 @@ fn recognise(document: &Value) -> Option<(String, String)> {
         "Service" => {
             "leave it out: services name each other in spec.codecoapp-msspec[].serviceChannels".to_owned()
         }
-        "ConfigMap" | "Secret" | "PersistentVolumeClaim" => {
-            "give it to kubectl; on plain Linux it is a folder of the node".to_owned()
+        "ConfigMap" | "Secret" | "ServiceAccount" => {
+            "give it, with a metadata.name, together with an application whose pod spec names it".to_owned()
         }
+        "PersistentVolumeClaim" => "give it to kubectl; on plain Linux it is a folder of the node".to_owned(),
         _ => return None,
     };
     Some((quoted(kind), advice))

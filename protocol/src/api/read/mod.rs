@@ -6,6 +6,7 @@ mod exposure;
 mod fields;
 mod foreign;
 mod job;
+pub(super) mod objects;
 mod path;
 pub(super) mod placement;
 pub(super) mod pod;
@@ -105,6 +106,14 @@ pub(super) struct Node<'a> {
 impl<'a> Node<'a> {
     pub(super) fn root(value: &'a Value, report: &'a Report) -> Self {
         Self { value, path: Path::root(), report }
+    }
+
+    /// Returns the same value and path, with its problems going to another report.
+    pub(super) fn reporting_to<'b>(&self, report: &'b Report) -> Node<'b>
+    where
+        'a: 'b,
+    {
+        Node { value: self.value, path: self.path.clone(), report }
     }
 
     fn child(&self, segment: Segment, value: &'a Value) -> Self {

@@ -1,6 +1,6 @@
 //! Field-by-field comparison of two manifests.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -23,6 +23,14 @@ pub struct Difference {
     pub to: Option<Value>,
 }
 
+impl Difference {
+    /// Returns the object, such as `Secret/db`, if this is a change of what travels. The values are then digests.
+    #[must_use]
+    pub fn travelling_object(&self) -> Option<&str> {
+        self.field.strip_prefix("spec.contents[")?.strip_suffix(']')
+    }
+}
+
 /// One version of an application.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
@@ -40,8 +48,29 @@ pub struct RevisionView {
 #[must_use]
 pub fn differences(from: &Value, to: &Value) -> Vec<Difference> {
     let mut found = Vec::new();
-    compare("", Some(from), Some(to), &mut found);
+    let (from, digests_before) = split_contents(from);
+    let (to, digests_after) = split_contents(to);
+    let fields: BTreeSet<&String> = digests_before.keys().chain(digests_after.keys()).collect();
+    for field in fields {
+        compare(field, digests_before.get(field), digests_after.get(field), &mut found);
+    }
+    compare("", Some(&from), Some(&to), &mut found);
     found
+}
+
+/// Returns a manifest without `spec.contents`, and the digests of that list by their fields.
+fn split_contents(manifest: &Value) -> (Value, BTreeMap<String, Value>) {
+    let mut rest = manifest.clone();
+    let contents =
+        rest.get_mut("spec").and_then(Value::as_object_mut).and_then(|spec| spec.remove("contents"));
+    let digest =
+        |entry: &Value| Some((format!("spec.contents{}", object_segment(entry)?), entry["digest"].clone()));
+    (rest, contents.iter().filter_map(Value::as_array).flatten().filter_map(digest).collect())
+}
+
+/// Returns the path segment of an entry that names an object. Objects of two kinds may share a name.
+fn object_segment(entry: &Value) -> Option<String> {
+    Some(format!("[{}/{}]", entry["kind"].as_str()?, entry["name"].as_str()?))
 }
 
 fn compare(field: &str, from: Option<&Value>, to: Option<&Value>, found: &mut Vec<Difference>) {
@@ -74,7 +103,9 @@ fn named_children(value: &Value) -> Option<Vec<(String, &Value)>> {
     };
     match value {
         Value::Object(fields) => Some(fields.iter().map(|(key, value)| (format!(".{key}"), value)).collect()),
-        Value::Array(items) => items.iter().map(|item| Some((name(item)?, item))).collect(),
+        Value::Array(items) => {
+            items.iter().map(|item| Some((object_segment(item).or_else(|| name(item))?, item))).collect()
+        }
         _ => None,
     }
 }

@@ -1,0 +1,147 @@
+//! The objects that travel with an application, at its home: pins their contents, stores the parcels, and says where
+//! they have no effect.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+
+use codeco_api::fleet::ApiError;
+use codeco_fabric::parcels::ParcelStore;
+use codeco_protocol::api::{CodecoApp, IntentView, PinnedObject, ResolvedApp, codes};
+use codeco_protocol::ids::{AppName, Namespace};
+use codeco_protocol::objects::{
+    Digest, GivenObject, Need, ObjectName, Parcel, PinError, Pinned, Pinning, Salt,
+};
+use codeco_protocol::ocm::is_placement_label;
+
+use super::confinement::PROCESS_RUNTIME_FACT;
+use super::fleet::{MemberFleet, error};
+
+impl MemberFleet {
+    /// Returns `app` with the digests of the objects that travel with it. Nothing is stored yet.
+    pub(super) async fn pinned(&self, app: &CodecoApp, given: &[GivenObject]) -> Result<Pinned, ApiError> {
+        if app.spec.contents.is_none() && app.wanted_objects().is_empty() {
+            return Ok(Pinned { app: app.clone(), parcels: Vec::new(), warnings: Vec::new() });
+        }
+        let ResolvedApp { namespace, name, .. } = self.resolved(app)?;
+        // Only the home knows the earlier contents, and the client must learn that it has asked another member.
+        self.ensure_owned(&namespace, &name).await?;
+        let present = self.present_contents(&namespace, &name).await?;
+        let manifest = app.clone();
+        let given: Vec<GivenObject> = app.objects_among(given).into_iter().cloned().collect();
+        let owner = name.clone();
+        let pin = move |store: &ParcelStore| {
+            let stored = store.of_app(&namespace, &owner)?;
+            let mut seed = Salt::default();
+            getrandom::fill(&mut seed).map_err(io::Error::other)?;
+            let pinning = Pinning {
+                namespace: &namespace,
+                app: &owner,
+                given: &given,
+                present: &present,
+                stored: &stored,
+                seed,
+            };
+            Ok(pinning.pin(&manifest))
+        };
+        self.with_parcels(&name, pin).await?.map_err(|why| refusal(&name, &why))
+    }
+
+    /// Stores the parcels, synced, so that no journal names a content that a crash could lose.
+    pub(super) async fn store_parcels(&self, name: &AppName, parcels: &[Parcel]) -> Result<(), ApiError> {
+        if parcels.is_empty() {
+            return Ok(());
+        }
+        let parcels = parcels.to_vec();
+        self.with_parcels(name, move |store| parcels.iter().try_for_each(|parcel| store.put(parcel))).await
+    }
+
+    async fn present_contents(
+        &self,
+        namespace: &Namespace,
+        name: &AppName,
+    ) -> Result<Vec<PinnedObject>, ApiError> {
+        let key = (namespace.clone(), name.clone());
+        let manifest = self.read_home(move |home| {
+            let (_, app) = home.find(&key.0, &key.1).filter(|(_, app)| !app.deleting)?;
+            Some(app.spec.manifest_json.clone())
+        });
+        let manifest = manifest.await?.and_then(|text| serde_json::from_str::<CodecoApp>(&text).ok());
+        Ok(manifest.and_then(|manifest| manifest.spec.contents).unwrap_or_default())
+    }
+
+    async fn with_parcels<T: Send + 'static>(
+        &self,
+        name: &AppName,
+        work: impl FnOnce(&ParcelStore) -> io::Result<T> + Send + 'static,
+    ) -> Result<T, ApiError> {
+        let store = self.member.parcels.clone();
+        let outcome = tokio::task::spawn_blocking(move || work(&store)).await;
+        outcome.map_err(io::Error::other).and_then(|outcome| outcome).map_err(|why| {
+            let message = format!("{} cannot keep the objects of {name}: {why}", self.member.full_name());
+            let next = "check the disk with its state folder, and apply again; nothing was changed";
+            error(503, codes::HOME_UNAVAILABLE, Some(format!("app/{name}")), message, next)
+        })
+    }
+
+    /// Warns of the places that the objects of `app` do not reach.
+    pub(super) fn object_warnings(&self, app: &ResolvedApp) -> Vec<String> {
+        let carried: Vec<_> = app.services.iter().flat_map(|service| service.workload.carried()).collect();
+        if carried.is_empty() {
+            return Vec::new();
+        }
+        let effect = "there the objects do not arrive, and must exist already";
+        let mut warnings = Vec::from_iter(self.earlier_nodes_warning("spec.contents", effect));
+        if carried.iter().any(|it| it.need == Need::Listed)
+            && !self.nodes_with(PROCESS_RUNTIME_FACT).is_empty()
+        {
+            warnings.push("spec.objects has no effect on nodes with the runtime process".to_owned());
+        }
+        if app.adopt_after.is_some() {
+            warnings.push(
+                "adoptAfter: a backup holds no contents of objects, so after an adoption they reach no further \
+                 cluster until they are applied again"
+                    .to_owned(),
+            );
+        }
+        for service in &app.services {
+            if service.cluster_selector.keys().any(|key| is_placement_label(key))
+                && !service.workload.carried().is_empty()
+            {
+                warnings.push(format!(
+                    "service {}: a ManifestWork holds no objects, so they must exist in the clusters without agents",
+                    service.name
+                ));
+            }
+        }
+        warnings
+    }
+}
+
+fn refusal(name: &AppName, why: &PinError) -> ApiError {
+    let code = match why {
+        PinError::NotGiven(_) | PinError::Gone(_) => codes::OBJECT_MISSING,
+        PinError::Stays(..)
+        | PinError::ExternalAddresses(_)
+        | PinError::Unfit(..)
+        | PinError::TooMany(_)
+        | PinError::TooLarge(_) => codes::OBJECT_REFUSED,
+    };
+    let next = format!("{}; nothing was changed", why.advice());
+    error(422, code, Some(format!("app/{name}")), why.to_string(), &next)
+}
+
+/// Returns a line of `codeco describe` for each object that travels with `app`.
+pub(super) fn object_intents(app: &ResolvedApp) -> Vec<IntentView> {
+    let mut services_of: BTreeMap<(ObjectName, Digest), BTreeSet<&str>> = BTreeMap::new();
+    for service in &app.services {
+        for carried in service.workload.carried() {
+            services_of.entry((carried.object, carried.digest)).or_default().insert(service.name.as_str());
+        }
+    }
+    let view = |((object, digest), services): ((ObjectName, Digest), BTreeSet<&str>)| IntentView {
+        field: object.to_string(),
+        value: format!("content {}", digest.short()),
+        effect: format!("travels with {}", Vec::from_iter(services).join(", ")),
+    };
+    services_of.into_iter().map(view).collect()
+}
