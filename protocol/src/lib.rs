@@ -27,6 +27,7 @@ pub mod journal;
 pub mod messages;
 pub mod objects;
 pub mod ocm;
+pub mod overrides;
 pub mod path;
 pub mod resources;
 pub mod run;

@@ -18,6 +18,7 @@ mod load;
 mod locate;
 mod manifest;
 mod objects;
+mod overrides;
 mod placement;
 mod pod;
 mod pod_security;
@@ -64,6 +65,7 @@ pub use manifest::{
     NAMESPACE_DEFAULT, OtherService, SERVICES_MAX, ServiceSpec,
 };
 pub use objects::{ListedObject, PinnedObject};
+pub use overrides::{ContainerOverride, OVERRIDE_CLUSTERS_MAX, OVERRIDES_MAX, Override, first_names};
 pub use placement::{
     AdmissionRules, DisruptionBudget, MAX_UNAVAILABLE_DEFAULT, Placement, PlacementRules, REPLICAS_DEFAULT,
     REPLICAS_PER_APP_MAX, REPLICAS_PER_SERVICE_MAX, SELECTOR_LABELS_MAX, Spread,

@@ -8,6 +8,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::classes::{AdmitBy, ColdStart, DataPolicy, Each, OnReconnect, Partition};
+use super::overrides::Override;
 use super::rollout::Rollout;
 
 /// Maximum number of replicas of one service.
@@ -55,6 +56,10 @@ pub struct PlacementRules {
     /// Variables per location, keyed by `CLUSTER` or, with `each: node`, also by `CLUSTER/NODE`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub values: Option<BTreeMap<String, BTreeMap<String, String>>>,
+    /// Other images, resources or numbers of replicas for some clusters. A service's own entries come after those
+    /// for all services, and later entries win.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub overrides: Vec<Override>,
     /// Schedule of a job, in cron format.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub schedule: Option<String>,
@@ -148,6 +153,7 @@ impl PlacementRules {
             replicas: self.replicas.or(general.replicas.filter(|_| self.each.is_none())),
             each: self.each.or(general.each.filter(|_| self.replicas.is_none())),
             values: self.values.clone().or_else(|| general.values.clone()),
+            overrides: general.overrides.iter().chain(&self.overrides).cloned().collect(),
             schedule: self.schedule.clone().or_else(|| general.schedule.clone()),
             time_zone: self.time_zone.clone().or_else(|| general.time_zone.clone()),
             backoff_limit: self.backoff_limit.or(general.backoff_limit),

@@ -176,7 +176,7 @@ pub struct EnvVar {
 
 /// Resource requests and limits, as quantity strings. A missing request defaults to the limit, then to the
 /// documented default.
-#[derive(Debug, Clone, PartialEq, Default, Serialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ResourceDemands {
     /// Resources that the node reserves.

@@ -273,6 +273,9 @@ impl CodecoApp {
         workload
             .set_carried(&self.carried_by(service))
             .map_err(|error| self.field_error("spec.contents", "room for it in the workload", &error))?;
+        workload
+            .set_overrides(&rules.overrides, pod)
+            .map_err(|error| self.field_error("overrides", "room for them in the workload", &error))?;
         let mut cluster_selector = rules.cluster_selector.unwrap_or_default();
         let placement =
             rules.ocm_placement.map(|name| crate::ocm::placement_label(namespace.as_str(), &name));

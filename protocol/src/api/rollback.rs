@@ -70,8 +70,8 @@ impl fmt::Display for RolledBack {
 impl CodecoApp {
     /// Returns the manifest that takes an application from `present` back to this earlier one.
     ///
-    /// It keeps the present numbers of replicas. Without waves of its own it takes the present ones, because only a
-    /// rollback in waves leaves alone the clusters that never left that version. It has no emergency, which is over,
+    /// It keeps the present numbers of replicas. Without waves of its own it takes the present ones, so that it
+    /// goes back no faster than the change came. It has no emergency, which is over,
     /// and no `autoRollback`, so that a rollback is never rolled back.
     #[must_use]
     pub fn restored_over(mut self, present: &Self) -> Self {

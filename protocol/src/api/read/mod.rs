@@ -7,6 +7,7 @@ mod fields;
 mod foreign;
 mod job;
 pub(super) mod objects;
+mod overrides;
 mod path;
 pub(super) mod placement;
 pub(super) mod pod;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::job::{check_job_rules, read_backoff_limit, read_time_zone};
+use super::overrides::{check_overrides, read_overrides};
 use super::path::Path;
 use super::rollout::read_rollout;
 use super::{Fields, Node, Report, nearest};
@@ -20,10 +21,11 @@ use crate::settings::Values;
 use crate::units::Micros;
 
 /// The fields allowed both for all services and for a single one.
-const RULES: [&str; 21] = [
+const RULES: [&str; 22] = [
     "replicas",
     "each",
     "values",
+    "overrides",
     "schedule",
     "timeZone",
     "backoffLimit",
@@ -73,6 +75,7 @@ fn read_rules(fields: &Fields<'_>) -> PlacementRules {
         replicas: replicas.and_then(|n| u32::try_from(n).ok()),
         each,
         values: fields.get("values").and_then(|node| read_values(&node)),
+        overrides: read_overrides(fields),
         schedule: fields.non_empty("schedule").and_then(|node| read_schedule(&node)),
         time_zone: read_time_zone(fields),
         backoff_limit: read_backoff_limit(fields),
@@ -219,6 +222,7 @@ pub(super) fn check_placement(fields: &Fields<'_>, spec: &AppSpec) {
         report.add(&path, found, format!("at most {REPLICAS_PER_APP_MAX} in one application"), None);
     }
     check_job_rules(report, &path, spec, placement);
+    check_overrides(report, &path, spec, placement);
     for service in &spec.services {
         let rules = placement.rules_for(&service.service_name);
         let policy = rules.partition_policy.unwrap_or_else(|| service.pod_spec.partition_default());

@@ -104,7 +104,7 @@ fn read_container(node: &Node<'_>, names: &mut UniqueNames) -> Container {
 }
 
 /// Checks the characters of an image reference (github.com/distribution/reference, «Grammar»).
-fn read_image(node: &Node<'_>) -> Option<String> {
+pub(super) fn read_image(node: &Node<'_>) -> Option<String> {
     let image = node.text()?;
     let Some(invalid) = image.chars().find(|c| !c.is_ascii_alphanumeric() && !"._-/:@+[]".contains(*c))
     else {
@@ -180,7 +180,7 @@ fn read_port(node: &Node<'_>) -> ContainerPort {
     }
 }
 
-fn read_resources(fields: &Fields<'_>) -> ResourceDemands {
+pub(super) fn read_resources(fields: &Fields<'_>) -> ResourceDemands {
     report_misspellings(fields, pod_fields::RESOURCES);
     for (name, node) in fields.each().filter(|(name, _)| matches!(name.as_str(), "cpu" | "memory")) {
         let hint = Some(format!("{name} belongs in requests or limits"));
@@ -202,7 +202,7 @@ fn read_resources(fields: &Fields<'_>) -> ResourceDemands {
     demands
 }
 
-fn exceeds_limit(name: &str, request: &str, limit: &str) -> bool {
+pub(super) fn exceeds_limit(name: &str, request: &str, limit: &str) -> bool {
     fn is_greater<Q: Quantity + PartialOrd>(a: &str, b: &str) -> bool {
         matches!((Q::parse_quantity(a), Q::parse_quantity(b)), (Ok(a), Ok(b)) if a > b)
     }
