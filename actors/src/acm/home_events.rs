@@ -52,6 +52,13 @@ pub(super) fn record_home_note(member: &Member, note: HomeNote) {
             let message = format!("generation {generation} has failed and stays, because {obstacle}");
             app(Warning, "NotRolledBack", uid, &name, message);
         }
+        HomeNote::Relabelled(uid, name, generation, clusters) => {
+            let names: Vec<&str> = clusters.iter().map(codeco_protocol::ids::ClusterName::as_str).collect();
+            let names = codeco_protocol::api::first_names(&names);
+            let message =
+                format!("the labels of {names} select other overrides, which generation {generation} brings");
+            app(Normal, "OverridesChanged", uid, &name, message);
+        }
         HomeNote::Finished(id) => {
             member.record_about(&id, Normal, "Finished", "it has finished and will not run again".into());
         }

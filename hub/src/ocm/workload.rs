@@ -6,6 +6,7 @@ use codeco_placement::home::ServiceSpec;
 use codeco_protocol::api::Each;
 use codeco_protocol::demands::{Level, REGION_LABEL};
 use codeco_protocol::messages::AppContext;
+use codeco_protocol::overrides::count_in;
 use codeco_protocol::workload::PartitionPolicy;
 use serde_json::{Value, json};
 
@@ -61,7 +62,7 @@ pub(super) fn work_spec(
         return Err(obstacle.to_owned());
     }
     let (namespace, name) = (context.namespace.as_str(), format!("{}-{}", context.name, service.name));
-    let mut workload = service.spec.clone();
+    let mut workload = service.spec.in_cluster(cluster, labels);
     workload.choose_values(cluster, None);
     let mut pod: Value = serde_json::from_str(&workload.pod_spec_json).map_err(|error| error.to_string())?;
     for (key, value) in &service.node_selector {
@@ -85,6 +86,11 @@ pub(super) fn work_spec(
             "spec": { "selector": { "matchLabels": own }, "template": { "metadata": { "labels": own }, "spec": pod } },
         }),
     ];
+    // The field is left out where it can be, so that an autoscaler of the cluster may own it.
+    let count = count_in(&service.spec.count_overrides(), cluster, labels);
+    if count > 1 {
+        manifests[1]["spec"]["replicas"] = count.into();
+    }
     let containers = pod["containers"].as_array().into_iter().flatten();
     let ports = containers.filter_map(|container| container["ports"].as_array()).flatten().map(|port| {
         let (number, protocol) = (&port["containerPort"], port["protocol"].as_str().unwrap_or("TCP"));

@@ -16,6 +16,7 @@ use codeco_protocol::api::FleetRules;
 use codeco_protocol::ids::ClusterName;
 use codeco_protocol::messages::AppContext;
 use codeco_protocol::ocm::is_placement_label;
+use codeco_protocol::overrides::count_in;
 use codeco_protocol::units::{BootTime, Micros};
 use kube::ResourceExt as _;
 use kube::api::DynamicObject;
@@ -170,6 +171,7 @@ impl Works {
             let is_wanted = |(_, service, by_agents): &&Travelling| {
                 !by_agents.contains(cluster)
                     && service.cluster_selector.iter().all(|(key, value)| labels.get(key) == Some(value))
+                    && count_in(&service.spec.count_overrides(), cluster.as_str(), &labels) > 0
             };
             for (context, service, _) in services.iter().filter(is_wanted) {
                 let key = (cluster.to_string(), work_name(context, service));

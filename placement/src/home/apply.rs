@@ -129,6 +129,7 @@ impl Home {
             for service in &mut spec.services {
                 service.spec.generation = 1;
             }
+            self.lay_tracks(None, &mut spec, 1, &[]);
             let epoch = self.first_epoch(wall);
             self.record(HomeRecord::Applied { app: uid, epoch, generation: 1, spec, created: wall }, out);
             self.mark_if_undated(uid, out);
@@ -145,14 +146,7 @@ impl Home {
             return Err(ApplyError::InDoubt);
         }
         spec.context.uid = uid;
-        // The new generation must exceed those that clusters report, because a journal restored from an old
-        // copy may be behind them. Implausibly high numbers are ignored.
-        let highest_reported =
-            app.reported_copies().into_iter().map(|(_, _, generation, ..)| generation).max();
-        let generation = app
-            .generation
-            .max(highest_reported.filter(|number| *number < NUMBER_MAX).unwrap_or(0))
-            .saturating_add(1);
+        let generation = app.next_generation();
         assign_generations(&app, &mut spec, generation);
         for service in spec.services.iter_mut().filter(|service| renew.contains(&service.name)) {
             match renewal {
@@ -160,6 +154,7 @@ impl Home {
                 Renewal::Run => service.order_run(generation),
             }
         }
+        self.lay_tracks(Some(&app), &mut spec, generation, renew);
         if spec == app.spec {
             return Ok(AppliedSpec { uid, generation: app.generation, created: false, changed: false });
         }
@@ -168,6 +163,7 @@ impl Home {
         let record =
             HomeRecord::Applied { app: uid, epoch: app.epoch, generation, spec, created: app.created };
         self.record(record, out);
+        self.mark_rollbacks(uid, out);
         self.owe_restarts(uid, renew);
         self.after_apply(now, uid, generation, out);
         Ok(AppliedSpec { uid, generation, created: false, changed: true })
@@ -292,6 +288,15 @@ impl Home {
 }
 
 impl App {
+    /// Returns the number for a new generation. It must exceed those that clusters report, because a journal
+    /// restored from an old copy may be behind them. Implausibly high numbers are ignored.
+    pub(super) fn next_generation(&self) -> u64 {
+        let highest_reported =
+            self.reported_copies().into_iter().map(|(_, _, generation, ..)| generation).max();
+        let plausible = highest_reported.filter(|number| *number < NUMBER_MAX);
+        self.generation.max(plausible.unwrap_or(0)).saturating_add(1)
+    }
+
     /// Adds an entry for every desired replica. If the application is being deleted, removes the entries
     /// without a mandate.
     pub(super) fn sync_replica_entries(&mut self) {
@@ -341,6 +346,7 @@ pub(super) fn assign_generations(app: &App, spec: &mut AppSpec, generation: u64)
             // Assume the old generation for now, so that the comparison below ignores that field.
             service.spec.generation = before.spec.generation;
             service.inherit_run_orders(&before.spec, generation);
+            service.spec.set_tracks(before.spec.tracks());
             let selectors = |s: &ServiceSpec| (s.node_selector.clone(), s.cluster_selector.clone());
             let has_new_selectors = |s: &ServiceSpec| {
                 app.spec
@@ -360,7 +366,7 @@ pub(super) fn assign_generations(app: &App, spec: &mut AppSpec, generation: u64)
             // The regions of a service with `each` select its places, and only a rollout takes places away.
             let has_new_places = service.spec.each().is_some() && service.regions != before.regions;
             let may_move = has_new_selectors(service) || leader_moves || has_new_places;
-            if service.spec != before.spec || may_move || channels_changed {
+            if !service.spec.is_same_but_for_counts(&before.spec) || may_move || channels_changed {
                 service.spec.generation = generation;
             }
         }

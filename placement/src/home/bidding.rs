@@ -19,7 +19,9 @@ use super::index::include;
 use super::pacing::SMALL_FLEET_MAX;
 use super::sampling::KeysByPin;
 use super::shifting::{Claims, Shift, Wait};
-use super::{App, ClusterFacts, Home, HomeNote, HomeOutput, HomeRecord, HomeReplica, ServiceSpec};
+use super::{
+    App, ClusterFacts, Home, HomeMandate, HomeNote, HomeOutput, HomeRecord, HomeReplica, ServiceSpec,
+};
 use crate::lead::cause_words;
 use crate::ranking::decision::{Decision, Level, describe_intents};
 use crate::ranking::feasibility;
@@ -184,16 +186,15 @@ impl Home {
         app.bidding = Some(Box::new(Bidding { request, asked, answers: BTreeMap::new(), wanted, deadline }));
         let Some(app) = self.apps.get(&uid) else { return };
         let by_pin = KeysByPin::new(app, &keys);
-        let fields = self.bid_fields(app, &keys);
         for facts in bidders {
+            let fields = self.bid_fields(app, &keys, &facts.name);
             let demands = if is_roll_call {
                 self.roll_call_demands(app, uid, &keys, &facts, out)
             } else {
                 self.demands_of(app, uid, &by_pin.for_cluster(&facts.name), &facts)
             };
             let context = app.spec.context.clone();
-            let message =
-                ControlMessage::BidRequest { request, context, demands }.with_fields(fields.clone());
+            let message = ControlMessage::BidRequest { request, context, demands }.with_fields(fields);
             out.push(HomeOutput::Send { to: facts.lead, message });
         }
     }
@@ -268,11 +269,14 @@ impl Home {
             .collect();
         for uid in complete {
             let Some(app) = self.apps.get_mut(&uid) else { continue };
-            let Some(bidding) = app.bidding.take() else { continue };
+            let Some(mut bidding) = app.bidding.take() else { continue };
             self.agenda.rounds.remove(&bidding.request);
             app.note_refused_name(now, &bidding);
-            for key in &bidding.wanted {
-                self.decide_replica(now, uid, key, &bidding, out);
+            for key in bidding.wanted.clone() {
+                self.decide_replica(now, uid, &key, &bidding, out);
+                if let Some(app) = self.app(uid) {
+                    bidding.keep_clusters_open(app, &key);
+                }
             }
         }
     }
@@ -307,6 +311,7 @@ impl Home {
         let Some(app) = self.apps.get(&uid) else { return };
         let reasons =
             if chosen.is_none() { filter_reasons(&ranking, &demand.replica, bidding) } else { Vec::new() };
+        let requests = app.service(&key.0).map(|it| app.requests_of(it, key.1).clone()).unwrap_or_default();
         let retry_max = self.stretched(RETRY_MAX);
         let starts_successor_first = self.may_start_successor_first(app, key);
         // Only the kinds of reasons are compared, so that changing ages and amounts cause no new event.
@@ -334,7 +339,7 @@ impl Home {
         let Some(entry) = app.replicas.get_mut(key) else { return };
         entry.roll_call_done |= ends_roll_call;
         let Some(cluster) = chosen.and_then(|name| ClusterName::new(name).ok()) else {
-            let reason = feasibility::explain(&demand.resources, &reasons);
+            let reason = feasibility::explain(&requests, &reasons);
             entry.retry_delay = Backoff { first: RETRY_FIRST, max: retry_max }.after(entry.retry_delay);
             entry.next_try = now + entry.retry_delay;
             entry.waiting = Some(reason.clone());
@@ -402,9 +407,22 @@ impl Home {
             // excludes.
             let is_selected = self.is_selected(app, service, facts)
                 && self.tied_cluster(app, key).is_none_or(|cluster| *cluster == facts.name);
-            is_selected.then(|| Demand { rules: self.rules_for(app, key, service, facts), ..demand })
+            is_selected.then(|| self.demand_in(app, key, service, facts, demand))
         };
         keys.iter().filter_map(demand).collect()
+    }
+
+    /// Completes a replica's demand with its requests and its rules in one cluster.
+    pub(super) fn demand_in(
+        &self,
+        app: &App,
+        key: &(ServiceName, u32),
+        service: &ServiceSpec,
+        facts: &ClusterFacts,
+        demand: Demand,
+    ) -> Demand {
+        let resources = app.requests_in(service, facts.name.as_str()).clone();
+        Demand { resources, rules: self.rules_for(app, key, service, facts), ..demand }
     }
 
     pub(super) fn decision(
@@ -420,6 +438,12 @@ impl Home {
         // Without a winner any cluster will do: the decision does not show the rules that differ between
         // clusters.
         let facts = chosen.as_ref().and_then(|name| self.clusters.get(&ClusterName::new(name.clone()).ok()?));
+        let destination = facts.or_else(|| self.clusters.get(&app.pin(&key)?.cluster));
+        let overrides =
+            service.zip(destination).map(|(service, facts)| app.describe_overrides(service, facts));
+        let resources = service.map(|service| {
+            destination.map_or(&service.spec.resources, |facts| app.requests_in(service, facts.name.as_str()))
+        });
         let facts = facts.or_else(|| self.clusters.values().next());
         let rules = service.zip(facts).map(|(service, facts)| self.rules_for(app, &key, service, facts));
         let entry = app.replicas.get(&key);
@@ -436,13 +460,15 @@ impl Home {
         ranking.candidates.truncate(SMALL_FLEET_MAX);
         let round = service.map(|service| self.round_of(app, &key, service, &ranking, bidding, fit));
         let failed_filters = service.map(|service| self.failed_filters_in(app, &key, service, &ranking));
+        let mut intents = describe_intents(&app.spec.context, &rules.unwrap_or_default());
+        intents.extend(overrides.into_iter().flatten());
         Decision {
             level: Level::Cluster,
             replica: replica.clone(),
             namespace: app.spec.context.namespace.clone(),
             app: app.spec.context.name.clone(),
             profile: app.spec.context.profile,
-            resources: service.map(|service| service.spec.resources.clone()).unwrap_or_default(),
+            resources: resources.cloned().unwrap_or_default(),
             ranking,
             chosen,
             cause: cause.into(),
@@ -452,7 +478,7 @@ impl Home {
             round,
             // Bids are made without forecasts.
             model: None,
-            intents: describe_intents(&app.spec.context, &rules.unwrap_or_default()),
+            intents,
         }
     }
 }
@@ -492,6 +518,20 @@ pub(super) fn filter_reasons(
         }
     }
     reasons
+}
+
+impl Bidding {
+    /// Keeps a cluster in the choice for later replicas of an application whose copies belong in different clusters.
+    /// Each lead has bid as if it got all replicas, so a small cluster has refused the second for the sake of the
+    /// first, which may have gone elsewhere.
+    fn keep_clusters_open(&mut self, app: &App, key: &(ServiceName, u32)) {
+        let held = app.replicas.get(key).and_then(|entry| entry.mandate.as_ref());
+        let is_new = |held: &&HomeMandate| held.offers.may_go_elsewhere();
+        if let Some(held) = held.filter(is_new).filter(|_| score_weights(app).apart) {
+            let replica = ReplicaId { app: app.spec.context.uid, service: key.0.clone(), index: key.1 };
+            self.reassign_freed_room(app, &replica, &held.cluster);
+        }
+    }
 }
 
 impl ClusterFacts {

@@ -175,7 +175,7 @@ impl Home {
             spread: service.spread,
             regions: service.regions.clone(),
             zones_elsewhere: self.zones_elsewhere(app, service, &facts.name),
-            power_max: self.power_share(app, service),
+            power_max: self.power_share(app, service, &facts.name),
             cluster_region: facts.labels.get(REGION_LABEL).cloned(),
             uplink: app.uplink_need(&key.0, &facts.name, None).max(requested),
             followers: app.followers_of(&key.0),
@@ -210,18 +210,19 @@ impl Home {
 
     /// Returns one copy's share of the application's power limit. There is none while no node knows its power,
     /// because a share of nothing would keep the application from running anywhere.
-    fn power_share(&self, app: &App, service: &ServiceSpec) -> Option<MilliWatts> {
+    fn power_share(&self, app: &App, service: &ServiceSpec, cluster: &ClusterName) -> Option<MilliWatts> {
         let percent = u128::from(app.spec.context.demands.energy_limit_percent?);
         let fleet_power = Some(self.fleet_power().0).filter(|power| *power > 0)?;
         let total_cpu: u128 = app
             .spec
             .services
             .iter()
-            .map(|s| u128::from(s.spec.resources.cpu.0) * u128::from(app.count_wanted(s)))
+            .flat_map(|s| app.wanted(s).map(move |index| u128::from(app.requests_of(s, index).cpu.0)))
             .sum();
         let limit = u128::from(fleet_power) * percent / 100;
-        let share =
-            (limit * u128::from(service.spec.resources.cpu.0)).checked_div(total_cpu).unwrap_or(limit);
+        let own_cpu = u128::from(app.requests_in(service, cluster.as_str()).cpu.0);
+        // A replica without a cluster counts in the total without overrides, which may be less than it asks for here.
+        let share = (limit * own_cpu).checked_div(total_cpu).map_or(limit, |share| share.min(limit));
         Some(MilliWatts(u64::try_from(share).unwrap_or(u64::MAX)))
     }
 
@@ -360,7 +361,7 @@ impl Home {
         let lacks_label =
             service.cluster_selector.iter().any(|(key, value)| facts.labels.get(key) != Some(value));
         let outdated =
-            held.accepted.as_ref().is_some_and(|(generation, ..)| *generation < service.spec.generation);
+            held.reported_generation().is_some_and(|it| it < app.unchanged_since(service, &held.cluster));
         let is_too_far = self.partners(app, &key.0, facts).iter().any(|partner| {
             let limit = partner.limit.filter(|_| partner.assured);
             // An estimated delay is no reason to move a running copy. It does count for a copy that is being

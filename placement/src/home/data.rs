@@ -225,7 +225,9 @@ impl Home {
     pub(super) fn note_serving(&mut self, replica: &ReplicaId, cluster: &ClusterName, generation: u64) {
         let Some(app) = self.apps.get(&replica.app) else { return };
         // The version of an outdated copy may have had no volumes.
-        let service = app.service(&replica.service).filter(|service| app.is_up_to_date(service, generation));
+        let service = app
+            .service(&replica.service)
+            .filter(|service| app.is_up_to_date_in(service, cluster, generation));
         let had_data = app.data_since.get(&replica.service).is_some_and(|since| generation >= *since);
         let has_data =
             service.map(|service| service.spec.local_data().is_some()).or(had_data.then_some(true));

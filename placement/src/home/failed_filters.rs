@@ -70,17 +70,18 @@ impl Home {
         cluster: &ClusterName,
     ) -> Option<NodeQuestion> {
         let facts = self.clusters.get(cluster)?;
-        let (mut demand, service) = app.demand(app.spec.context.uid, key)?;
+        let (demand, service) = app.demand(app.spec.context.uid, key)?;
         if self.rule_against(app, service, cluster).is_some() {
             return None;
         }
-        demand.rules = self.rules_for(app, key, service, facts);
+        let demand = self.demand_in(app, key, service, facts, demand);
+        let workload = app.workload_in(service, cluster);
         // The lead has the profile from the bid requests, and it would not fit into a question.
         let mut usage = BidUsage::default();
-        usage.by_service.insert(service.name.to_string(), ServiceUsage::new(&service.spec, None));
+        usage.by_service.insert(service.name.to_string(), ServiceUsage::new(&workload, None));
         let mut fields = app.claim_fields();
         fields.set(&usage).ok()?;
-        Some(NodeQuestion::new(app.spec.context.clone(), demand, fields, &service.spec))
+        Some(NodeQuestion::new(app.spec.context.clone(), demand, fields, &workload))
     }
 
     fn bars(&self, app: &App, key: &Key, service: &ServiceSpec, facts: &ClusterFacts) -> Vec<FilterReason> {
@@ -88,6 +89,8 @@ impl Home {
         bars.extend(self.tied_cluster(app, key).filter(|tied| **tied != facts.name).map(data_elsewhere));
         let pin = app.pin(key).filter(|pin| pin.cluster != facts.name);
         bars.extend(pin.map(|pin| format!("this replica belongs to cluster {}", pin.cluster)));
+        let is_left_out = app.count_in(service, facts) == 0;
+        bars.extend(is_left_out.then(|| "an override gives this cluster 0 replicas".to_owned()));
         bars.extend(self.drained.contains(&facts.name).then(|| DRAINED.to_owned()));
         let missing =
             service.cluster_selector.iter().filter(|(key, value)| facts.labels.get(key) != Some(value));

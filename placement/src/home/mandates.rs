@@ -63,6 +63,7 @@ impl Home {
             has_new_lead |= previous.is_some_and(|was| was.lead != facts.lead);
             has_new_traits |= previous.is_some_and(|was| was.traits != facts.traits);
         }
+        self.labels_revision += u64::from(!changed.is_empty());
         for cluster in changed.iter().chain(before.keys()) {
             self.brake.settled = None;
             self.wake_for_cluster(cluster);
@@ -190,7 +191,7 @@ impl Home {
         // `replace` is the lead's permission to replace the copy in a rollout, and `replaces` is that copy's
         // token.
         let (replace, replaces) = if is_lost { Default::default() } else { self.replace_permission(replica) };
-        let mut spec = service.spec.clone();
+        let mut spec = app.workload_in(service, &cluster);
         spec.generation = self.offered_generation(app, service, replica);
         // The node that the replica is pinned to, if any.
         let node =
@@ -321,9 +322,10 @@ impl Home {
         let Some(service) = app.service(&replica.service) else { return };
         let Some(entry) = app.replica(&replica.service, replica.index) else { return };
         let mut mandates = entry.mandate.iter().chain(&entry.lost);
-        let is_unconfirmed =
-            mandates.any(|held| held.id == mandate && app.unconfirmed_rollback(service, held).is_some());
-        if is_unconfirmed || !app.is_up_to_date(service, generation) {
+        let Some(held) = mandates.find(|held| held.id == mandate) else { return };
+        if app.unconfirmed_rollback(service, held).is_some()
+            || !app.is_up_to_date_in(service, &held.cluster, generation)
+        {
             return;
         }
         let (limit, grace) = (service.spec.lost_after, service.spec.stop_grace);

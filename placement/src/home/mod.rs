@@ -37,6 +37,7 @@ mod moving_out;
 mod name_conflicts;
 mod note;
 mod ordered_runs;
+mod overrides;
 mod pacing;
 mod passes;
 mod peers;
@@ -54,6 +55,7 @@ mod sites;
 mod successors;
 mod take_over;
 mod tombstones;
+mod tracks;
 mod undated;
 mod unknown_mandates;
 mod usage;
@@ -432,6 +434,8 @@ pub struct App {
     /// Rollouts that are waiting for a new copy, by service.
     stalls: BTreeMap<ServiceName, progress::Stall>,
     restored: BTreeMap<ServiceName, rollback::Restored>,
+    /// The overrides in `spec`, for the services that have any.
+    overrides: BTreeMap<ServiceName, overrides::Overrides>,
     /// For each service with data, the generation from which all its versions are known to have had some.
     data_since: BTreeMap<ServiceName, u64>,
     /// True if the application was created while its home did not know the time.
@@ -459,6 +463,8 @@ pub struct Home {
     clusters: BTreeMap<ClusterName, ClusterFacts>,
     /// Number of clusters that are reachable.
     reachable_clusters: usize,
+    /// Counts the changes of the clusters' labels and reachability.
+    labels_revision: u64,
     /// Clusters being drained: they get no new replicas, and their replicas are moved away.
     drained: BTreeSet<ClusterName>,
     next_request: u64,
@@ -513,6 +519,7 @@ impl Home {
             pacer: pacing::Pacer::default(),
             clusters: BTreeMap::new(),
             reachable_clusters: 0,
+            labels_revision: 0,
             drained: BTreeSet::new(),
             extensions: JournalledExtensions::default(),
             next_request,

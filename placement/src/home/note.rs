@@ -22,6 +22,8 @@ pub enum HomeNote {
     RolledBack(AppUid, AppName, RolledBack),
     /// The rollout of this generation has failed, and the home cannot go back as the manifest asks.
     NotRolledBack(AppUid, AppName, u64, RollbackObstacle),
+    /// The labels of these clusters select other overrides now, so the home has made this generation.
+    Relabelled(AppUid, AppName, u64, Vec<ClusterName>),
     /// A job has finished.
     Finished(ReplicaId),
     /// An application was removed after all its mandates were returned.

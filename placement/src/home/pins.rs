@@ -5,17 +5,20 @@
 //! explicit change: a drain, `node forget`, `cluster lost`, a new name, or labels that no longer match
 //! (`deselection.rs`). A place that is silent, or not seen since a restart, keeps it.
 //!
+//! An override may give a cluster several replicas, or none. That is scaling, and does not wait for a rollout.
+//!
 //! Mandates, their count, checkpoints and finished jobs all belong to a replica's index. So a place keeps its
 //! index when it loses the replica: its pin becomes *idle*. If it returns, its next copy waits for the end of
 //! the last one and gets a higher token.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bincode::{Decode, Encode};
 use codeco_protocol::api::Each;
 use codeco_protocol::demands::{HOSTNAME_LABEL, REGION_LABEL};
 use codeco_protocol::ids::{AppUid, ClusterName, MemberId, NodeName, ReplicaId, ServiceName};
-use codeco_protocol::messages::{Demand, NodeFacts};
+use codeco_protocol::messages::NodeFacts;
 
 use codeco_protocol::workload::{PartitionPolicy, WorkloadSpec};
 
@@ -31,6 +34,8 @@ const IDLE_PINS_MAX: usize = 256;
 
 /// A cluster, and one of its nodes unless the whole cluster is meant.
 type Place<'a> = (&'a ClusterName, Option<&'a NodeName>);
+/// The number of replicas that are pinned to each place.
+type Covered<'a> = BTreeMap<Place<'a>, u32>;
 /// The pins to set or remove, by replica.
 type PinChanges = BTreeMap<(ServiceName, u32), Option<Pin>>;
 
@@ -188,7 +193,8 @@ impl App {
 
     pub(super) fn set_pin(&mut self, key: (ServiceName, u32), pin: Option<Pin>) {
         let has_copy = self.replicas.get(&key).is_some_and(|entry| entry.mandate.is_some());
-        if let Some(pin) = pin.as_ref().filter(|_| has_copy) {
+        let shares_places = self.service(&key.0).is_some_and(|service| self.has_counts_by_cluster(service));
+        if let Some(pin) = pin.as_ref().filter(|_| has_copy && !shares_places) {
             // A copy that is in a place already brings its own index, which takes that place over from an idle one.
             let entries = self.replicas.range_mut((key.0.clone(), 0)..=(key.0.clone(), u32::MAX));
             let others = entries
@@ -240,14 +246,16 @@ impl Home {
         let alive: BTreeSet<MemberId> =
             if has_node_pins { self.nodes.values().map(|node| node.id).collect() } else { BTreeSet::new() };
         let mut changes = PinChanges::new();
-        let mut pinned: BTreeMap<&ServiceName, BTreeSet<Place<'_>>> = BTreeMap::new();
+        let mut pinned: BTreeMap<&ServiceName, Covered<'_>> = BTreeMap::new();
         for (key, entry) in &app.replicas {
             let Some(pin) = &entry.pin else { continue };
             let service = app.service(&key.0).filter(|service| !self.must_unpin_at_once(app, service, entry));
+            let present = pinned.entry(&key.0).or_default().entry(pin.target()).or_default();
+            // A cluster that is not in sight keeps its replicas, because its labels are unknown.
+            let facts = self.clusters.get(&pin.cluster);
+            let service = service.filter(|it| facts.is_none_or(|facts| *present < app.count_in(it, facts)));
             let updated = service.and_then(|service| self.updated_pin(service, pin, &alive));
-            if updated.is_some() {
-                pinned.entry(&key.0).or_default().insert(pin.target());
-            }
+            *present += u32::from(updated.is_some());
             if updated.as_ref() != Some(pin) {
                 changes.insert(key.clone(), updated);
             }
@@ -256,7 +264,7 @@ impl Home {
             let Some(each) = service.spec.each() else { continue };
             let covered = pinned.remove(&service.name).unwrap_or_default();
             let mut new_pins = self.unpinned_targets(app, service, each, &covered);
-            new_pins.truncate(PINS_MAX.saturating_sub(covered.len()));
+            new_pins.truncate(PINS_MAX.saturating_sub(covered.values().sum::<u32>() as usize));
             if !new_pins.is_empty() {
                 self.assign_indices(app, &service.name, new_pins, &mut changes);
             }
@@ -297,13 +305,13 @@ impl Home {
         node.is_some_and(|node| node.facts.cordoned) && Rule::CordonTakesNoSlot.is_enabled()
     }
 
-    /// Returns the places that could run a replica of the service and have none.
+    /// Returns a pin for each replica that a place could run and lacks.
     fn unpinned_targets(
         &self,
         app: &App,
         service: &ServiceSpec,
         each: Each,
-        covered: &BTreeSet<Place<'_>>,
+        covered: &Covered<'_>,
     ) -> Vec<Pin> {
         let is_open = |facts: &&ClusterFacts| {
             facts.reachable
@@ -313,12 +321,12 @@ impl Home {
                 && !self.written_off.clusters.contains(&facts.name)
         };
         if each == Each::Cluster {
-            let open = self
-                .clusters
-                .values()
-                .filter(is_open)
-                .filter(|facts| !covered.contains(&(&facts.name, None)));
-            return open.map(|facts| Pin { cluster: facts.name.clone(), node: None }).collect();
+            let lacking = |facts: &ClusterFacts| {
+                let present = covered.get(&(&facts.name, None)).copied().unwrap_or(0);
+                let count = app.count_in(service, facts).saturating_sub(present);
+                std::iter::repeat_n(Pin { cluster: facts.name.clone(), node: None }, count as usize)
+            };
+            return self.clusters.values().filter(is_open).flat_map(lacking).take(PINS_MAX).collect();
         }
         // The index `u32::MAX` stands for a new replica that has no pin.
         let key = (service.name.clone(), u32::MAX);
@@ -326,13 +334,13 @@ impl Home {
         // A node qualifies if it is not cordoned, has no replica yet, is in an open cluster and meets the
         // replica's rules.
         let can_run = |node: &&ReportedNode| {
-            let is_candidate =
-                !node.facts.cordoned && !covered.contains(&(&node.cluster, Some(&node.facts.name)));
+            let present = covered.get(&(&node.cluster, Some(&node.facts.name))).copied().unwrap_or(0);
+            let is_candidate = !node.facts.cordoned && present == 0;
             self.clusters.get(&node.cluster).filter(|facts| is_candidate && is_open(facts)).is_some_and(
                 |facts| {
-                    let demand =
-                        Demand { rules: self.rules_for(app, &key, service, facts), ..demand.clone() };
-                    is_eligible_for_demand(&app.spec.context, &demand, &node.facts)
+                    let demand = self.demand_in(app, &key, service, facts, demand.clone());
+                    app.count_in(service, facts) > 0
+                        && is_eligible_for_demand(&app.spec.context, &demand, &node.facts)
                 },
             )
         };
@@ -378,10 +386,22 @@ impl Home {
 
         let mut idle: Vec<(u32, &HomeReplica)> =
             unpinned.into_iter().filter(|(_, entry)| entry.idle_pin().is_some()).collect();
-        // A journal of 0.2.0 may show a place under several indices. The one with the highest tokens counts.
+        // A journal of 0.2.0 may show a place under several indices. The one with the highest tokens is first.
         idle.sort_by_key(|(_, entry)| entry.next_mandate);
-        let earlier_indices: BTreeMap<Place<'_>, u32> =
-            idle.iter().filter_map(|(index, entry)| Some((entry.idle_pin()?.target(), *index))).collect();
+        // The replicas of one cluster come in the order of their indices and go in reverse, so that scaling down
+        // keeps the one with the oldest data.
+        let shares_places = app.service(service).is_some_and(|service| app.has_counts_by_cluster(service));
+        let mut highest: BTreeMap<Place<'_>, u32> = BTreeMap::new();
+        if shares_places {
+            idle.sort_by_key(|(index, _)| Reverse(*index));
+            highest.extend(
+                app.entries(service).filter_map(|(index, entry)| Some((entry.place()?.target(), index))),
+            );
+        }
+        let mut earlier_indices: BTreeMap<Place<'_>, Vec<u32>> = BTreeMap::new();
+        for (index, pin) in idle.iter().filter_map(|(index, entry)| Some((*index, entry.idle_pin()?))) {
+            earlier_indices.entry(pin.target()).or_default().push(index);
+        }
         let is_free = |index: &u32| {
             app.replica(service, *index)
                 .is_none_or(|entry| entry.place().is_none() && entry.newest_held().is_none())
@@ -389,10 +409,18 @@ impl Home {
         let abandoned = idle.iter().filter(|(_, entry)| self.is_abandoned(entry)).map(|(index, _)| *index);
         let mut free =
             abandoned.take(idle.len().saturating_sub(IDLE_PINS_MAX)).chain((0..u32::MAX).filter(is_free));
-        for pin in without_copy {
-            if let Some(index) = earlier_indices.get(&pin.target()).copied().or_else(|| free.next()) {
-                assign(index, pin);
-            }
+        let mut taken = BTreeSet::new();
+        for pin in &without_copy {
+            let earlier = earlier_indices.get_mut(&pin.target()).and_then(Vec::pop);
+            let index = earlier.or_else(|| match highest.get(&pin.target()).filter(|_| shares_places) {
+                Some(last) => (*last..u32::MAX).find(|index| is_free(index) && !taken.contains(index)),
+                None => free.find(|index| !taken.contains(index)),
+            });
+            let Some(index) = index else { continue };
+            taken.insert(index);
+            let last = highest.entry(pin.target()).or_default();
+            *last = index.max(*last);
+            assign(index, pin.clone());
         }
     }
 

@@ -110,10 +110,15 @@ impl Home {
         };
         let generation = app.generation.saturating_add(1);
         super::apply::assign_generations(&app, &mut spec, generation);
+        // The placeholder for a new application has no past.
+        let first = spec.services.iter_mut().filter(|_| before.is_none());
+        first.for_each(|service| service.spec.generation = generation);
+        self.lay_tracks(before.as_ref().map(|(_, app)| app), &mut spec, generation, &[]);
         if before.is_none() || spec != app.spec {
             app.generation = generation;
         }
         app.spec = spec;
+        app.read_overrides();
         app.add_wanted();
         for (key, pin) in self.pin_changes(&app) {
             app.set_pin(key, pin);
@@ -125,6 +130,7 @@ impl Home {
         let needs_bids = |key: &&(ServiceName, u32)| {
             let changes = || {
                 before.as_ref().is_none_or(|before| before.generation_of(&key.0) != app.generation_of(&key.0))
+                    && !mandate_of(key).is_some_and(|held| app.spares(&key.0, held))
             };
             app.wants(&key.0, key.1)
                 && !app.has_finished(&key.0, key.1)
@@ -154,8 +160,8 @@ impl Home {
         let mandate_of = |key: &(ServiceName, u32)| before.as_ref()?.replicas.get(key)?.mandate.as_ref();
         let request = bidding.request;
         let by_pin = KeysByPin::new(app, &bidding.wanted);
-        let fields = self.bid_fields(app, &bidding.wanted);
         for facts in bidders {
+            let fields = self.bid_fields(app, &bidding.wanted, &facts.name);
             let context = app.spec.context.clone();
             // Ask about an existing copy only in its own cluster, where it is replaced. Any other cluster
             // would count room for it that is never used.
@@ -166,7 +172,7 @@ impl Home {
             let demands = self.demands_of(app, context.uid, &keys, facts);
             out.push(HomeOutput::Send {
                 to: facts.lead,
-                message: ControlMessage::BidRequest { request, context, demands }.with_fields(fields.clone()),
+                message: ControlMessage::BidRequest { request, context, demands }.with_fields(fields),
             });
             bidding.asked.insert(facts.name.clone());
         }
@@ -259,17 +265,26 @@ impl Home {
                 why,
             });
         }
-        let newest = app.service(&key.0)?.spec.clone();
+        let service = app.service(&key.0)?;
         if let (Some(held), Some(before)) = (held, before) {
-            if before.generation_of(&key.0) == Some(newest.generation) {
-                let (action, why) = (PlanAction::Keep, String::new());
-                return Some(PlanEntry { replica, action, to: from.clone(), from, decision: None, why });
+            let is_unchanged = before.generation_of(&key.0) == Some(service.spec.generation);
+            let mut planned = if is_unchanged || app.spares(&key.0, held) {
+                let why =
+                    if is_unchanged { "" } else { "its workload is the same in this cluster" }.to_owned();
+                PlanEntry { replica, action: PlanAction::Keep, to: from.clone(), from, decision: None, why }
+            } else {
+                plan_change(held, replica, &app.workload_in(service, &held.cluster), from, bidding)
+            };
+            let facts = self.clusters.get(&held.cluster);
+            for sentence in facts.into_iter().flat_map(|facts| app.describe_overrides(service, facts)) {
+                planned.why += if planned.why.is_empty() { "" } else { "; " };
+                planned.why += &sentence;
             }
-            return Some(plan_change(held, replica, &newest, from, bidding));
+            return Some(planned);
         }
-        let (demand, service) = app.demand(replica.app, key)?;
+        let requests = app.requests_of(service, key.1).clone();
         let ranking = self.rank_clusters(now, app, key, service, &replica, bidding);
-        Some(self.plan_new(app, key, replica, ranking, bidding, &demand.resources))
+        Some(self.plan_new(app, key, replica, ranking, bidding, &requests))
     }
 
     /// Plans a replica that has no mandate, from the ranking of the clusters.
@@ -299,6 +314,19 @@ impl Home {
         let why = decision.cause.clone();
         let to = Some((cluster, node));
         PlanEntry { replica, action: PlanAction::Create, from: None, to, decision: Some(decision), why }
+    }
+}
+
+impl App {
+    /// Returns `true` if a planned specification gives a copy's cluster the workload that the copy runs.
+    fn spares(&self, service: &ServiceName, held: &HomeMandate) -> bool {
+        self.service(service).is_some_and(|service| {
+            // A copy whose turn has come may be replaced already.
+            let running = held.reported_generation().filter(|_| held.rolling.is_none());
+            running
+                .zip(self.track(service, &held.cluster))
+                .is_some_and(|(it, track)| track.has_workload_of(it))
+        })
     }
 }
 
@@ -370,9 +398,9 @@ impl Bidding {
     /// Corrects the other clusters' bids after `replica` has gone to `chosen`. Each cluster bid as if it got
     /// all replicas, so the room that it counted for this one is free. That room goes to a later replica that
     /// the cluster refused.
-    fn reassign_freed_room(&mut self, app: &App, replica: &ReplicaId, chosen: &ClusterName) {
+    pub(super) fn reassign_freed_room(&mut self, app: &App, replica: &ReplicaId, chosen: &ClusterName) {
         let Some(placed_service) = app.service(&replica.service) else { return };
-        for (_, lines) in self.answers.iter_mut().filter(|(cluster, _)| *cluster != chosen) {
+        for (cluster, lines) in self.answers.iter_mut().filter(|(cluster, _)| *cluster != chosen) {
             let Some(position) = lines.iter().position(|line| line.replica == *replica) else { continue };
             let freed = lines[position].clone();
             let Ok((_, node)) = &freed.answer else { continue };
@@ -380,7 +408,9 @@ impl Bidding {
                 let fits_in_its_place = |other: &&super::ServiceSpec| {
                     (&other.node_selector, &other.regions)
                         == (&placed_service.node_selector, &placed_service.regions)
-                        && other.spec.resources.fits_in(&placed_service.spec.resources)
+                        && app
+                            .requests_in(other, cluster.as_str())
+                            .fits_in(app.requests_in(placed_service, cluster.as_str()))
                 };
                 let lacks_room = |(name, why): &(NodeName, FilterReason)| {
                     name == node && matches!(why, FilterReason::Insufficient(_))

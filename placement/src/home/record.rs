@@ -326,6 +326,7 @@ impl Home {
                 entry.epoch = *epoch;
                 entry.generation = *generation;
                 entry.spec = spec.clone();
+                entry.read_overrides();
                 entry.drop_outdated_rollbacks();
             }
             HomeRecord::Deleting { app } => {
@@ -591,6 +592,7 @@ impl App {
             new_until: BootTime(0),
             stalls: std::collections::BTreeMap::new(),
             restored: std::collections::BTreeMap::new(),
+            overrides: std::collections::BTreeMap::new(),
             data_since: std::collections::BTreeMap::new(),
             is_undated: false,
             outranked: std::collections::BTreeSet::new(),

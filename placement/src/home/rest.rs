@@ -100,8 +100,10 @@ impl Home {
             rest.end_by(lost_at);
         }
         let running = held.accepted.as_ref().map(|(generation, ..)| *generation);
-        let is_outdated =
-            app.service(&key.0).zip(running).is_some_and(|(service, it)| !app.is_up_to_date(service, it));
+        let is_outdated = app
+            .service(&key.0)
+            .zip(running)
+            .is_some_and(|(service, it)| !app.is_up_to_date_in(service, &held.cluster, it));
         if (is_outdated || self.is_leaving(held)) && !app.deleting {
             if self.is_reachable(&held.cluster) {
                 return None;

@@ -1,7 +1,8 @@
-//! Rollbacks in waves, which leave alone the copies that never left the earlier version.
+//! Rollbacks, which leave alone the copies that never left the earlier version.
 //!
 //! A rollback makes a new generation with the workload of earlier ones. The home journals those as
-//! *restored*, and counts their copies as current.
+//! *restored*, and counts their copies as current. A service with overrides has that in its tracks (`tracks.rs`),
+//! by cluster, and a change that leaves a cluster's workload as it is counts there as a rollback.
 //!
 //! The lead of such a copy may have taken a withdrawn specification that it could not start yet. So offers
 //! carry the field [`Rollback`] until the lead confirms that it has gone back (`lead/rollback.rs`). Until
@@ -10,7 +11,7 @@
 
 use std::ops::RangeInclusive;
 
-use codeco_protocol::ids::{ReplicaId, ServiceName};
+use codeco_protocol::ids::{ClusterName, ReplicaId, ServiceName};
 use codeco_protocol::messages::Rollback;
 use codeco_protocol::units::BootTime;
 
@@ -35,7 +36,7 @@ impl HomeMandate {
 }
 
 impl App {
-    fn restored_generations(&self, service: &ServiceSpec) -> &[RangeInclusive<u64>] {
+    pub(super) fn restored_generations(&self, service: &ServiceSpec) -> &[RangeInclusive<u64>] {
         let restored = self.restored.get(&service.name).filter(|it| it.newest == service.spec.generation);
         restored.map_or(&[], |restored| restored.generations.as_slice())
     }
@@ -46,8 +47,22 @@ impl App {
             && (Rule::RollbackIsJournalled.is_enabled() || self.has_waves(service))
     }
 
-    /// Returns `true` if a copy of `generation` runs the service's newest workload. After a rollback in waves
-    /// that includes the copies that never left it.
+    /// Returns `true` if the earlier `generation` has given a cluster the workload that the newest one gives it.
+    fn is_left_alone(&self, service: &ServiceSpec, cluster: &ClusterName, generation: u64) -> bool {
+        match self.track(service, cluster) {
+            Some(track) => generation < service.spec.generation && track.has_workload_of(generation),
+            None => self.is_restored(service, generation),
+        }
+    }
+
+    /// Returns `true` if a copy of `generation` runs the newest workload of its cluster.
+    #[must_use]
+    pub fn is_up_to_date_in(&self, service: &ServiceSpec, cluster: &ClusterName, generation: u64) -> bool {
+        generation >= service.spec.generation || self.is_left_alone(service, cluster, generation)
+    }
+
+    /// Returns `true` if a copy of `generation` runs the service's newest workload, whatever its cluster is. After a
+    /// rollback that includes the copies that never left it. To judge one copy, use [`Self::is_up_to_date_in`].
     #[must_use]
     pub fn is_up_to_date(&self, service: &ServiceSpec, generation: u64) -> bool {
         generation >= service.spec.generation || self.is_restored(service, generation)
@@ -56,7 +71,7 @@ impl App {
     /// Returns the rollback that a mandate's lead has yet to confirm.
     pub(super) fn unconfirmed_rollback(&self, service: &ServiceSpec, held: &HomeMandate) -> Option<Rollback> {
         let rollback = Rollback { restored: held.reported_generation()?, newest: service.spec.generation };
-        let is_unconfirmed = self.is_restored(service, rollback.restored)
+        let is_unconfirmed = self.is_left_alone(service, &held.cluster, rollback.restored)
             && held.confirmed_rollback != Some(rollback)
             && Rule::RollbackReachesLead.is_enabled();
         is_unconfirmed.then_some(rollback)
@@ -68,7 +83,7 @@ impl App {
         let reported = held.reported_generation()?;
         let is_in_doubt = held.rolling.is_some_and(|pick| pick.generation > reported)
             && self.unconfirmed_rollback(service, held).is_some();
-        let counts_as_newest = self.is_restored(service, reported) && !is_in_doubt;
+        let counts_as_newest = self.is_left_alone(service, &held.cluster, reported) && !is_in_doubt;
         Some(if counts_as_newest { reported.max(service.spec.generation) } else { reported })
     }
 
@@ -119,7 +134,9 @@ impl Home {
         match (held.reported_generation(), held.rolling) {
             (Some(_), Some(Pick { generation: KEEP_VERSION, .. })) => KEEP_VERSION,
             // A lead accepts new rules only under the generation that it runs.
-            (Some(running), None) if app.is_up_to_date(service, running) => running.min(newest),
+            (Some(running), None) if app.is_up_to_date_in(service, &held.cluster, running) => {
+                running.min(newest)
+            }
             _ => newest,
         }
     }

@@ -232,7 +232,10 @@ impl Planner<'_> {
         }
         // A failed job will never serve, so it must not use up the budget. It stays `unproven`.
         let is_serving = home.is_serving(held) || service.has_failed(held);
-        budget.is_proven |= is_serving && running >= Some(newest);
+        // A copy whose workload this generation has not changed says nothing about it.
+        let is_spared =
+            app.unchanged_since(service, &held.cluster) < newest && held.reported_generation() < Some(newest);
+        budget.is_proven |= is_serving && running >= Some(newest) && !is_spared;
 
         let is_only_in_drained_cluster =
             held.leaving == DrainOutlook::NotDraining && home.must_leave_cluster(held);
@@ -248,7 +251,7 @@ impl Planner<'_> {
             return;
         }
         let is_unready = matches!(held.phase, Some(RunPhase::Starting | RunPhase::Failed));
-        if is_reachable && is_unready && running >= Some(newest) {
+        if is_reachable && is_unready && running >= Some(newest) && (pick.is_some() || !is_spared) {
             budget.unproven.push(Unproven { index, is_picked: pick.is_some() });
         }
         // With waves, a cluster that is off uses no slot. Nor does a copy of a bad version that waits for a later

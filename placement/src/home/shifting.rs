@@ -71,7 +71,7 @@ impl Home {
     ) -> impl Iterator<Item = (&'a ClusterFacts, &'a CarbonForecast)> {
         let known = self.open_clusters().filter_map(|facts| Some((facts, facts.carbon.as_deref()?)));
         known.filter(|(facts, _)| {
-            let (wanted, free) = (&service.spec.resources, &facts.free);
+            let (wanted, free) = (app.requests_in(service, facts.name.as_str()), &facts.free);
             self.is_selected(app, service, facts)
                 && facts.suits(service)
                 && wanted.cpu <= free.cpu
@@ -98,7 +98,8 @@ impl Home {
         for app in self.agenda.waiting.iter().filter_map(|uid| self.apps.get(uid)) {
             for (key, replica) in self.needy_replicas(app).filter(|(_, replica)| now < replica.next_try) {
                 if let (Wait::For(cluster), Some(service)) = (&replica.wait, app.service(&key.0)) {
-                    *claims.entry(cluster.clone()).or_default() += service.spec.resources.cpu;
+                    *claims.entry(cluster.clone()).or_default() +=
+                        app.requests_in(service, cluster.as_str()).cpu;
                 }
             }
         }
@@ -131,7 +132,7 @@ impl Home {
             return cleaner_start(&forecasts, |_| true, wall, limit).map(|_| (Wait::Crowded, None));
         };
         let cluster = &clusters[start.index].name;
-        *claims.entry(cluster.clone()).or_default() += service.spec.resources.cpu;
+        *claims.entry(cluster.clone()).or_default() += app.requests_in(service, cluster.as_str()).cpu;
         let reason = format!(
             "waits for cleaner electricity: {} g/kWh now, {} at {}",
             start.now,

@@ -53,7 +53,8 @@ impl Home {
         bidding: &Bidding,
     ) -> Ranking {
         let sites = self.sites(now, app, key, service, replica, bidding);
-        let mut ranking = score::rank(&sites, &service.spec.resources, &[], score_weights(app));
+        let wanted: Vec<_> = sites.iter().map(|site| app.requests_in(service, &site.name)).collect();
+        let mut ranking = score::rank_clusters(&sites, &wanted, score_weights(app));
         if let Some(entry) = app.replicas.get(key) {
             entry.prefer_untried_clusters(&mut ranking);
         }
@@ -129,8 +130,9 @@ impl Home {
                 let exclusion = exclusion
                     .or_else(|| self.cluster_filter_reason(app, key, service, facts, bidding.is_plan()));
                 // Only the lead knows what it would promise a replica that is admitted by use, and its bid says that this fits.
-                let promise = is_admitted_by_use
-                    .then(|| Use::of(&service.spec.resources).min_each(Use::of(&facts.free)));
+                let promise = is_admitted_by_use.then(|| {
+                    Use::of(app.requests_in(service, facts.name.as_str())).min_each(Use::of(&facts.free))
+                });
                 Site {
                     name: facts.name.to_string(),
                     id: facts.lead,

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use codeco_protocol::extension::Extensions;
-use codeco_protocol::ids::ServiceName;
+use codeco_protocol::ids::{ClusterName, ServiceName};
 use codeco_protocol::usage::{BidUsage, ServiceKey, ServiceUsage, UsageProfile};
 
 use super::{App, Home};
@@ -19,14 +19,20 @@ impl Home {
         self.profiles = profiles;
     }
 
-    /// Returns the fields of a bid request for these replicas of `app`.
-    pub(super) fn bid_fields(&self, app: &App, wanted: &[(ServiceName, u32)]) -> Extensions {
+    /// Returns the fields of a bid request to `cluster` for these replicas of `app`.
+    pub(super) fn bid_fields(
+        &self,
+        app: &App,
+        wanted: &[(ServiceName, u32)],
+        cluster: &ClusterName,
+    ) -> Extensions {
         let names: BTreeSet<&ServiceName> = wanted.iter().map(|(service, _)| service).collect();
         let mut usage = BidUsage::default();
         for service in names.into_iter().filter_map(|name| app.service(name)) {
             let profile = self.profiles.get(&ServiceKey::of(&service.spec, &service.name));
             if profile.is_some() || service.spec.admission().allows_trimming() {
-                let of_service = ServiceUsage::new(&service.spec, profile.map(Arc::as_ref));
+                let of_service =
+                    ServiceUsage::new(&app.workload_in(service, cluster), profile.map(Arc::as_ref));
                 usage.by_service.insert(service.name.to_string(), of_service);
             }
         }

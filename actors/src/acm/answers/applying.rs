@@ -64,6 +64,7 @@ impl MemberFleet {
         warnings.extend(self.unprivileged_nodes_warning(&resolved.namespace));
         warnings.extend(self.job_warnings(resolved));
         warnings.extend(self.object_warnings(resolved));
+        warnings.extend(self.override_warnings(app));
         warnings.extend(self.admission_warnings(resolved));
         warnings
     }

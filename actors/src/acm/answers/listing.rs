@@ -149,6 +149,7 @@ impl MemberFleet {
             let mut view = app_view(snapshot, &replica_views(snapshot, &copies), &copies);
             view.intents = effective_intents(&snapshot.app.spec.manifest_json);
             view.object = self.objects.of(view.namespace.as_str(), view.name.as_str());
+            view.intents.extend(self.override_intents(&snapshot.app.spec));
             view.conditions.extend(
                 self.member.components.get::<DuplicateReplicas>().condition(&view.namespace, &view.name),
             );

@@ -23,6 +23,7 @@
 //! | `planning` | dry runs, and taking nodes out of use |
 //! | `every_home` | orders about a cluster, which every home must hear |
 //! | `intents` | manifest fields that steer placement: effective values, warnings |
+//! | `overrides` | the clusters in which each override applies, and warnings about those that apply nowhere |
 //! | `diagnostics` | links, health checks, injected faults |
 //! | `actors` | the worst actors of a fleet, one member's tree, and restarts |
 //! | `removal` | removing nodes permanently |
@@ -55,6 +56,7 @@ mod listing;
 mod naming;
 mod network;
 mod node_views;
+mod overrides;
 mod pinning;
 mod planning;
 mod quotas;

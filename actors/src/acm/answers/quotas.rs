@@ -9,7 +9,7 @@ use std::sync::Arc;
 use codeco_api::fleet::{ApiError, Filter};
 use codeco_fabric::clock::boot_now;
 use codeco_placement::home::{AppSpec, ClusterFacts, ReportedNode, ServiceSpec};
-use codeco_protocol::api::{Each, FleetRules, Usage};
+use codeco_protocol::api::{FleetRules, Usage};
 use codeco_protocol::ids::{AppName, Namespace};
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
@@ -33,8 +33,10 @@ struct Places<'a> {
 }
 
 impl Places<'_> {
-    fn replicas_of(&self, app: &AppSpec, service: &ServiceSpec) -> u64 {
-        let Some(each) = service.spec.each() else { return service.replicas.into() };
+    fn add_usage(&self, usage: &mut Usage, app: &AppSpec, service: &ServiceSpec) {
+        if service.spec.each().is_none() && !service.has_overrides() {
+            return usage.add(&service.spec.resources, service.replicas.into());
+        }
         let context = &app.context;
         let clusters = self.clusters.iter().filter(|cluster| {
             service.cluster_selector.iter().all(|(key, value)| cluster.labels.get(key) == Some(value))
@@ -46,20 +48,17 @@ impl Places<'_> {
         let is_selected = |node: &&ReportedNode| {
             service.node_selector.iter().all(|label| node.facts.labels.contains(label))
         };
-        let places_in = |cluster: &ClusterFacts| match each {
-            Each::Cluster => 1,
-            Each::Node => {
-                self.nodes.iter().filter(|node| node.cluster == cluster.name).filter(is_selected).count()
-            }
+        let nodes_in = |cluster: &ClusterFacts| {
+            self.nodes.iter().filter(|node| node.cluster == cluster.name).filter(is_selected).count() as u64
         };
-        clusters.map(places_in).sum::<usize>() as u64
+        service.add_usage(usage, clusters, nodes_in);
     }
 
     fn usage_of(&self, apps: &Specs<'_>) -> Usage {
         let mut usage = Usage::default();
         for app in apps.values() {
             for service in &app.services {
-                usage.add(&service.spec.resources, self.replicas_of(app, service));
+                self.add_usage(&mut usage, app, service);
             }
         }
         usage

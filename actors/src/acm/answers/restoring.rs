@@ -1,4 +1,4 @@
-//! Plans of a rollback in waves. The home finds the copies that never left the restored version only after the
+//! Plans of a rollback. The home finds the copies that never left the restored version only after the
 //! apply, in `unmarked_rollbacks`. A plan must leave the same copies alone.
 
 use codeco_placement::home::{AppSpec, Home, PlanAction, PlanEntry, leaders_of};
@@ -8,10 +8,6 @@ use codeco_protocol::ids::{AppUid, ServiceName};
 
 /// Turns the changes of copies that already run the workload of `manifest` into `Keep`.
 pub(super) fn keep_restored_copies(home: &Home, manifest: &CodecoApp, entries: &mut [PlanEntry]) {
-    let rollout = manifest.spec.placement.as_ref().and_then(|placement| placement.rollout.as_ref());
-    if rollout.is_none_or(|rollout| rollout.waves.is_empty()) {
-        return;
-    }
     let Some(uid) = entries.first().map(|entry| entry.replica.app) else { return };
     let Some((app, next)) = home.app(uid).zip(spec_of(manifest, uid)) else { return };
     let read = |text| spec_of(&serde_json::from_slice(text).ok()?, uid);
@@ -28,7 +24,9 @@ pub(super) fn keep_restored_copies(home: &Home, manifest: &CodecoApp, entries: &
             version_in(&versions, generation).is_some_and(|it| it.as_ref().is_some_and(is_next));
         let is_changed =
             !version_in(&versions, app.generation).is_some_and(|it| it.as_ref().is_some_and(is_next));
-        if is_restored && is_changed && !is_follower(&next, service) {
+        // The home's own plan has judged a service with tracks.
+        let has_tracks = app.spec.services.iter().any(|it| it.name == *service && app.has_tracks(it));
+        if is_restored && is_changed && !has_tracks && !is_follower(&next, service) {
             entry.action = PlanAction::Keep;
             entry.to.clone_from(&entry.from);
             "its copy still runs this version".clone_into(&mut entry.why);
@@ -53,7 +51,7 @@ fn has_same_workload(earlier: &AppSpec, next: &AppSpec, name: &ServiceName) -> b
         // A job runs again after any change.
         !after.spec.is_job()
             && earlier.context.channels == next.context.channels
-            && before.spec == after.spec
+            && before.spec.is_same_but_for_counts(&after.spec)
             && before.node_selector == after.node_selector
             && before.cluster_selector == after.cluster_selector
             && (after.spec.each().is_none() || before.regions == after.regions)

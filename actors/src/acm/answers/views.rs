@@ -375,7 +375,9 @@ fn main_row(
             format!("waiting for cluster {} to give mandate {} back", mandate.cluster, mandate.id.0);
     } else if let Some((generation, node, token)) = &mandate.accepted {
         row.generation = mandate.node().map(|_| *generation);
-        row.resources = row.generation.and_then(|generation| promise_of(&snapshot.app, service, generation));
+        row.resources = row
+            .generation
+            .and_then(|generation| promise_of(&snapshot.app, service, &mandate.cluster, generation));
         row.node = mandate.node().cloned();
         row.token = mandate.node().map(|_| token.to_string());
         match mandate.phase {
@@ -434,10 +436,11 @@ fn empty_row(snapshot: &AppSnapshot, service: &ServiceName, index: u32) -> Repli
 }
 
 /// Returns the promise of a copy of `generation`, if it is known to be the present request.
-fn promise_of(app: &App, service: &ServiceName, generation: u64) -> Option<Resources> {
+fn promise_of(app: &App, service: &ServiceName, cluster: &ClusterName, generation: u64) -> Option<Resources> {
     let service = app.spec.services.iter().find(|it| it.name == *service)?;
-    let is_request = app.is_up_to_date(service, generation) && !service.spec.admission().allows_trimming();
-    is_request.then(|| service.spec.resources.clone())
+    let is_request =
+        app.is_up_to_date_in(service, cluster, generation) && !service.spec.admission().allows_trimming();
+    is_request.then(|| app.requests_in(service, cluster.as_str()).clone())
 }
 
 fn is_silent(liveness: Liveness, age_ms: u64) -> bool {
@@ -481,7 +484,7 @@ fn copy_row(snapshot: &AppSnapshot, service: &ServiceName, index: u32, copy: &Co
     row.node.clone_from(&copy.node);
     row.token = Some(copy.fact.token.to_string());
     row.generation = Some(copy.fact.generation);
-    row.resources = promise_of(&snapshot.app, service, copy.fact.generation);
+    row.resources = promise_of(&snapshot.app, service, &copy.cluster, copy.fact.generation);
     row.restarts = state.restarts;
     row.pid = state.pid;
     row.age_ms = copy.age_ms;
@@ -541,7 +544,10 @@ pub(super) fn app_view(snapshot: &AppSnapshot, rows: &[ReplicaView], copies: &Co
             let id = ReplicaId { app: snapshot.uid, service: key.0.clone(), index: key.1 };
             Some(copies.by_replica.get(&id)?.first()?.fact.generation)
         });
-        let is_current = service.zip(promised).is_some_and(|(s, promised)| app.is_up_to_date(s, promised));
+        let is_current = service.zip(promised).is_some_and(|(service, promised)| match &replica.mandate {
+            Some(held) => app.is_up_to_date_in(service, &held.cluster, promised),
+            None => app.is_up_to_date(service, promised),
+        });
         !app.wants(&key.0, key.1) || app.has_finished(&key.0, key.1) || is_current
     };
     let all_settled = app.replicas.iter().all(|(key, replica)| is_settled(key, replica))

@@ -84,7 +84,10 @@ impl Lineage {
         };
         let outdated = |row: &ReplicaView| {
             let service = app.spec.services.iter().find(|service| service.name == row.service)?;
-            let generation = row.generation.filter(|generation| !app.is_up_to_date(service, *generation))?;
+            let generation = row.generation.filter(|generation| match &row.cluster {
+                Some(cluster) => !app.is_up_to_date_in(service, cluster, *generation),
+                None => !app.is_up_to_date(service, *generation),
+            })?;
             Some((row.service.clone(), generation))
         };
         let services = || app.spec.services.iter();

@@ -13,7 +13,7 @@ use codeco_protocol::units::BootTime;
 use super::policy::Policy;
 use super::run::{Halt, Run};
 use crate::home::apply::Renewal;
-use crate::home::{App, AppSpec, Home, HomeNote, HomeOutput, HomeRecord, Mark, ServiceSpec};
+use crate::home::{App, AppSpec, ClusterFacts, Home, HomeNote, HomeOutput, HomeRecord, Mark, ServiceSpec};
 use crate::rules::Rule;
 use crate::spec::app_spec;
 
@@ -203,23 +203,33 @@ impl Home {
             self.apps().filter(|(_, it)| !it.deleting && it.spec.context.namespace == *namespace)
         {
             if uid != restored.context.uid {
-                add_usage(&mut before, other, &other.spec);
+                self.add_usage(&mut before, other, &other.spec);
             }
         }
         let mut after = before;
-        add_usage(&mut before, app, &app.spec);
-        add_usage(&mut after, app, restored);
+        self.add_usage(&mut before, app, &app.spec);
+        self.add_usage(&mut after, app, restored);
         quota.check_change(before, after).map_err(|excess| format!("it exceeds the quota, with {excess}"))
     }
-}
 
-/// Adds the requests of `app` under `spec`. A service with `each` counts every place that it has had.
-fn add_usage(usage: &mut Usage, app: &App, spec: &AppSpec) {
-    for service in &spec.services {
-        let replicas = match service.spec.each() {
-            Some(_) => app.entries(&service.name).count() as u64,
-            None => service.replicas.into(),
-        };
-        usage.add(&service.spec.resources, replicas);
+    /// Adds the requests of `app` under `spec`. A service with `each` counts every place that it has had, and one
+    /// with overrides is counted as an apply counts it.
+    fn add_usage(&self, usage: &mut Usage, app: &App, spec: &AppSpec) {
+        for service in &spec.services {
+            let places = match service.spec.each() {
+                Some(_) => app.entries(&service.name).count() as u64,
+                None => service.replicas.into(),
+            };
+            if service.has_overrides() {
+                let clusters = self.clusters.values().filter(|facts| self.is_selected(app, service, facts));
+                let nodes = |facts: &ClusterFacts| {
+                    let places = app.entries(&service.name).filter_map(|(_, entry)| entry.place());
+                    places.filter(|pin| pin.cluster == facts.name).count() as u64
+                };
+                service.add_usage(usage, clusters, nodes);
+            } else {
+                usage.add(&service.spec.resources, places);
+            }
+        }
     }
 }

@@ -13,7 +13,7 @@ mod sites;
 mod view;
 mod windows;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use codeco_protocol::api::{EventType, GROUP_LABEL, RolloutPhase, SiteState};
 use codeco_protocol::ids::{AppName, AppUid, ReplicaId, ServiceName};
@@ -263,7 +263,15 @@ impl Home {
     ) -> Option<WaveNote> {
         let group = |cluster| self.clusters.get(cluster).and_then(|facts| facts.labels.get(GROUP_LABEL));
         let surveys = self.survey(app, service).into_iter();
-        let facts: Facts<'_> = surveys.map(|(cluster, survey)| (cluster, (survey, group(cluster)))).collect();
+        let all = surveys.map(|(cluster, survey)| (cluster, (survey, group(cluster))));
+        let (spared, facts): (Facts<'_>, Facts<'_>) = all.partition(|(_, (survey, _))| survey.is_spared());
+        let groups_of = |sites: &Facts<'_>| -> BTreeSet<String> {
+            sites.values().filter_map(|(_, group)| group.cloned()).collect()
+        };
+        run.spared_groups = groups_of(&spared);
+        if !run.spared_groups.is_empty() {
+            run.spared_groups = &run.spared_groups - &groups_of(&facts);
+        }
         let before = run.phase;
         run.awaits_placement = self.is_placing(now, app, service);
         let admitted = run.advance(now, policy, &facts);
@@ -300,10 +308,11 @@ impl Home {
             let Some(((running, ..), site)) = held.accepted.as_ref().zip(run.sites.get(&held.cluster)) else {
                 continue;
             };
-            let is_unready = *running >= newest && !held.phase.is_some_and(is_available);
+            let is_unready = *running >= app.unchanged_since(service, &held.cluster)
+                && !held.phase.is_some_and(is_available);
             let pick = match (site.state, held.rolling) {
                 (SiteState::Failed, None) if is_unready && run.phase != RolloutPhase::Complete => {
-                    Some(Pick { generation: newest, stop_first: false })
+                    Some(Pick { generation: newest.min(*running), stop_first: false })
                 }
                 (SiteState::Off, Some(pick))
                     if pick.generation == newest

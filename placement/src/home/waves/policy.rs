@@ -11,7 +11,7 @@ use codeco_protocol::ids::AppUid;
 use codeco_protocol::units::Micros;
 use codeco_protocol::workload::WorkloadSpec;
 
-use crate::home::{App, AppSpec, Home, Mark, ServiceSpec};
+use crate::home::{App, AppSpec, Home, HomeOutput, HomeRecord, Mark, ServiceSpec};
 use crate::spec::app_spec;
 
 /// The settings of one generation of an application.
@@ -51,16 +51,33 @@ fn section(manifest: &CodecoApp) -> Option<&Rollout> {
 }
 
 impl Home {
-    /// Reads an application's settings; `None` if it has no rollout section.
-    pub(super) fn read_policy(&self, uid: AppUid, app: &App) -> Option<Policy> {
-        let manifest: CodecoApp =
-            may_have_section(app).then(|| serde_json::from_str(&app.spec.manifest_json).ok())??;
-        let rollout = section(&manifest)?;
+    fn earlier_manifests(&self, uid: AppUid, app: &App) -> Vec<Earlier> {
         let mut earlier: Vec<Earlier> = Vec::new();
         for (last, text) in self.versions(uid).filter(|(last, _)| *last < app.generation) {
             let first = earlier.last().map_or(last, |(before, _)| before.end().saturating_add(1));
             earlier.push((first..=last, serde_json::from_slice(text).ok()));
         }
+        earlier
+    }
+
+    /// Journals the rollbacks in a specification that was just applied, with waves or without.
+    pub(in crate::home) fn mark_rollbacks(&mut self, uid: AppUid, out: &mut Vec<HomeOutput>) {
+        // A rollback has three versions: the restored one, the withdrawn one and its own.
+        let Some(app) = self.app(uid).filter(|_| self.versions(uid).count() >= 3) else { return };
+        if app.spec.services.iter().all(|service| service.spec.generation != app.generation) {
+            return;
+        }
+        for mark in unmarked_rollbacks(uid, app, &self.earlier_manifests(uid, app)) {
+            self.record(HomeRecord::Marked { app: uid, mark }, out);
+        }
+    }
+
+    /// Reads an application's settings; `None` if it has no rollout section.
+    pub(super) fn read_policy(&self, uid: AppUid, app: &App) -> Option<Policy> {
+        let manifest: CodecoApp =
+            may_have_section(app).then(|| serde_json::from_str(&app.spec.manifest_json).ok())??;
+        let rollout = section(&manifest)?;
+        let earlier = self.earlier_manifests(uid, app);
         let span = |text: &Option<String>| text.as_deref().and_then(|text| Micros::parse_quantity(text).ok());
         let has_waves = !rollout.waves.is_empty();
         Some(Policy {
@@ -91,14 +108,17 @@ fn unmarked_rollbacks(uid: AppUid, app: &App, earlier: &[Earlier]) -> Vec<Mark> 
     let specs: Vec<(&RangeInclusive<u64>, AppSpec)> =
         earlier.iter().filter_map(|(range, manifest)| Some((range, resolve(manifest.as_ref()?)?))).collect();
     let mut marks = Vec::new();
-    // A job runs again after any change, and a follower moves with the services that it follows.
-    for service in app.spec.services.iter().filter(|s| !s.spec.is_job() && !app.is_follower(&s.name)) {
+    // A job runs again after any change, and a follower moves with the services that it follows. A manifest does
+    // not tell the labels that overrides went by, so a service with tracks has its rollbacks in those.
+    let is_judged = |s: &&ServiceSpec| !s.spec.is_job() && !app.is_follower(&s.name) && !app.has_tracks(s);
+    for service in app.spec.services.iter().filter(is_judged) {
         let workload = WorkloadSpec { generation: 0, ..service.spec.clone() };
         let is_same = |spec: &AppSpec| {
             spec.context.channels == app.spec.context.channels
                 && spec.services.iter().any(|s| {
-                    (&s.name, &s.spec, &s.node_selector, &s.cluster_selector)
-                        == (&service.name, &workload, &service.node_selector, &service.cluster_selector)
+                    (&s.name, &s.node_selector, &s.cluster_selector)
+                        == (&service.name, &service.node_selector, &service.cluster_selector)
+                        && s.spec.is_same_but_for_counts(&workload)
                         && (workload.each().is_none() || s.regions == service.regions)
                 })
         };

@@ -1,6 +1,6 @@
 //! One service's rollout in waves: the sites to admit, and the moments to soak, to go on and to stop.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use codeco_protocol::api::{RolloutPhase, SiteState, Wave};
 use codeco_protocol::ids::ClusterName;
@@ -41,6 +41,8 @@ pub(super) struct Run {
     pub(super) awaits_placement: bool,
     /// True while an admitted site waits for a disruption budget that broken copies of other sites use up.
     pub(super) awaits_repair: bool,
+    /// The groups in which the change spares every site. Their waves are passed over.
+    pub(super) spared_groups: BTreeSet<String>,
     pub(super) phase: RolloutPhase,
     pub(super) sites: BTreeMap<ClusterName, Site>,
 }
@@ -135,6 +137,12 @@ impl Run {
             .min(policy.waves.len().saturating_sub(1));
         if wave > self.wave {
             (self.wave, self.soaking_since) = (wave, None);
+        }
+        while self.wave + 1 < policy.waves.len()
+            && matches!(&policy.waves[self.wave], Wave::Group(name) if self.spared_groups.contains(name))
+        {
+            self.wave += 1;
+            self.soaking_since = None;
         }
     }
 

@@ -45,6 +45,8 @@ pub(super) struct Survey {
     is_replacing: bool,
     /// True if an earlier rollout has left a copy that does not serve.
     pub(super) is_down: bool,
+    /// True if the newest generation has changed the site's workload, or the site has a copy of it.
+    is_changed: bool,
 }
 
 /// A home's memory of a site during one rollout.
@@ -104,7 +106,10 @@ impl Home {
                 continue;
             };
             let outdated_before = site.outdated;
-            let is_outdated = held.accepted.as_ref().is_some_and(|(it, ..)| !app.is_up_to_date(service, *it));
+            let is_outdated = held
+                .accepted
+                .as_ref()
+                .is_some_and(|(it, ..)| !app.is_up_to_date_in(service, &held.cluster, *it));
             if self.awaits_removal(app, service, entry) {
                 site.outdated += u32::from(may_remove);
                 site.deselected += u32::from(!may_remove);
@@ -116,6 +121,7 @@ impl Home {
             }
         }
         for (cluster, site) in &mut sites {
+            site.is_changed |= app.unchanged_since(service, cluster) >= service.spec.generation;
             site.is_reachable = self.clusters.get(*cluster).is_some_and(|facts| facts.reachable);
         }
         sites
@@ -125,20 +131,23 @@ impl Home {
 impl Survey {
     fn count(&mut self, app: &App, service: &ServiceSpec, held: &HomeMandate, is_pinned: bool) {
         let newest = service.spec.generation;
-        let is_picked = held.rolling.is_some_and(|pick| pick.generation == newest);
+        // With overrides, a site may have had its newest workload since an earlier generation.
+        let first = app.unchanged_since(service, &held.cluster);
+        let is_picked = held.rolling.is_some_and(|pick| (first..=newest).contains(&pick.generation));
         let (Some((generation, ..)), Some(phase)) = (&held.accepted, held.phase) else {
             self.unreported += 1;
             self.is_picked |= is_picked;
             return;
         };
-        if *generation < newest && app.is_up_to_date(service, *generation) {
+        self.is_changed |= *generation >= newest;
+        if *generation < first && app.is_up_to_date_in(service, &held.cluster, *generation) {
             self.restored += 1;
             self.serving += u32::from(is_available(phase));
             return;
         }
         self.is_picked |= is_picked;
         let is_node_silent = phase == RunPhase::Waiting && held.rolling.is_none();
-        if *generation < newest {
+        if *generation < first {
             // A pinned replica cannot be updated while its node is silent.
             self.outdated += u32::from(!(is_pinned && is_node_silent));
             self.is_replacing |= is_picked;
@@ -151,6 +160,12 @@ impl Survey {
             self.unready += 1;
             self.failed += u32::from(phase == RunPhase::Failed);
         }
+    }
+
+    /// Returns `true` if the change is none of the site's, so that it must fill no wave. A copy that has failed in
+    /// an earlier rollout keeps its pick, and so still holds this one up.
+    pub(super) fn is_spared(&self) -> bool {
+        !self.is_changed && !self.is_picked && !self.has_work() && self.deselected + self.vacated == 0
     }
 
     /// Returns `true` if the site has a replica to update or to install.

@@ -106,7 +106,9 @@ impl Home {
     /// Describes a rollout without waves, if a window holds it back.
     fn windows_view(&self, app: &App, service: &ServiceSpec) -> Option<RolloutView> {
         let outdated = app.mandates_of(&service.name).map(|(_, held)| held).filter(|held| {
-            held.accepted.as_ref().is_some_and(|(generation, ..)| !app.is_up_to_date(service, *generation))
+            held.accepted
+                .as_ref()
+                .is_some_and(|(generation, ..)| !app.is_up_to_date_in(service, &held.cluster, *generation))
         });
         let closed: BTreeSet<&ClusterName> = outdated
             .filter(|held| self.awaits_window(app, service, held))

@@ -265,7 +265,13 @@ pub fn rank(
     selector: &[(String, String)],
     score_weights: impl Into<ScoreWeights>,
 ) -> Ranking {
-    rank_by(sites, wanted, selector, score_weights.into(), None)
+    rank_by(sites, Wanted::Same(wanted), selector, score_weights.into(), None)
+}
+
+/// Filters and scores clusters for a replica that has the requests `wanted[i]` in `sites[i]`.
+#[must_use]
+pub fn rank_clusters(sites: &[Site], wanted: &[&Resources], score_weights: ScoreWeights) -> Ranking {
+    rank_by(sites, Wanted::BySite(wanted), &[], score_weights, None)
 }
 
 /// Filters and scores a cluster's nodes for one replica, normalised by the cluster's typical values.
@@ -277,12 +283,28 @@ pub fn rank_nodes(
     score_weights: impl Into<ScoreWeights>,
     scale: &ScoreScale,
 ) -> Ranking {
-    rank_by(sites, wanted, selector, score_weights.into(), Some(scale))
+    rank_by(sites, Wanted::Same(wanted), selector, score_weights.into(), Some(scale))
+}
+
+/// The requests of a replica.
+#[derive(Clone, Copy)]
+enum Wanted<'a> {
+    Same(&'a Resources),
+    BySite(&'a [&'a Resources]),
+}
+
+impl<'a> Wanted<'a> {
+    fn at(self, position: usize) -> &'a Resources {
+        match self {
+            Self::Same(wanted) => wanted,
+            Self::BySite(wanted) => wanted[position],
+        }
+    }
 }
 
 fn rank_by(
     sites: &[Site],
-    wanted: &Resources,
+    wanted: Wanted<'_>,
     selector: &[(String, String)],
     score_weights: ScoreWeights,
     scale: Option<&ScoreScale>,
@@ -298,13 +320,15 @@ fn rank_by(
     let spreading = [weights[0], if scale.is_some() { weights[0] } else { weights[1] }];
     [weights[0], weights[1]] =
         spreading.map(|usual| packing::load_weight(score_weights.profile, knows_power, usual));
-    let raw_values_of =
-        |site: &Site| scale.map_or_else(|| raw_parts(site, wanted), |scale| scale.raw_values(site, wanted));
+    let raw_values_of = |site: &Site, wanted: &Resources| {
+        scale.map_or_else(|| raw_parts(site, wanted), |scale| scale.raw_values(site, wanted))
+    };
     let mut candidates: Vec<Candidate> = Vec::with_capacity(sites.len());
     let mut raw_values: Vec<[Option<f64>; PART_COUNT]> = Vec::with_capacity(sites.len());
-    for site in sites {
+    for (position, site) in sites.iter().enumerate() {
+        let wanted = wanted.at(position);
         let reason = filter(site, wanted, selector);
-        raw_values.push(if reason.is_none() { raw_values_of(site) } else { [None; PART_COUNT] });
+        raw_values.push(if reason.is_none() { raw_values_of(site, wanted) } else { [None; PART_COUNT] });
         candidates.push(Candidate {
             name: site.name.clone(),
             id: site.id,
@@ -320,11 +344,14 @@ fn rank_by(
     score(&mut candidates, &raw_values, &partner_counts, &weights, scale);
     note_estimates(&mut candidates, sites);
     carbon::add(&mut candidates, sites, score_weights.profile);
-    if let Some(typical) = typical_power.filter(|_| score_weights.profile == Profile::Greenness) {
-        packing::add(&mut candidates, sites, wanted, typical);
+    // The remaining parts rest on what only nodes know: their power, their weeks and their forecasts.
+    if let Wanted::Same(wanted) = wanted {
+        if let Some(typical) = typical_power.filter(|_| score_weights.profile == Profile::Greenness) {
+            packing::add(&mut candidates, sites, wanted, typical);
+        }
+        usage::add(&mut candidates, sites, wanted, score_weights.profile);
+        advice::add(&mut candidates, sites, wanted, score_weights.profile);
     }
-    usage::add(&mut candidates, sites, wanted, score_weights.profile);
-    advice::add(&mut candidates, sites, wanted, score_weights.profile);
     candidates.sort_by(|a, b| {
         (a.filter_reason.is_some(), a.total, &a.name)
             .partial_cmp(&(b.filter_reason.is_some(), b.total, &b.name))
