@@ -4,11 +4,13 @@ use std::collections::BTreeMap;
 
 use codeco_placement::home::{App, Home, ServiceSpec};
 use codeco_protocol::api::{
-    CodecoApp, DisruptionBudget, Partition, Placement, PlacementRules, load_manifests,
+    Choice, CodecoApp, DisruptionBudget, Override, Partition, Placement, PlacementRules, Restart,
+    load_manifests,
 };
 use codeco_protocol::ids::AppUid;
 use codeco_protocol::workload::WorkloadSpec;
 
+use super::overrides::Counts;
 use super::sites::TIER_LABEL;
 use super::{Dice, Focus, Generator, listed};
 
@@ -30,7 +32,8 @@ listed! {
         Size,
         /// Another partition policy.
         Policy,
-
+        /// One override more, less, or in place of another. Its image may be broken.
+        Override,
         /// A manifest that has only the name in common with the last one.
         Rewrite,
     }
@@ -43,6 +46,11 @@ fn placement(manifest: &mut CodecoApp) -> &mut Placement {
 fn rules(manifest: &mut CodecoApp, service: usize) -> &mut PlacementRules {
     let name = manifest.spec.services[service].service_name.clone();
     placement(manifest).services.entry(name).or_default()
+}
+
+fn overrides(manifest: &mut CodecoApp) -> impl Iterator<Item = &mut Override> {
+    let Placement { all, services, .. } = placement(manifest);
+    services.values_mut().chain([all]).flat_map(|rules| &mut rules.overrides)
 }
 
 fn selector(label: &str, value: &str) -> BTreeMap<String, String> {
@@ -92,9 +100,32 @@ impl Generator {
                 let budget = if policy == Partition::Fence { 1 } else { rng.pick(&[0, 0, 1]) };
                 rules.partition_policy = Some(policy);
                 rules.disruption_budget = Some(DisruptionBudget { max_unavailable: Some(budget) });
+                if policy == Partition::Fence {
+                    for entry in overrides(manifest) {
+                        entry.replicas = entry.replicas.map(|count| count.min(1));
+                    }
+                }
             }
-
+            Change::Override => self.change_an_override(manifest, service, rng),
             Change::Rewrite => *manifest = self.manifest(&manifest.metadata.name, rng),
+        }
+    }
+
+    fn change_an_override(&self, manifest: &mut CodecoApp, service: usize, rng: &mut fastrand::Rng) {
+        let name = manifest.spec.services[service].service_name.clone();
+        let effective = placement(manifest).rules_for(&name);
+        let pod = &manifest.spec.services[service].pod_spec;
+        let is_plain = matches!(pod.restart_policy, None | Some(Restart::Always))
+            && !pod.has_state()
+            && effective.partition_policy != Some(Partition::Fence);
+        let mut entry = self.one_override(Counts::of(effective.each.map(Choice::as_str), is_plain), rng);
+        if rng.chance(15) {
+            entry.containers[0].image = Some(format!("{BROKEN_IMAGE}{}", rng.u16(..)));
+        }
+        let entries = &mut rules(manifest, service).overrides;
+        let has_removed = (entries.len() > 1 || rng.bool()) && entries.pop().is_some();
+        if !has_removed || rng.bool() {
+            entries.push(entry);
         }
     }
 
@@ -139,12 +170,18 @@ pub(crate) fn is_broken(spec: &WorkloadSpec) -> bool {
 /// Returns `true` if a service has a bad version or a slip.
 pub(crate) fn is_mistaken(service: &ServiceSpec) -> bool {
     let mut labels = service.node_selector.iter().chain(&service.cluster_selector);
-    is_broken(&service.spec) || labels.any(|(label, _)| label == SLIP)
+    let is_broken_by = |entry: &Override| is_broken(&service.spec.overridden_by([entry]));
+    is_broken(&service.spec)
+        || service.spec.container_overrides().iter().any(is_broken_by)
+        || labels.any(|(label, _)| label == SLIP)
 }
 
 /// Takes bad versions and slips out of a manifest.
 pub(crate) fn mend(manifest: &mut CodecoApp) {
     for container in manifest.spec.services.iter_mut().flat_map(|service| &mut service.pod_spec.containers) {
+        container.image = container.image.as_ref().map(|image| image.replace(BROKEN_IMAGE, "app:"));
+    }
+    for container in overrides(manifest).flat_map(|entry| &mut entry.containers) {
         container.image = container.image.as_ref().map(|image| image.replace(BROKEN_IMAGE, "app:"));
     }
     for rules in placement(manifest).services.values_mut() {

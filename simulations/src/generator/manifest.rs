@@ -4,6 +4,7 @@ use std::fmt::{self, Display};
 
 use codeco_protocol::api::{API_VERSION, CodecoApp, KIND, load_manifests};
 
+use super::overrides::Counts;
 use super::sites::{CLAIM, OCM_PLACEMENT, TIER_LABEL};
 use super::{Dice, listed};
 
@@ -105,7 +106,7 @@ struct Shape {
 pub(crate) struct Generator {
     pub(crate) focus: Focus,
     pub(crate) requests: Requests,
-    /// A cluster and one of its nodes, which `values` name.
+    /// A cluster and one of its nodes, which `values` and `overrides` name.
     pub(crate) cluster: String,
     pub(crate) node: String,
 }
@@ -229,6 +230,11 @@ impl Generator {
         rules.draw(rng, 25, "dataPolicy", &["stay", "leaveBehind"]);
         let budgets = ["{maxUnavailable: 0}", "{maxUnavailable: 1}", "{maxUnavailable: 2}"];
         rules.draw(rng, 35, "disruptionBudget", &budgets);
+        if rng.chance(20) {
+            let is_plain =
+                !shape.is_job && !shape.has_data && !rules.0.contains(&"partitionPolicy: fence".to_owned());
+            rules.set("overrides", self.overrides(Counts::of(shape.each, is_plain), rng));
+        }
         if self.requests == Requests::Generous {
             let both = "{cpu: use, memory: use}";
             rules.draw(rng, 80, "admitBy", &[both, both, both, "{cpu: use}", "{cpu: request, memory: use}"]);

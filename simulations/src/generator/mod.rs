@@ -10,6 +10,7 @@ mod drawn;
 mod habits;
 mod manifest;
 mod orders;
+mod overrides;
 pub(crate) mod sites;
 
 pub(crate) use changes::{Change, is_broken, is_mistaken, mend, read_stored, repeated, scale};

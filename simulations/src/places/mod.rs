@@ -13,7 +13,7 @@ use codeco_placement::home::{App, Home, ServiceSpec};
 use codeco_placement::lead::Lead;
 use codeco_placement::ledger::{Ledger, LedgerConfig};
 use codeco_protocol::api::Each;
-use codeco_protocol::ids::{AppUid, ReplicaId, ServiceName};
+use codeco_protocol::ids::{AppUid, ClusterName, ReplicaId, ServiceName};
 use codeco_protocol::token::MandateId;
 use codeco_protocol::workload::{Workload, WorkloadSpec};
 
@@ -72,6 +72,8 @@ pub(crate) trait Scene {
     fn node(&self, host: usize) -> Option<SceneNode<'_>>;
 
     fn cluster_count(&self) -> usize;
+
+    fn cluster_name(&self, cluster: usize) -> &ClusterName;
 
     /// Returns the labels of a cluster, as the fleet's rules correct them.
     fn labels_of(&self, cluster: usize) -> BTreeMap<String, String>;

@@ -50,6 +50,7 @@ pub(crate) fn is_same_version(a: &WorkloadSpec, b: &WorkloadSpec) -> bool {
         .map(|container| &container.image)
         .eq(b.containers.iter().map(|container| &container.image))
         && a.requested() == b.requested()
+        && a.carried() == b.carried()
         && a.admission() == b.admission()
         && a.restart == b.restart
         && a.partition == b.partition
@@ -149,6 +150,11 @@ impl<S: Scene> Judged<'_, S> {
     fn standing(&self, place: &Place) -> Result<Standing, Violation> {
         let Self { scene, app, service, .. } = *self;
         let copies: Vec<_> = scene.copies_at(place).collect();
+        if let Spot::Cluster(cluster) = place.spot
+            && scene.count_in(cluster, service) > 1
+        {
+            return self.standing_of_several(place, cluster, &copies);
+        }
         let has_run =
             || scene.past_runs().any(|run| run.place == place && app.is_up_to_date(service, run.generation));
         match copies[..] {
@@ -157,7 +163,7 @@ impl<S: Scene> Judged<'_, S> {
                 if !service.spec.is_job()
                     && !scene.stays_drained(scene.cluster_of(host))
                     && process.serves(&process.workload.replica)
-                    && app.is_up_to_date(service, process.workload.spec.generation) =>
+                    && self.is_up_to_date(scene.cluster_of(host), &process.workload.spec) =>
             {
                 self.check_agreement(host, &process.workload)?;
                 return Ok(Standing::Settled);
@@ -189,13 +195,49 @@ impl<S: Scene> Judged<'_, S> {
         })
     }
 
+    /// Returns `true` if the home counts a workload in a cluster as the newest.
+    fn is_up_to_date(&self, cluster: usize, spec: &WorkloadSpec) -> bool {
+        self.app.is_up_to_date_in(self.service, self.scene.cluster_name(cluster), spec.generation)
+    }
+
+    /// Judges a cluster to which an override gives several replicas.
+    fn standing_of_several(
+        &self,
+        place: &Place,
+        cluster: usize,
+        copies: &[(usize, &Process)],
+    ) -> Result<Standing, Violation> {
+        let Self { scene, app, service, .. } = *self;
+        let wanted = scene.count_in(cluster, service) as usize;
+        let is_current = |(_, process): &(usize, &Process)| {
+            process.serves(&process.workload.replica) && self.is_up_to_date(cluster, &process.workload.spec)
+        };
+        if copies.len() >= wanted && copies.iter().all(is_current) {
+            copies.iter().try_for_each(|(host, process)| self.check_agreement(*host, &process.workload))?;
+            return Ok(if copies.len() == wanted { Standing::Settled } else { Standing::Unsettled });
+        }
+        // `can_run` does not count the copies of the place itself, so only a node without one is sure to have room.
+        let is_spare =
+            |host| copies.iter().all(|(own, _)| *own != host) && scene.can_run(host, app, service, place);
+        let has_room = service.spread.per_cluster.is_none()
+            && service.max_unavailable > 0
+            && !self.has_changed_home
+            && !self.has_unheard_rival
+            && scene.hosts().any(is_spare);
+        Ok(match copies.len() {
+            _ if !has_room => Standing::Blocked,
+            present if present < wanted => Standing::Missing,
+            _ => Standing::Unsettled,
+        })
+    }
+
     /// Returns the mandates of the service's earlier versions that a cluster holds.
     fn outdated_mandates(&self, cluster: usize) -> impl Iterator<Item = &Mandate> {
         let Self { scene, app, service, .. } = *self;
         let mandates = scene.lead(cluster).into_iter().flat_map(Lead::mandates);
         let own =
             mandates.filter(move |(id, _)| id.app == app.spec.context.uid && id.service == service.name);
-        own.map(|(_, mandate)| mandate).filter(move |it| !app.is_up_to_date(service, it.spec.generation))
+        own.map(|(_, mandate)| mandate).filter(move |it| !self.is_up_to_date(cluster, &it.spec))
     }
 
     /// Returns `true` if a place of a service with `each` has a replica of an earlier version.
@@ -289,18 +331,15 @@ impl<S: Scene> Judged<'_, S> {
         if self.has_changed_home {
             return Ok(());
         }
+        let expected = scene.workload_in(scene.cluster_of(host), service);
         for (holder, held) in [("node", Some(spec)), ("lead", at_lead.map(|mandate| &mandate.spec))] {
-            check(
-                held.is_some_and(|held| is_same_version(held, &service.spec)),
-                Invariant::Agreement,
-                || {
-                    let generation = held.map(|held| held.generation);
-                    format!(
-                        "the {holder} of {replica} has generation {generation:?}, unlike {}",
-                        service.spec.generation
-                    )
-                },
-            )?;
+            check(held.is_some_and(|held| is_same_version(held, &expected)), Invariant::Agreement, || {
+                let generation = held.map(|held| held.generation);
+                format!(
+                    "the {holder} of {replica} has generation {generation:?}, unlike {}",
+                    service.spec.generation
+                )
+            })?;
         }
         Ok(())
     }

@@ -1,14 +1,17 @@
 //! The places that a service should have, and the nodes that can run it.
 
+use std::borrow::Cow;
+
 use codeco_placement::home::{App, ServiceSpec};
 use codeco_placement::ledger::{Entry, Ledger, Maintenance};
 use codeco_protocol::api::{AdmitBy, Each};
 use codeco_protocol::demands::{Level, Priority, REGION_LABEL};
 use codeco_protocol::ids::{AppUid, ReplicaId, ServiceName};
 use codeco_protocol::messages::RunPhase;
+use codeco_protocol::overrides::count_in;
 use codeco_protocol::resources::Resources;
 use codeco_protocol::usage::Use;
-use codeco_protocol::workload::PartitionPolicy;
+use codeco_protocol::workload::{PartitionPolicy, WorkloadSpec};
 
 use super::{Place, Scene, Spot, has_claim, has_data};
 use crate::engine::ports::ports_on;
@@ -39,10 +42,30 @@ pub(crate) trait Room: Scene {
         self.node(host)?.ledger.map(Ledger::maintenance)
     }
 
+    /// Returns the workload that a cluster should have, by its true labels.
+    fn workload_in<'a>(&self, cluster: usize, service: &'a ServiceSpec) -> Cow<'a, WorkloadSpec> {
+        if service.has_overrides() {
+            Cow::Owned(service.spec.in_cluster(self.cluster_name(cluster).as_str(), &self.labels_of(cluster)))
+        } else {
+            Cow::Borrowed(&service.spec)
+        }
+    }
+
+    /// Returns the number of replicas that a service with `each` should have in each of a cluster's places.
+    fn count_in(&self, cluster: usize, service: &ServiceSpec) -> u32 {
+        let entries = service.spec.count_overrides();
+        if entries.is_empty() {
+            1
+        } else {
+            count_in(&entries, self.cluster_name(cluster).as_str(), &self.labels_of(cluster))
+        }
+    }
+
     fn is_cluster_selected(&self, cluster: usize, service: &ServiceSpec) -> bool {
         let labels = self.labels_of(cluster);
         let region = labels.get(REGION_LABEL);
-        service.cluster_selector.iter().all(|(label, value)| labels.get(label) == Some(value))
+        self.count_in(cluster, service) > 0
+            && service.cluster_selector.iter().all(|(label, value)| labels.get(label) == Some(value))
             && (service.regions.is_empty() || region.is_some_and(|region| service.regions.contains(region)))
     }
 
@@ -109,7 +132,7 @@ pub(crate) trait Room: Scene {
         self.maintenance_of(host) == Some(Maintenance::Open)
             && !self.stays_drained(node.cluster)
             && self.is_selected(host, service)
-            && service.spec.resources.fits_in(&free)
+            && self.workload_in(node.cluster, service).resources.fits_in(&free)
             && meets(node.config.traits.security, demands.security)
             && meets(node.config.traits.compliance, demands.compliance)
             && (!has_claim(&service.spec) || node.has_claim)

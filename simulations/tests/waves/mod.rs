@@ -2,9 +2,11 @@
 
 mod auto_rollbacks;
 mod drains;
+mod overrides;
 mod places;
 mod rollbacks;
 mod sites;
+mod spread;
 
 use std::collections::BTreeSet;
 

@@ -106,6 +106,23 @@ fn change_after_a_rollback_reaches_the_lead() {
 }
 
 #[test]
+fn rollback_without_waves_replaces_only_the_copy_that_has_left_the_version() {
+    for placement in ["replicas: 3", "each: cluster", "replicas: 3, partitionPolicy: fence"] {
+        let mut fleet = Fleet::new(3, 1);
+        fleet.apply("v1", placement);
+        fleet.run(20);
+        fleet.apply("bad", placement);
+        fleet.run(20);
+        assert_eq!(fleet.starts.len(), 4, "{placement}");
+        fleet.apply("v1", placement);
+        fleet.run(10);
+        fleet.compact_and_restart_home();
+        fleet.run(40);
+        assert_eq!((fleet.starts.len(), fleet.progress().current), (5, 3), "{placement}");
+    }
+}
+
+#[test]
 fn settings_replace_no_copy_that_a_rollback_has_left_alone() {
     let mut fleet = installed(3, 1, WAVES);
     fleet.apply("bad", WAVES);

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use codeco_placement::home::{
-    App, ClusterFacts, Home, HomeConfig, HomeInput, HomeNote, HomeOutput, HomeRecord, Progress, ReportedNode,
-    RolloutWait,
+    App, ClusterFacts, Home, HomeConfig, HomeInput, HomeNote, HomeOutput, HomeRecord, PlanEntry, Progress,
+    ReportedNode, RolloutWait,
 };
 use codeco_placement::lead::{Lead, LeadConfig, LeadInput, LeadOutput, LeadRecord};
 use codeco_placement::ledger::{
@@ -37,6 +37,9 @@ pub(super) struct Start {
     pub(super) node: usize,
     pub(super) token: Token,
     pub(super) image: String,
+    pub(super) index: u32,
+    /// The CPU that its node has set aside.
+    pub(super) cpu: MilliCpu,
     /// The image that the site had started before.
     pub(super) before: Option<String>,
     /// Wall time, in seconds since the first midnight.
@@ -101,7 +104,13 @@ fn capacity() -> Resources {
 
 impl Fleet {
     pub(super) fn new(sites: usize, nodes: usize) -> Self {
-        let site = |number| Site {
+        Self::with_nodes(&vec![nodes; sites], 7)
+    }
+
+    /// Returns a fleet with these numbers of nodes at its sites. `seed` is that of its home.
+    pub(super) fn with_nodes(nodes: &[usize], seed: u64) -> Self {
+        let sites = nodes.len();
+        let site = |number: usize| Site {
             labels: BTreeMap::new(),
             is_cut_off: false,
             is_released: false,
@@ -109,7 +118,7 @@ impl Fleet {
             lead: None,
             term: Term::default(),
             journal: Vec::new(),
-            nodes: (1..=nodes)
+            nodes: (1..=nodes[number])
                 .map(|member| Node {
                     name: format!("n{member}"),
                     ledger: None,
@@ -127,7 +136,7 @@ impl Fleet {
             stopping: None,
             rules: None,
             now: BootTime(100_000_000),
-            home: Home::recover(HomeConfig::new(HOME, 7), &[]),
+            home: Home::recover(HomeConfig::new(HOME, seed), &[]),
             journal: Vec::new(),
             in_flight: VecDeque::new(),
         };
@@ -275,7 +284,18 @@ impl Fleet {
         self.home.app(APP).unwrap()
     }
 
-    fn apply_text(&mut self, text: &str, restart: bool) {
+    /// Plans the stored manifest after replacing a text in its JSON.
+    pub(super) fn plan_edit(&mut self, from: &str, to: &str) -> Vec<PlanEntry> {
+        let text = self.app().spec.manifest_json.replace(from, to);
+        let app = load_manifests("shop.yaml", &text).unwrap().remove(0);
+        let mut out = Vec::new();
+        let request = self.home.begin_plan(self.now, app_spec(app.resolve(1).unwrap(), &app, APP), &mut out);
+        self.carry_out_home(out);
+        self.deliver();
+        self.home.finish_plan(self.now, request.unwrap(), &mut Vec::new()).unwrap().replicas
+    }
+
+    pub(super) fn apply_text(&mut self, text: &str, restart: bool) {
         let app = load_manifests("shop.yaml", text).unwrap().remove(0);
         let (spec, mut out) = (app_spec(app.resolve(1).unwrap(), &app, APP), Vec::new());
         let renew = Vec::from_iter(restart.then(|| spec.services[0].name.clone()));
@@ -499,6 +519,8 @@ impl Fleet {
                         node: member - 1,
                         token: key.1,
                         image,
+                        index: key.0.index,
+                        cpu: workload.spec.resources.cpu,
                         before,
                         second: self.second,
                     });

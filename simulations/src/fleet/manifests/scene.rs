@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use codeco_placement::home::{App, Home};
 use codeco_placement::lead::Lead;
-use codeco_protocol::ids::AppUid;
+use codeco_protocol::ids::{AppUid, ClusterName};
 
 use super::super::world::World;
 
@@ -29,6 +29,10 @@ impl Scene for World {
 
     fn cluster_count(&self) -> usize {
         self.clusters.len()
+    }
+
+    fn cluster_name(&self, cluster: usize) -> &ClusterName {
+        &self.clusters[cluster]
     }
 
     fn labels_of(&self, cluster: usize) -> BTreeMap<String, String> {

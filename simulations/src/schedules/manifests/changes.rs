@@ -8,14 +8,15 @@ use std::collections::BTreeSet;
 
 use codeco_placement::home::ServiceSpec;
 use codeco_placement::ledger::Maintenance;
-use codeco_protocol::api::{CodecoApp, Quantity as _, SOAK_DEFAULT, WINDOW_LABEL, Window};
+use codeco_protocol::api::{CodecoApp, Quantity as _, SOAK_DEFAULT, WINDOW_LABEL, Wave, Window};
 use codeco_protocol::ids::AppUid;
 use codeco_protocol::units::{Micros, WallTime};
-use codeco_protocol::workload::Workload;
+use codeco_protocol::workload::{Workload, WorkloadSpec};
 
 use super::{Seat, Weather};
 use crate::engine::invariant::{Invariant, Violation, check};
 use crate::generator::Sight;
+use crate::generator::sites::{CANARY, TIER_LABEL};
 use crate::places::{Place, Room, Scene, Spot};
 use crate::schedules::world::World;
 
@@ -47,6 +48,8 @@ struct Limits {
     first_wave_until: u64,
     /// The clusters whose window was closed when the change was applied.
     closed: BTreeSet<usize>,
+    /// The clusters whose workload a change of overrides leaves as it is.
+    spared: BTreeSet<usize>,
     reached: BTreeSet<usize>,
 }
 
@@ -101,6 +104,8 @@ impl World {
             let Some(after) = same_kind.find(|after| after.name == before.name) else { continue };
             let mut serving = serving.clone();
             serving.retain(|(spot, _)| !matches!(spot, Spot::Index(index) if *index >= after.replicas));
+            // Fewer replicas by an override are a scaling too.
+            serving.retain(|(_, cluster)| self.count_in(*cluster, after) >= self.count_in(*cluster, before));
             let is_changed = after.spec.generation != before.spec.generation;
             let limits = is_changed.then(|| self.limits_of(manifest, before, after));
             if limits.as_ref().is_some_and(|limits| limits.first_wave_until > self.now) {
@@ -116,7 +121,15 @@ impl World {
         let first_wave = rollout.and_then(|rollout| rollout.waves.first());
         let soak = rollout.and_then(|rollout| Micros::parse_quantity(rollout.soak.as_ref()?).ok());
         // New replicas get the new version at once, and their clusters fill waves.
-        let has_waves = first_wave.is_some() && after.replicas <= before.replicas;
+        // The wave of a group is passed over if the change spares that group.
+        let is_spared = |cluster| self.has_same_workload(cluster, before, after);
+        let has_waves = first_wave.is_some_and(|wave| !matches!(wave, Wave::Group(_)) || !is_spared(CANARY))
+            && after.replicas <= before.replicas;
+        let is_only_of_overrides = before.spec.container_overrides() != after.spec.container_overrides()
+            && before.node_selector == after.node_selector
+            && before.cluster_selector == after.cluster_selector
+            && before.regions == after.regions
+            && manifest.spec.services.iter().all(|service| service.service_channels.is_empty());
         let obeys_windows =
             rollout.is_none_or(|rollout| rollout.emergency.is_none()) && !self.setting.do_clocks_jump;
         Limits {
@@ -128,8 +141,20 @@ impl World {
             closed: (0..self.clusters.len())
                 .filter(|cluster| obeys_windows && self.is_closed(*cluster))
                 .collect(),
+            spared: (0..self.clusters.len()).filter(|it| is_only_of_overrides && is_spared(*it)).collect(),
             reached: BTreeSet::new(),
         }
+    }
+
+    /// Returns `true` if overrides are involved, and two versions give a cluster the same workload.
+    fn has_same_workload(&self, cluster: usize, before: &ServiceSpec, after: &ServiceSpec) -> bool {
+        let of = |service: &ServiceSpec| WorkloadSpec {
+            generation: 0,
+            ..service.spec.in_cluster(self.cluster_name(cluster).as_str(), &self.labels_of(cluster))
+        };
+        cluster < self.clusters.len()
+            && (before.has_overrides() || after.has_overrides())
+            && of(before) == of(after)
     }
 
     /// Returns `true` if a cluster's maintenance window is closed.
@@ -151,12 +176,17 @@ impl World {
         moments.map(|moment| window.as_ref().is_some_and(|window| !window.is_open(moment)))
     }
 
-    /// Begins to watch all services at rest, because new rules stop nothing.
+    /// Begins to watch all services at rest, because new rules stop nothing. Only overrides follow the labels that
+    /// rules give.
     pub(super) fn watch_new_rules(&mut self) {
         let mut watches = Vec::new();
         for (seat, uid, _) in self.apps() {
             for AtRest { service, serving } in self.services_at_rest(seat, uid) {
-                watches.push(((uid, service.name), Watch { serving, limits: None }));
+                let entries = [service.spec.container_overrides(), service.spec.count_overrides()].concat();
+                let mut selectors = entries.iter().filter_map(|entry| entry.cluster_selector.as_ref());
+                if !selectors.any(|selector| selector.contains_key(TIER_LABEL)) {
+                    watches.push(((uid, service.name), Watch { serving, limits: None }));
+                }
             }
         }
         self.note_disturbance();
@@ -174,7 +204,7 @@ impl World {
         else {
             return Ok(());
         };
-        let Some(limits) = &watch.limits else {
+        let Some(limits) = watch.limits.as_ref().filter(|limits| !limits.spared.contains(&cluster)) else {
             return Err(Violation::of(Invariant::Unchanged, format!("{replica} {token} is stopped")));
         };
         check(!limits.closed.contains(&cluster) || !self.is_closed(cluster), Invariant::Waves, || {

@@ -22,8 +22,12 @@ fn asks_for_rollback(spec: &AppSpec) -> bool {
     spec.manifest_json.contains("\"autoRollback\":true")
 }
 
+/// Returns `true` for a server that is broken in every cluster.
 fn is_broken_server(service: &ServiceSpec) -> bool {
-    is_broken(&service.spec) && !service.spec.is_job()
+    let entries = service.spec.container_overrides();
+    is_broken(&service.spec)
+        && entries.iter().all(|entry| is_broken(&service.spec.overridden_by([entry])))
+        && !service.spec.is_job()
 }
 
 impl World {
@@ -111,10 +115,12 @@ impl World {
             return Ok(());
         }
         let mut disagreeing = BTreeMap::new();
-        for (_, lead) in (0..self.clusters.len()).filter_map(|cluster| self.lead_of(cluster)) {
+        for (cluster, lead) in (0..self.clusters.len()).filter_map(|it| Some((it, self.lead_of(it)?.1))) {
             for (replica, mandate) in lead.mandates() {
                 let service = self.service_of(replica).filter(|it| !it.spec.is_job());
-                let Some(service) = service.filter(|it| !is_same_version(&mandate.spec, &it.spec)) else {
+                let Some(service) =
+                    service.filter(|it| !is_same_version(&mandate.spec, &self.workload_in(cluster, it)))
+                else {
                     continue;
                 };
                 if !self.counts_as_up_to_date(replica) {

@@ -1,0 +1,24 @@
+//! Copies that belong in different clusters.
+
+use super::sites::Fleet;
+
+#[test]
+fn small_cluster_gets_a_copy_although_it_has_bid_for_another() {
+    for seed in 0..24 {
+        let mut rng = fastrand::Rng::with_seed(seed);
+        let mut nodes: Vec<usize> = (0..rng.usize(1..=3)).map(|_| rng.usize(1..=4)).collect();
+        nodes.insert(rng.usize(..=nodes.len()), 1);
+        let mut fleet = Fleet::with_nodes(&nodes, seed);
+        // A small cluster has room for one copy, by the limit or by its resources.
+        let (spread, cpu) = if rng.bool() { ("spread: {maxPerNode: 1}", "10m") } else { ("", "3") };
+        let text = format!(
+            "{{apiVersion: codeco.he-codeco.eu/v1alpha1, kind: CodecoApp, metadata: {{name: shop}}, spec: \
+             {{appFailureTolerance: High, placement: {{replicas: {}, {spread}}}, codecoapp-msspec: [{{serviceName: web, \
+             podspec: {{containers: [{{name: c, image: v1, resources: {{requests: {{cpu: {cpu}}}}}}}]}}}}]}}}}",
+            nodes.len()
+        );
+        fleet.apply_text(&text, false);
+        fleet.run_until(|fleet| fleet.starts.len() >= nodes.len());
+        assert_eq!(fleet.copies(), vec![1; nodes.len()], "seed {seed}, nodes {nodes:?}");
+    }
+}
