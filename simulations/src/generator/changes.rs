@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use codeco_placement::home::{App, Home, ServiceSpec};
 use codeco_protocol::api::{
-    Choice, CodecoApp, DisruptionBudget, Override, Partition, Placement, PlacementRules, Restart,
-    load_manifests,
+    Choice, CodecoApp, DisruptionBudget, ListedObject, Override, Partition, PinnedObject, Placement,
+    PlacementRules, Restart, load_manifests,
 };
 use codeco_protocol::ids::AppUid;
 use codeco_protocol::workload::WorkloadSpec;
@@ -34,6 +34,8 @@ listed! {
         Policy,
         /// One override more, less, or in place of another. Its image may be broken.
         Override,
+        /// Another content of an object that travels, or a first such object.
+        Content,
         /// A manifest that has only the name in common with the last one.
         Rewrite,
     }
@@ -51,6 +53,24 @@ fn rules(manifest: &mut CodecoApp, service: usize) -> &mut PlacementRules {
 fn overrides(manifest: &mut CodecoApp) -> impl Iterator<Item = &mut Override> {
     let Placement { all, services, .. } = placement(manifest);
     services.values_mut().chain([all]).flat_map(|rules| &mut rules.overrides)
+}
+
+fn change_a_content(manifest: &mut CodecoApp, rng: &mut fastrand::Rng) {
+    let digest = format!("{:064x}", rng.u16(..));
+    let contents = manifest.spec.contents.get_or_insert_default();
+    if let Some(entry) = rng.choice(contents.iter_mut()) {
+        entry.digest = digest;
+        return;
+    }
+    let entry = PinnedObject {
+        api_version: "v1".to_owned(),
+        kind: "ConfigMap".to_owned(),
+        name: "settings".to_owned(),
+        digest,
+        pull_secrets: Vec::new(),
+    };
+    manifest.spec.objects.push(ListedObject::new(&entry.object()));
+    contents.push(entry);
 }
 
 fn selector(label: &str, value: &str) -> BTreeMap<String, String> {
@@ -107,6 +127,7 @@ impl Generator {
                 }
             }
             Change::Override => self.change_an_override(manifest, service, rng),
+            Change::Content => change_a_content(manifest, rng),
             Change::Rewrite => *manifest = self.manifest(&manifest.metadata.name, rng),
         }
     }

@@ -623,7 +623,11 @@ pub(super) fn app_view(snapshot: &AppSnapshot, rows: &[ReplicaView], copies: &Co
 fn shows_outdated_copy(app: &App, row: &ReplicaView) -> bool {
     let service = app.spec.services.iter().find(|service| service.name == row.service);
     let Some((service, generation)) = service.zip(row.generation) else { return false };
-    !app.is_up_to_date(service, generation)
+    let is_up_to_date = match &row.cluster {
+        Some(cluster) => app.is_up_to_date_in(service, cluster, generation),
+        None => app.is_up_to_date(service, generation),
+    };
+    !is_up_to_date
         && (row.ready || !is_extra_copy(row))
         && app.wants(&row.service, row.index)
         && !app.has_finished(&row.service, row.index)
