@@ -12,8 +12,10 @@ use serde_json::{Value, json};
 
 use crate::stage::{codeco, scripts};
 
-pub(crate) const STORIES: &[Story] =
-    &[story!(contents_reach_only_their_cluster_outlast_hub_and_lead_and_follow_revisions, members: 7)];
+pub(crate) const STORIES: &[Story] = &[
+    story!(contents_reach_only_their_cluster_outlast_hub_and_lead_and_follow_revisions, members: 7),
+    story!(contents_outlast_scaling_and_export_and_serve_only_their_application, members: 2),
+];
 
 /// The values of the Secret. Each has a multiple of three bytes, so that its Base64 needs no padding.
 const FIRST: &str = "first-7c1d9e4b0a62";
@@ -235,4 +237,50 @@ fn contents_reach_only_their_cluster_outlast_hub_and_lead_and_follow_revisions()
     println!("the contents go with their application");
     shop.await_parcels(&here, 0);
     shop.await_parcels(&[&hub[..], &there[..]].concat(), of_late.len());
+}
+
+fn contents_outlast_scaling_and_export_and_serve_only_their_application() {
+    let shape = FleetShape { clusters: 1, nodes: 1, lease: Lease::Short };
+    let shop = Shop { fleet: Fleet::start(shape).unwrap(), seen: codeco_tests::folder("seen-").unwrap() };
+    let hub = shop.fleet.local.hub_state();
+    let run = |verb: &str, text: &str| {
+        let path = shop.seen.path().join("text.yaml");
+        fs::write(&path, text).unwrap();
+        shop.fleet.codeco(&[verb, "-f", path.to_str().unwrap()]).unwrap_or_else(|error| error.to_string())
+    };
+    let expect = |verb: &str, text: &str, part: &str| {
+        let output = run(verb, text);
+        assert!(output.contains(part), "{part} in {output}");
+        assert_no_secret(output.as_bytes(), "the output");
+    };
+    let whole = fs::read_to_string(shop.file("shop", FIRST, &json!({}))).unwrap();
+    let (_, bare) = whole.rsplit_once("---\n").unwrap();
+
+    println!("a rollback to a revision without contents ends their travel");
+    expect("apply", bare, "created");
+    expect("plan", &whole, "+ Secret/db: begins to travel");
+    assert!(parcels(&hub).is_empty(), "a plan stores nothing");
+    expect("apply", &whole, "configured");
+    shop.codeco(&["rollback", "app/shop"]);
+    assert!(!shop.codeco(&["get", "app/shop", "-o", "yaml"]).contains("contents"));
+
+    println!("the same contents change nothing, in whatever way they are named");
+    expect("apply", &whole, "configured");
+    shop.await_passwords(&[FIRST]);
+    let exported = shop.codeco(&["get", "app/shop", "-o", "yaml"]);
+    for text in [whole.as_str(), bare, exported.as_str()] {
+        expect("apply", text, "unchanged");
+    }
+    expect("plan", &whole.replace(FIRST, SECOND), "~ Secret/db: content changed");
+    shop.codeco(&["scale", "app/shop", "--replicas", "2"]);
+    shop.await_passwords(&[FIRST, FIRST]);
+
+    println!("refusals store nothing");
+    expect("apply", &exported.replace("name: shop", "name: other"), "object-missing");
+    let mut listing: Value = serde_json::from_str(bare).unwrap();
+    listing["spec"]["objects"] = json!([{"apiVersion": "batch/v1", "kind": "Job", "name": "once"}]);
+    expect("apply", &listing.to_string(), "spec.objects lists Job/once");
+    let job = json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "once"}});
+    expect("apply", &format!("{listing}\n---\n{job}"), "have Job.batch in the objectKinds");
+    assert_eq!(parcels(&hub).len(), 2);
 }

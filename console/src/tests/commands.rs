@@ -91,6 +91,24 @@ fn example_manifests_apply_unchanged() {
 }
 
 #[test]
+fn objects_of_any_file_go_only_with_the_application_that_uses_them() {
+    let fixture = Fixture::new();
+    let examples = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/examples");
+    let files = ["objects", "media-streaming.yaml"].map(|name| format!("{examples}/{name}"));
+    let unused = "{apiVersion: v1, kind: Secret, metadata: {name: spare}, stringData: {a: b}}";
+    let output = fixture.run_with(&["apply", "-f", "-", "-f", &files[0], "-f", &files[1]], unused);
+    assert!(output.stderr.starts_with("warning: Secret/spare is left out"), "{}", output.stderr);
+    let expected = [
+        "take ConfigMap/board-site",
+        "take Secret/board-readers",
+        "take Ingress/board",
+        "apply default/notice-board",
+        "apply default/media-streaming",
+    ];
+    assert_eq!(fixture.fleet.calls(), expected);
+}
+
+#[test]
 fn get_prints_tables_for_people_and_json_and_yaml_for_programs() {
     let fixture = Fixture::new();
     let table = run_ok(&fixture, &["get", "apps"]);

@@ -105,6 +105,7 @@ tests! {
     arbitrary_session_frames_are_read_or_refused: "session_frames";
     arbitrary_guard_messages_are_read_or_refused: "guard_messages";
     arbitrary_manifests_are_read_or_refused: "manifest";
+    arbitrary_parcels_are_read_or_refused: "parcels";
     arbitrary_texts_are_read_or_refused: "texts";
     arbitrary_tables_of_intensities_are_read_or_refused: "intensities";
     arbitrary_identities_are_read_or_refused: "identity_texts";

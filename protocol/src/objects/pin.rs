@@ -87,7 +87,7 @@ pub struct Pinned {
     pub warnings: Vec<String>,
 }
 
-/// The content of one object. A home that has adopted the application knows the digest, but lacks the parcel.
+/// The content of one object. A home that has adopted the application knows the digest before it has the parcel.
 struct Content {
     entry: PinnedObject,
     parcel: Option<Parcel>,
@@ -214,7 +214,7 @@ impl Pinning<'_> {
         let present = self.present(name).filter(|entry| entry.parsed_digest() == Some(digest));
         let entry = present.ok_or_else(|| PinError::Gone(name.clone()))?.clone();
         warnings.push(format!(
-            "this home lacks the content of {name}, so it reaches no further cluster; apply the application together with it"
+            "this home lacks the content of {name}, and asks the clusters for it; if none has it, apply the application together with it"
         ));
         Ok(Some(Content { entry, parcel: None }))
     }

@@ -98,8 +98,8 @@ impl MemberFleet {
         }
         if app.adopt_after.is_some() {
             warnings.push(
-                "adoptAfter: a backup holds no contents of objects, so after an adoption they reach no further \
-                 cluster until they are applied again"
+                "adoptAfter: a backup holds no contents of objects, so an adopter gets only those that a \
+                 cluster with a replica can give it"
                     .to_owned(),
             );
         }
