@@ -193,6 +193,17 @@ impl Fleet {
         Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     }
 
+    /// Runs `codeco` and returns its output, whatever its exit code is.
+    ///
+    /// # Errors
+    /// [`TestError::Command`] if it cannot be started.
+    pub fn output_of(&self, arguments: &[&str]) -> Result<String, TestError> {
+        let output = self.command(arguments).stdin(Stdio::null()).output();
+        let output =
+            output.map_err(|e| TestError::Command { command: arguments.join(" "), said: e.to_string() })?;
+        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    }
+
     /// Starts `codeco` without waiting for it.
     ///
     /// # Errors

@@ -25,6 +25,9 @@ pub static CHANNELS: Need = Need::without_preparation(|| {
     missing().or_else(|| ["python3", "curl"].into_iter().find_map(missing_program))
 });
 
+/// The version of Lua that Argo CD has.
+pub static LUA: Need = Need::without_preparation(|| missing_program("lua5.1"));
+
 /// The right to run processes as other users.
 pub static ROOT: Need =
     Need::without_preparation(|| (!rustix::process::geteuid().is_root()).then(|| "the user root".to_owned()));

@@ -11,7 +11,9 @@ use codeco_protocol::gossip::EnergySource;
 use codeco_protocol::units::MicroJoules;
 use codeco_tests::{FakeKepler, Fleet, FleetShape, Lease, cluster};
 use codeco_tests::{KUBERNETES, Story, story};
+use serde_json::json;
 
+use crate::kubernetes_status::{self as status, app, await_verdict, plain_pod};
 use crate::supervision::panic_at_every_actor;
 
 pub(crate) const STORIES: &[Story] = &[
@@ -37,7 +39,7 @@ fn example(name: &str) -> String {
 }
 
 fn api_server_rejects_invalid_manifests_with_precise_errors() {
-    let (_folder, cluster) = cluster();
+    let (folder, cluster) = cluster();
     let valid = example("media-streaming");
     cluster.kubectl(&["apply", "--dry-run=server", "-f", "-"], &valid).unwrap();
     // Each case: a text in the valid manifest, its replacement, and the expected error.
@@ -58,13 +60,56 @@ fn api_server_rejects_invalid_manifests_with_precise_errors() {
             cluster.kubectl(&["apply", "--dry-run=server", "-f", "-"], &invalid).unwrap_err().to_string();
         assert!(refused.contains(expected), "{to}: {refused}");
     }
+
+    let dry_run = |placement: &serde_json::Value| {
+        let arguments = ["create", "--dry-run=server", "-f", "-"];
+        cluster.kubectl(&arguments, &app("web", plain_pod(), placement)).map_err(|error| error.to_string())
+    };
+    for (rules, expected) in [
+        (json!({ "replicas": 300 }), "less than or equal to 256"),
+        (json!({ "replicas": 2, "each": "node" }), "either replicas or each"),
+        (json!({ "schedule": "every day" }), "five fields"),
+        (json!({ "schedule": "61 * * * *" }), "five fields"),
+    ] {
+        for placement in [json!({ "services": { "web": rules } }), rules] {
+            let refused = dry_run(&placement).unwrap_err();
+            assert!(refused.contains(expected), "{placement}: {refused}");
+        }
+    }
+    let schedules = [
+        " 30 02 * * MON-fri ",
+        "*/5,+7 0-23/2 ? jan,12 7",
+        "59\t23  31 dec sun",
+        "45/5\u{a0}* * * *",
+        "@Daily",
+        "@every 1m",
+    ];
+    assert!(schedules.iter().all(|text| text.parse::<codeco_protocol::schedule::Schedule>().is_ok()));
+    let by_service: serde_json::Map<_, _> = (0..)
+        .zip(schedules)
+        .map(|(number, text)| (format!("s{number}"), json!({ "schedule": text })))
+        .collect();
+    dry_run(&json!({ "services": by_service })).unwrap();
+    dry_run(
+        &json!({ "replicas": 256, "each": "", "schedule": "", "services": { "web": { "each": "node" } } }),
+    )
+    .unwrap();
+
+    // An object that no hub has seen is behind its generation.
+    cluster.kubectl(&["create", "-f", "-"], &app("web", plain_pod(), &json!({}))).unwrap();
+    let observed =
+        ["get", "all", "-o", "jsonpath={.items[?(@.kind=='CodecoApp')].status.observedGeneration}"];
+    assert_eq!(cluster.kubectl(&observed, "").unwrap(), "-1");
+    crate::gitops::kustomize_renames_scales_and_merges(&cluster, folder.path());
 }
 
 fn applications_from_kubectl_run_and_survive_an_api_server_outage() {
-    let (_folder, mut cluster) = cluster();
-    let kubeconfig = format!("--kubeconfig={}", cluster.kubeconfig().display());
+    let (folder, mut cluster) = cluster();
+    let of_hub = folder.path().join("kubeconfig-of-hub");
+    std::fs::copy(cluster.kubeconfig(), &of_hub).unwrap();
+    let kubeconfig = format!("--kubeconfig={}", of_hub.display());
     // The `false` leaves fault injection off.
-    let fleet =
+    let mut fleet =
         Fleet::start_placed(SHAPE, false, |local| local.add_hub_arg(kubeconfig.clone().into())).unwrap();
     for name in EXAMPLES {
         cluster.kubectl(&["apply", "-f", "-"], &example(name)).unwrap();
@@ -89,6 +134,7 @@ fn applications_from_kubectl_run_and_survive_an_api_server_outage() {
     let message =
         cluster.kubectl(&["get", "codecoapp", "wrong", "-o=jsonpath={.status.errorMsg}"], "").unwrap();
     assert!(message.contains("serviceName"), "{message}");
+    await_verdict(&fleet, &cluster, "wrong", "Ready=False Stalled=True", "serviceName");
 
     let before = fleet.replicas().unwrap();
     cluster.kill(KubernetesComponent::ApiServer);
@@ -102,6 +148,7 @@ fn applications_from_kubectl_run_and_survive_an_api_server_outage() {
         let same = |other: &&codeco_protocol::api::ReplicaView| other.token == replica.token;
         assert!(after.iter().any(|other| same(&other)), "{replica:?} was touched");
     }
+    status::object_is_the_only_writer_unless_bypassed(&mut fleet, &cluster, &of_hub);
 }
 
 /// Four autonomous replicas of one core each.
@@ -241,6 +288,11 @@ fn replicas_run_as_pods_beside_foreign_pods_and_survive_agent_restarts() {
     cluster.kubectl(&wait, "").unwrap();
     assert_eq!(pods(&cluster), running);
 
+    status::refused_pods_stall_in_the_api_servers_words(&fleet, &cluster);
+    status::jobs_end_as_complete_or_failed(&fleet, &cluster);
+    let checks = fleet.output_of(&["doctor"]).unwrap();
+    assert_eq!(checks.lines().filter(|line| line.contains(" kubernetes ")).count(), 4, "{checks}");
+
     // Every actor panics once, on the hub and on a node with pods. The rest of the story needs them to work.
     let node = format!("edge-1/{}", running[0].2);
     for (member, one_of_its_actors) in
@@ -261,6 +313,8 @@ fn replicas_run_as_pods_beside_foreign_pods_and_survive_agent_restarts() {
         if is_new { Ok(now) } else { Err(format!("{now:?}")) }
     });
     replaced.unwrap();
+    await_verdict(&fleet, &cluster, "web", "Ready=True", "");
+    status::unheard_replicas_are_unknown(&mut fleet, &cluster, "web");
 
     cluster.kubectl(&["delete", "codecoapp", "web", "--timeout=90s"], "").unwrap();
     assert_eq!(pods(&cluster), [], "none is left");

@@ -92,6 +92,9 @@ fn second_hub_takes_over_new_applications_without_duplicates() {
     let message =
         cluster.kubectl(&["get", "codecoapp", "web", "-o", "jsonpath={.status.errorMsg}"], "").unwrap();
     assert!(message.contains(&first_hub) && message.contains("not heard"), "{message}");
+    cluster
+        .kubectl(&["wait", "--for=condition=Ready=Unknown", "codecoapp/web", "--timeout=60s"], "")
+        .unwrap();
 
     // The first hub returns: it handles its own applications again, while the second keeps handling new ones.
     fleet.local.start_hub().unwrap();

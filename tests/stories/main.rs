@@ -18,6 +18,7 @@ mod dev_command;
 mod election;
 mod energy;
 mod examples;
+mod gitops;
 mod handover;
 mod homes;
 mod hostile;
@@ -35,6 +36,7 @@ mod kubernetes_install;
 mod kubernetes_jobs;
 mod kubernetes_pods;
 mod kubernetes_scheduler;
+mod kubernetes_status;
 mod kubernetes_volumes;
 mod learning;
 mod leaving;
@@ -113,6 +115,7 @@ fn main() -> ExitCode {
             kubernetes_guard::STORIES,
             kubernetes_scheduler::STORIES,
             kubernetes_hubs::STORIES,
+            gitops::STORIES,
             kepler::STORIES,
             kubernetes::STORIES,
             objects::STORIES,

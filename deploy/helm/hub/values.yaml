@@ -31,6 +31,21 @@ service:
   # ClusterIP: only agents of this very cluster reach the hub. Others need LoadBalancer or NodePort.
   type: ClusterIP
   annotations: {}
+  # Agents keep the hub's address, so fix it, or a new installation gets another. Kubernetes picks what is 0 or empty.
+  # The node ports for agents (UDP) and for the API (TCP), with NodePort or LoadBalancer.
+  nodePort: 0
+  apiNodePort: 0
+  # The address of a LoadBalancer, where its provider takes this field and no annotation.
+  loadBalancerIP: ""
+  # The address within this cluster.
+  clusterIP: ""
+
+# Rights to CodecoApps that are added to Kubernetes' own roles.
+aggregatedRoles:
+  # Reading, for view, edit and admin.
+  viewer: true
+  # Writing, for edit and admin. It lets them run any pod in that namespace of the edge clusters.
+  editor: false
 
 # What the hub must not lose: the authority's key, who was admitted, and its applications.
 persistence:

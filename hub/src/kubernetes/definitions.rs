@@ -6,14 +6,15 @@
 //! expected value. A hub finds all other errors when it reads the object, and reports them in the status.
 
 use codeco_protocol::api::{
-    API_VERSION, AppSpec, CHANNELS_PER_SERVICE_MAX, CONTAINERS_MAX, EdgeClusterSpec, EdgeClusterStatus, KIND,
-    SERVICES_MAX,
+    API_VERSION, AppSpec, CHANNELS_PER_SERVICE_MAX, EdgeClusterSpec, EdgeClusterStatus, KIND,
+    MAX_UNAVAILABLE_DEFAULT, REPLICAS_DEFAULT, REPLICAS_PER_SERVICE_MAX, SERVICES_MAX,
 };
 use kube_core::schema::StructuralSchemaRewriter;
 use schemars::JsonSchema;
 use schemars::generate::SchemaSettings;
 use serde_json::{Value, json};
 
+use super::constraints::add_constraints;
 use super::status::AppStatus;
 
 /// The plural name of `CodecoApp`, as used in API paths.
@@ -87,6 +88,10 @@ pub fn codeco_app() -> Value {
     // Manifests exported from a cluster may carry the status of another operator.
     let mut status = structural::<AppStatus>();
     status["x-kubernetes-preserve-unknown-fields"] = true.into();
+    // kstatus takes an object without a status for done, so a new one has a status that is behind its generation.
+    status["default"] = json!({ "observedGeneration": -1 });
+    status["properties"]["observedGeneration"]["default"] = (-1).into();
+    status["required"] = json!(["observedGeneration"]);
     let names = Names {
         kind: KIND,
         plural: PLURAL,
@@ -95,13 +100,60 @@ pub fn codeco_app() -> Value {
         scope: "Namespaced",
         description: "An application: services and the channels between them, placed on many clusters.",
     };
+    let mut reason =
+        column("Reason", "string", r#".status.conditions[?(@.type=="Ready")].reason"#, "Reason of Ready");
+    // Only `kubectl get -o wide` prints it.
+    reason["priority"] = 1.into();
     let columns = json!([
         column("Ready", "string", ".status.ready", "Replicas ready, of those wanted"),
         column("Status", "string", ".status.status", "Overall status"),
         column("Clusters", "string", ".status.clusters", "Clusters of its replicas"),
         column("Age", "date", ".metadata.creationTimestamp", "Since when it is wanted"),
+        reason,
     ]);
-    definition(&names, &columns, &spec, &status)
+    let mut definition = definition(&names, &columns, &spec, &status);
+    definition["spec"]["names"]["categories"] = json!(["all"]);
+    definition
+}
+
+/// The JSON schema of a `CodecoApp`, as editors take it.
+#[must_use]
+pub fn editor_schema() -> Value {
+    let mut schema = codeco_app()["spec"]["versions"][0]["schema"]["openAPIV3Schema"].take();
+    schema["properties"]["status"] = json!({ "type": "object" });
+    schema["properties"]["apiVersion"]["enum"] = json!([API_VERSION]);
+    schema["properties"]["kind"]["enum"] = json!([KIND]);
+    schema["required"] = json!(["apiVersion", "kind", "metadata", "spec"]);
+    to_json_schema(&mut schema);
+    schema["$schema"] = "http://json-schema.org/draft-07/schema#".into();
+    schema["title"] = KIND.into();
+    schema
+}
+
+/// Says in plain JSON Schema what Kubernetes implies or has its own words for.
+fn to_json_schema(schema: &mut Value) {
+    let Some(fields) = schema.as_object_mut() else { return };
+    if fields.contains_key("properties") && !fields.contains_key("x-kubernetes-preserve-unknown-fields") {
+        fields.insert("additionalProperties".into(), false.into());
+    }
+    if fields.remove("nullable").is_some() {
+        if let Some(kind) = fields.get_mut("type") {
+            *kind = json!([kind.take(), "null"]);
+        }
+        if let Some(Value::Array(variants)) = fields.get_mut("enum")
+            && !variants.contains(&Value::Null)
+        {
+            variants.push(Value::Null);
+        }
+    }
+    fields.retain(|key, _| !key.starts_with("x-kubernetes-"));
+    for (key, value) in fields {
+        match (key.as_str(), value) {
+            ("properties", Value::Object(properties)) => properties.values_mut().for_each(to_json_schema),
+            ("items" | "additionalProperties", inner) => to_json_schema(inner),
+            _ => {}
+        }
+    }
 }
 
 /// The definition of `EdgeCluster`, as the API server takes it.
@@ -175,9 +227,21 @@ fn simplify(schema: &mut Value) {
         fields.remove("format");
     }
     if let Some(Value::String(description)) = fields.get_mut("description") {
-        *description = strip_doc_links(description);
+        *description = with_values_of_constants(strip_doc_links(description));
     }
     fields.values_mut().for_each(simplify);
+}
+
+/// Returns a description in which numbers stand for the names of constants, which users do not know.
+fn with_values_of_constants(description: String) -> String {
+    let constants = [
+        ("SERVICES_MAX", SERVICES_MAX.to_string()),
+        ("CHANNELS_PER_SERVICE_MAX", CHANNELS_PER_SERVICE_MAX.to_string()),
+        ("REPLICAS_PER_SERVICE_MAX", REPLICAS_PER_SERVICE_MAX.to_string()),
+        ("REPLICAS_DEFAULT", REPLICAS_DEFAULT.to_string()),
+        ("MAX_UNAVAILABLE_DEFAULT", MAX_UNAVAILABLE_DEFAULT.to_string()),
+    ];
+    constants.into_iter().fold(description, |text, (name, value)| text.replace(&format!("`{name}`"), &value))
 }
 
 /// Returns a description without its rustdoc links.
@@ -189,48 +253,6 @@ fn strip_doc_links(description: &str) -> String {
         text.replace_range(backtick + 1..end, "");
     }
     text
-}
-
-/// Adds the constraints that the Rust types do not express.
-fn add_constraints(spec: &mut Value) {
-    let services = &mut spec["properties"]["codecoapp-msspec"];
-    services["minItems"] = 1.into();
-    services["maxItems"] = SERVICES_MAX.into();
-    services["x-kubernetes-list-type"] = "map".into();
-    services["x-kubernetes-list-map-keys"] = json!(["serviceName"]);
-    let service = &mut services["items"]["properties"];
-    // A DNS label has at most 63 characters.
-    service["serviceName"]["maxLength"] = 63.into();
-    service["serviceChannels"]["maxItems"] = CHANNELS_PER_SERVICE_MAX.into();
-    let legacy_field = json!({ "type": "string", "description": "Of an earlier version. Nothing reads it." });
-    service["nwbandwidth"] = legacy_field.clone();
-    service["nwlatency"] = legacy_field;
-    let channel = &mut service["serviceChannels"]["items"]["properties"];
-    channel["chanelName"] =
-        json!({ "type": "string", "description": "The same as channelName, as samples write it." });
-    // The pod spec is validated by the API servers of the clusters that run the pod.
-    service["podspec"] = json!({
-        "type": "object",
-        "description": "A PodSpec of core/v1 for each replica. Unknown fields reach the cluster unchanged.",
-        "x-kubernetes-preserve-unknown-fields": true,
-        "required": ["containers"],
-        "properties": { "containers": {
-            "type": "array",
-            "minItems": 1,
-            "maxItems": CONTAINERS_MAX,
-            "items": {
-                "type": "object",
-                "required": ["name"],
-                "properties": { "name": { "type": "string" } },
-                "x-kubernetes-preserve-unknown-fields": true,
-            },
-        }},
-    });
-    spec["properties"]["appEnergyLimit"]["maxLength"] = 3.into();
-    spec["properties"]["appEnergyLimit"]["x-kubernetes-validations"] = json!([{
-        "rule": "self.matches('^([0-9]{1,2}|100)?$')",
-        "message": "expected per cent of the most energy of the infrastructure, 0 to 100, such as \"50\"",
-    }]);
 }
 
 #[cfg(test)]
@@ -263,6 +285,26 @@ mod tests {
                 );
             }
         }
+    }
+
+    /// The same command renews it.
+    #[test]
+    fn deployed_schema_for_editors_matches_the_types() {
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/schemas/codecoapp.json");
+        let expected = format!("{:#}\n", editor_schema());
+        if std::env::var_os("CODECO_RENEW_CRDS").is_some() {
+            std::fs::write(&path, &expected).unwrap();
+        }
+        assert!(std::fs::read_to_string(&path).unwrap_or_default() == expected, "{} differs", path.display());
+    }
+
+    #[test]
+    fn descriptions_have_no_names_of_rust() {
+        let text = format!("{}{}", codeco_app(), edge_cluster());
+        let is_rust =
+            |word: &&str| word.contains("::") || (word.contains('_') && !word.starts_with("CODECO_"));
+        let quoted = text.split('`').skip(1).step_by(2);
+        assert_eq!(quoted.filter(is_rust).collect::<Vec<_>>(), [""; 0]);
     }
 
     #[test]

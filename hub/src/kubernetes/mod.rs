@@ -9,9 +9,10 @@
 //! ones |
 //! | `sources` | reads and watches the objects that travel with an application |
 //! | `objects`, `status`, `events` | writes to the API server |
-//! | `definitions` | the definition of the resource |
+//! | `definitions`, `constraints` | the definition of the resource, and what the API server checks by it |
 
 mod claim;
+mod constraints;
 mod controller;
 pub mod definitions;
 mod events;

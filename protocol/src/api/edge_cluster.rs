@@ -49,7 +49,7 @@ pub struct StatusCondition {
     /// Condition type, such as `Ready`.
     #[serde(rename = "type")]
     pub kind: String,
-    /// `True` or `False`.
+    /// `True`, `False` or `Unknown`.
     pub status: String,
     /// Machine-readable reason, in one word.
     pub reason: String,

@@ -94,6 +94,7 @@ fn charts_reject_invalid_values_and_name_them() {
             "settings.CODECO_HTTP: the chart sets this itself",
         ),
         ("hub", vec!["service.type=Public"], "'ClusterIP', 'NodePort', 'LoadBalancer'"),
+        ("hub", vec!["service.nodePort=30300"], "need service.type NodePort or LoadBalancer"),
         ("hub", vec!["persistence.size=10"], "/persistence/size"),
         ("hub", vec!["console.enabled=true"], "console.publicUrl: name the address"),
         ("hub", vec!["console.enabled=true,console.publicUrl=https://a,console.ca=b"], "plain HTTP"),

@@ -75,6 +75,23 @@ fn second_hub_shares_no_object_with_the_first_and_leases_follow_the_guard() {
     let mount = pod["containers"][0]["volumeMounts"][1]["mountPath"].as_str().unwrap();
     assert_eq!(variable(pod, "CODECO_CA_FROM"), format!("{mount}/authority"));
 
+    // The port that agents know can be fixed, also where the load balancer has a Service of its own.
+    for values in ["service.type=NodePort", "service.type=LoadBalancer,preset=gke"] {
+        let objects = documents(&stage.render("hub", &format!("{values},service.nodePort=30300")));
+        let exposed = of_kind(&objects, "Service").map(|service| &service["spec"]["ports"][0]);
+        let fixed: Vec<&Value> = exposed.filter(|port| port["nodePort"] == 30300).collect();
+        assert!(matches!(fixed[..], [only] if only["name"] == "quic"), "{fixed:?}");
+    }
+    for (values, expected) in
+        [("aggregatedRoles=null", [true, false]), ("aggregatedRoles.editor=true", [true, true])]
+    {
+        let rendered = stage.render("hub", values);
+        assert_eq!(
+            ["aggregate-to-view", "aggregate-to-edit"].map(|label| rendered.contains(label)),
+            expected
+        );
+    }
+
     for (values, lease) in
         [("preset=k3s", "5000"), ("guard.enabled=true", "30000"), ("settings.CODECO_LEASE_MS=2000", "2000")]
     {

@@ -3,7 +3,9 @@ image: {repository: registry.example/codeco/hub, tag: "1.2"}
 imagePullSecrets: [{name: registry}]
 service:
   type: LoadBalancer
+  loadBalancerIP: 203.0.113.7
   annotations: {service.example/internal: "false"}
+aggregatedRoles: {editor: true}
 persistence: {storageClass: fast, size: 10Gi}
 settings: {CODECO_TRUST_DOMAIN: fleet.example, CODECO_CERTIFICATE_HOURS: 48}
 podDisruptionBudget: {maxUnavailable: 0}

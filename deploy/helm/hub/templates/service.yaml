@@ -1,4 +1,14 @@
 {{- $splits := include "codeco.splitsService" . }}
+{{- $service := .Values.service }}
+{{- if and (eq $service.type "ClusterIP") (or $service.nodePort $service.apiNodePort) }}
+{{- fail "service.nodePort and service.apiNodePort need service.type NodePort or LoadBalancer" }}
+{{- end }}
+{{- if and $service.loadBalancerIP (ne $service.type "LoadBalancer") }}
+{{- fail "service.loadBalancerIP needs service.type LoadBalancer" }}
+{{- end }}
+{{- if and $splits $service.apiNodePort }}
+{{- fail "service.apiNodePort: with this preset a LoadBalancer leaves the API inside the cluster" }}
+{{- end }}
 # For agents and people.
 apiVersion: v1
 kind: Service
@@ -13,6 +23,12 @@ metadata:
   {{- end }}
 spec:
   type: {{ if $splits }}ClusterIP{{ else }}{{ .Values.service.type }}{{ end }}
+  {{- with $service.clusterIP }}
+  clusterIP: {{ . | quote }}
+  {{- end }}
+  {{- with and (not $splits) $service.loadBalancerIP }}
+  loadBalancerIP: {{ . | quote }}
+  {{- end }}
   selector:
     {{- include "codeco.selector" . | nindent 4 }}
   ports:
@@ -20,10 +36,16 @@ spec:
       port: 7300
       protocol: UDP
       targetPort: quic
+      {{- with and (not $splits) $service.nodePort }}
+      nodePort: {{ . }}
+      {{- end }}
     - name: api
       port: 7443
       protocol: TCP
       targetPort: api
+      {{- with $service.apiNodePort }}
+      nodePort: {{ . }}
+      {{- end }}
 {{- if $splits }}
 {{- $annotations := deepCopy .Values.service.annotations }}
 {{- if eq .Values.preset "eks" }}
@@ -45,6 +67,9 @@ metadata:
   {{- end }}
 spec:
   type: LoadBalancer
+  {{- with $service.loadBalancerIP }}
+  loadBalancerIP: {{ . | quote }}
+  {{- end }}
   # This gives the load balancer a TCP port for its health checks, which cannot use UDP.
   externalTrafficPolicy: Local
   selector:
@@ -54,6 +79,9 @@ spec:
       port: 7300
       protocol: UDP
       targetPort: quic
+      {{- with $service.nodePort }}
+      nodePort: {{ . }}
+      {{- end }}
 {{- end }}
 ---
 # For Prometheus, never outside of the cluster.
