@@ -39,6 +39,8 @@ pub struct LeadDigest {
     // The number of nodes that have reported and are not lost.
     leased: usize,
     lost: usize,
+    // The number of members, which falls when one is forgotten.
+    nodes: usize,
     mandates: usize,
     // The electorate's version.
     electorate: Option<u64>,
@@ -56,6 +58,7 @@ impl LeadDigest {
             ready: lead.is_ready(),
             leased: lead.members().filter(|(_, member)| has_lease(member)).count(),
             lost: lead.members().filter(|(_, member)| member.lost).count(),
+            nodes: lead.members().count(),
             mandates: lead.mandates().count(),
             electorate: elector.electorate().map(Electorate::version),
             braked: lead.brake().is_some(),

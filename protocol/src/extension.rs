@@ -62,6 +62,12 @@ pub mod numbers {
         PROMISES = 70;
         /// Field of `BidRequest`: [`crate::usage::BidUsage`].
         BID_USAGE = 71;
+        /// Field of a request for a vote: [`crate::messages::VoteSpan`].
+        VOTE_SPAN = 90;
+        /// Kind of control message: [`crate::messages::Resigned`].
+        RESIGNED = 91;
+        /// Fact: [`crate::gossip::ForgottenNodes`].
+        FORGOTTEN_NODES = 92;
 
         // 1000 to 1999: specifications and journal records.
 
@@ -93,6 +99,8 @@ pub mod numbers {
         POD_METADATA = 1085;
         /// Field of a specification: its `service`, unless that is empty.
         SERVICE = 1086;
+        /// Field of a specification in a lead's journal: no `fence` copy of an earlier version is left.
+        UNFENCED = 1090;
 
         /// Never given a meaning, so that tests can play a later version.
         UNASSIGNED = 65535;

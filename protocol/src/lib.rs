@@ -40,6 +40,7 @@ pub mod taints;
 pub mod text;
 pub mod token;
 pub mod token_bucket;
+mod unfenced;
 pub mod units;
 pub mod usage;
 pub mod wire;

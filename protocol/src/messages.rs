@@ -9,6 +9,7 @@ mod name_conflicts;
 mod refusals;
 mod rollback;
 mod routing;
+mod succession;
 mod successor;
 mod waits;
 
@@ -33,6 +34,7 @@ pub use name_conflicts::{NameKept, NameOffered, Namesakes};
 pub use refusals::{Refusal, Rejection};
 pub use rollback::Rollback;
 pub use routing::Addressee;
+pub use succession::{Resigned, VoteSpan};
 pub use successor::Successor;
 pub use waits::WaitsFor;
 

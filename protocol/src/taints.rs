@@ -8,6 +8,12 @@ use serde_json::Value;
 
 /// Key of the taint on a cordoned node.
 pub const UNSCHEDULABLE: &str = "node.kubernetes.io/unschedulable";
+/// Key of the taint that an agent reports once its Node is deleted, so that nothing starts there.
+pub const DELETED: &str = "codeco.he-codeco.eu/node-deleted";
+/// Keys of the taints that announce the end of a node. Autoscalers set their own in place of a cordon: see
+/// `ToBeDeletedTaint` in the Cluster Autoscaler, and <https://karpenter.sh/docs/concepts/disruption/>.
+const LEAVING: [&str; 4] =
+    [UNSCHEDULABLE, DELETED, "ToBeDeletedByClusterAutoscaler", "karpenter.sh/disrupted"];
 /// Maximum number of taints that a node reports, and of tolerations read from a pod spec.
 pub const TAINTS_MAX: usize = 64;
 
@@ -29,6 +35,14 @@ pub struct Taint {
     pub value: String,
     /// Its effect.
     pub effect: TaintEffect,
+}
+
+impl crate::messages::NodeFacts {
+    /// Returns `true` if the node is cordoned, by whatever tool, and so may soon be switched off.
+    #[must_use]
+    pub fn is_leaving(&self) -> bool {
+        self.cordoned || self.taints.iter().any(|taint| LEAVING.contains(&taint.key.as_str()))
+    }
 }
 
 impl fmt::Display for Taint {

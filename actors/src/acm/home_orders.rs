@@ -62,7 +62,8 @@ async fn release_brake(member: &Member, home: &HomeRef, cluster: &ClusterName) -
     Ok(u64::from(is_released))
 }
 
-async fn forget(member: &Member, nodes: Vec<MemberId>) -> Result<(), String> {
+/// Makes this member forget `nodes`.
+pub(super) async fn forget(member: &Member, nodes: Vec<MemberId>) -> Result<(), String> {
     let shared_state = &member.shared_state;
     let inspector = shared_state.inspector.get().ok_or("this member is still starting")?;
     for node in nodes {

@@ -46,6 +46,7 @@ pub mod objects;
 pub mod orders;
 pub mod parcels;
 mod passing;
+mod removals;
 pub mod serve;
 mod tree;
 

@@ -14,6 +14,7 @@ use super::clusters::update_home;
 use super::drains::drains_child;
 use super::home::{HomeRef, home_child};
 use super::parcels::courier_child;
+use super::removals::removals_child;
 use super::serve::{ApiParts, api_children};
 
 /// The subtree `acm` while it is being built. Its children stop in the reverse order of their adding.
@@ -26,7 +27,7 @@ pub struct Acm {
 }
 
 impl Acm {
-    /// Begins with the actors of every member: `home`, `clusters`, `drains`, `tokens`, `changes` and `parcels`.
+    /// Begins with the actors of every member: `home`, `clusters`, `drains`, `removals`, `tokens`, `changes` and `parcels`.
     #[must_use]
     pub fn new(member: &Arc<Member>, tokens: &Arc<ApiTokens>) -> Self {
         let policy = Policy::default();
@@ -39,8 +40,16 @@ impl Acm {
         let drains = drains_child(member, &home, policy);
         let changes = recorder_child(member, &home, policy);
         let parcels = courier_child(member, policy);
-        let children =
-            vec![home_actor, clusters_child(member, home.clone()), drains, token_actor, changes, parcels];
+        let removals = removals_child(member, &home, policy);
+        let children = vec![
+            home_actor,
+            clusters_child(member, home.clone()),
+            drains,
+            removals,
+            token_actor,
+            changes,
+            parcels,
+        ];
         Self { home, member: Arc::clone(member), tokens: Arc::clone(tokens), children }
     }
 

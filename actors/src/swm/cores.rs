@@ -16,11 +16,12 @@ use codeco_placement::election::elector::{
 };
 use codeco_placement::election::electorate::{Electorate, Voter};
 use codeco_placement::facts::{LeadDigest, PublishedCopies, brake_fact, cluster_fact, electorate_fact};
-use codeco_placement::lead::{Lead, LeadConfig, LeadOutput};
+use codeco_placement::lead::{Lead, LeadConfig, LeadOutput, Standing};
 use codeco_placement::ledger::{Ledger, LedgerConfig, LedgerInput, LedgerNote, LedgerOutput, Maintenance};
 use codeco_protocol::api::EventType;
 use codeco_protocol::demands::{ARCH_LABEL, architecture};
-use codeco_protocol::gossip::{Fact, FactKey};
+use codeco_protocol::extension::Extensions;
+use codeco_protocol::gossip::{Fact, FactKey, ForgottenNodes};
 use codeco_protocol::ids::{ClusterName, Incarnation, MemberId, NodeName};
 use codeco_protocol::journal::JournalError;
 use codeco_protocol::messages::NodeFacts;
@@ -196,6 +197,7 @@ impl Effects<Ledger> for LedgerEffects {
 
     fn observe(&self, ledger: &Ledger) {
         let ready = ledger.is_admitted() && ledger.is_in_touch(boot_now());
+        self.node.set_in_touch(ready);
         if ready {
             self.member.readiness.met("lease");
         } else {
@@ -392,6 +394,19 @@ impl ElectorEffects {
         let Some(fact) = electorate_fact(lead, elector, now) else { return };
         self.member.shared_state.publish_fact(&FactKey::Electorate, Fact::Electorate(Box::new(fact)));
         self.publish_brake(lead);
+        self.publish_forgotten(lead);
+    }
+
+    fn publish_forgotten(&self, lead: &Lead) {
+        let shared_state = &self.member.shared_state;
+        if lead.forgotten_nodes().next().is_some() {
+            let nodes = ForgottenNodes::of(lead.forgotten_nodes());
+            shared_state.publish_fact(&FactKey::Forgotten, Fact::Extensions(Extensions::of(&nodes)));
+        } else if shared_state.own_fact(&FactKey::Forgotten).is_some() {
+            shared_state.publish(|state| {
+                state.remove(&FactKey::Forgotten);
+            });
+        }
     }
 
     fn publish_brake(&self, lead: &Lead) {
@@ -438,6 +453,27 @@ fn elector_note(member: &Member, cluster: &ClusterName, note: ElectorNote) -> Ne
             "Resigned",
             format!("{} is no longer the lead, term {}: {why}", member.name, term.number),
         ),
+        ElectorNote::HandedOver(term, successor) => (
+            EventType::Normal,
+            "LeadHandedOver",
+            format!(
+                "{} ends term {} and hands the lead to {}, because its node is cordoned or deleted",
+                member.name,
+                term.number,
+                name(successor.member)
+            ),
+        ),
+        ElectorNote::VoterLeft(voter, standing) => {
+            let why = match standing {
+                Standing::Gone => "was forgotten or deleted",
+                Standing::Leaving | Standing::Staying => "is cordoned, and another can vote",
+            };
+            (
+                EventType::Normal,
+                "VoterLeft",
+                format!("{} lost its vote, because its node {why}", name(voter.member)),
+            )
+        }
         ElectorNote::ElectorateChanged { electorate, added, removed } => {
             let added = added.map(|voter| format!("{} votes now; ", name(voter.member)));
             let removed = removed.map(|voter| format!("{} votes no longer; ", name(voter.member)));

@@ -41,6 +41,29 @@ pub(super) fn record_lead_note(member: &Arc<Member>, cluster: &ClusterName, note
         LeadNote::TermStarted(term) => tracing::debug!(%term, "the lead has started"),
         LeadNote::Ready(term) => tracing::debug!(%term, "every node has reported or was waited out"),
         LeadNote::Enrolled(name) => node_event(Normal, "NodeJoined", &name, format!("joined cluster {cluster}")),
+        LeadNote::NodeSilent(name) => node_event(
+            Warning,
+            "NodeSilent",
+            &name,
+            "does not answer: its `autonomous` replicas are placed elsewhere, unless their data is on it; \
+             its `fence` replicas wait until its lease has ended"
+                .into(),
+        ),
+        LeadNote::NodeDeleted(name) => node_event(
+            Normal,
+            "NodeForgotten",
+            &name,
+            "was removed from the cluster, because its Node is deleted in Kubernetes and its lease has ended".into(),
+        ),
+        LeadNote::DeletedNodeKept(name, replica) => replica_event(
+            Warning,
+            "AwaitsDeletedNode",
+            &replica,
+            format!(
+                "node {name} is deleted in Kubernetes, but has its data or may run an earlier copy: it waits for \
+                 that node, or for `codeco node forget {cluster}/{name}`"
+            ),
+        ),
         LeadNote::NodeLost(name) => node_event(
             Warning,
             "NodeLost",

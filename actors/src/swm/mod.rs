@@ -120,6 +120,8 @@ pub trait LocalNode: Send + Sync {
     fn on_leading(&self, lead: &Lead, fact: &ClusterFact);
     /// Called while this node is not the lead.
     fn on_not_leading(&self);
+    /// Called after each step of the ledger, with `true` if a lead answers this node.
+    fn set_in_touch(&self, is_in_touch: bool);
 }
 
 /// The actors of SWM that need the node's runtime.

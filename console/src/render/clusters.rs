@@ -11,7 +11,8 @@ pub(crate) fn voters(electorate: &ElectorateView) -> String {
     let voters = electorate.voters.iter().map(|voter| {
         let role = if voter.witness { " (witness)" } else { "" };
         let state = if voter.answers { "" } else { " (silent)" };
-        format!("{}{role}{state}", voter.node)
+        let cordon = if voter.cordoned { " (cordoned)" } else { "" };
+        format!("{}{role}{state}{cordon}", voter.node)
     });
     voters.collect::<Vec<_>>().join(", ")
 }

@@ -165,6 +165,12 @@ impl View {
         (names.len() <= NODE_CLAIMS_MAX).then(|| names.into_iter().collect())
     }
 
+    /// Returns the nodes that the member's cluster has removed lately, if the member leads it.
+    #[must_use]
+    pub fn forgotten_nodes(&self) -> Option<gossip::ForgottenNodes> {
+        self.extensions(&FactKey::Forgotten)?.get().ok()?
+    }
+
     /// Returns the member's use of its cluster's uplink, if it has any to tell.
     #[must_use]
     pub fn uplink(&self) -> Option<gossip::UplinkFact> {

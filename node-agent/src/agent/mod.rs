@@ -5,6 +5,7 @@ mod carbon;
 mod channels;
 mod claims;
 mod credentials;
+mod deleted_nodes;
 mod energy;
 mod exec;
 mod host_size;

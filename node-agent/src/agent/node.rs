@@ -20,6 +20,7 @@ use codeco_protocol::workload::{Workload, WorkloadSpec};
 use tokio::sync::{mpsc, watch};
 
 use super::channels::Carrier;
+use super::deleted_nodes::LostNodes;
 use super::workloads::{Workloads, WorkloadsMessage, workloads_child};
 use crate::replica::RuntimeEvent;
 use crate::runtime::{DesiredService, KubernetesRuntime, NodeCapacity};
@@ -38,6 +39,8 @@ pub(super) struct Node {
 struct Kubernetes {
     runtime: Arc<KubernetesRuntime>,
     scheduler: Arc<LeadScheduler>,
+    lost_nodes: watch::Sender<LostNodes>,
+    in_touch: watch::Sender<bool>,
 }
 
 impl Node {
@@ -60,7 +63,12 @@ impl Node {
             let workloads = Arc::clone(workloads);
             let forward = move || forward_capacity(capacity.clone(), Arc::clone(&workloads));
             actors.independent.extend([loop_child("capacity", forward), scheduler_actor]);
-            Kubernetes { runtime: Arc::clone(runtime), scheduler: Arc::new(scheduler) }
+            Kubernetes {
+                runtime: Arc::clone(runtime),
+                scheduler: Arc::new(scheduler),
+                lost_nodes: watch::Sender::default(),
+                in_touch: watch::Sender::default(),
+            }
         });
         let workloads = Arc::clone(workloads);
         (Self { workloads, actor, carrier: Arc::clone(carrier), declared_capacity, kubernetes }, actors)
@@ -69,6 +77,12 @@ impl Node {
     /// Returns the scheduler that the lead runs in a Kubernetes cluster.
     pub(super) fn scheduler(&self) -> Option<Arc<LeadScheduler>> {
         self.kubernetes.as_ref().map(|kubernetes| Arc::clone(&kubernetes.scheduler))
+    }
+
+    /// Returns, in a Kubernetes cluster, the members that the lead on this node has lost, and whether a lead
+    /// answers this node.
+    pub(super) fn watch_cluster(&self) -> Option<(watch::Receiver<LostNodes>, watch::Receiver<bool>)> {
+        self.kubernetes.as_ref().map(|it| (it.lost_nodes.subscribe(), it.in_touch.subscribe()))
     }
 
     fn send(&self, message: WorkloadsMessage) {
@@ -135,6 +149,7 @@ impl LocalNode for Node {
         if let Some(kubernetes) = &self.kubernetes {
             kubernetes.update_service_names(Some(lead));
             kubernetes.scheduler.set(Some(fact).filter(|fact| fact.ready));
+            set_if_changed(&kubernetes.lost_nodes, LostNodes::of(lead));
         }
     }
 
@@ -142,8 +157,23 @@ impl LocalNode for Node {
         if let Some(kubernetes) = &self.kubernetes {
             kubernetes.update_service_names(None);
             kubernetes.scheduler.set(None);
+            set_if_changed(&kubernetes.lost_nodes, LostNodes::default());
         }
     }
+
+    fn set_in_touch(&self, is_in_touch: bool) {
+        if let Some(kubernetes) = &self.kubernetes {
+            set_if_changed(&kubernetes.in_touch, is_in_touch);
+        }
+    }
+}
+
+fn set_if_changed<T: PartialEq>(sender: &watch::Sender<T>, value: T) {
+    sender.send_if_modified(|current| {
+        let is_changed = *current != value;
+        *current = value;
+        is_changed
+    });
 }
 
 impl Kubernetes {

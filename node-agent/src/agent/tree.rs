@@ -70,6 +70,7 @@ pub(super) async fn build(
         node_actors.before_ledger.insert(0, link);
     }
     let scheduler = node.scheduler();
+    let cluster_watch = kubernetes.zip(node.watch_cluster());
     let swm =
         Swm::new(&swm_config(config, cluster), member, &(Arc::new(node) as Arc<dyn LocalNode>), node_actors);
 
@@ -77,6 +78,10 @@ pub(super) async fn build(
     connectors.extend(energy.carbon.child(member, &swm.elector, config.energy.period));
     if config.runtime == RuntimeKind::Process {
         connectors.push(claims::child(&config.state, member, &swm.watcher, &swm.elector));
+    }
+    if let Some((runtime, (lost_nodes, in_touch))) = cluster_watch {
+        connectors.push(super::deleted_nodes::child(runtime.client(), member, lost_nodes, &swm.elector));
+        connectors.push(crate::scheduler::leaderless_child(runtime.client(), cluster.clone(), in_touch));
     }
     let mdm = mdm::subtree(member, host_config(config, &workloads), &swm.ledger, connectors);
 

@@ -28,6 +28,7 @@ use kube::runtime::watcher::{self, Event, watcher};
 use serde_json::json;
 use tokio::sync::{Mutex, mpsc, watch};
 
+use super::leaderless::says_no_lead;
 use super::watches::WATCH_BACKOFF_MAX;
 use super::{CapacityHold, SCHEDULER_NAMES, SchedulerOptions};
 use crate::kubernetes::call::call;
@@ -53,6 +54,8 @@ struct EdgeClusterState {
     generation: i64,
     authority: Authority,
     exists: bool,
+    /// True if an agent has written that the cluster has no lead.
+    says_no_lead: bool,
 }
 
 impl LeadScheduler {
@@ -134,7 +137,7 @@ async fn serve(
     // The Lease is never released: the next lead takes it over as soon as it is elected.
     let (_release_sender, never_released) = watch::channel(false);
     let candidacy = Candidacy {
-        name: format!("codeco-lead-{name}"),
+        name: lease_name(name),
         holder: fact.lead.to_string(),
         term: Some(fact.term),
         duration_seconds: LEASE_SECONDS,
@@ -190,8 +193,13 @@ async fn serve(
     );
 }
 
+/// Returns the name of the Lease that the lead of a cluster renews.
+pub(super) fn lease_name(cluster: &str) -> String {
+    format!("codeco-lead-{cluster}")
+}
+
 /// Returns the API resource of `EdgeCluster`.
-fn resource() -> ApiResource {
+pub(super) fn resource() -> ApiResource {
     let (group, version) =
         codeco_protocol::api::API_VERSION.split_once('/').unwrap_or(("codeco.he-codeco.eu", "v1alpha1"));
     ApiResource::from_gvk_with_plural(&GroupVersionKind::gvk(group, version, "EdgeCluster"), "edgeclusters")
@@ -211,7 +219,12 @@ async fn watch_object(objects: &Api<DynamicObject>, name: &str, state: &watch::S
                 let spec = object.data.get("spec").cloned().unwrap_or_default();
                 let spec: EdgeClusterSpec = serde_json::from_value(spec).unwrap_or_default();
                 let generation = object.metadata.generation.unwrap_or_default();
-                let latest = EdgeClusterState { generation, authority: spec.authority, exists: true };
+                let latest = EdgeClusterState {
+                    generation,
+                    authority: spec.authority,
+                    exists: true,
+                    says_no_lead: says_no_lead(&object),
+                };
                 // Stores the state, and notifies only if it has changed.
                 state.send_if_modified(|current| {
                     *current != latest && {
@@ -253,6 +266,7 @@ async fn write_status(
         let state = EdgeClusterState { authority: *effective_authority.borrow(), ..*object_state.borrow() };
         let (fact, shadow) = (leadership.borrow().clone(), reports.borrow().clone());
         let Some(fact) = fact.filter(|_| state.exists) else { continue };
+        last = last.filter(|_| !state.says_no_lead);
         let previous = last.as_ref().and_then(|last| last.conditions.first());
         let status = status(state, &fact, shadow, previous);
         if last.as_ref() == Some(&status) {

@@ -15,6 +15,7 @@
 
 mod events;
 mod lead;
+mod leaderless;
 mod watches;
 mod writes;
 
@@ -39,6 +40,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
 pub use lead::LeadScheduler;
+pub(crate) use leaderless::leaderless_child;
 
 use events::PodEventWriter;
 use watches::{ClusterChange, Watches};

@@ -104,6 +104,16 @@ impl VoterState {
         }
     }
 
+    /// Ends the lease of the promised lead, which has said that it will never act in `term` again. Returns `true` if
+    /// that frees this voter. The word about any other term frees nobody: the same member may lead a later one.
+    pub fn on_resigned(&mut self, now: BootTime, term: Term) -> bool {
+        let is_freed = term == self.promised && now < self.bound_until;
+        if is_freed {
+            self.bound_until = now;
+        }
+        is_freed
+    }
+
     /// Accepts the position of a record from the promised lead; sequence zero is the snapshot. A duplicate
     /// succeeds like the original.
     ///

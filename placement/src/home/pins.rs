@@ -230,6 +230,14 @@ impl Home {
         }
     }
 
+    /// Returns the nodes to which replicas are pinned, each with its cluster.
+    #[must_use]
+    pub fn pinned_nodes(&self) -> BTreeSet<(ClusterName, MemberId)> {
+        let apps = self.index.pinning_nodes.iter().filter_map(|uid| self.app(*uid));
+        let pins = apps.flat_map(|app| app.replicas.values()).filter_map(|entry| entry.pin.as_ref());
+        pins.filter_map(|pin| Some((pin.cluster.clone(), pin.node.as_ref()?.1))).collect()
+    }
+
     pub(super) fn pin_replicas(&mut self, apps: &[AppUid], out: &mut Vec<HomeOutput>) {
         let mut records = Vec::new();
         for (uid, app) in self.among(apps).filter(|(_, app)| !app.deleting && !app.is_awaiting_keepers()) {

@@ -38,7 +38,7 @@ pub struct BrakeState {
 
 impl Member {
     /// Returns the time of the last message from the node or the last lease grant to it, whichever is later.
-    fn last_contact(&self) -> BootTime {
+    pub(super) fn last_contact(&self) -> BootTime {
         self.last_report
             .map_or(self.lease.last_answer(), |reported_at| reported_at.max(self.lease.last_answer()))
     }
@@ -67,7 +67,7 @@ impl Lead {
     /// Nodes that were cut off at the same moment lose their leases at different times. So once the first
     /// node is lost, any node that has been silent for half the wait-out time also counts as missing.
     pub(super) fn update_brake(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
-        let wait_out = self.config.lease.wait_out();
+        let wait_out = self.config.pace().wait_out();
         let is_missing = |member: &Member| member.is_missing(now, wait_out);
         // `BRAKE_WINDOW` is the time within which losses count as one failure.
         let is_long_lost = |member: &Member| {
@@ -161,7 +161,7 @@ impl Lead {
         if !self.brake.release() {
             return Err(BrakeError::NotEngaged);
         }
-        let wait_out = self.config.lease.wait_out();
+        let wait_out = self.config.pace().wait_out();
         let missing: Vec<NodeId> = self
             .members
             .iter()

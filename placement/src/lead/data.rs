@@ -103,6 +103,10 @@ impl Mandate {
             // No version gives a specification so many extensions that there is no room for this one.
             let _ = spec.set_data_node(node);
         }
+        if self.is_unfenced {
+            // Without room for the note, a new lead only waits longer.
+            let _ = spec.set_unfenced();
+        }
         LeadRecord::Mandated {
             replica: replica.clone(),
             epoch: self.epoch,
@@ -195,6 +199,7 @@ impl Lead {
         let earlier_node = match self.mandates.get_mut(replica) {
             Some(known) if known.is_repeated_by(&mandate) => {
                 known.data.node = mandate.data.node;
+                known.is_unfenced = mandate.is_unfenced;
                 return None;
             }
             Some(known) => known.data.node.clone(),

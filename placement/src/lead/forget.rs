@@ -45,8 +45,9 @@ impl Lead {
         self.detect_lost_nodes(now, out);
         let Some(member) = self.members.get(&node) else { return Ok(()) };
         let name = member.name.clone();
-        if !member.lost {
-            let silence = member.last_report.map(|reported_at| now.since(reported_at));
+        if !member.is_waited_out() {
+            let silence =
+                member.last_report.filter(|_| !member.lost).map(|reported_at| now.since(reported_at));
             // A node that rests, or has reported within half a lease, is alive.
             let is_alive = |since: &Micros| member.is_resting() || since.0 < self.config.lease.duration.0 / 2;
             if let Some(since) = silence.filter(is_alive) {
@@ -59,6 +60,13 @@ impl Lead {
             self.cancel_clone_waits(node);
             self.record(LeadRecord::WaitedOut { node, term: self.term }, out);
         }
+        self.remove_member(now, node, out);
+        out.push(LeadOutput::Note(LeadNote::Forgotten(name)));
+        Ok(())
+    }
+
+    /// Removes a member that has been waited out.
+    pub(super) fn remove_member(&mut self, now: BootTime, node: NodeId, out: &mut Vec<LeadOutput>) {
         self.record(LeadRecord::Forgotten { node }, out);
         // Neither a replica nor the takeover (a new lead's wait for all nodes' reports) waits for this node
         // any more.
@@ -76,7 +84,5 @@ impl Lead {
             }
             self.after_attempt(now, &replica, Cause::NodeForgotten, out);
         }
-        out.push(LeadOutput::Note(LeadNote::Forgotten(name)));
-        Ok(())
     }
 }

@@ -60,7 +60,11 @@ impl Lead {
         }
         match message {
             M::Reserve { replica, token, incarnation, .. } => {
-                debug_assert!(self.ready, "nothing is placed before the takeover is complete");
+                debug_assert!(
+                    self.mandates.get(replica).is_some_and(|m| self.may_place(m))
+                        && self.awaits_only_leases(),
+                    "nothing that may have a `fence` copy is placed before the takeover is complete"
+                );
                 debug_assert!(
                     matches!(self.stage(replica), Stage::Reserving(p) if (p.node, p.token) == (to, *token)),
                     "no node is asked while another copy may run"
@@ -103,6 +107,7 @@ impl Lead {
             let is_restored = known.reporting.rollback.is_some_and(|it| it.restored == spec.generation);
             let mut spec = spec.clone();
             spec.take_data_node();
+            spec.take_unfenced();
             spec.set_run(known.spec.run());
             debug_assert!(
                 spec.generation > known.spec.generation || is_restored || spec == known.spec,

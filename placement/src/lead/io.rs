@@ -1,6 +1,8 @@
 //! The lead's interface to its shell: configuration, inputs and outputs.
 
-use codeco_protocol::ids::{ClusterName, MemberId, NodeName, ReplicaId};
+use std::collections::BTreeSet;
+
+use codeco_protocol::ids::{ClusterName, MemberId, NodeId, NodeName, ReplicaId};
 use codeco_protocol::messages::ControlMessage;
 use codeco_protocol::token::{Epoch, Term, Token};
 use codeco_protocol::units::{BitsPerSecond, BootTime, Micros, WallTime};
@@ -92,6 +94,8 @@ pub enum LeadInput {
     Carbon(codeco_protocol::carbon::CarbonForecast),
     /// The wall clock, for schedules.
     Clock(WallTime),
+    /// All lost members whose Nodes are known to be deleted in Kubernetes. It holds for this term only.
+    DeletedNodes(BTreeSet<NodeId>),
     /// Time has passed.
     Tick,
 }
@@ -125,10 +129,16 @@ pub enum LeadNote {
     Ready(Term),
     /// A node enrolled for the first time.
     Enrolled(NodeName),
+    /// A node has been silent for the failover time. Its `fence` copies are left until [`Self::NodeLost`].
+    NodeSilent(NodeName),
     /// A node's lease has been waited out, so its `fence` copies no longer run.
     NodeLost(NodeName),
     /// An operator has removed a node permanently.
     Forgotten(NodeName),
+    /// A node was removed, because its Node is deleted and its lease has been waited out.
+    NodeDeleted(NodeName),
+    /// A node stays enrolled although its Node is deleted, because the replica waits for it.
+    DeletedNodeKept(NodeName, ReplicaId),
     /// A lost node answers again.
     NodeBack(NodeName),
     /// No node can take a replica for now, for the given reason.

@@ -13,7 +13,6 @@ use codeco_protocol::usage::Promises;
 use codeco_protocol::workload::PartitionPolicy;
 
 use super::contact::RunPermission;
-use super::rest::NodeRest;
 use super::{Cause, HISTORY_MAX, Lead, LeadNote, LeadOutput, LeadRecord, Mandate, NODES_MAX};
 use crate::rules::attempt::Stage;
 use crate::rules::lease::LeadLease;
@@ -110,6 +109,8 @@ impl Lead {
         member.rest = rest.unwrap_or_default();
         self.next_loss_check = self.next_loss_check.min(member.lease.waited_out_at(&self.config.lease));
         if std::mem::take(&mut member.lost) {
+            member.may_hold_lease = false;
+            self.departures.on_joined(from);
             self.last_return = Some(now);
             if std::mem::take(&mut member.is_in_outage) {
                 member.back_from_outage = Some(now);
@@ -159,7 +160,7 @@ impl Lead {
     /// Returns `true` if nodes of a young term miss their leases although they live, as they do while many
     /// start on few processors.
     pub(crate) fn seems_overloaded(&self, now: BootTime) -> bool {
-        let leases_since = |at: BootTime| now.since(at).0 / self.config.lease.duration.0.max(1);
+        let leases_since = |at: BootTime| now.since(at).0 / self.config.pace().duration.0.max(1);
         self.last_return.is_some_and(|at| leases_since(at) < OVERLOAD_LEASES)
             && leases_since(self.leading_since) < OVERLOAD_LEASES_MAX
     }
@@ -408,11 +409,14 @@ impl Lead {
     /// Marks as lost the members whose lease has certainly expired.
     pub(super) fn detect_lost_nodes(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
         self.call_resting_nodes(now, out);
+        self.lose_silent_nodes(now, out);
         let lost: Vec<NodeId> = self
             .members
             .iter()
             .filter(|_| now >= self.inherited_leases_end)
-            .filter(|(_, member)| !member.lost && member.lease.is_waited_out(now, &self.config.lease))
+            .filter(|(_, member)| {
+                !member.is_waited_out() && member.lease.is_waited_out(now, &self.config.lease)
+            })
             .filter(|(_, member)| member.lost_at(&self.config.lease).is_some_and(|at| at <= now))
             // A node that has just reported is alive and about to request a lease.
             .filter(|(_, member)| {
@@ -428,23 +432,23 @@ impl Lead {
                 self.record(LeadRecord::WaitedOut { node, term: self.term }, out);
             }
             let Some(member) = self.members.get_mut(&node) else { continue };
-            member.lost = true;
-            member.is_in_outage = !member.has_left && !member.is_draining();
-            member.rest = NodeRest::Awake;
-            member.lost_since = Some(now);
-            member.next_fence = now + self.config.resend;
+            if !std::mem::take(&mut member.may_hold_lease) {
+                member.lose(now, self.config.resend);
+            }
             out.push(LeadOutput::Note(LeadNote::NodeLost(member.name.clone())));
             self.abandon_copies_on(now, node, out);
         }
         let config = self.config.lease;
-        let present = self.members.values().filter(|member| !member.lost);
+        let present = self.members.values().filter(|member| !member.is_waited_out());
         let next = present.filter_map(|member| member.lost_at(&config)).min();
         self.next_loss_check = next.unwrap_or(now + config.wait_out()).max(self.inherited_leases_end);
         self.update_brake(now, out);
     }
 
-    /// Records every copy on a lost node as owed, and frees its replica to be placed again.
-    fn abandon_copies_on(&mut self, now: BootTime, node: NodeId, out: &mut Vec<LeadOutput>) {
+    /// Records the copies on a lost node as owed, and frees their replicas to be placed again. Those that need a
+    /// lease are left until the node is waited out.
+    pub(super) fn abandon_copies_on(&mut self, now: BootTime, node: NodeId, out: &mut Vec<LeadOutput>) {
+        let is_waited_out = self.members.get(&node).is_some_and(super::Member::is_waited_out);
         // The flag is `true` if the copy may be running, and `false` for a mere reservation.
         let copies: Vec<(ReplicaId, Token, bool)> = self
             .mandates
@@ -454,7 +458,8 @@ impl Lead {
                 // An `autonomous` copy may keep running while its node is away, so a recall waits for it.
                 let recall_waits =
                     m.recalled && m.spec.partition == PartitionPolicy::Autonomous && m.stage.may_run();
-                (!recall_waits).then(|| (replica.clone(), p.token, m.stage.may_run()))
+                let may_be_leased = !is_waited_out && (m.placed.fenced || self.needs_lease(m, p.token));
+                (!recall_waits && !may_be_leased).then(|| (replica.clone(), p.token, m.stage.may_run()))
             })
             .collect();
         // Only awake mandates can have an outgoing copy.

@@ -18,7 +18,9 @@ mod cold_start;
 mod constraints;
 mod contact;
 mod data;
+mod departures;
 mod failed_filters;
+mod failover;
 mod fleet_rules;
 mod forget;
 mod free_by_node;
@@ -82,6 +84,7 @@ pub(crate) use constraints::cost_of;
 pub use constraints::power_of;
 pub(crate) use constraints::{has_labels, is_eligible_for_demand};
 pub use data::DataOnNode;
+pub use departures::Standing;
 pub use failed_filters::NodeQuestion;
 pub use forget::ForgetError;
 pub use io::{LeadConfig, LeadInput, LeadNote, LeadOutput};
@@ -172,6 +175,7 @@ pub struct Lead {
     fleet_rules: Option<std::sync::Arc<codeco_protocol::api::FleetRules>>,
     /// The time at which a lost node last came back.
     last_return: Option<BootTime>,
+    departures: departures::Departures,
     extensions: JournalledExtensions,
 }
 
@@ -219,6 +223,7 @@ impl Lead {
             outgrown: outgrown::Outgrown::default(),
             fleet_rules: None,
             last_return: None,
+            departures: departures::Departures::default(),
             extensions: JournalledExtensions::default(),
         };
         for record in records {
@@ -282,6 +287,7 @@ impl Lead {
                 }
             }
             LeadInput::Clock(wall) => self.set_clock(now, wall),
+            LeadInput::DeletedNodes(nodes) => self.set_deleted_nodes(nodes),
             LeadInput::Tick => {}
         }
     }
@@ -317,6 +323,7 @@ impl Lead {
         // Every member must report or be waited out before this lead places anything.
         self.takeover = Takeover::of(self.members.keys().copied());
         self.brake = Brake::default();
+        self.departures.on_new_term();
         for member in self.members.values_mut() {
             member.lease = LeadLease::assumed(now);
             member.reported = None;
@@ -326,6 +333,7 @@ impl Lead {
             // Even a node lost in an earlier term must report or be waited out again before this lead may
             // decide.
             member.lost = false;
+            member.may_hold_lease = false;
         }
         // Mandates that need no work are «at rest» and skipped by most passes. In a new term, all are woken.
         self.mandates.wake_matching(|_| true);
@@ -443,12 +451,15 @@ impl Lead {
         self.detect_lost_nodes(now, out);
         if !self.ready && self.takeover.is_complete() {
             self.ready = true;
+            self.wake_unmarked();
             out.push(LeadOutput::Note(LeadNote::Ready(self.term)));
         }
         self.suspend_without_contact(now, out);
         self.prune_history(out);
         self.record_lease(now, out);
         if self.ready {
+            self.journal_unfenced(out);
+            self.forget_deleted_nodes(now, out);
             self.advance_schedules(now, out);
             self.settle_unleased(out);
             self.remind_homes(now, out);
@@ -464,6 +475,9 @@ impl Lead {
             self.report_held_by_brake(now, out);
             self.place_all(now, out);
             self.close_outgoing(now, out);
+            self.report_changes(now, out);
+        } else if self.awaits_only_leases() {
+            self.place_all(now, out);
             self.report_changes(now, out);
         }
         let members = &self.members;

@@ -83,7 +83,7 @@ impl Lead {
         let due: BTreeSet<(Reverse<Priority>, bool, ReplicaId)> = idle
             .filter(|(_, m)| m.search.next_try.max(m.holds.clone_wait_until) <= now)
             .filter(|(_, m)| m.recalled || self.run_permission(now, m) == RunPermission::Allowed)
-            .filter(|(_, m)| self.may_move(m) && !m.holds.unleased)
+            .filter(|(_, m)| self.may_place(m) && self.may_move(m) && !m.holds.unleased)
             .filter(|(_, m)| m.recalled || !m.has_ended())
             .map(|(replica, m)| {
                 let is_free = m.node_selector.is_empty() && m.data_node().is_none();
@@ -226,7 +226,7 @@ impl Lead {
             resources: promise,
             // Longer than the reservation timeout, because the Commit that follows the answer must arrive in
             // time too.
-            ttl: Micros(self.reserve_timeout.0 * 2).min(self.config.lease.duration),
+            ttl: Micros(self.reserve_timeout.0 * 2).min(self.config.pace().duration),
         };
         self.send(node, order, out);
         debug_assert!(

@@ -212,10 +212,10 @@ impl Lead {
 }
 
 impl LeadConfig {
-    /// Returns [`FREED_ROOM_HOLD`] plus a third of a lease, the interval at which a node reports its free
+    /// Returns [`FREED_ROOM_HOLD`] plus a third of the failover time, the interval at which a node reports its free
     /// resources.
     pub(super) fn freed_room_hold(&self) -> Micros {
-        FREED_ROOM_HOLD + Micros(self.lease.duration.0 / 3)
+        FREED_ROOM_HOLD + Micros(self.pace().duration.0 / 3)
     }
 }
 

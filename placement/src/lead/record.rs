@@ -93,7 +93,7 @@ pub enum LeadRecord {
         /// The term in which it was waited out.
         term: Term,
     },
-    /// An operator has removed a node permanently. None of its copies runs any more.
+    /// A node was removed, by an operator or with its Node. None of its copies runs any more.
     Forgotten {
         /// The node.
         node: NodeId,
@@ -192,6 +192,7 @@ impl Lead {
         match record {
             LeadRecord::Term(term) => self.term = self.term.max(*term),
             LeadRecord::Enrolled { node, name } => {
+                self.departures.on_joined(*node);
                 if self.members.insert(*node, Member::new(name.clone(), BootTime(0))).is_some() {
                     // The node's list of copies was reset, so all mandates must be rechecked.
                     self.mandates.wake_matching(|_| true);
@@ -279,6 +280,7 @@ impl Lead {
             }
             LeadRecord::Forgotten { node } => {
                 self.members.remove(node);
+                self.departures.on_forgotten(*node);
                 self.mandates.forget_load(*node);
                 let owed = self.owed.remove(node).unwrap_or_default();
                 self.excluded_from_brake.remove(node);
@@ -384,6 +386,7 @@ impl Lead {
         records.push(LeadRecord::LongestLease { version, duration });
         records
             .extend(self.extensions.changes().map(|change| LeadRecord::Extended { replica: None, change }));
+        records.extend(self.forgotten_nodes().map(|node| LeadRecord::Forgotten { node }));
         for (node, member) in &self.members {
             records.push(LeadRecord::Enrolled { node: *node, name: member.name.clone() });
         }

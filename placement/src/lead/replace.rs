@@ -419,7 +419,7 @@ impl Lead {
         let changed: Vec<ReplicaId> = self
             .mandates
             .awake()
-            .filter(|(_, m)| !m.recalled && m.has_unreported_change(&draining))
+            .filter(|(_, m)| !m.recalled && self.may_place(m) && m.has_unreported_change(&draining))
             .map(|(replica, _)| replica.clone())
             .collect();
         for replica in changed {

@@ -17,7 +17,7 @@ use crate::rules::lease::LeaseConfig;
 
 /// The time for which a member has been silent when the failure detector first suspects it. A lease shorter
 /// than this finds a death sooner than the detector, so under such a lease no node rests.
-const DETECTION: Micros = Micros::from_millis(1_700);
+pub(super) const DETECTION: Micros = Micros::from_millis(1_700);
 /// A new lead stays awake this long, until its first reminders to homes have left.
 const AWAKE_AFTER_ELECTION: Micros = Micros::from_secs(4);
 
@@ -50,7 +50,7 @@ impl Member {
         matches!(self.rest, NodeRest::Resting { .. })
     }
 
-    /// Returns the time from which the node may be declared lost; `None` while it rests.
+    /// Returns the time from which the node may be declared waited out; `None` while it rests.
     pub(super) fn lost_at(&self, lease: &LeaseConfig) -> Option<BootTime> {
         let waited_out = self.lease.waited_out_at(lease);
         match self.rest {
@@ -100,7 +100,7 @@ impl Lead {
                 && (!matches!(m.stage, Stage::Held(_)) || m.spec.partition == PartitionPolicy::Fence)
         };
         let may_rest = self.ready
-            && self.config.lease.duration >= DETECTION
+            && self.config.pace().duration >= DETECTION
             && !member.lost
             && member.held.values().all(needs_no_lease)
             && !self.mandates.awake().any(|(_, m)| is_under_way(m));
@@ -112,7 +112,8 @@ impl Lead {
     /// The detector finds many deaths one after the other, but the brake must know of all before the first
     /// node is lost. So when one node falls silent, all are called.
     pub(super) fn call_resting_nodes(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
-        let wait_out = self.config.lease.wait_out();
+        let pace = self.config.pace();
+        let wait_out = pace.wait_out();
         // A suspect has served part of its wait already. A third remains for it to answer.
         let suspect_wait = Micros(wait_out.0.saturating_sub(DETECTION.0).max(wait_out.0 / 3));
         let presence = &self.presence;
@@ -138,6 +139,9 @@ impl Lead {
                 let wait = if presence.of(*node) == Some(Seen::Silent) { suspect_wait } else { wait_out };
                 let missing_at = now + Micros(suspect_wait.0 / 2);
                 member.rest = NodeRest::Called { missing_at, lost_at: now + wait, next_call: now };
+            }
+            if self.config.fails_over_early() {
+                member.call_if_late(now, &pace);
             }
             if let NodeRest::Called { next_call, .. } = &mut member.rest
                 && *next_call <= now
@@ -167,7 +171,7 @@ impl Lead {
             && !self.brake.is_engaged()
             && self.transfers.is_idle()
             && self.outgrown.is_settled()
-            && self.members.values().all(|m| m.lost || (m.is_resting() && m.reported.is_some()))
+            && self.members.values().all(|m| m.is_waited_out() || (m.is_resting() && m.reported.is_some()))
             && self.mandates.awake().all(|(_, m)| is_finished_for_good(m))
     }
 }

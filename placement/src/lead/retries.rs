@@ -34,8 +34,8 @@ impl Lead {
                     if m.search.cause == Cause::New {
                         m.search.cause = Cause::ReserveTimedOut;
                     }
-                    // Double the timeout for all later reservations, up to one lease.
-                    self.reserve_timeout = Micros(timeout.0 * 2).min(self.config.lease.duration);
+                    // Double the timeout for all later reservations, up to the failover time.
+                    self.reserve_timeout = Micros(timeout.0 * 2).min(self.config.pace().duration);
                 }
                 Stage::Committing(p) if m.placed.next_send <= now => {
                     m.placed.next_send = now + resend;
@@ -60,7 +60,7 @@ impl Lead {
     /// reservation can last.
     pub(super) fn adapt_reserve_timeout(&mut self, took: Micros) {
         self.reserve_timeout =
-            Micros(took.0 * 2).max(self.config.reserve_timeout_min).min(self.config.lease.duration);
+            Micros(took.0 * 2).max(self.config.reserve_timeout_min).min(self.config.pace().duration);
     }
 
     /// Adjusts the `free` resources that a node reports when it closes the copy `closed`. They already lack

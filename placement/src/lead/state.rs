@@ -44,8 +44,10 @@ pub struct Member {
     pub(super) fenced: BTreeSet<Token>,
     /// The free resources it stated in its last refusal. Cleared by its next report or lease request.
     pub free_at_refusal: Option<Resources>,
-    /// Its lease was waited out and it has not answered since.
+    /// It was silent for the failover time and has not answered since.
     pub lost: bool,
+    /// True while it is lost and its lease has not been waited out.
+    pub(super) may_hold_lease: bool,
     /// The time of that loss.
     pub(super) lost_since: Option<BootTime>,
     /// True if its departure has been noted in this term, so that its grace begins only once.
@@ -91,6 +93,8 @@ pub struct Mandate {
     pub stage: Stage,
     /// True if the home has recalled it.
     pub recalled: bool,
+    /// True if the records say that no `fence` copy of an earlier version is left: see `failover.rs`.
+    pub(super) is_unfenced: bool,
     /// The checkpoint for its next copy.
     pub(super) checkpoint: Option<StoredCheckpoint>,
     /// Details of the copy in `stage`.
@@ -235,6 +239,7 @@ impl Member {
             fenced: BTreeSet::new(),
             free_at_refusal: None,
             lost: false,
+            may_hold_lease: false,
             lost_since: None,
             has_left: false,
             order: Default::default(),
@@ -257,6 +262,7 @@ impl Mandate {
         rules: PlaceRules,
     ) -> Self {
         Self {
+            is_unfenced: spec.take_unfenced(),
             data: ReplicaData::take_from(&mut spec),
             checkpoint: StoredCheckpoint::from_spec(&spec),
             ports: Ports::of(&spec),

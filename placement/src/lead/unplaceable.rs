@@ -24,6 +24,8 @@ struct HandBackInputs {
     has_owed_autonomous_copy: bool,
     /// True if its data ties the replica to this cluster.
     is_tied: bool,
+    /// True if a node that has not reported in this term may still run a copy.
+    is_taking_over: bool,
     /// True if the replica has had no node for `hand_back_after`.
     waited_long_enough: bool,
 }
@@ -32,7 +34,7 @@ impl HandBackInputs {
     /// Returns `true` if the mandate should be handed back. The first matching arm decides.
     fn should_hand_back(self) -> bool {
         match self {
-            Self { is_tied: true, .. } => false,
+            Self { is_tied: true, .. } | Self { is_taking_over: true, .. } => false,
             // A replica that never ran here goes back at once, so that its home can try another cluster.
             Self { cause: Cause::New, accepted: false, .. } => true,
             Self { offered_recently: false, .. } | Self { has_owed_autonomous_copy: true, .. } => false,
@@ -99,6 +101,7 @@ impl Lead {
             offered_recently: now.since(m.reporting.offered_at) < limit,
             has_owed_autonomous_copy,
             is_tied,
+            is_taking_over: !self.ready,
             waited_long_enough: without_node_for >= limit,
         };
         // Other nodes are waited for only during the first half of the time until a hand-back.

@@ -381,9 +381,16 @@ impl Ledger {
         }
     }
 
-    /// Requests a lease. It asks three times per lease, so that two lost answers do no harm.
+    /// Returns the time between two requests for a lease. The node asks three times per lease, so that two lost
+    /// answers do no harm. With a shorter failover time it asks three times within that: its lead then expects
+    /// it sooner, and most of the lease is left whenever the agent stops.
+    fn request_interval(&self) -> Micros {
+        let base = self.config.failover.map_or(self.granted_duration, |it| it.min(self.granted_duration));
+        Micros(base.0 / 3)
+    }
+
     fn request_lease(&mut self, now: BootTime, out: &mut Vec<LedgerOutput>) {
-        self.next_lease_request = now + Micros(self.granted_duration.0 / 3);
+        self.next_lease_request = now + self.request_interval();
         let Some(lead) = self.lead.filter(|_| self.former_owner.is_none()) else { return };
         let nonce = self.lease.start_request(now);
         self.rest.on_request(nonce);

@@ -139,7 +139,7 @@ impl Ledger {
         }
         self.rest.on_lease();
         self.granted_duration = duration.max(REQUEST_LEASE_MIN);
-        self.next_lease_request = self.next_lease_request.min(now + Micros(self.granted_duration.0 / 3));
+        self.next_lease_request = self.next_lease_request.min(now + self.request_interval());
         self.begin_to_wait_out(now, duration, out);
         if !self.admitted {
             self.admitted = true;

@@ -1,5 +1,7 @@
 //! Tests of rest: the ledgers and electors of a cluster in virtual time, ticked only when they ask for it.
 
+mod turnover;
+
 use std::collections::{BTreeSet, VecDeque};
 
 use codeco_protocol::ids::{
@@ -48,6 +50,7 @@ struct Cluster {
     in_flight: VecDeque<(BootTime, MemberId, MemberId, ControlMessage)>,
     notes: Vec<LeadNote>,
     started: Vec<MemberId>,
+    stopped: Vec<MemberId>,
     leases_ended: usize,
     work: Work,
 }
@@ -69,31 +72,35 @@ impl Cluster {
         let duration = Micros::from_secs(lease_secs);
         let lease = LeaseConfig { duration, margin: Micros(duration.0 / 5), ..LeaseConfig::default() };
         let mut cluster = Self::default();
-        for number in 1..=size {
-            let (member, incarnation, seed) = (id(number), Incarnation(number as u128), number as u64);
-            let config = LedgerConfig {
-                id: member,
-                name: NodeName::new(format!("n{number}")).unwrap(),
-                labels: vec![("number".into(), number.to_string())],
-                power: None,
-                traits: Default::default(),
-                lease,
-                failover: None,
-                first_nonce: seed << 32,
-            };
-            let ledger = Ledger::recover(config, &[], incarnation).0;
-            let config = LeadConfig::new(member, ClusterName::new("east").unwrap(), lease);
-            let founder = Voter { member, incarnation };
-            let disk = if number == 1 { founding_journal(founder, Vec::new()) } else { Vec::new() };
-            let config = ElectorConfig::new(config, 0, seed);
-            let elector = Elector::recover(config, &disk, incarnation, cluster.now).unwrap().0;
-            cluster.nodes.insert(member, Node { ledger, elector, elector_tick: cluster.now });
-            cluster.seen.insert(member, Seen::Alive(1));
-            let capacity = Resources::new(MilliCpu(1_000), Bytes(1_000));
-            cluster.feed_ledger(member, LedgerInput::Capacity { capacity, foreign: Resources::default() });
-        }
+        (1..=size).for_each(|number| cluster.add(number, lease, None));
         cluster.tell_presence();
         cluster
+    }
+
+    fn add(&mut self, number: usize, lease: LeaseConfig, failover: Option<Micros>) {
+        let (member, incarnation, seed) = (id(number), Incarnation(number as u128), number as u64);
+        let config = LedgerConfig {
+            id: member,
+            name: NodeName::new(format!("n{number}")).unwrap(),
+            labels: vec![("number".into(), number.to_string())],
+            power: None,
+            traits: Default::default(),
+            lease,
+            failover,
+            first_nonce: seed << 32,
+        };
+        let ledger = Ledger::recover(config, &[], incarnation).0;
+        let config =
+            LeadConfig { failover, ..LeadConfig::new(member, ClusterName::new("east").unwrap(), lease) };
+        let config = LeadConfig { restart_grace: failover.map_or(Micros(0), |_| lease.duration), ..config };
+        let founder = Voter { member, incarnation };
+        let disk = if number == 1 { founding_journal(founder, Vec::new()) } else { Vec::new() };
+        let config = ElectorConfig::new(config, 0, seed);
+        let elector = Elector::recover(config, &disk, incarnation, self.now).unwrap().0;
+        self.nodes.insert(member, Node { ledger, elector, elector_tick: self.now });
+        self.seen.insert(member, Seen::Alive(1));
+        let capacity = Resources::new(MilliCpu(1_000), Bytes(1_000));
+        self.feed_ledger(member, LedgerInput::Capacity { capacity, foreign: Resources::default() });
     }
 
     fn tell_presence(&mut self) {
@@ -135,6 +142,13 @@ impl Cluster {
                 LedgerOutput::Journal(_) => self.work.records += 1,
                 LedgerOutput::LeaseUntil(_) => self.work.leases += 1,
                 LedgerOutput::Note(LedgerNote::LeaseEnded) => self.leases_ended += 1,
+                LedgerOutput::Stop { replica, token } => {
+                    self.stopped.push(member);
+                    self.feed_ledger(
+                        member,
+                        LedgerInput::Runtime { replica, token, fact: RuntimeFact::Stopped },
+                    );
+                }
                 LedgerOutput::Start(workload) => {
                     self.started.push(member);
                     let (replica, token, fact) = (workload.replica, workload.token, RuntimeFact::Ready);
@@ -203,6 +217,15 @@ impl Cluster {
 
     /// Offers the lead a replica that fits only on the node `number`.
     fn offer(&mut self, number: usize, partition: PartitionPolicy) {
+        let mut message = self.offer_of(0, partition);
+        if let ControlMessage::Offer { node_selector, .. } = &mut message {
+            node_selector.push(("number".into(), number.to_string()));
+        }
+        self.feed_elector(id(1), ElectorInput::Message { from: HOME, message });
+    }
+
+    /// Returns the offer of the replica `index` to the first node.
+    fn offer_of(&self, index: u32, partition: PartitionPolicy) -> ControlMessage {
         let (namespace, app) = (Namespace::new("default").unwrap(), AppName::new("a").unwrap());
         let spec = WorkloadSpec {
             namespace: namespace.clone(),
@@ -227,19 +250,18 @@ impl Cluster {
             channels: Vec::new(),
             demands: Default::default(),
         };
-        let message = ControlMessage::Offer {
+        ControlMessage::Offer {
             term: self.lead().lead().term(),
             epoch: Epoch { number: 1, owner: HOME },
             mandate: Default::default(),
-            replica: ReplicaId { app: AppUid(1), service: ServiceName::new("db").unwrap(), index: 0 },
+            replica: ReplicaId { app: AppUid(1), service: ServiceName::new("db").unwrap(), index },
             spec,
-            node_selector: vec![("number".into(), number.to_string())],
+            node_selector: Vec::new(),
             context,
             replace: Default::default(),
             replaces: None,
             rules: Default::default(),
-        };
-        self.feed_elector(id(1), ElectorInput::Message { from: HOME, message });
+        }
     }
 
     fn lead(&self) -> &Elector {

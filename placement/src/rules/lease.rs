@@ -36,6 +36,14 @@ impl LeaseConfig {
         Self { duration, margin, ..self }
     }
 
+    /// Returns these settings for `duration`, if that is given and shorter. The margin shrinks in proportion.
+    #[must_use]
+    pub fn at_most(self, duration: Option<Micros>) -> Self {
+        let Some(duration) = duration.filter(|duration| *duration < self.duration) else { return self };
+        let margin = Micros(self.margin.0.saturating_mul(duration.0) / self.duration.0);
+        Self { duration, margin, ..self }
+    }
+
     /// Returns the time after the lead's last answer by which the node's lease has certainly ended:
     /// `L·(1+drift)+margin`.
     #[must_use]

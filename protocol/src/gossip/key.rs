@@ -118,6 +118,8 @@ fact_keys! {
     Electorate = "electorate", Fleet;
     /// A lead's brake, while it is engaged.
     Brake = "brake", Fleet;
+    /// The nodes that a lead's cluster has removed lately, if there are any.
+    Forgotten = "forgotten", Fleet;
     /// State of a lead's gate, which decides if load forecasts are used.
     Gate = "gate", Member;
     /// The forecast model that a hub has published.
@@ -128,7 +130,7 @@ fact_keys! {
 
 impl FactKey {
     /// The facts that a member withdraws when it stops leading.
-    pub const OF_A_LEAD: [Self; 3] = [Self::Cluster, Self::Electorate, Self::Brake];
+    pub const OF_A_LEAD: [Self; 4] = [Self::Cluster, Self::Electorate, Self::Brake, Self::Forgotten];
 
     /// The key on the wire of this fact's added fields. They are an entry of their own, so that a member of
     /// 0.2.0 reads the fact as ever, and forwards the fields as a key that it does not know.

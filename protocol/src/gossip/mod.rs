@@ -6,6 +6,7 @@ mod delta;
 mod drains;
 mod energy;
 mod facts;
+mod forgotten;
 mod homes;
 mod key;
 mod learning;
@@ -20,6 +21,7 @@ pub use facts::{
     BrakeFact, CertificateFact, ClusterFact, ElectorateFact, Fact, HOST_ITEMS_MAX, HostFact, MemberFact,
     ReplicaFact, ReplicaState, UplinkFact, VoterFact,
 };
+pub use forgotten::{FORGOTTEN_NODES_MAX, ForgottenNodes};
 pub use homes::{ApiTokenFact, AppFact};
 pub use key::{FactKey, FactScope};
 pub use learning::{

@@ -14,6 +14,7 @@ const KINDS: &[(u16, Addressee)] = &[
     (numbers::NAME_OFFERED, Addressee::Home),
     (numbers::NAME_KEPT, Addressee::Home),
     (numbers::SUCCESSOR, Addressee::Lead),
+    (numbers::RESIGNED, Addressee::Lead),
 ];
 /// The added fields that this version knows, by number.
 const FIELDS: &[u16] = &[
@@ -24,6 +25,7 @@ const FIELDS: &[u16] = &[
     numbers::NEEDED_CLAIMS,
     numbers::PROMISES,
     numbers::BID_USAGE,
+    numbers::VOTE_SPAN,
 ];
 
 /// Number of the variants of [`ControlMessage`] that 0.2.0 has. They come first, and only they take fields.

@@ -33,6 +33,16 @@ impl ControlMessage {
         }
     }
 
+    /// Returns `true` for a message between voters, which the lead's decisions never see.
+    #[must_use]
+    pub fn is_between_voters(&self) -> bool {
+        match self.plain() {
+            Self::Election(_) => true,
+            Self::Extension(kind) => kind.number == numbers::RESIGNED,
+            _ => false,
+        }
+    }
+
     /// Returns the actor that handles this message.
     #[must_use]
     pub fn addressee(&self) -> Addressee {

@@ -177,6 +177,10 @@ pub(super) fn cluster_views(
     let own_view = own_node_view(shared_state, now);
     let names: BTreeMap<MemberId, &NodeName> = nodes.iter().map(|node| (node.id, &node.name)).collect();
     shared_state.with_views(|views| {
+        let is_leaving = |id: MemberId| {
+            let view = if id == own_view.identity.id { Some(&own_view) } else { views.get(id) };
+            view.and_then(|view| view.member()?.node.as_ref()).is_some_and(NodeFacts::is_leaving)
+        };
         for view in views.cluster_publishers().chain(std::iter::once(&own_view)) {
             let Some(fact) = view.cluster() else { continue };
             // Only leads publish a cluster fact. Skip it if it is about another cluster than the publisher's
@@ -198,7 +202,9 @@ pub(super) fn cluster_views(
                     name: fact.cluster.clone(),
                     lead: alive.then(|| fact.lead.clone()),
                     term: fact.term.number,
-                    electorate: view.electorate().map(|electorate| electorate_view(electorate, &names)),
+                    electorate: view
+                        .electorate()
+                        .map(|electorate| electorate_view(electorate, &names, is_leaving)),
                     nodes_ready: fact.nodes_ready,
                     nodes: fact.nodes,
                     capacity: fact.capacity.clone(),
@@ -300,7 +306,11 @@ fn brake_condition(cluster: &ClusterName, fact: &BrakeFact) -> Condition {
     }
 }
 
-fn electorate_view(fact: &ElectorateFact, names: &BTreeMap<MemberId, &NodeName>) -> ElectorateView {
+fn electorate_view(
+    fact: &ElectorateFact,
+    names: &BTreeMap<MemberId, &NodeName>,
+    is_leaving: impl Fn(MemberId) -> bool,
+) -> ElectorateView {
     let name = |id| names.get(&id).map(ToString::to_string);
     let voters = fact.voters.iter().map(|voter| VoterView {
         node: name(voter.member).unwrap_or_else(|| voter.member.to_string()),
@@ -308,6 +318,7 @@ fn electorate_view(fact: &ElectorateFact, names: &BTreeMap<MemberId, &NodeName>)
         // A witness votes but never leads.
         witness: voter.witness,
         answers: voter.answers,
+        cordoned: is_leaving(voter.member),
     });
     ElectorateView { version: fact.version, voters: voters.collect() }
 }

@@ -198,7 +198,7 @@ impl Tracker<Elector> for LeadTracker {
                 self.offers.remove(replica);
                 self.placements.end(replica, turn.ended, Outcome::Unknown(RECALLED));
             }
-            ElectorOutput::Note(ElectorNote::SteppedDown(..)) => {
+            ElectorOutput::Note(ElectorNote::SteppedDown(..) | ElectorNote::HandedOver(..)) => {
                 self.offers.clear();
                 self.placements.abandon(turn.ended, "the member is no longer the lead");
             }

@@ -7,7 +7,7 @@ use codeco_protocol::ids::MemberId;
 use codeco_protocol::messages::{
     BackupAnswer, BidLine, ClosedReason, ControlBatch, ControlMessage, Demand, DrainOutlook, FilterReason,
     HeldBrief, HeldPhase, HeldReplica, NameKept, NameOffered, Namesakes, Refusal, ReplacePolicy, ReportOrder,
-    Rollback, RunPhase, Shortage, Successor, WaitsFor,
+    Resigned, Rollback, RunPhase, Shortage, Successor, VoteSpan, WaitsFor,
 };
 use codeco_protocol::run::AfterRun;
 use codeco_protocol::run::RunProgress;
@@ -169,6 +169,13 @@ pub(crate) fn control() -> Vec<ControlMessage> {
     messages.push(M::Extension(Extension::of(&NameOffered { apps: apps.clone() })));
     messages.push(M::Extension(Extension::of(&NameKept { apps })));
     messages.push(M::Extension(Extension::of(&Successor::new(APP, epoch(2, OTHER)))));
+    messages.push(M::Extension(Extension::of(&Resigned::new(
+        codeco_protocol::token::Term { number: 1, owner: OTHER },
+        OWN,
+    ))));
+    let ask =
+        messages.iter().find(|message| matches!(message, M::Election(ElectionMessage::Ask { .. }))).cloned();
+    messages.extend(ask.map(|ask| ask.with_fields(Extensions::of(&VoteSpan::new(Micros(250_000))))));
     let recall = messages.iter().find(|message| matches!(message, M::Recall { .. })).cloned();
     messages.extend(recall.map(|recall| recall.with_fields(Extensions::of(&AfterRun { stops_before: 2 }))));
     let lease = messages.iter().find(|message| matches!(message, M::LeaseRequest { .. })).cloned();

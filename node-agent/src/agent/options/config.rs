@@ -376,6 +376,18 @@ mod tests {
     }
 
     #[test]
+    fn failover_time_counts_only_below_the_lease() {
+        let resolve = |failover_ms| {
+            AgentOptions { lease_ms: Some(30_000), failover_ms, ..Default::default() }.resolve()
+        };
+        assert_eq!(resolve(Some(5_000)).unwrap().failover, Some(Micros::from_secs(5)));
+        for failover_ms in [None, Some(30_000), Some(40_000)] {
+            assert_eq!(resolve(failover_ms).unwrap().failover, None);
+        }
+        assert!(resolve(Some(1)).unwrap_err().to_string().contains("failover-ms"));
+    }
+
+    #[test]
     fn flags_override_the_file_and_invalid_options_are_named() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("agent.toml");

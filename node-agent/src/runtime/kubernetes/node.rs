@@ -3,13 +3,10 @@
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
 use codeco_protocol::resources::Resources;
-use codeco_protocol::taints::{TAINTS_MAX, Taint, TaintEffect, UNSCHEDULABLE};
+use codeco_protocol::taints::{DELETED, TAINTS_MAX, Taint, TaintEffect, UNSCHEDULABLE};
 use k8s_openapi::api::core::v1::Node;
 
 use super::pods;
-
-/// Synthetic taint for a node whose object was deleted, so that nothing starts there.
-const DELETED: &str = "codeco.he-codeco.eu/node-deleted";
 
 /// Returns the node's allocatable resources.
 pub(super) fn capacity_of(node: &Node) -> Resources {

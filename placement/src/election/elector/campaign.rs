@@ -30,6 +30,8 @@ pub(super) struct VoteRequest {
     // The position of the candidate's last record.
     pub(super) last: Position,
     pub(super) pre_vote: bool,
+    /// The longest time for which the candidate relies on the vote, if it says so.
+    pub(super) span: Option<Micros>,
 }
 
 /// The state of a pre-vote for one term.
@@ -212,7 +214,7 @@ impl Elector {
         request: VoteRequest,
         out: &mut Vec<ElectorOutput>,
     ) {
-        let VoteRequest { nonce, term, last, pre_vote: is_pre_vote } = request;
+        let VoteRequest { nonce, term, last, pre_vote: is_pre_vote, span } = request;
         let (from, lease, incarnation) = (term.owner, self.lease(), self.incarnation);
         if is_pre_vote && self.defends_rest(now, from) {
             let promised = self.voter_state.promised();
@@ -236,7 +238,9 @@ impl Elector {
         } else if is_pre_vote {
             self.voter_state.would_grant(now, term, last)
         } else {
-            self.voter_state.grant(now, term, last, &vote_lease(&self.config, &self.lead))
+            let binding =
+                vote_lease(&self.config, &self.lead).at_most(span.map(|span| span.max(lease.duration)));
+            self.voter_state.grant(now, term, last, &binding)
         };
         if verdict.is_err() {
             self.send(

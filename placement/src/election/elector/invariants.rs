@@ -26,7 +26,7 @@ impl Elector {
             ElectorOutput::Send { message: ControlMessage::LeaseGrant { duration, revoke, .. }, .. } => {
                 duration.0 > 0 || !revoke.is_empty()
             }
-            ElectorOutput::Send { message, .. } => !matches!(message, ControlMessage::Election(_)),
+            ElectorOutput::Send { message, .. } => !message.is_between_voters(),
             _ => false,
         };
         debug_assert!(

@@ -6,7 +6,9 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use codeco_protocol::election::{ElectionMessage, PAGE_BYTES_MAX, Position};
+use codeco_protocol::extension::Extensions;
 use codeco_protocol::ids::{Incarnation, MemberId};
+use codeco_protocol::messages::{ControlMessage, VoteSpan};
 use codeco_protocol::token::Term;
 use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::wire;
@@ -55,6 +57,10 @@ pub(super) struct Leadership {
     /// up to there.
     pub(super) candidacy_position: Option<Position>,
     pub(super) rest: LeadRest,
+    /// The voters to which this lead wants to hand over.
+    pub(super) successors: Vec<Voter>,
+    /// True while votes or the lead are leaving a node, which a rest would delay.
+    pub(super) is_moving: bool,
 }
 
 impl Leadership {
@@ -82,6 +88,8 @@ impl Leadership {
             initial_lease: lease.duration,
             candidacy_position: None,
             rest: LeadRest::default(),
+            successors: Vec::new(),
+            is_moving: false,
         }
     }
 
@@ -131,6 +139,9 @@ impl Elector {
                 return;
             }
         }
+        if self.resign_if_due(now, out) {
+            return;
+        }
         self.revert_failed_addition(now, out);
         let RaftRole::Leader(leadership) = &self.role else { return };
         if !leadership.elected && leadership.candidacy_deadline <= now {
@@ -139,13 +150,13 @@ impl Elector {
             return;
         }
         // After its lease has expired, this member stays leader for a grace period, but may not act. Late
-        // answers may still renew its lease, if no other member runs for election. The period is half a
-        // node's lease, plus the back-off.
+        // answers may still renew its lease, if no other member runs for election. The period is half the
+        // failover time, plus the back-off.
         let lease = self.lease().duration;
         let backoff = self.backoff.factor(leadership.quorum.lease_until(), lease);
         let extra_grace =
             lease.0.saturating_mul(if self.presence.is_crowded() { CROWD_LEASES } else { backoff } - 1);
-        let grace = Micros((self.config.lead.lease.duration.0 / 2).saturating_add(extra_grace));
+        let grace = Micros((self.config.lead.pace().duration.0 / 2).saturating_add(extra_grace));
         let grace_is_over = leadership.elected && now >= leadership.decides_until() + grace;
         if grace_is_over {
             self.step_down(now, "a majority of the voters does not answer", out);
@@ -192,8 +203,14 @@ impl Elector {
                 ElectionMessage::Ask { life: incarnation, nonce, term, last, pre_vote: false },
             ));
         }
+        let fields = if self.config.lead.fails_over_early() {
+            Extensions::of(&VoteSpan::new(lease.duration))
+        } else {
+            Extensions::NONE
+        };
         for (to, message) in messages {
-            self.send(to, message, out);
+            let message = ControlMessage::Election(message).with_fields(fields.clone());
+            out.push(ElectorOutput::Send { to, message });
         }
         self.propose_rest(now, renewals, out);
     }
@@ -379,19 +396,27 @@ impl Elector {
         }
     }
 
-    /// Ends the leadership or candidacy and drops all held-back outputs. This member's vote for itself is
-    /// released, because it applied only to the term that is now over.
+    /// Ends the leadership or candidacy, and reports the reason if this member was elected.
     pub(super) fn step_down(&mut self, now: BootTime, why: &'static str, out: &mut Vec<ElectorOutput>) {
-        if let RaftRole::Leader(leadership) = std::mem::replace(&mut self.role, RaftRole::Follower) {
-            self.backoff.on_term_end(leadership.quorum.lease_until(), self.config.lease.duration);
-            self.electorate = Some(leadership.quorum.electorate().clone());
-            self.voter_state.release(self.config.lead.id);
-            if leadership.elected {
-                self.lead.step_down();
-                out.push(ElectorOutput::Note(ElectorNote::SteppedDown(leadership.quorum.term(), why)));
-            }
+        if let Some(term) = self.end_term(now) {
+            out.push(ElectorOutput::Note(ElectorNote::SteppedDown(term, why)));
         }
+    }
+
+    /// Ends the leadership or candidacy and drops all held-back outputs. This member's vote for itself is
+    /// released, because it applied only to the term that is now over. Returns that term if it was won.
+    pub(super) fn end_term(&mut self, now: BootTime) -> Option<Term> {
         self.not_before = self.not_before.max(now);
+        let RaftRole::Leader(leadership) = std::mem::replace(&mut self.role, RaftRole::Follower) else {
+            return None;
+        };
+        self.backoff.on_term_end(leadership.quorum.lease_until(), self.config.lease.duration);
+        self.electorate = Some(leadership.quorum.electorate().clone());
+        self.voter_state.release(self.config.lead.id);
+        if leadership.elected {
+            self.lead.step_down();
+        }
+        leadership.elected.then(|| leadership.quorum.term())
     }
 
     pub(super) fn set_next_send(&mut self, at: BootTime) {

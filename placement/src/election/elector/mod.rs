@@ -16,13 +16,15 @@ mod leadership;
 mod reconfigure;
 mod record;
 mod replication;
+mod resign;
 mod rest;
+mod seats;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use codeco_protocol::election::{ElectionMessage, Position};
 use codeco_protocol::ids::{Incarnation, MemberId};
-use codeco_protocol::messages::ControlMessage;
+use codeco_protocol::messages::{ControlMessage, VoteSpan};
 use codeco_protocol::splitmix;
 use codeco_protocol::token::Term;
 use codeco_protocol::units::{BootTime, Micros};
@@ -30,7 +32,7 @@ use codeco_protocol::units::{BootTime, Micros};
 use super::electorate::{Electorate, Voter, VoterRole};
 use super::voter::VoterState;
 use crate::extensions::JournalledExtensions;
-use crate::lead::{Lead, LeadConfig, LeadInput, LeadOutput};
+use crate::lead::{Lead, LeadConfig, LeadInput, LeadOutput, Standing};
 use crate::presence::Presence;
 use crate::ranking::advice::Advice;
 use crate::rules::Rule;
@@ -42,10 +44,10 @@ use leadership::Leadership;
 pub use record::{ElectionRecord, Entry, PageError, RecoveredJournal, founding_journal};
 use replication::IncomingSnapshot;
 
-/// Ratio of a node's lease duration to a voter's. A voter's lease is the time for which its vote binds it to
-/// one lead.
+/// Ratio of a node's lease duration, or of a shorter failover time, to a voter's lease. That is the time for
+/// which its vote binds it to one lead.
 const VOTER_LEASES_PER_NODE_LEASE: u64 = 4;
-/// A voter that is silent for this many node leases is replaced.
+/// A voter that is silent for this many failover times is replaced.
 const LOST_AFTER_LEASES: u64 = 30;
 
 /// Settings that are fixed for the life of the process.
@@ -68,24 +70,26 @@ pub struct ElectorConfig {
 }
 
 impl ElectorConfig {
-    /// Creates the default settings, derived from the node lease in `lead`.
+    /// Creates the default settings, derived from the failover time in `lead`.
     #[must_use]
     pub fn new(lead: LeadConfig, first_nonce: u64, seed: u64) -> Self {
-        let lost_after = Micros(lead.lease.duration.0.saturating_mul(LOST_AFTER_LEASES));
+        let pace = lead.pace();
+        let lost_after = Micros(pace.duration.0.saturating_mul(LOST_AFTER_LEASES));
         let for_voters = |for_nodes: Micros| Micros(for_nodes.0 / VOTER_LEASES_PER_NODE_LEASE);
         let lease = LeaseConfig {
-            duration: for_voters(lead.lease.duration),
-            margin: for_voters(lead.lease.margin),
-            drift_ppm: lead.lease.drift_ppm,
+            duration: for_voters(pace.duration),
+            margin: for_voters(pace.margin),
+            drift_ppm: pace.drift_ppm,
         };
         Self { lead, first_nonce, seed, lease, lost_after, first_term: 0 }
     }
 }
 
-/// Returns the lease for which a vote binds: this member's setting, or the lease in the lead's records if
-/// that is longer. The lead relies on the recorded one.
+/// Returns the lease for which a vote binds, unless its request names a shorter one. It follows from this member's
+/// node lease, or from the one in the lead's records if that is longer. No lead relies on more than the recorded one.
 fn vote_lease(config: &ElectorConfig, lead: &Lead) -> LeaseConfig {
-    let recorded = Micros(lead.recorded_lease().0 / VOTER_LEASES_PER_NODE_LEASE);
+    let recorded =
+        Micros(lead.recorded_lease().max(config.lead.lease.duration).0 / VOTER_LEASES_PER_NODE_LEASE);
     // The rule is on, except in simulations that show why it is needed.
     if Rule::LongestVoteCounts.is_enabled() { config.lease.at_least(recorded) } else { config.lease }
 }
@@ -133,6 +137,8 @@ pub enum ElectorInput {
     Claims(crate::lead::ClaimsByNode),
     /// The weeks that the cluster's learner expects, for the lead. Until the first, the lead does not learn.
     Weeks(crate::lead::Weeks),
+    /// All lost members whose Nodes are known to be deleted in Kubernetes, for the lead in its present term.
+    DeletedNodes(BTreeSet<MemberId>),
 }
 
 /// An effect for the shell to carry out, in order.
@@ -160,6 +166,10 @@ pub enum ElectorNote {
     Elected(Term),
     /// This member has stepped down, for the given reason.
     SteppedDown(Term, &'static str),
+    /// This member has ended its term for the given successor, because its node is cordoned or gone.
+    HandedOver(Term, Voter),
+    /// A voter was removed because of the standing of its node.
+    VoterLeft(Voter, Standing),
     /// The electorate has changed.
     ElectorateChanged {
         /// The new electorate.
@@ -198,6 +208,8 @@ pub struct Elector {
     term_floor: Term,
     /// This member does not run for election before this time.
     not_before: BootTime,
+    /// This member does not hand the lead over before this time.
+    next_resignation: BootTime,
     /// Random delay before a candidacy; `backoff` lengthens it after short-lived terms.
     election_delay: Micros,
     backoff: ElectionBackoff,
@@ -251,6 +263,7 @@ impl Elector {
             role: RaftRole::Follower,
             term_floor: Term::default(),
             not_before: now,
+            next_resignation: BootTime(0),
             election_delay: Micros(0),
             backoff: ElectionBackoff::default(),
             rng_state: seed,
@@ -278,8 +291,8 @@ impl Elector {
         // A lead that has just handled an input has also checked its timers, so it needs no tick.
         let mut lead_ticked = false;
         match input {
-            ElectorInput::Message { from, message: ControlMessage::Election(message) } => {
-                self.handle_election(now, from, message, out);
+            ElectorInput::Message { from, message } if message.is_between_voters() => {
+                self.handle_voter_message(now, from, message, out);
                 lead_ticked = self.lead_ticked_recently(now);
             }
             ElectorInput::Message { from, message } => {
@@ -304,6 +317,11 @@ impl Elector {
                 self.lead.set_clock(now, wall);
                 self.feed_lead(now, vec![LeadInput::Clock(wall)], out);
             }
+            ElectorInput::DeletedNodes(nodes) => {
+                lead_ticked = true;
+                self.feed_lead(now, vec![LeadInput::DeletedNodes(nodes)], out);
+                self.review_electorate(now);
+            }
             ElectorInput::Impose { version, term } => self.impose(now, version, term, out),
             ElectorInput::Presence(presence) => self.set_presence(now, presence),
             ElectorInput::Rules(rules) => self.fleet_rules = rules,
@@ -325,9 +343,7 @@ impl Elector {
         let mut to_lead = Vec::new();
         for input in inputs {
             match input {
-                ElectorInput::Message { from, message }
-                    if !matches!(message, ControlMessage::Election(_)) =>
-                {
+                ElectorInput::Message { from, message } if !message.is_between_voters() => {
                     to_lead.push(LeadInput::Message { from, message });
                 }
                 other => self.handle(now, other, out),
@@ -344,11 +360,34 @@ impl Elector {
         }
     }
 
+    fn handle_voter_message(
+        &mut self,
+        now: BootTime,
+        from: MemberId,
+        message: ControlMessage,
+        out: &mut Vec<ElectorOutput>,
+    ) {
+        match message.into_parts() {
+            (ControlMessage::Election(message), fields) => {
+                // A span that cannot be read counts as absent, which binds for longer.
+                let span = fields.get().ok().flatten().and_then(VoteSpan::read);
+                self.handle_election(now, from, message, span, out);
+            }
+            (ControlMessage::Extension(kind), _) => {
+                if let Ok(Some(resigned)) = kind.get() {
+                    self.handle_resigned(now, from, &resigned, out);
+                }
+            }
+            _ => {}
+        }
+    }
+
     fn handle_election(
         &mut self,
         now: BootTime,
         from: MemberId,
         message: ElectionMessage,
+        span: Option<Micros>,
         out: &mut Vec<ElectorOutput>,
     ) {
         use ElectionMessage as M;
@@ -356,7 +395,7 @@ impl Elector {
         // of a snapshot.
         match message {
             M::Ask { life: incarnation, nonce, term, last, pre_vote: is_pre_vote } => {
-                let request = campaign::VoteRequest { nonce, term, last, pre_vote: is_pre_vote };
+                let request = campaign::VoteRequest { nonce, term, last, pre_vote: is_pre_vote, span };
                 // A member may ask for votes, and send pages or records, only in a term that it owns.
                 if self.check_incarnation(from, incarnation, out) && term.owner == from {
                     self.handle_vote_request(now, request, out);

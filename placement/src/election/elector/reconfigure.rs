@@ -1,5 +1,5 @@
 //! Membership changes: the lead keeps the number of voters suited to the cluster's size, and replaces lost
-//! voters.
+//! voters and those on nodes that leave (`seats.rs`).
 //!
 //! Two voters tolerate no more failures than one, so there are one, three or, in a large cluster, five. A
 //! future voter starts as a learner: it receives all records and grants its lease, so that it is useful as
@@ -15,7 +15,9 @@ use codeco_protocol::units::BootTime;
 use super::super::electorate::{Electorate, VOTERS_MAX, Voter, VoterRole};
 use super::record::Entry;
 use super::replication::FollowerProgress;
+use super::seats::{Seat, Seats, Step};
 use super::{Elector, ElectorNote, ElectorOutput, RaftRole};
+use crate::lead::Standing;
 
 /// Minimum number of nodes for three voters.
 const THREE_VOTERS_MIN_NODES: usize = 3;
@@ -69,12 +71,13 @@ impl Elector {
             return;
         }
         leadership.next_reconfigure = now + resend;
-        // The nodes that have reported to this lead and are not lost.
+        // The nodes that have reported to this lead, and are neither lost nor gone.
         let present: BTreeSet<MemberId> = self
             .lead
             .members()
             .filter(|(_, member)| member.reported.is_some() && !member.lost)
             .map(|(node, _)| node)
+            .filter(|node| self.lead.standing(*node) != Standing::Gone)
             .collect();
         let voters: Vec<Voter> = leadership.quorum.electorate().voters().map(|(voter, _)| voter).collect();
         // Another voter is lost if its journal has a new incarnation, or if it is silent: untracked, of
@@ -105,7 +108,26 @@ impl Elector {
         );
         let mut seen = BTreeSet::new();
         learners.retain(|member| seen.insert(*member));
-        learners.truncate(missing);
+        learners.sort_by_cached_key(|member| self.lead.standing(*member));
+        // A new lead would take the nodes that have not reported yet for absent, so at first all count as staying.
+        let has_heard_nodes = self.lead.has_heard_nodes(now);
+        let standing = |member| if has_heard_nodes { self.lead.standing(member) } else { Standing::Staying };
+        let seat_of = |voter: &Voter| Seat {
+            voter: *voter,
+            standing: standing(voter.member),
+            answers: leadership.followers.get(&voter.member).is_some_and(|follower| {
+                follower.incarnation == Some(voter.incarnation) && follower.bound_until > now
+            }),
+            is_present: present.contains(&voter.member),
+            is_lost: is_lost(&voter),
+        };
+        let seats = Seats {
+            own: if now < self.next_resignation { Standing::Staying } else { standing(me.member) },
+            others: voters.iter().filter(|voter| **voter != me).map(seat_of).collect(),
+            target: target_voters(present.len()),
+        };
+        let wants_newcomer = learners.first().is_some_and(|member| seats.would_gain_by(standing(*member)));
+        learners.truncate(missing.max(usize::from(wants_newcomer)));
         let keep: BTreeSet<MemberId> =
             voters.iter().map(|voter| voter.member).chain(learners.iter().copied()).collect();
         leadership.followers.retain(|member, _| keep.contains(member));
@@ -133,7 +155,16 @@ impl Elector {
             }
         }
         // The change is a voter, with `true` to add it or `false` to remove it.
-        let change = if !lost_voters.is_empty() {
+        let step = seats.next_step(ready.first().map(|voter| (*voter, standing(voter.member))));
+        leadership.successors = seats.successors();
+        leadership.is_moving = step.is_some() || seats.has_gone_voter() || !leadership.successors.is_empty();
+        let change = if let Some(step) = step {
+            match step {
+                Step::Add(voter) => Some((voter, true)),
+                Step::Remove(seat) => Some((seat.voter, false)),
+                Step::AwaitSuccessor => None,
+            }
+        } else if !lost_voters.is_empty() {
             next_replacement_step(voters.len(), &lost_voters, &ready)
         } else if is_even && missing == 0 {
             // The extra voter was added to replace one that has since returned, or for a cluster that has
@@ -145,13 +176,27 @@ impl Elector {
             None
         } else {
             // Grow only when all missing voters are ready, so that the count is even only briefly.
-            ready.first().filter(|_| ready.len() >= missing).map(|voter| (*voter, true))
+            ready.first().filter(|_| (1..=ready.len()).contains(&missing)).map(|voter| (*voter, true))
         };
         for member in invited {
             self.send(member, ElectionMessage::Invite, out);
         }
         if let Some((voter, added)) = change {
             self.change_electorate(voter, added, out);
+        }
+        if let Some(Step::Remove(seat)) = step
+            && seat.standing != Standing::Staying
+            && self.electorate().is_some_and(|electorate| !electorate.contains(seat.voter))
+        {
+            out.push(ElectorOutput::Note(ElectorNote::VoterLeft(seat.voter, seat.standing)));
+        }
+    }
+
+    /// Makes a resting lead look at its voters again.
+    pub(super) fn review_electorate(&mut self, now: BootTime) {
+        if let RaftRole::Leader(leadership) = &mut self.role {
+            leadership.is_moving = true;
+            leadership.next_reconfigure = now;
         }
     }
 

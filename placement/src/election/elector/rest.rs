@@ -126,6 +126,7 @@ impl Elector {
         let RaftRole::Leader(leadership) = &self.role else { return false };
         let electorate = leadership.quorum.electorate();
         leadership.elected
+            && !leadership.is_moving
             && !electorate.size().is_multiple_of(2)
             && leadership.followers.iter().all(|(member, follower)| {
                 self.presence.of(*member).is_some()

@@ -125,6 +125,9 @@ pub struct VoterView {
     pub witness: bool,
     /// True if the voter has answered the lead within one lease.
     pub answers: bool,
+    /// True if its node is cordoned. It keeps its vote only until a node that is not can take it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub cordoned: bool,
 }
 
 /// The voters that elect a cluster's lead.

@@ -1,0 +1,146 @@
+//! Chooses the steps by which votes and the lead leave the nodes that are cordoned or gone.
+//!
+//! A vote moves only to a node of a better [`Standing`], so nothing moves among nodes that are all cordoned, and
+//! nothing moves back after an uncordon. No step leaves the voters that answer without a majority.
+
+use super::super::electorate::{VOTERS_MAX, Voter};
+use crate::lead::Standing;
+
+/// Another voter, as the lead sees it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Seat {
+    pub(super) voter: Voter,
+    pub(super) standing: Standing,
+    /// True if its vote binds it now.
+    pub(super) answers: bool,
+    /// True if its node has reported and is neither lost nor gone.
+    pub(super) is_present: bool,
+    /// True if it is due for replacement, for its long silence or its lost journal.
+    pub(super) is_lost: bool,
+}
+
+/// A decision about the electorate.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Step {
+    Add(Voter),
+    Remove(Seat),
+    /// The second of two voters is no surplus: it is about to become the lead.
+    AwaitSuccessor,
+}
+
+/// The electorate, as its lead sees it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Seats {
+    pub(super) own: Standing,
+    pub(super) others: Vec<Seat>,
+    /// The number of voters that suits the cluster.
+    pub(super) target: usize,
+}
+
+impl Seats {
+    fn count(&self) -> usize {
+        self.others.len() + 1
+    }
+
+    /// Returns the voters to which the lead should hand over. While their number is even, a change is half done,
+    /// and a new lead would not know which. Of two voters, though, it removes the other, as is meant.
+    pub(super) fn successors(&self) -> Vec<Voter> {
+        let is_settled = !self.count().is_multiple_of(2) || (self.count() == 2 && self.target == 1);
+        let fit = self.others.iter().filter(|seat| is_settled && seat.is_present && !seat.is_lost);
+        let best = fit.clone().map(|seat| seat.standing).min().filter(|best| *best < self.own);
+        fit.filter(|seat| Some(seat.standing) == best).map(|seat| seat.voter).collect()
+    }
+
+    /// Returns `true` if a node of this standing should take the place of a voter.
+    pub(super) fn would_gain_by(&self, newcomer: Standing) -> bool {
+        self.successors().is_empty()
+            && (newcomer < self.own || self.others.iter().any(|seat| newcomer < seat.standing))
+    }
+
+    /// Returns `true` if a voter other than the lead is gone.
+    pub(super) fn has_gone_voter(&self) -> bool {
+        self.others.iter().any(|seat| seat.standing == Standing::Gone)
+    }
+
+    fn keeps_majority_without(&self, seat: &Seat) -> bool {
+        let answering = 1 + self.others.iter().filter(|other| other.answers && *other != seat).count();
+        2 * answering > self.others.len()
+    }
+
+    /// Returns the next step, if departures call for one. `ready` is the best learner that has caught up.
+    pub(super) fn next_step(&self, ready: Option<(Voter, Standing)>) -> Option<Step> {
+        let departing = self.others.iter().filter(|seat| seat.standing > Standing::Staying);
+        let removable = departing.clone().filter(|seat| self.keeps_majority_without(seat));
+        let worst = removable.max_by_key(|seat| (seat.standing, !seat.answers)).copied();
+        let mut silent = self.others.iter().filter(|seat| !seat.answers).copied();
+        if let Some(gone) = worst.filter(|seat| seat.standing == Standing::Gone) {
+            return Some(Step::Remove(gone));
+        }
+        // The majority still rests on a voter that is gone, so one that is absent makes way first.
+        if self.has_gone_voter() && ready.is_none() {
+            return silent.find(|seat| !seat.is_present).map(Step::Remove);
+        }
+        if self.count() < self.target || self.others.iter().any(|seat| seat.is_lost) {
+            return None;
+        }
+        if self.count().is_multiple_of(2) {
+            if !self.successors().is_empty() {
+                return Some(Step::AwaitSuccessor);
+            }
+            let is_for_departure = self.own > Standing::Staying || departing.count() > 0;
+            return worst.or_else(|| silent.find(|_| is_for_departure)).map(Step::Remove);
+        }
+        let (newcomer, standing) = ready.filter(|(_, standing)| self.would_gain_by(*standing))?;
+        if self.count() < VOTERS_MAX {
+            return Some(Step::Add(newcomer));
+        }
+        worst.filter(|seat| seat.standing > standing).map(Step::Remove)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use codeco_protocol::ids::{Incarnation, MemberId};
+
+    use super::Standing::{Gone, Leaving, Staying};
+    use super::*;
+
+    fn seat(member: u128, standing: Standing) -> Seat {
+        let voter = Voter { member: MemberId(member), incarnation: Incarnation(1) };
+        Seat { voter, standing, answers: true, is_present: standing != Gone, is_lost: false }
+    }
+
+    fn seats(own: Standing, others: &[Seat]) -> Seats {
+        Seats { own, others: others.to_vec(), target: 3 }
+    }
+
+    #[test]
+    fn cordoned_voter_goes_only_after_a_better_one_has_come() {
+        let (cordoned, other, spare) = (seat(2, Leaving), seat(3, Staying), seat(4, Staying));
+        let three = seats(Staying, &[cordoned, other]);
+        assert_eq!(three.next_step(None), None);
+        assert_eq!(three.next_step(Some((spare.voter, Leaving))), None);
+        assert_eq!(three.next_step(Some((spare.voter, Staying))), Some(Step::Add(spare.voter)));
+        assert_eq!(seats(Staying, &[cordoned, other, spare]).next_step(None), Some(Step::Remove(cordoned)));
+    }
+
+    #[test]
+    fn gone_voter_goes_at_once_unless_the_majority_rests_on_it() {
+        let (gone, other) = (seat(2, Gone), seat(3, Staying));
+        assert_eq!(seats(Staying, &[gone, other]).next_step(None), Some(Step::Remove(gone)));
+        let late = Seat { answers: false, ..other };
+        assert_eq!(seats(Staying, &[gone, late]).next_step(None), None);
+        let absent = Seat { is_present: false, ..late };
+        assert_eq!(seats(Staying, &[gone, absent]).next_step(None), Some(Step::Remove(absent)));
+    }
+
+    #[test]
+    fn lead_hands_over_only_to_a_better_voter() {
+        let (cordoned, open) = (seat(2, Leaving), seat(3, Staying));
+        assert_eq!(seats(Leaving, &[cordoned, open]).successors(), [open.voter]);
+        assert_eq!(seats(Gone, &[cordoned, open]).successors(), [open.voter]);
+        assert_eq!(seats(Leaving, &[cordoned, seat(3, Leaving)]).successors(), []);
+        let pair = Seats { target: 1, ..seats(Leaving, &[open]) };
+        assert_eq!(pair.next_step(None), Some(Step::AwaitSuccessor));
+    }
+}
