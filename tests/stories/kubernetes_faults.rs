@@ -395,4 +395,43 @@ fn change_cluster_and_spec(size: Size) {
         });
         left.unwrap();
     });
+    case(&mut bed, "the lead's machine and Node go while the hub is down", remove_the_leads_node);
+}
+
+/// The next lead forgets the node, and the hub learns of that when it is back.
+fn remove_the_leads_node(bed: &mut Testbed) {
+    let on_each_node =
+        crowd("first", 1).replace("replicas: 1, disruptionBudget: {maxUnavailable: 0}", "each: node");
+    bed.cluster.kubectl(&["apply", "-f", "-"], &on_each_node).unwrap();
+    let await_ready = |bed: &Testbed, count: u32| {
+        let poll = |fleet: &Fleet| {
+            let apps = fleet.codeco(&["get", "apps"]).map_err(|error| error.to_string())?;
+            if apps.contains(&format!(" {count}/{count} ")) { Ok(()) } else { Err(apps) }
+        };
+        bed.fleet.until("each node has a ready replica", poll).unwrap();
+    };
+    await_ready(bed, NODES);
+    let lead = bed.lead();
+    let name = bed.fleet.local.agents()[lead].name.clone();
+    bed.fleet.local.kill_hub();
+    bed.fleet.local.kill_agent(lead);
+    bed.cluster.kubectl(&["delete", "node", &name], "").unwrap();
+    let left = NODES - 1;
+    let forgotten = until("the cluster counts one node less", || {
+        std::thread::sleep(PAUSE);
+        let get = ["get", "edgecluster", "edge-1", "-o", "jsonpath={.status.nodes}"];
+        let nodes = bed.cluster.kubectl(&get, "").map_err(|error| error.to_string())?;
+        if nodes == format!("{left}/{left}") { Ok(()) } else { Err(nodes) }
+    });
+    forgotten.unwrap();
+    bed.fleet.local.start_hub().unwrap();
+    bed.fleet.local.wait_hub().unwrap();
+    await_ready(bed, left);
+    let healthy = bed
+        .fleet
+        .until("doctor passes", |fleet| fleet.codeco(&["doctor"]).map_err(|error| error.to_string()));
+    healthy.unwrap();
+    assert!(bed.fleet.nodes().unwrap().iter().all(|node| node.name.as_str() != name));
+    let events = bed.fleet.codeco(&["get", "events"]).unwrap();
+    assert!(events.contains("its Node is deleted in Kubernetes"), "{events}");
 }

@@ -113,6 +113,10 @@ impl World {
                 sites.push(u32::try_from(cluster + 1).unwrap_or(0));
                 // The first node of a cluster founds its electorate.
                 let mut node = node_part(host, cluster, name, index == 0, scenario, &mut rng);
+                // In a quarter of the runs with drawn manifests, two nodes in three fail over ahead of the lease.
+                if scenario.users.manifests && seed % 4 == 3 && host % 3 != 0 {
+                    set_failover(&mut node, FAILOVER);
+                }
                 if let Some(declared) = scenario.declared(cluster, index) {
                     node.declare(declared, scenario.shape_of(cluster).and_then(|shape| shape.power_w));
                 }
@@ -391,6 +395,16 @@ fn new_machine(
         down_until: 0,
         offered: BTreeMap::new(),
     }
+}
+
+/// A failover time below the lease, under which nodes still rest.
+const FAILOVER: Micros = Micros::from_millis(1_800);
+
+fn set_failover(node: &mut NodePart, failover: Micros) {
+    let ElectorConfig { first_nonce, seed, lost_after, .. } = node.elector;
+    let lead = LeadConfig { failover: Some(failover), ..node.elector.lead.clone() };
+    node.elector = ElectorConfig { lost_after, ..ElectorConfig::new(lead, first_nonce, seed) };
+    node.ledger.failover = Some(failover);
 }
 
 /// Builds the node-specific part of a machine, with a random size and disk label. `founds` is true for the

@@ -314,6 +314,7 @@ impl World {
                         self.counts.voters_added += u64::from(added.is_some());
                         self.counts.voters_removed += u64::from(removed.is_some());
                     }
+                    self.counts.leads_handed_over += u64::from(matches!(note, ElectorNote::HandedOver(..)));
                     self.log.line(self.now, format_args!("elector {own_id:?} notes {note:?}"));
                 }
             }
@@ -330,6 +331,8 @@ impl World {
                 self.check_succession(node)?;
             }
             LeadNote::NodeLost(_) => self.counts.nodes_lost += 1,
+            LeadNote::NodeSilent(_) => self.counts.nodes_silent += 1,
+            LeadNote::NodeDeleted(_) => self.counts.nodes_deleted += 1,
             LeadNote::NodeBack(_) => self.counts.nodes_back += 1,
             LeadNote::BrakeEngaged(_) => {
                 self.counts.brakes_engaged += 1;

@@ -39,10 +39,13 @@ pub enum Chore {
     /// Once the fleet has converged, all applications are applied to a second home that does not know the
     /// first.
     SecondHome,
+    /// The Nodes of lost members are deleted. Once the fleet has converged, all nodes of a cluster are replaced
+    /// in turn.
+    ReplacedNodes,
 }
 
 impl Chore {
-    const ALL: [Self; 8] = [
+    const ALL: [Self; 9] = [
         Self::CopiedDisk,
         Self::ChangedLease,
         Self::ChangedPolicy,
@@ -51,10 +54,10 @@ impl Chore {
         Self::HomeBackup,
         Self::HomeBackupAlone,
         Self::SecondHome,
+        Self::ReplacedNodes,
     ];
 
-    /// Returns the chore for a seed. Half of the seeds have none, because `ALL` covers 8 of the 16
-    /// remainders.
+    /// Returns the chore for a seed. Many seeds have none, because `ALL` covers 9 of the 16 remainders.
     #[must_use]
     pub fn for_seed(seed: u64) -> Option<Self> {
         Self::ALL.get(usize::try_from(seed % 16).ok()?).copied()
@@ -111,8 +114,11 @@ impl World {
     /// Performs one step of the chore and schedules the next.
     pub(crate) fn step_chore(&mut self) -> Result<(), Violation> {
         let Some(kind) = self.chores.kind.filter(|_| self.faults_active) else { return Ok(()) };
-        let longest =
-            if matches!(kind, Chore::CopiedDisk | Chore::ChangedLease) { 3_000_000 } else { 15_000_000 };
+        let longest = if matches!(kind, Chore::CopiedDisk | Chore::ChangedLease | Chore::ReplacedNodes) {
+            3_000_000
+        } else {
+            15_000_000
+        };
         let delay = self.rng.u64(longest / 6..longest);
         self.after(delay, Event::Chore);
         let node = self.node_for_chore();
@@ -127,6 +133,7 @@ impl World {
                 self.chores.backup.get_or_insert_with(|| self.home.disk.clone());
                 Ok(())
             }
+            Chore::ReplacedNodes => self.delete_lost_nodes(self.nodes[node].cluster),
             Chore::ChangedPolicy | Chore::SecondHome => Ok(()),
         }
     }

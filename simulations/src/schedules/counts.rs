@@ -164,4 +164,12 @@ counts! {
     restored_homes: "restored homes",
     /// Applications given to a second home.
     second_homes: "second homes",
+    /// Nodes that were lost before their lease had ended.
+    nodes_silent: "nodes lost ahead of their lease",
+    /// Leads that handed over because their node was cordoned.
+    leads_handed_over: "leads handed over",
+    /// Nodes that were forgotten because their Node was deleted.
+    nodes_deleted: "deleted nodes forgotten",
+    /// Machines that a new one has replaced.
+    replaced_nodes: "nodes replaced",
 }

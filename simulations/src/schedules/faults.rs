@@ -113,7 +113,9 @@ impl World {
         };
         // A node that is no voter may be about to become the second one, and an electorate of two can spare
         // neither. Unless the cluster is small, wait until the electorate has three voters.
-        let is_small_cluster = journals.len() < 3;
+        // In a small cluster, a cordon has the other node become the second voter for a moment.
+        let is_moving = newest.size() == 2 || journals.iter().any(|(other, _)| self.is_cordoned(*other));
+        let is_small_cluster = journals.len() < 3 && !is_moving;
         if !voters.iter().any(|(other, _)| *other == node) {
             return is_small_cluster || newest.size() >= 3;
         }

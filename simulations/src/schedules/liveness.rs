@@ -32,7 +32,9 @@ impl World {
                 }
                 Some(_) => {}
             }
-            if let Some(problem) = self.unconverged_electorate(index) {
+            if let Some(problem) =
+                self.unfinished_departure(index).or_else(|| self.unconverged_electorate(index))
+            {
                 return Some(problem);
             }
         }

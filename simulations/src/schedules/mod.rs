@@ -25,6 +25,7 @@ mod peer;
 mod recovery;
 mod schedule;
 mod seeds;
+mod turnover;
 mod world;
 
 pub use chores::Chore;

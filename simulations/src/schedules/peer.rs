@@ -115,6 +115,9 @@ impl World {
 
     /// Performs the chore that waits for a converged fleet. Returns `false` if there is none.
     pub(crate) fn chore_at_rest(&mut self) -> Result<bool, Violation> {
+        if self.chores.kind == Some(Chore::ReplacedNodes) {
+            return self.replace_next_node();
+        }
         let (now, wall) = (self.read_clock(self.home_machine()), self.wall());
         let (Some(kind), Some(peer), Some(home)) = (self.chores.kind.take(), &mut self.peer, &self.home.home)
         else {

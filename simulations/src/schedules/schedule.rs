@@ -101,6 +101,7 @@ pub fn run(seed: u64, trace: bool) -> Result<Outcome, Box<Failure>> {
 
 fn run_with(draw: Draw, seed: u64, log: EventLog) -> Result<Outcome, Box<Failure>> {
     let mut world = World::new(draw, seed, log);
+    world.draw_failovers(seed);
     match draw {
         Draw::Workloads => world.prepare_chore(Chore::for_seed(seed)),
         Draw::Manifests => world.draw_setting(Focus::for_seed(seed), Requests::for_seed(seed)),
@@ -157,6 +158,7 @@ fn run_to_convergence(world: &mut World) -> Result<u64, Violation> {
 fn inspect(world: &mut World) -> Result<Option<Violation>, Violation> {
     Ok(match world.draw {
         Draw::Workloads => {
+            world.delete_lost_nodes(0)?;
             let problem = world.find_unconverged().or_else(|| world.unconverged_homes());
             problem.map(|problem| Violation::of(Invariant::Converges, problem))
         }

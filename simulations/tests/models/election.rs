@@ -31,6 +31,8 @@ pub(crate) struct ElectionBounds {
     pub(crate) renewals: u8,
     pub(crate) restarts: u8,
     pub(crate) disk_loss: bool,
+    /// True if a lead may end its term and free its voters.
+    pub(crate) resignation: bool,
 }
 
 /// A deliberately weakened rule, applied around the real ones. Each must violate a property.
@@ -44,6 +46,8 @@ pub(crate) enum ElectionWeakness {
     RecordsNotCompared,
     /// A voter that lost its disk still counts as the voter it was.
     LostDiskStillVotes,
+    /// A lead frees its voters before it has ended its term.
+    ActsAfterResigning,
 }
 
 /// The election model.
@@ -60,6 +64,7 @@ pub(crate) enum VoterMessage {
     Granted { from: usize, term: Term, nonce: u64 },
     Put { to: usize, position: Position, records: u8 },
     Stored { from: usize, position: Position },
+    Resigned { to: usize, term: Term },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -98,6 +103,7 @@ pub(crate) enum ElectionAction {
     Installs(usize),
     Appends(usize),
     Restarts(usize),
+    Resigns(usize),
     LosesDisk(usize),
     Arrives(VoterMessage),
 }
@@ -198,6 +204,9 @@ impl Elections {
                     quorum.on_granted(voter(from), nonce, LEASE.duration);
                 }
             }
+            VoterMessage::Resigned { to, term } => {
+                state.agents[to].voter_state.on_resigned(now, term);
+            }
             VoterMessage::Put { to, position, records } => {
                 let agent = &mut state.agents[to];
                 let before = agent.voter_state.last();
@@ -256,6 +265,16 @@ impl Elections {
                 };
                 let records = state.agents[index].records | bit(position.term);
                 state.replicate(index, position, records);
+            }
+            ElectionAction::Resigns(index) => {
+                let agent = &mut state.agents[index];
+                let Some(term) = agent.leadership.as_ref().map(QuorumTracker::term) else { return state };
+                if self.weakness != Some(ElectionWeakness::ActsAfterResigning) {
+                    agent.leadership = None;
+                }
+                agent.voter_state.release(voter(index).member);
+                let others = VOTERS.into_iter().filter(|to| *to != index);
+                state.messages.extend(others.map(|to| VoterMessage::Resigned { to, term }));
             }
             ElectionAction::Restarts(index) => {
                 state.restarts += 1;
@@ -336,6 +355,10 @@ impl Model for Elections {
                 if state.has_lease(index) && agent.voter_state.last().term != quorum.term() {
                     actions.push(ElectionAction::Installs(index));
                 }
+                // Only the end of the first term can lead to another within the search.
+                if self.bounds.resignation && state.may_act(index) && quorum.term().number == 1 {
+                    actions.push(ElectionAction::Resigns(index));
+                }
                 let appended = agent.records & bit(quorum.term()) != 0;
                 if state.may_act(index) && !appended {
                     actions.push(ElectionAction::Appends(index));
@@ -353,7 +376,9 @@ impl Model for Elections {
         }
         for message in &state.messages {
             let to = match message {
-                VoterMessage::Ask { to, .. } | VoterMessage::Put { to, .. } => *to,
+                VoterMessage::Ask { to, .. }
+                | VoterMessage::Put { to, .. }
+                | VoterMessage::Resigned { to, .. } => *to,
                 VoterMessage::Granted { term, .. } => owner(*term),
                 VoterMessage::Stored { position, .. } => owner(position.term),
             };

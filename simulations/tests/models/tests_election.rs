@@ -6,7 +6,8 @@ use stateright::{Checker, HasDiscoveries, Model};
 use crate::election::{ElectionBounds, ElectionWeakness, Elections};
 
 /// The smallest search: three ticks, without renewals, restarts or disk loss.
-const SMALL: ElectionBounds = ElectionBounds { horizon: 3, renewals: 0, restarts: 0, disk_loss: false };
+const SMALL: ElectionBounds =
+    ElectionBounds { horizon: 3, renewals: 0, restarts: 0, disk_loss: false, resignation: false };
 
 fn search_exhaustively(bounds: ElectionBounds) {
     let checker = Elections { bounds, weakness: None }
@@ -76,4 +77,17 @@ fn election_without_comparing_records_loses_a_committed_one() {
 fn election_voter_that_lost_its_disk_and_still_votes_loses_a_committed_record() {
     let bounds = ElectionBounds { disk_loss: true, ..SMALL };
     assert_violated(Elections::NOTHING_LOST, bounds, ElectionWeakness::LostDiskStillVotes);
+}
+
+/// One tick, in which no vote expires. So a second lead acts only because the first has freed its voters.
+const RESIGNING: ElectionBounds = ElectionBounds { horizon: 1, resignation: true, ..SMALL };
+
+#[test]
+fn election_after_a_resignation_has_one_lead_and_loses_nothing() {
+    search_exhaustively(RESIGNING);
+}
+
+#[test]
+fn election_lead_that_acts_after_resigning_gives_two_leads() {
+    assert_violated(Elections::ONE_LEAD, RESIGNING, ElectionWeakness::ActsAfterResigning);
 }

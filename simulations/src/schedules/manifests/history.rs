@@ -184,6 +184,10 @@ impl World {
         if let LeadNote::HomeLost(replica) | LeadNote::AwaitsHome(replica) = note {
             self.oracle.suspended.insert(replica.clone());
         }
+        if let LeadNote::NodeSilent(name) = note {
+            let silent = self.nodes.iter().filter(|host| host.config.name == *name);
+            self.history.ever_lost.extend(silent.map(|host| host.config.id));
+        }
         if let LeadNote::DataLeft(replica, ..) = note {
             self.history.said_to_leave_data.insert(replica.clone());
         }

@@ -1,0 +1,102 @@
+//! Nodes that come and go: failover times below the lease, deleted Nodes, and the replacement of all nodes of a
+//! cluster.
+
+use std::collections::BTreeSet;
+
+use codeco_placement::election::elector::{ElectorConfig, ElectorInput};
+use codeco_placement::lead::LeadConfig;
+use codeco_placement::ledger::Maintenance;
+use codeco_protocol::ids::MemberId;
+use codeco_protocol::units::Micros;
+
+use crate::engine::invariant::Violation;
+use crate::schedules::hosts::member_id;
+use crate::schedules::world::World;
+
+/// The failover times that nodes draw. Under the shortest no node rests.
+const FAILOVERS: [Option<Micros>; 4] = [
+    None,
+    Some(Micros::from_millis(1_200)),
+    Some(Micros::from_millis(1_800)),
+    Some(Micros::from_millis(1_800)),
+];
+/// The ids of new machines start here.
+const FIRST_NEW_NUMBER: u32 = 0x80;
+
+impl World {
+    /// Gives each node a failover time of its own, for a quarter of the seeds of each chore and detector.
+    pub(crate) fn draw_failovers(&mut self, seed: u64) {
+        if (seed / 32) % 4 != 1 {
+            return;
+        }
+        let mut rng = fastrand::Rng::with_seed(seed.rotate_left(32));
+        for (node, elector) in self.nodes.iter_mut().zip(&mut self.electors) {
+            let failover = FAILOVERS[rng.usize(..FAILOVERS.len())];
+            let config = &mut elector.config;
+            let lead = LeadConfig { failover, ..config.lead.clone() };
+            *config =
+                ElectorConfig { lost_after: config.lost_after, ..ElectorConfig::new(lead, 0, config.seed) };
+            node.config.failover = failover;
+        }
+    }
+
+    /// Tells the lead of a cluster that the Nodes of all its lost members are deleted. During the faults their
+    /// machines may only be cut off, and they return.
+    pub(crate) fn delete_lost_nodes(&mut self, cluster: usize) -> Result<(), Violation> {
+        let Some((node, lead)) = self.lead_of(cluster) else { return Ok(()) };
+        let lost = lead.members().filter(|(_, member)| member.lost).map(|(member, _)| member);
+        let deleted: BTreeSet<MemberId> =
+            lost.filter(|member| self.faults_active || !self.machines.contains_key(member)).collect();
+        if deleted.is_empty() {
+            return Ok(());
+        }
+        self.feed_elector(node, ElectorInput::DeletedNodes(deleted))
+    }
+
+    /// Takes the next step in replacing the nodes of the first cluster: cordons one, or puts a new machine of the
+    /// same name in its place. Returns `false` once all are new.
+    pub(crate) fn replace_next_node(&mut self) -> Result<bool, Violation> {
+        let is_old = |node: &usize| self.nodes[*node].config.id < member_id(FIRST_NEW_NUMBER);
+        let Some(node) = self.nodes_of(0).into_iter().find(is_old) else { return Ok(false) };
+        if !self.is_cordoned(node) {
+            return self.set_maintenance(node, Maintenance::Cordoned).map(|()| true);
+        }
+        let old = self.nodes[node].config.id;
+        let new = member_id(FIRST_NEW_NUMBER + u32::try_from(node).unwrap_or(0));
+        self.counts.replaced_nodes += 1;
+        self.log.line(self.now, format_args!("{old:?} is replaced by {new:?}"));
+        self.reboot(node)?;
+        self.drop_messages_of(old);
+        self.machines.remove(&old);
+        self.machines.insert(new, node);
+        self.nodes[node].config.id = new;
+        self.nodes[node].disk.clear();
+        self.nodes[node].reported_commits.clear();
+        self.electors[node].config.lead.id = new;
+        self.electors[node].disk.clear();
+        Ok(true)
+    }
+
+    pub(crate) fn is_cordoned(&self, node: usize) -> bool {
+        self.nodes[node].ledger.as_ref().is_some_and(|ledger| ledger.maintenance() != Maintenance::Open)
+    }
+
+    /// Describes a member whose machine is gone, or a cordoned node that leads or votes although an open one could.
+    pub(crate) fn unfinished_departure(&self, cluster: usize) -> Option<String> {
+        let (leader, lead) = self.lead_of(cluster)?;
+        let electorate = self.electors[leader].elector.as_ref()?.electorate()?;
+        let voters: BTreeSet<MemberId> = electorate.voters().map(|(voter, _)| voter.member).collect();
+        let mut known = lead.members().map(|(member, _)| member).chain(voters.iter().copied());
+        if let Some(gone) = known.find(|member| !self.machines.contains_key(member)) {
+            return Some(format!("{gone:?} is gone, and still a member or a voter"));
+        }
+        let (cordoned, open): (Vec<usize>, Vec<usize>) =
+            self.nodes_of(cluster).into_iter().partition(|node| self.is_cordoned(*node));
+        let votes = |node: &usize| voters.contains(&self.nodes[*node].config.id);
+        if cordoned.contains(&leader) && !open.is_empty() {
+            return Some(format!("node {leader} is cordoned and leads, while {open:?} are open"));
+        }
+        (cordoned.iter().any(votes) && !open.iter().all(votes))
+            .then(|| format!("{voters:?} vote, while {cordoned:?} are cordoned and {open:?} are open"))
+    }
+}
