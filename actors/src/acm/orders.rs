@@ -52,6 +52,8 @@ fn classify(request: &InspectRequest) -> Option<(&'static str, Sender, bool)> {
         R::Changes(_) => return None,
         // No role gives a right to a parcel: only a member's part in the application does.
         R::Parcel(_) => return None,
+        // The hub records the tokens that it makes, and not each question.
+        R::StandingToken { .. } => return None,
         R::Site(_) | R::PassOn { .. } | R::SelectEvents(_) | R::KeepEvents(_) => return None,
         R::Actor(ActorRequest::Digest | ActorRequest::Tree | ActorRequest::Hubs) => return None,
         R::Actor(ActorRequest::Restart(_)) => ("restart actor", Person(ApiRole::Operator), true),

@@ -5,6 +5,8 @@
 use codeco_protocol::ocm::{ADDON, BY_MANIFEST_WORK, JOIN_SECRET};
 use serde_json::{Value, json};
 
+use super::objects::is_guard;
+
 pub(super) const GROUP: &str = "addon.open-cluster-management.io";
 const CLUSTERS: &str = "cluster.open-cluster-management.io";
 const WORKS: &str = "work.open-cluster-management.io";
@@ -12,6 +14,8 @@ const WORKS: &str = "work.open-cluster-management.io";
 const CANARY_LABEL: &str = "codeco.he-codeco.eu/canary";
 /// The role that OCM gives each cluster's agents in that cluster's namespace.
 const AGENT_ROLE: &str = "codeco-addon-agent";
+/// The Secret in which the chart's agents keep a join token.
+const STANDING_SECRET: &str = "codeco-standing-token";
 
 /// The choices for the add-on.
 #[derive(Debug, Clone)]
@@ -24,8 +28,8 @@ pub(super) struct AddonSettings {
     pub(super) placement: Option<String>,
     /// Failed clusters that stop an update: a number or a percentage.
     pub(super) max_failures: Value,
-    /// True if agents have a guard, and so may run `fence` replicas.
-    pub(super) guard: bool,
+    /// True if a hook holds up the add-on's removal while `fence` replicas run.
+    pub(super) has_hook: bool,
 }
 
 fn cluster_role(name: &str, rules: &[(&str, &[&str], &[&str])]) -> Value {
@@ -78,15 +82,25 @@ fn without_init_containers(pod: &mut Value) {
     let inits = pod.as_object_mut().and_then(|pod| pod.remove("initContainers")).unwrap_or_default();
     let mut containers = inits.as_array().cloned().unwrap_or_default();
     for container in &mut containers {
-        // A sidecar keeps running by itself.
-        if container.as_object_mut().and_then(|fields| fields.remove("restartPolicy")).is_none() {
-            container["args"].as_array_mut().into_iter().for_each(|args| args.push("--stay".into()));
-            container["resources"] =
-                json!({ "requests": { "cpu": "1m", "memory": "4Mi" }, "limits": { "memory": "32Mi" } });
-        }
+        container["args"].as_array_mut().into_iter().for_each(|args| args.push("--stay".into()));
+        // No requests, so that a node's second guard pushes no pod out during an update.
+        container["resources"] = json!({ "requests": { "memory": "0" }, "limits": { "memory": "32Mi" } });
     }
     containers.extend(pod["containers"].as_array().cloned().unwrap_or_default());
     pod["containers"] = containers.into();
+}
+
+/// Removes the standing token's Secret, right and setting. The hub itself keeps a fresh token for each managed cluster.
+fn without_standing_token(objects: &mut Vec<Value>) {
+    objects.retain(|object| object["metadata"]["name"] != STANDING_SECRET);
+    for object in objects {
+        if let Some(Value::Array(rules)) = object.get_mut("rules") {
+            rules.retain(|rule| rule["resourceNames"] != json!([STANDING_SECRET]));
+        }
+        if let Some(Value::Array(variables)) = object.pointer_mut("/spec/template/spec/containers/0/env") {
+            variables.retain(|variable| variable["value"] != STANDING_SECRET);
+        }
+    }
 }
 
 /// Returns the job that holds up the add-on's deletion while `fence` replicas run.
@@ -111,7 +125,7 @@ fn pre_delete_hook(daemon_set: &Value) -> Value {
 }
 
 /// Adapts the objects of the agents' chart to a template.
-fn manifests(mut objects: Vec<Value>, guard: bool) -> Vec<Value> {
+fn manifests(mut objects: Vec<Value>, has_hook: bool) -> Vec<Value> {
     // The work agent may not make these kinds by default (manifests/klusterlet/managed).
     let verbs: &[&str] = &["get", "list", "watch", "create", "update", "patch", "delete"];
     let policies: &[&str] = &["validatingadmissionpolicies", "validatingadmissionpolicybindings"];
@@ -121,6 +135,7 @@ fn manifests(mut objects: Vec<Value>, guard: bool) -> Vec<Value> {
     );
     rights["metadata"]["labels"] = json!({ "open-cluster-management.io/aggregate-to-work": "true" });
     mark(&mut rights, "deletion-orphan");
+    without_standing_token(&mut objects);
     let mut hook = None;
     for object in &mut objects {
         match object["kind"].as_str().unwrap_or_default() {
@@ -136,7 +151,9 @@ fn manifests(mut objects: Vec<Value>, guard: bool) -> Vec<Value> {
             "NetworkPolicy" => object["spec"]["egress"] = json!([{}]),
             "DaemonSet" => {
                 without_init_containers(&mut object["spec"]["template"]["spec"]);
-                hook = guard.then(|| pre_delete_hook(object));
+                if has_hook && !is_guard(object) {
+                    hook = Some(pre_delete_hook(object));
+                }
             }
             _ => {}
         }
@@ -169,7 +186,7 @@ pub(super) fn objects(agent: Vec<Value>, settings: &AddonSettings) -> Vec<Value>
     let permission = json!({ "type": "CurrentCluster", "currentCluster": { "clusterRoleName": AGENT_ROLE } });
     let spec = json!({
         "addonName": ADDON,
-        "agentSpec": { "workload": { "manifests": manifests(agent, settings.guard) } },
+        "agentSpec": { "workload": { "manifests": manifests(agent, settings.has_hook) } },
         "registration": [{ "type": "KubeClient", "kubeClient": { "hubPermissions": [permission] } }],
     });
     // OCM rolls out in steps only if the new template has another name.

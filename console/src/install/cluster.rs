@@ -6,14 +6,13 @@ use std::time::{Duration, Instant};
 
 use codeco_fabric::process::HubAddress;
 use codeco_protocol::api::codes;
-use kube::api::{Api, ApiResource, DynamicObject, ListParams, Patch, PatchParams};
+use kube::api::{Api, ApiResource, DeleteParams, DynamicObject, ListParams, Patch, PatchParams};
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::core::GroupVersionKind;
 use kube::{Client, Config};
 use serde_json::Value;
 use tokio::runtime::Runtime;
 
-use super::objects::InstallComponent;
 use crate::failure::{ExitClass, Failure};
 
 /// Timeout of one request.
@@ -193,18 +192,25 @@ impl Cluster {
         Ok(u32::try_from(nodes.items.len()).unwrap_or(u32::MAX))
     }
 
-    /// Waits until all pods of a component are ready, and reports each change in progress.
+    /// Deletes a DaemonSet. Returns `true` if there was one.
+    pub(super) fn remove_daemon_set(&self, namespace: &str, name: &str) -> Result<bool, Failure> {
+        let api: Api<DynamicObject> =
+            Api::namespaced_with(self.client.clone(), namespace, &resource("apps/v1", "DaemonSet"));
+        let exists = self.request(name, api.get_metadata_opt(name))?.is_some();
+        if exists {
+            self.request(name, api.delete(name, &DeleteParams::default()))?;
+        }
+        Ok(exists)
+    }
+
+    /// Waits until all pods of a workload are ready, and reports each change in progress.
     pub(super) fn wait(
         &self,
-        component: InstallComponent,
+        (kind, name): (&str, &str),
         namespace: &str,
         limit: Duration,
         report: &mut dyn FnMut(&str) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
-        let (kind, name) = match component {
-            InstallComponent::Hub => ("StatefulSet", "codeco-hub"),
-            InstallComponent::Agent => ("DaemonSet", "codeco-node-agent"),
-        };
         let api: Api<DynamicObject> =
             Api::namespaced_with(self.client.clone(), namespace, &resource("apps/v1", kind));
         let (began, mut last_reported) = (Instant::now(), String::new());

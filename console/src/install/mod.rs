@@ -81,10 +81,8 @@ struct TargetArgs {
 /// Optional features of the agents.
 #[derive(Debug, Args)]
 struct AgentFeatures {
-    /// Install the guard that `fence` services need. It can write to the socket of the container runtime,
-    /// which allows anything on the node.
-    #[arg(long)]
-    guard: bool,
+    #[command(flatten)]
+    guard: GuardArgs,
     /// Grant the permissions for scheduling foreign pods.
     #[arg(long)]
     place_pods: bool,
@@ -93,9 +91,37 @@ struct AgentFeatures {
     expose_api: bool,
 }
 
+/// The choices for the guard.
+#[derive(Debug, Args)]
+struct GuardArgs {
+    /// Install the guard that `fence` services need, which is the default. With `install ocm`, also hold up the
+    /// add-on's removal while they run.
+    #[arg(long)]
+    guard: bool,
+    /// Install no guard, and refuse `fence` services. The guard can write to the socket of the container runtime,
+    /// which allows anything on the node.
+    #[arg(long, conflicts_with_all = ["guard", "cri_socket"])]
+    no_guard: bool,
+    /// Socket of the container runtime on the nodes [default: that of the preset, or a usual one].
+    #[arg(long, value_name = "FILE", value_parser = socket_path)]
+    cri_socket: Option<PathBuf>,
+}
+
+fn socket_path(text: &str) -> Result<PathBuf, &'static str> {
+    let path = PathBuf::from(text);
+    let is_valid = path.is_absolute() && path.file_name().is_some();
+    is_valid.then_some(path).ok_or("expected an absolute path, such as /run/containerd/containerd.sock")
+}
+
 impl AgentFeatures {
     fn chart_values(&self) -> String {
-        format!("guard.enabled={},pods.place={},exposeApi={}", self.guard, self.place_pods, self.expose_api)
+        let guard = !self.guard.no_guard;
+        format!("guard.enabled={guard},pods.place={},exposeApi={}", self.place_pods, self.expose_api)
+    }
+
+    fn install_settings(&self, target: &TargetArgs) -> Result<InstallSettings, Failure> {
+        let cri_socket = self.guard.cri_socket.clone();
+        Ok(InstallSettings { cri_socket, ..target.install_settings(&self.chart_values())? })
     }
 }
 
@@ -186,7 +212,7 @@ pub(crate) struct JoinArgs {
     nodes: Option<u32>,
 }
 
-/// Lifetime of a cluster's join token: one day. Until then, agents can rejoin on their own.
+/// Lifetime of a cluster's first join token: one day. Later nodes use the standing token that its lead keeps.
 const TOKEN_SECONDS: u64 = 24 * 3_600;
 
 impl InstallCommand {
@@ -210,7 +236,7 @@ impl TargetArgs {
         let ports = settings.iter().filter_map(|(name, value)| port_of(name, value)).collect();
         let values = format!("preset={},{values}", self.preset.map(Preset::name).unwrap_or_default());
         let (namespace, image) = (self.namespace.to_string(), self.image.clone());
-        Ok(InstallSettings { namespace, image, settings, values, ports, token: None, further: Vec::new() })
+        Ok(InstallSettings { namespace, image, settings, values, ports, ..InstallSettings::default() })
     }
 
     fn kubectl_context(&self) -> String {
@@ -261,9 +287,19 @@ impl TargetArgs {
             return Ok(false);
         }
         let limit = Duration::from_secs(self.timeout);
-        cluster.wait(component, self.namespace.as_str(), limit, &mut |progress| {
+        let namespace = self.namespace.as_str();
+        cluster.wait(component.workload(), namespace, limit, &mut |progress| {
             Ok(writeln!(session.stdout, "  {progress}")?)
         })?;
+        if objects.iter().any(objects::is_guard) {
+            cluster.wait(("DaemonSet", objects::GUARD), namespace, limit, &mut |progress| {
+                Ok(writeln!(session.stdout, "  guards: {progress}")?)
+            })?;
+        } else if component == InstallComponent::Agent
+            && cluster.remove_daemon_set(namespace, objects::GUARD)?
+        {
+            writeln!(session.stdout, "  daemonset/{} is removed", objects::GUARD)?;
+        }
         Ok(true)
     }
 }
@@ -324,7 +360,7 @@ fn hubs_setting(addresses: &[HubAddress]) -> (String, String) {
 impl AgentArgs {
     fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
         check_context(session)?;
-        let mut settings = self.target.install_settings(&self.features.chart_values())?;
+        let mut settings = self.features.install_settings(&self.target)?;
         // The inner `settings` are the program's environment variables.
         settings.settings.push(hubs_setting(&self.hubs));
         settings.token = self.token.as_deref().map(|path| read_token(path, session)).transpose()?;
@@ -337,7 +373,7 @@ impl AgentArgs {
 
 impl JoinArgs {
     pub(crate) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
-        let mut settings = self.target.install_settings(&self.features.chart_values())?;
+        let mut settings = self.features.install_settings(&self.target)?;
         // A preview changes nothing, so no token is created for it.
         let is_preview = self.target.dry_run || self.target.output.is_some();
         let mut addresses = self.hubs.clone();

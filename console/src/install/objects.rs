@@ -1,6 +1,8 @@
 //! The Kubernetes objects of hub and agents. `deploy/manifests/` holds the rendered Helm charts, and in
 //! `variants.json` the objects that other values change. `tests/stories/kubernetes_install` checks that these files match the charts.
 
+use std::path::{Path, PathBuf};
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use codeco_protocol::api::codes;
@@ -14,6 +16,10 @@ const AGENT: &str = include_str!("../../../deploy/manifests/node-agent.yaml");
 const VARIANTS: &str = include_str!("../../../deploy/manifests/variants.json");
 /// Name of the Secret from which the agent chart reads the join token.
 const TOKEN_SECRET: &str = "codeco-join";
+/// Name of the guards' DaemonSet.
+pub(super) const GUARD: &str = "codeco-guard";
+/// The folder in which a guard sees the first of its sockets.
+const CRI_MOUNT: &str = "/run/cri/";
 
 /// The component to install.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -25,6 +31,14 @@ pub(super) enum InstallComponent {
 }
 
 impl InstallComponent {
+    /// Returns the kind and the name of the object that runs its pods.
+    pub(super) fn workload(self) -> (&'static str, &'static str) {
+        match self {
+            Self::Hub => ("StatefulSet", "codeco-hub"),
+            Self::Agent => ("DaemonSet", "codeco-node-agent"),
+        }
+    }
+
     /// Returns the field manager for server-side apply. Each component has its own, because both may share a
     /// namespace.
     pub(super) fn manager(self) -> &'static str {
@@ -48,6 +62,8 @@ pub(super) struct InstallSettings {
     pub(super) ports: Vec<u64>,
     /// Join token of the agents.
     pub(super) token: Option<String>,
+    /// Socket of the container runtime, if the user has named it.
+    pub(super) cri_socket: Option<PathBuf>,
     /// Objects to apply before the chart's.
     pub(super) further: Vec<Value>,
 }
@@ -76,7 +92,43 @@ fn chart_objects(text: &str, values: &str) -> Result<Vec<Value>, String> {
             None => objects.insert(0, object.clone()),
         }
     }
+    // A variant can change and add objects, but not take one away.
+    if values.split(',').any(|value| value == "guard.enabled=false") {
+        objects.retain(|object| !is_guard(object));
+    }
     Ok(objects)
+}
+
+/// Returns `true` for the guards' DaemonSet.
+pub(super) fn is_guard(object: &Value) -> bool {
+    object["kind"] == "DaemonSet" && object["metadata"]["name"] == GUARD
+}
+
+/// Makes `socket` the first one that the guard of a pod tries.
+fn name_socket(pod: &mut Value, socket: &Path) {
+    let volumes = pod["volumes"].as_array_mut().into_iter().flatten();
+    for volume in volumes.filter(|volume| volume["name"] == "cri") {
+        volume["hostPath"]["path"] = json!(socket.parent());
+    }
+    let file = socket.file_name().unwrap_or_default().to_string_lossy();
+    let arguments = pod["containers"][0]["args"].as_array_mut().into_iter().flatten();
+    for argument in
+        arguments.filter(|argument| argument.as_str().is_some_and(|text| text.starts_with(CRI_MOUNT)))
+    {
+        *argument = format!("{CRI_MOUNT}{file}").into();
+    }
+}
+
+/// Drops the chart's time of failover if the user's lease is no longer, as the chart does.
+fn fit_failover(variables: &mut Vec<Value>, settings: &[(String, String)]) {
+    let millis = |text: &str| text.parse::<u64>().ok();
+    let lease =
+        settings.iter().rfind(|(name, _)| name == "CODECO_LEASE_MS").and_then(|(_, text)| millis(text));
+    variables.retain(|variable| {
+        let failover =
+            variable["value"].as_str().and_then(millis).filter(|_| variable["name"] == "CODECO_FAILOVER_MS");
+        lease.zip(failover).is_none_or(|(lease, failover)| lease > failover)
+    });
 }
 
 /// Returns the objects in the order in which they must be applied.
@@ -128,7 +180,11 @@ fn adapt(object: &mut Value, settings: &InstallSettings) {
             }
         }
     }
+    let runs_guard = is_guard(object);
     let Some(pod) = object.pointer_mut("/spec/template/spec") else { return };
+    if let Some(socket) = settings.cri_socket.as_deref().filter(|_| runs_guard) {
+        name_socket(pod, socket);
+    }
     for list in ["initContainers", "containers"] {
         for container in pod.get_mut(list).and_then(Value::as_array_mut).into_iter().flatten() {
             if let Some(image) = &settings.image {
@@ -136,7 +192,9 @@ fn adapt(object: &mut Value, settings: &InstallSettings) {
             }
             if let Some(variables) = container.get_mut("env").and_then(Value::as_array_mut)
                 && list == "containers"
+                && !runs_guard
             {
+                fit_failover(variables, &settings.settings);
                 for (name, value) in &settings.settings {
                     variables.retain(|variable| variable["name"] != name.as_str());
                     variables.push(json!({ "name": name, "value": value }));
@@ -151,9 +209,36 @@ mod tests {
     use super::*;
 
     #[test]
+    fn guard_gets_image_and_socket_but_no_settings_and_can_be_left_out() {
+        let mut settings = InstallSettings {
+            namespace: "fleet".into(),
+            image: Some("registry.example/agent:3".into()),
+            settings: vec![("CODECO_LEASE_MS".into(), "2000".into())],
+            values: "preset=,guard.enabled=true,pods.place=false,exposeApi=false".into(),
+            cri_socket: Some("/data/runtime/own.sock".into()),
+            ..InstallSettings::default()
+        };
+        let objects = render(InstallComponent::Agent, &settings).unwrap();
+        let pod = &objects.iter().find(|object| is_guard(object)).unwrap()["spec"]["template"]["spec"];
+        assert_eq!(pod["containers"][0]["image"], "registry.example/agent:3");
+        assert_eq!(pod["volumes"][1]["hostPath"]["path"], "/data/runtime");
+        assert!(
+            pod["containers"][0]["args"].as_array().unwrap().contains(&json!("/run/cri/own.sock")),
+            "{pod}"
+        );
+        assert!(!pod.to_string().contains("CODECO_LEASE_MS"), "{pod}");
+        assert!(!json!(objects).to_string().contains("CODECO_FAILOVER_MS"), "it would exceed the lease");
+
+        settings.values = settings.values.replace("enabled=true", "enabled=false");
+        let objects = json!(render(InstallComponent::Agent, &settings).unwrap()).to_string();
+        assert!(!objects.contains("hostPID") && !objects.contains("CODECO_EXTERNAL_GUARD"));
+    }
+
+    #[test]
     fn settings_are_patched_into_the_chart_objects() {
         let settings = InstallSettings {
             further: Vec::new(),
+            cri_socket: None,
             namespace: "fleet".into(),
             image: Some("registry.example/agent:3".into()),
             settings: vec![("CODECO_HUBS".into(), "203.0.113.7:7300".into())],

@@ -76,6 +76,7 @@ impl OcmArgs {
         let mut agent = InstallSettings {
             image: self.agent_image.clone(),
             values: format!("preset={preset},{}", self.features.chart_values()),
+            cri_socket: self.features.guard.cri_socket.clone(),
             ..self.target.install_settings("")?
         };
         // OCM fills in these two variables.
@@ -88,7 +89,7 @@ impl OcmArgs {
             version,
             placement: self.placement.clone(),
             max_failures: self.max_failures.clone(),
-            guard: self.features.guard,
+            has_hook: self.features.guard.guard,
         };
         Ok(addon::objects(objects::render(InstallComponent::Agent, &agent)?, &settings))
     }

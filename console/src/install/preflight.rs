@@ -7,7 +7,7 @@ use super::cluster::Cluster;
 use super::objects::InstallComponent;
 use crate::failure::Failure;
 
-/// Oldest supported minor version of Kubernetes 1: the guard is a sidecar container.
+/// Oldest supported minor version of Kubernetes 1.
 const MINOR_MIN: u32 = 29;
 
 /// The kind of a cluster, as the charts' value `preset`.

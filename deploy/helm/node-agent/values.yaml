@@ -8,9 +8,11 @@ hubs: []
 
 # The Secret that holds the join token, under the key `token`. One token admits all nodes of the cluster:
 #   codeco token create --cluster NAME --nodes 100 --founds
-# An agent that has joined does not read it again. It may expire, and the Secret be deleted; new nodes need a new one.
+# An agent that has joined does not read it again. It may expire, and the Secret be deleted.
 join:
   secret: codeco-join
+  # Whether the cluster's lead keeps a fresh token in the Secret codeco-standing-token, with which later nodes join.
+  renew: true
 
 image:
   # Built from deploy/images/Containerfile, target agent; where your cluster pulls it from.
@@ -30,7 +32,7 @@ exposeApi: false
 ownNodeOnly: true
 
 # Further settings of the agents, by the names that `codeco agent --help` lists, such as CODECO_CLUSTER_LABELS: tier=edge.
-# The chart has its own defaults for CODECO_LEASE_MS and CODECO_RESTART_GRACE_MS (docs/install.md).
+# The chart has its own defaults for CODECO_LEASE_MS, CODECO_FAILOVER_MS and CODECO_RESTART_GRACE_MS (docs/install.md).
 settings: {}
 
 # A ConfigMap and a Secret whose keys appear as files in /etc/codeco, for settings such as CODECO_PROMETHEUS_TOKEN_FILE.
@@ -46,11 +48,11 @@ pods:
   installDefinition: true
 
 # Applications that may run once only (`partitionPolicy: fence`) need a guard on each node: it ends their pods when the node
-# is cut off, before they are started elsewhere. It gets the socket of the container runtime and `hostPID`, which
-# together allow anything on the node. Without it such applications are refused, with that reason.
+# is cut off, before they are started elsewhere. Its DaemonSet gets the socket of the container runtime and `hostPID`,
+# which together allow anything on the node. Without it such applications are refused, with that reason.
 guard:
-  enabled: false
-  # Of containerd; a preset replaces this default. That of CRI-O is /run/crio/crio.sock.
+  enabled: true
+  # A preset replaces this default. While it stands, the guard also tries the sockets of CRI-O, k3s, RKE2 and k0s.
   criSocket: /run/containerd/containerd.sock
   # Group that may write to the socket.
   criGroup: 0

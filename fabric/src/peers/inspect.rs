@@ -171,6 +171,24 @@ pub enum InspectRequest {
     JudgeNodes(Box<codeco_placement::lead::NodeQuestion>),
     /// Returns a piece of a parcel, if the sender may have it. Only members of protocol 6 can read it.
     Parcel(ParcelRequest),
+    /// A lead asks a hub for its cluster's standing join token. Answered with a [`StandingAnswer`] in JSON. Only
+    /// members of protocol 6 can read it.
+    StandingToken {
+        /// The id of the token that the cluster has.
+        held: Option<u64>,
+    },
+}
+
+/// A hub's answer about a standing join token. It has no `Debug`, because a token is a secret.
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum StandingAnswer {
+    /// The cluster's token is still good.
+    Keep,
+    /// The text of a token that replaces it.
+    New(String),
+    /// The hub cannot tell now, for this reason.
+    Later(String),
 }
 
 /// A request for a piece of a parcel.

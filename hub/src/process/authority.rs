@@ -287,6 +287,14 @@ impl CertAuthority for Authority {
         // could rejoin.
         let at = self.clock.now();
         self.registrar.with_book(|book| book.forget_bearers(at)).map_err(|e| e.to_string())?;
+        // Every node can read its cluster's standing token, also if nobody has used it.
+        let cluster = match &target {
+            RevocationTarget::Member(id) => {
+                inner.members.get(id).and_then(|member| member.identity.cluster())
+            }
+            RevocationTarget::Certificate(_) => None,
+        };
+        self.registrar.with_book(|book| book.close_standing(cluster, at)).map_err(|e| e.to_string())?;
         self.publish_list(&inner, |list| list.revoked.push(Revocation { target, at }))?;
         Ok(true)
     }

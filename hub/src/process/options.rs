@@ -75,6 +75,10 @@ pub struct HubOptions {
     /// Lifetime of certificates, in hours [default: 24].
     #[arg(long, env = "CODECO_CERTIFICATE_HOURS")]
     pub certificate_hours: Option<u64>,
+    /// Lifetime of the standing join tokens that leads get for their clusters, in hours; 0 refuses them
+    /// [default: 24].
+    #[arg(long, env = "CODECO_STANDING_TOKEN_HOURS")]
+    pub standing_token_hours: Option<u64>,
     /// Lifetime of certificates in seconds, for drills; overrides --certificate-hours.
     #[arg(long, env = "CODECO_CERTIFICATE_SECONDS")]
     pub certificate_seconds: Option<u64>,
@@ -176,6 +180,8 @@ pub struct HubConfig {
     pub trust_domain: TrustDomain,
     /// Lifetime of certificates.
     pub certificate_life: Duration,
+    /// Lifetime of standing join tokens, or `None` if this hub makes none.
+    pub standing_token_life: Option<Duration>,
     /// Lifetime of the certificates with which leads certify their clusters' nodes.
     pub issuer_life: Duration,
     /// Configuration of failure detection.
@@ -204,6 +210,13 @@ pub struct HubConfig {
     pub traces: Option<Receiver>,
     /// True if faults may be injected.
     pub faults: bool,
+}
+
+fn standing_token_life(hours: u64) -> Result<Option<Duration>, ConfigError> {
+    if hours > 720 {
+        return Err(invalid_value("standing-token-hours", &hours.to_string(), "0 to 720"));
+    }
+    Ok((hours > 0).then(|| Duration::from_secs(hours * 3_600)))
 }
 
 impl HubOptions {
@@ -299,6 +312,7 @@ impl HubOptions {
             ),
             trust_domain,
             certificate_life: Duration::from_secs(seconds),
+            standing_token_life: standing_token_life(self.standing_token_hours.unwrap_or(24))?,
             issuer_life: Duration::from_secs(days * 24 * 3_600),
             membership: self.profile.unwrap_or_default().config(),
             relay_rate: self.relay_rate.as_deref().map(rate).transpose()?,

@@ -89,6 +89,8 @@ pub(super) fn build(
         certificate_life: config.certificate_life,
         identity: member.shared_state.own.clone(),
         links: links_ref,
+        member: Arc::clone(member),
+        standing_token_life: config.standing_token_life,
     };
     let gate = OrderGate { member: Arc::clone(member), tokens, inner: inspector };
     member.shared_state.inspector.get_or_init(|| Arc::new(gate));

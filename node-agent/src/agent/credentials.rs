@@ -7,7 +7,7 @@ use codeco_protocol::backoff::{Backoff, Retries};
 use codeco_protocol::journal::JournalError;
 use codeco_protocol::units::Micros;
 use codeco_transport::identity::{
-    Credentials, CredentialsError, JoinRefusalCode, KeyError, MemberKey, TrustClock,
+    Credentials, CredentialsError, JoinRefusalCode, JoinToken, KeyError, MemberKey, TrustClock,
 };
 use codeco_transport::{JoinConfig, JoinError, join_or_found};
 
@@ -17,6 +17,8 @@ pub(super) const KEY_FILE: &str = "member.key";
 pub(super) const CERTIFICATE_FILE: &str = "member.pem";
 /// Timeout of one join attempt.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Pause before the standing token is read again.
+const STANDING_TOKEN_PAUSE: Duration = Duration::from_secs(3);
 
 /// The reason why the agent could not obtain a certificate.
 #[derive(Debug, thiserror::Error)]
@@ -32,6 +34,17 @@ pub enum EnrolError {
         "this node has no certificate yet, and the hub of Open Cluster Management gives no join token: Secret {0}"
     )]
     Ocm(String),
+    /// Neither the given token, if any, nor the cluster's standing token has admitted the node.
+    #[error(
+        "this node has no certificate yet. Its own join token: {given}. The cluster's standing token: {standing}. \
+         Make one with `codeco token create --cluster NAME`, or run `codeco join`"
+    )]
+    NoStandingToken {
+        /// The failure of the given token.
+        given: String,
+        /// The failure of the standing token.
+        standing: String,
+    },
     /// No hub address was given.
     #[error("this node has no certificate yet and was given no hub to join: pass its UDP address as --hub")]
     NoHub,
@@ -74,14 +87,21 @@ pub(super) async fn enrol(config: &AgentConfig, clock: &TrustClock) -> Result<Cr
         return Ok(credentials);
     }
     let token = match (&config.join, &config.ocm) {
-        (Some(token), _) => token.clone(),
-        (None, Some(hub)) => super::ocm::join_token(hub).await.map_err(EnrolError::Ocm)?,
+        (Some(token), _) => Some(token.clone()),
+        (None, Some(hub)) => Some(super::ocm::join_token(hub).await.map_err(EnrolError::Ocm)?),
+        (None, None) => None,
+    };
+    let key = || -> Result<MemberKey, KeyError> {
+        let key = if key_path.exists() { MemberKey::load(&key_path)? } else { MemberKey::generate()? };
+        key.save(&key_path)?;
+        Ok(key)
+    };
+    // `founds` is `true` if the token makes this node the first voter of its cluster.
+    let (credentials, founds) = match (token, &config.standing_token_secret) {
+        (given, Some(secret)) => join_with_either(config, clock, given.as_ref(), secret, &key()?).await?,
+        (Some(token), None) => join(config, clock, &token, &key()?).await?,
         (None, None) => return Err(EnrolError::NoToken(certificate_path.display().to_string())),
     };
-    let key = if key_path.exists() { MemberKey::load(&key_path)? } else { MemberKey::generate()? };
-    key.save(&key_path)?;
-    // `founds` is `true` if the token makes this node the first voter of its cluster.
-    let (credentials, founds) = join(config, clock, &token, &key).await?;
     // The node has a new identity, so any journals in the state folder belong to a previous member.
     codeco_actors::swm::set_journals_aside(&config.state).map_err(EnrolError::PreviousJournals)?;
     if founds {
@@ -94,6 +114,42 @@ pub(super) async fn enrol(config: &AgentConfig, clock: &TrustClock) -> Result<Cr
     Ok(credentials)
 }
 
+/// Joins with the given token, which may found the cluster, or else with the standing token in `secret`. The lead may
+/// be about to write or replace that one, so it is read again until the deadline.
+async fn join_with_either(
+    config: &AgentConfig,
+    clock: &TrustClock,
+    given: Option<&JoinToken>,
+    secret: &str,
+    key: &MemberKey,
+) -> Result<(Credentials, bool), EnrolError> {
+    let given_failure = match given {
+        Some(token) => match join(config, clock, token, key).await {
+            Ok(joined) => return Ok(joined),
+            Err(error) => error.to_string(),
+        },
+        None => "none was given".to_owned(),
+    };
+    let began = Instant::now();
+    loop {
+        let standing = match super::standing_token::fetch(&config.kubeconfig, secret).await {
+            Ok(token) if given.is_some_and(|given| given.scope != token.scope) => {
+                "it is for another cluster".to_owned()
+            }
+            Ok(token) => match join(config, clock, &token, key).await {
+                Ok(joined) => return Ok(joined),
+                Err(error) => error.to_string(),
+            },
+            Err(why) => why,
+        };
+        if began.elapsed() > JOIN_DEADLINE {
+            return Err(EnrolError::NoStandingToken { given: given_failure, standing });
+        }
+        tracing::warn!(given = given_failure, standing, "no join token admits this node yet; trying again");
+        tokio::time::sleep(STANDING_TOKEN_PAUSE).await;
+    }
+}
+
 /// Tries the hubs in turn until one accepts. Returns the credentials, and `true` if this node founds the
 /// cluster's electorate.
 ///
@@ -102,7 +158,7 @@ pub(super) async fn enrol(config: &AgentConfig, clock: &TrustClock) -> Result<Cr
 async fn join(
     config: &AgentConfig,
     clock: &TrustClock,
-    token: &codeco_transport::identity::JoinToken,
+    token: &JoinToken,
     key: &MemberKey,
 ) -> Result<(Credentials, bool), EnrolError> {
     let began = Instant::now();

@@ -34,6 +34,7 @@ pub(super) struct AgentInspector {
     pub(super) links: ChildRef<LinksMessage>,
     pub(super) rebalancer: Arc<Rebalancer>,
     pub(super) scheduler: Option<Arc<LeadScheduler>>,
+    pub(super) guard: Option<super::ExternalGuard>,
     // The commands that operators run in replicas.
     pub(super) sessions: super::exec::Sessions,
     /// Notified when this node must stop permanently.
@@ -117,7 +118,9 @@ impl Inspector for AgentInspector {
                 serde_json::to_vec(&self.carrier.channels.measure(agent)?).map_err(|e| e.to_string())
             }
             InspectRequest::Doctor => {
-                serde_json::to_vec(&check_up(&self.member).await).map_err(|e| e.to_string())
+                let mut found = check_up(&self.member).await;
+                found.checks.extend(self.guard.as_ref().map(super::ExternalGuard::check));
+                serde_json::to_vec(&found).map_err(|e| e.to_string())
             }
             InspectRequest::Shadow => self.shadow(),
             InspectRequest::Maintenance(maintenance) => self.set_maintenance(maintenance).await,
@@ -141,6 +144,7 @@ impl Inspector for AgentInspector {
             InspectRequest::Renew { .. } | InspectRequest::Trust | InspectRequest::Life => {
                 Err("certificates are renewed over separate connections".into())
             }
+            InspectRequest::StandingToken { .. } => Err("only hubs make join tokens".into()),
             // The gate in front of this inspector answers these, unless a proof is nested in another.
             InspectRequest::Apps(_)
             | InspectRequest::Actor(_)

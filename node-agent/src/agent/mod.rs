@@ -8,6 +8,7 @@ mod credentials;
 mod deleted_nodes;
 mod energy;
 mod exec;
+mod external_guard;
 mod host_size;
 mod inspector;
 mod measured;
@@ -18,6 +19,7 @@ mod options;
 mod rapl;
 mod renewal;
 mod runtime;
+mod standing_token;
 mod topology;
 mod tree;
 mod workloads;
@@ -35,6 +37,7 @@ use futures::future::BoxFuture;
 
 use crate::runtime::{ConnectError, KubernetesError};
 pub use credentials::EnrolError;
+use external_guard::ExternalGuard;
 pub use options::{AgentConfig, AgentOptions, RuntimeKind};
 pub use renewal::RenewalError;
 use renewal::Renewals;
@@ -86,6 +89,12 @@ pub enum AgentError {
     /// The pre-delete hook was stopped. That must not count as its success.
     #[error("stopped while fence replicas may still run")]
     HookStopped,
+    /// An external guard has started after the agent had given up on it.
+    #[error("the node has a guard now; the agent ends, and takes fence replicas from its next start")]
+    GuardCame,
+    /// An external guard has stayed away.
+    #[error("the node's guard is gone; the agent ends, and takes no fence replicas from its next start")]
+    GuardGone,
     /// The root supervisor could not be started.
     #[error("the supervision tree was not started: {0}")]
     Tree(String),
@@ -156,8 +165,16 @@ async fn run_until(
     let tree = tree::build(&config, &cluster, &member, &runtime, events, &renewals).await?;
     let root = member.supervise(tree.root).await.map_err(|e| AgentError::Tree(e.to_string()))?;
     tracing::info!(name = %config.name, %cluster, address = ?member.shared_state.address(), "agent is running");
+    let guard_change = async {
+        match ExternalGuard::of(&config, &runtime) {
+            Some(guard) => guard.change().await,
+            None => std::future::pending().await,
+        }
+    };
+    let mut outcome = Ok(());
     tokio::select! {
         () = shutdown => {}
+        reason = guard_change => outcome = Err(reason),
         () = tree.leave_requested.notified() => tracing::info!("an operator is stopping this node permanently"),
     }
 
@@ -177,7 +194,7 @@ async fn run_until(
         member.leave().await;
     };
     tree.health.serve_during(last_steps).await;
-    Ok(())
+    outcome
 }
 
 /// Locks the state folder, so that only one agent uses it. The lock is released when the process exits.

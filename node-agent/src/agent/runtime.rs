@@ -16,7 +16,7 @@ use super::workloads::Workloads;
 use super::{AgentConfig, AgentError, Helpers, RuntimeKind};
 use crate::replica::RuntimeEvent;
 use crate::runtime::{
-    GuardSettings, KubernetesRuntime, ProcessOptions, ProcessRuntime, Runtime, SimulatedOptions,
+    GuardOrigin, GuardSettings, KubernetesRuntime, ProcessOptions, ProcessRuntime, Runtime, SimulatedOptions,
     SimulatedRuntime,
 };
 
@@ -34,7 +34,7 @@ impl RuntimeHandle {
         helpers: Helpers,
         parcels: &ParcelStore,
     ) -> Result<(Self, mpsc::Receiver<RuntimeEvent>), AgentError> {
-        let folder = config.state.join("guard");
+        let folder = config.guard_folder();
         match config.runtime {
             RuntimeKind::Simulated => {
                 let options =
@@ -43,10 +43,12 @@ impl RuntimeHandle {
                 Ok((Self::Simulated(Arc::new(runtime)), events))
             }
             RuntimeKind::Kubernetes => {
-                let guard = config.cri_socket.clone().map(|socket| {
+                let has_guard = config.cri_socket.is_some() || config.guard_origin == GuardOrigin::External;
+                let guard = has_guard.then(|| {
                     let mut options =
                         ProcessOptions::new(folder, config.name.clone(), helpers.guard, Vec::new());
-                    options.cri = Some(socket);
+                    options.cri.clone_from(&config.cri_socket);
+                    options.origin = config.guard_origin;
                     GuardSettings { options, margin: config.lease.margin }
                 });
                 let (runtime, events) = KubernetesRuntime::connect(

@@ -31,7 +31,7 @@ use super::node::Node;
 use super::renewal::Renewals;
 use super::runtime::RuntimeHandle;
 use super::workloads::Workloads;
-use super::{AgentConfig, AgentError, RuntimeKind, claims, exec, measured, topology};
+use super::{AgentConfig, AgentError, RuntimeKind, claims, exec, measured, standing_token, topology};
 use crate::replica::RuntimeEvent;
 
 /// Name of the file with the hashes of the API tokens that hubs have issued.
@@ -117,6 +117,7 @@ pub(super) async fn build(
         links: links_ref,
         rebalancer: swm.rebalancer,
         scheduler,
+        guard: super::ExternalGuard::of(config, runtime),
         leave_requested: Arc::clone(&leave_requested),
     };
     let gate = OrderGate { member: Arc::clone(member), tokens, inner: inspector };
@@ -139,6 +140,9 @@ pub(super) async fn build(
     children.extend([links, identity_child(renewals, member, &swm.watcher)]);
     children.extend(config.traces.as_ref().map(|to| traces::child(member, to, config.fleet.as_deref())));
     children.extend(runtime.subtree());
+    children.extend(
+        kubernetes.and_then(|runtime| standing_token::child(config, runtime.client(), member, &swm.watcher)),
+    );
     children.extend([mdm, netma, swm.child, pdlc]);
     children.extend(exporter.children());
     children.push(acm.into_child());

@@ -81,4 +81,9 @@ pub(super) trait Engine: Sized {
 
     /// Returns `true` if the guard should exit as soon as nothing is running.
     fn is_leaving(&self) -> bool;
+
+    /// Returns `true` unless state that the next guard recovers is still being written.
+    fn is_saved(&self) -> bool {
+        true
+    }
 }

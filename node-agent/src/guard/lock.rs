@@ -10,6 +10,7 @@ use codeco_protocol::atomic_file::{self, Durability};
 use uuid::Uuid;
 
 const LOCK_FILE: &str = "guard.lock";
+const STANDBY_FILE: &str = "standby.lock";
 const MARK_FILE: &str = "guard.id";
 
 /// The reason why a guard cannot use its state folder.
@@ -29,10 +30,7 @@ pub(super) enum LockError {
 /// is open. With `blocking`, waits until another guard releases the lock.
 pub(super) fn lock(folder: &Path, blocking: bool) -> Result<File, LockError> {
     let failed = |source| LockError::Folder { folder: folder.display().to_string(), source };
-    fs::DirBuilder::new().recursive(true).mode(0o700).create(folder).map_err(failed)?;
-    let mut options = OpenOptions::new();
-    options.read(true).write(true).create(true).truncate(false).mode(0o600);
-    let file = options.open(folder.join(LOCK_FILE)).map_err(failed)?;
+    let file = open(folder, LOCK_FILE).map_err(failed)?;
     if blocking {
         return file.lock().map(|()| file).map_err(failed);
     }
@@ -40,6 +38,39 @@ pub(super) fn lock(folder: &Path, blocking: bool) -> Result<File, LockError> {
         Ok(()) => Ok(file),
         Err(TryLockError::WouldBlock) => Err(LockError::Locked { folder: folder.display().to_string() }),
         Err(TryLockError::Error(source)) => Err(failed(source)),
+    }
+}
+
+/// Creates the folder with owner-only access, unless it exists.
+pub(super) fn make_folder(folder: &Path) -> io::Result<()> {
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)
+}
+
+fn open(folder: &Path, name: &str) -> io::Result<File> {
+    make_folder(folder)?;
+    OpenOptions::new().read(true).write(true).create(true).truncate(false).mode(0o600).open(folder.join(name))
+}
+
+/// The guards that wait for a folder. Each holds a shared lock on one file, which the kernel releases when it dies.
+#[derive(Debug)]
+pub(super) struct Standbys(File);
+
+impl Standbys {
+    /// Makes this guard one of them.
+    pub(super) fn join(folder: &Path) -> io::Result<Self> {
+        let file = open(folder, STANDBY_FILE)?;
+        file.lock_shared()?;
+        Ok(Self(file))
+    }
+
+    /// Tells the former guard that this one is in charge.
+    pub(super) fn leave(&self) -> io::Result<()> {
+        self.0.unlock()
+    }
+
+    /// Returns `true` if another guard waits. Does not block.
+    pub(super) fn any(&self) -> bool {
+        matches!(self.0.try_lock().map(|()| self.0.unlock()), Err(TryLockError::WouldBlock))
     }
 }
 

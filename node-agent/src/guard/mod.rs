@@ -17,7 +17,7 @@
 //!
 //! | file | concept |
 //! |---|---|
-//! | `server` | the event loop and the connection to the agent |
+//! | `server` | the event loop, the connection to the agent, and the hand-over to a successor |
 //! | `engine` | the interface that starts and stops containers: `processes` or `pods` |
 //! | `messages`, `codec`, `connection`, `socket` | the protocol between agent and guard |
 //! | `spawn`, `container`, `init_socket` | a container, from the guard's side |
@@ -26,7 +26,7 @@
 //! | `groups` | control groups: their places and names, and the limits that an init sets |
 //! | `stopping` | the steps by which an init asks its program to stop |
 //! | `ports` | the copy that a connection to a port of the node would reach |
-//! | `lock` | one guard per folder |
+//! | `lock` | one guard per folder, and the guards that wait for it |
 //! | `user` | the change from root to the agent's user |
 //! | `checkpoint_files`, `logs`, `scratch` | files that containers leave behind |
 //!
@@ -94,12 +94,21 @@ pub(crate) const READY_LINE: &str = "ready\n";
 /// Runs the guard until it is shut down or has been idle for too long. Call it from the main thread, before
 /// any other thread or async runtime exists: children are tied to the lifetime of the thread that spawned
 /// them.
-pub fn run(options: GuardOptions) -> ExitCode {
+pub fn run(mut options: GuardOptions) -> ExitCode {
     if let Some(id) = options.user
         && let Err(error) = user::change_to(id)
     {
         guard_log!("cannot change to user {id}, which needs the capability SETUID: {error}");
         return ExitCode::FAILURE;
+    }
+    if let Some(uid) = &options.pod_uid {
+        match pods::await_runtime(&options, uid) {
+            Ok(socket) => options.cri = Some(socket),
+            Err(error) => {
+                guard_log!("cannot look for the container runtime: {error}");
+                return ExitCode::FAILURE;
+            }
+        }
     }
     if options.cri.is_some() { serve::<pods::Pods>(options) } else { serve::<processes::Processes>(options) }
 }

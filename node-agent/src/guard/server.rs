@@ -3,6 +3,7 @@
 //! identified by a `Slot`.
 
 mod agent;
+mod leaving;
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -15,8 +16,9 @@ use codeco_protocol::units::{BootTime, Micros};
 use rustix::process::setsid;
 
 use self::agent::Agents;
+use self::leaving::{Charge, Leaving};
 use super::engine::{ContainerEvent, Engine, RecoveredState, SpawnProgress};
-use super::lock::{self, LockError};
+use super::lock::{self, LockError, Standbys};
 use super::messages::Answer;
 use super::options::GuardOptions;
 use super::socket;
@@ -49,7 +51,10 @@ impl OpenError {
 #[derive(Debug)]
 pub(super) struct Server<E> {
     options: GuardOptions,
-    _lock: File,
+    lock: File,
+    /// `None` for a guard of processes, which die with it and so cannot be handed over.
+    standbys: Option<Standbys>,
+    leaving: Option<Leaving>,
     listener: UnixListener,
     timer: Timer,
     supervisor: Supervisor,
@@ -67,6 +72,8 @@ impl<E: Engine> Server<E> {
         let failed = |what| move |source| OpenError::System { what, source };
         // This fails if the process already leads a session, which is just as good.
         let _ = setsid();
+        let standbys = options.cri.is_some().then(|| Standbys::join(&options.state_folder));
+        let standbys = standbys.transpose().map_err(failed("wait for its folder"))?;
         let lock = lock::lock(&options.state_folder, options.standby)?;
         let (engine, RecoveredState { lease_until, workloads }) = E::open(&options)?;
         let listener = socket::listen(&options.state_folder).map_err(failed("listen on its socket"))?;
@@ -75,7 +82,9 @@ impl<E: Engine> Server<E> {
         let mut server = Self {
             timer: Timer::new().map_err(failed("make a timer"))?,
             options,
-            _lock: lock,
+            lock,
+            standbys,
+            leaving: None,
             listener,
             supervisor: Supervisor::new(lease_end),
             engine,
@@ -87,10 +96,13 @@ impl<E: Engine> Server<E> {
         for workload in workloads {
             server.feed(|supervisor, now, out| supervisor.handle_recovered(now, workload, out));
         }
+        if let Some(standbys) = &server.standbys {
+            standbys.leave().map_err(failed("take charge of its folder"))?;
+        }
         Ok(server)
     }
 
-    /// Runs the loop until the guard is shut down or has been idle for too long.
+    /// Runs the loop until the guard is shut down, has been idle for too long, or has handed its pods over.
     pub(super) fn run(&mut self) {
         loop {
             // Handle deadlines first in every round: nothing may delay lease enforcement.
@@ -98,6 +110,10 @@ impl<E: Engine> Server<E> {
             let now = boot_now();
             let events = self.engine.tick(now);
             self.dispatch(events);
+            // The socket is the successor's by now, so it stays.
+            if self.engine.is_leaving() && self.leave(now) == Charge::HandedOver {
+                return;
+            }
             if self.is_done(now) {
                 break;
             }
@@ -132,7 +148,11 @@ impl<E: Engine> Server<E> {
     fn deadline(&self, now: BootTime) -> Option<BootTime> {
         let accept = (self.accept_at > now).then_some(self.accept_at);
         let idle = self.idle_since.map(|since| since + self.options.idle_after.into());
-        [self.supervisor.deadline(), self.engine.deadline(), accept, idle].into_iter().flatten().min()
+        let leaving = self.leaving.as_ref().map(|leaving| leaving.next_look);
+        [self.supervisor.deadline(), self.engine.deadline(), accept, idle, leaving]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     fn handle(&mut self, source: &Source) {
@@ -232,7 +252,7 @@ impl<E: Engine> Server<E> {
             self.idle_since = None;
             return false;
         }
-        if self.agents.finish_shutdown() || self.engine.is_leaving() {
+        if self.agents.finish_shutdown() || (self.engine.is_leaving() && self.engine.is_saved()) {
             return true;
         }
         // The guard is not idle while an agent is connected, the engine needs it, or it runs as a standby.

@@ -34,13 +34,17 @@ impl fmt::Display for Exit {
     }
 }
 
-/// The limit that a container has reached while it was being stopped.
+/// The reason why a container was killed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub enum KillCause {
     /// Its grace period, of this length, was over.
     GraceOver(Micros),
     /// The node's lease ended.
     LeaseEnded,
+    /// The guard of its pod was told to stop, and no other took over.
+    GuardLeft,
+    /// A new guard did not know its pod.
+    UnknownToGuard,
 }
 
 /// The lifecycle phase of a replica on this node.
@@ -179,7 +183,7 @@ pub enum RuntimeEventKind {
         app: AppName,
         /// Name of the container.
         container: String,
-        /// The limit that it has reached.
+        /// The reason.
         cause: KillCause,
     },
 }

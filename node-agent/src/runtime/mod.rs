@@ -29,7 +29,7 @@ pub use kubernetes::{
     ChannelSlice, ChannelSlices, DesiredService, DesiredServices, GuardSettings, KubeletSettings,
     KubernetesError, KubernetesRuntime, NodeCapacity,
 };
-pub use process::{ConnectError, ProcessOptions, ProcessRuntime};
+pub use process::{ConnectError, GuardOrigin, ProcessOptions, ProcessRuntime};
 pub use simulated::{SimulatedOptions, SimulatedRuntime};
 
 /// Capacity of the queue of runtime events. A runtime that finds the queue full catches up from its state

@@ -68,7 +68,7 @@ pub use tls::{
     member_server_config, pinned_client_config, provider,
 };
 pub use token_book::{
-    Invitation, MEMBERS_PER_TOKEN_MAX, RedeemError, TokenBook, TokenBookError, TokenBookLimits,
+    Invitation, MEMBERS_PER_TOKEN_MAX, RedeemError, StandingError, TokenBook, TokenBookError, TokenBookLimits,
 };
 pub use token_key::TokenKey;
 pub use trust::{

@@ -10,6 +10,8 @@
 //! After any member or certificate is revoked, every token that has already admitted a member is closed,
 //! because the revoked member may know it.
 
+mod standing;
+
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -22,6 +24,8 @@ use subtle::ConstantTimeEq;
 use super::ca::KeyHash;
 use super::files::{self, FileError};
 use super::join_token::{JoinToken, TokenId, TokenSecret};
+pub use standing::StandingError;
+use standing::StandingTokens;
 
 /// File format version. A newer version is refused, so that an older program never drops fields it does not
 /// know. Version 1 did not record bearers; version 2 recorded one per token.
@@ -205,6 +209,7 @@ pub struct TokenBook {
     path: PathBuf,
     limits: TokenBookLimits,
     entries: BTreeMap<TokenId, Entry>,
+    standing: StandingTokens,
 }
 
 impl TokenBook {
@@ -219,7 +224,7 @@ impl TokenBook {
             Err(e) if e.is_not_found() => BTreeMap::new(),
             Err(e) => return Err(e.into()),
         };
-        Ok(Self { path: path.to_owned(), limits, entries })
+        Ok(Self { path: path.to_owned(), limits, entries, standing: StandingTokens::open(path)? })
     }
 
     /// Fuzzing entry point: parses the content of a book file and returns the number of tokens.
@@ -266,6 +271,7 @@ impl TokenBook {
             self.entries.extend(displaced.map(|entry| (id, entry)));
             return Err(e.into());
         }
+        self.standing.resume(&scope)?;
         Ok(JoinToken { id, secret, ca, scope, expires })
     }
 
@@ -327,7 +333,8 @@ impl TokenBook {
         bearers.iter().any(|bearer| bearer.member == member && bearer.founds)
     }
 
-    /// Closes an open token, as if it had been used. Returns `true` if it was open.
+    /// Closes an open token, as if it had been used. Returns `true` if it was open. A standing token gets no
+    /// successor.
     ///
     /// # Errors
     /// [`FileError`] if the change could not be persisted. The token still stays closed until the next
@@ -337,6 +344,7 @@ impl TokenBook {
             Some(entry) if entry.is_live(now) => entry.used = Some(now),
             _ => return Ok(false),
         }
+        self.standing.end(id)?;
         self.save().map(|()| true)
     }
 

@@ -21,6 +21,51 @@ capabilities:
   drop: [ALL]
 {{- end -}}
 
+{{- /* Of the pods of agents and guards. */ -}}
+{{- define "codeco.podSecurity" -}}
+runAsNonRoot: true
+runAsUser: 65532
+runAsGroup: 65532
+seccompProfile:
+  type: RuntimeDefault
+{{- if eq (.Values.preset | default "") "openshift" }}
+# SELinux keeps a confined container from the node's folders.
+seLinuxOptions:
+  type: spc_t
+{{- end }}
+{{- end -}}
+
+{{- /* The init container of agents and guards, either of which may come first. */ -}}
+{{- define "codeco.giveFolder" -}}
+# Kubelet makes the folder for root. This gives it to the agent, and may do nothing else.
+- name: folder
+  image: {{ include "codeco.image" . | quote }}
+  imagePullPolicy: {{ .Values.image.pullPolicy }}
+  args: [give, /var/lib/codeco/agent, "65532"]
+  resources:
+    {{- toYaml .resources | nindent 4 }}
+  securityContext:
+    runAsNonRoot: false
+    runAsUser: 0
+    allowPrivilegeEscalation: false
+    readOnlyRootFilesystem: true
+    capabilities:
+      drop: [ALL]
+      add: [CHOWN]
+  volumeMounts:
+    - name: state
+      mountPath: /var/lib/codeco/agent
+{{- end -}}
+
+{{- /* Not empty if the lead keeps a join token. A release that is upgraded with --reuse-values has no such value. */ -}}
+{{- define "codeco.renewsToken" -}}
+{{- if ne (toString .Values.join.renew) "false" }}true{{ end }}
+{{- end -}}
+
+{{- define "codeco.standingSecret" -}}
+codeco-standing-token
+{{- end -}}
+
 {{- /* Network plugins see the port behind the Service `kubernetes`. `helm template` looks nothing up. */ -}}
 {{- define "codeco.apiServerPorts" -}}
 {{- $ports := .Values.networkPolicy.apiServerPorts | toJson | fromJsonArray }}

@@ -7,7 +7,6 @@
 {{- end }}
 {{- end }}
 {{- $hasFiles := or (.Values.files).configMap (.Values.files).secret }}
-{{- $criSocket := printf "/run/cri/%s" (include "codeco.criSocket" . | base) }}
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
@@ -34,10 +33,6 @@ spec:
       serviceAccountName: {{ .Chart.Name }}
       automountServiceAccountToken: true
       enableServiceLinks: false
-      {{- if .Values.guard.enabled }}
-      # The guard kills a pod's processes itself when the container runtime hangs.
-      hostPID: true
-      {{- end }}
       {{- with .Values.imagePullSecrets }}
       imagePullSecrets:
         {{- toYaml . | nindent 8 }}
@@ -46,67 +41,9 @@ spec:
       priorityClassName: {{ . }}
       {{- end }}
       securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        seccompProfile:
-          type: RuntimeDefault
-        {{- if eq (.Values.preset | default "") "openshift" }}
-        # SELinux keeps a confined container from the node's folders.
-        seLinuxOptions:
-          type: spc_t
-        {{- end }}
-        {{- if .Values.guard.enabled }}
-        supplementalGroups: [{{ .Values.guard.criGroup }}]
-        {{- end }}
+        {{- include "codeco.podSecurity" . | nindent 8 }}
       initContainers:
-        # Kubelet makes the folder for root. This gives it to the agent, and may do nothing else.
-        - name: folder
-          image: {{ include "codeco.image" . | quote }}
-          imagePullPolicy: {{ .Values.image.pullPolicy }}
-          args: [give, /var/lib/codeco/agent, "65532"]
-          resources:
-            {{- toYaml .Values.resources | nindent 12 }}
-          securityContext:
-            runAsNonRoot: false
-            runAsUser: 0
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities:
-              drop: [ALL]
-              add: [CHOWN]
-          volumeMounts:
-            - name: state
-              mountPath: /var/lib/codeco/agent
-        {{- if .Values.guard.enabled }}
-        # The guard has a container of its own, so that it outlives the agent's. It changes from root to the agent's user.
-        - name: guard
-          image: {{ include "codeco.image" . | quote }}
-          imagePullPolicy: {{ .Values.image.pullPolicy }}
-          restartPolicy: Always
-          args: [guard, --standby, --user, "65532", --state, /var/lib/codeco/agent/guard, --node, $(CODECO_NODE_NAME), --cri, {{ $criSocket }}]
-          env:
-            - name: CODECO_NODE_NAME
-              valueFrom:
-                fieldRef:
-                  fieldPath: spec.nodeName
-          resources:
-            {{- toYaml .Values.resources | nindent 12 }}
-          securityContext:
-            runAsNonRoot: false
-            runAsUser: 0
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities:
-              drop: [ALL]
-              add: [SETUID, KILL, SYS_PTRACE, DAC_READ_SEARCH]
-          volumeMounts:
-            - name: state
-              mountPath: /var/lib/codeco/agent
-            - name: cri
-              mountPath: /run/cri
-              readOnly: true
-        {{- end }}
+        {{- include "codeco.giveFolder" (dict "Values" .Values "Chart" .Chart "resources" .Values.resources) | nindent 8 }}
       containers:
         - name: agent
           image: {{ include "codeco.image" . | quote }}
@@ -140,9 +77,13 @@ spec:
                   name: {{ .Values.join.secret }}
                   key: token
                   optional: true
+            {{- if include "codeco.renewsToken" . }}
+            - name: CODECO_STANDING_TOKEN_SECRET
+              value: {{ include "codeco.standingSecret" . }}
+            {{- end }}
             {{- if .Values.guard.enabled }}
-            - name: CODECO_CRI_SOCKET
-              value: {{ $criSocket }}
+            - name: CODECO_EXTERNAL_GUARD
+              value: "true"
             {{- end }}
             {{- if or .Values.kepler.enabled .Values.exposeApi }}
             - name: CODECO_HOST_IP
@@ -162,6 +103,10 @@ spec:
             {{- end }}
             {{- /* A `fence` pod stops with its lease, so with a guard that must outlast an update of the agent. */}}
             {{- $defaults := dict "CODECO_LEASE_MS" (ternary "30000" "5000" .Values.guard.enabled) "CODECO_RESTART_GRACE_MS" "30000" }}
+            {{- /* Other work need not wait for so long a lease. */}}
+            {{- if and .Values.guard.enabled (gt (int ((.Values.settings).CODECO_LEASE_MS | default 30000)) 5000) }}
+            {{- $_ := set $defaults "CODECO_FAILOVER_MS" "5000" }}
+            {{- end }}
             {{- range $name, $value := mergeOverwrite $defaults (.Values.settings | default dict) }}
             {{- if has $name (list "CODECO_DIAL_OUT_ONLY" "CODECO_HTTP" "CODECO_HUBS" "CODECO_JOIN" "CODECO_LISTEN" "CODECO_NODE_NAME" "CODECO_POD_IP" "CODECO_RUNTIME" "CODECO_STATE") }}
             {{- fail (printf "settings.%s: the chart sets this itself" $name) }}
@@ -209,11 +154,6 @@ spec:
           volumeMounts:
             - name: state
               mountPath: /var/lib/codeco/agent
-            {{- if .Values.guard.enabled }}
-            - name: cri
-              mountPath: /run/cri
-              readOnly: true
-            {{- end }}
             {{- if $hasFiles }}
             - name: files
               mountPath: /etc/codeco
@@ -235,11 +175,4 @@ spec:
             type: DirectoryOrCreate
         {{- if $hasFiles }}
         {{- include "codeco.files" .Values.files | nindent 8 }}
-        {{- end }}
-        {{- if .Values.guard.enabled }}
-        # The folder, because the runtime makes a new socket at each start, and a mounted file stays the old one.
-        - name: cri
-          hostPath:
-            path: {{ include "codeco.criSocket" . | dir }}
-            type: Directory
         {{- end }}

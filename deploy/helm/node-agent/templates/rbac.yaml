@@ -112,6 +112,13 @@ rules:
   - apiGroups: [qos-scheduler.siemens.com]
     resources: [networktopologies]
     verbs: [create, patch]
+  {{- if include "codeco.renewsToken" . }}
+  # The join token for nodes that come later.
+  - apiGroups: [""]
+    resources: [secrets]
+    resourceNames: [{{ include "codeco.standingSecret" . }}]
+    verbs: [get, patch]
+  {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

@@ -29,6 +29,7 @@ use crate::agent::carbon::CarbonSource;
 use crate::agent::energy::EnergyConfig;
 use crate::agent::host_size::host_size;
 use crate::agent::ocm::OcmHub;
+use crate::runtime::GuardOrigin;
 
 /// Default limit on automatic rebalancing moves per cluster and hour.
 const MOVES_PER_HOUR: u32 = 8;
@@ -64,6 +65,8 @@ pub struct AgentConfig {
     pub dial_out_only: bool,
     /// Join token.
     pub join: Option<JoinToken>,
+    /// Name of the Secret with the cluster's standing join token.
+    pub standing_token_secret: Option<String>,
     /// Access to OCM's hub, for fetching a join token.
     pub ocm: Option<OcmHub>,
     /// True if this process is only the add-on's pre-delete hook.
@@ -74,6 +77,8 @@ pub struct AgentConfig {
     pub kubeconfig: String,
     /// Socket of the node's container runtime, used by the guard.
     pub cri_socket: Option<PathBuf>,
+    /// Who starts the guard of pods.
+    pub guard_origin: GuardOrigin,
     /// The way to the kubelet, which measures pods.
     pub kubelet: crate::runtime::KubeletSettings,
     /// Resources available to replicas.
@@ -133,6 +138,13 @@ pub struct AgentConfig {
     /// Warnings about values that are probably mistakes. They are not errors, because released versions
     /// accepted them.
     pub warnings: Vec<String>,
+}
+
+impl AgentConfig {
+    /// Returns the folder that agent and guard share.
+    pub(in crate::agent) fn guard_folder(&self) -> PathBuf {
+        self.state.join("guard")
+    }
 }
 
 impl AgentOptions {
@@ -203,6 +215,8 @@ impl AgentOptions {
             runtime: self.runtime.unwrap_or(RuntimeKind::Process),
             kubeconfig: self.kubeconfig.clone().unwrap_or_else(|| "in-cluster".into()),
             cri_socket: self.cri_socket.clone(),
+            guard_origin: if self.external_guard { GuardOrigin::External } else { GuardOrigin::Agent },
+            standing_token_secret: self.standing_token_secret.clone().filter(|name| !name.is_empty()),
             kubelet: crate::runtime::KubeletSettings { address: self.kubelet, ca: self.kubelet_ca.clone() },
             capacity: self.capacity()?,
             labels: labels("label", &self.labels)?,

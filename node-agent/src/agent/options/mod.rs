@@ -94,6 +94,10 @@ pub struct AgentOptions {
     #[arg(long, env = "CODECO_JOIN", hide_env_values = true)]
     #[serde(skip_serializing)]
     pub join: Option<String>,
+    /// Secret in the agent's namespace in which the lead keeps a fresh join token, and from which a new node takes
+    /// it. For the `kubernetes` runtime [default: none].
+    #[arg(long, env = "CODECO_STANDING_TOKEN_SECRET", value_name = "NAME")]
+    pub standing_token_secret: Option<String>,
     /// Kubeconfig of the hub of Open Cluster Management. Without --join, the join token is fetched from there
     /// [default: none].
     #[arg(long, env = "CODECO_OCM_KUBECONFIG", value_name = "FILE")]
@@ -117,6 +121,10 @@ pub struct AgentOptions {
     /// runtime does not accept such replicas [default: none].
     #[arg(long, env = "CODECO_CRI_SOCKET", value_name = "FILE")]
     pub cri_socket: Option<PathBuf>,
+    /// Declare that another party runs the guard of pods, as the chart does. The agent then starts none, and needs
+    /// no --cri-socket.
+    #[arg(long, env = "CODECO_EXTERNAL_GUARD")]
+    pub external_guard: bool,
     /// Address of this node's kubelet, such as 127.0.0.1:10250. The `kubernetes` runtime reads the use of pods
     /// there, with the credentials that it has for the API server [default: in a pod, the address that its Node
     /// reports; otherwise none].

@@ -29,6 +29,14 @@ fn killed_message(container: &str, cause: KillCause) -> String {
             "container {container} was killed, because it had not stopped when this node's lease ended; \
              a longer --lease-ms gives it more time"
         ),
+        KillCause::GuardLeft => format!(
+            "the guard ended pod {container} before its lease, because it was told to stop and no other guard \
+             took over; check the DaemonSet codeco-guard"
+        ),
+        KillCause::UnknownToGuard => format!(
+            "pod {container} was ended, because the node's guard was replaced and the new one has no lease for it; \
+             the guard's log says why"
+        ),
     }
 }
 

@@ -22,10 +22,12 @@
 //! | `watch` | the thread that talks to the container runtime |
 //! | `scan` | one listing of the pods and their processes |
 //! | `cri` | the container runtime's interface |
+//! | `discovery` | the search for the runtime of the guard's own pod |
 //! | `persist` | the state that outlives this process |
 
 mod allow_list;
 mod cri;
+mod discovery;
 mod persist;
 mod scan;
 mod watch;
@@ -33,7 +35,7 @@ mod watch;
 use std::collections::BTreeMap;
 use std::io::{self, Read as _};
 use std::os::fd::AsFd as _;
-use std::sync::mpsc::{Sender, TryRecvError};
+use std::sync::mpsc::TryRecvError;
 
 use codeco_fabric::clock::boot_now;
 use codeco_protocol::api::ENV_FENCING_TOKEN;
@@ -42,7 +44,9 @@ use codeco_protocol::workload::Workload;
 use rustix::process::pidfd_send_signal;
 
 use self::allow_list::{PodAllowList, PodName, SCAN_INTERVAL_FAST};
-use self::persist::StateUpdate;
+pub(super) use self::discovery::await_runtime;
+pub(crate) use self::discovery::why_no_runtime;
+use self::persist::{Persister, StateUpdate};
 use self::watch::{Order, Process, Watch, WatchUpdate};
 use super::engine::{ContainerEvent, Engine, RecoveredState, SpawnProgress};
 use super::options::GuardOptions;
@@ -70,7 +74,7 @@ fn marks_of(workload: &Workload) -> [String; 2] {
 pub(crate) struct Pods {
     watch: Watch,
     // The channel to the thread that saves the lease and the allowed workloads.
-    persister: Sender<StateUpdate>,
+    persister: Persister,
     allow_list: PodAllowList,
     allowed: BTreeMap<Slot, Workload>,
     /// The pod and the known processes of each live sandbox, by sandbox id.
@@ -148,6 +152,9 @@ impl Engine for Pods {
     }
 
     fn observe(&mut self, event: &RuntimeEvent) {
+        if event.kind == RuntimeEventKind::LeaseExpired {
+            guard_log!("the pod of {} was ended with its lease", event.replica);
+        }
         if event.kind.is_terminal() {
             self.allowed.retain(|slot, _| slot.replica != event.replica);
             self.persist_allowed();
@@ -158,8 +165,7 @@ impl Engine for Pods {
     }
 
     fn extend_lease(&mut self, until: BootTime) {
-        // If the writer thread is gone, the guard continues, but recovers less state after a restart.
-        let _ = self.persister.send(StateUpdate::Lease(until));
+        self.persister.save(StateUpdate::Lease(until));
     }
 
     fn register_sources<'a>(&'a self, sources: &mut Sources<'a>) {
@@ -212,12 +218,15 @@ impl Engine for Pods {
     fn is_leaving(&self) -> bool {
         self.is_exit_requested
     }
+
+    fn is_saved(&self) -> bool {
+        self.persister.is_idle()
+    }
 }
 
 impl Pods {
     fn persist_allowed(&self) {
-        // A missing writer thread is tolerated, as in `extend_lease`.
-        let _ = self.persister.send(StateUpdate::Allowed(self.allowed.values().cloned().collect()));
+        self.persister.save(StateUpdate::Allowed(self.allowed.values().cloned().collect()));
     }
 
     fn handle_update(&mut self, update: WatchUpdate, now: BootTime) -> Vec<ContainerEvent> {
@@ -262,7 +271,9 @@ impl Pods {
                 Vec::new()
             }
             WatchUpdate::Leave => {
-                guard_log!("asked to end: it will exit once nothing runs that needs a guard");
+                guard_log!(
+                    "asked to end: it will exit once another guard has taken over, or nothing needs one"
+                );
                 self.is_exit_requested = true;
                 Vec::new()
             }

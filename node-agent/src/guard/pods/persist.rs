@@ -8,6 +8,8 @@
 use std::fs;
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread;
 
@@ -30,14 +32,40 @@ pub(super) enum StateUpdate {
     Allowed(Vec<Workload>),
 }
 
+/// The guard's handle to the writer thread.
+#[derive(Debug)]
+pub(super) struct Persister {
+    updates: Sender<StateUpdate>,
+    /// Number of updates that the thread has not tried to write yet.
+    unwritten: Arc<AtomicUsize>,
+}
+
+impl Persister {
+    pub(super) fn save(&self, update: StateUpdate) {
+        self.unwritten.fetch_add(1, Ordering::SeqCst);
+        // If the writer thread is gone, the guard continues, but recovers less state after a restart.
+        if self.updates.send(update).is_err() {
+            self.unwritten.store(0, Ordering::SeqCst);
+        }
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.unwritten.load(Ordering::SeqCst) == 0
+    }
+}
+
 /// Starts the writer thread, and returns the state saved by the previous guard.
-pub(super) fn open(folder: &Path) -> io::Result<(Sender<StateUpdate>, RecoveredState)> {
+pub(super) fn open(folder: &Path) -> io::Result<(Persister, RecoveredState)> {
     let boot = fs::read_to_string(BOOT_ID)?.trim().to_owned();
     let recovered = read(folder, &boot);
     let (sender, receiver) = channel();
     let folder = folder.to_owned();
-    thread::Builder::new().name("keep".into()).spawn(move || write_all(&folder, &boot, &receiver))?;
-    Ok((sender, recovered))
+    let unwritten = Arc::new(AtomicUsize::new(0));
+    let persister = Persister { updates: sender, unwritten: Arc::clone(&unwritten) };
+    thread::Builder::new()
+        .name("keep".into())
+        .spawn(move || write_all(&folder, &boot, &receiver, &unwritten))?;
+    Ok((persister, recovered))
 }
 
 /// Reads the state that an earlier guard has saved since the machine booted. Each file begins with the boot
@@ -62,11 +90,13 @@ fn read(folder: &Path, boot: &str) -> RecoveredState {
 
 /// Writes updates until the channel closes. Of several queued updates of one kind, only the newest is
 /// written.
-fn write_all(folder: &Path, boot: &str, receiver: &Receiver<StateUpdate>) {
+fn write_all(folder: &Path, boot: &str, receiver: &Receiver<StateUpdate>, unwritten: &AtomicUsize) {
     let mut last_write_failed = false;
     while let Ok(first) = receiver.recv() {
         let (mut lease, mut allowed) = (None, None);
+        let mut count = 0;
         for update in std::iter::once(first).chain(receiver.try_iter()) {
+            count += 1;
             match update {
                 StateUpdate::Lease(until) => lease = Some(until),
                 StateUpdate::Allowed(workloads) => allowed = Some(workloads),
@@ -86,6 +116,7 @@ fn write_all(folder: &Path, boot: &str, receiver: &Receiver<StateUpdate>) {
             );
         }
         last_write_failed = result.is_err();
+        unwritten.fetch_sub(count, Ordering::SeqCst);
     }
 }
 

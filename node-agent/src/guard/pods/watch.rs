@@ -9,7 +9,7 @@ use std::sync::mpsc;
 use std::thread;
 
 use rustix::io::ioctl_fionbio;
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::task::JoinSet;
 
@@ -79,9 +79,11 @@ impl Watch {
         ioctl_fionbio(&wakeup_reader, true)?;
         ioctl_fionbio(&wakeup_writer, true)?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        // SIGTERM is caught from here on, before the former guard learns that this one is in charge.
+        let sigterm = runtime.block_on(async { signal(SignalKind::terminate()) })?;
         let sender = UpdateSender { updates: update_sender, wakeup: wakeup_writer };
         thread::Builder::new().name("pods".into()).spawn(move || {
-            if let Err(error) = runtime.block_on(serve(socket, label, order_queue, sender)) {
+            if let Err(error) = runtime.block_on(serve(socket, label, order_queue, sender, sigterm)) {
                 guard_log!("the container runtime cannot be reached: {error}");
             }
         })?;
@@ -94,9 +96,9 @@ async fn serve(
     label: (&'static str, String),
     mut orders: UnboundedReceiver<Order>,
     mut sender: UpdateSender,
+    mut sigterm: Signal,
 ) -> Result<(), String> {
     let cri = Cri::new(&socket)?;
-    let mut sigterm = signal(SignalKind::terminate()).map_err(|error| error.to_string())?;
     let (mut scans, mut stops) = (JoinSet::new(), JoinSet::new());
     let (mut scanner, mut stopping) = (Some(PodScanner::default()), BTreeSet::new());
     loop {

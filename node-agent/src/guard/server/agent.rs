@@ -226,7 +226,9 @@ impl<E: Engine> Server<E> {
             }
             RequestBody::List { after } => self.list(id, after),
             RequestBody::ExtendLease { until } => {
-                self.feed(|supervisor, now, _| supervisor.handle_lease(now, until));
+                if !self.has_ended_lease() {
+                    self.feed(|supervisor, now, _| supervisor.handle_lease(now, until));
+                }
                 self.engine.extend_lease(self.supervisor.lease_until());
                 self.agents.answer(id, Answer::LeaseUntil(self.supervisor.lease_until()));
             }

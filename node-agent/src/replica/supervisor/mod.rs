@@ -226,6 +226,12 @@ impl Supervisor {
         }
     }
 
+    /// Ends the lease now, and with it the `fence` replicas.
+    pub(crate) fn handle_early_lease_end(&mut self, now: BootTime, out: &mut Vec<Action>) {
+        self.lease.until = self.lease.until.min(now);
+        self.handle_time(now, out);
+    }
+
     /// Returns the time at which [`Supervisor::handle_time`] must be called next. It MUST also be called after
     /// [`Supervisor::handle_lease`].
     pub(crate) fn deadline(&self) -> Option<BootTime> {

@@ -7,6 +7,7 @@
 //! retried in the same way.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -19,18 +20,21 @@ use codeco_protocol::token::Token;
 use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::workload::{ContainerSpec, PartitionPolicy, RestartPolicy, Workload};
 use k8s_openapi::api::core::v1::Pod;
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc, watch};
 
 use super::pod_watch::State;
 use super::{Shared, pods};
 use crate::replica::supervisor::BackOff;
 use crate::replica::{
-    ReplicaPhase, RunningReplica, RuntimeEvent, RuntimeEventKind, StartError, StopError, Unavailable,
+    KillCause, ReplicaPhase, RunningReplica, RuntimeEvent, RuntimeEventKind, StartError, StopError,
+    Unavailable,
 };
 use crate::runtime::{ProcessOptions, ProcessRuntime, Runtime as _};
 
 /// Delay before retrying a failed pod deletion.
 const RETRY: Duration = Duration::from_secs(2);
+/// Time for which the agent's other work waits while a lease is handed to the guard.
+const LEASE_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// Settings for connecting to the node's guard, or starting it.
 #[derive(Debug, Clone)]
@@ -55,6 +59,10 @@ pub(super) struct Guard {
     runtime: ProcessRuntime,
     margin: Micros,
     lease_until: AtomicU64,
+    /// Notified when the guard has not taken a lease in time.
+    untold_lease: Notify,
+    /// True while the guard does not take the lease.
+    pub(super) is_silent: watch::Sender<bool>,
 }
 
 impl Guard {
@@ -65,20 +73,46 @@ impl Guard {
     ) -> Result<(Self, mpsc::Receiver<RuntimeEvent>, Vec<RunningReplica>), String> {
         let Some(GuardSettings { options, margin }) = settings else {
             return Err(
-                "nothing can stop a pod in time on a node that is cut off: its agent was given no --cri-socket"
+                "nothing can stop a pod in time on a node that is cut off: it has no guard (the chart's guard.enabled, or --cri-socket)"
                     .into(),
             );
         };
         let (runtime, events) = ProcessRuntime::connect(options).await.map_err(|error| error.to_string())?;
         let listed = runtime.while_linked(runtime.list()).await.map_err(|error| error.to_string())?;
-        Ok((Self { runtime, margin, lease_until: AtomicU64::new(0) }, events, listed))
+        let guard = Self {
+            runtime,
+            margin,
+            lease_until: AtomicU64::new(0),
+            untold_lease: Notify::new(),
+            is_silent: watch::Sender::new(false),
+        };
+        Ok((guard, events, listed))
     }
 
     /// Passes the lease to the guard, shortened by the time needed to kill a pod.
     pub(super) async fn extend_lease(&self, until: BootTime) -> Result<(), Unavailable> {
         let until = BootTime(until.0.saturating_sub(self.margin.0));
         self.lease_until.fetch_max(until.0, Ordering::Relaxed);
-        self.runtime.extend_lease(until).await
+        let answer = tokio::time::timeout(LEASE_WAIT_MAX, self.tell_lease()).await;
+        let result = answer.unwrap_or_else(|_| Err(Unavailable::new("its guard does not answer yet")));
+        result.inspect_err(|_| self.untold_lease.notify_one())
+    }
+
+    async fn tell_lease(&self) -> Result<(), Unavailable> {
+        let result = self.runtime.extend_lease(BootTime(self.lease_until.load(Ordering::Relaxed))).await;
+        let is_silent = result.is_err();
+        self.is_silent.send_if_modified(|known| std::mem::replace(known, is_silent) != is_silent);
+        result
+    }
+
+    /// Keeps offering a lease that the guard has not taken, so that its successor has it at once.
+    async fn repeat_untold_leases(&self) -> Infallible {
+        loop {
+            self.untold_lease.notified().await;
+            while self.tell_lease().await.is_err() {
+                tokio::time::sleep(LEASE_WAIT_MAX).await;
+            }
+        }
     }
 }
 
@@ -193,16 +227,25 @@ impl Shared {
     /// Keeps up the link to the guard, if there is one.
     pub(super) async fn keep_guard_linked(self: Arc<Self>) {
         if let Ok(guard) = &self.guard {
-            guard.runtime.keep_linked().await;
+            tokio::select! {
+                never = guard.runtime.keep_linked() => match never {},
+                never = guard.repeat_untold_leases() => match never {},
+            }
         }
     }
 
     /// Forwards the guard's report of a killed pod as a lease expiry.
     pub(super) fn on_guard_event(&self, RuntimeEvent { replica, token, kind }: RuntimeEvent) {
-        // A guard that has lost its state kills unknown pods, which is equivalent to lease expiry.
-        if !matches!(kind, RuntimeEventKind::LeaseExpired | RuntimeEventKind::Lost { .. }) {
-            return;
-        }
+        let is_unknown_to_guard = match kind {
+            RuntimeEventKind::Killed { cause: KillCause::GuardLeft, .. } => {
+                return self.emit(&replica, token, kind);
+            }
+            RuntimeEventKind::LeaseExpired => false,
+            // A guard that has lost its state kills unknown pods, which is equivalent to lease expiry.
+            RuntimeEventKind::Lost { .. } => true,
+            _ => return,
+        };
+        let mut killed = None;
         let mut state = self.state();
         match state.guarded.registered.get_mut(&replica) {
             Some((registered, may_run)) if *registered == token => *may_run = false,
@@ -210,8 +253,17 @@ impl Shared {
         }
         if let Some(run) = state.runs.get_mut(&replica).filter(|run| run.replica.workload.token == token) {
             run.replica.phase = ReplicaPhase::LeaseExpired;
+            // The end of a pod that is being stopped needs no explanation.
+            killed = (is_unknown_to_guard && !run.stopping).then(|| RuntimeEventKind::Killed {
+                app: run.replica.workload.spec.app.clone(),
+                container: run.pod.clone(),
+                cause: KillCause::UnknownToGuard,
+            });
         }
         drop(state);
+        if let Some(killed) = killed {
+            self.emit(&replica, token, killed);
+        }
         self.emit(&replica, token, RuntimeEventKind::LeaseExpired);
     }
 

@@ -290,6 +290,11 @@ impl KubernetesRuntime {
         self.shared.guard.as_ref().err().map(String::as_str)
     }
 
+    /// Returns a receiver of `true` while the guard takes no lease, or `None` if the node has no guard.
+    pub(crate) fn guard_silence(&self) -> Option<watch::Receiver<bool>> {
+        self.shared.guard.as_ref().ok().map(|guard| guard.is_silent.subscribe())
+    }
+
     /// Returns the address of this node's Kepler: that of its pod or, if there is none, the node's own.
     #[must_use]
     pub fn kepler_address(&self) -> Option<IpAddr> {

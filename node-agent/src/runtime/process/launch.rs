@@ -13,8 +13,9 @@ use tokio::net::UnixStream;
 use tokio::process::Command;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::ProcessOptions;
+use super::{GuardOrigin, ProcessOptions};
 use crate::guard::messages::{Answer, FromGuard, HELLO_KNOWS_KILLED, Request, RequestBody, VERSION};
+use crate::guard::pods::why_no_runtime;
 use crate::guard::{EXIT_LOCKED, FRAME_LEN_MAX, GuardOptions, READY_LINE, decode, encode, socket};
 
 /// Timeout for finding or starting a guard. A new guard first kills the processes of an earlier one.
@@ -25,6 +26,8 @@ const HELLO_TIME_MAX: Duration = Duration::from_secs(5);
 const WRITE_TIME_MAX: Duration = Duration::from_secs(10);
 /// Retry delay while one guard is exiting and the next cannot start yet.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
+/// Retry delay while another party starts the guard.
+const EXTERNAL_PAUSE: Duration = Duration::from_millis(100);
 /// Size at which the guard's own log is truncated.
 const LOG_LEN_MAX: u64 = 256 * 1024;
 const LOG_FILE: &str = "guard.log";
@@ -65,6 +68,9 @@ pub enum ConnectError {
         /// The answer received.
         found: String,
     },
+    /// Another party was to start the guard, and none is at work. Holds the reason.
+    #[error("{0}")]
+    Absent(String),
     /// The guard exists and does not answer.
     #[error("no guard answered in {}: {reason}", folder.display())]
     Timeout {
@@ -113,12 +119,21 @@ impl GuardConnection {
     }
 }
 
-/// Connects to the guard of the folder; starts one if there is none.
+/// Connects to the guard of the folder; starts one if there is none, or waits for an external one.
 pub(super) async fn connect(options: &ProcessOptions) -> Result<GuardConnection, ConnectError> {
     let started = Instant::now();
     loop {
         if let Some(guard) = find(&options.state_folder).await? {
             return Ok(guard);
+        }
+        if options.origin == GuardOrigin::External {
+            let is_late = started.elapsed() > CONNECT_TIME_MAX;
+            let late = is_late.then(|| "no guard runs on this node".to_owned());
+            if let Some(why) = why_no_runtime(&options.state_folder).or(late) {
+                return Err(ConnectError::Absent(why));
+            }
+            sleep(EXTERNAL_PAUSE).await;
+            continue;
         }
         start(options).await?;
         if started.elapsed() > CONNECT_TIME_MAX {
@@ -127,6 +142,11 @@ pub(super) async fn connect(options: &ProcessOptions) -> Result<GuardConnection,
         }
         sleep(RETRY_PAUSE).await;
     }
+}
+
+/// Returns `true` if a guard answers in the folder. It takes the guard from any agent that is connected.
+pub(crate) async fn is_guard_present(folder: &Path) -> bool {
+    matches!(find(folder).await, Ok(Some(_)))
 }
 
 /// Connects to the guard of the folder; `None` if there is none.
@@ -185,13 +205,13 @@ async fn start(options: &ProcessOptions) -> Result<(), ConnectError> {
     let log = open_log(&options.state_folder, &log_file)
         .map_err(|source| ConnectError::Folder { folder: options.state_folder.clone(), source })?;
     let arguments = GuardOptions {
-        user: None,
-        state_folder: options.state_folder.clone(),
-        node: options.node.to_string(),
-        shim_command: options.shim_command.clone(),
         cri: options.cri.clone(),
-        standby: false,
         idle_after: options.idle_after,
+        ..GuardOptions::new(
+            options.state_folder.clone(),
+            options.node.to_string(),
+            options.shim_command.clone(),
+        )
     };
     let spawn_error =
         |source| ConnectError::Spawn { command: format!("{:?}", options.guard_command), source };

@@ -37,6 +37,7 @@ use crate::replica::{
 };
 use crate::runtime::{EVENT_QUEUE_LEN, LOG_TAIL_BYTES_MAX, Runtime};
 pub use launch::ConnectError;
+pub(crate) use launch::is_guard_present;
 use link::{Command, Link, Response};
 pub use shutdown::stop_guard;
 use usage::Usage;
@@ -48,6 +49,15 @@ const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
 /// Time beyond the grace period to wait for the proof that no process is left. The stop then fails with
 /// `NotProven`.
 const PROOF_TIME_MAX: Micros = Micros::from_secs(10);
+
+/// Who starts a node's guard.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum GuardOrigin {
+    /// The agent, if it finds none.
+    Agent,
+    /// Another party, such as a kubelet. Such a guard watches pods.
+    External,
+}
 
 /// Settings of the process runtime.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -64,6 +74,8 @@ pub struct ProcessOptions {
     /// Socket of a container runtime. If set, the guard watches that runtime's pods instead of its own
     /// processes.
     pub cri: Option<PathBuf>,
+    /// Who starts the guard. Default: the agent.
+    pub origin: GuardOrigin,
     /// Time after which a guard without an agent and without running replicas exits. Default 10 s.
     pub idle_after: Duration,
 }
@@ -78,7 +90,15 @@ impl ProcessOptions {
         shim_command: Vec<OsString>,
     ) -> Self {
         let idle_after = Duration::from_secs(10);
-        Self { state_folder, node, guard_command, shim_command, cri: None, idle_after }
+        Self {
+            state_folder,
+            node,
+            guard_command,
+            shim_command,
+            cri: None,
+            origin: GuardOrigin::Agent,
+            idle_after,
+        }
     }
 }
 
@@ -112,7 +132,8 @@ impl ProcessRuntime {
         let (commands, command_queue) = mpsc::channel(COMMAND_QUEUE_LEN);
         let (events, event_queue) = mpsc::channel(EVENT_QUEUE_LEN);
         let (state_folder, shim_command) = (options.state_folder.clone(), options.shim_command.clone());
-        let mark = options.cri.is_none().then(|| mark_of(&state_folder)).transpose();
+        let has_processes = options.cri.is_none() && options.origin == GuardOrigin::Agent;
+        let mark = has_processes.then(|| mark_of(&state_folder)).transpose();
         let mark = mark.map_err(|source| ConnectError::Folder { folder: state_folder.clone(), source })?;
         let link = Link::new(options, guard, command_queue, events);
         let guard_pid = Arc::clone(&link.guard_pid);
