@@ -112,6 +112,19 @@ metadata:
     app.kubernetes.io/version: "0.3.0"
 automountServiceAccountToken: false
 ---
+# Source: codeco-node-agent/templates/standing-token.yaml
+# The lead keeps a fresh join token here, for nodes that come later. The chart names no data, so it never resets any.
+apiVersion: v1
+kind: Secret
+metadata:
+  name: codeco-standing-token
+  namespace: codeco
+  labels:
+    app.kubernetes.io/name: codeco-node-agent
+    app.kubernetes.io/instance: codeco-node-agent
+    app.kubernetes.io/part-of: codeco
+    app.kubernetes.io/version: "0.3.0"
+---
 # Source: codeco-node-agent/templates/definition.yaml
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
@@ -458,6 +471,11 @@ rules:
   - apiGroups: [qos-scheduler.siemens.com]
     resources: [networktopologies]
     verbs: [create, patch]
+  # The join token for nodes that come later.
+  - apiGroups: [""]
+    resources: [secrets]
+    resourceNames: [codeco-standing-token]
+    verbs: [get, patch]
 ---
 # Source: codeco-node-agent/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -576,8 +594,14 @@ spec:
                   name: codeco-join
                   key: token
                   optional: true
-            - name: CODECO_LEASE_MS
+            - name: CODECO_STANDING_TOKEN_SECRET
+              value: codeco-standing-token
+            - name: CODECO_EXTERNAL_GUARD
+              value: "true"
+            - name: CODECO_FAILOVER_MS
               value: "5000"
+            - name: CODECO_LEASE_MS
+              value: "30000"
             - name: CODECO_RESTART_GRACE_MS
               value: "30000"
           ports:
@@ -626,6 +650,164 @@ spec:
         - name: state
           hostPath:
             path: /var/lib/codeco/agent
+            type: DirectoryOrCreate
+---
+# Source: codeco-node-agent/templates/guard-daemonset.yaml
+# The guard ends a node's `fence` pods with their lease. It has a pod of its own, so that it outlives the agent's.
+apiVersion: apps/v1
+kind: DaemonSet
+metadata:
+  name: codeco-guard
+  namespace: codeco
+  labels:
+    app.kubernetes.io/instance: codeco-node-agent
+    app.kubernetes.io/name: codeco-guard
+    app.kubernetes.io/part-of: codeco
+    app.kubernetes.io/version: 0.3.0
+spec:
+  selector:
+    matchLabels:
+      app.kubernetes.io/instance: codeco-node-agent
+      app.kubernetes.io/name: codeco-guard
+  # A node's new guard starts first, and waits. The old one hands its pods over when it is told to stop.
+  updateStrategy:
+    type: RollingUpdate
+    rollingUpdate:
+      maxSurge: 25%
+      maxUnavailable: 0
+  # A guard that fails at its start replaces none.
+  minReadySeconds: 3
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/instance: codeco-node-agent
+        app.kubernetes.io/name: codeco-guard
+        app.kubernetes.io/part-of: codeco
+        app.kubernetes.io/version: 0.3.0
+    spec:
+      # The account is for OpenShift's constraints. The guard gets no token.
+      serviceAccountName: codeco-node-agent
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      # The guard kills a pod's processes itself when the container runtime hangs.
+      hostPID: true
+      # Longer than --leave-millis: without a successor, the guard ends its pods before the kubelet ends it.
+      terminationGracePeriodSeconds: 40
+      priorityClassName: system-node-critical
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65532
+        runAsGroup: 65532
+        seccompProfile:
+          type: RuntimeDefault
+        supplementalGroups: [0]
+      initContainers:
+        # Kubelet makes the folder for root. This gives it to the agent, and may do nothing else.
+        - name: folder
+          image: "codeco-agent:0.3.0"
+          imagePullPolicy: IfNotPresent
+          args: [give, /var/lib/codeco/agent, "65532"]
+          resources:
+            limits:
+              memory: 256Mi
+            requests:
+              memory: "0"
+          securityContext:
+            runAsNonRoot: false
+            runAsUser: 0
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities:
+              drop: [ALL]
+              add: [CHOWN]
+          volumeMounts:
+            - name: state
+              mountPath: /var/lib/codeco/agent
+      containers:
+        # It changes from root to the agent's user.
+        - name: guard
+          image: "codeco-agent:0.3.0"
+          imagePullPolicy: IfNotPresent
+          args:
+            - guard
+            - --standby
+            - --user
+            - "65532"
+            - --state
+            - /var/lib/codeco/agent/guard
+            - --node
+            - $(CODECO_NODE_NAME)
+            - --leave-millis
+            - "25000"
+            - --pod-uid
+            - $(CODECO_POD_UID)
+            - --cri
+            - /run/cri/containerd.sock
+            - --cri
+            - /run/cri-crio/crio.sock
+            - --cri
+            - /run/cri-k0s/containerd.sock
+            - --cri
+            - /run/cri-k3s/containerd.sock
+          env:
+            - name: CODECO_NODE_NAME
+              valueFrom:
+                fieldRef:
+                  fieldPath: spec.nodeName
+            - name: CODECO_POD_UID
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.uid
+          resources:
+            limits:
+              memory: 256Mi
+            requests:
+              memory: "0"
+          securityContext:
+            runAsNonRoot: false
+            runAsUser: 0
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities:
+              drop: [ALL]
+              add: [SETUID, KILL, SYS_PTRACE, DAC_READ_SEARCH]
+          volumeMounts:
+            - name: state
+              mountPath: /var/lib/codeco/agent
+            - name: cri
+              mountPath: /run/cri
+              readOnly: true
+            - name: cri-crio
+              mountPath: /run/cri-crio
+              readOnly: true
+            - name: cri-k0s
+              mountPath: /run/cri-k0s
+              readOnly: true
+            - name: cri-k3s
+              mountPath: /run/cri-k3s
+              readOnly: true
+      volumes:
+        - name: state
+          hostPath:
+            path: /var/lib/codeco/agent
+            type: DirectoryOrCreate
+        # Folders, because a runtime makes a new socket at each start, and a mounted file stays the old one. One that
+        # is missing is made, so that the pod starts and can say what it lacks.
+        - name: cri
+          hostPath:
+            path: /run/containerd
+            type: DirectoryOrCreate
+        - name: cri-crio
+          hostPath:
+            path: /run/crio
+            type: DirectoryOrCreate
+        - name: cri-k0s
+          hostPath:
+            path: /run/k0s
+            type: DirectoryOrCreate
+        - name: cri-k3s
+          hostPath:
+            path: /run/k3s/containerd
             type: DirectoryOrCreate
 ---
 # Source: codeco-node-agent/templates/admission.yaml

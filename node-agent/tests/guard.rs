@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used)]
 
+#[path = "guard/pods.rs"]
+mod pods;
 mod support;
 
 use std::io::{BufRead as _, BufReader};

@@ -73,7 +73,7 @@ impl GuardStage {
         self.cluster.kubectl(&["create", "-f", "-"], &volume.to_string()).unwrap();
     }
 
-    /// Starts a pod that mounts the runtime's socket as the chart's agent does. Returns the path by which this
+    /// Starts a pod that mounts the runtime's socket as the chart's guard does. Returns the path by which this
     /// machine reaches the socket that the pod sees.
     fn mount_socket_as_the_chart(&self, node: &str, socket: &Path) -> String {
         let values = format!("hubs={{hub:7300}},guard.enabled=true,guard.criSocket={}", socket.display());
@@ -81,21 +81,21 @@ impl GuardStage {
         let rendered =
             helm.arg("template").arg(workspace("deploy/helm/node-agent")).args(["--set", &values]).output();
         let objects = documents(&String::from_utf8(rendered.unwrap().stdout).unwrap());
-        let pod =
-            &objects.iter().find(|object| object["kind"] == "DaemonSet").unwrap()["spec"]["template"]["spec"];
+        let pod = &objects.iter().find(|object| object["metadata"]["name"] == "codeco-guard").unwrap()["spec"]
+            ["template"]["spec"];
         let named = |list: &Value, name: &str| {
             list.as_array().unwrap().iter().find(|item| item["name"] == name).cloned().unwrap()
         };
-        let agent = &pod["containers"][0];
+        let guard = &pod["containers"][0];
         let env = json!([{ "name": ENV_APP, "value": "mounter" }, { "name": "CODECO_FENCING_TOKEN", "value": "none" }]);
-        let container = json!({ "name": "a", "image": IMAGE, "env": env, "volumeMounts": [named(&agent["volumeMounts"], "cri")] });
+        let container = json!({ "name": "a", "image": IMAGE, "env": env, "volumeMounts": [named(&guard["volumeMounts"], "cri")] });
         let mounter = json!({
             "apiVersion": "v1", "kind": "Pod", "metadata": { "name": "mounter" },
             "spec": { "nodeName": node, "hostNetwork": true, "containers": [container], "volumes": [named(&pod["volumes"], "cri")] },
         });
         self.cluster.kubectl(&["create", "-f", "-"], &mounter.to_string()).unwrap();
         let (_, pid) = until("the pod runs", || processes("mounter").pop_first().ok_or_else(String::new));
-        format!("/proc/{pid}/root{}", named(&agent["env"], "CODECO_CRI_SOCKET")["value"].as_str().unwrap())
+        format!("/proc/{pid}/root{}", guard["args"].as_array().unwrap().last().unwrap().as_str().unwrap())
     }
 }
 

@@ -70,10 +70,19 @@ pub async fn check_up(member: &Arc<Member>) -> CheckUp {
     checks.extend(own_port);
     checks.extend(check_links(member));
     checks.extend(RelayStatus::of(member).check());
+    checks.extend(member.components.get::<GuardCheck>().0.get().map(|check| check()));
     checks.push(check_certificate(member.fact().certificate_expires, wall_now()));
     // The task is cancelled only when the process is ending.
     checks.extend(disk.unwrap_or_default());
     CheckUp { now: wall_now(), checks }
+}
+
+#[derive(Default)]
+struct GuardCheck(std::sync::OnceLock<Box<dyn Fn() -> CheckView + Send + Sync>>);
+
+/// Gives an agent whose guard runs apart from it the check of that guard. Only the first call counts.
+pub fn set_guard_check(member: &Member, check: impl Fn() -> CheckView + Send + Sync + 'static) {
+    let _ = member.components.get::<GuardCheck>().0.set(Box::new(check));
 }
 
 /// Returns a failed check for each actor that its supervisor has given up.

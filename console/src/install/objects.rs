@@ -119,18 +119,6 @@ fn name_socket(pod: &mut Value, socket: &Path) {
     }
 }
 
-/// Drops the chart's time of failover if the user's lease is no longer, as the chart does.
-fn fit_failover(variables: &mut Vec<Value>, settings: &[(String, String)]) {
-    let millis = |text: &str| text.parse::<u64>().ok();
-    let lease =
-        settings.iter().rfind(|(name, _)| name == "CODECO_LEASE_MS").and_then(|(_, text)| millis(text));
-    variables.retain(|variable| {
-        let failover =
-            variable["value"].as_str().and_then(millis).filter(|_| variable["name"] == "CODECO_FAILOVER_MS");
-        lease.zip(failover).is_none_or(|(lease, failover)| lease > failover)
-    });
-}
-
 /// Returns the objects in the order in which they must be applied.
 pub(super) fn render(component: InstallComponent, settings: &InstallSettings) -> Result<Vec<Value>, Failure> {
     let (text, labels) = match component {
@@ -194,7 +182,6 @@ fn adapt(object: &mut Value, settings: &InstallSettings) {
                 && list == "containers"
                 && !runs_guard
             {
-                fit_failover(variables, &settings.settings);
                 for (name, value) in &settings.settings {
                     variables.retain(|variable| variable["name"] != name.as_str());
                     variables.push(json!({ "name": name, "value": value }));
@@ -227,7 +214,6 @@ mod tests {
             "{pod}"
         );
         assert!(!pod.to_string().contains("CODECO_LEASE_MS"), "{pod}");
-        assert!(!json!(objects).to_string().contains("CODECO_FAILOVER_MS"), "it would exceed the lease");
 
         settings.values = settings.values.replace("enabled=true", "enabled=false");
         let objects = json!(render(InstallComponent::Agent, &settings).unwrap()).to_string();

@@ -34,7 +34,6 @@ pub(super) struct AgentInspector {
     pub(super) links: ChildRef<LinksMessage>,
     pub(super) rebalancer: Arc<Rebalancer>,
     pub(super) scheduler: Option<Arc<LeadScheduler>>,
-    pub(super) guard: Option<super::ExternalGuard>,
     // The commands that operators run in replicas.
     pub(super) sessions: super::exec::Sessions,
     /// Notified when this node must stop permanently.
@@ -118,9 +117,7 @@ impl Inspector for AgentInspector {
                 serde_json::to_vec(&self.carrier.channels.measure(agent)?).map_err(|e| e.to_string())
             }
             InspectRequest::Doctor => {
-                let mut found = check_up(&self.member).await;
-                found.checks.extend(self.guard.as_ref().map(super::ExternalGuard::check));
-                serde_json::to_vec(&found).map_err(|e| e.to_string())
+                serde_json::to_vec(&check_up(&self.member).await).map_err(|e| e.to_string())
             }
             InspectRequest::Shadow => self.shadow(),
             InspectRequest::Maintenance(maintenance) => self.set_maintenance(maintenance).await,

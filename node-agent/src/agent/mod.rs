@@ -161,12 +161,16 @@ async fn run_until(
     let member = Member::start(member_config, &credentials, clock.clone(), None).await?;
     let (runtime, events) = RuntimeHandle::connect(&config, helpers, &member.parcels).await?;
     runtime.describe_node(&mut config, &member);
+    let external_guard = ExternalGuard::of(&config, &runtime);
+    if let Some(guard) = external_guard.clone() {
+        codeco_actors::acm::doctor::set_guard_check(&member, move || guard.check());
+    }
     config.power = config.power.or_else(|| energy::power_from_labels(&config.labels));
     let tree = tree::build(&config, &cluster, &member, &runtime, events, &renewals).await?;
     let root = member.supervise(tree.root).await.map_err(|e| AgentError::Tree(e.to_string()))?;
     tracing::info!(name = %config.name, %cluster, address = ?member.shared_state.address(), "agent is running");
     let guard_change = async {
-        match ExternalGuard::of(&config, &runtime) {
+        match external_guard {
             Some(guard) => guard.change().await,
             None => std::future::pending().await,
         }

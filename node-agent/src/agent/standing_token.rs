@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use codeco_actors::swm::AgentWatcher;
 use codeco_fabric::evidence::NewEvent;
-use codeco_fabric::peers::{InspectError, InspectRequest, StandingAnswer, inspect};
+use codeco_fabric::peers::{InspectError, InspectRequest, LinksObserver as _, StandingAnswer, inspect};
 use codeco_fabric::process::{Cadence, IntervalBounds, Member, Routine, routine_child};
 use codeco_fabric::supervision::{ChildSpec, Policy};
 use codeco_protocol::api::EventType;

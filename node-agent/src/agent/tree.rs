@@ -117,7 +117,6 @@ pub(super) async fn build(
         links: links_ref,
         rebalancer: swm.rebalancer,
         scheduler,
-        guard: super::ExternalGuard::of(config, runtime),
         leave_requested: Arc::clone(&leave_requested),
     };
     let gate = OrderGate { member: Arc::clone(member), tokens, inner: inspector };

@@ -91,7 +91,13 @@ impl Kubelets<'_> {
         // By pod uid: the index of its cluster, and the pod.
         let mut found: BTreeMap<String, (usize, Value)> = BTreeMap::new();
         for (cluster_index, cluster) in self.clusters.iter().enumerate() {
-            let ours = ["-n", "codeco", "pods", "-l", "app.kubernetes.io/part-of=codeco"];
+            let ours = [
+                "-n",
+                "codeco",
+                "pods",
+                "-l",
+                "app.kubernetes.io/part-of=codeco,app.kubernetes.io/name!=codeco-guard",
+            ];
             for pod in object(cluster, &ours)["items"].as_array().unwrap() {
                 let is_leaving = !pod["metadata"]["deletionTimestamp"].is_null();
                 if pod["status"]["phase"] == "Running" && !is_leaving {

@@ -61,7 +61,7 @@ fn agent_pid(stage: &Stage) -> Pid {
         groups.contains(id.trim_start_matches("containerd://"))
     };
     let found: Vec<_> = processes_mentioning("/codeco-agent").into_iter().filter(in_container).collect();
-    assert_eq!(found.len(), 1, "the agent uses the guard of the other container: {found:?}");
+    assert_eq!(found.len(), 1, "the agent uses the guard of the other pod: {found:?}");
     Pid::from_raw(found[0].0.try_into().unwrap()).unwrap()
 }
 
@@ -128,6 +128,18 @@ fn images_run_by_their_charts_and_the_guard_needs_no_runtime() {
     wait_ready();
     let before = processes("imaged");
     assert!(!before.is_empty());
+
+    // A guard hands the pod over in an update, and when its own pod is deleted.
+    let guards = ["-n", "codeco", "daemonset/codeco-guard"];
+    kubectl(&[&["rollout", "restart"], &guards[..]].concat(), "");
+    kubectl(&[&["rollout", "status", "--timeout=120s"], &guards[..]].concat(), "");
+    kubectl(
+        &["-n", "codeco", "delete", "pods", "-l", "app.kubernetes.io/name=codeco-guard", "--timeout=120s"],
+        "",
+    );
+    assert_eq!(processes("imaged"), before);
+    let checks = stage.codeco(&["doctor", "-o", "json"]).unwrap_or_else(|printed| printed);
+    assert!(!checks.contains("takes no fence replicas"), "{checks}");
 
     let agent = agent_pid(&stage);
     node.containers().freeze(true);

@@ -347,12 +347,14 @@ fn cluster_joins_with_one_command_which_can_be_repeated() {
     assert_eq!(nodes(&stage), joined);
     // Join again, as for future nodes. The cluster already has its electorate.
     stage.codeco(&join).unwrap();
+    super::later_nodes::join_with_the_standing_token(&stage);
     drop(agents);
 }
 
 /// Uses the token of an agent's pod as a thief would.
 fn agent_is_confined_to_its_node(stage: &Stage) {
-    let agents = object(&stage.cluster, &["-n", "agents", "pods"]);
+    let agents =
+        object(&stage.cluster, &["-n", "agents", "pods", "-l", "app.kubernetes.io/name=codeco-node-agent"]);
     let (own, other) = (&agents["items"][0], &agents["items"][1]);
     let kubeconfig = write_kubeconfig(&stage.cluster, own, stage.folder.path());
     let kubectl = |arguments: &[&str]| {

@@ -12,6 +12,7 @@
 //! | `pods` | runs a pod's program as the pod specifies |
 //! | `rights` | a service account's granted and used permissions |
 //! | `life` | the life cycle of an installation |
+//! | `later_nodes` | nodes that join when the first token is gone |
 //! | `images` | the charts' pods on a real kubelet |
 //! | `usage` | measuring, resizing and evicting pods on real kubelets |
 //! | `outage` | the command while the hub is stopped |
@@ -22,6 +23,7 @@
 mod channels;
 pub(crate) mod guide;
 pub(crate) mod images;
+mod later_nodes;
 pub(crate) mod life;
 pub(crate) mod ocm;
 pub(crate) mod outage;
@@ -206,6 +208,9 @@ fn install_command_reports_progress_and_is_idempotent() {
     let again = install(&agent).unwrap();
     assert!(!again.contains("is new") && !again.contains("is changed"), "{again}");
     assert_eq!(pods().unwrap(), before);
+    assert!(output.contains("guards: 3 of 3 pods ready"), "{output}");
+    let unguarded = install(&[&agent[..], &["--no-guard"]].concat()).unwrap();
+    assert!(unguarded.contains("daemonset/codeco-guard is removed"), "{unguarded}");
 
     stage.add_disk();
     let output = install(&["hub", "--expose", "node-port"]).unwrap();

@@ -42,7 +42,10 @@ fn presets_meet_the_rules_of_their_platforms_by_chart_and_by_command() {
             [&agent[..], &hub[..]].map(|start| stage.codeco(&[start, &[preset]].concat()).unwrap());
         for texts in [by_chart, by_command] {
             let objects: Vec<Value> = texts.iter().flat_map(|text| documents(text)).collect();
-            assert_eq!(pod_of(&objects, "DaemonSet")["volumes"][1]["hostPath"]["path"], socket);
+            let guard = objects.iter().find(|object| object["metadata"]["name"] == "codeco-guard").unwrap();
+            assert_eq!(guard["spec"]["template"]["spec"]["volumes"][1]["hostPath"]["path"], socket);
+            let agent = pod_of(&objects, "DaemonSet");
+            assert!(agent["hostPID"].is_null() && !agent.to_string().contains(socket), "{agent}");
             // A plugin without `endPort` would open only the first port of a range.
             for policy in of_kind(&objects, "NetworkPolicy") {
                 let rules = policy["spec"]["egress"].as_array().unwrap();
@@ -93,13 +96,15 @@ fn second_hub_shares_no_object_with_the_first_and_leases_follow_the_guard() {
     }
 
     for (values, lease) in
-        [("preset=k3s", "5000"), ("guard.enabled=true", "30000"), ("settings.CODECO_LEASE_MS=2000", "2000")]
+        [("guard.enabled=false", "5000"), ("preset=k3s", "30000"), ("settings.CODECO_LEASE_MS=2000", "2000")]
     {
         let objects = documents(&stage.render("node-agent", values));
         let found = ["CODECO_LEASE_MS", "CODECO_RESTART_GRACE_MS"]
             .map(|name| variable(pod_of(&objects, "DaemonSet"), name));
         assert_eq!(found, [lease, "30000"]);
     }
+    let defaults = documents(&stage.render("node-agent", "preset="));
+    assert_eq!(variable(pod_of(&defaults, "DaemonSet"), "CODECO_FAILOVER_MS"), "5000");
 }
 
 /// Load balancers of these clouds take one protocol, and a classic one of AWS takes no UDP.
@@ -120,7 +125,10 @@ fn check_constraints(objects: &[Value]) {
         assert!(!hub.contains(field), "{field} in {hub}");
     }
     let agent = pod_of(objects, "DaemonSet");
-    assert_eq!(agent["securityContext"]["seLinuxOptions"]["type"], "spc_t");
+    for pod in of_kind(objects, "DaemonSet").map(|set| &set["spec"]["template"]["spec"]) {
+        assert_eq!(pod["securityContext"]["seLinuxOptions"]["type"], "spc_t");
+        assert_eq!(pod["serviceAccountName"], agent["serviceAccountName"]);
+    }
     let is_granted = of_kind(objects, "RoleBinding").any(|binding| {
         binding["roleRef"]["name"] == "system:openshift:scc:privileged"
             && binding["subjects"][0]["name"] == agent["serviceAccountName"]

@@ -76,6 +76,10 @@ impl Program {
         let mut environment: Vec<(String, String)> = Vec::new();
         // Resolve the variables as the kubelet does: from a field of the pod, a secret, or a literal.
         for variable in main_container(&pod)["env"].as_array().unwrap() {
+            // No guard is played, for which the agent would wait.
+            if variable["name"] == "CODECO_EXTERNAL_GUARD" {
+                continue;
+            }
             let source = &variable["valueFrom"];
             let value = if let Some(field) = source["fieldRef"]["fieldPath"].as_str() {
                 match field {

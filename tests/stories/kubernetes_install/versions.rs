@@ -33,7 +33,8 @@ fn scale(stage: &Stage, replicas: usize) -> Vec<String> {
 
 fn upgrade_from_35b26b3_and_back_replaces_no_pod() {
     let stage = Stage::start(NODES);
-    let _hub = install_both(&stage, "");
+    // A release of 0.2.0 has this value, and keeps it with `--reuse-values`.
+    let _hub = install_both(&stage, "guard.enabled=false");
     let mut agents = agent_programs(&stage, "codeco");
     agents.iter_mut().for_each(start_released);
     agents.iter_mut().for_each(Program::wait);

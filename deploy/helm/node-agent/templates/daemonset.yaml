@@ -103,8 +103,8 @@ spec:
             {{- end }}
             {{- /* A `fence` pod stops with its lease, so with a guard that must outlast an update of the agent. */}}
             {{- $defaults := dict "CODECO_LEASE_MS" (ternary "30000" "5000" .Values.guard.enabled) "CODECO_RESTART_GRACE_MS" "30000" }}
-            {{- /* Other work need not wait for so long a lease. */}}
-            {{- if and .Values.guard.enabled (gt (int ((.Values.settings).CODECO_LEASE_MS | default 30000)) 5000) }}
+            {{- /* Other work need not wait for so long a lease. A shorter lease overrides this. */}}
+            {{- if .Values.guard.enabled }}
             {{- $_ := set $defaults "CODECO_FAILOVER_MS" "5000" }}
             {{- end }}
             {{- range $name, $value := mergeOverwrite $defaults (.Values.settings | default dict) }}

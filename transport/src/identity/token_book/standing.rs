@@ -149,12 +149,6 @@ impl TokenBook {
         if ids.is_empty() { Ok(()) } else { self.save() }
     }
 
-    /// Returns `true` if `id` is the standing token of its cluster.
-    #[must_use]
-    pub fn is_standing(&self, id: TokenId) -> bool {
-        self.standing.clusters.values().any(|standing| standing.id() == Some(id))
-    }
-
     fn close(&mut self, id: TokenId, now: WallTime) {
         if let Some(entry) = self.entries.get_mut(&id).filter(|entry| entry.is_live(now)) {
             entry.used = Some(now);
@@ -195,7 +189,7 @@ mod tests {
         let third = renew(&mut book, Some(&first), 13).unwrap();
         let now = WallTime(13 * HOUR_MS);
         assert_eq!(book.live(now).map(|(id, ..)| id).collect::<Vec<_>>(), [third.id]);
-        assert!(book.is_standing(third.id) && !book.is_standing(second.id));
+        assert!(book.redeem(second.id, &second.secret, CA, now).is_err());
         for key in 0..50 {
             assert_eq!(renew(&mut book, Some(&third), 13), None);
             let member = book.redeem(third.id, &third.secret, KeyHash([key; 32]), now).unwrap();
