@@ -62,6 +62,10 @@ pub mod numbers {
         PROMISES = 70;
         /// Field of `BidRequest`: [`crate::usage::BidUsage`].
         BID_USAGE = 71;
+        /// Field of `BidRequest`: [`crate::growth::GrowFor`].
+        GROW_FOR = 85;
+        /// Field of `Bid`: [`crate::growth::MayGrow`].
+        MAY_GROW = 86;
         /// Field of a request for a vote: [`crate::messages::VoteSpan`].
         VOTE_SPAN = 90;
         /// Kind of control message: [`crate::messages::Resigned`].

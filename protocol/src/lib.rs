@@ -21,6 +21,7 @@ pub mod demands;
 pub mod election;
 pub mod extension;
 pub mod gossip;
+pub mod growth;
 pub mod ids;
 pub mod job;
 pub mod journal;

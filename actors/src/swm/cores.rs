@@ -94,6 +94,8 @@ pub(super) fn restore_elector(
     lead_config.moves_per_second = config.moves_per_second;
     lead_config.plan_within = PLAN_WITHIN;
     lead_config.restart_grace = config.restart_grace;
+    lead_config.shares_service_names = config.shares_service_names;
+    lead_config.may_grow = config.may_grow;
     lead_config.failover = config.failover;
     // The wall time at which this machine booted, in milliseconds.
     lead_config.booted.0 = codeco_fabric::clock::wall_now().0.saturating_sub(boot_now().0 / 1_000);

@@ -84,6 +84,10 @@ pub struct SwmConfig {
     pub membership: RingConfig,
     /// Time that a lead waits for a node that restarts.
     pub restart_grace: Micros,
+    /// True on Kubernetes, where the applications of a namespace share the names of Services.
+    pub shares_service_names: bool,
+    /// True if a lead asks an autoscaler for nodes.
+    pub may_grow: bool,
     /// Maximum rate at which a lead replaces replicas.
     pub moves_per_second: u64,
     /// Maximum number of automatic moves in an hour.

@@ -1,6 +1,5 @@
 //! This node as SWM sees it: passes the decisions of ledger and lead to the runtime and the channels.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -16,14 +15,14 @@ use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::resources::Resources;
 use codeco_protocol::token::Token;
 use codeco_protocol::units::BootTime;
-use codeco_protocol::workload::{Workload, WorkloadSpec};
+use codeco_protocol::workload::Workload;
 use tokio::sync::{mpsc, watch};
 
 use super::channels::Carrier;
 use super::deleted_nodes::LostNodes;
 use super::workloads::{Workloads, WorkloadsMessage, workloads_child};
 use crate::replica::RuntimeEvent;
-use crate::runtime::{DesiredService, KubernetesRuntime, NodeCapacity};
+use crate::runtime::{KubernetesRuntime, NodeCapacity};
 use crate::scheduler::{CapacityHold, LeadScheduler};
 
 /// The node of this agent.
@@ -59,6 +58,7 @@ impl Node {
         };
         let kubernetes = kubernetes.map(|runtime| {
             let (scheduler, scheduler_actor) = LeadScheduler::new(runtime.client());
+            runtime.record_events_at(Arc::clone(&workloads.member));
             let capacity = runtime.watch_capacity();
             let workloads = Arc::clone(workloads);
             let forward = move || forward_capacity(capacity.clone(), Arc::clone(&workloads));
@@ -147,7 +147,7 @@ impl LocalNode for Node {
 
     fn on_leading(&self, lead: &Lead, fact: &ClusterFact) {
         if let Some(kubernetes) = &self.kubernetes {
-            kubernetes.update_service_names(Some(lead));
+            kubernetes.runtime.follow_lead(Some(lead));
             kubernetes.scheduler.set(Some(fact).filter(|fact| fact.ready));
             set_if_changed(&kubernetes.lost_nodes, LostNodes::of(lead));
         }
@@ -155,7 +155,7 @@ impl LocalNode for Node {
 
     fn on_not_leading(&self) {
         if let Some(kubernetes) = &self.kubernetes {
-            kubernetes.update_service_names(None);
+            kubernetes.runtime.follow_lead(None);
             kubernetes.scheduler.set(None);
             set_if_changed(&kubernetes.lost_nodes, LostNodes::default());
         }
@@ -174,61 +174,6 @@ fn set_if_changed<T: PartialEq>(sender: &watch::Sender<T>, value: T) {
         *current = value;
         is_changed
     });
-}
-
-impl Kubernetes {
-    /// Updates the services that need network names and disruption budgets. A lead that is not ready yet has incomplete knowledge
-    /// and counts as no lead.
-    fn update_service_names(&self, lead: Option<&Lead>) {
-        let names = self.runtime.wanted_services();
-        let lead = lead.filter(|lead| lead.is_ready());
-        let Some(lead) = lead else {
-            names.send_if_modified(|current| current.take().is_some());
-            return;
-        };
-        // For each service: its newest specification, its replicas, and how many of them may be evicted.
-        let mut services: BTreeMap<_, (&WorkloadSpec, u32, u32)> = BTreeMap::new();
-        for (replica, m) in lead.mandates() {
-            let key = (&m.context.namespace, &m.context.name, &replica.service);
-            let (spec, replicas, evictable) = services.entry(key).or_insert((&m.spec, 0, u32::MAX));
-            if m.spec.generation > spec.generation {
-                *spec = &m.spec;
-            }
-            // A job ends, and a replica that belongs to its node goes with it.
-            *replicas += u32::from(!m.recalled && !m.spec.is_job() && m.spec.each().is_none());
-            *evictable = m.spec.evictable().min(*evictable);
-        }
-        let wanted = || {
-            services
-                .iter()
-                .map(|(key, (spec, replicas, evictable))| (*key, *spec, replicas.saturating_sub(*evictable)))
-        };
-        names.send_if_modified(|current| {
-            // Generations are compared, to avoid cloning the pod specs when nothing has changed.
-            let is_unchanged = current.as_ref().is_some_and(|current| {
-                let known = current
-                    .iter()
-                    .map(|((n, a, s), known)| ((n, a, s), known.generation, known.min_available));
-                known.eq(wanted().map(|(key, spec, min_available)| (key, spec.generation, min_available)))
-            });
-            if !is_unchanged {
-                let desired = wanted().map(|((n, a, s), spec, min_available)| {
-                    let (generation, pod_spec) = (spec.generation, spec.pod_spec_json.clone());
-                    (
-                        (n.clone(), a.clone(), s.clone()),
-                        DesiredService {
-                            generation,
-                            pod_spec,
-                            min_available,
-                            outlets: spec.channel_ends().outlets,
-                        },
-                    )
-                });
-                *current = Some(desired.collect());
-            }
-            !is_unchanged
-        });
-    }
 }
 
 /// Sends the ledger the node's capacity, foreign usage and taints, and again after each change.

@@ -56,6 +56,7 @@ impl RuntimeHandle {
                     config.name.as_str(),
                     guard,
                     config.kubelet.clone(),
+                    config.placeholders.clone(),
                     parcels.clone(),
                 )
                 .await?;

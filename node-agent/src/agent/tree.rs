@@ -197,6 +197,8 @@ fn swm_config(config: &AgentConfig, cluster: &ClusterName) -> SwmConfig {
         failover: config.failover,
         membership: config.membership,
         restart_grace: config.restart_grace,
+        shares_service_names: config.runtime == super::RuntimeKind::Kubernetes,
+        may_grow: config.runtime == super::RuntimeKind::Kubernetes && config.placeholders.is_some(),
         moves_per_second: config.moves_per_second,
         moves_per_hour: config.moves_per_hour,
         rebalance_every: config.rebalance_every,

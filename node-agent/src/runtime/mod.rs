@@ -26,8 +26,8 @@ use crate::replica::{
 
 pub(crate) use kubernetes::run_of;
 pub use kubernetes::{
-    ChannelSlice, ChannelSlices, DesiredService, DesiredServices, GuardSettings, KubeletSettings,
-    KubernetesError, KubernetesRuntime, NodeCapacity,
+    ChannelSlice, ChannelSlices, GuardSettings, KubeletSettings, KubernetesError, KubernetesRuntime,
+    NodeCapacity, PlaceholderSettings,
 };
 pub use process::{ConnectError, GuardOrigin, ProcessOptions, ProcessRuntime};
 pub use simulated::{SimulatedOptions, SimulatedRuntime};

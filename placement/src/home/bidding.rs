@@ -9,6 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use codeco_protocol::api::REPLICAS_PER_APP_MAX;
 use codeco_protocol::backoff::Backoff;
 use codeco_protocol::demands::{Priority, SpreadPreference};
+use codeco_protocol::extension::Extensions;
+use codeco_protocol::growth::MayGrow;
 use codeco_protocol::ids::{AppUid, ClusterName, NodeName, ReplicaId, ServiceName};
 use codeco_protocol::messages::{BidLine, ControlMessage, Demand, FilterReason};
 use codeco_protocol::token::MandateId;
@@ -28,7 +30,7 @@ use crate::ranking::feasibility;
 use crate::ranking::score::{Ranking, ScoreWeights};
 
 /// Maximum retry delay for a replica that no cluster can take.
-const RETRY_MAX: Micros = Micros::from_secs(1);
+pub(super) const RETRY_MAX: Micros = Micros::from_secs(1);
 /// Initial retry delay; doubles with each try. It is short because the replica often waits for something
 /// imminent, such as the placement of its peers or the first measurement of a link.
 const RETRY_FIRST: Micros = Micros(RETRY_MAX.0 / 20);
@@ -42,6 +44,8 @@ pub(super) struct Bidding {
     pub(super) request: u64,
     pub(super) asked: BTreeSet<ClusterName>,
     pub(super) answers: BTreeMap<ClusterName, Vec<BidLine>>,
+    /// The clusters whose leads can ask for nodes.
+    pub(super) may_grow: BTreeSet<ClusterName>,
     // The replicas to place, by service and index.
     pub(super) wanted: Vec<(ServiceName, u32)>,
     pub(super) deadline: BootTime,
@@ -183,7 +187,14 @@ impl Home {
         let asked = bidders.iter().map(|facts| facts.name.clone()).collect();
         let keys = wanted.clone();
         let deadline = now + bid_wait;
-        app.bidding = Some(Box::new(Bidding { request, asked, answers: BTreeMap::new(), wanted, deadline }));
+        app.bidding = Some(Box::new(Bidding {
+            request,
+            asked,
+            answers: BTreeMap::new(),
+            may_grow: BTreeSet::new(),
+            wanted,
+            deadline,
+        }));
         let Some(app) = self.apps.get(&uid) else { return };
         let by_pin = KeysByPin::new(app, &keys);
         for facts in bidders {
@@ -194,6 +205,7 @@ impl Home {
                 self.demands_of(app, uid, &by_pin.for_cluster(&facts.name), &facts)
             };
             let context = app.spec.context.clone();
+            let fields = self.with_growth(now, app, &keys, &facts.name, fields);
             let message = ControlMessage::BidRequest { request, context, demands }.with_fields(fields);
             out.push(HomeOutput::Send { to: facts.lead, message });
         }
@@ -244,7 +256,13 @@ impl Home {
             .map(|(key, _)| key)
     }
 
-    pub(super) fn handle_bid(&mut self, request: u64, cluster: &ClusterName, lines: Vec<BidLine>) {
+    pub(super) fn handle_bid(
+        &mut self,
+        request: u64,
+        cluster: &ClusterName,
+        lines: Vec<BidLine>,
+        fields: &Extensions,
+    ) {
         if let Some(plan) = self.plans.get_mut(&request) {
             if plan.bidding.asked.contains(cluster) {
                 plan.bidding.answers.insert(cluster.clone(), lines);
@@ -256,6 +274,7 @@ impl Home {
             && bidding.request == request
             && bidding.asked.contains(cluster)
         {
+            bidding.may_grow.extend(fields.get::<MayGrow>().ok().flatten().map(|_| cluster.clone()));
             bidding.answers.insert(cluster.clone(), lines);
         }
     }
@@ -312,6 +331,7 @@ impl Home {
         let reasons =
             if chosen.is_none() { filter_reasons(&ranking, &demand.replica, bidding) } else { Vec::new() };
         let requests = app.service(&key.0).map(|it| app.requests_of(it, key.1).clone()).unwrap_or_default();
+        let growth = chosen.is_none().then(|| self.next_growth(now, app, &demand, bidding)).flatten();
         let retry_max = self.stretched(RETRY_MAX);
         let starts_successor_first = self.may_start_successor_first(app, key);
         // Only the kinds of reasons are compared, so that changing ages and amounts cause no new event.
@@ -338,8 +358,14 @@ impl Home {
         let Some(app) = self.apps.get_mut(&uid) else { return };
         let Some(entry) = app.replicas.get_mut(key) else { return };
         entry.roll_call_done |= ends_roll_call;
+        entry.growth = growth.map(Box::new);
         let Some(cluster) = chosen.and_then(|name| ClusterName::new(name).ok()) else {
-            let reason = feasibility::explain(&requests, &reasons);
+            let mut reason = feasibility::explain(&requests, &reasons);
+            if let Some(cluster) = entry.growing_cluster(now) {
+                reason = format!(
+                    "{reason}; cluster {cluster} keeps a placeholder pod, for which an autoscaler adds a node"
+                );
+            }
             entry.retry_delay = Backoff { first: RETRY_FIRST, max: retry_max }.after(entry.retry_delay);
             entry.next_try = now + entry.retry_delay;
             entry.waiting = Some(reason.clone());

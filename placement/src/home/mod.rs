@@ -23,6 +23,7 @@ mod data;
 mod deselection;
 mod failed_filters;
 mod fleet_rules;
+mod growth;
 mod history;
 mod index;
 mod inquiry;
@@ -50,6 +51,7 @@ mod roll_call;
 mod rollback;
 mod rollout;
 mod sampling;
+mod service_names;
 mod shifting;
 mod sites;
 mod successors;
@@ -342,6 +344,8 @@ pub struct HomeReplica {
     /// The reason why the replica is not placed.
     pub waiting: Option<String>,
     wait: shifting::Wait,
+    /// The cluster that is to add a node for it.
+    growth: Option<Box<growth::Growth>>,
     /// The reason last reported in an event, without its figures.
     reported_waiting: Option<String>,
     // The id of the next mandate; 0 before the first.
@@ -609,7 +613,7 @@ impl Home {
         // Each message counts only if its sender is the lead of the term that it names.
         match message {
             M::Bid { request, term, lines, .. } if term.owner == from => {
-                self.handle_bid(request, cluster, lines);
+                self.handle_bid(request, cluster, lines, &fields);
             }
             M::Accepted { term, mandate, replica, generation, node, token, run, leaving, number, uplink }
                 if term.owner == from =>

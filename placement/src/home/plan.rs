@@ -143,8 +143,14 @@ impl Home {
         let bidders = self.bidders(&app, &wanted, self.next_request);
         self.next_plan += 1;
         let request = PLAN_BIT | self.next_plan;
-        let bidding =
-            Bidding { request, asked: BTreeSet::new(), answers: BTreeMap::new(), wanted, deadline: now };
+        let bidding = Bidding {
+            request,
+            asked: BTreeSet::new(),
+            answers: BTreeMap::new(),
+            may_grow: BTreeSet::new(),
+            wanted,
+            deadline: now,
+        };
         self.ask_for_plan(now, PendingPlan { before, app, bidding, widened: false }, &bidders, out);
         Some(request)
     }

@@ -65,7 +65,10 @@ impl Home {
         }
         let pinned: BTreeSet<_> = keys.iter().filter_map(|key| Some(&app.pin(key)?.cluster)).collect();
         let with_data: BTreeSet<_> = keys.iter().filter_map(|key| Some(app.data_of(key)?.0)).collect();
-        let pinned = pinned.into_iter().chain(with_data).filter_map(|name| self.clusters.get(name));
+        let growing: BTreeSet<_> =
+            keys.iter().filter_map(|key| app.replicas.get(key)?.chosen_to_grow()).collect();
+        let pinned =
+            pinned.into_iter().chain(with_data).chain(growing).filter_map(|name| self.clusters.get(name));
         bidders.extend(pinned.filter(|facts| facts.reachable));
         let mut seen = BTreeSet::new();
         bidders.into_iter().filter(|facts| seen.insert(&facts.name)).cloned().collect()

@@ -576,6 +576,7 @@ mod brake;
 mod contact;
 mod data;
 mod data_messages;
+mod growth;
 mod handover;
 mod jobs;
 mod journal;

@@ -292,6 +292,11 @@ impl Lead {
                 has_fence_policy: m.spec.partition == PartitionPolicy::Fence,
             };
             self.unmet.record(now, &m.context, &demand);
+            // A new node is of no use to a replica whose data is on another.
+            if self.tie(m) != Some(Tie::Node) {
+                let context = m.context.clone();
+                self.await_room(now, &context, &demand, super::growth::RETRY_VALID_FOR);
+            }
         }
     }
 

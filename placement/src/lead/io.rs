@@ -43,6 +43,10 @@ pub struct LeadConfig {
     pub plan_within: Micros,
     /// The time for which a node is awaited after its agent has announced that it stops, as for an update.
     pub restart_grace: Micros,
+    /// True on Kubernetes, where the applications of a namespace share the names of Services.
+    pub shares_service_names: bool,
+    /// True if the shell asks an autoscaler for nodes; see [`super::Lead::awaited_room`].
+    pub may_grow: bool,
 }
 
 impl LeadConfig {
@@ -62,6 +66,8 @@ impl LeadConfig {
             moves_per_second: MOVES_PER_SECOND,
             plan_within: Micros(0),
             restart_grace: Micros(0),
+            shares_service_names: false,
+            may_grow: false,
         }
     }
 

@@ -24,6 +24,7 @@ mod failover;
 mod fleet_rules;
 mod forget;
 mod free_by_node;
+mod growth;
 mod handover;
 mod held_back;
 #[cfg(debug_assertions)]
@@ -52,6 +53,7 @@ mod returned;
 mod rollback;
 mod run_progress;
 mod score_scale;
+mod service_names;
 mod state;
 mod survey;
 mod transfer;
@@ -87,6 +89,7 @@ pub use data::DataOnNode;
 pub use departures::Standing;
 pub use failed_filters::NodeQuestion;
 pub use forget::ForgetError;
+pub use growth::AwaitedRoom;
 pub use io::{LeadConfig, LeadInput, LeadNote, LeadOutput};
 pub(crate) use jobs::stuck_after;
 pub use learned::Weeks;
@@ -138,6 +141,8 @@ pub struct Lead {
     transfers: transfer::Transfers,
     // Replicas that fit nowhere in recent bids.
     unmet: unmet::UnmetDemands,
+    // Replicas for which this cluster is to add nodes.
+    awaited_room: BTreeMap<ReplicaId, AwaitedRoom>,
     // Nodes on which preemption has freed room.
     made_room: preempt::FreedRoom,
     // The nodes that recent bids chose for replicas.
@@ -202,6 +207,7 @@ impl Lead {
             move_limiter: StepLimiter::default(),
             transfers: transfer::Transfers::default(),
             unmet: unmet::UnmetDemands::default(),
+            awaited_room: BTreeMap::new(),
             made_room: preempt::FreedRoom::default(),
             bid_hints: bid_hints::BidHints::default(),
             excluded_from_brake: BTreeSet::new(),
@@ -392,7 +398,8 @@ impl Lead {
                 let claims = fields.get().ok().flatten().unwrap_or_default();
                 let usage = fields.get().ok().flatten().unwrap_or_default();
                 self.learn_from_bid(now, &context, &usage);
-                let request = offers::BidRequest { request, context, demands, claims, usage };
+                let grow_for = fields.get().ok().flatten().unwrap_or_default();
+                let request = offers::BidRequest { request, context, demands, grow_for, claims, usage };
                 self.handle_bid_request(now, from, &request, out);
             }
             M::Offer {

@@ -3,6 +3,7 @@
 use codeco_protocol::api::REPLICAS_PER_APP_MAX;
 use codeco_protocol::claims::NeededClaims;
 use codeco_protocol::demands::PlaceRules;
+use codeco_protocol::growth::GrowFor;
 use codeco_protocol::ids::{MemberId, NodeId, ReplicaId};
 use codeco_protocol::messages::{
     AppContext, BidLine, ControlMessage, Demand, DrainOutlook, FILTER_REASONS_MAX, FilterReason, Refusal,
@@ -52,6 +53,7 @@ pub(super) struct BidRequest {
     pub(super) request: u64,
     pub(super) context: AppContext,
     pub(super) demands: Vec<Demand>,
+    pub(super) grow_for: GrowFor,
     pub(super) claims: NeededClaims,
     pub(super) usage: BidUsage,
 }
@@ -154,7 +156,7 @@ impl Lead {
         }
         let replica = offer.replica.clone();
         // A mandate that is refused is journalled too, and then handed back like any other.
-        let refusal = offer.lack_of_version().or_else(|| self.rule_against_offer(&offer));
+        let refusal = offer.lack_of_version().or_else(|| self.reason_against_offer(&offer));
         let refusal = refusal.map(Refusal::Other).or_else(|| {
             self.name_taken(&replica, &offer.context, offer.spec.partition == PartitionPolicy::Fence)
         });
@@ -169,6 +171,11 @@ impl Lead {
         }
     }
 
+    /// Returns the reason why this cluster does not take the specification of an offer.
+    fn reason_against_offer(&self, offer: &Offer) -> Option<String> {
+        self.rule_against_offer(offer).or_else(|| self.service_name_against(offer))
+    }
+
     /// Handles an offer for a known mandate: a repeat, or a newer specification.
     fn handle_repeated_offer(&mut self, now: BootTime, offer: Offer, out: &mut Vec<LeadOutput>) {
         let replica = offer.replica.clone();
@@ -177,7 +184,7 @@ impl Lead {
         let is_change = self.mandates.get(&replica).is_some_and(|held| {
             offer.spec.generation > held.spec.generation || offer.context.namespace != held.context.namespace
         });
-        if let Some(rule) = is_change.then(|| self.rule_against_offer(&offer)).flatten() {
+        if let Some(rule) = is_change.then(|| self.reason_against_offer(&offer)).flatten() {
             out.push(LeadOutput::Note(LeadNote::ChangeRefused(replica.clone(), rule)));
             return self.report_to_home(now, &replica, out);
         }
@@ -505,7 +512,9 @@ impl Lead {
         unmet.into_iter().for_each(|demand| self.unmet.record(now, context, demand));
         self.compare_with_mandates(now, from, context, demands, &mut lines, out);
         let cluster = self.config.cluster.clone();
-        self.send(from, ControlMessage::Bid { request: *request, term: self.term, cluster, lines }, out);
+        let fields = self.note_growth(now, asked, &lines);
+        let bid = ControlMessage::Bid { request: *request, term: self.term, cluster, lines };
+        self.send(from, bid.with_fields(fields), out);
     }
 
     /// Returns the best node for a replica with its promise, its line in the bid, and `true` if it fits nowhere and some node

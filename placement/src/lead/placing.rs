@@ -526,10 +526,10 @@ impl Lead {
         let Some(m) = self.mandates.get_mut(replica) else { return };
         let Some(p) = m.stage.placement().filter(|p| p.node == from && p.token == token) else { return };
         let rejected = matches!(reason, ClosedReason::Rejected(_));
-        // A node without the replica's volume has made no pod, so the others are asked without a pause. Only
-        // the first such answer of a round counts as a rejection, which makes the rounds back off.
-        let is_search_for_volume =
-            !m.search.refused.is_empty() && matches!(reason, ClosedReason::Rejected(Rejection::NoVolume(_)));
+        // A node without the replica's volume or objects has made no pod, so the others are asked without a pause.
+        // Only the first such answer of a round counts as a rejection, which makes the rounds back off.
+        let is_search_for_volume = !m.search.refused.is_empty()
+            && matches!(reason, ClosedReason::Rejected(Rejection::NoVolume(_) | Rejection::NoObject(_)));
         // The node did not accept this attempt, so try other nodes first.
         if rejected || matches!(m.stage, Stage::Reserving(_) | Stage::Committing(_)) {
             m.search.refused.insert(p.node);

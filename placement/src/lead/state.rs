@@ -253,6 +253,12 @@ impl Member {
 }
 
 impl Mandate {
+    /// Returns the generations of its copies: the present one, and the one that serves until that is ready.
+    pub fn generations_of_copies(&self) -> impl Iterator<Item = u64> {
+        let present = self.stage.placement().map(|_| self.placed.generation);
+        present.into_iter().chain(self.change.outgoing.as_ref().map(|copy| copy.generation))
+    }
+
     pub(super) fn new(
         epoch: Epoch,
         mandate: MandateId,

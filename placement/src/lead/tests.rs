@@ -309,6 +309,7 @@ mod replacing;
 mod retries;
 mod returns;
 mod runs;
+mod services;
 mod terms;
 mod transfer;
 mod usage;

@@ -23,6 +23,11 @@ pub fn meets_affinity<'a>(terms: &str, label: impl Fn(&str) -> Option<&'a str>) 
     terms.split(OR).any(|term| term.parse::<Selector>().is_ok_and(|selector| selector.matches(&label)))
 }
 
+/// Returns the selectors in `terms`, the value of [`NODE_AFFINITY`].
+pub fn affinity_terms(terms: &str) -> impl Iterator<Item = Selector> {
+    terms.split(OR).filter_map(|term| term.parse().ok())
+}
+
 /// Converts one match expression to selector syntax.
 fn requirement(key: &str, expression: &Value) -> String {
     let values: Vec<&str> = items(expression, "values").filter_map(|(_, value)| value.as_str()).collect();

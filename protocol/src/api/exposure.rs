@@ -4,7 +4,7 @@
 //! earlier release.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
@@ -179,12 +179,54 @@ impl WorkloadSpec {
         unless_default(settings).map_or(Ok(()), |json| self.extensions.set(&ServiceField { json }))
     }
 
-    /// Returns the name of the Service that leads to the pods of `service`, if it gets one.
+    /// Returns the name of the Service that leads to the pods of `service`, if it gets one. A Service of that name
+    /// which the application lists takes its place.
     #[must_use]
     pub fn network_name(&self, service: &ServiceName) -> Option<String> {
         let settings = self.service_settings();
+        let name = settings.name.unwrap_or_else(|| service.to_string());
         let has_service = settings.service_type != Some(ServiceType::None);
-        has_service.then(|| settings.name.unwrap_or_else(|| service.to_string()))
+        (has_service && !self.lists_service(&name)).then_some(name)
+    }
+
+    fn lists_service(&self, name: &str) -> bool {
+        self.listed_services().any(|listed| listed == name)
+    }
+
+    fn listed_services(&self) -> impl Iterator<Item = String> {
+        let objects = self.carried().into_iter().map(|carried| carried.object);
+        objects
+            .filter(|object| object.kind == "Service" && object.group().is_empty())
+            .map(|object| object.name)
+    }
+
+    /// Returns the names of all Services that a copy of `service` brings to its cluster: its own, those that the
+    /// application lists, and those at which it calls the receivers of its channels.
+    #[must_use]
+    pub fn held_names(&self, service: &ServiceName) -> BTreeSet<String> {
+        let outlets = self.settings.channel_ends.outlets.iter().filter(|outlet| outlet.app.is_none());
+        let receivers = outlets.map(|outlet| outlet.to.to_string());
+        receivers.chain(self.listed_services()).chain(self.network_name(service)).collect()
+    }
+
+    /// Returns those of [`Self::held_names`] without which traffic would go astray. Applications may share a
+    /// listed Service.
+    #[must_use]
+    pub fn needed_names(&self, service: &ServiceName) -> BTreeSet<String> {
+        let outlets = self.settings.channel_ends.outlets.iter().filter(|outlet| outlet.app.is_none());
+        let own = self.network_name(service).filter(|_| self.expects_traffic());
+        outlets.map(|outlet| outlet.to.to_string()).chain(own).collect()
+    }
+
+    /// Returns the fields of the manifest that are set and have an effect only on Kubernetes.
+    #[must_use]
+    pub fn fields_for_kubernetes(&self) -> Vec<String> {
+        let service = self.service_settings();
+        let has_service =
+            service != ServiceSettings::default() && service.service_type != Some(ServiceType::None);
+        let fields =
+            [("podMetadata", self.pod_metadata() != PodMetadata::default()), ("service", has_service)];
+        fields.into_iter().filter(|(_, is_set)| *is_set).map(|(field, _)| field.to_owned()).collect()
     }
 
     /// Returns `true` if callers are expected at the Service: it has ports, or the manifest describes it.
@@ -205,16 +247,6 @@ impl ServiceSpec {
             Some(ServiceSettings { name: Some(name), .. }) => Some(name),
             _ => Some(&self.service_name),
         }
-    }
-
-    /// Returns the fields that are set and have an effect only on Kubernetes.
-    #[must_use]
-    pub fn fields_for_kubernetes(&self) -> Vec<String> {
-        let has_metadata = self.pod_metadata.as_ref().is_some_and(|it| *it != PodMetadata::default());
-        let has_service = self.service.as_ref().is_some_and(|it| *it != ServiceSettings::default());
-        let fields =
-            [("podMetadata", has_metadata), ("service", has_service && self.network_name().is_some())];
-        fields.into_iter().filter(|(_, is_set)| *is_set).map(|(field, _)| field.to_owned()).collect()
     }
 }
 

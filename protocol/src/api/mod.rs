@@ -41,7 +41,7 @@ mod volume_support;
 mod warnings;
 mod window;
 
-pub use affinity::{NODE_AFFINITY, meets_affinity};
+pub use affinity::{NODE_AFFINITY, affinity_terms, meets_affinity};
 pub use classes::{
     AdmitBy, Choice, ColdStart, ComplianceClass, DataPolicy, Each, FailureTolerance, OnReconnect, Partition,
     PortProtocol, Profile, QosClass, Restart, SecurityClass, ServiceClass, ServiceType,

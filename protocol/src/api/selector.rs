@@ -71,6 +71,12 @@ impl Extend<(String, LabelCondition)> for Selector {
 }
 
 impl Selector {
+    /// Returns the requirements, each with the key of its label.
+    #[must_use]
+    pub fn requirements(&self) -> &[(String, LabelCondition)] {
+        &self.0
+    }
+
     /// Returns `true` if the labels, looked up by key, satisfy all requirements.
     pub fn matches<'a>(&self, label: impl Fn(&str) -> Option<&'a str>) -> bool {
         self.0.iter().all(|(key, condition)| condition.holds(label(key)))

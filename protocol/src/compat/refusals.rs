@@ -11,6 +11,8 @@ use crate::messages::{Refusal, Rejection};
 const NAME_TAKEN: &str = "this name is taken: ";
 const HELD_HERE: &str = "it has a mandate for this replica";
 const NO_VOLUME: &str = "no volume: ";
+/// 0.2.0 does not recognise this one, and only shows it.
+const NO_OBJECT: &str = "an object is missing: ";
 
 impl Encode for Refusal {
     fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
@@ -37,6 +39,7 @@ impl Encode for Rejection {
     fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
         match self {
             Self::NoVolume(reason) => format!("{NO_VOLUME}{reason}").encode(encoder),
+            Self::NoObject(reason) => format!("{NO_OBJECT}{reason}").encode(encoder),
             Self::Other(reason) => reason.encode(encoder),
         }
     }
@@ -45,6 +48,9 @@ impl Encode for Rejection {
 impl<Context> Decode<Context> for Rejection {
     fn decode<D: Decoder<Context = Context>>(decoder: &mut D) -> Result<Self, DecodeError> {
         let sentence = String::decode(decoder)?;
+        if let Some(reason) = sentence.strip_prefix(NO_OBJECT) {
+            return Ok(Self::NoObject(reason.to_owned()));
+        }
         Ok(match sentence.strip_prefix(NO_VOLUME) {
             Some(reason) => Self::NoVolume(reason.to_owned()),
             None => Self::Other(sentence),
@@ -75,6 +81,7 @@ mod tests {
         assert_travels_as(&Refusal::HeldHere, "it has a mandate for this replica");
         assert_travels_as(&Refusal::Other("full".into()), "full");
         assert_travels_as(&Rejection::NoVolume("it is elsewhere".into()), "no volume: it is elsewhere");
+        assert_travels_as(&Rejection::NoObject("Secret/db".into()), "an object is missing: Secret/db");
         assert_travels_as(&Rejection::Other("evicted".into()), "evicted");
     }
 }

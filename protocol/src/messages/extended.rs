@@ -25,6 +25,8 @@ const FIELDS: &[u16] = &[
     numbers::NEEDED_CLAIMS,
     numbers::PROMISES,
     numbers::BID_USAGE,
+    numbers::GROW_FOR,
+    numbers::MAY_GROW,
     numbers::VOTE_SPAN,
 ];
 

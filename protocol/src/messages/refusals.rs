@@ -19,6 +19,9 @@ pub enum Refusal {
 pub enum Rejection {
     /// The node cannot get the replica's volume, and has made no pod. The text says why.
     NoVolume(String),
+    /// The cluster lacks or refuses an object that the replica needs, and the node has made no pod. The text
+    /// says which.
+    NoObject(String),
     /// A reason that is only shown to users.
     Other(String),
 }
@@ -37,6 +40,7 @@ impl fmt::Display for Rejection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NoVolume(reason) => write!(f, "no volume: {reason}"),
+            Self::NoObject(reason) => write!(f, "an object is missing: {reason}"),
             Self::Other(reason) => f.write_str(reason),
         }
     }

@@ -69,6 +69,24 @@ impl MemberFleet {
         warnings
     }
 
+    /// Returns warnings about Services that other applications have too, if the fleet has nodes of Kubernetes.
+    async fn service_name_warnings(&self, spec: &AppSpec) -> Vec<String> {
+        let shared_state = &self.member.shared_state;
+        let is_of_kubernetes = |view: &View| {
+            let mut facts = view.host().into_iter().flat_map(|host| &host.discovered);
+            facts.any(|(fact, value)| fact == "runtime" && value == "kubernetes")
+        };
+        let own_view = own_node_view(shared_state, boot_now());
+        if !is_of_kubernetes(&own_view)
+            && !shared_state.with_views(|views| views.iter().any(is_of_kubernetes))
+        {
+            return Vec::new();
+        }
+        let spec = spec.clone();
+        // A home that does not answer fails the apply itself.
+        ask(&self.home, move |home, _, _| home.service_name_warnings(&spec)).await.unwrap_or_default()
+    }
+
     /// Returns the list of nodes if a service runs on each node: the home may not have tracked nodes so far.
     pub(super) fn nodes_for(&self, spec: &AppSpec) -> Option<Vec<ReportedNode>> {
         let needs_nodes = spec.services.iter().any(|service| service.spec.each() == Some(Each::Node));
@@ -98,6 +116,7 @@ impl MemberFleet {
         }
         warnings.extend(self.check_feasibility(app).await?);
         let spec = app_spec(resolved, app, AppUid::random());
+        warnings.extend(self.service_name_warnings(&spec).await);
         let turn = self.quota_turn(&namespace).await;
         self.ensure_allowed(&spec).await?;
         self.store_parcels(&name, parcels).await?;

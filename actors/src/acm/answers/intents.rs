@@ -199,7 +199,11 @@ pub(super) fn process_runtime_warnings(resolved: &ResolvedApp, enforces_limits: 
             .extend(without_command.map(|(index, _)| format!("containers[{index}].image without a command")));
         // Fields that prevent the start take precedence over fields that are merely ignored.
         let (fields, effect) = match needs.is_empty() {
-            true => (ignored_by_processes(&pod, enforces_limits), "has no effect"),
+            true => {
+                let ignored =
+                    [service.workload.fields_for_kubernetes(), ignored_by_processes(&pod, enforces_limits)];
+                (ignored.concat(), "has no effect")
+            }
             false => (needs, "needs Kubernetes: it does not start"),
         };
         if !enforces_limits && service.workload.admission().allows_trimming() {
@@ -254,6 +258,17 @@ mod tests {
             [
                 "channel web-x leads to another application: it is carried as BESTEFFORT, and counts for nothing in placement"
             ]
+        );
+    }
+
+    #[test]
+    fn fields_for_kubernetes_are_warned_of_on_plain_linux() {
+        let fields = "serviceName: web\n    podMetadata: {labels: {a: b}}\n    service: {name: shop}";
+        let manifest = MANIFEST.replace("serviceName: web", fields).replace("image: i", "command: [c]");
+        let resolved = load_manifests("a.yaml", &manifest).unwrap()[0].resolve(1).unwrap();
+        assert_eq!(
+            process_runtime_warnings(&resolved, true),
+            ["service web: podMetadata, service has no effect on nodes with the runtime process"]
         );
     }
 

@@ -81,6 +81,7 @@ fn replaced_early() -> Outcome {
 fn rejected(rejection: &Rejection) -> Outcome {
     Outcome::failed(match rejection {
         Rejection::NoVolume(_) => "the node cannot get the replica's volume",
+        Rejection::NoObject(_) => "the cluster lacks an object that the replica needs",
         Rejection::Other(_) => "the runtime has refused the copy; the node's events have the cause",
     })
 }

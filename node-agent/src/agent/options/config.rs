@@ -81,6 +81,8 @@ pub struct AgentConfig {
     pub guard_origin: GuardOrigin,
     /// The way to the kubelet, which measures pods.
     pub kubelet: crate::runtime::KubeletSettings,
+    /// The pods by which a lead asks an autoscaler for nodes, if it does.
+    pub placeholders: Option<crate::runtime::PlaceholderSettings>,
     /// Resources available to replicas.
     pub capacity: Resources,
     /// Labels of the node.
@@ -218,6 +220,7 @@ impl AgentOptions {
             guard_origin: if self.external_guard { GuardOrigin::External } else { GuardOrigin::Agent },
             standing_token_secret: self.standing_token_secret.clone().filter(|name| !name.is_empty()),
             kubelet: crate::runtime::KubeletSettings { address: self.kubelet, ca: self.kubelet_ca.clone() },
+            placeholders: self.placeholders()?,
             capacity: self.capacity()?,
             labels: labels("label", &self.labels)?,
             data_sources: data_sources(&self.data_sources)?,
@@ -328,6 +331,15 @@ impl AgentOptions {
         })
     }
 
+    fn placeholders(&self) -> Result<Option<crate::runtime::PlaceholderSettings>, ConfigError> {
+        let node_labels = labels("placeholder-nodes", &self.placeholder_nodes)?;
+        let Some(class) = &self.placeholder_class else { return Ok(None) };
+        if !class.split('.').all(|part| codeco_protocol::ids::ServiceName::new(part).is_ok()) {
+            return Err(invalid_value("placeholder-class", class, "the name of a PriorityClass"));
+        }
+        Ok(Some(crate::runtime::PlaceholderSettings { class: class.clone(), node_labels }))
+    }
+
     fn capacity(&self) -> Result<Resources, ConfigError> {
         let (host_cpu, host_memory) = host_size();
         let cpu = match &self.cpu {
@@ -369,6 +381,7 @@ mod tests {
         let labels = [("zone", "north"), ("rack", "2"), ("row", "7")];
         assert_eq!(config.labels, labels.map(|(key, value)| (key.to_owned(), value.to_owned())));
         assert_eq!(config.warnings, ["link: 100m is 1 bit/s: m is a thousandth; did you mean 100M?"]);
+        assert!(read("placeholder-class = 'Low class'").unwrap().resolve().is_err());
         assert_eq!(read("hub = ['hub.example:7300']").unwrap().hubs[0].to_string(), "hub.example:7300");
         let error = read("peer = ['node.example:7400']").unwrap_err().to_string();
         assert!(error.contains("names of hosts are not looked up"), "{error}");

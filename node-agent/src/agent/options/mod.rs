@@ -134,6 +134,13 @@ pub struct AgentOptions {
     /// because many kubelets sign their own].
     #[arg(long, env = "CODECO_KUBELET_CA", value_name = "FILE")]
     pub kubelet_ca: Option<PathBuf>,
+    /// Priority class of placeholder pods. With it, a lead keeps such a pod in its own namespace for each replica
+    /// that waits for room, so that the cluster's autoscaler adds a node [default: none, and no placeholders].
+    #[arg(long, env = "CODECO_PLACEHOLDER_CLASS", value_name = "NAME")]
+    pub placeholder_class: Option<String>,
+    /// Labels of the nodes that get agents, as key=value. Placeholder pods ask for such nodes.
+    #[arg(long, env = "CODECO_PLACEHOLDER_NODES", value_delimiter = ',')]
+    pub placeholder_nodes: Vec<String>,
     /// CPU available to replicas, such as 4 or 500m [default: all CPUs of the machine].
     #[arg(long, env = "CODECO_CPU")]
     #[serde(deserialize_with = "text_or_number")]

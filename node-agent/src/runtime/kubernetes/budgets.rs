@@ -4,7 +4,7 @@
 //! A budget has a number as `minAvailable`, because every other form needs a controller with a scale
 //! (`getExpectedPodCount` in pkg/controller/disruption/disruption.go).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
@@ -13,6 +13,7 @@ use kube::{Client, ResourceExt as _};
 use serde_json::{Value, json};
 
 use super::DesiredServices;
+use super::desired::Warnings;
 use super::pods::{MANAGED_BY, MANAGER, labels_of};
 use crate::kubernetes::call::{CallError, call};
 use crate::kubernetes::read;
@@ -23,7 +24,7 @@ type Changes = BTreeMap<(String, String), Option<Value>>;
 pub(super) async fn reconcile(
     client: &Client,
     services: &DesiredServices,
-    warned: &mut BTreeSet<String>,
+    warnings: &mut Warnings,
 ) -> Result<(), CallError> {
     let existing = call(Api::<PodDisruptionBudget>::all(client.clone()).list(&ListParams::default())).await?;
     let mut first_error = None;
@@ -37,7 +38,7 @@ pub(super) async fn reconcile(
         match result {
             // A missing namespace is created with its first pod, so that refusal is retried.
             Err(error) if error.is_refusal() && !error.is_missing() => {
-                if warned.insert(name.clone()) {
+                if warnings.is_new(format!("{namespace}/{name}")) {
                     tracing::warn!(name, %error, "a disruption budget was not written");
                 }
             }
@@ -56,7 +57,7 @@ fn changes(existing: &[PodDisruptionBudget], services: &DesiredServices) -> Chan
         foreign.into_iter().map(|budget| (budget.name_any(), read::budget(budget))).collect();
     let mut changes = Changes::new();
     for ((namespace, app, service), desired) in
-        services.iter().filter(|(_, desired)| desired.min_available > 0)
+        services.iter().filter(|(_, desired)| desired.state.min_available > 0)
     {
         // Neither name can contain a dot, so two services never share a budget.
         let (name, labels) = (format!("{app}.{service}"), labels_of(app.as_str(), service.as_str()));
@@ -70,7 +71,7 @@ fn changes(existing: &[PodDisruptionBudget], services: &DesiredServices) -> Chan
         }
         let key = (namespace.to_string(), name);
         let current = own.remove(&key).and_then(|budget| budget.spec.as_ref()?.min_available.clone());
-        if current == i32::try_from(desired.min_available).ok().map(IntOrString::Int) {
+        if current == i32::try_from(desired.state.min_available).ok().map(IntOrString::Int) {
             continue;
         }
         let budget = json!({
@@ -78,7 +79,7 @@ fn changes(existing: &[PodDisruptionBudget], services: &DesiredServices) -> Chan
             "kind": "PodDisruptionBudget",
             "metadata": { "namespace": key.0, "name": key.1, "labels": labels },
             "spec": {
-                "minAvailable": desired.min_available,
+                "minAvailable": desired.state.min_available,
                 "selector": { "matchLabels": labels },
                 // A pod that does not serve must not hold up a drain.
                 "unhealthyPodEvictionPolicy": "AlwaysAllow",
@@ -94,7 +95,7 @@ fn changes(existing: &[PodDisruptionBudget], services: &DesiredServices) -> Chan
 mod tests {
     use codeco_protocol::ids::{AppName, Namespace, ServiceName};
 
-    use super::super::DesiredService;
+    use super::super::desired::{DesiredService, ServiceState};
     use super::*;
 
     fn front(min_available: u32) -> DesiredServices {
@@ -103,7 +104,14 @@ mod tests {
             AppName::new("web").unwrap(),
             ServiceName::new("front").unwrap(),
         );
-        [(key, DesiredService { min_available, ..DesiredService::default() })].into()
+        [(
+            key,
+            DesiredService {
+                state: ServiceState { min_available, ..ServiceState::default() },
+                ..DesiredService::default()
+            },
+        )]
+        .into()
     }
 
     #[test]

@@ -12,7 +12,8 @@ use kube::{Resource as _, ResourceExt as _};
 use serde_json::Value;
 
 use super::fenced::is_fenced;
-use super::{Shared, pods};
+use super::objects::Provided;
+use super::{Shared, pods, references};
 use crate::kubernetes::call::{CallError, call};
 use crate::replica::{RuntimeEventKind, StartError, Unavailable};
 
@@ -21,7 +22,10 @@ use crate::replica::{RuntimeEventKind, StartError, Unavailable};
 const UID_LIFETIME: Micros = Micros::from_secs(5);
 /// Start of the message with which server-side apply refuses an object that does not fit its schema. The
 /// status is 500 (`Apply` in k8s.io/apimachinery, pkg/util/managedfields/internal/structuredmerge.go).
-const UNTYPED: &str = "failed to create typed patch object";
+pub(super) const UNTYPED: &str = "failed to create typed patch object";
+/// Part of the message with which a pod is refused whose service account is missing (`Admit` in
+/// plugin/pkg/admission/serviceaccount).
+const NO_ACCOUNT: &str = "error looking up service account";
 
 /// Uids of recently used namespaces, with the time of their lookup.
 pub(super) type NamespaceUids = tokio::sync::Mutex<BTreeMap<String, (String, BootTime)>>;
@@ -45,34 +49,58 @@ impl From<CallError> for NotCreated {
     }
 }
 
+/// Returns the consequence of a failed request for the pod of `workload`.
+fn not_created(workload: &Workload, error: CallError) -> NotCreated {
+    match error {
+        CallError::Refused(403, message) if message.contains(NO_ACCOUNT) => {
+            let pod = serde_json::from_str(&workload.spec.pod_spec_json).unwrap_or_default();
+            match references::own_account(&pod) {
+                Some(_) => NotCreated::Rejected(Rejection::NoObject(message)),
+                // A new namespace does not have its own account yet.
+                None => NotCreated::Later(message),
+            }
+        }
+        // The namespace was deleted since its lookup (404), or the pod exists already (409).
+        CallError::Refused(404 | 409, message) => NotCreated::Later(message),
+        error => error.into(),
+    }
+}
+
 impl Shared {
     /// Makes one attempt to create the pod of a run that is in the state.
     pub(super) async fn create_pod(&self, workload: &Workload) -> Result<(), StartError> {
-        let prepared = match self.taint_against(workload) {
-            Some(taint) => Err(NotCreated::Rejected(format!("its node has the taint {taint}").into())),
-            None => self.prepare_volumes(workload).await,
+        let objects = match self.prepare(workload).await {
+            Ok(objects) => objects,
+            Err(reason) => return self.on_not_created(workload, reason).await,
         };
-        if let Err(reason) = prepared {
-            return self.on_not_created(workload, reason).await;
-        }
         if is_fenced(workload)
             && let Err(error) = self.admit(workload, &pods::name_of(workload)).await
         {
             self.state().runs.retain(|known, run| *known != workload.replica || run.pod_confirmed);
             return Err(error);
         }
-        let result = self.apply_pod(workload).await;
+        let result = self.apply_pod(workload, &objects).await;
         if let Some(run) = self.state().run_mut(workload) {
             match &result {
                 // A uid that the watch has already seen stays.
                 Ok(uid) => (run.pod_confirmed, run.uid) = (true, run.uid.take().or_else(|| uid.clone())),
-                Err(error) => run.may_have_pod |= !error.is_refusal(),
+                Err(CallError::Refused(409, _) | CallError::Inconclusive(_)) => run.may_have_pod = true,
+                Err(CallError::Refused(..)) => {}
             }
         }
         match result {
             Ok(_) => Ok(()),
-            Err(error) => self.on_not_created(workload, error.into()).await,
+            Err(error) => self.on_not_created(workload, not_created(workload, error)).await,
         }
+    }
+
+    /// Succeeds once this node and its cluster have all that the pod needs.
+    async fn prepare(&self, workload: &Workload) -> Result<Provided, NotCreated> {
+        if let Some(taint) = self.taint_against(workload) {
+            return Err(NotCreated::Rejected(format!("its node has the taint {taint}").into()));
+        }
+        self.prepare_volumes(workload).await?;
+        self.prepare_objects(workload).await
     }
 
     async fn on_not_created(&self, workload: &Workload, reason: NotCreated) -> Result<(), StartError> {
@@ -107,12 +135,14 @@ impl Shared {
     }
 
     /// Applies the pod and returns its uid. Idempotent.
-    async fn apply_pod(&self, workload: &Workload) -> Result<Option<String>, CallError> {
+    async fn apply_pod(&self, workload: &Workload, objects: &Provided) -> Result<Option<String>, CallError> {
         let namespace = workload.spec.namespace.as_str();
         let owner = self.namespace_uid(namespace).await?;
         // An invalid pod spec is refused with 422, as the API server would do.
-        let pod =
+        let mut pod =
             pods::pod_of(workload, &self.node, &owner).map_err(|reason| CallError::Refused(422, reason))?;
+        objects.apply_to(&mut pod["spec"]);
+        self.clear_placeholders().await?;
         let (api, parameters) = (self.pods(workload), PatchParams::apply(pods::MANAGER).force());
         let result =
             match self.write(api.patch(&pods::name_of(workload), &parameters, &Patch::Apply(&pod))).await {
@@ -121,16 +151,7 @@ impl Shared {
                 }
                 answer => answer,
             };
-        match result {
-            Ok(pod) => Ok(pod.uid()),
-            // A new namespace does not have its service account yet.
-            Err(CallError::Refused(403, message)) if message.contains("service account") => {
-                Err(CallError::Inconclusive(message))
-            }
-            // The namespace was deleted since its lookup (404), or the pod exists already (409).
-            Err(CallError::Refused(404 | 409, message)) => Err(CallError::Inconclusive(message)),
-            Err(error) => Err(error),
-        }
+        Ok(result?.uid())
     }
 
     /// Creates a pod that cannot be applied. This accepts a variable or port that is listed twice
@@ -148,7 +169,7 @@ impl Shared {
 
     /// Returns the uid of a namespace, which is created if it is missing. It is never deleted, because others
     /// may have put objects into it.
-    async fn namespace_uid(&self, name: &str) -> Result<String, CallError> {
+    pub(super) async fn namespace_uid(&self, name: &str) -> Result<String, CallError> {
         let mut known = self.namespaces.lock().await;
         known.retain(|_, (_, since)| boot_now().since(*since) < UID_LIFETIME);
         if let Some((uid, _)) = known.get(name) {

@@ -2,14 +2,22 @@
 //! date. The cluster's lead runs it, because only it knows all copies, including those moving between nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
-use codeco_protocol::channels::Outlet;
+use codeco_fabric::evidence::NewEvent;
+use codeco_placement::lead::Lead;
+use codeco_protocol::api::EventType;
 use codeco_protocol::ids::{AppName, Namespace, ServiceName};
-use kube::Client;
+use codeco_protocol::messages::RunPhase;
+use codeco_protocol::workload::WorkloadSpec;
+use k8s_openapi::api::core::v1::Pod;
+use kube::api::{Api, ListParams};
 use tokio::sync::watch;
 
-use super::{budgets, names};
+use super::pods::{APP, MANAGED_BY, MANAGER, SERVICE};
+use super::{Shared, budgets, names, revisions};
+use crate::kubernetes::call::{CallError, call};
 
 /// Resync interval, in case an object was changed or deleted externally.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(300);
@@ -17,42 +25,206 @@ const RESYNC_INTERVAL: Duration = Duration::from_secs(300);
 const RETRY: Duration = Duration::from_secs(2);
 /// Pause after a round, in which the changes of a burst collect.
 const PAUSE: Duration = Duration::from_millis(250);
+/// Maximum number of remembered warnings.
+const WARNINGS_MAX: usize = 1_024;
 
 /// A service with replicas in this cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct DesiredService {
-    /// Generation of `pod_spec`.
-    pub generation: u64,
-    /// The pod spec, in JSON.
-    pub pod_spec: String,
+pub(super) struct DesiredService {
+    /// The specifications of its mandates, by generation.
+    pub(super) specs: BTreeMap<u64, WorkloadSpec>,
+    pub(super) state: ServiceState,
+}
+
+/// The figures of a service whose change calls for a round.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(super) struct ServiceState {
+    /// The earliest epoch of its mandates. Epochs start at the time at which an application was created.
+    pub(super) created: u64,
     /// Number of ready pods that evictions must leave in this cluster.
-    pub min_available: u32,
-    /// The channels that begin at it.
-    pub outlets: Vec<Outlet>,
+    pub(super) min_available: u32,
+    /// Number of copies that have an earlier generation than the newest specification.
+    pub(super) outdated: usize,
+    /// Number of ready copies. It changes when pods return, as after their namespace was deleted, so their
+    /// objects return too without a watch.
+    pub(super) ready: usize,
+}
+
+impl DesiredService {
+    pub(super) fn newest(&self) -> Option<&WorkloadSpec> {
+        self.specs.values().next_back()
+    }
 }
 
 /// All services with replicas in this cluster.
-pub type DesiredServices = BTreeMap<(Namespace, AppName, ServiceName), DesiredService>;
+pub(super) type DesiredServices = BTreeMap<(Namespace, AppName, ServiceName), DesiredService>;
+
+/// The state in which a round leaves the objects.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Progress {
+    /// Nothing is left to do.
+    Settled,
+    /// Something waits for a change of which the lead is not told, such as the end of a pod.
+    Waiting,
+}
+
+/// The mandates of one service, summed up without copying a specification.
+#[derive(Default)]
+struct Tally<'a> {
+    specs: BTreeMap<u64, &'a WorkloadSpec>,
+    copies: Vec<u64>,
+    created: Option<u64>,
+    replicas: u32,
+    ready: usize,
+}
+
+impl Tally<'_> {
+    fn state(&self) -> ServiceState {
+        let evictable = self.specs.values().map(|spec| spec.evictable()).min().unwrap_or(0);
+        let newest = self.specs.keys().next_back();
+        ServiceState {
+            created: self.created.unwrap_or(0),
+            min_available: self.replicas.saturating_sub(evictable),
+            outdated: self.copies.iter().filter(|generation| Some(*generation) != newest).count(),
+            ready: self.ready,
+        }
+    }
+}
+
+/// Makes `current` the services of `lead`. Returns `true` if that is a change.
+pub(super) fn update(current: &mut Option<DesiredServices>, lead: Option<&Lead>) -> bool {
+    let Some(lead) = lead else { return current.take().is_some() };
+    let mut tallies: BTreeMap<_, Tally<'_>> = BTreeMap::new();
+    for (replica, m) in lead.mandates() {
+        let tally = tallies.entry((&m.context.namespace, &m.context.name, &replica.service)).or_default();
+        tally.specs.insert(m.spec.generation, &m.spec);
+        tally.copies.extend(m.generations_of_copies());
+        tally.created = Some(tally.created.map_or(m.epoch.number, |known| known.min(m.epoch.number)));
+        // A job ends, and a replica that belongs to its node goes with it.
+        tally.replicas += u32::from(!m.recalled && !m.spec.is_job() && m.spec.each().is_none());
+        tally.ready += usize::from(m.placed.run == RunPhase::Ready);
+    }
+    // Generations are compared, to avoid cloning the specifications when nothing has changed.
+    let is_unchanged = current.as_ref().is_some_and(|current| {
+        current.len() == tallies.len()
+            && current.iter().zip(&tallies).all(|(((n, a, s), known), (key, tally))| {
+                (n, a, s) == *key && known.state == tally.state() && known.specs.keys().eq(tally.specs.keys())
+            })
+    });
+    if !is_unchanged {
+        let mut services = DesiredServices::new();
+        for ((namespace, app, service), tally) in tallies {
+            let specs = tally.specs.iter().map(|(generation, spec)| (*generation, (*spec).clone())).collect();
+            let key = (namespace.clone(), app.clone(), service.clone());
+            services.insert(key, DesiredService { specs, state: tally.state() });
+        }
+        *current = Some(services);
+    }
+    !is_unchanged
+}
+
+/// The warnings that were given already, so that each round does not repeat them.
+#[derive(Debug, Default)]
+pub(super) struct Warnings(BTreeSet<String>);
+
+impl Warnings {
+    /// Returns `true` for a warning that was not given before.
+    pub(super) fn is_new(&mut self, warning: String) -> bool {
+        if self.0.len() >= WARNINGS_MAX {
+            self.0.clear();
+        }
+        self.0.insert(warning)
+    }
+
+    /// Records an event about an application, once.
+    pub(super) fn record(
+        &mut self,
+        shared: &Shared,
+        (namespace, app): (&Namespace, &AppName),
+        reason: &'static str,
+        message: String,
+    ) {
+        let Some(member) = shared.member.get() else { return };
+        if self.is_new(format!("{namespace}/{app}: {message}")) {
+            tracing::warn!(%namespace, %app, "{message}");
+            let event = NewEvent {
+                kind: EventType::Warning,
+                reason,
+                object_kind: "App",
+                object: app.to_string(),
+                message,
+            };
+            member.events.record_in(Some(namespace.clone()), event);
+        }
+    }
+}
+
+impl Shared {
+    /// Lists the pods of a service on all nodes.
+    pub(super) async fn pods_of(
+        &self,
+        namespace: &str,
+        app: &str,
+        service: &str,
+    ) -> Result<Vec<Pod>, CallError> {
+        let of_service =
+            ListParams::default().labels(&format!("{MANAGED_BY}={MANAGER},{APP}={app},{SERVICE}={service}"));
+        Ok(call(Api::<Pod>::namespaced(self.client.clone(), namespace).list(&of_service)).await?.items)
+    }
+}
+
+/// The time until a loop's next round.
+#[derive(Debug, Default)]
+pub(super) struct Pace {
+    /// Number of rounds in a row that have waited.
+    waits: u32,
+}
+
+impl Pace {
+    /// Waits after a round with this result, or until `wanted` changes. Returns `false` once its sender is gone.
+    pub(super) async fn wait<T>(
+        &mut self,
+        round: Option<Result<Progress, CallError>>,
+        wanted: &mut watch::Receiver<T>,
+    ) -> bool {
+        let is_waiting = matches!(round, Some(Ok(Progress::Waiting)));
+        let wait = match round {
+            None => Duration::MAX,
+            Some(Ok(Progress::Settled)) => RESYNC_INTERVAL,
+            Some(Ok(Progress::Waiting)) => {
+                RETRY.saturating_mul(2_u32.saturating_pow(self.waits)).min(RESYNC_INTERVAL)
+            }
+            Some(Err(error)) => {
+                tracing::debug!(%error, "not all objects of the lead are up to date; trying again");
+                RETRY
+            }
+        };
+        if wait != Duration::MAX {
+            tokio::time::sleep(PAUSE).await;
+        }
+        let changed = tokio::time::timeout(wait, wanted.changed()).await;
+        self.waits = if is_waiting && changed.is_err() { self.waits.saturating_add(1) } else { 0 };
+        !matches!(changed, Ok(Err(_)))
+    }
+}
 
 /// Reconciles the objects with `wanted` until its sender is dropped. `None` means that this agent is not the
 /// lead.
-pub(super) async fn maintain(client: Client, mut wanted: watch::Receiver<Option<DesiredServices>>) {
-    // The names of the objects about which a warning was already logged.
-    let mut warned = BTreeSet::new();
+pub(super) async fn maintain(shared: Arc<Shared>, mut wanted: watch::Receiver<Option<DesiredServices>>) {
+    let (mut warnings, mut pace) = (Warnings::default(), Pace::default());
+    let (mut holders, mut sweep) = (names::Holders::new(), revisions::Sweep::default());
     loop {
         let services = wanted.borrow_and_update().clone();
-        let mut wait = Duration::MAX;
-        if let Some(services) = services {
-            let named = names::reconcile(&client, &services, &mut warned).await;
-            let budgeted = budgets::reconcile(&client, &services, &mut warned).await;
-            wait = RESYNC_INTERVAL;
-            if let Err(error) = named.and(budgeted) {
-                tracing::debug!(%error, "not all objects of services are up to date; trying again");
-                wait = RETRY;
-            }
-            tokio::time::sleep(PAUSE).await;
-        }
-        if let Ok(Err(_)) = tokio::time::timeout(wait, wanted.changed()).await {
+        let round = if let Some(services) = services {
+            let named = names::reconcile(&shared, &services, &mut holders, &mut warnings).await;
+            let budgeted = budgets::reconcile(&shared.client, &services, &mut warnings).await;
+            let swept = sweep.run(&shared, &services).await;
+            Some(budgeted.and(named).and_then(|named| Ok(named.max(swept?))))
+        } else {
+            sweep = revisions::Sweep::default();
+            None
+        };
+        if !pace.wait(round, &mut wanted).await {
             return;
         }
     }

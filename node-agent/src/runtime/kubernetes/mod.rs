@@ -18,11 +18,15 @@
 //! | `kubelet`, `pod_meter` | the kubelet's metrics, and the readings that are made of them |
 //! | `create` | creates the pod of a run, and its namespace |
 //! | `volumes` | gets a pod's volumes on this node before the pod is created |
+//! | `objects`, `object_watch` | put the objects that travel with a pod into the cluster, and restore them |
+//! | `references` | the ConfigMaps and Secrets that a pod spec names |
+//! | `revisions` | the owners of those objects, which the lead removes |
 //! | `unready` | the reason why a pod is not ready |
 //! | `desired` | the services of the cluster, whose objects the lead maintains |
-//! | `names` | their Kubernetes Services |
+//! | `names`, `ports` | their Kubernetes Services, and the ports of those |
 //! | `slices` | the endpoints of Services whose receivers are in other clusters |
 //! | `budgets` | their disruption budgets |
+//! | `placeholders` | the pods for which an autoscaler adds nodes |
 //! | `fenced` | replicas that must run at most once, and their guard |
 
 mod budgets;
@@ -32,12 +36,18 @@ mod fenced;
 mod kubelet;
 mod names;
 mod node;
+mod object_watch;
+mod objects;
 mod outbox;
+mod placeholders;
 mod pod_meter;
 mod pod_watch;
 mod pods;
+mod ports;
+mod references;
 mod requests;
 mod resize;
+mod revisions;
 mod slices;
 mod unready;
 mod volumes;
@@ -45,12 +55,14 @@ mod volumes;
 pub(crate) use pods::{name_of as pod_name, run_of};
 
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use codeco_fabric::parcels::ParcelStore;
+use codeco_fabric::process::Member;
 use codeco_fabric::supervision::{ChildSpec, Policy, TaskGroup, consumer_child, loop_child, task_child};
+use codeco_placement::lead::Lead;
 use codeco_protocol::checkpoint::Reference;
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::resources::Resources;
@@ -70,12 +82,13 @@ use crate::replica::{
     LogsError, ResizeError, RunningReplica, RuntimeEvent, StartError, StopError, Unavailable,
 };
 use crate::runtime::{EVENT_QUEUE_LEN, LOG_TAIL_BYTES_MAX, Runtime};
+use desired::{DesiredService, DesiredServices};
 use kubelet::Kubelet;
 use outbox::Outbox;
 use pod_watch::{PodRun, State};
 
-pub use desired::{DesiredService, DesiredServices};
 pub use kubelet::KubeletSettings;
+pub use placeholders::PlaceholderSettings;
 pub use pods::PodIdentity;
 pub use slices::{ChannelSlice, ChannelSlices};
 
@@ -118,6 +131,8 @@ pub struct KubernetesRuntime {
     /// The actor that takes the guard's events, if there is a guard.
     guard_events: Option<ChildSpec>,
     services: watch::Sender<Option<DesiredServices>>,
+    placeholders: watch::Sender<Option<placeholders::Placeholders>>,
+    placeholder_settings: Option<PlaceholderSettings>,
     slices: watch::Sender<ChannelSlices>,
 }
 
@@ -128,6 +143,8 @@ struct Shared {
     /// The contents of travelling objects. The agent has fetched those of a copy before it starts it.
     parcels: ParcelStore,
     events: Outbox,
+    /// The member whose log gets the events about the lead's objects.
+    member: OnceLock<Arc<Member>>,
     state: Mutex<State>,
     /// The node's guard, or the reason why there is none.
     guard: Result<Guard, String>,
@@ -173,6 +190,7 @@ impl KubernetesRuntime {
         node: &str,
         guard_settings: Option<GuardSettings>,
         kubelet: KubeletSettings,
+        placeholder_settings: Option<PlaceholderSettings>,
         parcels: ParcelStore,
     ) -> Result<(Self, mpsc::Receiver<RuntimeEvent>), KubernetesError> {
         let failed =
@@ -192,6 +210,7 @@ impl KubernetesRuntime {
             kubelet: Kubelet::new(from, kubelet),
             parcels,
             events: Outbox::new(events),
+            member: OnceLock::new(),
             state: Mutex::default(),
             guard,
             watch_events: watch::Sender::default(),
@@ -218,6 +237,8 @@ impl KubernetesRuntime {
             labels,
             guard_events,
             services: watch::Sender::default(),
+            placeholders: watch::Sender::default(),
+            placeholder_settings,
             slices: watch::Sender::default(),
         };
         Ok((runtime, event_queue))
@@ -229,9 +250,16 @@ impl KubernetesRuntime {
         let mut children = Vec::from_iter(self.guard_events.clone());
         let shared = Arc::clone(&self.shared);
         children.push(task_child("pods", Policy::default(), move || Arc::clone(&shared).watch_pods()));
-        let client = self.client();
+        let shared = Arc::clone(&self.shared);
+        children.push(loop_child("objects", move || Arc::clone(&shared).restore_objects()));
+        let shared = Arc::clone(&self.shared);
         let wanted = self.services.subscribe();
-        children.push(loop_child("services", move || desired::maintain(client.clone(), wanted.clone())));
+        children.push(loop_child("services", move || desired::maintain(Arc::clone(&shared), wanted.clone())));
+        let shared = Arc::clone(&self.shared);
+        let wanted = self.placeholders.subscribe();
+        children.push(loop_child("placeholders", move || {
+            placeholders::maintain(Arc::clone(&shared), wanted.clone())
+        }));
         let shared = Arc::clone(&self.shared);
         let wanted = self.slices.subscribe();
         children.push(loop_child("slices", move || {
@@ -253,10 +281,22 @@ impl KubernetesRuntime {
         self.capacity.clone()
     }
 
-    /// Returns the services that get a Kubernetes Service and a disruption budget; `None` unless this agent leads.
-    #[must_use]
-    pub fn wanted_services(&self) -> &watch::Sender<Option<DesiredServices>> {
-        &self.services
+    /// Sets the objects that this agent maintains for its cluster. A lead that is not ready yet has incomplete
+    /// knowledge, and counts as none.
+    pub fn follow_lead(&self, lead: Option<&Lead>) {
+        let lead = lead.filter(|lead| lead.is_ready());
+        self.services.send_if_modified(|current| desired::update(current, lead));
+        let wanted = lead.map(|lead| placeholders::wanted_by(lead, self.placeholder_settings.as_ref()));
+        self.placeholders.send_if_modified(|current| {
+            let has_changed = *current != wanted;
+            *current = wanted;
+            has_changed
+        });
+    }
+
+    /// Names the member that records what the API server refuses to the lead.
+    pub fn record_events_at(&self, member: Arc<Member>) {
+        self.shared.member.get_or_init(|| member);
     }
 
     /// Returns the `EndpointSlice`s that this node is to have.

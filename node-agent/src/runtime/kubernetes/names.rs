@@ -1,266 +1,387 @@
-//! Network names for services: one Kubernetes `Service` for each, with the ports of its pod spec, or headless
-//! if there are none. Agents only create pods that match the selector. A receiver of channels that has no copy
-//! in this cluster gets a Service without a selector, which leads each pod to its node's agent.
+//! Network names for services: one Kubernetes `Service` for each, as its manifest describes it. Agents only create
+//! pods that match the selector. A receiver of channels that has no Service of its name in this cluster gets one
+//! without a selector, which leads each pod to its node's agent.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use codeco_protocol::api::{SERVICE_PORTS_MAX, ServiceType, is_reserved_annotation, is_reserved_label};
 use codeco_protocol::ids::{AppName, Namespace, ServiceName};
-use k8s_openapi::api::core::v1::Service;
+use codeco_protocol::workload::WorkloadSpec;
+use k8s_openapi::api::core::v1::{Pod, Service};
+use kube::ResourceExt as _;
 use kube::api::{Api, DeleteParams, ListParams, Patch, PatchParams, PostParams, Preconditions};
-use kube::{Client, ResourceExt as _};
 use serde_json::{Value, json};
 
-use super::DesiredServices;
-use super::pods::{APP, MANAGED_BY, MANAGER, SERVICE};
+use super::desired::{Progress, Warnings};
+use super::pods::{self, APP, MANAGED_BY, MANAGER, SERVICE};
+use super::ports::{self, Version};
 use super::slices::channel_ports;
+use super::{DesiredService, DesiredServices, Shared};
 use crate::kubernetes::call::{CallError, call};
 
-/// Annotation with the spec that a Service was created from. The live spec cannot be compared, because the
-/// API server fills in many defaults.
+/// Annotation with the plan that a Service was made from. The live spec cannot be compared, because the API
+/// server fills in many defaults.
 const MADE_FROM: &str = "codeco.he-codeco.eu/made-from";
-/// Maximum number of ports of a Service.
-const PORTS_MAX: usize = 64;
+/// Reason of the events about a Service that is not as its manifest says.
+const NOT_MADE: &str = "ServiceNotMade";
+
+/// The namespace and name of a Service.
+type Key = (String, String);
+/// The application that had each Service in the last round. It gets it again if the Service is deleted.
+pub(super) type Holders = BTreeMap<Key, String>;
+
+/// The wish of one application for a Service.
+#[derive(Debug, Clone)]
+struct Claim<'a> {
+    namespace: &'a Namespace,
+    app: &'a AppName,
+    service: &'a ServiceName,
+    /// The service whose pods it selects; `None` if it leads to the agents.
+    local: Option<&'a DesiredService>,
+    /// The Service's spec, and under `metadata` the manifest's labels and annotations.
+    plan: Value,
+}
 
 /// One reconciliation step.
 #[derive(Debug, PartialEq)]
 enum Step {
-    Create(Value),
-    Update(Value),
-    Remove {
-        namespace: String,
-        name: String,
-        uid: Option<String>,
-    },
-    /// The name belongs to another application's service.
-    Taken {
-        name: String,
-        by: String,
-    },
+    Create(Key, Value),
+    Update(Key, Value),
+    Remove(Key, Option<String>),
+}
+
+fn key_of(service: &Service) -> Key {
+    (service.namespace().unwrap_or_default(), service.name_any())
+}
+
+fn label_of<'a>(service: &'a Service, label: &str) -> &'a str {
+    service.labels().get(label).map_or("", String::as_str)
+}
+
+fn plan_made_from(service: &Service) -> Value {
+    service.annotations().get(MADE_FROM).and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
 }
 
 pub(super) async fn reconcile(
-    client: &Client,
-    names: &DesiredServices,
-    warned: &mut BTreeSet<String>,
-) -> Result<(), CallError> {
+    shared: &Shared,
+    services: &DesiredServices,
+    holders: &mut Holders,
+    warnings: &mut Warnings,
+) -> Result<Progress, CallError> {
     let managed = ListParams::default().labels(&format!("{MANAGED_BY}={MANAGER}"));
-    let existing = call(Api::<Service>::all(client.clone()).list(&managed)).await?.items;
+    let existing = call(Api::<Service>::all(shared.client.clone()).list(&managed)).await?.items;
+    let existing: BTreeMap<Key, Service> = existing.into_iter().map(|it| (key_of(&it), it)).collect();
+    holders.extend(existing.iter().map(|(key, it)| (key.clone(), label_of(it, APP).to_owned())));
+    let (mut claims, losers) = choose(services, holders);
+    *holders = claims.iter().map(|(key, claim)| (key.clone(), claim.app.to_string())).collect();
+    for (key, loser) in losers {
+        let holder = holders.get(&key).map_or("", String::as_str);
+        let message = format!("the Service {} leads to application {holder}; set service.name", key.1);
+        warnings.record(shared, (loser.namespace, loser.app), NOT_MADE, message);
+    }
+    let mut progress = Progress::Settled;
+    for (key, claim) in &mut claims {
+        let Some(desired) = claim.local else { continue };
+        // Only the pods know the earlier versions, and they matter only if the Service is about to change.
+        let may_need_old_ports =
+            existing.get(key).map_or(desired.state.outdated > 0, |it| plan_made_from(it) != claim.plan);
+        if let Some(spec) = desired.newest().filter(|_| may_need_old_ports) {
+            let pods = shared.pods_of(&key.0, claim.app.as_str(), claim.service.as_str()).await?;
+            let plan = plan_of(claim.app, claim.service, spec, &pods);
+            if plan != claim.plan && desired.state.outdated == 0 {
+                progress = Progress::Waiting;
+            }
+            claim.plan = plan;
+        }
+    }
     let mut first_error = None;
-    for step in steps(&existing, names) {
-        let result = match step {
-            Step::Create(service) => create(client, &service, warned).await,
-            Step::Update(service) => update(client, &service).await,
-            Step::Remove { namespace, name, uid } => remove(client, &namespace, &name, uid).await,
-            Step::Taken { name, by } => {
-                if warned.insert(name.clone()) {
-                    tracing::warn!(name, "no service of this name is made: it belongs to application {by}");
-                }
-                Ok(())
+    for step in steps(&existing, &claims, services) {
+        let (Step::Create(key, _) | Step::Update(key, _) | Step::Remove(key, _)) = &step;
+        match (carry_out(shared, &step).await, claims.get(key)) {
+            // A Service that is not ours has the name, and is left alone.
+            (Err(CallError::Refused(409, _)), _) if matches!(step, Step::Create(..)) => {}
+            // A namespace that is being deleted returns with its pods, and a node port may become free.
+            (Err(error), Some(claim)) if error.is_refusal() && !error.is_missing() => {
+                let message = format!("the Service {} was not written: {error}", key.1);
+                warnings.record(shared, (claim.namespace, claim.app), NOT_MADE, message);
+                progress = Progress::Waiting;
             }
+            (result, _) => first_error = first_error.or(result.err()),
+        }
+    }
+    first_error.map_or(Ok(progress), Err)
+}
+
+async fn carry_out(shared: &Shared, step: &Step) -> Result<(), CallError> {
+    let api = |key: &Key| Api::<Service>::namespaced(shared.client.clone(), &key.0);
+    match step {
+        Step::Create(key, service) => {
+            let service = serde_json::from_value(service.clone())
+                .map_err(|e| CallError::Refused(422, e.to_string()))?;
+            call(api(key).create(&PostParams::default(), &service)).await.map(drop)
+        }
+        Step::Update(key, patch) => {
+            call(api(key).patch(&key.1, &PatchParams::default(), &Patch::Merge(patch))).await.map(drop)
+        }
+        Step::Remove(key, uid) => {
+            let preconditions = Some(Preconditions { uid: uid.clone(), resource_version: None });
+            match call(api(key).delete(&key.1, &DeleteParams { preconditions, ..DeleteParams::default() }))
+                .await
+            {
+                Err(error) if !error.is_missing() => Err(error),
+                _ => Ok(()),
+            }
+        }
+    }
+}
+
+/// Returns the plan of a service's own Service, with the ports of those `pods` that may still serve.
+fn plan_of(app: &AppName, service: &ServiceName, spec: &WorkloadSpec, pods: &[Pod]) -> Value {
+    let mut running = Vec::new();
+    for pod in pods.iter().filter(|pod| pod.metadata.deletion_timestamp.is_none() && !pods::has_ended(pod)) {
+        let Some(made_of) = pods::workload_of(pod).map(|workload| workload.spec) else { continue };
+        let version = (made_of.generation, Version::running(&made_of, &json!(pod.spec)));
+        if !running.contains(&version) {
+            running.push(version);
+        }
+    }
+    running.sort_by_key(|(generation, _)| *generation);
+    let versions: Vec<_> = running.into_iter().map(|(_, it)| it).chain([Version::planned(spec)]).collect();
+    let (mut settings, mut ports) = (spec.service_settings(), ports::of_service(&versions));
+    let mut plan = json!({ "selector": labels_of(app, service) });
+    let service_type = settings.service_type.unwrap_or_default();
+    if matches!(service_type, ServiceType::NodePort | ServiceType::LoadBalancer) {
+        plan["type"] = service_type.to_string().into();
+    } else {
+        ports.iter_mut().filter_map(Value::as_object_mut).for_each(|port| drop(port.remove("nodePort")));
+    }
+    if ports.is_empty() || service_type == ServiceType::Headless {
+        plan["clusterIP"] = "None".into();
+    }
+    if !ports.is_empty() {
+        plan["ports"] = ports.into();
+    }
+    settings.labels.retain(|key, _| !is_reserved_label(key));
+    settings.annotations.retain(|key, _| !is_reserved_annotation(key));
+    if !settings.labels.is_empty() || !settings.annotations.is_empty() {
+        plan["metadata"] = json!({ "labels": settings.labels, "annotations": settings.annotations });
+    }
+    plan
+}
+
+/// Returns the claim that gets each name, and the claims that lose their traffic to another application.
+fn choose<'a>(
+    services: &'a DesiredServices,
+    holders: &Holders,
+) -> (BTreeMap<Key, Claim<'a>>, Vec<(Key, Claim<'a>)>) {
+    // Each claim has a rank: whether it expects traffic, and the age of its application.
+    let mut contenders = BTreeMap::<Key, Vec<((bool, Reverse<u64>), Claim<'a>)>>::new();
+    for ((namespace, app, service), desired) in services {
+        let Some(spec) = desired.newest() else { continue };
+        let Some(name) = spec.network_name(service) else { continue };
+        let claim =
+            Claim { namespace, app, service, local: Some(desired), plan: plan_of(app, service, spec, &[]) };
+        let rank = (spec.expects_traffic(), Reverse(desired.state.created));
+        contenders.entry((namespace.to_string(), name)).or_default().push((rank, claim));
+    }
+    let mut abroad = BTreeMap::<(&Namespace, &AppName, &ServiceName), (u64, BTreeSet<u16>)>::new();
+    for ((namespace, app, _), desired) in services {
+        for outlet in desired.specs.values().flat_map(|spec| &spec.settings.channel_ends.outlets) {
+            let local = contenders.get(&(namespace.to_string(), outlet.to.to_string()));
+            // A channel to another application may name it by its `appName`, which leads do not know.
+            if !local.into_iter().flatten().any(|(_, claim)| claim.app == app || outlet.app.is_some()) {
+                let key = (namespace, outlet.app.as_ref().unwrap_or(app), &outlet.to);
+                abroad.entry(key).or_insert((desired.state.created, BTreeSet::new())).1.insert(outlet.port);
+            }
+        }
+    }
+    for ((namespace, app, service), (created, ports)) in abroad {
+        let ports: Vec<_> = ports
+            .iter()
+            .flat_map(|port| channel_ports(*port, (*port, *port)))
+            .take(SERVICE_PORTS_MAX)
+            .collect();
+        let plan = json!({ "ports": ports, "internalTrafficPolicy": "Local" });
+        let claim = Claim { namespace, app, service, local: None, plan };
+        contenders
+            .entry((namespace.to_string(), service.to_string()))
+            .or_default()
+            .push(((true, Reverse(created)), claim));
+    }
+    let (mut claims, mut losers) = (BTreeMap::new(), Vec::new());
+    for (key, mut rivals) in contenders {
+        rivals.sort_by_key(|(rank, claim)| {
+            (holders.get(&key).is_some_and(|it| it == claim.app.as_str()), *rank)
+        });
+        let Some((_, winner)) = rivals.pop() else { continue };
+        let lost =
+            rivals.into_iter().filter(|((expects_traffic, _), it)| *expects_traffic && it.app != winner.app);
+        losers.extend(lost.map(|(_, claim)| (key.clone(), claim)));
+        claims.insert(key, winner);
+    }
+    (claims, losers)
+}
+
+/// Returns the steps that turn the `existing` Services into the claimed ones.
+fn steps(
+    existing: &BTreeMap<Key, Service>,
+    claims: &BTreeMap<Key, Claim<'_>>,
+    services: &DesiredServices,
+) -> Vec<Step> {
+    let changing = services.iter().filter(|(_, desired)| desired.state.outdated > 0);
+    let changing: BTreeSet<_> = changing.map(|((n, a, s), _)| (n.as_str(), a.as_str(), s.as_str())).collect();
+    let mut steps = Vec::new();
+    for (key, service) in existing.iter().filter(|(key, _)| !claims.contains_key(*key)) {
+        // A former name stays as long as the copies that had it.
+        if !changing.contains(&(key.0.as_str(), label_of(service, APP), label_of(service, SERVICE))) {
+            steps.push(Step::Remove(key.clone(), service.uid()));
+        }
+    }
+    for (key, claim) in claims {
+        let wanted = service_of(key, claim);
+        let Some(service) = existing.get(key) else {
+            steps.push(Step::Create(key.clone(), wanted));
+            continue;
         };
-        first_error = first_error.or(result.err());
-    }
-    first_error.map_or(Ok(()), Err)
-}
-
-fn api(client: &Client, service: &Value) -> Api<Service> {
-    let namespace = service["metadata"]["namespace"].as_str().unwrap_or_default();
-    Api::namespaced(client.clone(), namespace)
-}
-
-async fn create(client: &Client, service: &Value, warned: &mut BTreeSet<String>) -> Result<(), CallError> {
-    let object: Service =
-        serde_json::from_value(service.clone()).map_err(|e| CallError::Inconclusive(e.to_string()))?;
-    match call(api(client, service).create(&PostParams::default(), &object)).await {
-        Ok(_) => Ok(()),
-        // The namespace is created with its first pod, so retry later.
-        Err(error) if error.is_missing() => Err(error),
-        Err(error) if error.is_refusal() => {
-            let name = object.name_any();
-            if warned.insert(name.clone()) {
-                tracing::warn!(name, %error, "no service of this name was made");
-            }
-            Ok(())
-        }
-        Err(error) => Err(error),
-    }
-}
-
-async fn update(client: &Client, service: &Value) -> Result<(), CallError> {
-    let name = service["metadata"]["name"].as_str().unwrap_or_default();
-    // A merge patch replaces lists whole, and removes a field that is null (RFC 7386).
-    let mut patch = service.clone();
-    for field in ["selector", "internalTrafficPolicy", "ports"] {
-        patch["spec"][field] = service["spec"][field].clone();
-    }
-    call(api(client, service).patch(name, &PatchParams::default(), &Patch::Merge(patch))).await.map(drop)
-}
-
-async fn remove(client: &Client, namespace: &str, name: &str, uid: Option<String>) -> Result<(), CallError> {
-    let preconditions = Some(Preconditions { uid, resource_version: None });
-    let parameters = DeleteParams { preconditions, ..DeleteParams::default() };
-    let services: Api<Service> = Api::namespaced(client.clone(), namespace);
-    match call(services.delete(name, &parameters)).await {
-        Err(error) if !error.is_missing() => Err(error),
-        _ => Ok(()),
-    }
-}
-
-/// Returns the spec of each Service that the cluster needs.
-fn specs(names: &DesiredServices) -> BTreeMap<(&Namespace, &AppName, &ServiceName), Value> {
-    let (mut specs, mut abroad) = (BTreeMap::new(), BTreeMap::<_, (&AppName, BTreeSet<u16>)>::new());
-    let local: BTreeSet<_> = names.keys().map(|(namespace, _, name)| (namespace, name)).collect();
-    for ((namespace, app, name), desired) in names {
-        let (selector, ports) = (labels_of(app, name), ports_of(&desired.pod_spec));
-        let spec = if ports.is_empty() {
-            json!({ "selector": selector, "clusterIP": "None" })
-        } else {
-            json!({ "selector": selector, "ports": ports })
-        };
-        specs.insert((namespace, app, name), spec);
-        for outlet in desired.outlets.iter().filter(|outlet| !local.contains(&(namespace, &outlet.to))) {
-            let app = outlet.app.as_ref().unwrap_or(app);
-            abroad.entry((namespace, &outlet.to)).or_insert((app, BTreeSet::new())).1.insert(outlet.port);
-        }
-    }
-    for ((namespace, name), (app, ports)) in abroad {
-        let ports: Vec<_> =
-            ports.iter().flat_map(|port| channel_ports(*port, (*port, *port))).take(PORTS_MAX).collect();
-        specs.insert((namespace, app, name), json!({ "ports": ports, "internalTrafficPolicy": "Local" }));
-    }
-    specs
-}
-
-/// Returns the steps that turn the `existing` Services into the desired ones.
-fn steps(existing: &[Service], names: &DesiredServices) -> Vec<Step> {
-    let (mut steps, specs) = (Vec::new(), specs(names));
-    let app_of = |service: &Service| service.labels().get(APP).cloned().unwrap_or_default();
-    let is_headless =
-        |service: &Service| service.spec.as_ref().and_then(|it| it.cluster_ip.as_deref()) == Some("None");
-    // A Service cannot become headless, or cease to be, so it is made anew then.
-    let wanted: BTreeSet<_> = specs
-        .iter()
-        .map(|((n, a, s), spec)| (n.as_str(), a.as_str(), s.as_str(), spec["clusterIP"] == "None"))
-        .collect();
-    // The application that owns each namespace and name, and the spec that it was made from.
-    let mut owners = BTreeMap::new();
-    for service in existing {
-        let (namespace, app, name) =
-            (service.namespace().unwrap_or_default(), app_of(service), service.name_any());
-        if wanted.contains(&(namespace.as_str(), app.as_str(), name.as_str(), is_headless(service))) {
-            owners.insert((namespace, name), (app, service.annotations().get(MADE_FROM).cloned()));
-        } else {
-            steps.push(Step::Remove { namespace, name, uid: service.uid() });
-        }
-    }
-    for ((namespace, app, name), spec) in &specs {
-        let key = (namespace.to_string(), name.to_string());
-        let service = || service_of(namespace, app, name, spec);
-        match owners.get(&key).cloned() {
-            Some((by, _)) if by != app.as_str() => steps.push(Step::Taken { name: key.1, by }),
-            Some((_, made_from)) if made_from == Some(spec.to_string()) => {}
-            Some(_) => steps.push(Step::Update(service())),
-            None => {
-                owners.insert(key, (app.to_string(), None));
-                steps.push(Step::Create(service()));
-            }
+        let is_headless = service.spec.as_ref().and_then(|it| it.cluster_ip.as_deref()) == Some("None");
+        let before = plan_made_from(service);
+        // A Service cannot become headless, or cease to be. Another application must not inherit its address.
+        if is_headless != (claim.plan["clusterIP"] == "None") || label_of(service, APP) != claim.app.as_str()
+        {
+            steps.extend([Step::Remove(key.clone(), service.uid()), Step::Create(key.clone(), wanted)]);
+        } else if before != claim.plan {
+            steps.push(Step::Update(key.clone(), patch_of(&before, wanted)));
         }
     }
     steps
+}
+
+/// Returns the merge patch from the plan `before` to `service`. Such a patch replaces lists whole, and removes a
+/// field that is null (RFC 7386).
+fn patch_of(before: &Value, mut service: Value) -> Value {
+    for field in ["selector", "internalTrafficPolicy", "ports"] {
+        service["spec"][field] = service["spec"][field].clone();
+    }
+    // A type that an operator has set by hand stays until the manifest names one.
+    if before["type"].is_string() && service["spec"].get("type").is_none() {
+        service["spec"]["type"] = ServiceType::ClusterIp.to_string().into();
+    }
+    for field in ["labels", "annotations"] {
+        for (key, _) in before["metadata"][field].as_object().into_iter().flatten() {
+            service["metadata"][field][key] = service["metadata"][field][key].clone();
+        }
+    }
+    service
 }
 
 fn labels_of(app: &AppName, name: &ServiceName) -> Value {
     json!({ MANAGED_BY: MANAGER, APP: app.as_str(), SERVICE: name.as_str() })
 }
 
-fn service_of(namespace: &Namespace, app: &AppName, name: &ServiceName, spec: &Value) -> Value {
-    json!({
-        "apiVersion": "v1",
-        "kind": "Service",
-        "metadata": {
-            "name": name.as_str(),
-            "namespace": namespace.as_str(),
-            "labels": labels_of(app, name),
-            "annotations": { MADE_FROM: spec.to_string() },
-        },
-        "spec": spec,
-    })
-}
-
-/// Returns the distinct ports of all containers in the pod spec.
-fn ports_of(pod_spec: &str) -> Vec<Value> {
-    let pod: Value = serde_json::from_str(pod_spec).unwrap_or_default();
-    let containers = pod["containers"].as_array().into_iter().flatten();
-    let ports = containers.filter_map(|container| container["ports"].as_array()).flatten();
-    let (mut seen_ports, mut seen_names) = (BTreeSet::new(), BTreeSet::new());
-    let mut list = Vec::new();
-    for port in ports {
-        let Some(number) = port["containerPort"].as_u64() else { continue };
-        let protocol = port["protocol"].as_str().unwrap_or("TCP");
-        if list.len() >= PORTS_MAX || !seen_ports.insert((number, protocol)) {
-            continue;
+fn service_of((namespace, name): &Key, claim: &Claim<'_>) -> Value {
+    let mut spec = claim.plan.clone();
+    let given = spec.as_object_mut().and_then(|spec| spec.remove("metadata")).unwrap_or_default();
+    let mut metadata = json!({
+        "name": name,
+        "namespace": namespace,
+        "labels": labels_of(claim.app, claim.service),
+        "annotations": { MADE_FROM: claim.plan.to_string() },
+    });
+    for field in ["labels", "annotations"] {
+        for (key, value) in given[field].as_object().into_iter().flatten() {
+            metadata[field][key] = value.clone();
         }
-        // Port names must be unique in a Service, so a missing or repeated name is generated.
-        let declared_name = port["name"].as_str().filter(|name| seen_names.insert((*name).to_owned()));
-        let port_name =
-            declared_name.map_or_else(|| format!("{}-{number}", protocol.to_lowercase()), str::to_owned);
-        list.push(json!({ "name": port_name, "port": number, "targetPort": number, "protocol": protocol }));
     }
-    list
+    json!({ "apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec })
 }
 
 #[cfg(test)]
 mod tests {
+    use super::super::desired::ServiceState;
+    use super::super::pods::tests::spec_with;
     use super::*;
 
-    /// Builds the desired services from (application, service, pod spec).
+    const PORTS: &str = "podspec: {containers: [{name: a, image: i, ports: [{containerPort: 80, name: http}, \
+                         {containerPort: 80}]}, {name: b, image: i, ports: [{containerPort: 53, protocol: UDP, name: http}]}]}";
+    const NO_PORTS: &str = "podspec: {containers: [{name: a, image: i}]}";
+
+    /// Builds the desired services from (application, service, its fields). Earlier entries are older.
     fn names(apps: &[(&str, &str, &str)]) -> DesiredServices {
-        let key = |app: &str, service: &str| {
+        let entry = |(created, (app, service, fields)): (u64, &(&str, &str, &str))| {
+            let spec = spec_with(app, fields);
+            let key = (spec.namespace.clone(), spec.app.clone(), ServiceName::new(*service).unwrap());
             (
-                Namespace::new("default").unwrap(),
-                AppName::new(app).unwrap(),
-                ServiceName::new(service).unwrap(),
+                key,
+                DesiredService {
+                    specs: [(1, spec)].into(),
+                    state: ServiceState { created, ..Default::default() },
+                },
             )
         };
-        let desired =
-            |pod: &str| super::super::DesiredService { pod_spec: pod.to_owned(), ..Default::default() };
-        apps.iter().map(|(app, service, pod)| (key(app, service), desired(pod))).collect()
+        (0..).zip(apps).map(entry).collect()
     }
 
-    fn written_services(steps: &[Step]) -> Vec<Service> {
-        let made = steps.iter().filter_map(|step| match step {
-            Step::Create(service) | Step::Update(service) => Some(service.clone()),
-            _ => None,
-        });
-        made.map(|service| serde_json::from_value(service).unwrap()).collect()
+    fn steps_from(existing: &BTreeMap<Key, Service>, services: &DesiredServices) -> Vec<Step> {
+        let holders = existing.iter().map(|(key, it)| (key.clone(), label_of(it, APP).to_owned())).collect();
+        steps(existing, &choose(services, &holders).0, services)
+    }
+
+    fn made(services: &DesiredServices) -> BTreeMap<Key, Service> {
+        let read = |step| match step {
+            Step::Create(key, service) => (key, serde_json::from_value(service).unwrap()),
+            other => panic!("{other:?}"),
+        };
+        steps_from(&BTreeMap::new(), services).into_iter().map(read).collect()
+    }
+
+    fn key(name: &str) -> Key {
+        ("default".to_owned(), name.to_owned())
     }
 
     #[test]
     fn services_follow_the_desired_names_and_ports() {
-        let pod = r#"{"containers":[{"ports":[{"containerPort":80,"name":"http"},{"containerPort":80}]},
-                      {"ports":[{"containerPort":53,"protocol":"UDP","name":"http"}]}]}"#;
-        let existing =
-            written_services(&steps(&[], &names(&[("shop", "front", pod), ("shop", "back", "{}")])));
-        let ports = |service: &Service| {
-            let ports = service.spec.clone().unwrap().ports.unwrap_or_default();
-            ports.into_iter().map(|port| (port.name.unwrap(), port.port)).collect::<Vec<_>>()
-        };
-        // The Services are sorted by name: `back` has no ports and is headless, and `front` follows.
-        assert_eq!(existing[0].spec.as_ref().unwrap().cluster_ip.as_deref(), Some("None"));
-        assert_eq!(ports(&existing[1]), [("http".to_owned(), 80), ("udp-53".to_owned(), 53)]);
+        let same = names(&[("shop", "front", PORTS), ("shop", "back", NO_PORTS)]);
+        let existing = made(&same);
+        assert_eq!(existing[&key("back")].spec.as_ref().unwrap().cluster_ip.as_deref(), Some("None"));
+        let ports = existing[&key("front")].spec.clone().unwrap().ports.unwrap();
+        let ports: Vec<_> = ports.into_iter().map(|port| (port.name.unwrap(), port.port)).collect();
+        assert_eq!(ports, [("http".to_owned(), 80), ("udp-53".to_owned(), 53)]);
 
-        let same = names(&[("shop", "front", pod), ("shop", "back", "{}")]);
-        assert_eq!(steps(&existing, &same), []);
-        let changed = steps(&existing, &names(&[("shop", "front", pod), ("shop", "back", pod)]));
-        assert!(matches!(&changed[..], [Step::Remove { .. }, Step::Create(_)]), "{changed:?}");
-        let other_port = pod.replace("53", "54");
-        let changed = steps(&existing, &names(&[("shop", "front", &other_port), ("shop", "back", "{}")]));
-        assert!(matches!(&changed[..], [Step::Update(_)]), "{changed:?}");
-        let gone = steps(&existing, &names(&[("shop", "front", pod)]));
-        assert!(matches!(&gone[..], [Step::Remove { name, .. }] if name == "back"), "{gone:?}");
+        assert_eq!(steps_from(&existing, &same), []);
+        let changed = steps_from(&existing, &names(&[("shop", "front", PORTS), ("shop", "back", PORTS)]));
+        assert!(matches!(&changed[..], [Step::Remove(..), Step::Create(..)]), "{changed:?}");
+        let other_port = PORTS.replace("53", "54");
+        let changed =
+            steps_from(&existing, &names(&[("shop", "front", &other_port), ("shop", "back", NO_PORTS)]));
+        assert!(matches!(&changed[..], [Step::Update(..)]), "{changed:?}");
+        let gone = steps_from(&existing, &names(&[("shop", "front", PORTS)]));
+        assert!(matches!(&gone[..], [Step::Remove(name, _)] if *name == key("back")), "{gone:?}");
+    }
 
-        let conflicting = names(&[("shop", "front", pod), ("shop", "back", "{}"), ("art", "front", pod)]);
-        let taken = steps(&existing, &conflicting);
-        assert!(matches!(&taken[..], [Step::Taken { by, .. }] if by == "shop"), "{taken:?}");
+    #[test]
+    fn shared_name_stays_with_its_holder_and_else_goes_to_the_oldest_that_expects_traffic() {
+        let rivals = names(&[("idle", "db", NO_PORTS), ("shop", "db", PORTS), ("art", "db", PORTS)]);
+        assert_eq!(label_of(&made(&rivals)[&key("db")], APP), "shop");
+        assert_eq!(steps_from(&made(&names(&[("art", "db", PORTS)])), &rivals), []);
+        let (claims, losers) = choose(&rivals, &[(key("db"), "art".to_owned())].into());
+        assert_eq!(claims[&key("db")].app.as_str(), "art", "it had the Service that was deleted");
+        assert!(matches!(&losers[..], [(_, loser)] if loser.app.as_str() == "shop"), "{losers:?}");
+    }
+
+    #[test]
+    fn settings_of_the_manifest_reach_the_service_and_leave_it_again() {
+        let settings =
+            "name: shop, type: NodePort, labels: {a: b, app.kubernetes.io/name: x}, annotations: {c: d}";
+        let existing = made(&names(&[("shop", "front", &format!("{PORTS}, service: {{{settings}}}"))]));
+        let service = &existing[&key("shop")];
+        assert_eq!((label_of(service, "a"), label_of(service, APP)), ("b", "shop"));
+        assert_eq!(service.spec.as_ref().unwrap().type_.as_deref(), Some("NodePort"));
+        let plain =
+            steps_from(&existing, &names(&[("shop", "front", &format!("{PORTS}, service: {{name: shop}}"))]));
+        let [Step::Update(_, patch)] = &plain[..] else { panic!("{plain:?}") };
+        assert_eq!(patch["metadata"]["labels"].get("a"), Some(&Value::Null));
+        assert_eq!(patch["spec"]["type"], "ClusterIP");
+        assert!(made(&names(&[("shop", "front", &format!("{PORTS}, service: {{type: None}}"))])).is_empty());
     }
 }

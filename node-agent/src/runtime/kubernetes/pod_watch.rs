@@ -55,6 +55,8 @@ pub(super) struct State {
     pub(super) kubelet_address: Option<SocketAddr>,
     /// Addresses of Kepler's pods on this node, by pod uid.
     pub(super) kepler_pods: BTreeMap<String, IpAddr>,
+    /// Names of the placeholders on this node, by pod uid.
+    pub(super) placeholders: BTreeMap<String, String>,
     /// State of the fenced replicas.
     pub(super) guarded: GuardedReplicas,
     /// Runs that were stopped while the creation of their pod was uncertain. The pod may still appear.
@@ -157,6 +159,17 @@ impl PodRun {
     pub(super) fn is_silently_starting(&self) -> bool {
         let is_wanted = self.pod_confirmed && !self.stopping && !self.leaving;
         is_wanted && self.replica.phase == ReplicaPhase::Starting && self.unready_reason.is_none()
+    }
+
+    /// Returns `true` for a job that has finished or failed, and gets no further pod.
+    fn is_over(&self) -> bool {
+        let spec = &self.replica.workload.spec;
+        match self.replica.phase {
+            _ if self.rejected.is_some() || !spec.is_job() => false,
+            ReplicaPhase::Finished => true,
+            ReplicaPhase::Failed { .. } => spec.ends_run_on_failure(),
+            _ => false,
+        }
     }
 
     /// Returns the taint that evicts this run, or that prevents recreating a pod which another party has
@@ -284,6 +297,12 @@ impl Shared {
     pub(super) fn on_pod_applied(self: &Arc<Self>, pod: &Pod) {
         let uid = pod.uid().unwrap_or_default();
         let mut state = self.state();
+        if self.is_placeholder(pod) {
+            state.placeholders.insert(uid.clone(), pod.name_any());
+            // The empty entry lets a relist notice the pod's end.
+            state.foreign.insert(uid, Resources::default());
+            return;
+        }
         let Some(workload) = pods::workload_of(pod) else {
             match pods::kepler_address(pod) {
                 Some(address) => state.kepler_pods.insert(uid.clone(), address),
@@ -334,6 +353,10 @@ impl Shared {
         (run.uid, run.pod_confirmed) = (Some(uid), true);
         run.held = Some(held);
         run.meter.follow(pod);
+        // Deleting the pod of a run that is over changes nothing about its result.
+        if phase == ReplicaPhase::Stopping && run.is_over() {
+            return;
+        }
         run.identity = pods::identity_of(pod, &run.replica.workload).or(run.identity.take());
         let (previous_phase, has_restarted) = (run.replica.phase.clone(), restarts > run.replica.restarts);
         (run.replica.phase, run.replica.restarts) = (phase.clone(), restarts);
@@ -441,6 +464,7 @@ impl Shared {
         let mut state = self.state();
         state.foreign.remove(uid);
         state.kepler_pods.remove(uid);
+        state.placeholders.remove(uid);
         let run = state.runs.iter_mut().find(|(_, run)| run.uid.as_deref() == Some(uid));
         let Some((replica, run)) = run else { return };
         if !is_fenced(&run.replica.workload) {
@@ -493,6 +517,9 @@ impl Shared {
             return;
         }
         let Some(mut run) = state.runs.remove(replica) else { return };
+        if run.is_over() {
+            return;
+        }
         let last_phase = std::mem::replace(&mut run.replica.phase, ReplicaPhase::Stopping);
         let eviction = run.evicting_taint(&state.taints).map(|taint| {
             format!("another party has deleted its pod {}, and its node has the taint {taint}", run.pod)

@@ -9,7 +9,8 @@ use std::net::IpAddr;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use codeco_protocol::api::{
-    ENV_APP, ENV_FENCING_TOKEN, ENV_INDEX, ENV_NAMESPACE, ENV_SERVICE, Quantity as _, parse_count,
+    ENV_APP, ENV_FENCING_TOKEN, ENV_INDEX, ENV_NAMESPACE, ENV_SERVICE, Quantity as _, is_reserved_annotation,
+    is_reserved_label, parse_count,
 };
 use codeco_protocol::checkpoint::ENV_CHECKPOINT_FILE;
 use codeco_protocol::ids::ReplicaId;
@@ -40,7 +41,7 @@ pub(super) const SERVICE: &str = "app.kubernetes.io/component";
 const WORKLOAD: &str = "codeco.he-codeco.eu/workload";
 /// Annotation without which Cluster Autoscaler keeps the node of a pod whose controller it does not know
 /// (cluster-autoscaler/FAQ.md, «What types of pods can prevent CA from removing a node?»).
-const SAFE_TO_EVICT: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
+pub(super) const SAFE_TO_EVICT: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
 /// Values of the label `app.kubernetes.io/name` in Kepler's chart and manifests.
 const KEPLER_NAMES: [&str; 2] = ["kepler", "kepler-exporter"];
 /// Fields of a Deployment that some existing application manifests have in their pod specs. The API server
@@ -88,7 +89,11 @@ pub(super) fn pod_of(workload: &Workload, node: &str, owner: &str) -> Result<Val
     let mut pod: Value =
         serde_json::from_str(&spec.pod_spec_json).map_err(|e| format!("its pod spec: {e}"))?;
     let encoded = bincode::encode_to_vec(workload, bincode::config::standard()).map_err(|e| e.to_string())?;
+    if pod.get("metadata").is_some() {
+        return Err("metadata is no field of a pod spec; use podMetadata, beside podspec".to_owned());
+    }
     super::requests::set_on(&mut pod, spec);
+    super::ports::name_targets(&mut pod, spec);
     let mut injected = vec![
         (ENV_APP, spec.app.to_string()),
         (ENV_SERVICE, replica.service.to_string()),
@@ -150,6 +155,18 @@ pub(super) fn pod_of(workload: &Workload, node: &str, owner: &str) -> Result<Val
             annotations.insert(SELECTED_NODE.to_owned(), node.into());
         }
     }
+    let given = spec.pod_metadata();
+    for (key, value) in given.labels.into_iter().filter(|(key, _)| !is_reserved_label(key)) {
+        labels[key] = value.into();
+    }
+    let mut annotations = json!({
+        WORKLOAD: STANDARD_NO_PAD.encode(encoded),
+        "codeco.he-codeco.eu/token": workload.token.to_string(),
+        SAFE_TO_EVICT: (!has_host_data).to_string(),
+    });
+    for (key, value) in given.annotations.into_iter().filter(|(key, _)| !is_reserved_annotation(key)) {
+        annotations[key] = value.into();
+    }
     let namespace = spec.namespace.as_str();
     Ok(json!({
         "apiVersion": "v1",
@@ -158,17 +175,16 @@ pub(super) fn pod_of(workload: &Workload, node: &str, owner: &str) -> Result<Val
             "name": name_of(workload),
             "namespace": namespace,
             "labels": labels,
-            "ownerReferences": [
-                { "apiVersion": "v1", "kind": "Namespace", "name": namespace, "uid": owner, "controller": true },
-            ],
-            "annotations": {
-                WORKLOAD: STANDARD_NO_PAD.encode(encoded),
-                "codeco.he-codeco.eu/token": workload.token.to_string(),
-                SAFE_TO_EVICT: (!has_host_data).to_string(),
-            },
+            "ownerReferences": owned_by(namespace, owner),
+            "annotations": annotations,
         },
         "spec": pod,
     }))
+}
+
+/// Returns the owner references of a pod whose controller is its namespace.
+pub(super) fn owned_by(namespace: &str, uid: &str) -> Value {
+    json!([{ "apiVersion": "v1", "kind": "Namespace", "name": namespace, "uid": uid, "controller": true }])
 }
 
 /// Returns `true` if the agent replaces the pod to restart a container. The kubelet must not restart one that the
@@ -360,7 +376,7 @@ pub(super) fn tolerations(workload: &Workload) -> Vec<Toleration> {
     tolerations_of(&workload.spec.pod_spec_json).into_iter().chain(built_in).collect()
 }
 
-fn has_ended(pod: &Pod) -> bool {
+pub(super) fn has_ended(pod: &Pod) -> bool {
     let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
     matches!(phase, Some("Succeeded" | "Failed"))
 }
@@ -404,13 +420,23 @@ pub(super) fn foreign_usage_of(pod: &Pod) -> Resources {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use codeco_protocol::api::load_manifests;
     use codeco_protocol::checkpoint::{Checkpoint, ENV_CHECKPOINT, ENV_CHECKPOINT_FRESH, Reference};
     use codeco_protocol::ids::{AppUid, MemberId, ReplicaId};
     use codeco_protocol::token::{Attempt, Epoch, MandateId, Term, Token};
+    use codeco_protocol::workload::WorkloadSpec;
 
     use super::*;
+
+    /// Returns the specification of an application's only service, which has these fields in YAML.
+    pub(in crate::runtime::kubernetes) fn spec_with(app: &str, fields: &str) -> WorkloadSpec {
+        let text = format!(
+            "{{apiVersion: codeco.he-codeco.eu/v1alpha1, kind: CodecoApp, metadata: {{name: {app}}}, \
+             spec: {{codecoapp-msspec: [{{serviceName: s, {fields}}}]}}}}"
+        );
+        load_manifests("a.yaml", &text).unwrap()[0].resolve(1).unwrap().services.remove(0).workload
+    }
 
     fn workload(attempt: u64) -> Workload {
         let text = include_str!("../../../../deploy/examples/media-streaming.yaml");
@@ -444,6 +470,22 @@ mod tests {
         assert_eq!(requests_of(&pod), Resources::new(MilliCpu(250), Bytes(128 << 20)));
         pod.metadata.labels.as_mut().unwrap().insert(MANAGED_BY.into(), "Helm".into());
         assert_eq!(workload_of(&pod), None, "it is somebody else's");
+    }
+
+    #[test]
+    fn pod_gets_the_labels_and_annotations_of_its_manifest_but_keeps_ours() {
+        let labels = format!("{{tier: web, {APP}: other, {FENCE_LABEL}: node-2}}");
+        let annotations = format!("{{scrape: 'true', {WORKLOAD}: x, {SAFE_TO_EVICT}: 'false'}}");
+        let fields = format!(
+            "podspec: {{containers: [{{name: c, image: i}}]}}, podMetadata: {{labels: {labels}, annotations: {annotations}}}"
+        );
+        let workload = Workload { spec: spec_with("shop", &fields), ..workload(1) };
+        let pod = build_pod(&workload);
+        assert_eq!(workload_of(&pod), Some(workload));
+        let (labels, annotations) = (pod.metadata.labels.unwrap(), pod.metadata.annotations.unwrap());
+        assert_eq!([&labels["tier"], &labels[APP]], ["web", "shop"]);
+        assert_ne!(labels.get(FENCE_LABEL).map(String::as_str), Some("node-2"));
+        assert_eq!([&annotations["scrape"], &annotations[SAFE_TO_EVICT]], ["true", "false"]);
     }
 
     #[test]

@@ -1,0 +1,341 @@
+//! Puts the objects that travel with a replica into the cluster before its pod, and checks that the others which
+//! the pod needs are there.
+//!
+//! A ConfigMap or Secret that the pod names gets its digest into its name, so the copies of two versions each keep
+//! their content. All other objects keep their names, and have the content of the newest revision that owns them.
+
+use std::collections::BTreeMap;
+
+use codeco_protocol::api::items;
+use codeco_protocol::messages::Rejection;
+use codeco_protocol::objects::{Carried, Need, ObjectName};
+use codeco_protocol::workload::{Workload, WorkloadSpec};
+use k8s_openapi::api::core::v1::{ConfigMap, Secret, ServiceAccount};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
+use kube::api::{Api, ApiResource, DynamicObject, GroupVersionKind, Patch, PatchParams};
+use kube::discovery::{Scope, pinned_kind};
+use serde_json::{Value, json};
+
+use super::create::{NotCreated, UNTYPED};
+use super::revisions::{CARRIED, RevisionName};
+use super::{Shared, pods, references};
+use crate::kubernetes::call::{CallError, call};
+
+/// Annotation with the application whose content an object has.
+const APPLICATION: &str = "codeco.he-codeco.eu/application";
+/// Annotation with the digest of that content.
+const DIGEST: &str = "codeco.he-codeco.eu/digest";
+/// A resource version that no object has. Server-side apply ignores it when it creates an object, and otherwise
+/// answers with a conflict, so this overwrites nothing (`Store.Update` in k8s.io/apiserver, pkg/registry/generic).
+const CREATE_ONLY: &str = "1";
+/// Maximum number of tries for an object that other nodes write at the same time.
+const TRIES_MAX: usize = 4;
+/// Longest name that leaves room for a digest within a DNS subdomain.
+const STEM_LEN_MAX: usize = 242;
+
+/// The changes of a pod spec that make it use the objects which travel with it.
+#[derive(Debug, Default)]
+pub(super) struct Provided {
+    /// The names of the objects in this cluster.
+    names: BTreeMap<ObjectName, String>,
+    /// The pull secrets of its service account, if that is ours.
+    pull_secrets: Option<Value>,
+}
+
+impl Provided {
+    pub(super) fn apply_to(&self, pod: &mut Value) {
+        // The API server would do the same, but with the original names (`Admit` in
+        // plugin/pkg/admission/serviceaccount). The account cannot have the others: two versions share it.
+        if let Some(secrets) =
+            self.pull_secrets.as_ref().filter(|_| items(pod, "imagePullSecrets").next().is_none())
+        {
+            pod["imagePullSecrets"] = secrets.clone();
+        }
+        references::rename(pod, &self.names);
+    }
+}
+
+/// What a cluster has under a name.
+#[derive(Debug)]
+enum Found {
+    /// Nothing, in the API server's words.
+    Absent(String),
+    Foreign,
+    Ours(Box<ObjectMeta>),
+}
+
+/// The object that a pod gets.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Origin {
+    Carried,
+    OfTheCluster,
+}
+
+/// Turns the failure of a request about `object` into its consequence for the replica.
+fn failure(object: &ObjectName, error: CallError) -> NotCreated {
+    let rejected =
+        |message: String| NotCreated::Rejected(Rejection::NoObject(format!("{object}: {message}")));
+    match error {
+        // The namespace was deleted meanwhile (404), or another node was faster (409).
+        CallError::Refused(404 | 409, message) => NotCreated::Later(format!("{object}: {message}")),
+        CallError::Refused(_, message) => rejected(message),
+        CallError::Inconclusive(message) if message.contains(UNTYPED) => rejected(message),
+        error @ CallError::Inconclusive(_) => error.into(),
+    }
+}
+
+/// Returns the name under which a pod finds the content of a ConfigMap or Secret.
+fn name_with_digest(carried: &Carried) -> String {
+    let stem = format!("{:.STEM_LEN_MAX$}", carried.object.name);
+    format!("{}-{}", stem.trim_end_matches('.'), carried.digest.short())
+}
+
+fn annotation<'a>(object: &'a ObjectMeta, key: &str) -> Option<&'a str> {
+    object.annotations.as_ref()?.get(key).map(String::as_str)
+}
+
+/// Returns the uids of the owners whose content goes before that of `spec`: later generations, and the revisions of
+/// another application that has written the object.
+fn outranking_owners<'a>(object: &'a ObjectMeta, spec: &WorkloadSpec) -> Vec<&'a String> {
+    let outranks = |revision: RevisionName<'_>| {
+        if revision.app == spec.app.as_str() {
+            revision.generation > spec.generation
+        } else {
+            annotation(object, APPLICATION) == Some(revision.app)
+        }
+    };
+    let owners = object.owner_references.iter().flatten();
+    owners
+        .filter(|owner| RevisionName::of_owner(owner).is_some_and(outranks))
+        .map(|owner| &owner.uid)
+        .collect()
+}
+
+impl Shared {
+    /// Succeeds once the cluster has every object that the pod of `workload` needs.
+    pub(super) async fn prepare_objects(&self, workload: &Workload) -> Result<Provided, NotCreated> {
+        let (spec, carried) = (&workload.spec, workload.spec.carried());
+        let required = references::required(serde_json::from_str(&spec.pod_spec_json).unwrap_or_default());
+        // This comes first, so that no Secret is brought to a cluster where its pod cannot run.
+        for object in required.iter().filter(|object| !carried.iter().any(|it| it.object == **object)) {
+            match self.probe(&self.api_of(spec, object).await?, &object.name).await {
+                Ok(Found::Absent(words)) => return Err(NotCreated::Rejected(Rejection::NoObject(words))),
+                Err(error) if !error.is_refusal() => return Err(error.into()),
+                // Without the right to ask, the kubelet reports what it misses.
+                Ok(_) | Err(_) => {}
+            }
+        }
+        self.provide_objects(workload).await
+    }
+
+    /// Writes the objects that travel with `workload`, as far as they are missing or outdated. Idempotent.
+    pub(super) async fn provide_objects(&self, workload: &Workload) -> Result<Provided, NotCreated> {
+        let (spec, carried) = (&workload.spec, workload.spec.carried());
+        let mut provided = Provided::default();
+        let Some(first) = carried.first() else { return Ok(provided) };
+        self.namespace_uid(spec.namespace.as_str()).await.map_err(|error| failure(&first.object, error))?;
+        let owner = self.revision_of(spec, &workload.replica.service).await;
+        let owner = owner.map_err(|error| failure(&first.object, error))?;
+        for carried in &carried {
+            let (object, failed) = (&carried.object, |error| failure(&carried.object, error));
+            let api = self.api_of(spec, object).await?;
+            let mut content = self.content_of(spec, carried).await?;
+            if carried.need == Need::NamedByPod && (object.is_secret() || object.is_config_map()) {
+                if matches!(self.probe(&api, &object.name).await.map_err(failed)?, Found::Foreign) {
+                    continue;
+                }
+                let name = name_with_digest(carried);
+                content["metadata"]["name"] = name.as_str().into();
+                content["immutable"] = true.into();
+                provided.names.insert(object.clone(), name);
+            }
+            let origin = self.put(&api, &content, spec, &owner).await.map_err(failed)?;
+            if carried.need == Need::NamedByPod && object.is_service_account() && origin == Origin::Carried {
+                provided.pull_secrets = content.get("imagePullSecrets").cloned();
+            }
+        }
+        Ok(provided)
+    }
+
+    /// Reads an object from this node's store, and marks it as ours.
+    async fn content_of(&self, spec: &WorkloadSpec, carried: &Carried) -> Result<Value, NotCreated> {
+        let (store, digest, object) = (self.parcels.clone(), carried.digest, &carried.object);
+        let read = tokio::task::spawn_blocking(move || store.get(digest)).await;
+        let parcel = match read.map_err(std::io::Error::other).and_then(|read| read) {
+            Ok(Some(parcel)) => parcel,
+            Ok(None) => return Err(NotCreated::Later(format!("{object} has not reached its node yet"))),
+            Err(error) => {
+                return Err(NotCreated::Later(format!("{object} cannot be read on its node: {error}")));
+            }
+        };
+        let mut content = parcel.object();
+        // The fleet's rules have judged the name and the kind that the specification states.
+        let is_as_stated = parcel.owner() == (spec.namespace.clone(), spec.app.clone())
+            && ObjectName::of(&content).as_ref() == Some(object)
+            && ["labels", "annotations"]
+                .iter()
+                .all(|it| content["metadata"].get(it).is_none_or(Value::is_object));
+        if !is_as_stated {
+            return Err(NotCreated::Rejected(Rejection::NoObject(format!(
+                "{object}: its digest is that of another object"
+            ))));
+        }
+        let metadata = &mut content["metadata"];
+        metadata["labels"][CARRIED] = "true".into();
+        metadata["annotations"][APPLICATION] = spec.app.as_str().into();
+        metadata["annotations"][DIGEST] = digest.to_string().into();
+        Ok(content)
+    }
+
+    async fn api_of(
+        &self,
+        spec: &WorkloadSpec,
+        object: &ObjectName,
+    ) -> Result<Api<DynamicObject>, NotCreated> {
+        let resource = match object {
+            _ if object.is_secret() => ApiResource::erase::<Secret>(&()),
+            _ if object.is_config_map() => ApiResource::erase::<ConfigMap>(&()),
+            _ if object.is_service_account() => ApiResource::erase::<ServiceAccount>(&()),
+            _ => self.discover(object).await?,
+        };
+        Ok(Api::namespaced_with(self.client.clone(), spec.namespace.as_str(), &resource))
+    }
+
+    /// Asks the API server for the resource of an object's kind.
+    async fn discover(&self, object: &ObjectName) -> Result<ApiResource, NotCreated> {
+        let version = object.api_version.rsplit('/').next().unwrap_or_default();
+        let kind = GroupVersionKind::gvk(object.group(), version, &object.kind);
+        let found = call(async {
+            match pinned_kind(&self.client, &kind).await {
+                Err(kube::Error::Discovery(_)) => Ok(None),
+                answer => answer.map(Some),
+            }
+        });
+        let lacks = format!("the API server has no kind {} in {}", object.kind, object.api_version);
+        let reason = match found.await {
+            Ok(Some((resource, capabilities))) if capabilities.scope == Scope::Namespaced => {
+                return Ok(resource);
+            }
+            Ok(Some(_)) => "its kind belongs to no namespace".to_owned(),
+            Ok(None) => lacks,
+            Err(CallError::Refused(_, words)) => format!("{lacks} ({})", words.trim()),
+            Err(error) => return Err(error.into()),
+        };
+        Err(NotCreated::Rejected(Rejection::NoObject(format!("{object}: {reason}"))))
+    }
+
+    /// Finds out whose object has a name. The request is the dry run of a patch that only tests for our label
+    /// (RFC 6902), so it needs no right to read, and the answer holds nothing of a foreign object.
+    async fn probe(&self, api: &Api<DynamicObject>, name: &str) -> Result<Found, CallError> {
+        let path = format!("/metadata/labels/{}", CARRIED.replace('/', "~1"));
+        let test = serde_json::from_value(json!([{ "op": "test", "path": path, "value": "true" }]));
+        let test = Patch::<()>::Json(test.map_err(|error| CallError::Refused(400, error.to_string()))?);
+        match self.write(api.patch_metadata(name, &PatchParams::default().dry_run(), &test)).await {
+            Ok(object) => Ok(Found::Ours(Box::new(object.metadata))),
+            Err(CallError::Refused(404, words)) => Ok(Found::Absent(words)),
+            Err(CallError::Refused(422, _)) => Ok(Found::Foreign),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Makes `owner` an owner of the object, and writes `content` unless other content goes first.
+    async fn put(
+        &self,
+        api: &Api<DynamicObject>,
+        content: &Value,
+        spec: &WorkloadSpec,
+        owner: &OwnerReference,
+    ) -> Result<Origin, CallError> {
+        for _ in 1..TRIES_MAX {
+            match self.try_put(api, content, spec, owner).await {
+                Err(CallError::Refused(409, _)) => {}
+                answer => return answer,
+            }
+        }
+        self.try_put(api, content, spec, owner).await
+    }
+
+    async fn try_put(
+        &self,
+        api: &Api<DynamicObject>,
+        content: &Value,
+        spec: &WorkloadSpec,
+        owner: &OwnerReference,
+    ) -> Result<Origin, CallError> {
+        let name = content["metadata"]["name"].as_str().unwrap_or_default();
+        let found = match self.probe(api, name).await? {
+            Found::Foreign => return Ok(Origin::OfTheCluster),
+            Found::Absent(_) => {
+                ObjectMeta { resource_version: Some(CREATE_ONLY.to_owned()), ..ObjectMeta::default() }
+            }
+            Found::Ours(found) if found.deletion_timestamp.is_some() => {
+                return Err(CallError::Refused(409, "its earlier version is still being deleted".to_owned()));
+            }
+            Found::Ours(found) => *found,
+        };
+        let mut keeps_content =
+            annotation(&found, DIGEST) == content["metadata"]["annotations"][DIGEST].as_str();
+        let outranking = outranking_owners(&found, spec);
+        if !keeps_content && !outranking.is_empty() {
+            // An object still names a deleted revision until the garbage collector gets to it.
+            let live = self.live_revisions(spec.namespace.as_str()).await?;
+            keeps_content = outranking.iter().any(|uid| live.contains(*uid));
+        }
+        let mut owners = found.owner_references.clone().unwrap_or_default();
+        if owners.iter().all(|known| known.uid != owner.uid) {
+            owners.push(owner.clone());
+        } else if keeps_content {
+            return Ok(Origin::Carried);
+        }
+        // With the resource version, the write fails if anything has changed since the probe.
+        let mut change = if keeps_content { json!({}) } else { content.clone() };
+        change["metadata"]["resourceVersion"] = json!(found.resource_version);
+        change["metadata"]["ownerReferences"] = json!(owners);
+        let (parameters, patch) = if keeps_content {
+            (PatchParams::default(), Patch::Merge(change))
+        } else {
+            (PatchParams::apply(pods::MANAGER).force(), Patch::Apply(change))
+        };
+        self.write(api.patch(name, &parameters, &patch)).await.map(|_| Origin::Carried)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use codeco_protocol::objects::Digest;
+
+    use super::super::pods::tests::spec_with;
+    use super::*;
+
+    #[test]
+    fn later_generations_and_the_application_that_wrote_an_object_go_first() {
+        let owner = |name: &str| json!({ "apiVersion": "apps/v1", "kind": "ControllerRevision", "name": name, "uid": name });
+        let object: ObjectMeta = serde_json::from_value(json!({
+            "annotations": { APPLICATION: "shop" },
+            "ownerReferences": [owner("shop.web.2.0"), owner("shop.db.10.0"), owner("art.web.50.0")],
+        }))
+        .unwrap();
+        let outranking = |app: &str, generation| {
+            let spec =
+                WorkloadSpec { generation, ..spec_with(app, "podspec: {containers: [{name: c, image: i}]}") };
+            outranking_owners(&object, &spec).len()
+        };
+        assert_eq!([outranking("shop", 1), outranking("shop", 2), outranking("shop", 10)], [2, 1, 0]);
+        assert_eq!(outranking("art", 50), 2);
+    }
+
+    #[test]
+    fn pod_without_pull_secrets_gets_those_of_its_account_under_their_digests() {
+        let carried =
+            Carried { object: ObjectName::secret("key"), digest: Digest::of(b""), need: Need::NamedByPod };
+        let names = [(carried.object.clone(), name_with_digest(&carried))].into();
+        let provided = Provided { names, pull_secrets: Some(json!([{ "name": "key" }])) };
+        for (own, expected) in [(json!([]), "key-e3b0c44298"), (json!([{ "name": "own" }]), "own")] {
+            let mut pod = json!({ "imagePullSecrets": own });
+            provided.apply_to(&mut pod);
+            assert_eq!(pod["imagePullSecrets"], json!([{ "name": expected }]));
+        }
+        let long = Carried { object: ObjectName::secret(&"a".repeat(253)), ..carried };
+        assert_eq!(name_with_digest(&long).len(), 253);
+    }
+}
