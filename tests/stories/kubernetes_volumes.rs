@@ -108,8 +108,12 @@ fn stateful_application_stays_with_its_volume_and_under_its_guard() {
             if starts == count { Ok(()) } else { Err(starts.to_string()) }
         });
     };
-    // Only the events of a pod tell that its Secret is missing.
-    stage.apply("sealed", &with_volume("sealed", "secret: {secretName: forgotten}"));
+    // Only the events of a pod tell that its Secret lacks a key.
+    stage.kubectl(&["create", "secret", "generic", "empty"]);
+    stage.apply(
+        "sealed",
+        &with_volume("sealed", "secret: {secretName: empty, items: [{key: forgotten, path: a}]}"),
+    );
     stage.apply("store", &with_volume("store", "persistentVolumeClaim: {claimName: data}"));
     stage.await_description("store", "persistentvolumeclaim \"data\" not found");
     stage.cluster.kubectl(&["create", "-f", "-"], CLAIM).unwrap();
@@ -122,7 +126,7 @@ fn stateful_application_stays_with_its_volume_and_under_its_guard() {
     let node = stage.await_selected_node();
     stage.provision(&node, &folder);
     await_starts(1);
-    stage.await_description("sealed", "secret \"forgotten\" not found");
+    stage.await_description("sealed", "non-existent secret key: forgotten");
     stage.fleet.codeco(&["delete", "app/sealed"]).unwrap();
 
     // The other node cannot reach the volume, so the replica waits for its drained node.

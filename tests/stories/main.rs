@@ -34,6 +34,7 @@ mod kubernetes_guard;
 mod kubernetes_hubs;
 mod kubernetes_install;
 mod kubernetes_jobs;
+mod kubernetes_needs;
 mod kubernetes_pods;
 mod kubernetes_scheduler;
 mod kubernetes_status;
@@ -106,6 +107,7 @@ fn main() -> ExitCode {
             kubernetes_install::platforms::STORIES,
             kubernetes_jobs::STORIES,
             kubernetes_volumes::STORIES,
+            kubernetes_needs::STORIES,
             kubernetes_pods::STORIES,
             addresses::STORIES,
             relay::STORIES,

@@ -131,7 +131,11 @@ fn manifests(mut objects: Vec<Value>, has_hook: bool) -> Vec<Value> {
     let policies: &[&str] = &["validatingadmissionpolicies", "validatingadmissionpolicybindings"];
     let mut rights = cluster_role(
         "codeco-work-agent",
-        &[("", &["resourcequotas"], verbs), ("admissionregistration.k8s.io", policies, verbs)],
+        &[
+            ("", &["resourcequotas"], verbs),
+            ("admissionregistration.k8s.io", policies, verbs),
+            ("scheduling.k8s.io", &["priorityclasses"], verbs),
+        ],
     );
     rights["metadata"]["labels"] = json!({ "open-cluster-management.io/aggregate-to-work": "true" });
     mark(&mut rights, "deletion-orphan");

@@ -31,6 +31,17 @@ exposeApi: false
 # Whether an admission policy lets each agent create and delete pods on its own node only. Needs Kubernetes 1.30.
 ownNodeOnly: true
 
+# Objects that travel with applications (docs/objects.md).
+objects:
+  # Whether agents may write them. From Kubernetes 1.30, an admission policy keeps agents from all other objects.
+  travel: true
+  # Rights for more than the default kinds, each as {apiGroup: cert-manager.io, resource: certificates}.
+  furtherKinds: []
+
+# Whether the lead keeps a pending pod for each replica that waits for room, so that an autoscaler adds a node.
+# Turn it off in a cluster without one: the fleet asks one cluster at a time, for ten minutes each.
+placeholders: true
+
 # Further settings of the agents, by the names that `codeco agent --help` lists, such as CODECO_CLUSTER_LABELS: tier=edge.
 # The chart has its own defaults for CODECO_LEASE_MS, CODECO_FAILOVER_MS and CODECO_RESTART_GRACE_MS (docs/install.md).
 settings: {}

@@ -40,6 +40,13 @@ pub(super) struct AppEvent {
     note: String,
 }
 
+/// Returns the warnings that `codeco apply` would print, since `kubectl apply` cannot.
+pub(super) fn spec_warnings(warnings: &[String]) -> Vec<AppEvent> {
+    let event =
+        |note: &String| AppEvent { is_warning: true, reason: "SpecWarning".to_owned(), note: note.clone() };
+    warnings.iter().take(COPIES_MAX).map(event).collect()
+}
+
 /// The events that an object has had, so that a replica that fails again and again does not repeat them.
 #[derive(Debug, Default)]
 pub(super) struct Announced {

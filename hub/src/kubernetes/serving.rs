@@ -18,7 +18,7 @@ use kube::api::DynamicObject;
 
 use super::claim::{ClaimAction, claimed_by};
 use super::controller::Server;
-use super::events::{AppEventRecorder, events_since};
+use super::events::{AppEventRecorder, events_since, spec_warnings};
 use super::judge::{Judgement, Reason, Sight, Stage};
 use super::objects::{FINALIZER, REAPPLY, claim_object, manifest, remove_finalizer, write_status};
 use super::sources::{SourceError, Sources, Watched};
@@ -215,7 +215,12 @@ impl Round<'_> {
         objects: Vec<GivenObject>,
     ) -> (Outcome, Option<Micros>) {
         match as_author(AUTHOR, self.server.fleet.apply(vec![app], objects)).await {
-            Ok(applied) => (Outcome::Taken(applied.first().map_or(0, |it| it.generation)), None),
+            Ok(applied) => {
+                if let Some(applied) = applied.first().filter(|_| !tracked.was_accepted()) {
+                    self.recorder.record(&tracked.object, spec_warnings(&applied.warnings));
+                }
+                (Outcome::Taken(applied.first().map_or(0, |it| it.generation)), None)
+            }
             // The hub applied this spec before it restarted, and another member has adopted the application.
             Err(error) if error.body.code == codes::APP_ELSEWHERE.as_str() && tracked.was_accepted() => {
                 (Outcome::Taken(0), None)

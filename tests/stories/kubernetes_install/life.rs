@@ -287,6 +287,7 @@ fn helm_installation_uses_exactly_its_rights_and_never_disturbs_user_pods() {
 
     ordinary_work(&stage);
     super::sources::carry_objects_of_the_cluster(&stage);
+    super::carried::write_objects_and_placeholders(&stage);
     schedule_foreign_pods(&stage);
     let written = until("the lead has written the links between all nodes", || {
         let spec = &object(&stage.cluster, &["-n", "agents", "networktopology", "codeco"])["spec"];

@@ -20,6 +20,7 @@
 //! | `platforms` | presets, and the rules of the platforms |
 //! | `guide` | the commands of `docs/install.md` |
 //! | `ocm` | the add-on of Open Cluster Management |
+mod carried;
 mod channels;
 pub(crate) mod guide;
 pub(crate) mod images;

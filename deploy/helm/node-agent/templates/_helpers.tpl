@@ -109,3 +109,19 @@ codeco-standing-token
           name: {{ . }}
       {{- end }}
 {{- end -}}
+
+{{- /* The kinds of objects that travel, as rules. A release that is upgraded with --reuse-values has no such value. */ -}}
+{{- define "codeco.objectKinds" -}}
+{{- $objects := .Values.objects | default dict }}
+{{- $kinds := list }}
+{{- if ne (toString $objects.travel) "false" }}
+{{- $kinds = list (dict "group" "" "resources" (list "configmaps" "secrets" "serviceaccounts" "services")) }}
+{{- $kinds = append $kinds (dict "group" "networking.k8s.io" "resources" (list "ingresses" "networkpolicies")) }}
+{{- $kinds = append $kinds (dict "group" "gateway.networking.k8s.io" "resources" (list "httproutes" "grpcroutes")) }}
+{{- $kinds = append $kinds (dict "group" "monitoring.coreos.com" "resources" (list "servicemonitors" "podmonitors")) }}
+{{- range $objects.furtherKinds }}
+{{- $kinds = append $kinds (dict "group" .apiGroup "resources" (list .resource)) }}
+{{- end }}
+{{- end }}
+{{- $kinds | toJson }}
+{{- end -}}

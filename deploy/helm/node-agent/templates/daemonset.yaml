@@ -85,6 +85,18 @@ spec:
             - name: CODECO_EXTERNAL_GUARD
               value: "true"
             {{- end }}
+            {{- if ne (toString .Values.placeholders) "false" }}
+            - name: CODECO_PLACEHOLDER_CLASS
+              value: codeco-placeholder
+            {{- with .Values.nodeSelector }}
+            {{- $labels := list }}
+            {{- range $key, $value := . }}
+            {{- $labels = append $labels (printf "%s=%s" $key $value) }}
+            {{- end }}
+            - name: CODECO_PLACEHOLDER_NODES
+              value: {{ join "," $labels | quote }}
+            {{- end }}
+            {{- end }}
             {{- if or .Values.kepler.enabled .Values.exposeApi }}
             - name: CODECO_HOST_IP
               valueFrom:

@@ -45,6 +45,17 @@ rules:
   - apiGroups: [policy]
     resources: [poddisruptionbudgets]
     verbs: [list, watch, create, patch, delete]
+  {{- with include "codeco.objectKinds" . | fromJsonArray }}
+  # Objects that travel with applications. Their owners are revisions, and the garbage collector deletes them.
+  {{- range . }}
+  - apiGroups: [{{ .group | quote }}]
+    resources: [{{ join ", " .resources }}]
+    verbs: [create, patch]
+  {{- end }}
+  - apiGroups: [apps]
+    resources: [controllerrevisions]
+    verbs: [list, watch, create, delete]
+  {{- end }}
   # Why a pod does not start.
   - apiGroups: [""]
     resources: [events]
