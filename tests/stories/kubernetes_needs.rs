@@ -31,11 +31,12 @@ fn with_port(port: u16) -> Value {
     db(json!({ "ports": [{ "containerPort": port }] }))
 }
 
-/// Returns `service` with pods that the API server accepts and that never become ready.
-fn never_ready(mut service: Value) -> Value {
-    service["podMetadata"] = json!({ "labels": { "held": "true" } });
-    service["podspec"]["readinessGates"] = json!([{ "conditionType": "example.com/never" }]);
-    service
+/// Returns the spec of an application whose copies stay on probation, so that they replace no old one. Their pods
+/// have the label `held`.
+fn never_serving(mut spec: Value) -> Value {
+    spec["codecoapp-msspec"][0]["podMetadata"] = json!({ "labels": { "held": "true" } });
+    spec["placement"] = json!({ "minReady": "30m" });
+    spec
 }
 
 impl Part<'_> {
@@ -62,7 +63,10 @@ impl Part<'_> {
             .fleet
             .write_manifest(&format!("{}-{name}", self.namespace), &documents.join("\n---\n"))
             .unwrap();
-        self.fleet.output_of(&["apply", "-f", &file]).unwrap()
+        let output = self.fleet.spawn_codeco(&["apply", "-f", &file]).unwrap().wait_with_output().unwrap();
+        let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        assert!(output.status.success(), "{said}");
+        said
     }
 
     fn apply(&self, name: &str, service: &Value) -> String {
@@ -126,9 +130,9 @@ impl Part<'_> {
         self.apply("web", &with_port(80));
         self.await_words(slices, ports_of_slices, "80:true");
         self.await_description("web", "1/1");
-        self.apply("web", &never_ready(with_port(8080)));
+        self.apply_spec("web", &never_serving(json!({ "codecoapp-msspec": [with_port(8080)] })), &[]);
         self.await_words("service/db", "{.spec.ports[*].port}", "80 8080");
-        self.await_words(slices, ports_of_slices, "80:true 8080:false");
+        self.await_words(slices, ports_of_slices, "80:true 8080:true");
         self.apply("web", &with_port(8080));
         self.await_words("service/db", "{.spec.ports[*].port} {.spec.ports[*].targetPort}", "8080 8080");
 
@@ -174,7 +178,11 @@ impl Part<'_> {
         let sources = json!({ "envFrom": [{ "secretRef": { "name": "key" } }, { "configMapRef": { "name": "local" } }] });
         let mut service = db(sources);
         service["podspec"]["serviceAccountName"] = "robot".into();
-        let apply = |service: &Value, word: &str, listed: &[&str]| {
+        let listing = |names: &[&str]| {
+            let entry = |name: &&str| json!({ "apiVersion": "v1", "kind": "ConfigMap", "name": name });
+            json!({ "codecoapp-msspec": [service], "objects": names.iter().map(entry).collect::<Vec<_>>() })
+        };
+        let apply = |spec: &Value, word: &str| {
             let objects = [
                 object("Secret", "key", json!({ "stringData": { "word": word } })),
                 object("Secret", "pull", json!({})),
@@ -182,16 +190,12 @@ impl Part<'_> {
                 object("ConfigMap", "local", json!({ "data": { "word": word } })),
                 object("ConfigMap", "listed", json!({ "data": { word: word } })),
             ];
-            let listed: Vec<Value> = listed
-                .iter()
-                .map(|name| json!({ "apiVersion": "v1", "kind": "ConfigMap", "name": name }))
-                .collect();
-            self.apply_spec("till", &json!({ "codecoapp-msspec": [service], "objects": listed }), &objects);
+            self.apply_spec("till", spec, &objects);
         };
         let (carried, secret_words) = ("-l codeco.he-codeco.eu/carried", "{.items[*].data.word}");
         self.kubectl(&["create", "namespace", self.namespace]);
         self.kubectl(&["create", "configmap", "local", "--from-literal=word=theirs"]);
-        apply(&service, "one", &["listed", "local"]);
+        apply(&listing(&["listed", "local"]), "one");
         self.await_description("till", "1/1");
         let of_pod =
             |path: &str| self.kubectl(&["get", "pods", &format!("-o=jsonpath={{.items[0].spec.{path}}}")]);
@@ -201,7 +205,7 @@ impl Part<'_> {
         assert_eq!(of_pod("containers[0].envFrom[1].configMapRef.name"), "local");
 
         // A version that never serves has its own Secret, and its listed content until it is withdrawn.
-        apply(&never_ready(service.clone()), "two", &["listed", "local"]);
+        apply(&never_serving(listing(&["listed", "local"])), "two");
         self.await_words("secrets", secret_words, "b25l dHdv");
         self.await_words("configmap/listed", "{.data}", r#"{"two":"two"}"#);
         // The next pod of the old version gets its Secret back, and leaves the newer content alone.
@@ -213,7 +217,7 @@ impl Part<'_> {
         self.await_words("configmap/listed", "{.data}", r#"{"one":"one"}"#);
         self.await_words("secrets", secret_words, "b25l");
 
-        apply(&service, "one", &[]);
+        apply(&listing(&[]), "one");
         self.await_words(&format!("configmaps {carried}"), "{.items[*].metadata.name}", "");
         self.codeco(&["delete", "app/till"]);
         self.await_words(
@@ -269,12 +273,13 @@ impl Part<'_> {
             "{.items[*].spec.containers[0].resources.requests.cpu} {.items[*].status.conditions[0].reason}";
         self.await_words(placeholders, path, "6 Unschedulable");
         self.await_description("big", "cluster edge-1 keeps a placeholder pod");
-        // A node grows in place of a new one, which would need a further agent.
+        // A node that the fleet does not use yet grows, and so stands for a new one whose agent has yet to join.
+        self.fleet.codeco(&["cordon", "edge-1/node-2"]).unwrap();
         let larger =
             json!({ "status": { "allocatable": { "cpu": "8" }, "capacity": { "cpu": "8" } } }).to_string();
-        self.cluster.add_nodes(&[node("without-agent", "8")]).unwrap();
-        self.await_words(placeholders, "{.items[*].spec.nodeName}", "without-agent");
-        self.kubectl(&["patch", "node/node-1", "--subresource=status", "--type=merge", "-p", &larger]);
+        self.kubectl(&["patch", "node/node-2", "--subresource=status", "--type=merge", "-p", &larger]);
+        self.await_words(placeholders, "{.items[*].spec.nodeName}", "node-2");
+        self.fleet.codeco(&["uncordon", "edge-1/node-2"]).unwrap();
         self.await_words(placeholders, "{.items[*].metadata.name}", "");
         self.await_pods("big");
     }
