@@ -28,6 +28,7 @@ use crate::lead::cause_words;
 use crate::ranking::decision::{Decision, Level, describe_intents};
 use crate::ranking::feasibility;
 use crate::ranking::score::{Ranking, ScoreWeights};
+use crate::rules::Rule;
 
 /// Maximum retry delay for a replica that no cluster can take.
 pub(super) const RETRY_MAX: Micros = Micros::from_secs(1);
@@ -553,7 +554,8 @@ impl Bidding {
     fn keep_clusters_open(&mut self, app: &App, key: &(ServiceName, u32)) {
         let held = app.replicas.get(key).and_then(|entry| entry.mandate.as_ref());
         let is_new = |held: &&HomeMandate| held.offers.may_go_elsewhere();
-        if let Some(held) = held.filter(is_new).filter(|_| score_weights(app).apart) {
+        let keeps_apart = score_weights(app).apart && Rule::UnusedBidFreesItsRoom.is_enabled();
+        if let Some(held) = held.filter(is_new).filter(|_| keeps_apart) {
             let replica = ReplicaId { app: app.spec.context.uid, service: key.0.clone(), index: key.1 };
             self.reassign_freed_room(app, &replica, &held.cluster);
         }

@@ -17,6 +17,7 @@ use codeco_protocol::splitmix;
 use codeco_protocol::workload::ChannelSpec;
 
 use super::constraints::leaders_of;
+use super::overrides::Overrides;
 use super::{App, AppSpec, Home, HomeNote, HomeOutput, HomeRecord, ServiceSpec};
 
 /// Maximum number of earlier workloads in a track, as many as the history has manifests.
@@ -148,7 +149,7 @@ impl Home {
         names.extend(known.keys().chain(&holders).map(|name| (*name).to_owned()));
         if succession == Succession::Relabelled {
             // A home that has just started knows few clusters, and would note each of the others anew.
-            names.extend(noted.into_iter().flat_map(|it| it.tracked_clusters()).map(str::to_owned));
+            names.extend(noted.into_iter().flat_map(Overrides::tracked_clusters).map(str::to_owned));
         }
         let generation = service.spec.generation;
         let mut track_of = |cluster: &str| {

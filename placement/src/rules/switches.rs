@@ -66,6 +66,8 @@ pub enum Rule {
     DataHoldsItsCluster,
     /// `home/sites.rs`: a cluster that gave a replica back ranks behind all that have not.
     DecliningClusterRanksLast,
+    /// `home/bidding.rs`: the room that a cluster has bid for a replica that goes elsewhere counts for the next one.
+    UnusedBidFreesItsRoom,
     /// `home/adoption.rs`: a home has a session opened to each keeper for which a deletion waits.
     DeletionCallsItsKeepers,
     /// `home/waves/mod.rs`: the halt of a rollout does not keep the first copy from the site that has caused it.

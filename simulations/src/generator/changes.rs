@@ -10,7 +10,7 @@ use codeco_protocol::api::{
 use codeco_protocol::ids::AppUid;
 use codeco_protocol::workload::WorkloadSpec;
 
-use super::overrides::Counts;
+use super::overrides::{Counts, Variety};
 use super::sites::TIER_LABEL;
 use super::{Dice, Focus, Generator, listed};
 
@@ -40,6 +40,9 @@ listed! {
         Rewrite,
     }
 }
+
+/// The changes that only runs with [`Variety::Overridden`] make, each as often as its weight.
+const OF_VARIETY: [Change; 3] = [Change::Override, Change::Override, Change::Content];
 
 fn placement(manifest: &mut CodecoApp) -> &mut Placement {
     manifest.spec.placement.get_or_insert_with(Placement::default)
@@ -80,7 +83,14 @@ fn selector(label: &str, value: &str) -> BTreeMap<String, String> {
 impl Generator {
     /// Changes a manifest at random. The result may break a rule of the reader, as a user's edit may.
     pub(crate) fn change(&self, manifest: &mut CodecoApp, rng: &mut fastrand::Rng) -> Change {
-        let change = if rng.chance(20) { Change::Version } else { rng.pick(Change::ALL) };
+        let common: Vec<Change> = Change::ALL.iter().copied().filter(|it| !OF_VARIETY.contains(it)).collect();
+        let change = if self.variety == Variety::Overridden && rng.bool() {
+            rng.pick(&OF_VARIETY)
+        } else if rng.chance(20) {
+            Change::Version
+        } else {
+            rng.pick(&common)
+        };
         self.make(change, manifest, rng);
         change
     }

@@ -4,7 +4,7 @@ use std::fmt::{self, Display};
 
 use codeco_protocol::api::{API_VERSION, CodecoApp, KIND, load_manifests};
 
-use super::overrides::Counts;
+use super::overrides::{Counts, Variety};
 use super::sites::{CLAIM, OCM_PLACEMENT, TIER_LABEL};
 use super::{Dice, listed};
 
@@ -106,6 +106,7 @@ struct Shape {
 pub(crate) struct Generator {
     pub(crate) focus: Focus,
     pub(crate) requests: Requests,
+    pub(crate) variety: Variety,
     /// A cluster and one of its nodes, which `values` and `overrides` name.
     pub(crate) cluster: String,
     pub(crate) node: String,
@@ -230,7 +231,7 @@ impl Generator {
         rules.draw(rng, 25, "dataPolicy", &["stay", "leaveBehind"]);
         let budgets = ["{maxUnavailable: 0}", "{maxUnavailable: 1}", "{maxUnavailable: 2}"];
         rules.draw(rng, 35, "disruptionBudget", &budgets);
-        if rng.chance(20) {
+        if self.variety == Variety::Overridden && rng.chance(70) {
             let is_plain =
                 !shape.is_job && !shape.has_data && !rules.0.contains(&"partitionPolicy: fence".to_owned());
             rules.set("overrides", self.overrides(Counts::of(shape.each, is_plain), rng));
@@ -361,6 +362,7 @@ mod tests {
         let generator = Generator {
             focus: Focus::Anything,
             requests: Requests::Generous,
+            variety: Variety::Overridden,
             cluster: "east".into(),
             node: "n10".into(),
         };

@@ -37,3 +37,4 @@ macro_rules! listed {
     };
 }
 use listed;
+pub(crate) use overrides::Variety;

@@ -8,6 +8,23 @@ use codeco_protocol::demands::REGION_LABEL;
 use super::sites::TIER_LABEL;
 use super::{Dice, Generator};
 
+/// The differences between the workloads of one service in one run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) enum Variety {
+    /// Every cluster gets the same.
+    #[default]
+    Uniform,
+    /// Most services have overrides, and users often change those and the contents that travel.
+    Overridden,
+}
+
+impl Variety {
+    /// Returns the variety of a seed. Every fourth has overrides.
+    pub(crate) fn for_seed(seed: u64) -> Self {
+        if seed % 4 == 2 { Self::Overridden } else { Self::Uniform }
+    }
+}
+
 /// The numbers of replicas that an override may give.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Counts {

@@ -6,7 +6,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use crate::engine::invariant::{Invariant, Violation};
 use crate::engine::log::{EventLog, fold};
-use crate::generator::{Drawn, Focus, Requests};
+use crate::generator::{Drawn, Focus, Requests, Variety};
 use crate::schedules::chores::Chore;
 use crate::schedules::counts::Counts;
 use crate::schedules::event::Event;
@@ -104,7 +104,9 @@ fn run_with(draw: Draw, seed: u64, log: EventLog) -> Result<Outcome, Box<Failure
     world.draw_failovers(seed);
     match draw {
         Draw::Workloads => world.prepare_chore(Chore::for_seed(seed)),
-        Draw::Manifests => world.draw_setting(Focus::for_seed(seed), Requests::for_seed(seed)),
+        Draw::Manifests => {
+            world.draw_setting(Focus::for_seed(seed), Requests::for_seed(seed), Variety::for_seed(seed))
+        }
     }
     let result = catch_unwind(AssertUnwindSafe(|| run_to_convergence(&mut world)));
     let violation = match result {

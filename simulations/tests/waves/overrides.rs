@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 
 use codeco_placement::home::PlanAction;
-use codeco_protocol::api::{GROUP_LABEL, RolloutPhase};
-use codeco_protocol::units::MilliCpu;
+use codeco_protocol::api::{GROUP_LABEL, RolloutPhase, Usage};
+use codeco_protocol::resources::Resources;
+use codeco_protocol::units::{Bytes, MilliCpu};
 
 use super::sites::Fleet;
 use super::{bursts, is_in};
@@ -204,4 +205,26 @@ fn plan_names_the_override_and_keeps_the_other_copies() {
         plan[1].why.ends_with("the override for clusters with kind=big applies: c has image big2"),
         "{plan:?}"
     );
+}
+
+#[test]
+fn quota_counts_the_requests_that_the_clusters_get() {
+    let larger = "containers: [{name: c, resources: {requests: {cpu: 1}}}]";
+    // A replica without an override requests 100m and 64Mi.
+    for (placement, replicas) in [
+        (format!("each: cluster, overrides: [{{clusters: [site-0001], replicas: 2, {larger}}}]"), [1, 2]),
+        (format!("each: node, overrides: [{{clusters: [site-0001], {larger}}}]"), [3, 3]),
+        (format!("replicas: 4, overrides: [{{clusters: [site-0001], {larger}}}]"), [0, 4]),
+        (format!("replicas: 4, overrides: [{{clusters: [yet-to-join], {larger}}}]"), [0, 4]),
+    ] {
+        let mut fleet = Fleet::new(2, 1);
+        fleet.apply("v1", &placement);
+        let mut expected = Usage::default();
+        for (cpu, count) in [100, 1_000].into_iter().zip(replicas) {
+            expected.add(&Resources::new(MilliCpu(cpu), Bytes(64 << 20)), count);
+        }
+        let mut usage = Usage::default();
+        fleet.app().spec.services[0].add_usage(&mut usage, fleet.home().clusters(), |_| 3);
+        assert_eq!(usage, expected, "{placement}");
+    }
 }

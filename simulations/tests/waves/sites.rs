@@ -280,6 +280,10 @@ impl Fleet {
         self.apply_text(&json.replace(from, to), false);
     }
 
+    pub(super) fn home(&self) -> &Home {
+        &self.home
+    }
+
     pub(super) fn app(&self) -> &App {
         self.home.app(APP).unwrap()
     }

@@ -22,3 +22,13 @@ fn small_cluster_gets_a_copy_although_it_has_bid_for_another() {
         assert_eq!(fleet.copies(), vec![1; nodes.len()], "seed {seed}, nodes {nodes:?}");
     }
 }
+
+#[test]
+#[cfg(debug_assertions)]
+fn each_rule_is_needed() {
+    let rule = codeco_placement::rules::Rule::UnusedBidFreesItsRoom;
+    super::assert_each_fails_without_its_rule(&[(
+        rule,
+        small_cluster_gets_a_copy_although_it_has_bid_for_another,
+    )]);
+}

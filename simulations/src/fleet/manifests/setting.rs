@@ -11,7 +11,7 @@ use codeco_protocol::units::{Bytes, MilliWatts, WallTime};
 use super::super::acts::micros;
 use super::super::world::{Event, World};
 use crate::engine::ports::host_network_label;
-use crate::generator::{Dice, Focus, Generator, Order, Requests, sites};
+use crate::generator::{Dice, Focus, Generator, Order, Requests, Variety, sites};
 use crate::schedules::manifests::{CLOCK_ERROR_MAX_MS, UNSET_CLOCK_MS};
 
 /// The surroundings of one run. Without `users.manifests` they are empty.
@@ -19,6 +19,7 @@ use crate::schedules::manifests::{CLOCK_ERROR_MAX_MS, UNSET_CLOCK_MS};
 pub(crate) struct Setting {
     /// The focus of the manifests; `None` if none are drawn.
     focus: Option<Focus>,
+    variety: Variety,
     /// The orders to draw from.
     pub(super) orders: Vec<Order>,
     /// The next order, if it follows up the last one, and the application that the last one was about.
@@ -75,6 +76,7 @@ impl World {
             self.setting.claim_reporters.extend(rng.chance(80).then_some(host));
         }
         self.after(0, Event::Routines);
+        self.setting.variety = Variety::for_seed(seed);
         if Requests::for_seed(seed) == Requests::Generous {
             self.draw_learning(rng);
         }
@@ -84,6 +86,7 @@ impl World {
         Generator {
             focus: self.setting.focus.unwrap_or(Focus::Anything),
             requests: if self.learning.is_some() { Requests::Generous } else { Requests::Modest },
+            variety: self.setting.variety,
             cluster: self.clusters[0].to_string(),
             node: self.machines[self.nodes_of(0).start].name.clone(),
         }

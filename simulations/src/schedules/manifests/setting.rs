@@ -14,7 +14,7 @@ use codeco_protocol::units::{Bytes, MilliWatts, WallTime};
 
 use crate::engine::invariant::Violation;
 use crate::engine::ports::host_network_label;
-use crate::generator::{Dice, Focus, Generator, Habit, Order, Requests, Sight, sites};
+use crate::generator::{Dice, Focus, Generator, Habit, Order, Requests, Sight, Variety, sites};
 use crate::schedules::event::Event;
 use crate::schedules::world::World;
 
@@ -75,6 +75,7 @@ impl Default for Setting {
             generator: Generator {
                 focus: Focus::Anything,
                 requests: Requests::Modest,
+                variety: Variety::Uniform,
                 cluster: String::new(),
                 node: String::new(),
             },
@@ -98,7 +99,7 @@ impl Default for Setting {
 
 impl World {
     /// Draws the surroundings, and queues their first events.
-    pub(crate) fn draw_setting(&mut self, focus: Focus, requests: Requests) {
+    pub(crate) fn draw_setting(&mut self, focus: Focus, requests: Requests, variety: Variety) {
         let rng = &mut self.rng;
 
         let habit = Habit::draw(focus, rng);
@@ -114,6 +115,7 @@ impl World {
             generator: Generator {
                 focus,
                 requests,
+                variety,
                 cluster: self.clusters[0].name.to_string(),
                 node: self.nodes[0].config.name.to_string(),
             },
