@@ -81,10 +81,8 @@ fn field_warnings(pod: &PodSpec) -> Vec<String> {
     let mut note_unknown = |prefix: &str, other: &Map<String, Value>, known: &[&str]| {
         // Not reported: known fields, `x-` fields, which hold YAML anchors, and those with a warning of their own.
         let is_unknown = |key: &&String| {
-            !known.contains(&key.as_str())
-                && !key.starts_with("x-")
-                && *key != "replicas"
-                && !(prefix.is_empty() && *key == "metadata")
+            let has_own_warning = *key == "replicas" || (prefix.is_empty() && *key == "metadata");
+            !known.contains(&key.as_str()) && !key.starts_with("x-") && !has_own_warning
         };
         let unknown = other.keys().filter(is_unknown).take(WARNINGS_MAX);
         warnings.extend(

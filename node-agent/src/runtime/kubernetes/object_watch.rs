@@ -111,7 +111,7 @@ impl Shared {
                     left.insert(namespace.to_owned());
                 }
                 Err(NotCreated::Rejected(reason)) => {
-                    tracing::warn!(%replica, %reason, "its objects are not restored")
+                    tracing::warn!(%replica, %reason, "its objects are not restored");
                 }
             }
         }

@@ -78,7 +78,7 @@ pub(super) fn required(mut pod: Value) -> BTreeSet<ObjectName> {
     };
     for list in CONTAINER_LISTS {
         walk(&mut pod, &format!("{list}/*"), &mut |container| {
-            visit_all(container, &IN_CONTAINERS, &mut note)
+            visit_all(container, &IN_CONTAINERS, &mut note);
         });
         walk(&mut pod, &format!("{list}/*/volumeMounts/*/name"), &mut |name| used.push(name.clone()));
     }

@@ -90,7 +90,7 @@ pub(super) fn read_service_settings(node: &Node<'_>, pod: &PodSpec) -> Option<Se
     for item in fields.get("ports").map(|list| list.list(SERVICE_PORTS_MAX)).unwrap_or_default() {
         let Some(port) = read_port(&item, pod) else { continue };
         let report = |key: &str, found: &str, expected: &str| {
-            item.report.add(&item.path.key(key), found, expected, None)
+            item.report.add(&item.path.key(key), found, expected, None);
         };
         if !numbers.insert((port.port, port.protocol.unwrap_or(PortProtocol::Tcp))) {
             report("port", "a port a second time", "each number once for a protocol");
