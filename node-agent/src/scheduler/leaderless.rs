@@ -71,7 +71,7 @@ async fn report_once(client: &Client, cluster: &str) {
         }
         match write(client, cluster).await {
             Err(error) if !error.is_refusal() => {
-                tracing::debug!(%error, "the lack of a lead is not written yet")
+                tracing::debug!(%error, "the lack of a lead is not written yet");
             }
             _ => return,
         }
