@@ -112,7 +112,7 @@ impl GuardOptions {
                 Some("--state") => state = args.next(),
                 Some("--node") => node = args.next().and_then(|node| node.into_string().ok()),
                 Some("--cri") => {
-                    sockets.push(PathBuf::from(args.next().ok_or(OptionsError::Value("--cri"))?))
+                    sockets.push(PathBuf::from(args.next().ok_or(OptionsError::Value("--cri"))?));
                 }
                 Some("--pod-uid") => {
                     let uid = args.next().and_then(|uid| uid.into_string().ok());

@@ -19,6 +19,8 @@ use crate::replica::{KillCause, RuntimeEvent, RuntimeEventKind};
 const LOOK_INTERVAL: Micros = Micros::from_millis(50);
 /// Time for which the folder is left to a successor, before this guard tries to take it back.
 const TAKE_OVER_TIME_MAX: Micros = Micros::from_millis(500);
+/// Time for which this guard watches a successor that has the lock. A further standby hides that it is in charge.
+const START_TIME_MAX: Micros = Micros::from_secs(5);
 /// Pause between looks at a successor that is taking over.
 const TAKE_OVER_PAUSE: Duration = Duration::from_millis(2);
 
@@ -88,7 +90,7 @@ impl<E: Engine> Server<E> {
         }
     }
 
-    /// Releases the folder, and takes it back if the successor has died or hangs. The wait ends before any deadline
+    /// Releases the folder, and takes it back if the successor has died or hangs. It tries so before any deadline
     /// of a pod.
     fn hand_over(&mut self, now: BootTime) -> Charge {
         if let Err(error) = self.lock.unlock() {
@@ -97,12 +99,19 @@ impl<E: Engine> Server<E> {
         }
         let latest = now + TAKE_OVER_TIME_MAX;
         let until = self.supervisor.deadline().map_or(latest, |deadline| deadline.min(latest));
-        while self.has_standby() && boot_now() < until {
+        loop {
+            let is_settled = !self.has_standby();
+            if is_settled || boot_now() >= until {
+                if !matches!(self.lock.try_lock(), Err(TryLockError::WouldBlock)) {
+                    break;
+                }
+                // A successor that has the lock may still fail before it is in charge.
+                if is_settled || boot_now() >= now + START_TIME_MAX {
+                    guard_log!("another guard has taken over");
+                    return Charge::HandedOver;
+                }
+            }
             std::thread::sleep(TAKE_OVER_PAUSE);
-        }
-        if matches!(self.lock.try_lock(), Err(TryLockError::WouldBlock)) {
-            guard_log!("another guard has taken over");
-            return Charge::HandedOver;
         }
         // A successor that died may have replaced the socket.
         match socket::listen(&self.options.state_folder) {
