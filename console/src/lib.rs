@@ -7,6 +7,7 @@
 mod client;
 mod commands;
 mod contexts;
+mod convert;
 mod daemons;
 mod dev;
 mod device_flow;
@@ -25,6 +26,7 @@ mod shell_word;
 #[cfg(test)]
 mod tests;
 mod top;
+mod yaml;
 
 use std::ffi::OsString;
 use std::io::{self, IsTerminal};

@@ -79,7 +79,7 @@ impl Session<'_> {
     /// Writes `value` as JSON or YAML.
     pub(crate) fn write_value(&mut self, value: &impl Serialize, yaml: bool) -> Result<(), Failure> {
         let text = if yaml {
-            serde_yaml_ng::to_string(value).map_err(|e| e.to_string())
+            crate::yaml::to_string(value).map_err(|e| e.to_string())
         } else {
             serde_json::to_string_pretty(value).map(|text| text + "\n").map_err(|e| e.to_string())
         };

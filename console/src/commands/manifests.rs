@@ -5,11 +5,12 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use codeco_protocol::api::{
-    CodecoApp, Documents, FILE_BYTES_MAX, FILE_DOCUMENTS_MAX, ManifestError, Submission, codes,
+    CodecoApp, Documents, FILE_BYTES_MAX, FILE_DOCUMENTS_MAX, ManifestError, Submission, codes, load_objects,
 };
 use codeco_protocol::objects::{GivenObject, PARCELS_LEN_MAX, PinError};
 use codeco_protocol::text;
 use serde::Serialize;
+use serde_json::Value;
 
 use crate::failure::{ExitClass, Failure};
 use crate::session::Session;
@@ -29,12 +30,7 @@ pub(super) fn read_all(paths: &[PathBuf], session: &mut Session<'_>) -> Result<S
                 .next("split them over several commands"));
         }
         let name = file.display().to_string();
-        let text = if name == "-" {
-            text::read(&mut *session.stdin, FILE_BYTES_MAX)
-        } else {
-            text::read_file(file, FILE_BYTES_MAX)
-        };
-        let loaded = Documents::load(&name, &text.map_err(|error| unreadable(&name, &error))?);
+        let loaded = Documents::load(&name, &read_text(file, session)?);
         // Collect the errors of an invalid file and continue, so that all errors are reported at once.
         let mut documents = loaded.map_err(|file_errors| errors.extend(file_errors)).unwrap_or_default();
         all.take_objects_of(&mut documents);
@@ -52,6 +48,30 @@ pub(super) fn read_all(paths: &[PathBuf], session: &mut Session<'_>) -> Result<S
         return Err(Failure::manifests(errors));
     }
     all.into_submission().map_err(Failure::manifests)
+}
+
+/// Reads the objects of Kubernetes in every file, whatever their kind.
+pub(super) fn read_objects(paths: &[PathBuf], session: &mut Session<'_>) -> Result<Vec<Value>, Failure> {
+    let mut objects = Vec::new();
+    for file in paths.iter().map(|path| files_of(path)).collect::<Result<Vec<_>, _>>()?.concat() {
+        let text = read_text(&file, session)?;
+        objects.extend(load_objects(&file.display().to_string(), &text).map_err(Failure::manifests)?);
+        if objects.len() > FILE_DOCUMENTS_MAX {
+            return Err(Failure::usage(format!("more than {FILE_DOCUMENTS_MAX} objects"))
+                .next("split them over several commands"));
+        }
+    }
+    Ok(objects)
+}
+
+fn read_text(file: &Path, session: &mut Session<'_>) -> Result<String, Failure> {
+    let name = file.display().to_string();
+    let text = if name == "-" {
+        text::read(&mut *session.stdin, FILE_BYTES_MAX)
+    } else {
+        text::read_file(file, FILE_BYTES_MAX)
+    };
+    text.map_err(|error| unreadable(&name, &error))
 }
 
 /// Returns the body of the request for one application, with those of `objects` that it uses. A member before 0.3.0
@@ -87,7 +107,7 @@ pub(super) fn explain_refused_objects(refusal: Failure) -> Failure {
 /// Serializes one application. Each is sent in its own request, so the request size limit does not apply to a
 /// whole file.
 pub(crate) fn to_yaml(manifest: &impl Serialize) -> Result<String, Failure> {
-    serde_yaml_ng::to_string(manifest)
+    crate::yaml::to_string(manifest)
         .map_err(|error| Failure::new(ExitClass::Error, codes::OUTPUT, error.to_string()))
 }
 

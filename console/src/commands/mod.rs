@@ -9,6 +9,7 @@ mod certs;
 mod changes;
 mod cluster;
 mod context;
+mod convert;
 mod delete;
 mod describe;
 mod doctor;
@@ -67,6 +68,10 @@ pub(crate) enum Command {
     Apply(apply::ApplyArgs),
     /// Preview the changes that `apply` would make, and where each replica would be placed.
     Plan(plan::PlanArgs),
+    /// Turn Deployments, StatefulSets, DaemonSets, Jobs and CronJobs, with their Services and ConfigMaps, into an application.
+    ///
+    /// It needs no fleet. The result goes to standard output, and all that could not be carried over to standard error.
+    Convert(convert::ConvertArgs),
     /// Change the number of replicas of a service.
     Scale(scale::ScaleArgs),
     /// Restart the replicas of an application one at a time, or an actor of a member. A job stops its run, and begins anew.
@@ -167,6 +172,7 @@ impl Command {
         match self {
             Self::Apply(args) => args.run(session),
             Self::Plan(args) => args.run(session),
+            Self::Convert(args) => args.run(session),
             Self::Scale(args) => args.run(session),
             Self::Restart(args) => args.run(session),
             Self::Run(args) => args.run(session),

@@ -20,6 +20,22 @@ const APP: &str = "apiVersion: codeco.he-codeco.eu/v1alpha1\nkind: CodecoApp\nme
     spec: {codecoapp-msspec: [{serviceName: s, podspec: {containers: [{name: c, image: i}]}}]}\n";
 
 #[test]
+fn converted_workload_can_be_applied_and_a_file_without_one_is_refused() {
+    let fixture = Fixture::new();
+    let deployment = "{apiVersion: apps/v1, kind: Deployment, metadata: {name: w}, spec: {paused: true, template: \
+                      {spec: {containers: [{name: c, image: i, env: [{name: A, value: 'on'}]}]}}}}";
+    for format in ["json", "yaml"] {
+        let output = fixture.run_with(&["convert", "-f", "-", "--name", "shop", "-o", format], deployment);
+        assert_eq!(output.stderr, "warning: Deployment/w: spec.paused is not carried over\n");
+        assert!(output.stdout.contains("\"on\""), "{}", output.stdout);
+        let applied = fixture.run_with(&["apply", "-f", "-"], output.stdout);
+        assert!(applied.stdout.starts_with("app/shop "), "{}", applied.stderr);
+    }
+    let refused = fixture.run_with(&["convert", "-f", "-"], APP.replace("NAME", "a"));
+    assert!(refused.stderr.contains("found no Deployment"), "{}", refused.stderr);
+}
+
+#[test]
 fn apply_and_delete_process_manifests_in_order() {
     let fixture = Fixture::new();
     let folder = fixture.folder.path().join("manifests");

@@ -15,6 +15,7 @@ const GROUPS: &[(&str, &[&str])] = &[
         &[
             "apply",
             "plan",
+            "convert",
             "scale",
             "restart",
             "run",

@@ -34,6 +34,8 @@ const SECRET_IS_NOT_QUOTED: &str =
 pub(super) enum OtherKinds {
     Refused,
     Taken,
+    /// All documents are kept as they are, and none is read as an application.
+    Unread,
 }
 
 /// Reads every application of a file that holds nothing else. `file_name` appears in messages.
@@ -44,11 +46,27 @@ pub fn load_manifests(file_name: &str, text: &str) -> Result<Vec<CodecoApp>, Vec
     load(file_name, text, OtherKinds::Refused).map(|documents| documents.apps)
 }
 
+/// Reads the objects of Kubernetes in a file, whatever their kind.
+///
+/// # Errors
+/// As [`load_manifests`], for the file's syntax and for documents without a kind or a name.
+pub fn load_objects(file_name: &str, text: &str) -> Result<Vec<Value>, Vec<ManifestError>> {
+    read_file(file_name, text, OtherKinds::Unread).map(|file| file.unread)
+}
+
 pub(super) fn load(
     file_name: &str,
     text: &str,
     other_kinds: OtherKinds,
 ) -> Result<Documents, Vec<ManifestError>> {
+    read_file(file_name, text, other_kinds).map(|file| Documents { apps: file.apps, given: file.given })
+}
+
+fn read_file<'a>(
+    file_name: &'a str,
+    text: &str,
+    other_kinds: OtherKinds,
+) -> Result<File<'a>, Vec<ManifestError>> {
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     let file_error = |found: String, expected: String| ManifestError {
         file: file_name.to_owned(),
@@ -78,6 +96,7 @@ pub(super) fn load(
         other_kinds,
         apps: Vec::new(),
         given: Vec::new(),
+        unread: Vec::new(),
         errors: Vec::new(),
         search_bytes: SEARCH_BYTES_MAX,
         seen: BTreeSet::new(),
@@ -92,15 +111,15 @@ pub(super) fn load(
             return Err(vec![file_error(found, "less in one file: split it".to_owned())]);
         }
     }
-    if file.apps.is_empty() && file.given.is_empty() && file.errors.is_empty() {
+    if other_kinds != OtherKinds::Unread
+        && file.apps.is_empty()
+        && file.given.is_empty()
+        && file.errors.is_empty()
+    {
         file.errors.push(file_error("no document".to_owned(), "at least one CodecoApp".to_owned()));
     }
     file.errors.truncate(FILE_ERRORS_MAX);
-    if file.errors.is_empty() {
-        Ok(Documents { apps: file.apps, given: file.given })
-    } else {
-        Err(file.errors)
-    }
+    if file.errors.is_empty() { Ok(file) } else { Err(file.errors) }
 }
 
 /// Returns `true` if the text should be parsed as JSON. JSON is nearly YAML, but it allows tab indentation
@@ -131,6 +150,7 @@ struct File<'a> {
     other_kinds: OtherKinds,
     apps: Vec<CodecoApp>,
     given: Vec<Located>,
+    unread: Vec<Value>,
     errors: Vec<ManifestError>,
     /// Remaining budget of bytes to re-parse for line numbers.
     search_bytes: usize,
@@ -152,6 +172,10 @@ impl File<'_> {
         };
         self.weight += weight;
         for node in Node::root(&tree, &report).documents(FILE_DOCUMENTS_MAX) {
+            if self.other_kinds == OtherKinds::Unread {
+                self.keep_unread(&node, &report);
+                continue;
+            }
             if self.other_kinds == OtherKinds::Taken && is_other_object(node.value) {
                 self.read_object(chunk, &node);
                 continue;
@@ -174,6 +198,23 @@ impl File<'_> {
             report.into_problems().into_iter().map(|problem| self.locate_problem(chunk, problem)).collect();
         errors.sort_by_key(|error| error.line.unwrap_or(u64::MAX));
         self.errors.append(&mut errors);
+    }
+
+    fn keep_unread(&mut self, node: &Node<'_>, report: &Report) {
+        let object = node.value;
+        if [&object["apiVersion"], &object["kind"], &object["metadata"]["name"]]
+            .into_iter()
+            .all(Value::is_string)
+        {
+            self.unread.push(object.clone());
+        } else {
+            report.add(
+                &node.path,
+                "another document",
+                "an object with apiVersion, kind and metadata.name",
+                None,
+            );
+        }
     }
 
     /// Reads an object that may travel. Whether an application uses it is known only once all files are read.

@@ -59,7 +59,7 @@ pub use fleet_rules::{
     FleetRules, Grant, RULES_BYTES_MAX, RULES_KIND, SignInRule, is_private_url, listed_namespaces,
 };
 pub use lifecycle::{Lifecycle, PreStop, StopSignal};
-pub use load::{FILE_BYTES_MAX, FILE_DOCUMENTS_MAX, FILE_ERRORS_MAX, load_manifests};
+pub use load::{FILE_BYTES_MAX, FILE_DOCUMENTS_MAX, FILE_ERRORS_MAX, load_manifests, load_objects};
 pub use manifest::{
     API_VERSION, AppSpec, CHANNELS_PER_SERVICE_MAX, Channel, ChannelSettings, CodecoApp, KIND, Metadata,
     NAMESPACE_DEFAULT, OtherService, SERVICES_MAX, ServiceSpec,

@@ -7,6 +7,7 @@ use super::{Node, quoted};
 use crate::api::manifest::KIND;
 
 const GUIDE: &str = "docs/manifests.md shows how";
+const CONVERT: &str = ", which `codeco convert` does";
 
 /// Reports a document written for another tool. Returns `false` if the format is not recognised.
 pub(super) fn report_if_foreign(node: &Node<'_>) -> bool {
@@ -36,11 +37,14 @@ fn recognise(document: &Value) -> Option<(String, String)> {
     };
     let advice = match kind {
         "Deployment" | "StatefulSet" | "ReplicaSet" | "DaemonSet" | "Job" => {
-            goes_to_podspec("its spec.template.spec") + ", the number of copies to spec.placement.replicas"
+            goes_to_podspec("its spec.template.spec")
+                + ", the number of copies to spec.placement.replicas"
+                + CONVERT
         }
         "CronJob" => {
             goes_to_podspec("its spec.jobTemplate.spec.template.spec")
                 + "; its schedule goes to placement.schedule"
+                + CONVERT
         }
         "Pod" => goes_to_podspec("its spec"),
         "Application" | "ApplicationGroup" => goes_to_podspec("the template of each of its workloads"),
