@@ -90,6 +90,8 @@ metadata:
 spec:
   group: codeco.he-codeco.eu
   names:
+    categories:
+    - all
     kind: CodecoApp
     listKind: CodecoAppList
     plural: codecoapps
@@ -115,6 +117,11 @@ spec:
       jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
+    - description: Reason of Ready
+      jsonPath: .status.conditions[?(@.type=="Ready")].reason
+      name: Reason
+      priority: 1
+      type: string
     name: v1alpha1
     schema:
       openAPIV3Schema:
@@ -155,7 +162,7 @@ spec:
                 nullable: true
                 type: string
               codecoapp-msspec:
-                description: The services, 1 to `SERVICES_MAX`.
+                description: The services, 1 to 64.
                 items:
                   description: One service.
                   properties:
@@ -165,6 +172,22 @@ spec:
                     nwlatency:
                       description: Of an earlier version. Nothing reads it.
                       type: string
+                    podMetadata:
+                      description: Labels and annotations of each pod. Only Kubernetes
+                        uses them.
+                      nullable: true
+                      properties:
+                        annotations:
+                          additionalProperties:
+                            type: string
+                          description: Annotations, besides those that CODECO sets.
+                          type: object
+                        labels:
+                          additionalProperties:
+                            type: string
+                          description: Labels, besides those that CODECO sets.
+                          type: object
+                      type: object
                     podspec:
                       description: A PodSpec of core/v1 for each replica. Unknown
                         fields reach the cluster unchanged.
@@ -185,8 +208,80 @@ spec:
                       - containers
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
+                    service:
+                      description: The Service that leads to the pods. Only Kubernetes
+                        uses it.
+                      nullable: true
+                      properties:
+                        annotations:
+                          additionalProperties:
+                            type: string
+                          description: Annotations, besides those that CODECO sets.
+                          type: object
+                        labels:
+                          additionalProperties:
+                            type: string
+                          description: Labels, besides those that CODECO sets.
+                          type: object
+                        name:
+                          description: Name of the Service. Defaults to `serviceName`.
+                          nullable: true
+                          type: string
+                        ports:
+                          description: Ports. Defaults to those of the containers.
+                          items:
+                            description: One port of a Service.
+                            properties:
+                              name:
+                                description: Name, unique in the Service. Defaults
+                                  to protocol and number, such as `tcp-80`.
+                                nullable: true
+                                type: string
+                              nodePort:
+                                description: Number at which every node answers, for
+                                  the types `NodePort` and `LoadBalancer`. Defaults
+                                  to a free one.
+                                maximum: 65535
+                                minimum: 0
+                                nullable: true
+                                type: integer
+                              port:
+                                description: Number at which the Service answers.
+                                maximum: 65535
+                                minimum: 0
+                                type: integer
+                              protocol:
+                                description: Protocol. Defaults to `TCP`.
+                                enum:
+                                - TCP
+                                - UDP
+                                - SCTP
+                                - ""
+                                nullable: true
+                                type: string
+                              targetPort:
+                                description: Number or name of the container's port.
+                                  Defaults to `port`.
+                                x-kubernetes-int-or-string: true
+                            required:
+                            - port
+                            type: object
+                          type: array
+                        type:
+                          description: Type of the Service. Defaults to `ClusterIP`,
+                            or to `Headless` if there are no ports.
+                          enum:
+                          - ClusterIP
+                          - NodePort
+                          - LoadBalancer
+                          - Headless
+                          - None
+                          - ""
+                          nullable: true
+                          type: string
+                      type: object
                     serviceChannels:
-                      description: Outgoing channels of this service, at most `CHANNELS_PER_SERVICE_MAX`.
+                      description: Outgoing channels of this service, at most 64.
                       items:
                         description: One-way traffic requirements to another service.
                         properties:
@@ -283,6 +378,61 @@ spec:
                 - ""
                 nullable: true
                 type: string
+              contents:
+                description: The contents that travel, as the home has pinned them.
+                  If this is left out, an object that is no longer given keeps its
+                  content. An empty list lets only the given objects travel.
+                items:
+                  description: The content with which an object travels.
+                  properties:
+                    apiVersion:
+                      description: Group and version of the object.
+                      type: string
+                    digest:
+                      description: Digest of the content, 64 hexadecimal digits. That
+                        of a Secret tells nothing about its values.
+                      type: string
+                    kind:
+                      description: Kind of the object.
+                      type: string
+                    name:
+                      description: Name of the object.
+                      type: string
+                    pullSecrets:
+                      description: The Secrets that a service account names as `imagePullSecrets`.
+                      items:
+                        type: string
+                      type: array
+                  required:
+                  - apiVersion
+                  - digest
+                  - kind
+                  - name
+                  type: object
+                nullable: true
+                type: array
+              objects:
+                description: Further objects of this namespace that travel to the
+                  clusters that run the application, such as an Ingress. The ConfigMaps,
+                  Secrets and service accounts that pod specs name need no entry.
+                items:
+                  description: An object in the application's namespace.
+                  properties:
+                    apiVersion:
+                      description: Group and version of the object, such as `networking.k8s.io/v1`.
+                      type: string
+                    kind:
+                      description: Kind of the object, such as `Ingress`.
+                      type: string
+                    name:
+                      description: Name of the object.
+                      type: string
+                  required:
+                  - apiVersion
+                  - kind
+                  - name
+                  type: object
+                type: array
               performanceProfile:
                 description: Main optimisation goal of placement.
                 enum:
@@ -365,10 +515,11 @@ spec:
                     nullable: true
                     properties:
                       maxUnavailable:
-                        description: Maximum number of unavailable copies, 0 to `REPLICAS_PER_SERVICE_MAX`.
-                          Defaults to `MAX_UNAVAILABLE_DEFAULT`. With 0, no copy is
-                          stopped before its replacement is ready; this is impossible
-                          for `fence` services, which must stop first.
+                        description: Maximum number of unavailable copies, 0 to 256.
+                          Defaults to 1. With 0, no copy is stopped before its replacement
+                          is ready; this is impossible for `fence` services, which
+                          must stop first.
+                        maximum: 256
                         minimum: 0
                         nullable: true
                         type: integer
@@ -421,6 +572,70 @@ spec:
                     - ""
                     nullable: true
                     type: string
+                  overrides:
+                    description: Other images, resources or numbers of replicas for
+                      some clusters. A service's own entries come after those for
+                      all services, and later entries win.
+                    items:
+                      description: The differences of a service in some clusters.
+                        Where several entries match a cluster, the later one wins,
+                        field by field.
+                      properties:
+                        clusterSelector:
+                          additionalProperties:
+                            type: string
+                          description: Labels that the clusters have. An empty selector
+                            matches all.
+                          nullable: true
+                          type: object
+                        clusters:
+                          description: Names of the clusters, in place of `clusterSelector`.
+                          items:
+                            type: string
+                          type: array
+                        containers:
+                          description: Changes of containers and init containers.
+                          items:
+                            description: The differences of one container or init
+                              container.
+                            properties:
+                              image:
+                                description: Container image.
+                                nullable: true
+                                type: string
+                              name:
+                                description: Name of the container in the pod spec.
+                                type: string
+                              resources:
+                                description: Requests and limits. Amounts that are
+                                  not given stay as they are.
+                                properties:
+                                  limits:
+                                    additionalProperties:
+                                      type: string
+                                    description: Maximum resources that the container
+                                      may use.
+                                    type: object
+                                  requests:
+                                    additionalProperties:
+                                      type: string
+                                    description: Resources that the node reserves.
+                                    type: object
+                                type: object
+                                x-kubernetes-preserve-unknown-fields: true
+                            required:
+                            - name
+                            type: object
+                          type: array
+                        replicas:
+                          description: 'Number of replicas in each of these clusters,
+                            for `each: cluster`. With 0 a cluster is left out, also
+                            for `each: node`.'
+                          minimum: 0
+                          nullable: true
+                          type: integer
+                      type: object
+                    type: array
                   partitionPolicy:
                     description: Behaviour of a copy while its node is cut off.
                     enum:
@@ -430,8 +645,8 @@ spec:
                     nullable: true
                     type: string
                   replicas:
-                    description: Number of replicas, 0 to `REPLICAS_PER_SERVICE_MAX`.
-                      Defaults to `REPLICAS_DEFAULT`.
+                    description: Number of replicas, 0 to 256. Defaults to 1.
+                    maximum: 256
                     minimum: 0
                     nullable: true
                     type: integer
@@ -484,8 +699,14 @@ spec:
                     type: object
                   schedule:
                     description: Schedule of a job, in cron format.
+                    maxLength: 512
                     nullable: true
                     type: string
+                    x-kubernetes-validations:
+                    - message: expected five fields as in a crontab ("30 2 * * mon-fri"),
+                        @daily, or @every 10min
+                      rule: self.matches(r'(?is)^[^!-~]*(@(yearly|annually|monthly|weekly|daily|midnight|hourly|every
+                        .+)|(\b(0*[1-5]?[0-9])\b|[-+*?,]|/[+]?[0-9]+)+[^!-~]+(\b(0*(1?[0-9]|2[0-3]))\b|[-+*?,]|/[+]?[0-9]+)+[^!-~]+(\b(0*([1-9]|[12][0-9]|3[01]))\b|[-+*?,]|/[+]?[0-9]+)+[^!-~]+(\b(0*([1-9]|1[0-2])|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)\b|[-+*?,]|/[+]?[0-9]+)+[^!-~]+(\b(0*[0-7]|sun|mon|tue|wed|thu|fri|sat)\b|[-+*?,]|/[+]?[0-9]+)+)?[^!-~]*$')
                   services:
                     additionalProperties:
                       description: Placement constraints and partition behaviour of
@@ -553,10 +774,10 @@ spec:
                           properties:
                             maxUnavailable:
                               description: Maximum number of unavailable copies, 0
-                                to `REPLICAS_PER_SERVICE_MAX`. Defaults to `MAX_UNAVAILABLE_DEFAULT`.
-                                With 0, no copy is stopped before its replacement
-                                is ready; this is impossible for `fence` services,
-                                which must stop first.
+                                to 256. Defaults to 1. With 0, no copy is stopped
+                                before its replacement is ready; this is impossible
+                                for `fence` services, which must stop first.
+                              maximum: 256
                               minimum: 0
                               nullable: true
                               type: integer
@@ -610,6 +831,71 @@ spec:
                           - ""
                           nullable: true
                           type: string
+                        overrides:
+                          description: Other images, resources or numbers of replicas
+                            for some clusters. A service's own entries come after
+                            those for all services, and later entries win.
+                          items:
+                            description: The differences of a service in some clusters.
+                              Where several entries match a cluster, the later one
+                              wins, field by field.
+                            properties:
+                              clusterSelector:
+                                additionalProperties:
+                                  type: string
+                                description: Labels that the clusters have. An empty
+                                  selector matches all.
+                                nullable: true
+                                type: object
+                              clusters:
+                                description: Names of the clusters, in place of `clusterSelector`.
+                                items:
+                                  type: string
+                                type: array
+                              containers:
+                                description: Changes of containers and init containers.
+                                items:
+                                  description: The differences of one container or
+                                    init container.
+                                  properties:
+                                    image:
+                                      description: Container image.
+                                      nullable: true
+                                      type: string
+                                    name:
+                                      description: Name of the container in the pod
+                                        spec.
+                                      type: string
+                                    resources:
+                                      description: Requests and limits. Amounts that
+                                        are not given stay as they are.
+                                      properties:
+                                        limits:
+                                          additionalProperties:
+                                            type: string
+                                          description: Maximum resources that the
+                                            container may use.
+                                          type: object
+                                        requests:
+                                          additionalProperties:
+                                            type: string
+                                          description: Resources that the node reserves.
+                                          type: object
+                                      type: object
+                                      x-kubernetes-preserve-unknown-fields: true
+                                  required:
+                                  - name
+                                  type: object
+                                type: array
+                              replicas:
+                                description: 'Number of replicas in each of these
+                                  clusters, for `each: cluster`. With 0 a cluster
+                                  is left out, also for `each: node`.'
+                                minimum: 0
+                                nullable: true
+                                type: integer
+                            type: object
+                          type: array
                         partitionPolicy:
                           description: Behaviour of a copy while its node is cut off.
                           enum:
@@ -619,8 +905,8 @@ spec:
                           nullable: true
                           type: string
                         replicas:
-                          description: Number of replicas, 0 to `REPLICAS_PER_SERVICE_MAX`.
-                            Defaults to `REPLICAS_DEFAULT`.
+                          description: Number of replicas, 0 to 256. Defaults to 1.
+                          maximum: 256
                           minimum: 0
                           nullable: true
                           type: integer
@@ -634,8 +920,14 @@ spec:
                           type: array
                         schedule:
                           description: Schedule of a job, in cron format.
+                          maxLength: 512
                           nullable: true
                           type: string
+                          x-kubernetes-validations:
+                          - message: expected five fields as in a crontab ("30 2 *
+                              * mon-fri"), @daily, or @every 10min
+                            rule: self.matches(r'(?is)^[^!-~]*(@(yearly|annually|monthly|weekly|daily|midnight|hourly|every
+                              .+)|(\b(0*[1-5]?[0-9])\b|[-+*?,]|/[+]?[0-9]+)+[^!-~]+(\b(0*(1?[0-9]|2[0-3]))\b|[-+*?,]|/[+]?[0-9]+)+[^!-~]+(\b(0*([1-9]|[12][0-9]|3[01]))\b|[-+*?,]|/[+]?[0-9]+)+[^!-~]+(\b(0*([1-9]|1[0-2])|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)\b|[-+*?,]|/[+]?[0-9]+)+[^!-~]+(\b(0*[0-7]|sun|mon|tue|wed|thu|fri|sat)\b|[-+*?,]|/[+]?[0-9]+)+)?[^!-~]*$')
                         spread:
                           description: Limits on the number of copies per node, zone
                             and cluster.
@@ -643,17 +935,20 @@ spec:
                           properties:
                             maxPerCluster:
                               description: Maximum copies per cluster.
-                              minimum: 0
+                              maximum: 256
+                              minimum: 1
                               nullable: true
                               type: integer
                             maxPerNode:
                               description: Maximum copies per node.
-                              minimum: 0
+                              maximum: 256
+                              minimum: 1
                               nullable: true
                               type: integer
                             maxPerZone:
                               description: Maximum copies per zone (node label `topology.kubernetes.io/zone`).
-                              minimum: 0
+                              maximum: 256
+                              minimum: 1
                               nullable: true
                               type: integer
                           type: object
@@ -677,7 +972,13 @@ spec:
                           nullable: true
                           type: object
                       type: object
+                      x-kubernetes-validations:
+                      - message: 'expected either replicas or each: with each, the
+                          matching nodes or clusters decide the number'
+                        rule: '!has(self.replicas) || !has(self.each) || self.each
+                          == '''''
                     description: Rules by service name.
+                    maxProperties: 64
                     type: object
                   spread:
                     description: Limits on the number of copies per node, zone and
@@ -686,17 +987,20 @@ spec:
                     properties:
                       maxPerCluster:
                         description: Maximum copies per cluster.
-                        minimum: 0
+                        maximum: 256
+                        minimum: 1
                         nullable: true
                         type: integer
                       maxPerNode:
                         description: Maximum copies per node.
-                        minimum: 0
+                        maximum: 256
+                        minimum: 1
                         nullable: true
                         type: integer
                       maxPerZone:
                         description: Maximum copies per zone (node label `topology.kubernetes.io/zone`).
-                        minimum: 0
+                        maximum: 256
+                        minimum: 1
                         nullable: true
                         type: integer
                     type: object
@@ -720,6 +1024,10 @@ spec:
                     nullable: true
                     type: object
                 type: object
+                x-kubernetes-validations:
+                - message: 'expected either replicas or each: with each, the matching
+                    nodes or clusters decide the number'
+                  rule: '!has(self.replicas) || !has(self.each) || self.each == '''''
               qosClass:
                 description: Quality of service.
                 enum:
@@ -744,6 +1052,8 @@ spec:
             - codecoapp-msspec
             type: object
           status:
+            default:
+              observedGeneration: -1
             description: Status of a `CodecoApp`.
             properties:
               carbon:
@@ -757,7 +1067,9 @@ spec:
                 type: string
               conditions:
                 default: []
-                description: Standard Kubernetes conditions.
+                description: '`Accepted` and `Ready`, and those of `Reconciling`,
+                  `Stalled`, `Complete`, `Failed`, `RolledBack` and `Bypassed` that
+                  hold.'
                 items:
                   description: A status condition of a Kubernetes object.
                   properties:
@@ -775,7 +1087,7 @@ spec:
                       description: Machine-readable reason, in one word.
                       type: string
                     status:
-                      description: '`True` or `False`.'
+                      description: '`True`, `False` or `Unknown`.'
                       type: string
                     type:
                       description: Condition type, such as `Ready`.
@@ -797,7 +1109,9 @@ spec:
                 description: Description of the problem and its remedy.
                 type: string
               observedGeneration:
-                description: Generation of the object that this status describes.
+                default: -1
+                description: Generation of the object that this status describes;
+                  -1 until a hub has seen the object.
                 type: integer
               placements:
                 default: []
@@ -822,8 +1136,9 @@ spec:
                       nullable: true
                       type: string
                     phase:
-                      description: Phase of the replica, or `Scheduled` for a job
-                        that waits for its time.
+                      description: 'Phase of the replica: `Unknown` while its cluster
+                        is not heard, and `Scheduled` for a job that waits for its
+                        time.'
                       type: string
                     serviceName:
                       description: Name of the service.
@@ -849,7 +1164,6 @@ spec:
                 type: string
             required:
             - observedGeneration
-            - status
             type: object
             x-kubernetes-preserve-unknown-fields: true
         required:
@@ -881,6 +1195,33 @@ rules:
   - apiGroups: [events.k8s.io]
     resources: [events]
     verbs: [create]
+  # The objects that travel with applications. The hub gets them by name, and watches only their metadata.
+  - apiGroups: [""]
+    resources: [configmaps, secrets, serviceaccounts, services]
+    verbs: [get, list, watch]
+  - apiGroups: [networking.k8s.io]
+    resources: [ingresses, networkpolicies]
+    verbs: [get, list, watch]
+---
+# Source: codeco-hub/templates/roles.yaml
+# For people. Kubernetes adds these rules to its roles view, edit and admin.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: codeco-hub-viewer
+  labels:
+    app.kubernetes.io/name: codeco-hub
+    app.kubernetes.io/instance: codeco-hub
+    app.kubernetes.io/part-of: codeco
+    app.kubernetes.io/version: "0.3.0"
+    rbac.authorization.k8s.io/aggregate-to-view: "true"
+rules:
+  - apiGroups: [codeco.he-codeco.eu]
+    resources: [codecoapps]
+    verbs: [get, list, watch]
+  - apiGroups: [codeco.he-codeco.eu]
+    resources: [codecoapps/status]
+    verbs: [get]
 ---
 # Source: codeco-hub/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1

@@ -1,5 +1,20 @@
 # Made from the chart in deploy/helm: CODECO_RENEW_MANIFESTS=1 cargo test -p codeco-tests --test stories manifests -- --include-ignored
 ---
+# Source: codeco-node-agent/templates/placeholders.yaml
+# Any pod may take a placeholder's room. This is the lowest priority for which Cluster Autoscaler adds a node by default.
+apiVersion: scheduling.k8s.io/v1
+kind: PriorityClass
+metadata:
+  name: codeco-placeholder
+  labels:
+    app.kubernetes.io/name: codeco-node-agent
+    app.kubernetes.io/instance: codeco-node-agent
+    app.kubernetes.io/part-of: codeco
+    app.kubernetes.io/version: "0.3.0"
+value: -10
+preemptionPolicy: Never
+description: Pods that stand for replicas which wait for room.
+---
 # Source: codeco-node-agent/templates/guards.yaml
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
@@ -235,7 +250,7 @@ spec:
                       description: Machine-readable reason, in one word.
                       type: string
                     status:
-                      description: '`True` or `False`.'
+                      description: '`True`, `False` or `Unknown`.'
                       type: string
                     type:
                       description: Condition type, such as `Ready`.
@@ -407,6 +422,22 @@ rules:
   - apiGroups: [policy]
     resources: [poddisruptionbudgets]
     verbs: [list, watch, create, patch, delete]
+  # Objects that travel with applications. Their owners are revisions, and the garbage collector deletes them.
+  - apiGroups: [""]
+    resources: [configmaps, secrets, serviceaccounts, services]
+    verbs: [create, patch]
+  - apiGroups: ["networking.k8s.io"]
+    resources: [ingresses, networkpolicies]
+    verbs: [create, patch]
+  - apiGroups: ["gateway.networking.k8s.io"]
+    resources: [httproutes, grpcroutes]
+    verbs: [create, patch]
+  - apiGroups: ["monitoring.coreos.com"]
+    resources: [servicemonitors, podmonitors]
+    verbs: [create, patch]
+  - apiGroups: [apps]
+    resources: [controllerrevisions]
+    verbs: [list, watch, create, delete]
   # Why a pod does not start.
   - apiGroups: [""]
     resources: [events]
@@ -598,6 +629,8 @@ spec:
               value: codeco-standing-token
             - name: CODECO_EXTERNAL_GUARD
               value: "true"
+            - name: CODECO_PLACEHOLDER_CLASS
+              value: codeco-placeholder
             - name: CODECO_FAILOVER_MS
               value: "5000"
             - name: CODECO_LEASE_MS
@@ -845,9 +878,17 @@ spec:
   variables:
     - name: pod
       expression: "request.operation == 'CREATE' ? dyn(object) : dyn(oldObject)"
+    - name: isPlaceholder
+      expression: >-
+        request.userInfo.username.startsWith('system:serviceaccount:' + request.namespace + ':') &&
+        (request.operation != 'CREATE' || !has(variables.pod.spec.nodeName)) &&
+        [dyn(object), dyn(oldObject)].all(pod, pod == null ||
+        !has(pod.spec.initContainers) && !has(pod.spec.volumes) && has(pod.spec.priorityClassName) &&
+        pod.spec.priorityClassName == 'codeco-placeholder' &&
+        pod.spec.containers.all(it, it.image == 'codeco.invalid/placeholder' && it.imagePullPolicy == 'Never'))
   validations:
     - expression: >-
-        request.resource.resource != 'pods' || has(variables.pod.spec.nodeName) &&
+        request.resource.resource != 'pods' || variables.isPlaceholder || has(variables.pod.spec.nodeName) &&
         variables.pod.spec.nodeName in request.userInfo.extra['authentication.kubernetes.io/node-name']
       message: an agent may change pods on its own node only
       reason: Forbidden
@@ -856,6 +897,64 @@ spec:
         slice.endpoints.size() == 1 && has(slice.endpoints[0].nodeName) &&
         slice.endpoints[0].nodeName in request.userInfo.extra['authentication.kubernetes.io/node-name'])
       message: an agent may change the endpoints of its own node only
+      reason: Forbidden
+---
+# Source: codeco-node-agent/templates/admission.yaml
+# Roles cannot name a label. A patch answers with its object, so this also keeps agents from reading others' Secrets.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: codeco-node-agent-objects
+  labels:
+    app.kubernetes.io/name: codeco-node-agent
+    app.kubernetes.io/instance: codeco-node-agent
+    app.kubernetes.io/part-of: codeco
+    app.kubernetes.io/version: "0.3.0"
+spec:
+  matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector: {}
+    resourceRules:
+      - apiGroups: [""]
+        apiVersions: ["*"]
+        resources: [configmaps, secrets, serviceaccounts, services]
+        scope: "*"
+        operations: [CREATE, UPDATE, DELETE]
+      - apiGroups: ["networking.k8s.io"]
+        apiVersions: ["*"]
+        resources: [ingresses, networkpolicies]
+        scope: "*"
+        operations: [CREATE, UPDATE, DELETE]
+      - apiGroups: ["gateway.networking.k8s.io"]
+        apiVersions: ["*"]
+        resources: [httproutes, grpcroutes]
+        scope: "*"
+        operations: [CREATE, UPDATE, DELETE]
+      - apiGroups: ["monitoring.coreos.com"]
+        apiVersions: ["*"]
+        resources: [servicemonitors, podmonitors]
+        scope: "*"
+        operations: [CREATE, UPDATE, DELETE]
+      - apiGroups: ["apps"]
+        apiVersions: ["*"]
+        resources: [controllerrevisions]
+        scope: "*"
+        operations: [CREATE, UPDATE, DELETE]
+  matchConditions:
+    - name: agent
+      expression: request.userInfo.username == 'system:serviceaccount:codeco:codeco-node-agent'
+  validations:
+    - expression: >-
+        [dyn(object), dyn(oldObject)].all(it, it == null || has(it.metadata.labels) &&
+        ('codeco.he-codeco.eu/carried' in it.metadata.labels || request.resource.resource == 'services' &&
+        'app.kubernetes.io/managed-by' in it.metadata.labels && it.metadata.labels['app.kubernetes.io/managed-by'] == 'codeco'))
+      message: an agent may change only objects with the label of CODECO
+      reason: Forbidden
+    - expression: >-
+        request.resource.resource != 'secrets' || dyn(object) == null || !has(dyn(object).type) ||
+        dyn(object).type != 'kubernetes.io/service-account-token'
+      message: an agent may make no token of a service account
       reason: Forbidden
 ---
 # Source: codeco-node-agent/templates/admission.yaml
@@ -870,4 +969,18 @@ metadata:
     app.kubernetes.io/version: "0.3.0"
 spec:
   policyName: codeco-node-agent
+  validationActions: [Deny]
+---
+# Source: codeco-node-agent/templates/admission.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: codeco-node-agent-objects
+  labels:
+    app.kubernetes.io/name: codeco-node-agent
+    app.kubernetes.io/instance: codeco-node-agent
+    app.kubernetes.io/part-of: codeco
+    app.kubernetes.io/version: "0.3.0"
+spec:
+  policyName: codeco-node-agent-objects
   validationActions: [Deny]

@@ -6,6 +6,8 @@ metadata:
 spec:
   group: codeco.he-codeco.eu
   names:
+    categories:
+    - all
     kind: CodecoApp
     listKind: CodecoAppList
     plural: codecoapps
@@ -31,6 +33,11 @@ spec:
       jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
+    - description: Reason of Ready
+      jsonPath: .status.conditions[?(@.type=="Ready")].reason
+      name: Reason
+      priority: 1
+      type: string
     name: v1alpha1
     schema:
       openAPIV3Schema:
@@ -67,7 +74,7 @@ spec:
                 nullable: true
                 type: string
               codecoapp-msspec:
-                description: The services, 1 to `SERVICES_MAX`.
+                description: The services, 1 to 64.
                 items:
                   description: One service.
                   properties:
@@ -77,6 +84,21 @@ spec:
                     nwlatency:
                       description: Of an earlier version. Nothing reads it.
                       type: string
+                    podMetadata:
+                      description: Labels and annotations of each pod. Only Kubernetes uses them.
+                      nullable: true
+                      properties:
+                        annotations:
+                          additionalProperties:
+                            type: string
+                          description: Annotations, besides those that CODECO sets.
+                          type: object
+                        labels:
+                          additionalProperties:
+                            type: string
+                          description: Labels, besides those that CODECO sets.
+                          type: object
+                      type: object
                     podspec:
                       description: A PodSpec of core/v1 for each replica. Unknown fields reach the cluster unchanged.
                       properties:
@@ -96,8 +118,74 @@ spec:
                       - containers
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
+                    service:
+                      description: The Service that leads to the pods. Only Kubernetes uses it.
+                      nullable: true
+                      properties:
+                        annotations:
+                          additionalProperties:
+                            type: string
+                          description: Annotations, besides those that CODECO sets.
+                          type: object
+                        labels:
+                          additionalProperties:
+                            type: string
+                          description: Labels, besides those that CODECO sets.
+                          type: object
+                        name:
+                          description: Name of the Service. Defaults to `serviceName`.
+                          nullable: true
+                          type: string
+                        ports:
+                          description: Ports. Defaults to those of the containers.
+                          items:
+                            description: One port of a Service.
+                            properties:
+                              name:
+                                description: Name, unique in the Service. Defaults to protocol and number, such as `tcp-80`.
+                                nullable: true
+                                type: string
+                              nodePort:
+                                description: Number at which every node answers, for the types `NodePort` and `LoadBalancer`. Defaults to a free one.
+                                maximum: 65535
+                                minimum: 0
+                                nullable: true
+                                type: integer
+                              port:
+                                description: Number at which the Service answers.
+                                maximum: 65535
+                                minimum: 0
+                                type: integer
+                              protocol:
+                                description: Protocol. Defaults to `TCP`.
+                                enum:
+                                - TCP
+                                - UDP
+                                - SCTP
+                                - ''
+                                nullable: true
+                                type: string
+                              targetPort:
+                                description: Number or name of the container's port. Defaults to `port`.
+                                x-kubernetes-int-or-string: true
+                            required:
+                            - port
+                            type: object
+                          type: array
+                        type:
+                          description: Type of the Service. Defaults to `ClusterIP`, or to `Headless` if there are no ports.
+                          enum:
+                          - ClusterIP
+                          - NodePort
+                          - LoadBalancer
+                          - Headless
+                          - None
+                          - ''
+                          nullable: true
+                          type: string
+                      type: object
                     serviceChannels:
-                      description: Outgoing channels of this service, at most `CHANNELS_PER_SERVICE_MAX`.
+                      description: Outgoing channels of this service, at most 64.
                       items:
                         description: One-way traffic requirements to another service.
                         properties:
@@ -188,6 +276,56 @@ spec:
                 - ''
                 nullable: true
                 type: string
+              contents:
+                description: The contents that travel, as the home has pinned them. If this is left out, an object that is no longer given keeps its content. An empty list lets only the given objects travel.
+                items:
+                  description: The content with which an object travels.
+                  properties:
+                    apiVersion:
+                      description: Group and version of the object.
+                      type: string
+                    digest:
+                      description: Digest of the content, 64 hexadecimal digits. That of a Secret tells nothing about its values.
+                      type: string
+                    kind:
+                      description: Kind of the object.
+                      type: string
+                    name:
+                      description: Name of the object.
+                      type: string
+                    pullSecrets:
+                      description: The Secrets that a service account names as `imagePullSecrets`.
+                      items:
+                        type: string
+                      type: array
+                  required:
+                  - apiVersion
+                  - digest
+                  - kind
+                  - name
+                  type: object
+                nullable: true
+                type: array
+              objects:
+                description: Further objects of this namespace that travel to the clusters that run the application, such as an Ingress. The ConfigMaps, Secrets and service accounts that pod specs name need no entry.
+                items:
+                  description: An object in the application's namespace.
+                  properties:
+                    apiVersion:
+                      description: Group and version of the object, such as `networking.k8s.io/v1`.
+                      type: string
+                    kind:
+                      description: Kind of the object, such as `Ingress`.
+                      type: string
+                    name:
+                      description: Name of the object.
+                      type: string
+                  required:
+                  - apiVersion
+                  - kind
+                  - name
+                  type: object
+                type: array
               performanceProfile:
                 description: Main optimisation goal of placement.
                 enum:
@@ -260,7 +398,8 @@ spec:
                     nullable: true
                     properties:
                       maxUnavailable:
-                        description: Maximum number of unavailable copies, 0 to `REPLICAS_PER_SERVICE_MAX`. Defaults to `MAX_UNAVAILABLE_DEFAULT`. With 0, no copy is stopped before its replacement is ready; this is impossible for `fence` services, which must stop first.
+                        description: Maximum number of unavailable copies, 0 to 256. Defaults to 1. With 0, no copy is stopped before its replacement is ready; this is impossible for `fence` services, which must stop first.
+                        maximum: 256
                         minimum: 0
                         nullable: true
                         type: integer
@@ -305,6 +444,60 @@ spec:
                     - ''
                     nullable: true
                     type: string
+                  overrides:
+                    description: Other images, resources or numbers of replicas for some clusters. A service's own entries come after those for all services, and later entries win.
+                    items:
+                      description: The differences of a service in some clusters. Where several entries match a cluster, the later one wins, field by field.
+                      properties:
+                        clusterSelector:
+                          additionalProperties:
+                            type: string
+                          description: Labels that the clusters have. An empty selector matches all.
+                          nullable: true
+                          type: object
+                        clusters:
+                          description: Names of the clusters, in place of `clusterSelector`.
+                          items:
+                            type: string
+                          type: array
+                        containers:
+                          description: Changes of containers and init containers.
+                          items:
+                            description: The differences of one container or init container.
+                            properties:
+                              image:
+                                description: Container image.
+                                nullable: true
+                                type: string
+                              name:
+                                description: Name of the container in the pod spec.
+                                type: string
+                              resources:
+                                description: Requests and limits. Amounts that are not given stay as they are.
+                                properties:
+                                  limits:
+                                    additionalProperties:
+                                      type: string
+                                    description: Maximum resources that the container may use.
+                                    type: object
+                                  requests:
+                                    additionalProperties:
+                                      type: string
+                                    description: Resources that the node reserves.
+                                    type: object
+                                type: object
+                                x-kubernetes-preserve-unknown-fields: true
+                            required:
+                            - name
+                            type: object
+                          type: array
+                        replicas:
+                          description: 'Number of replicas in each of these clusters, for `each: cluster`. With 0 a cluster is left out, also for `each: node`.'
+                          minimum: 0
+                          nullable: true
+                          type: integer
+                      type: object
+                    type: array
                   partitionPolicy:
                     description: Behaviour of a copy while its node is cut off.
                     enum:
@@ -314,7 +507,8 @@ spec:
                     nullable: true
                     type: string
                   replicas:
-                    description: Number of replicas, 0 to `REPLICAS_PER_SERVICE_MAX`. Defaults to `REPLICAS_DEFAULT`.
+                    description: Number of replicas, 0 to 256. Defaults to 1.
+                    maximum: 256
                     minimum: 0
                     nullable: true
                     type: integer
@@ -357,8 +551,12 @@ spec:
                     type: object
                   schedule:
                     description: Schedule of a job, in cron format.
+                    maxLength: 512
                     nullable: true
                     type: string
+                    x-kubernetes-validations:
+                    - message: expected five fields as in a crontab ("30 2 * * mon-fri"), @daily, or @every 10min
+                      rule: self.matches(r'(?is)^[^!-~]*(@(yearly|annually|monthly|weekly|daily|midnight|hourly|every .+)|(\b(0*[1-5]?[0-9])\b|[-+*?,]|/[+]?[0-9]+)+[^!-~]+(\b(0*(1?[0-9]|2[0-3]))\b|[-+*?,]|/[+]?[0-9]+)+[^!-~]+(\b(0*([1-9]|[12][0-9]|3[01]))\b|[-+*?,]|/[+]?[0-9]+)+[^!-~]+(\b(0*([1-9]|1[0-2])|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)\b|[-+*?,]|/[+]?[0-9]+)+[^!-~]+(\b(0*[0-7]|sun|mon|tue|wed|thu|fri|sat)\b|[-+*?,]|/[+]?[0-9]+)+)?[^!-~]*$')
                   services:
                     additionalProperties:
                       description: Placement constraints and partition behaviour of replicas.
@@ -416,7 +614,8 @@ spec:
                           nullable: true
                           properties:
                             maxUnavailable:
-                              description: Maximum number of unavailable copies, 0 to `REPLICAS_PER_SERVICE_MAX`. Defaults to `MAX_UNAVAILABLE_DEFAULT`. With 0, no copy is stopped before its replacement is ready; this is impossible for `fence` services, which must stop first.
+                              description: Maximum number of unavailable copies, 0 to 256. Defaults to 1. With 0, no copy is stopped before its replacement is ready; this is impossible for `fence` services, which must stop first.
+                              maximum: 256
                               minimum: 0
                               nullable: true
                               type: integer
@@ -461,6 +660,60 @@ spec:
                           - ''
                           nullable: true
                           type: string
+                        overrides:
+                          description: Other images, resources or numbers of replicas for some clusters. A service's own entries come after those for all services, and later entries win.
+                          items:
+                            description: The differences of a service in some clusters. Where several entries match a cluster, the later one wins, field by field.
+                            properties:
+                              clusterSelector:
+                                additionalProperties:
+                                  type: string
+                                description: Labels that the clusters have. An empty selector matches all.
+                                nullable: true
+                                type: object
+                              clusters:
+                                description: Names of the clusters, in place of `clusterSelector`.
+                                items:
+                                  type: string
+                                type: array
+                              containers:
+                                description: Changes of containers and init containers.
+                                items:
+                                  description: The differences of one container or init container.
+                                  properties:
+                                    image:
+                                      description: Container image.
+                                      nullable: true
+                                      type: string
+                                    name:
+                                      description: Name of the container in the pod spec.
+                                      type: string
+                                    resources:
+                                      description: Requests and limits. Amounts that are not given stay as they are.
+                                      properties:
+                                        limits:
+                                          additionalProperties:
+                                            type: string
+                                          description: Maximum resources that the container may use.
+                                          type: object
+                                        requests:
+                                          additionalProperties:
+                                            type: string
+                                          description: Resources that the node reserves.
+                                          type: object
+                                      type: object
+                                      x-kubernetes-preserve-unknown-fields: true
+                                  required:
+                                  - name
+                                  type: object
+                                type: array
+                              replicas:
+                                description: 'Number of replicas in each of these clusters, for `each: cluster`. With 0 a cluster is left out, also for `each: node`.'
+                                minimum: 0
+                                nullable: true
+                                type: integer
+                            type: object
+                          type: array
                         partitionPolicy:
                           description: Behaviour of a copy while its node is cut off.
                           enum:
@@ -470,7 +723,8 @@ spec:
                           nullable: true
                           type: string
                         replicas:
-                          description: Number of replicas, 0 to `REPLICAS_PER_SERVICE_MAX`. Defaults to `REPLICAS_DEFAULT`.
+                          description: Number of replicas, 0 to 256. Defaults to 1.
+                          maximum: 256
                           minimum: 0
                           nullable: true
                           type: integer
@@ -482,25 +736,32 @@ spec:
                           type: array
                         schedule:
                           description: Schedule of a job, in cron format.
+                          maxLength: 512
                           nullable: true
                           type: string
+                          x-kubernetes-validations:
+                          - message: expected five fields as in a crontab ("30 2 * * mon-fri"), @daily, or @every 10min
+                            rule: self.matches(r'(?is)^[^!-~]*(@(yearly|annually|monthly|weekly|daily|midnight|hourly|every .+)|(\b(0*[1-5]?[0-9])\b|[-+*?,]|/[+]?[0-9]+)+[^!-~]+(\b(0*(1?[0-9]|2[0-3]))\b|[-+*?,]|/[+]?[0-9]+)+[^!-~]+(\b(0*([1-9]|[12][0-9]|3[01]))\b|[-+*?,]|/[+]?[0-9]+)+[^!-~]+(\b(0*([1-9]|1[0-2])|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)\b|[-+*?,]|/[+]?[0-9]+)+[^!-~]+(\b(0*[0-7]|sun|mon|tue|wed|thu|fri|sat)\b|[-+*?,]|/[+]?[0-9]+)+)?[^!-~]*$')
                         spread:
                           description: Limits on the number of copies per node, zone and cluster.
                           nullable: true
                           properties:
                             maxPerCluster:
                               description: Maximum copies per cluster.
-                              minimum: 0
+                              maximum: 256
+                              minimum: 1
                               nullable: true
                               type: integer
                             maxPerNode:
                               description: Maximum copies per node.
-                              minimum: 0
+                              maximum: 256
+                              minimum: 1
                               nullable: true
                               type: integer
                             maxPerZone:
                               description: Maximum copies per zone (node label `topology.kubernetes.io/zone`).
-                              minimum: 0
+                              maximum: 256
+                              minimum: 1
                               nullable: true
                               type: integer
                           type: object
@@ -521,7 +782,11 @@ spec:
                           nullable: true
                           type: object
                       type: object
+                      x-kubernetes-validations:
+                      - message: 'expected either replicas or each: with each, the matching nodes or clusters decide the number'
+                        rule: '!has(self.replicas) || !has(self.each) || self.each == '''''
                     description: Rules by service name.
+                    maxProperties: 64
                     type: object
                   spread:
                     description: Limits on the number of copies per node, zone and cluster.
@@ -529,17 +794,20 @@ spec:
                     properties:
                       maxPerCluster:
                         description: Maximum copies per cluster.
-                        minimum: 0
+                        maximum: 256
+                        minimum: 1
                         nullable: true
                         type: integer
                       maxPerNode:
                         description: Maximum copies per node.
-                        minimum: 0
+                        maximum: 256
+                        minimum: 1
                         nullable: true
                         type: integer
                       maxPerZone:
                         description: Maximum copies per zone (node label `topology.kubernetes.io/zone`).
-                        minimum: 0
+                        maximum: 256
+                        minimum: 1
                         nullable: true
                         type: integer
                     type: object
@@ -560,6 +828,9 @@ spec:
                     nullable: true
                     type: object
                 type: object
+                x-kubernetes-validations:
+                - message: 'expected either replicas or each: with each, the matching nodes or clusters decide the number'
+                  rule: '!has(self.replicas) || !has(self.each) || self.each == '''''
               qosClass:
                 description: Quality of service.
                 enum:
@@ -584,6 +855,8 @@ spec:
             - codecoapp-msspec
             type: object
           status:
+            default:
+              observedGeneration: -1
             description: Status of a `CodecoApp`.
             properties:
               carbon:
@@ -596,7 +869,7 @@ spec:
                 type: string
               conditions:
                 default: []
-                description: Standard Kubernetes conditions.
+                description: '`Accepted` and `Ready`, and those of `Reconciling`, `Stalled`, `Complete`, `Failed`, `RolledBack` and `Bypassed` that hold.'
                 items:
                   description: A status condition of a Kubernetes object.
                   properties:
@@ -613,7 +886,7 @@ spec:
                       description: Machine-readable reason, in one word.
                       type: string
                     status:
-                      description: '`True` or `False`.'
+                      description: '`True`, `False` or `Unknown`.'
                       type: string
                     type:
                       description: Condition type, such as `Ready`.
@@ -635,7 +908,8 @@ spec:
                 description: Description of the problem and its remedy.
                 type: string
               observedGeneration:
-                description: Generation of the object that this status describes.
+                default: -1
+                description: Generation of the object that this status describes; -1 until a hub has seen the object.
                 type: integer
               placements:
                 default: []
@@ -659,7 +933,7 @@ spec:
                       nullable: true
                       type: string
                     phase:
-                      description: Phase of the replica, or `Scheduled` for a job that waits for its time.
+                      description: 'Phase of the replica: `Unknown` while its cluster is not heard, and `Scheduled` for a job that waits for its time.'
                       type: string
                     serviceName:
                       description: Name of the service.
@@ -685,7 +959,6 @@ spec:
                 type: string
             required:
             - observedGeneration
-            - status
             type: object
             x-kubernetes-preserve-unknown-fields: true
         required:

@@ -96,7 +96,7 @@ spec:
                       description: Machine-readable reason, in one word.
                       type: string
                     status:
-                      description: '`True` or `False`.'
+                      description: '`True`, `False` or `Unknown`.'
                       type: string
                     type:
                       description: Condition type, such as `Ready`.
