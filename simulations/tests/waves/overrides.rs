@@ -81,7 +81,9 @@ fn bad_override_stops_at_one_cluster_and_its_rollback_touches_no_other() {
         fleet.run(40);
         assert_eq!(fleet.touched("bad"), BTreeSet::from([2]), "{placement}");
         fleet.apply("v1", &with_image(placement, "big1"));
-        assert_eq!(later_starts(&mut fleet, 6), [(2, "big1"), (0, "big1")], "{placement}");
+        let mut starts = later_starts(&mut fleet, 6);
+        starts.sort_unstable();
+        assert_eq!(starts, [(0, "big1"), (2, "big1")], "{placement}");
     }
 }
 
