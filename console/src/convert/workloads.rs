@@ -144,14 +144,14 @@ impl Workload {
                 );
             }
             Some("OnDelete") => {
-                losses.add(rest.document, "OnDelete is not carried over: a change replaces the copies")
+                losses.add(rest.document, "OnDelete is not carried over: a change replaces the copies");
             }
             _ => {}
         }
         for (field, value) in entries(&strategy["rollingUpdate"]) {
             match (field.as_str(), value.as_u64()) {
                 ("maxUnavailable", Some(count)) => {
-                    self.set("disruptionBudget", json!({ "maxUnavailable": count }))
+                    self.set("disruptionBudget", json!({ "maxUnavailable": count }));
                 }
                 ("partition" | "maxSurge", Some(0)) => {}
                 _ if *value == "25%" => {}
