@@ -702,7 +702,8 @@ spec:
     matchLabels:
       app.kubernetes.io/instance: codeco-node-agent
       app.kubernetes.io/name: codeco-guard
-  # A node's new guard starts first, and waits. The old one hands its pods over when it is told to stop.
+  # A node's new guard starts first, and waits. The old one hands its pods over when it is told to stop. With a surge,
+  # a deleted pod too is replaced before it has ended (`podsShouldBeOnNode` in pkg/controller/daemon).
   updateStrategy:
     type: RollingUpdate
     rollingUpdate:
@@ -946,6 +947,9 @@ spec:
       expression: request.userInfo.username == 'system:serviceaccount:codeco:codeco-node-agent'
   validations:
     - expression: >-
+        request.resource.resource == 'secrets' && request.operation == 'UPDATE' &&
+        request.name == 'codeco-standing-token' &&
+        request.userInfo.username.startsWith('system:serviceaccount:' + request.namespace + ':') ||
         [dyn(object), dyn(oldObject)].all(it, it == null || has(it.metadata.labels) &&
         ('codeco.he-codeco.eu/carried' in it.metadata.labels || request.resource.resource == 'services' &&
         'app.kubernetes.io/managed-by' in it.metadata.labels && it.metadata.labels['app.kubernetes.io/managed-by'] == 'codeco'))

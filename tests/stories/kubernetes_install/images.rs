@@ -160,6 +160,11 @@ fn images_run_by_their_charts_and_the_guard_needs_no_runtime() {
         }
     });
     restarted.unwrap();
+    let explained = until("an event says why the guard ended the pod", || {
+        let events = stage.codeco(&["get", "events"])?;
+        if events.contains("LeaseExpired") { Ok(()) } else { Err(events) }
+    });
+    explained.unwrap();
     wait_ready();
 
     super::channels::carry_requests(&stage, &hub, NODE);

@@ -93,6 +93,11 @@ spec:
       expression: request.userInfo.username == 'system:serviceaccount:{{ .Release.Namespace }}:{{ .Chart.Name }}'
   validations:
     - expression: >-
+        {{- if include "codeco.renewsToken" . }}
+        request.resource.resource == 'secrets' && request.operation == 'UPDATE' &&
+        request.name == '{{ include "codeco.standingSecret" . }}' &&
+        request.userInfo.username.startsWith('system:serviceaccount:' + request.namespace + ':') ||
+        {{- end }}
         [dyn(object), dyn(oldObject)].all(it, it == null || has(it.metadata.labels) &&
         ('codeco.he-codeco.eu/carried' in it.metadata.labels || request.resource.resource == 'services' &&
         'app.kubernetes.io/managed-by' in it.metadata.labels && it.metadata.labels['app.kubernetes.io/managed-by'] == 'codeco'))

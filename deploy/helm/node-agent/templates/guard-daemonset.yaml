@@ -25,7 +25,8 @@ spec:
   selector:
     matchLabels:
       {{- pick $labels "app.kubernetes.io/name" "app.kubernetes.io/instance" | toYaml | nindent 6 }}
-  # A node's new guard starts first, and waits. The old one hands its pods over when it is told to stop.
+  # A node's new guard starts first, and waits. The old one hands its pods over when it is told to stop. With a surge,
+  # a deleted pod too is replaced before it has ended (`podsShouldBeOnNode` in pkg/controller/daemon).
   updateStrategy:
     type: RollingUpdate
     rollingUpdate:
