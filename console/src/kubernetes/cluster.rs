@@ -397,6 +397,12 @@ impl Cluster {
         }
     }
 
+    /// Returns the loopback port of the API server.
+    #[must_use]
+    pub fn api_port(&self) -> u16 {
+        self.ports.api
+    }
+
     /// Returns the process id of a component.
     #[must_use]
     pub fn pid(&self, component: KubernetesComponent) -> Option<u32> {

@@ -19,6 +19,9 @@ pub(crate) fn is_held() -> bool {
 impl Bed {
     /// Prints how to reach the bed, and follows orders until one ends it.
     pub(super) fn hold(&mut self) {
+        if self.clusters.is_empty() {
+            return;
+        }
         if let Err(error) = self.write_shell() {
             println!("the bed cannot be held: {error}");
             return;

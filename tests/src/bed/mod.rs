@@ -19,6 +19,7 @@ mod observers;
 mod search;
 
 use std::io::Write as _;
+use std::net::SocketAddrV4;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Instant;
@@ -97,7 +98,6 @@ impl Bed {
     pub fn add_cluster(&mut self, name: &str, nodes: usize) -> Result<(), TestError> {
         self.say(&format!("cluster {name} starts"));
         let arguments = [
-            "--bind-address=0.0.0.0".to_owned(),
             format!("--advertise-address={}", OwnNetwork::ADDRESS),
             // Pods reach the API server through its Service, and it reaches kubelets without DNS.
             "--endpoint-reconciler-type=lease".to_owned(),
@@ -105,7 +105,10 @@ impl Bed {
             "--audit-log-path=".to_owned(),
         ];
         let cluster = Cluster::start_for_kubelets(&self.tools, &self.folder().join(name), name, &arguments);
-        self.clusters.push(cluster.map_err(|error| failure(name, &error))?);
+        let cluster = cluster.map_err(|error| failure(name, &error))?;
+        let port = cluster.api_port();
+        self.network.route_service(SocketAddrV4::new(OwnNetwork::ADDRESS, port), port)?;
+        self.clusters.push(cluster);
         let booted: Vec<String> = (0..nodes).map(|_| self.boot(name)).collect::<Result<_, _>>()?;
         booted.iter().try_for_each(|node| self.wait_ready(node))
     }

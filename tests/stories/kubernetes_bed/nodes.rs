@@ -137,6 +137,8 @@ fn long_nodes_are_replaced_and_agents_upgraded_under_requests() {
     let mut bed = Bed::start().unwrap();
     bed.add_cluster(EDGE, 3).unwrap();
     bed.install_agents(EDGE, &["guard.enabled=true"]).unwrap();
+    // Later nodes must join without the token that a person has made.
+    bed.kubectl(EDGE, &["-n", "codeco", "delete", "secret", "codeco-join"]).unwrap();
     let once = OnceWatch::start(&mark(FENCED));
     for app in [
         application(WEB, &server(WEB, "1", PORT, ":"), &json!({"replicas": 3})),
