@@ -100,6 +100,8 @@ impl Node {
             "authentication": {"anonymous": {"enabled": true}, "webhook": {"enabled": false}},
             "authorization": {"mode": "AlwaysAllow"},
             "resolvConf": "",
+            // Nothing answers there. Without an address, the kubelet would warn of each pod.
+            "clusterDNS": ["10.96.0.10"],
             "makeIPTablesUtilChains": false,
             "volumePluginDir": "/var/lib/kubelet/volume-plugins",
             // The disk is the machine's. However full it is, no pod and no image may go.
