@@ -262,12 +262,12 @@ fn contents_outlast_scaling_and_export_and_serve_only_their_application() {
     assert!(parcels(&hub).is_empty(), "a plan stores nothing");
     expect("apply", &whole, "configured");
     shop.codeco(&["rollback", "app/shop"]);
-    assert!(!shop.codeco(&["get", "app/shop", "-o", "yaml"]).contains("contents"));
+    assert!(!shop.codeco(&["get", "app/shop", "-o", "manifest"]).contains("contents"));
 
     println!("the same contents change nothing, in whatever way they are named");
     expect("apply", &whole, "configured");
     shop.await_passwords(&[FIRST]);
-    let exported = shop.codeco(&["get", "app/shop", "-o", "yaml"]);
+    let exported = shop.codeco(&["get", "app/shop", "-o", "manifest"]);
     for text in [whole.as_str(), bare, exported.as_str()] {
         expect("apply", text, "unchanged");
     }
