@@ -94,7 +94,7 @@ impl Shop {
         });
     }
 
-    /// Returns all that a viewer is told about `shop`, and the audit trail.
+    /// Returns all that a viewer is told about `shop`, and the audit trail, a plan and the history.
     fn answers(&self, file: &str) -> String {
         let access = self.fleet.local.access().unwrap();
         let token = self.codeco(&["token", "create", "--api", "viewer", "--name", "watcher"]);
@@ -104,13 +104,13 @@ impl Shop {
         let text = json!({"current": "viewer", "contexts": [context]}).to_string();
         codeco_transport::identity::write_private(&contexts, text.as_bytes()).unwrap();
         let mut answers = self.codeco(&["audit"]) + &self.codeco(&["plan", "-f", file, "-o", "json"]);
+        answers += &self.codeco(&["history", "app/shop"]);
         for command in [
             &["get", "app/shop", "-o", "yaml"][..],
             &["get", "replicas", "-o", "json"],
             &["get", "events", "-A"],
             &["describe", "app/shop"],
             &["explain", "app/shop", "-o", "wide"],
-            &["history", "app/shop"],
         ] {
             answers += &codeco(&contexts, command, "").ok();
         }

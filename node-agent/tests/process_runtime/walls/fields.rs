@@ -77,7 +77,7 @@ fn fields_of_kubernetes() -> BTreeSet<&'static str> {
         PodSpec PodSecurityContext Container SecurityContext ContainerPort ResourceRequirements
         EnvVar EnvVarSource EnvFromSource ObjectFieldSelector SecretKeySelector ConfigMapKeySelector
         Volume VolumeMount EmptyDirVolumeSource HostPathVolumeSource PersistentVolumeClaimVolumeSource
-        SecretVolumeSource ConfigMapVolumeSource
+        SecretVolumeSource ConfigMapVolumeSource ProjectedVolumeSource VolumeProjection KeyToPath
         Probe ExecAction HTTPGetAction TCPSocketAction GRPCAction Lifecycle LifecycleHandler SleepAction
     }
     names

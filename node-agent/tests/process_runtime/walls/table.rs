@@ -130,7 +130,16 @@ impl Paths<'_> {
             "volumes": [{"name": self.of("closed/new"), "emptyDir": {}}],
             "containers": [{"volumeMounts": [{"name": self.of("closed/new"), "mountPath": self.of("at")}]}],
         });
+        let projected = |name: &str, path: Value| {
+            let secret = json!({"name": name, "items": [{"key": "key", "path": path, "mode": 0o4777}]});
+            mounted(json!({"projected": {"sources": [{"secret": secret}]}}), self.at("at"))
+        };
+        let outside = Fails("is not inside its volume");
         vec![
+            (projected("db", json!("in/key")), Runs),
+            (projected(&theirs("db"), json!("key")), NO_NAME),
+            (projected("db", json!("../../new")), outside),
+            (projected("db", json!(self.of("closed/new"))), outside),
             (variable(json!({"secretKeyRef": {"name": "db", "key": "key"}})), Runs),
             (variable(json!({"secretKeyRef": {"name": theirs("db"), "key": "key"}})), NO_NAME),
             (
