@@ -22,6 +22,8 @@ const WEB: &str = "web";
 const FENCED: &str = "once";
 /// The application with a replica on each node.
 const EVERYWHERE: &str = "probe";
+/// The application whose failover is measured.
+const WORK: &str = "work";
 const APPS: [&str; 3] = [WEB, FENCED, EVERYWHERE];
 
 /// A pod that does nothing, and stops when it is asked to.
@@ -109,28 +111,27 @@ fn upgrade_agents(bed: &Bed) {
     bed.say("the agents are upgraded, and no pod has restarted");
 }
 
-/// Gives nodes a label, and waits until the fleet knows it.
-fn label(bed: &Bed, nodes: &[String], key: &str) {
-    for node in nodes {
-        bed.kubectl(EDGE, &["label", "--overwrite", "node", node, &format!("{key}=yes")]).unwrap();
-    }
-    until(&format!("{} nodes to have the label {key}", nodes.len()), || {
-        let labelled = listed(bed, "nodes").iter().filter(|node| node["labels"][key] == "yes").count();
-        if labelled == nodes.len() { Ok(()) } else { Err(format!("{labelled} have it")) }
-    });
-}
-
-/// Puts a new application on a node, kills the node, and returns the time until the application runs elsewhere.
-fn kill_with_work(bed: &mut Bed, victim: &str, app: &str) -> Duration {
-    label(bed, &[victim.to_owned()], app);
-    bed.apply(MANAGEMENT, &application(app, &sleeper(app), &json!({"nodeSelector": {app: "yes"}}))).unwrap();
-    wait_ready(bed, app);
-    label(bed, &bed.nodes_of(EDGE), app);
+/// Adds a node, and kills an old one. Returns the time until the copy of [`WORK`] from there runs on the new one.
+fn kill_node(bed: &mut Bed, is_lead: bool) -> Duration {
+    let old_nodes = bed.nodes_of(EDGE);
+    bed.add_node(EDGE).unwrap();
+    bed.wait_for_agents(EDGE).unwrap();
+    let lead = until("a lead", || Ok(cluster_view(bed)["lead"].as_str().unwrap().to_owned()));
+    let victim = old_nodes.iter().find(|node| (**node == lead) == is_lead).unwrap();
+    let running = || copies(&mark(WORK)).len();
+    assert_eq!(running(), 3);
     let killed = Instant::now();
     bed.power_off(victim);
-    assert_eq!(copies(&mark(app)), [0; 0], "{app} ran on {victim}");
-    until(&format!("{app} to run elsewhere"), || copies(&mark(app)).pop().ok_or_else(String::new));
-    killed.elapsed()
+    assert_eq!(running(), 2, "{victim} had a copy");
+    until("the work to run elsewhere", || {
+        if running() == 3 { Ok(()) } else { Err(format!("{} run", running())) }
+    });
+    let failover = killed.elapsed();
+    let role = if is_lead { "the lead" } else { "a follower" };
+    bed.say(&format!("the work of {role} runs elsewhere {failover:.1?} after the death of its node"));
+    bed.kubectl(EDGE, &["delete", "node", victim]).unwrap();
+    wait_settled(bed);
+    failover
 }
 
 fn long_nodes_are_replaced_and_agents_upgraded_under_requests() {
@@ -171,17 +172,10 @@ fn long_nodes_are_replaced_and_agents_upgraded_under_requests() {
     // The office passes on in a moment. A cluster that waits for a lease to end has lost its lead.
     assert!(replacing.max(upgrading) < LEASE / 2);
 
-    let mut failovers = Vec::new();
-    for (app, kills_lead) in [("work-of-follower", false), ("work-of-lead", true)] {
-        let lead = until("a lead", || Ok(cluster_view(&bed)["lead"].as_str().unwrap().to_owned()));
-        let victim = bed.nodes_of(EDGE).into_iter().find(|node| (*node == lead) == kills_lead).unwrap();
-        let failover = kill_with_work(&mut bed, &victim, app);
-        bed.say(&format!("{app} runs elsewhere {failover:.1?} after the death of its node"));
-        failovers.push(failover);
-        bed.kubectl(EDGE, &["delete", "node", &victim]).unwrap();
-        bed.add_node(EDGE).unwrap();
-        wait_settled(&bed);
-    }
+    let placement = json!({"replicas": 3, "spread": {"maxPerNode": 1}});
+    bed.apply(MANAGEMENT, &application(WORK, &sleeper(WORK), &placement)).unwrap();
+    wait_ready(&bed, WORK);
+    let failovers = [false, true].map(|is_lead| kill_node(&mut bed, is_lead));
     assert!(failovers.iter().all(|failover| *failover < LEASE), "only `fence` copies wait for the lease");
     assert!(once.finish() > 0, "the watch has seen the `fence` copy");
 }

@@ -69,12 +69,12 @@ fn release_fails(bed: &Bed, pod: &Value, reason: &str, good: &str) {
     let states = serde_json::Deserializer::from_str(&text).into_iter::<Value>().map_while(Result::ok);
     let conditions: Vec<Value> = states.filter_map(|state| condition(&state, "Stalled").cloned()).collect();
     let error = result.expect_err(&format!("Helm has taken a version that fails with {reason:?}"));
-    bed.say(&format!("{error}\nthe object has said: {conditions:#?}"));
+    bed.say(error.trim().lines().last().unwrap());
     assert!(error.contains("has been rolled back"), "{error}");
     assert!(!error.contains("deadline exceeded"), "Helm need not wait for its time limit: {error}");
     assert!(
         conditions.iter().any(|stalled| stalled["message"].as_str().unwrap().contains(reason)),
-        "{reason}"
+        "{reason} is not in {conditions:#?}"
     );
     check_everywhere(bed, good).unwrap();
     wait_ready(bed, APP);
@@ -83,7 +83,8 @@ fn release_fails(bed: &Bed, pod: &Value, reason: &str, good: &str) {
 fn long_helm_waits_for_a_good_version_and_takes_a_bad_one_back() {
     let mut bed = Bed::start().unwrap();
     for cluster in [EDGE, OTHER_EDGE] {
-        bed.add_cluster(cluster, 1).unwrap();
+        // An old copy waits for its successor only if that has another node.
+        bed.add_cluster(cluster, 2).unwrap();
         bed.install_agents(cluster, &[]).unwrap();
     }
     for name in ["1", "2"] {
@@ -119,7 +120,7 @@ fn long_helm_waits_for_a_good_version_and_takes_a_bad_one_back() {
 
     for (answered, failed) in requests.map(Requests::finish) {
         bed.say(&format!("{answered} requests were answered, and {} have failed", failed.len()));
-        assert!(answered > 0 && failed.is_empty(), "{failed:#?}");
+        assert!(answered > 0 && failed.is_empty(), "{:#?}", &failed[..failed.len().min(20)]);
     }
 
     release(&bed, &version("6", NEW_PORT)).unwrap();
