@@ -35,7 +35,7 @@ fn with_port(port: u16) -> Value {
 /// have the label `held`.
 fn never_serving(mut spec: Value) -> Value {
     spec["codecoapp-msspec"][0]["podMetadata"] = json!({ "labels": { "held": "true" } });
-    spec["placement"] = json!({ "minReady": "30m" });
+    spec["placement"] = json!({ "minReady": "10min" });
     spec
 }
 
