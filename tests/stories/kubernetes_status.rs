@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 pub(crate) fn app(name: &str, mut pod: Value, placement: &Value) -> String {
     pod["containers"][0]["name"] = "main".into();
     pod["containers"][0]["image"] = "docker.io/library/busybox:1.37".into();
+    pod["containers"][0]["command"] = json!(["sleep", "1000000"]);
     pod["containers"][0]["resources"] = json!({ "requests": { "cpu": "10m", "memory": "16Mi" } });
     let spec =
         json!({ "codecoapp-msspec": [{ "serviceName": name, "podspec": pod }], "placement": placement });
@@ -72,7 +73,7 @@ fn await_event(fleet: &Fleet, cluster: &Cluster, name: &str, reason: &str, words
 
 /// The API server refuses the pods of a change, and then those of a first version.
 pub(crate) fn refused_pods_stall_in_the_api_servers_words(fleet: &Fleet, cluster: &Cluster) {
-    let impatient = json!({ "rollout": { "progressDeadline": "2s" } });
+    let impatient = json!({ "rollout": { "waves": ["100%"], "progressDeadline": "2s" } });
     apply(cluster, &app("shop", plain_pod(), &json!({})));
     await_verdict(fleet, cluster, "shop", "Ready=True", "");
     let long_port = json!({ "containers": [{ "ports": [{ "containerPort": 80, "name": "this-name-is-far-too-long" }] }] });
@@ -145,7 +146,7 @@ pub(crate) fn object_is_the_only_writer_unless_bypassed(
     kubeconfig: &Path,
 ) {
     let manifest = app("owned", plain_pod(), &json!({ "replicas": 1 }));
-    apply(cluster, &app("owned", json!({ "containers": [{ "args": ["first"] }] }), &json!({})));
+    apply(cluster, &app("owned", json!({ "containers": [{ "args": ["1"] }] }), &json!({})));
     apply(cluster, &app("gone", plain_pod(), &json!({})));
     await_verdict(fleet, cluster, "owned", "Ready=True", "");
     apply(cluster, &manifest);
