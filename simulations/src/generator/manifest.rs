@@ -164,6 +164,11 @@ impl Generator {
             if *service_name == "t" && rng.chance(50) {
                 service.set("serviceChannels", format_args!("[{}]", channel(name, rng)));
             }
+            exposure(
+                &mut service,
+                &format!("{name}-{service_name}"),
+                &mut fastrand::Rng::with_seed(!rng.get_seed()),
+            );
             services.push(service.to_string());
             let rules = self.rules(&shape, rng);
             if names.len() == 1 && rng.chance(70) {
@@ -330,6 +335,19 @@ fn rollout(rng: &mut fastrand::Rng) -> Mapping {
     rollout.draw(rng, 25, "maxFailures", &["0", "1"]);
     rollout.draw(rng, 15, "emergency", &["leak"]);
     rollout
+}
+
+/// Draws the fields that only a runtime reads. To the cores they are a part of the workload like any other.
+fn exposure(service: &mut Mapping, name: &str, rng: &mut fastrand::Rng) {
+    let metadata = "labels: {team: blue}, annotations: {note: drawn}";
+    service.draw(rng, SELDOM, "podMetadata", &[&format!("{{{metadata}}}")]);
+    let port = "{name: web, port: 80, targetPort: 8080, nodePort: 30080, protocol: TCP}";
+    service.draw(
+        rng,
+        SELDOM,
+        "service",
+        &[&format!("{{name: {name}, type: NodePort, {metadata}, ports: [{port}]}}")],
+    );
 }
 
 /// Lets objects travel, as a home has pinned them. To the cores another digest is another workload, and the
