@@ -287,6 +287,8 @@ impl Part<'_> {
 
 fn pods_get_their_services_their_objects_and_a_node() {
     let (_folder, mut cluster) = cluster();
+    // Only then does the API server refuse a pod whose service account is missing.
+    cluster.mount_tokens().unwrap();
     cluster.start_component(KubernetesComponent::Scheduler).unwrap();
     cluster.add_nodes(&[node("node-1", "4"), node("node-2", "4")]).unwrap();
     let shape = FleetShape { clusters: 1, nodes: 2, lease: Lease::Long };
