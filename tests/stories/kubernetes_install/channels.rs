@@ -40,13 +40,13 @@ fn start_far_site(stage: &Stage, hub: &str, address: &str) -> Running {
     spawn(stage, "far", &mut agent)
 }
 
-/// Applies `front` in the cluster and `back` at `tier`. Each serves its name, and has a channel to the other.
+/// Applies `gate` in the cluster and `back` at `tier`. Each serves its name, and has a channel to the other.
 fn apply(stage: &Stage, tier: &str) {
     let service = |name: &str, port: u16, other: &str, other_port: u16| {
         let script = format!(
             "cd /dev/shm && busybox mkdir -p {name}$$ && echo {name} in {tier} >{name}$$/index.html && busybox httpd -p {port} -h {name}$$
              trap 'busybox rm -r {name}$$; exit' TERM
-             while :; do busybox timeout 5 busybox wget -qO- $FRONT_CHANNEL_HOST:$FRONT_CHANNEL_PORT 2>&1; sleep 1; done"
+             while :; do busybox timeout 5 busybox wget -qO- $GATE_CHANNEL_HOST:$GATE_CHANNEL_PORT 2>&1; sleep 1; done"
         );
         let container = json!({
             "name": name, "image": IMAGE, "command": ["sh", "-c", script.replace("$$", "$$$$")], "ports": [{ "containerPort": port }],
@@ -60,8 +60,8 @@ fn apply(stage: &Stage, tier: &str) {
     let app = json!({
         "apiVersion": "codeco.he-codeco.eu/v1alpha1", "kind": "CodecoApp", "metadata": { "name": "across" },
         "spec": {
-            "codecoapp-msspec": [service("front", 9101, "back", 9102), service("back", 9102, "front", 9101)],
-            "placement": { "services": { "front": place("edge"), "back": place(tier) } },
+            "codecoapp-msspec": [service("gate", 9101, "back", 9102), service("back", 9102, "gate", 9101)],
+            "placement": { "services": { "gate": place("edge"), "back": place(tier) } },
         },
     });
     let file = stage.folder.path().join("across.json");
@@ -108,8 +108,8 @@ pub(super) fn carry_requests(stage: &Stage, hub: &str, node: &str) {
     apply(stage, "far");
     let kubectl =
         |arguments: &[&str], input: &str| stage.cluster.kubectl(arguments, input).map_err(|e| e.to_string());
-    let front =
-        || -> Value { object(&stage.cluster, &["pods", "-l", "serviceName=front"])["items"][0].clone() };
+    let gate =
+        || -> Value { object(&stage.cluster, &["pods", "-l", "serviceName=gate"])["items"][0].clone() };
     // The test bed has no DNS, so the Service is called at its address.
     let call = |pod: &str| {
         let address = kubectl(&["get", "service", "back", "-o=jsonpath={.spec.clusterIP}"], "")?;
@@ -131,18 +131,18 @@ pub(super) fn carry_requests(stage: &Stage, hub: &str, node: &str) {
     };
     let await_answer = |expected: &str| {
         until(expected, || {
-            let answer = call(front()["metadata"]["name"].as_str().unwrap())?;
+            let answer = call(gate()["metadata"]["name"].as_str().unwrap())?;
             if answer.trim() == expected { Ok(()) } else { Err(answer) }
         });
     };
     await_answer("back in far");
     until("the process has an answer of the pod", || {
         let log = stage.codeco(&["logs", "across/back-0"])?;
-        if log.contains("front in far") { Ok(()) } else { Err(log) }
+        if log.contains("gate in far") { Ok(()) } else { Err(log) }
     });
 
     let forged = json!({
-        "apiVersion": "v1", "kind": "Pod", "metadata": { "name": "forged", "labels": front()["metadata"]["labels"] },
+        "apiVersion": "v1", "kind": "Pod", "metadata": { "name": "forged", "labels": gate()["metadata"]["labels"] },
         "spec": { "nodeName": node, "containers": [{ "name": "main", "image": IMAGE }], "terminationGracePeriodSeconds": 0 },
     });
     kubectl(&["create", "-f", "-"], &forged.to_string()).unwrap();
