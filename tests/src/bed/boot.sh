@@ -35,6 +35,10 @@ until ctr version >/dev/null 2>&1; do sleep 0.2; done
 for archive; do
   ctr -n k8s.io images import "$archive"
 done
+# The images of hub and agent also get the tag `next`, to which a story can upgrade.
+for image in $(ctr -n k8s.io images list -q | grep '/library/codeco-.*:bed$'); do
+  ctr -n k8s.io images tag --force "$image" "${image%:*}:next"
+done
 keep "$kubelet" --config "$folder/kubelet.json" --kubeconfig "$folder/kubeconfig" --node-ip "10.99.$number.2" &
 # Without the zeros, kube-proxy would set limits that hold for the whole machine.
 keep "$proxy" --kubeconfig "$folder/kubeconfig" --proxy-mode nftables --cluster-cidr 10.244.0.0/16 \

@@ -12,7 +12,7 @@ use crate::netlab::OwnNetwork;
 use crate::real_node::{pack_image, spawn, write};
 use crate::{IMAGE, TestError, program, until};
 
-/// The tag of the images of hub and agent.
+/// The tag of the images of hub and agent. `boot.sh` names it too.
 pub(super) const TAG: &str = "bed";
 
 const USER: &str = "team";

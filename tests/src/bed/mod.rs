@@ -334,16 +334,6 @@ impl Bed {
         })
     }
 
-    /// Gives the agents' image a further tag on all nodes of a cluster.
-    ///
-    /// # Errors
-    /// [`TestError::Tool`].
-    pub fn tag_agent_image(&self, cluster: &str, tag: &str) -> Result<(), TestError> {
-        let [old, new] = [images::TAG, tag].map(|tag| format!("docker.io/library/codeco-agent:{tag}"));
-        let tag = ["ctr", "-n", "k8s.io", "images", "tag", &old, &new];
-        self.nodes_of(cluster).iter().try_for_each(|node| self.node(node).run(&tag).map(drop))
-    }
-
     /// Prints the state of the clusters and of the fleet, which explains most failures.
     fn print_state(&self) {
         let print =

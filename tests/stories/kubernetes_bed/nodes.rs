@@ -87,7 +87,6 @@ fn containers(bed: &Bed) -> BTreeSet<String> {
 /// Upgrades the agents' chart to another image, then deletes the agent's pod beside the `fence` pod.
 fn upgrade_agents(bed: &Bed) {
     let before = (containers(bed), copies(&mark(FENCED)));
-    bed.tag_agent_image(EDGE, "next").unwrap();
     bed.install(EDGE, "node-agent", "image.tag=next").unwrap();
     let agents = ["-n", "codeco", "pods", "-l", "app.kubernetes.io/name=codeco-node-agent"];
     until("all agents to have the new image", || {
@@ -169,7 +168,7 @@ fn long_nodes_are_replaced_and_agents_upgraded_under_requests() {
     let (answered, failed) = requests.finish();
     bed.say(&format!("{answered} requests were answered, and {} have failed", failed.len()));
     assert!(answered > 0 && failed.is_empty(), "{failed:#?}");
-    // The office passes on in a moment. A cluster that waits for a lease to end has lost its lead.
+    // A drained lead hands over, and a stopped one is replaced after the failover time. Neither waits for a lease.
     assert!(replacing.max(upgrading) < LEASE / 2);
 
     let placement = json!({"replicas": 3, "spread": {"maxPerNode": 1}});
