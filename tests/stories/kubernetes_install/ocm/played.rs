@@ -91,7 +91,8 @@ fn checked_manifests(stage: &Stage) -> Vec<Value> {
     };
     assert_eq!(marked("deletion-orphan"), ["ClusterRole", "Namespace", "CustomResourceDefinition"]);
     assert_eq!(marked("addon-pre-delete"), ["Job"]);
-    assert!(!list.contains("initContainers"), "OCM would not give them the cluster's registry");
+    // The quotes tell a field from its name in an admission policy.
+    assert!(!list.contains("\"initContainers\""), "OCM would not give them the cluster's registry");
     manifests
 }
 
