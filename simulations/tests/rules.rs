@@ -104,7 +104,7 @@ fn selector_stops_all_places_unless_losing_them_is_a_change() {
 
 #[test]
 fn new_rules_stop_pinned_copies_unless_their_labels_are_spared() {
-    assert_manifests_need(Rule::RulesStopNoPinnedCopy, Invariant::Unchanged, 36);
+    assert_manifests_need(Rule::RulesStopNoPinnedCopy, Invariant::Unchanged, 416);
 }
 
 #[test]

@@ -6,7 +6,7 @@
 
 use codeco_protocol::api::{CodecoApp, Partition};
 
-use super::{Change, Dice, Focus, Order};
+use super::{Change, Dice, Focus, Order, Variety};
 
 /// One step of a habit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -48,6 +48,8 @@ pub(crate) enum Habit {
     Ruling,
     /// A change is rolled back, and its settings are tidied up.
     Withdrawing(Change),
+    /// A selector that matches no place is applied without waves, and rolled back.
+    Slipping,
     /// A controller repeats a bad version.
     Insisting,
     /// The clusters are cut off while another partition policy is on its way.
@@ -56,8 +58,11 @@ pub(crate) enum Habit {
 
 impl Habit {
     /// Draws the habit of a run, if it has one.
-    pub(crate) fn draw(focus: Focus, rng: &mut fastrand::Rng) -> Option<Self> {
+    pub(crate) fn draw(focus: Focus, variety: Variety, rng: &mut fastrand::Rng) -> Option<Self> {
         let habits: &[Self] = match focus {
+            Focus::Places if variety == Variety::Overridden => {
+                &[Self::Slipping, Self::Slipping, Self::Withdrawing(Change::Override)]
+            }
             Focus::Places => &[Self::Reopening, Self::Ruling],
             Focus::Waves => &[
                 Self::Withdrawing(Change::Policy),
@@ -77,6 +82,7 @@ impl Habit {
         let is_fenced = rules.partition_policy == Some(Partition::Fence);
         match (self, &placement.rollout) {
             (Self::Reopening | Self::Ruling, _) => true,
+            (Self::Slipping, rollout) => rules.each.is_some() && rollout.is_none(),
             (Self::Stranding, _) => is_fenced && rules.lost_after.is_some(),
             (Self::Withdrawing(Change::Policy), Some(_)) => is_fenced,
             (Self::Withdrawing(_), Some(_)) => rules.each.is_some(),
@@ -95,6 +101,7 @@ impl Habit {
             Self::Withdrawing(change) => {
                 &[(Make(change), Short), (Give(Order::Rollback), Long), (Give(Order::ChangeSettings), Long)]
             }
+            Self::Slipping => &[(Make(Change::Slip), Short), (Give(Order::Rollback), Long)],
             Self::Insisting => &[
                 (Make(Change::BadVersion), Long),
                 (Give(Order::Reapply), Short),

@@ -102,7 +102,7 @@ impl World {
     pub(crate) fn draw_setting(&mut self, focus: Focus, requests: Requests, variety: Variety) {
         let rng = &mut self.rng;
 
-        let habit = Habit::draw(focus, rng);
+        let habit = Habit::draw(focus, variety, rng);
         let weathers: &[Weather] = match habit {
             None | Some(Habit::Reopening) => &[Weather::Calm, Weather::Outages, Weather::Storm],
             Some(Habit::Stranding) => &[Weather::Outages],
