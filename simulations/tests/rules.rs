@@ -99,7 +99,7 @@ fn token_of_a_place_falls_unless_the_place_keeps_its_index() {
 
 #[test]
 fn selector_stops_all_places_unless_losing_them_is_a_change() {
-    assert_manifests_need(Rule::LosingPlacesIsAChange, Invariant::Budget, 1);
+    assert_manifests_need(Rule::LosingPlacesIsAChange, Invariant::Budget, 226);
 }
 
 #[test]
