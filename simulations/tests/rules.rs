@@ -145,7 +145,7 @@ fn controller_repeats_a_bad_version_unless_the_withdrawn_manifest_stays_out() {
 
 #[test]
 fn scheduled_run_is_skipped_unless_only_its_copy_ends_it() {
-    assert_manifests_need(Rule::OnlyItsCopyEndsARun, Invariant::Owed, 27);
+    assert_manifests_need(Rule::OnlyItsCopyEndsARun, Invariant::Owed, 157);
 }
 
 #[test]
@@ -175,7 +175,7 @@ fn run_is_lost_between_clusters_unless_it_travels_with_the_mandate() {
 
 #[test]
 fn order_runs_no_scheduled_job_unless_its_run_is_owed() {
-    assert_manifests_need(Rule::OrderedRunIsOwed, Invariant::Ordered, 27);
+    assert_manifests_need(Rule::OrderedRunIsOwed, Invariant::Ordered, 107);
 }
 
 #[test]
@@ -185,12 +185,12 @@ fn replica_leaves_its_data_unless_that_holds_its_node() {
 
 #[test]
 fn replica_leaves_its_data_unless_that_holds_its_cluster() {
-    assert_manifests_need(Rule::DataHoldsItsCluster, Invariant::Data, 93);
+    assert_manifests_need(Rule::DataHoldsItsCluster, Invariant::Data, 208);
 }
 
 #[test]
 fn replica_never_reaches_its_claim_unless_declining_clusters_rank_last() {
-    assert_manifests_need(Rule::DecliningClusterRanksLast, Invariant::Converges, 168);
+    assert_manifests_need(Rule::DecliningClusterRanksLast, Invariant::Converges, 433);
 }
 
 #[test]
