@@ -91,12 +91,6 @@ pub mod numbers {
         ADMISSION = 1070;
         /// Field of the specification of a copy that is promised less than it requests: the request.
         TRIMMED_FROM = 1071;
-        /// Field of a specification at its home: the overrides of its containers.
-        CONTAINER_OVERRIDES = 1100;
-        /// Field of a specification at its home: the overrides of its number of replicas.
-        COUNT_OVERRIDES = 1101;
-        /// Field of a specification at its home: each [`crate::overrides::Track`].
-        OVERRIDE_TRACKS = 1102;
         /// Field of a specification: the objects that travel with it, [`crate::objects::Carried`].
         CARRIED = 1080;
         /// Field of a specification: its `podMetadata`, unless that is empty.
@@ -105,6 +99,12 @@ pub mod numbers {
         SERVICE = 1086;
         /// Field of a specification in a lead's journal: no `fence` copy of an earlier version is left.
         UNFENCED = 1090;
+        /// Field of a specification at its home: the overrides of its containers.
+        CONTAINER_OVERRIDES = 1100;
+        /// Field of a specification at its home: the overrides of its number of replicas.
+        COUNT_OVERRIDES = 1101;
+        /// Field of a specification at its home: each [`crate::overrides::Track`].
+        OVERRIDE_TRACKS = 1102;
 
         /// Never given a meaning, so that tests can play a later version.
         UNASSIGNED = 65535;

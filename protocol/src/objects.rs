@@ -217,7 +217,7 @@ pub struct Carried {
     pub object: ObjectName,
     /// The parcel with its content.
     pub digest: Digest,
-    /// Why it travels.
+    /// The reason for which it travels.
     pub need: Need,
 }
 

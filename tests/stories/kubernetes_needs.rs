@@ -1,4 +1,4 @@
-//! What a pod needs around it, with a real API server and its controllers: its Service, its objects, and a node.
+//! The needs of a pod, with a real API server and its controllers: its Service, its objects, and a node.
 //! The parts use a namespace each and run side by side, because they mostly wait.
 
 use codeco_console::kubernetes::{Cluster, KubernetesComponent, KwokNode};

@@ -12,7 +12,7 @@ use codeco_fabric::journal::Journal;
 use codeco_fabric::process::Member;
 use codeco_fabric::traces::Recorder;
 use codeco_placement::election::elector::{
-    Elector, ElectorConfig, ElectorInput, ElectorNote, ElectorOutput, founding_journal,
+    Elector, ElectorConfig, ElectorInput, ElectorNote, ElectorOutput, HandOverCause, founding_journal,
 };
 use codeco_placement::election::electorate::{Electorate, Voter};
 use codeco_placement::facts::{LeadDigest, PublishedCopies, brake_fact, cluster_fact, electorate_fact};
@@ -455,16 +455,18 @@ fn elector_note(member: &Member, cluster: &ClusterName, note: ElectorNote) -> Ne
             "Resigned",
             format!("{} is no longer the lead, term {}: {why}", member.name, term.number),
         ),
-        ElectorNote::HandedOver(term, successor) => (
-            EventType::Normal,
-            "LeadHandedOver",
-            format!(
-                "{} ends term {} and hands the lead to {}, because its node is cordoned or deleted",
-                member.name,
-                term.number,
-                name(successor.member)
-            ),
-        ),
+        ElectorNote::HandedOver(term, successor, cause) => {
+            let why = match cause {
+                HandOverCause::NodeLeaves => "its node is cordoned or deleted",
+                HandOverCause::AgentStops => "its agent stops",
+            };
+            let (own, successor) = (&member.name, name(successor.member));
+            (
+                EventType::Normal,
+                "LeadHandedOver",
+                format!("{own} ends term {} and hands the lead to {successor}, because {why}", term.number),
+            )
+        }
         ElectorNote::VoterLeft(voter, standing) => {
             let why = match standing {
                 Standing::Gone => "was forgotten or deleted",

@@ -28,6 +28,8 @@ use super::{ElectorRef, LedgerRef, SwmConfig};
 /// Maximum number of remembered peer addresses.
 const PEERS_MAX: usize = 1_024;
 const PEERS_FILE: &str = "peers.json";
+/// The longest time for which a stopping lead waits for its successor. All other voters may be stopping too.
+const HAND_OVER_WITHIN: Duration = Duration::from_secs(2);
 
 /// Reacts to membership changes and determines the cluster's lead.
 pub struct AgentWatcher {
@@ -86,6 +88,24 @@ impl AgentWatcher {
     /// Returns the shared status of this process's elector.
     pub fn elector_status(&self) -> Arc<ElectorStatus> {
         Arc::clone(&self.elector_status)
+    }
+
+    /// Has this agent's elector hand the lead over before the process ends. Returns once another member leads, or
+    /// after [`HAND_OVER_WITHIN`]; at once if this one does not lead, or has no other voter.
+    pub async fn hand_over_lead(&self, elector: &ElectorRef) {
+        let mut changes = self.member.shared_state.subscribe_fleet_changes();
+        let is_told = elector.try_send(CoreMessage::Input(ElectorInput::Stopping)).is_ok();
+        if !is_told || self.elector_status.leading_term().is_none() || self.elector_status.peers().is_empty()
+        {
+            return;
+        }
+        let own = self.member.shared_state.own.id;
+        // The wait keeps this voter for the successor's election, so that it follows that lead after its restart.
+        let succession =
+            async { while self.lead().is_none_or(|lead| lead == own) && changes.changed().await.is_ok() {} };
+        if tokio::time::timeout(HAND_OVER_WITHIN, succession).await.is_err() {
+            tracing::info!("no other voter has taken the lead over");
+        }
     }
 
     /// Returns the cluster's electorate, as published by the lead with the highest term.

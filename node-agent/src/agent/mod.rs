@@ -190,6 +190,7 @@ async fn run_until(
         object: config.name.to_string(),
         message: "shuts down gracefully".into(),
     });
+    tree.watcher.hand_over_lead(&tree.elector).await;
     root.stop().await;
     let last_steps = async {
         if config.stop_workloads_on_exit {

@@ -10,7 +10,7 @@ use codeco_actors::acm::answers::MemberFleet;
 use codeco_actors::acm::orders::OrderGate;
 use codeco_actors::acm::serve::ApiParts;
 use codeco_actors::netma::channels::Capacities;
-use codeco_actors::swm::{AgentWatcher, LocalNode, Swm, SwmConfig, remembered_peers};
+use codeco_actors::swm::{AgentWatcher, ElectorRef, LocalNode, Swm, SwmConfig, remembered_peers};
 use codeco_actors::{mdm, netma, pdlc};
 use codeco_api::{ApiTokens, Refusals};
 use codeco_fabric::cores::router::Cores;
@@ -42,6 +42,8 @@ pub(super) struct AgentTree {
     pub(super) health: HealthServer,
     /// Notified when an operator asks this node to stop permanently.
     pub(super) leave_requested: Arc<Notify>,
+    pub(super) watcher: Arc<AgentWatcher>,
+    pub(super) elector: ElectorRef,
 }
 
 /// Binds the agent's TCP ports and builds its tree. Call it once: it fills the member's references to actors.
@@ -129,7 +131,7 @@ pub(super) async fn build(
     }
     router.set_cores(Cores {
         ledger: Some(swm.ledger),
-        elector: Some(swm.elector),
+        elector: Some(swm.elector.clone()),
         home: Some(acm.home.clone()),
     });
 
@@ -149,6 +151,8 @@ pub(super) async fn build(
         root: SupervisorSpec::new("agent", Strategy::OneForOne, children),
         health,
         leave_requested,
+        watcher: swm.watcher,
+        elector: swm.elector,
     })
 }
 

@@ -113,12 +113,13 @@ impl App {
         self.data_since = with_data.map(|service| (service.name.clone(), since(service))).collect();
     }
 
-    /// Returns `true` if a mandate's lead has reported a version from before the service got its present volumes. That
-    /// lead gives the replica back without regard to the data.
-    pub(super) fn predates_data(&self, replica: &ReplicaId, mandate: MandateId) -> bool {
+    /// Returns `true` if a mandate's lead gives the replica back without regard to its data: the service has no volumes
+    /// now, or that lead has reported a version from before it got the present ones.
+    pub(super) fn overlooks_data(&self, replica: &ReplicaId, mandate: MandateId) -> bool {
         let held = self.replica(&replica.service, replica.index).and_then(|entry| entry.mandate.as_ref());
         let running = held.filter(|held| held.id == mandate).and_then(HomeMandate::reported_generation);
-        running.zip(self.data_since.get(&replica.service)).is_some_and(|(running, since)| running < *since)
+        let since = self.data_since.get(&replica.service);
+        since.is_none_or(|since| running.is_some_and(|running| running < *since))
     }
 
     /// Counts the replicas that have no copy, because they cannot start where their data is.

@@ -375,7 +375,7 @@ impl Home {
         if recalled && held.node().is_some() {
             self.note_recalled_copy(replica, cluster);
         }
-        let predates_data = self.app(replica.app).is_some_and(|app| app.predates_data(replica, mandate));
+        let overlooks_data = self.app(replica.app).is_some_and(|app| app.overlooks_data(replica, mandate));
         self.owe_missed_orders(replica, mandate);
         self.record_checkpoint(replica, mandate, checkpoint, out);
         self.take_back(replica, mandate, out);
@@ -393,7 +393,7 @@ impl Home {
                 if entry.mandate.is_none() {
                     entry.waiting = Some(format!("{cluster} gave it back: {reason}"));
                 }
-                if !predates_data {
+                if !overlooks_data {
                     entry.release_data(cluster);
                 }
                 entry.declined.insert(cluster.clone(), (paused_until, reason));

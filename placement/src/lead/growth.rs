@@ -22,7 +22,7 @@ pub struct AwaitedRoom {
     pub namespace: Namespace,
     /// Its application.
     pub app: AppName,
-    /// What it needs of a node.
+    /// Its needs of a node.
     pub demand: Demand,
     until: BootTime,
 }

@@ -1,4 +1,4 @@
-//! How a service shows itself in a Kubernetes cluster: the labels and annotations of its pods, and its Service.
+//! The face of a service in a Kubernetes cluster: the labels and annotations of its pods, and its Service.
 //!
 //! Both are extensions of a [`WorkloadSpec`] that are absent by default, so they change no specification of an
 //! earlier release.

@@ -49,7 +49,7 @@ impl GivenObject {
         let mut bare =
             json!({ "apiVersion": name.api_version, "kind": name.kind, "metadata": { "name": name.name } });
         let annotation = &object["metadata"]["annotations"][TRAVELS_ANNOTATION];
-        // Whoever forgets the quotes means the same.
+        // The value without its quotes means the same.
         if annotation.as_str() == Some("false") || annotation.as_bool() == Some(false) {
             bare["metadata"]["annotations"] = json!({ TRAVELS_ANNOTATION: "false" });
             return Ok(Self { namespace, name, stays: Some(Stays::Annotated), object: bare });

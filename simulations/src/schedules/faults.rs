@@ -39,6 +39,7 @@ impl World {
                 let cluster = self.rng.usize(0..self.clusters.len());
                 let lead = self.lead_of(cluster).map_or(node, |(at, _)| at);
                 let victim = if self.rng.bool() { lead } else { node };
+                self.stop_in_order(victim)?;
                 self.crash_elector(victim)
             }
             9 => self.crash_home(),

@@ -40,6 +40,16 @@ impl World {
         }
     }
 
+    /// Announces half of the ends of electors that have a failover time. A lead then hands over, and its process ends
+    /// while that word is still on its way.
+    pub(crate) fn stop_in_order(&mut self, node: usize) -> Result<(), Violation> {
+        if self.nodes[node].config.failover.is_none() || self.rng.bool() {
+            return Ok(());
+        }
+        self.feed_elector(node, ElectorInput::Stopping)?;
+        self.feed_elector(node, ElectorInput::Tick)
+    }
+
     /// Tells the lead of a cluster that the Nodes of all its lost members are deleted. During the faults their
     /// machines may only be cut off, and they return.
     pub(crate) fn delete_lost_nodes(&mut self, cluster: usize) -> Result<(), Violation> {

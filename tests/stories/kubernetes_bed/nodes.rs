@@ -18,6 +18,10 @@ pub(crate) const STORIES: &[Story] =
 
 /// The chart's lease with a guard. Only `fence` copies may have to wait for it.
 const LEASE: Duration = Duration::from_secs(30);
+/// The chart's failover time.
+const FAILOVER: Duration = Duration::from_secs(5);
+/// The time for which a vote binds. Without a hand-over, no election begins before its end.
+const VOTE: Duration = Duration::from_millis(1_250);
 const WEB: &str = "web";
 const FENCED: &str = "once";
 /// The application with a replica on each node.
@@ -168,13 +172,15 @@ fn long_nodes_are_replaced_and_agents_upgraded_under_requests() {
     let (answered, failed) = requests.finish();
     bed.say(&format!("{answered} requests were answered, and {} have failed", failed.len()));
     assert!(answered > 0 && failed.is_empty(), "{failed:#?}");
-    // A drained lead hands over, and a stopped one is replaced after the failover time. Neither waits for a lease.
-    assert!(replacing.max(upgrading) < LEASE / 2);
+    assert!(replacing.max(upgrading) < VOTE, "a lead that is drained or stopped hands over");
 
     let placement = json!({"replicas": 3, "spread": {"maxPerNode": 1}});
     bed.apply(MANAGEMENT, &application(WORK, &sleeper(WORK), &placement)).unwrap();
     wait_ready(&bed, WORK);
     let failovers = [false, true].map(|is_lead| kill_node(&mut bed, is_lead));
-    assert!(failovers.iter().all(|failover| *failover < LEASE), "only `fence` copies wait for the lease");
+    assert!(
+        failovers.iter().all(|failover| *failover < 2 * FAILOVER),
+        "only `fence` copies wait for the lease"
+    );
     assert!(once.finish() > 0, "the watch has seen the `fence` copy");
 }

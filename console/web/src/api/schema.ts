@@ -1045,6 +1045,10 @@ export interface AppView {
    */
   namespace: string;
   /**
+   * The Kubernetes object that owns the application. Only a hub that serves its cluster reports it.
+   */
+  object?: ObjectView | null;
+  /**
    * Generation that has been acted on.
    */
   observedGeneration: number;
@@ -1191,6 +1195,23 @@ export interface IntentView {
    * Value of the field, or its default.
    */
   value: string;
+}
+/**
+ * A `CodecoApp` object in Kubernetes, which is the only writer of its application.
+ */
+export interface ObjectView {
+  /**
+   * The author, time and reason of a change that has bypassed the object. It stands until the object changes.
+   */
+  bypass?: string | null;
+  /**
+   * Name.
+   */
+  name: string;
+  /**
+   * Namespace.
+   */
+  namespace: string;
 }
 /**
  * An automatic rollback.
@@ -1777,6 +1798,10 @@ export interface VoterView {
    * True if the voter has answered the lead within one lease.
    */
   answers: boolean;
+  /**
+   * True if its node is cordoned. It keeps its vote only until a node that is not can take it.
+   */
+  cordoned?: boolean;
   /**
    * Id of the journal with which the node votes.
    */
@@ -3099,6 +3124,10 @@ export interface NamespaceRule {
    */
   maxQosClass?: QosClass | null;
   names: Patterns;
+  /**
+   * The kinds that their applications may list in `spec.objects`, in place of the default ones.
+   */
+  objectKinds?: string[] | null;
   podSecurity: SecurityStandard;
   /**
    * The amount that each of these namespaces may request.

@@ -77,7 +77,7 @@ pub struct AgentConfig {
     pub kubeconfig: String,
     /// Socket of the node's container runtime, used by the guard.
     pub cri_socket: Option<PathBuf>,
-    /// Who starts the guard of pods.
+    /// The party that starts the guard of pods.
     pub guard_origin: GuardOrigin,
     /// The way to the kubelet, which measures pods.
     pub kubelet: crate::runtime::KubeletSettings,

@@ -33,7 +33,7 @@ pub(super) struct Leaving {
     has_ended_lease: bool,
 }
 
-/// Which guard is in charge of the folder.
+/// The guard that is in charge of the folder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Charge {
     Kept,

@@ -55,7 +55,7 @@ impl Provided {
     }
 }
 
-/// What a cluster has under a name.
+/// The object that a cluster has under a name.
 #[derive(Debug)]
 enum Found {
     /// Nothing, in the API server's words.

@@ -50,7 +50,7 @@ const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
 /// `NotProven`.
 const PROOF_TIME_MAX: Micros = Micros::from_secs(10);
 
-/// Who starts a node's guard.
+/// The party that starts a node's guard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum GuardOrigin {
     /// The agent, if it finds none.
@@ -74,7 +74,7 @@ pub struct ProcessOptions {
     /// Socket of a container runtime. If set, the guard watches that runtime's pods instead of its own
     /// processes.
     pub cri: Option<PathBuf>,
-    /// Who starts the guard. Default: the agent.
+    /// The party that starts the guard. Default: the agent.
     pub origin: GuardOrigin,
     /// Time after which a guard without an agent and without running replicas exits. Default 10 s.
     pub idle_after: Duration,

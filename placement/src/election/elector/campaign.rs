@@ -46,7 +46,7 @@ pub(super) struct PreVote {
 impl Elector {
     /// Returns the time at which this member starts a pre-vote, or `None` if it may not lead.
     pub(super) fn election_deadline(&self) -> Option<BootTime> {
-        let electorate = self.electorate.as_ref()?;
+        let electorate = self.electorate.as_ref().filter(|_| !self.is_stopping)?;
         // This member may not lead if gossip has shown a newer electorate without it, if it is a witness (a
         // voter that never leads), or if it is no voter at all.
         if self.removed_in_version.is_some_and(|version| version > electorate.version())

@@ -43,6 +43,7 @@ use campaign::PreVote;
 use leadership::Leadership;
 pub use record::{ElectionRecord, Entry, PageError, RecoveredJournal, founding_journal};
 use replication::IncomingSnapshot;
+pub use resign::HandOverCause;
 
 /// Ratio of a node's lease duration, or of a shorter failover time, to a voter's lease. That is the time for
 /// which its vote binds it to one lead.
@@ -139,6 +140,8 @@ pub enum ElectorInput {
     Weeks(crate::lead::Weeks),
     /// All lost members whose Nodes are known to be deleted in Kubernetes, for the lead in its present term.
     DeletedNodes(BTreeSet<MemberId>),
+    /// This process is about to end. It hands the lead over and runs for no election, but still votes.
+    Stopping,
 }
 
 /// An effect for the shell to carry out, in order.
@@ -166,8 +169,8 @@ pub enum ElectorNote {
     Elected(Term),
     /// This member has stepped down, for the given reason.
     SteppedDown(Term, &'static str),
-    /// This member has ended its term for the given successor, because its node is cordoned or gone.
-    HandedOver(Term, Voter),
+    /// This member has ended its term for the given successor.
+    HandedOver(Term, Voter, HandOverCause),
     /// A voter was removed because of the standing of its node.
     VoterLeft(Voter, Standing),
     /// The electorate has changed.
@@ -210,6 +213,7 @@ pub struct Elector {
     not_before: BootTime,
     /// This member does not hand the lead over before this time.
     next_resignation: BootTime,
+    is_stopping: bool,
     /// Random delay before a candidacy; `backoff` lengthens it after short-lived terms.
     election_delay: Micros,
     backoff: ElectionBackoff,
@@ -264,6 +268,7 @@ impl Elector {
             term_floor: Term::default(),
             not_before: now,
             next_resignation: BootTime(0),
+            is_stopping: false,
             election_delay: Micros(0),
             backoff: ElectionBackoff::default(),
             rng_state: seed,
@@ -322,6 +327,7 @@ impl Elector {
                 self.feed_lead(now, vec![LeadInput::DeletedNodes(nodes)], out);
                 self.review_electorate(now);
             }
+            ElectorInput::Stopping => self.prepare_to_stop(now),
             ElectorInput::Impose { version, term } => self.impose(now, version, term, out),
             ElectorInput::Presence(presence) => self.set_presence(now, presence),
             ElectorInput::Rules(rules) => self.fleet_rules = rules,

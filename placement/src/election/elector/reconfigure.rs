@@ -126,6 +126,10 @@ impl Elector {
             others: voters.iter().filter(|voter| **voter != me).map(seat_of).collect(),
             target: target_voters(present.len()),
         };
+        if self.is_stopping {
+            leadership.successors = seats.stand_ins();
+            return;
+        }
         let wants_newcomer = learners.first().is_some_and(|member| seats.would_gain_by(standing(*member)));
         learners.truncate(missing.max(usize::from(wants_newcomer)));
         let keep: BTreeSet<MemberId> =

@@ -1,4 +1,4 @@
-//! The hand-over of the lead from a node that is about to leave (Ongaro 2014, §3.10).
+//! The hand-over of the lead from a node that is about to leave, or whose agent stops (Ongaro 2014, §3.10).
 //!
 //! The lead ends its term first, and then tells its voters. Their votes bind no longer, so the successor is
 //! elected within a few round trips, long before any node's lease ends.
@@ -14,7 +14,31 @@ use super::{Elector, ElectorNote, ElectorOutput, RaftRole, vote_lease};
 /// A member that is elected again after a hand-over stays the lead for this many failover times since then.
 const PAUSE_FAILOVERS: u64 = 10;
 
+/// The reason for which a lead hands over.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum HandOverCause {
+    /// Its node is cordoned or gone.
+    NodeLeaves,
+    /// Its process ends, as at an upgrade.
+    AgentStops,
+}
+
 impl Elector {
+    /// Gives up any candidacy, and makes a lead look for a successor.
+    pub(super) fn prepare_to_stop(&mut self, now: BootTime) {
+        self.is_stopping = true;
+        if matches!(self.role, RaftRole::PreCandidate(_)) {
+            self.withdraw(now);
+        }
+        self.review_electorate(now);
+    }
+
+    /// Stands in for a restart of the process.
+    #[cfg(test)]
+    pub(crate) fn forget_stop(&mut self) {
+        self.is_stopping = false;
+    }
+
     /// Hands the lead over if a successor has all records and no output waits. Returns `true` if it did.
     pub(super) fn resign_if_due(&mut self, now: BootTime, out: &mut Vec<ElectorOutput>) -> bool {
         let RaftRole::Leader(leadership) = &self.role else { return false };
@@ -33,7 +57,8 @@ impl Elector {
         self.not_before = now + Micros(vote_lease(&self.config, &self.lead).wait_out().0.saturating_mul(2));
         self.next_resignation =
             now + Micros(self.config.lead.pace().duration.0.saturating_mul(PAUSE_FAILOVERS));
-        out.push(ElectorOutput::Note(ElectorNote::HandedOver(last.term, successor)));
+        let cause = if self.is_stopping { HandOverCause::AgentStops } else { HandOverCause::NodeLeaves };
+        out.push(ElectorOutput::Note(ElectorNote::HandedOver(last.term, successor, cause)));
         let message = ControlMessage::Extension(Extension::of(&Resigned::new(last.term, successor.member)));
         out.extend(followers.into_iter().map(|to| ElectorOutput::Send { to, message: message.clone() }));
         true

@@ -46,8 +46,18 @@ impl Seats {
     /// and a new lead would not know which. Of two voters, though, it removes the other, as is meant.
     pub(super) fn successors(&self) -> Vec<Voter> {
         let is_settled = !self.count().is_multiple_of(2) || (self.count() == 2 && self.target == 1);
-        let fit = self.others.iter().filter(|seat| is_settled && seat.is_present && !seat.is_lost);
-        let best = fit.clone().map(|seat| seat.standing).min().filter(|best| *best < self.own);
+        self.best_voters(|best| is_settled && best < self.own)
+    }
+
+    /// Returns the voters to which a lead that stops should hand over: any is better than no lead.
+    pub(super) fn stand_ins(&self) -> Vec<Voter> {
+        self.best_voters(|_| true)
+    }
+
+    /// Returns the living voters of the best standing, if that `suffices`.
+    fn best_voters(&self, suffices: impl Fn(Standing) -> bool) -> Vec<Voter> {
+        let fit = self.others.iter().filter(|seat| seat.is_present && !seat.is_lost);
+        let best = fit.clone().map(|seat| seat.standing).min().filter(|best| suffices(*best));
         fit.filter(|seat| Some(seat.standing) == best).map(|seat| seat.voter).collect()
     }
 

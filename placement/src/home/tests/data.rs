@@ -230,6 +230,16 @@ fn replica_goes_back_to_its_data_if_a_version_without_volumes_was_given_back() {
 }
 
 #[test]
+fn rollback_returns_to_the_data_after_a_version_without_volumes_was_given_back() {
+    let mut fixture = Fixture::with_data(DataPolicy::Stay);
+    fixture.apply(app(1, 100));
+    let mut asked = fixture.return_mandate(EAST, 0);
+    asked.extend(fixture.apply(with_claim(1, DataPolicy::Stay)));
+    fixture.bid_for_a_while(asked);
+    assert_eq!((fixture.holder(0), fixture.data_events()), (EAST, vec![]));
+}
+
+#[test]
 fn loss_of_a_cluster_leaves_no_data_there_if_the_service_has_had_no_volumes() {
     let mut fixture = Fixture::placed(1);
     fixture.home.cluster_lost(fixture.now, &cluster(EAST), &mut vec![]);

@@ -64,7 +64,16 @@ struct Cluster {
 
 fn ledger_config(node: NodeId) -> LedgerConfig {
     let NodeFacts { name, labels, power, traits, .. } = facts(node, 0);
-    LedgerConfig { id: node, name, labels, power, traits, lease: LeaseConfig::default(), failover: None, first_nonce: 1 }
+    LedgerConfig {
+        id: node,
+        name,
+        labels,
+        power,
+        traits,
+        lease: LeaseConfig::default(),
+        failover: None,
+        first_nonce: 1,
+    }
 }
 
 impl Cluster {

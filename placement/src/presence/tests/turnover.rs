@@ -171,6 +171,30 @@ fn agent_that_stops_in_order_has_most_of_its_lease_left_and_nothing_moves() {
 }
 
 #[test]
+fn all_agents_stop_in_turn_and_there_is_always_a_lead() {
+    for size in [3, 5] {
+        let mut cluster = Cluster::of(&vec![FAILOVER; size]);
+        // The lead stops each time, also one that has handed over a moment ago.
+        for life in 2..8 {
+            let old = cluster.lead_id().unwrap();
+            cluster.feed_elector(old, ElectorInput::Stopping);
+            cluster.run_with_a_lead(1);
+            assert_ne!(cluster.lead_id(), Some(old), "{size} nodes");
+            let mut stopped = cluster.nodes.remove(&old).unwrap();
+            cluster.seen.insert(old, Seen::Left);
+            cluster.tell_presence();
+            cluster.run_with_a_lead(4);
+            stopped.elector.forget_stop();
+            cluster.nodes.insert(old, stopped);
+            cluster.seen.insert(old, Seen::Alive(life));
+            cluster.tell_presence();
+            cluster.feed_ledger(old, LedgerInput::LeadIs(cluster.lead_id().unwrap()));
+            cluster.run_with_a_lead(2);
+        }
+    }
+}
+
+#[test]
 fn node_without_the_option_is_not_lost_for_asking_seldom() {
     let mut cluster = Cluster::of(&[FAILOVER, None, None]);
     cluster.place_on(2, &[Autonomous, Fence]);
