@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { evenly } from "../../src/screens/actors/windows";
-import { differences } from "../../src/screens/app/differences";
+import { differences, objectChanges, splitContents } from "../../src/screens/app/differences";
 import { layersOf } from "../../src/screens/app/layers";
 
 const edges = (text) => text.split(" ").map(([from, to]) => ({ from, to }));
@@ -22,6 +22,18 @@ test("differences name list items, and only the order of lists counts", () => {
     differences({ items }, { items: items.toReversed() }).map(({ field }) => field),
     ["items"],
   );
+});
+
+test("changes of travelling objects are told in words, and apart from the other fields", () => {
+  const entry = (kind, digest) => ({ kind, name: "db", digest });
+  const bare = splitContents({ spec: {} });
+  const first = splitContents({ spec: { contents: [entry("ConfigMap", "a"), entry("Secret", "b")] } });
+  const second = splitContents({ spec: { contents: [entry("ConfigMap", "a"), entry("Secret", "c")] } });
+  const told = (from, to) => objectChanges(from.digests, to.digests).map((it) => `${it.object} ${it.change}`);
+  assert.deepEqual(told(bare, first), ["ConfigMap/db begins to travel", "Secret/db begins to travel"]);
+  assert.deepEqual(told(first, second), ["Secret/db content changed"]);
+  assert.deepEqual(told(second, bare), ["ConfigMap/db travels no longer", "Secret/db travels no longer"]);
+  assert.deepEqual(differences(bare.rest, first.rest), []);
 });
 
 test("windows without messages count as zero, and those before the plot are left out", () => {

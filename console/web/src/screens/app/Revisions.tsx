@@ -7,13 +7,22 @@ import { ActionButton } from "../../ui/ActionButton";
 import { Panel } from "../../ui/Layout";
 import { Empty, Loaded, NeedsRole, Notice } from "../../ui/Notice";
 import { Prose } from "../../ui/Text";
-import { differences } from "./differences";
+import { differences, objectChanges, splitContents } from "./differences";
 
 function Differences({ from, to }: { from: RevisionView; to: RevisionView }) {
-  const found = differences(from.manifest, to.manifest);
-  if (found.length === 0) return <Empty>The manifest is the same.</Empty>;
+  const before = splitContents(from.manifest);
+  const after = splitContents(to.manifest);
+  const objects = objectChanges(before.digests, after.digests);
+  const found = differences(before.rest, after.rest);
+  if (found.length === 0 && objects.length === 0) return <Empty>The manifest is the same.</Empty>;
   return (
     <ul class="differences">
+      {objects.map(({ object, change }) => (
+        <li key={object}>
+          <code>{object}</code>
+          <span class="muted">{change}</span>
+        </li>
+      ))}
       {found.map((difference) => (
         <li key={difference.field}>
           <code>{difference.field}</code>

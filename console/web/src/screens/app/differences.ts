@@ -32,3 +32,23 @@ export function differences(from: unknown, to: unknown, field = ""): Difference[
   // The order of a list matters, and that of a map does not.
   return found.length === 0 && Array.isArray(to) ? whole : found;
 }
+
+/** Returns a manifest without `spec.contents`, and the digests of that list by their objects, such as `Secret/db`. */
+export function splitContents(manifest: unknown): { rest: unknown; digests: Map<string, unknown> } {
+  if (!isRecord(manifest) || !isRecord(manifest.spec)) return { rest: manifest, digests: new Map() };
+  const { contents, ...spec } = manifest.spec;
+  const entries = Array.isArray(contents) ? contents.filter(isRecord) : [];
+  const digests = new Map(entries.map(({ kind, name, digest }) => [`${kind}/${name}`, digest]));
+  return { rest: { ...manifest, spec }, digests };
+}
+
+/** Returns the changes of what travels, in words. Their digests would tell a person nothing. */
+export function objectChanges(from: Map<string, unknown>, to: Map<string, unknown>) {
+  const changeOf = (object: string) => {
+    if (!from.has(object)) return "begins to travel";
+    return to.has(object) ? "content changed" : "travels no longer";
+  };
+  return [...new Set([...from.keys(), ...to.keys()])]
+    .filter((object) => from.get(object) !== to.get(object))
+    .map((object) => ({ object, change: changeOf(object) }));
+}
