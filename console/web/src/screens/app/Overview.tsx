@@ -1,5 +1,5 @@
 import { api } from "../../api/client";
-import type { AppView, ReplicaView, ServiceView } from "../../api/schema";
+import type { AppView, ObjectView, ReplicaView, ServiceView } from "../../api/schema";
 import { ofApp } from "../../live/moment";
 import { type Resource, useResource } from "../../live/resource";
 import { placementLink } from "../../router";
@@ -94,6 +94,17 @@ function Intents({ app }: { app: AppView }) {
   );
 }
 
+function Owner({ object: { namespace, name, bypass } }: { object: ObjectView }) {
+  return (
+    <Panel title="Owner" note="Change or delete the application there.">
+      <Facts>
+        <Fact name="CodecoApp in Kubernetes">{`${namespace}/${name}`}</Fact>
+        {bypass != null && <Fact name="Bypassed">{bypass}</Fact>}
+      </Facts>
+    </Panel>
+  );
+}
+
 export function Overview({ app }: { app: AppView }) {
   const replicas = useReplicas(app);
   return (
@@ -103,6 +114,7 @@ export function Overview({ app }: { app: AppView }) {
       <Panel title="Replicas">
         <Loaded resource={replicas}>{({ items }) => <Replicas replicas={items} />}</Loaded>
       </Panel>
+      {app.object && <Owner object={app.object} />}
       <Intents app={app} />
     </>
   );
