@@ -13,7 +13,7 @@ use crate::mdm::UNPRIVILEGED_FACT;
 
 /// Maximum number of nodes that a warning names.
 const NODES_NAMED_MAX: usize = 8;
-pub(super) const PROCESS_RUNTIME_FACT: (&str, &str) = ("runtime", "process");
+const PROCESS_RUNTIME_FACT: (&str, &str) = ("runtime", "process");
 
 /// Returns `true` if the nodes run a namespace's processes as its own user under these rules.
 fn confines(rules: Option<&FleetRules>, namespace: &Namespace) -> bool {
@@ -56,7 +56,7 @@ impl MemberFleet {
     }
 
     /// Returns the sorted names of the nodes that have discovered a fact, given as its name and value.
-    pub(super) fn nodes_with(&self, fact: (&str, &str)) -> Vec<String> {
+    fn nodes_with(&self, fact: (&str, &str)) -> Vec<String> {
         let shared_state = &self.member.shared_state;
         let has_fact = |view: &&View| {
             view.host().is_some_and(|host| {

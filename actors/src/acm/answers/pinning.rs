@@ -8,12 +8,9 @@ use codeco_api::fleet::ApiError;
 use codeco_fabric::parcels::ParcelStore;
 use codeco_protocol::api::{CodecoApp, IntentView, PinnedObject, ResolvedApp, codes};
 use codeco_protocol::ids::{AppName, Namespace};
-use codeco_protocol::objects::{
-    Digest, GivenObject, Need, ObjectName, Parcel, PinError, Pinned, Pinning, Salt,
-};
+use codeco_protocol::objects::{Digest, GivenObject, ObjectName, Parcel, PinError, Pinned, Pinning, Salt};
 use codeco_protocol::ocm::is_placement_label;
 
-use super::confinement::PROCESS_RUNTIME_FACT;
 use super::fleet::{MemberFleet, error};
 
 impl MemberFleet {
@@ -85,17 +82,11 @@ impl MemberFleet {
 
     /// Warns of the places that the objects of `app` do not reach.
     pub(super) fn object_warnings(&self, app: &ResolvedApp) -> Vec<String> {
-        let carried: Vec<_> = app.services.iter().flat_map(|service| service.workload.carried()).collect();
-        if carried.is_empty() {
+        if app.services.iter().all(|service| service.workload.carried().is_empty()) {
             return Vec::new();
         }
         let effect = "there the objects do not arrive, and must exist already";
         let mut warnings = Vec::from_iter(self.earlier_nodes_warning("spec.contents", effect));
-        if carried.iter().any(|it| it.need == Need::Listed)
-            && !self.nodes_with(PROCESS_RUNTIME_FACT).is_empty()
-        {
-            warnings.push("spec.objects has no effect on nodes with the runtime process".to_owned());
-        }
         if app.adopt_after.is_some() {
             warnings.push(
                 "adoptAfter: a backup holds no contents of objects, so an adopter gets only those that a \
