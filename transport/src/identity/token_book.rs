@@ -45,7 +45,8 @@ const RETRY_WINDOW: Duration = Duration::from_secs(15 * 60);
 /// Size limits of a [`TokenBook`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TokenBookLimits {
-    /// Maximum number of open tokens. The default of 1,000 allows for installing a fleet.
+    /// Maximum number of open tokens, besides one standing token for each cluster. The default of 1,000 allows for
+    /// installing a fleet.
     pub live_max: usize,
     /// Number of used and expired tokens retained, so that their bearers get a specific refusal. 1,000 by
     /// default. The oldest are dropped first and then count as unknown.
@@ -246,7 +247,9 @@ impl TokenBook {
     ) -> Result<JoinToken, TokenBookError> {
         let no_randomness = |e: getrandom::Error| TokenBookError::Randomness { detail: e.to_string() };
         self.prune(now);
-        let live = self.entries.values().filter(|entry| entry.is_live(now)).count();
+        // Standing tokens never leave by themselves, so in a large fleet they would take the room of all others.
+        let standing = self.standing.ids();
+        let live = self.live(now).filter(|(open, ..)| !standing.contains(open)).count();
         if live >= self.limits.live_max {
             return Err(TokenBookError::Full { live_max: self.limits.live_max });
         }

@@ -4,7 +4,7 @@
 //!
 //! They are ordinary entries of the book. A file beside it names them, because 0.2.0 refuses a book with new fields.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -59,6 +59,11 @@ impl StandingTokens {
             Err(e) => return Err(e.into()),
         };
         Ok(Self { path, clusters })
+    }
+
+    /// Returns the latest token of each cluster.
+    pub(super) fn ids(&self) -> BTreeSet<TokenId> {
+        self.clusters.values().copied().filter_map(Standing::id).collect()
     }
 
     /// Ends the succession of the token `id`, if that is a standing one.
@@ -201,6 +206,17 @@ mod tests {
         let for_another_authority =
             book.renew_standing(&north(), Some(after_a_year.id), KeyHash([2; 32]), at);
         assert!(for_another_authority.unwrap().is_some());
+    }
+
+    #[test]
+    fn standing_tokens_leave_the_room_of_other_tokens() {
+        let folder = tempfile::tempdir().unwrap();
+        let limits = TokenBookLimits { live_max: 1, ..TokenBookLimits::default() };
+        let mut book = TokenBook::open(&folder.path().join("tokens.bin"), limits).unwrap();
+        renew(&mut book, None, 0).unwrap();
+        let mut create = || book.create(Role::Node(north()), Invitation::default(), CA, (WallTime(0), DAY));
+        create().unwrap();
+        assert!(matches!(create(), Err(TokenBookError::Full { live_max: 1 })));
     }
 
     #[test]
