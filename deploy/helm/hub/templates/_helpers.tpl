@@ -25,6 +25,12 @@ capabilities:
   drop: [ALL]
 {{- end -}}
 
+{{- /* Not empty if objects travel. A release that is upgraded with --reuse-values has no such value, and must not get
+the right to read Secrets unasked. */ -}}
+{{- define "codeco.readsObjects" -}}
+{{- if dig "objects" "travel" false .Values.applications }}true{{ end }}
+{{- end -}}
+
 {{- /* Network plugins see the port behind the Service `kubernetes`. `helm template` looks nothing up. */ -}}
 {{- define "codeco.apiServerPorts" -}}
 {{- $ports := .Values.networkPolicy.apiServerPorts | toJson | fromJsonArray }}

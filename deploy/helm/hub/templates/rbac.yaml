@@ -25,7 +25,7 @@ rules:
   - apiGroups: [events.k8s.io]
     resources: [events]
     verbs: [create]
-  {{- if dig "objects" "travel" true .Values.applications }}
+  {{- if include "codeco.readsObjects" . }}
   # The objects that travel with applications. The hub gets them by name, and watches only their metadata.
   - apiGroups: [""]
     resources: [configmaps, secrets, serviceaccounts, services]

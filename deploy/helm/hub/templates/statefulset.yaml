@@ -65,7 +65,7 @@ spec:
             {{- if .Values.applications.serve }}
             - name: CODECO_KUBECONFIG
               value: in-cluster
-            {{- if not (dig "objects" "travel" true .Values.applications) }}
+            {{- if not (include "codeco.readsObjects" .) }}
             - name: CODECO_SKIP_OBJECTS
               value: "true"
             {{- end }}
