@@ -80,7 +80,8 @@ pub(super) async fn reconcile(
         let message = format!("the Service {} leads to application {holder}; set service.name", key.1);
         warnings.record(shared, (loser.namespace, loser.app), NOT_MADE, message);
     }
-    let mut progress = Progress::Settled;
+    let mut progress =
+        if awaits_a_deletion(&existing, &claims) { Progress::Waiting } else { Progress::Settled };
     for (key, claim) in &mut claims {
         let Some(desired) = claim.local else { continue };
         // Only the pods know the earlier versions, and they matter only if the Service is about to change.
@@ -99,6 +100,12 @@ pub(super) async fn reconcile(
     for step in steps(&existing, &claims, services) {
         let (Step::Create(key, _) | Step::Update(key, _) | Step::Remove(key, _)) = &step;
         match (carry_out(shared, &step).await, claims.get(key)) {
+            // The Service that this one replaces is not gone yet.
+            (Err(CallError::Refused(409, _)), _)
+                if matches!(step, Step::Create(..)) && existing.contains_key(key) =>
+            {
+                progress = Progress::Waiting;
+            }
             // A Service that is not ours has the name, and is left alone.
             (Err(CallError::Refused(409, _)), _) if matches!(step, Step::Create(..)) => {}
             // A namespace that is being deleted returns with its pods, and a node port may become free.
@@ -111,6 +118,12 @@ pub(super) async fn reconcile(
         }
     }
     first_error.map_or(Ok(progress), Err)
+}
+
+/// Returns `true` if a claimed Service is being deleted, and so must be made again. The finalizer of a load balancer
+/// keeps it for a while, and the lead is not told of its end.
+fn awaits_a_deletion(existing: &BTreeMap<Key, Service>, claims: &BTreeMap<Key, Claim<'_>>) -> bool {
+    existing.iter().any(|(key, it)| it.metadata.deletion_timestamp.is_some() && claims.contains_key(key))
 }
 
 async fn carry_out(shared: &Shared, step: &Step) -> Result<(), CallError> {
@@ -357,6 +370,17 @@ mod tests {
         assert!(matches!(&changed[..], [Step::Update(..)]), "{changed:?}");
         let gone = steps_from(&existing, &names(&[("shop", "front", PORTS)]));
         assert!(matches!(&gone[..], [Step::Remove(name, _)] if *name == key("back")), "{gone:?}");
+    }
+
+    #[test]
+    fn only_the_deletion_of_a_claimed_service_is_awaited() {
+        let services = names(&[("shop", "front", PORTS)]);
+        let (mut existing, claims) = (made(&services), choose(&services, &Holders::new()).0);
+        assert!(!awaits_a_deletion(&existing, &claims));
+        existing.get_mut(&key("front")).unwrap().metadata.deletion_timestamp =
+            serde_json::from_value(json!("2026-01-01T00:00:00Z")).unwrap();
+        assert!(awaits_a_deletion(&existing, &claims));
+        assert!(!awaits_a_deletion(&existing, &BTreeMap::new()));
     }
 
     #[test]
