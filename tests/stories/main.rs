@@ -78,6 +78,7 @@ fn main() -> ExitCode {
     codeco_tests::story::main(
         env!("CARGO_BIN_EXE_codeco-under-test"),
         &[
+            kubernetes_bed::faults::STORIES,
             kubernetes_bed::nodes::STORIES,
             kubernetes_bed::objects::STORIES,
             kubernetes_bed::releases::STORIES,

@@ -177,7 +177,9 @@ impl ParcelStore {
         }
         for digest in unneeded {
             match fs::remove_file(self.path_of(digest)) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+                Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                    tracing::warn!(%error, %digest, "an unused parcel cannot be removed; the next start tries again");
+                }
                 _ => sweep.removed += 1,
             }
             self.0.index.lock().get_or_insert_default().remove(&digest);
@@ -232,7 +234,12 @@ impl ParcelStore {
         for file in files {
             let name = file.file_name().to_string_lossy().into_owned();
             if let Ok(digest) = name.parse::<Digest>() {
-                let owner = self.read(digest)?.map(|parcel| parcel.owner());
+                // One file that cannot be read must not keep all others from being used. It is fetched again.
+                let parcel = self.read(digest).unwrap_or_else(|error| {
+                    tracing::warn!(%error, %digest, "a parcel cannot be read");
+                    None
+                });
+                let owner = parcel.map(|parcel| parcel.owner());
                 index.insert(digest, Entry { owner, stored_at: Instant::now(), is_claimed: false });
             } else if name.ends_with(".new") {
                 // A crash has left it, and it does no harm if it stays.
@@ -310,6 +317,18 @@ mod tests {
         assert!(store.digests().unwrap().is_empty());
         store.put(&first).unwrap();
         assert!(store.has(first.digest()) && !store.has(second.digest()));
+    }
+
+    #[test]
+    fn unreadable_file_hinders_no_other() {
+        let state = tempfile::tempdir().unwrap();
+        let (good, bad) = (parcel("shop", "a"), parcel("shop", "b"));
+        let store = ParcelStore::open(state.path());
+        store.put(&good).unwrap();
+        fs::create_dir(store.path_of(bad.digest())).unwrap();
+        let store = ParcelStore::open(state.path());
+        assert_eq!(store.digests().unwrap(), BTreeSet::from([good.digest()]));
+        assert_eq!(store.sweep(Instant::now() + STAY_UNCLAIMED, &BTreeSet::new()).unwrap().removed, 1);
     }
 
     #[test]

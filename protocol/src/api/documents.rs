@@ -142,6 +142,8 @@ mod tests {
         for (rest, expected) in [
             ("data: {a: hunter2!}", "its data.a is not Base64"),
             ("stringData: {a: [hunter2]}", "its stringData.a must be a text"),
+            ("stringdata: {a: hunter2}", "stringdata: found an unknown field of Secret/db"),
+            ("stringData: {a: hunter2}, sops: {}", "decrypt the file first"),
             ("stringData: {a: *hunter2}", "not YAML"),
             ("stringData: {a: !hunter2 x}", "not YAML"),
             ("stringData: {a: !!int hunter2}", "not YAML"),

@@ -26,8 +26,7 @@ pub const FILE_ERRORS_MAX: usize = 64;
 const FILE_WEIGHT_MAX: f64 = 64.0;
 /// Maximum number of bytes re-parsed to find the line numbers of errors. Later errors have no line number.
 const SEARCH_BYTES_MAX: usize = 1024 * 1024;
-const SECRET_IS_NOT_QUOTED: &str =
-    "a Secret is not quoted here, so look at that line; a value may need quotes";
+const SECRET_IS_NOT_SHOWN: &str = "the details would show a Secret, so look at that line";
 
 /// The treatment of documents of Kubernetes that are no applications.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -259,7 +258,7 @@ impl File<'_> {
         match error {
             TreeError::Syntax { message, line } => {
                 // The parser quotes the text at which it fails.
-                let message = if may_hold_secret(chunk.text) { SECRET_IS_NOT_QUOTED } else { &message };
+                let message = if may_hold_secret(chunk.text) { SECRET_IS_NOT_SHOWN } else { &message };
                 match line.and_then(|line| causes::find_cause(chunk.text, line)) {
                     Some(Cause { line, found, expected, hint }) => {
                         self.error(chunk, Some(line), found, expected.to_owned(), Some(hint.to_owned()))

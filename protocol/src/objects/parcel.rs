@@ -48,6 +48,9 @@ pub enum ParcelError {
     /// A key cannot be a file's name. It is not quoted, because a slip of the pen can make a value a key.
     #[error("a key of its {0} is not made of at most 253 letters, digits, '-', '_' and '.'")]
     BadKey(&'static str),
+    /// A ConfigMap has two values for one file.
+    #[error("its key {0} is in both data and binaryData")]
+    KeyTwice(String),
     /// A value is a number, a list or the like.
     #[error("its {field}.{key} must be a text; put it in quotes")]
     NotText {
@@ -231,7 +234,9 @@ pub(super) fn files_of(name: &ObjectName, object: &Value) -> Result<BTreeMap<Str
     }
     let mut files = decoded(object, "binaryData")?;
     for (key, text) in texts(object, "data")? {
-        files.insert(key.to_owned(), text.as_bytes().to_vec());
+        if files.insert(key.to_owned(), text.as_bytes().to_vec()).is_some() {
+            return Err(ParcelError::KeyTwice(key.to_owned()));
+        }
     }
     Ok(files)
 }

@@ -6,7 +6,9 @@
 //! | `releases` | Helm waits for a good version, and takes a bad one back |
 //! | `nodes` | nodes are replaced and die, and the agents are upgraded |
 //! | `objects` | a ConfigMap and Secrets travel with their application |
+//! | `faults` | the troubles of daily work, case by case |
 
+pub(crate) mod faults;
 pub(crate) mod nodes;
 pub(crate) mod objects;
 pub(crate) mod releases;

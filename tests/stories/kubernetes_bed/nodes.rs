@@ -17,7 +17,7 @@ pub(crate) const STORIES: &[Story] =
     &[story!(long_nodes_are_replaced_and_agents_upgraded_under_requests, members: 16).needs(&BED)];
 
 /// The chart's lease with a guard. Only `fence` copies may have to wait for it.
-const LEASE: Duration = Duration::from_secs(30);
+pub(super) const LEASE: Duration = Duration::from_secs(30);
 /// The chart's failover time.
 const FAILOVER: Duration = Duration::from_secs(5);
 /// The time for which a vote binds. Without a hand-over, no election begins before its end.
@@ -31,7 +31,7 @@ const WORK: &str = "work";
 const APPS: [&str; 3] = [WEB, FENCED, EVERYWHERE];
 
 /// A pod that does nothing, and stops when it is asked to.
-fn sleeper(app: &str) -> Value {
+pub(super) fn sleeper(app: &str) -> Value {
     let command = json!(["/bin/sh", "-c", "trap exit TERM; sleep 1000000 & wait", mark(app)]);
     let resources = json!({"requests": {"cpu": "10m", "memory": "16Mi"}});
     json!({"containers": [{"name": "main", "image": IMAGE, "command": command, "resources": resources}]})

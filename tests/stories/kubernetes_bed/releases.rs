@@ -16,9 +16,9 @@ pub(crate) const STORIES: &[Story] =
     &[story!(long_helm_waits_for_a_good_version_and_takes_a_bad_one_back, members: 16).needs(&BED)];
 
 const APP: &str = "web";
-const NEW_PORT: u16 = 9090;
+pub(super) const NEW_PORT: u16 = 9090;
 /// No node has this image, and nothing listens at this port of a node.
-const BAD_IMAGE: &str = "127.0.0.1:5999/none:1";
+pub(super) const BAD_IMAGE: &str = "127.0.0.1:5999/none:1";
 
 /// A version that is slow to start, so that a wait which ends too early shows.
 fn version(name: &str, port: u16) -> Value {

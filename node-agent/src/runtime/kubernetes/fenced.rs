@@ -274,7 +274,8 @@ impl Shared {
         let (replica, token) = (workload.replica.clone(), workload.token);
         let (delay, run_length) = {
             let mut state = self.state();
-            let Some(run) = state.runs.get(&replica) else { return };
+            let Some(run) = state.runs.get_mut(&replica) else { return };
+            run.is_retried = true;
             let run_length = boot_now().since(run.replica.started_at);
             let entry = state.guarded.back_offs.entry(replica.clone()).or_insert((token, BackOff::default()));
             // A new run starts with a fresh back-off.

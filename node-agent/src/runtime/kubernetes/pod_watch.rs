@@ -93,6 +93,8 @@ pub(super) struct PodRun {
     tolerations: Vec<Toleration>,
     /// True if the agent was notified that another party is evicting the pod.
     leaving: bool,
+    /// True once the pod has ended and the agent itself is to delete it, for another try.
+    pub(super) is_retried: bool,
     /// The reason why the kubelet has rejected the pod.
     rejected: Option<String>,
     /// The last reported reason why the pod is not ready.
@@ -150,6 +152,7 @@ impl PodRun {
             meter: PodMeter::default(),
             tolerations,
             leaving: false,
+            is_retried: false,
             rejected: None,
             unready_reason: None,
         }
@@ -531,7 +534,7 @@ impl Shared {
         }
         let kind = match run.rejected.or(eviction) {
             Some(message) => RuntimeEventKind::Rejected { message },
-            None if last_phase == ReplicaPhase::BackingOff => RuntimeEventKind::Lost {
+            None if run.is_retried || last_phase == ReplicaPhase::BackingOff => RuntimeEventKind::Lost {
                 message: format!("its pod {} has ended; there will be another one", run.pod),
             },
             None => {

@@ -52,7 +52,7 @@ fn recognise(document: &Value) -> Option<(String, String)> {
             "leave it out: services name each other in spec.codecoapp-msspec[].serviceChannels".to_owned()
         }
         "ConfigMap" | "Secret" | "ServiceAccount" => {
-            "give it, with a metadata.name, together with an application whose pod spec names it".to_owned()
+            "give it, with `apiVersion: v1` and a metadata.name, together with an application whose pod spec names it".to_owned()
         }
         "PersistentVolumeClaim" => "give it to kubectl; on plain Linux it is a folder of the node".to_owned(),
         _ => return None,

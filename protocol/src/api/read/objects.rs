@@ -9,6 +9,9 @@ use crate::api::manifest::{API_VERSION, KIND};
 use crate::api::{ListedObject, PinnedObject};
 use crate::objects::{Digest, GivenObject, OBJECTS_MAX, ObjectName, ParcelError};
 
+/// The fields that both Secrets and ConfigMaps have.
+const COMMON_FIELDS: [&str; 4] = ["apiVersion", "kind", "metadata", "immutable"];
+
 /// The objects of one list by group, kind and name. Two versions of a group mean the same object.
 type Seen = BTreeSet<(String, String)>;
 
@@ -100,5 +103,25 @@ pub(crate) fn read_given(node: &Node<'_>) -> Option<GivenObject> {
         let name = ObjectName::of(node.value).map_or_else(|| "an object".to_owned(), |name| name.to_string());
         node.report.add(&node.path, name, "an object that can travel", Some(error.to_string()));
     };
-    GivenObject::new(node.value).map_err(report).ok()
+    let object = GivenObject::new(node.value).map_err(report).ok()?;
+    if object.stays().is_none() {
+        reject_unknown_fields(node, object.name());
+    }
+    Some(object)
+}
+
+/// Refuses a Secret or ConfigMap with a field that Kubernetes would refuse. A misspelt `data` would travel as an empty
+/// object, and an encrypted file as its cipher text.
+fn reject_unknown_fields(node: &Node<'_>, name: &ObjectName) {
+    let own: &[&str] = match name {
+        _ if name.is_secret() => &["data", "stringData", "type"],
+        _ if name.is_config_map() => &["data", "binaryData"],
+        _ => return,
+    };
+    let is_known = |field: &str| COMMON_FIELDS.contains(&field) || own.contains(&field);
+    for field in node.value.as_object().into_iter().flat_map(|it| it.keys()).filter(|it| !is_known(it)) {
+        let hint = (field == "sops").then(|| "decrypt the file first, as with `sops decrypt`".to_owned());
+        let expected = format!("one of {}", own.join(", "));
+        node.report.add(&node.path.key(field), format!("an unknown field of {name}"), expected, hint);
+    }
 }
