@@ -1,5 +1,5 @@
 //! The troubles of a team's daily work, each in its shortest form. Every case runs whatever became of the others, and
-//! the set-up needs nothing that 0.2.0 lacks. So a run with an older program and its charts lists their faults.
+//! the set-up needs nothing new. So a run with an older program and its charts lists their faults.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -160,6 +160,8 @@ fn second_application_with_a_services_name_is_refused(bed: &Bed) {
     });
     assert!(is_refused, "both applications with the Service db are ready");
     bed.kubectl(EDGE, &["delete", "service", "db"]).unwrap();
+    // The lead does not watch Services. It looks at them again when any application of its cluster changes.
+    apply_in_edge(bed, "nudge", &sleeper("nudge"));
     wait_for_answer(bed, &bed.nodes_of(EDGE)[0], service(bed, EDGE, "db", PORT), "/", "orders");
 }
 
