@@ -41,6 +41,7 @@ impl Shop {
             json!([{"name": "PASSWORD", "valueFrom": {"secretKeyRef": {"name": "db", "key": "password"}}}]);
         let texts = json!({
             "apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "texts"}, "data": {"GREETING": "hello"},
+            "binaryData": {"logo": "/4A="},
         });
         let secret = json!({
             "apiVersion": "v1", "kind": "Secret", "metadata": {"name": "db"}, "stringData": {"password": password},

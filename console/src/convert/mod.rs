@@ -87,6 +87,12 @@ fn convert_namespace(documents: &[&Value], names: Names<'_>, losses: &mut Losses
         services::attach(object, &app, &mut workloads, losses) == services::Fate::Travels
     });
     let travelling = objects::choose(&others, &workloads, names.namespace, losses);
+    if workloads.len() > 1 && workloads.iter().any(|workload| workload.service.is_some()) {
+        losses.0.push(format!(
+            "{KIND}/{app}: its services may get different clusters, and a Service leads only to pods of its own; if they \
+             call each other, add a clusterSelector for one cluster, or channels"
+        ));
+    }
 
     let rules: Map<String, Value> =
         workloads.iter().map(|workload| (workload.name.clone(), workload.rules.clone().into())).collect();

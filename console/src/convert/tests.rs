@@ -141,3 +141,12 @@ fn named_objects_travel_others_are_listed_and_the_rest_is_reported() {
         assert!(losses.contains(loss), "{losses}");
     }
 }
+
+#[test]
+fn workloads_that_may_call_each_other_are_warned_of_different_clusters() {
+    let front =
+        object("Service", "front", "spec: {selector: {app.kubernetes.io/name: w}, ports: [{port: 80}]}");
+    let other = workload("Deployment", "").replace("name: w}", "name: v}");
+    let (_, losses) = converted(&[workload("Deployment", ""), other, front]);
+    assert!(losses.contains("its services may get different clusters"), "{losses}");
+}

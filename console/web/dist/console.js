@@ -3970,12 +3970,19 @@ function Intents({ app }) {
     ] })
   ] });
 }
+function Owner({ object: { namespace, name, bypass } }) {
+  return /* @__PURE__ */ a4(Panel, { title: "Owner", note: "Change or delete the application there.", children: /* @__PURE__ */ a4(Facts, { children: [
+    /* @__PURE__ */ a4(Fact, { name: "CodecoApp in Kubernetes", children: `${namespace}/${name}` }),
+    bypass != null && /* @__PURE__ */ a4(Fact, { name: "Bypassed", children: bypass })
+  ] }) });
+}
 function Overview({ app }) {
   const replicas = useReplicas(app);
   return /* @__PURE__ */ a4($, { children: [
     /* @__PURE__ */ a4(Services, { app }),
     /* @__PURE__ */ a4(Waves, { app, replicas: replicas.data?.items ?? [] }),
     /* @__PURE__ */ a4(Panel, { title: "Replicas", children: /* @__PURE__ */ a4(Loaded, { resource: replicas, children: ({ items }) => /* @__PURE__ */ a4(Replicas, { replicas: items }) }) }),
+    app.object && /* @__PURE__ */ a4(Owner, { object: app.object }),
     /* @__PURE__ */ a4(Intents, { app })
   ] });
 }
@@ -4144,22 +4151,45 @@ function differences(from, to, field = "") {
   );
   return found.length === 0 && Array.isArray(to) ? whole2 : found;
 }
+function splitContents(manifest) {
+  if (!isRecord(manifest) || !isRecord(manifest.spec)) return { rest: manifest, digests: /* @__PURE__ */ new Map() };
+  const { contents, ...spec } = manifest.spec;
+  const entries = Array.isArray(contents) ? contents.filter(isRecord) : [];
+  const digests = new Map(entries.map(({ kind, name, digest }) => [`${kind}/${name}`, digest]));
+  return { rest: { ...manifest, spec }, digests };
+}
+function objectChanges(from, to) {
+  const changeOf = (object) => {
+    if (!from.has(object)) return "begins to travel";
+    return to.has(object) ? "content changed" : "travels no longer";
+  };
+  return [.../* @__PURE__ */ new Set([...from.keys(), ...to.keys()])].filter((object) => from.get(object) !== to.get(object)).map((object) => ({ object, change: changeOf(object) }));
+}
 
 // src/screens/app/Revisions.tsx
 function Differences({ from, to }) {
-  const found = differences(from.manifest, to.manifest);
-  if (found.length === 0) return /* @__PURE__ */ a4(Empty, { children: "The manifest is the same." });
-  return /* @__PURE__ */ a4("ul", { class: "differences", children: found.map((difference) => /* @__PURE__ */ a4("li", { children: [
-    /* @__PURE__ */ a4("code", { children: difference.field }),
-    difference.from !== void 0 && /* @__PURE__ */ a4("del", { children: [
-      "\u2212 ",
-      JSON.stringify(difference.from)
-    ] }),
-    difference.to !== void 0 && /* @__PURE__ */ a4("ins", { children: [
-      "+ ",
-      JSON.stringify(difference.to)
-    ] })
-  ] }, difference.field)) });
+  const before = splitContents(from.manifest);
+  const after = splitContents(to.manifest);
+  const objects = objectChanges(before.digests, after.digests);
+  const found = differences(before.rest, after.rest);
+  if (found.length === 0 && objects.length === 0) return /* @__PURE__ */ a4(Empty, { children: "The manifest is the same." });
+  return /* @__PURE__ */ a4("ul", { class: "differences", children: [
+    objects.map(({ object, change }) => /* @__PURE__ */ a4("li", { children: [
+      /* @__PURE__ */ a4("code", { children: object }),
+      /* @__PURE__ */ a4("span", { class: "muted", children: change })
+    ] }, object)),
+    found.map((difference) => /* @__PURE__ */ a4("li", { children: [
+      /* @__PURE__ */ a4("code", { children: difference.field }),
+      difference.from !== void 0 && /* @__PURE__ */ a4("del", { children: [
+        "\u2212 ",
+        JSON.stringify(difference.from)
+      ] }),
+      difference.to !== void 0 && /* @__PURE__ */ a4("ins", { children: [
+        "+ ",
+        JSON.stringify(difference.to)
+      ] })
+    ] }, difference.field))
+  ] });
 }
 function History({ app }) {
   const { namespace, name } = app;

@@ -137,6 +137,17 @@ mod tests {
     }
 
     #[test]
+    fn only_the_value_true_lets_an_annotated_secret_travel() {
+        for (value, stays) in
+            [("'false'", true), ("false", true), ("'False'", true), ("'no'", true), ("'true'", false)]
+        {
+            let name = format!("db, annotations: {{codeco.he-codeco.eu/travels: {value}}}");
+            let submission = submit(&[APP, &secret(&name, "data: {}")]).unwrap();
+            assert_eq!(submission.objects[0].stays().is_some(), stays, "{value}");
+        }
+    }
+
+    #[test]
     fn no_error_quotes_a_value_of_a_secret() {
         let good = secret("db", "stringData: {a: b}");
         for (rest, expected) in [

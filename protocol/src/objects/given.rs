@@ -10,7 +10,7 @@ use super::{Need, ObjectName, PARCEL_LEN_MAX, Parcel, ParcelError, Salt};
 use crate::api::{NAMESPACE_DEFAULT, items};
 use crate::ids::{AppName, Namespace};
 
-/// The annotation with which an object stays where it is, if its value is `"false"`.
+/// The annotation with which an object stays where it is, unless its value is `"true"`.
 pub const TRAVELS_ANNOTATION: &str = "codeco.he-codeco.eu/travels";
 /// The type of a Secret that a cluster fills with a token of its own
 /// (kubernetes.io/docs/concepts/configuration/secret, «ServiceAccount token Secrets»).
@@ -49,8 +49,10 @@ impl GivenObject {
         let mut bare =
             json!({ "apiVersion": name.api_version, "kind": name.kind, "metadata": { "name": name.name } });
         let annotation = &object["metadata"]["annotations"][TRAVELS_ANNOTATION];
-        // The value without its quotes means the same.
-        if annotation.as_str() == Some("false") || annotation.as_bool() == Some(false) {
+        // Any value but `true` keeps it at home, because a slip must not send a Secret on its way.
+        let is_true = annotation.as_bool() == Some(true)
+            || annotation.as_str().is_some_and(|text| text.eq_ignore_ascii_case("true"));
+        if !annotation.is_null() && !is_true {
             bare["metadata"]["annotations"] = json!({ TRAVELS_ANNOTATION: "false" });
             return Ok(Self { namespace, name, stays: Some(Stays::Annotated), object: bare });
         }

@@ -6,11 +6,13 @@
 use std::collections::BTreeMap;
 
 use codeco_fabric::parcels::ParcelStore;
-use codeco_protocol::objects::{Digest, Need};
+use codeco_protocol::objects::{Digest, Need, Parcel};
 use codeco_protocol::workload::WorkloadSpec;
 use serde_json::Value;
 
 use super::{CONFIG_MAPS, NodeFiles, SECRETS, file_name};
+
+type Keys = BTreeMap<String, Vec<u8>>;
 
 /// The field of the pod spec that has the digests, by kind and name.
 pub(super) const FIELD: &str = "codecoContents";
@@ -38,11 +40,21 @@ pub(crate) fn name_contents(spec: &mut WorkloadSpec) {
 impl NodeFiles<'_> {
     /// Returns the keys of a secret or config map that has travelled. `None` if it has not, or if the node has its
     /// own of that name, which takes precedence.
-    pub(super) fn travelled(
-        &self,
-        kind: &str,
-        name: &Value,
-    ) -> Result<Option<BTreeMap<String, Vec<u8>>>, String> {
+    pub(super) fn travelled(&self, kind: &str, name: &Value) -> Result<Option<Keys>, String> {
+        Ok(self.parcel(kind, name)?.map(|parcel| parcel.files()))
+    }
+
+    /// As [`Self::travelled`], for variables. The kubelet takes none from `binaryData`
+    /// (`makeEnvironmentVariables` in kubernetes/pkg/kubelet/kubelet_pods.go).
+    pub(super) fn travelled_variables(&self, kind: &str, name: &Value) -> Result<Option<Keys>, String> {
+        Ok(self.parcel(kind, name)?.map(|parcel| {
+            let (object, mut keys) = (parcel.object(), parcel.files());
+            keys.retain(|key, _| object["binaryData"].get(key).is_none());
+            keys
+        }))
+    }
+
+    fn parcel(&self, kind: &str, name: &Value) -> Result<Option<Parcel>, String> {
         let text = file_name(name)?;
         let Some(digest) = self.contents[kind][text].as_str() else { return Ok(None) };
         if self.folder_of(kind, name)?.exists() {
@@ -56,7 +68,6 @@ impl NodeFiles<'_> {
             let (namespace, app) = parcel.owner();
             namespace.as_str() == self.namespace && app.as_str() == self.app
         });
-        let own = own.ok_or_else(|| format!("the content of {kind}/{text} has not reached this node"))?;
-        Ok(Some(own.files()))
+        own.map(Some).ok_or_else(|| format!("the content of {kind}/{text} has not reached this node"))
     }
 }

@@ -53,7 +53,7 @@ fn value_from(from: &Value, base_env: &Variables, files: &NodeFiles<'_>) -> Resu
         None if from["secretKeyRef"].is_object() => (SECRETS, &from["secretKeyRef"]),
         None => (CONFIG_MAPS, &from["configMapKeyRef"]),
     };
-    if let Some(keys) = files.travelled(kind, &source["name"])? {
+    if let Some(keys) = files.travelled_variables(kind, &source["name"])? {
         let key = file_name(&source["key"])?;
         return match keys.get(key) {
             Some(value) => text_of(key, value).map(Some),
@@ -74,7 +74,7 @@ fn env_from(from: &Value, files: &NodeFiles<'_>) -> Result<Variables, String> {
     };
     let (folder, prefix) =
         (files.folder_of(kind, &source["name"])?, from["prefix"].as_str().unwrap_or_default());
-    if let Some(keys) = files.travelled(kind, &source["name"])? {
+    if let Some(keys) = files.travelled_variables(kind, &source["name"])? {
         if keys.len() > CONTAINER_ITEMS_MAX {
             return Err(format!("{} has more than {CONTAINER_ITEMS_MAX} keys", source["name"]));
         }
