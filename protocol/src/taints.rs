@@ -41,7 +41,28 @@ impl crate::messages::NodeFacts {
     /// Returns `true` if the node is cordoned, by whatever tool, and so may soon be switched off.
     #[must_use]
     pub fn is_leaving(&self) -> bool {
-        self.cordoned || self.taints.iter().any(|taint| LEAVING.contains(&taint.key.as_str()))
+        self.cordoned || self.taints.iter().any(Taint::announces_end)
+    }
+
+    /// Returns `true` if `kubectl cordon` or `kubectl drain` has marked the node.
+    #[must_use]
+    pub fn is_cordoned_in_kubernetes(&self) -> bool {
+        self.taints.iter().any(|taint| taint.key == UNSCHEDULABLE)
+    }
+
+    /// Returns `true` if a cordon of Kubernetes or of an autoscaler keeps new pods of this spec off the node.
+    #[must_use]
+    pub fn is_cordoned_against(&self, pod_spec_json: &str) -> bool {
+        self.taints
+            .iter()
+            .filter(|taint| taint.announces_end())
+            .any(|taint| !tolerations_of(pod_spec_json).iter().any(|toleration| toleration.tolerates(taint)))
+    }
+}
+
+impl Taint {
+    fn announces_end(&self) -> bool {
+        LEAVING.contains(&self.key.as_str())
     }
 }
 

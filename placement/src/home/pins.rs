@@ -5,6 +5,9 @@
 //! explicit change: a drain, `node forget`, `cluster lost`, a new name, or labels that no longer match
 //! (`deselection.rs`). A place that is silent, or not seen since a restart, keeps it.
 //!
+//! Kubernetes marks a drained node like a cordoned one. So such a node loses its replica only once the copy is
+//! gone, which the lead proves by handing the mandate back.
+//!
 //! An override may give a cluster several replicas, or none. That is scaling, and does not wait for a rollout.
 //!
 //! Mandates, their count, checkpoints and finished jobs all belong to a replica's index. So a place keeps its
@@ -257,7 +260,7 @@ impl Home {
         let mut pinned: BTreeMap<&ServiceName, Covered<'_>> = BTreeMap::new();
         for (key, entry) in &app.replicas {
             let Some(pin) = &entry.pin else { continue };
-            let service = app.service(&key.0).filter(|service| !self.must_unpin_at_once(app, service, entry));
+            let service = app.service(&key.0).filter(|service| !self.loses_pin(app, service, entry));
             let present = pinned.entry(&key.0).or_default().entry(pin.target()).or_default();
             // A cluster that is not in sight keeps its replicas, because its labels are unknown.
             let facts = self.clusters.get(&pin.cluster);
@@ -278,6 +281,21 @@ impl Home {
             }
         }
         changes
+    }
+
+    /// Returns `true` if a replica loses its pin now, because of its place's labels or a drain by Kubernetes.
+    pub(super) fn loses_pin(&self, app: &App, service: &ServiceSpec, entry: &HomeReplica) -> bool {
+        self.must_unpin_at_once(app, service, entry) || self.is_drained_by_kubernetes(app, service, entry)
+    }
+
+    /// Returns `true` if a replica has no copy, and a cordon of Kubernetes keeps the next one off its node.
+    fn is_drained_by_kubernetes(&self, app: &App, service: &ServiceSpec, entry: &HomeReplica) -> bool {
+        // Before the roll call, a copy may run under a mandate that the journal lacks.
+        let has_no_copy = entry.newest_held().is_none() && (!app.inherited || entry.roll_call_done);
+        // A job that has ended needs no node, and its result must stay in sight.
+        let needs_copy = entry.finished.max(entry.failed) < Some(service.spec.generation);
+        let node = entry.pin.as_ref().filter(|_| has_no_copy && needs_copy).and_then(|pin| self.node_of(pin));
+        node.is_some_and(|node| node.facts.is_cordoned_against(&service.spec.pod_spec_json))
     }
 
     /// Returns the updated pin, or `None` if its place is closed or gone. `alive` has the ids of all live
@@ -308,9 +326,11 @@ impl Home {
     }
 
     /// Returns `true` if a replica is pinned to a cordoned node, which starts no copy.
-    pub(super) fn is_pinned_to_cordon(&self, entry: &HomeReplica) -> bool {
+    pub(super) fn is_pinned_to_cordon(&self, service: &ServiceSpec, entry: &HomeReplica) -> bool {
         let node = entry.pin.as_ref().and_then(|pin| self.node_of(pin));
-        node.is_some_and(|node| node.facts.cordoned) && Rule::CordonTakesNoSlot.is_enabled()
+        node.is_some_and(|node| {
+            node.facts.cordoned || node.facts.is_cordoned_against(&service.spec.pod_spec_json)
+        }) && Rule::CordonTakesNoSlot.is_enabled()
     }
 
     /// Returns a pin for each replica that a place could run and lacks.

@@ -73,8 +73,8 @@ impl Home {
         if replica.lost.iter().any(|held| awaits_reconciling(held) || awaits_write_off(held)) {
             return None;
         }
-        // The pass may have ended the mandate that kept a deselected place's pin.
-        if !app.deleting && app.service(&key.0).is_some_and(|it| self.must_unpin_at_once(app, it, replica)) {
+        // The pass may have ended the mandate that kept the pin of a deselected or cordoned place.
+        if !app.deleting && app.service(&key.0).is_some_and(|it| self.loses_pin(app, it, replica)) {
             return None;
         }
         for held in replica.mandate.iter().chain(&replica.lost) {

@@ -174,7 +174,7 @@ impl Planner<'_> {
             app.running_generation(service, held).is_some_and(|it| it < service.spec.generation);
         let is_removal = home.awaits_removal(app, service, entry);
         // The lead of a cordoned node could stop the copy, but not start the next.
-        let is_cordoned = is_outdated && home.is_pinned_to_cordon(entry);
+        let is_cordoned = is_outdated && home.is_pinned_to_cordon(service, entry);
         if !is_removal && !is_cordoned {
             budget.slots_taken += u32::from(home.is_moving_out(entry));
             return self.count_copy(index, held, budget);

@@ -1,6 +1,9 @@
 //! Tests of the indices of places, and of dry runs that deselect places.
 
 use codeco_protocol::api::Each;
+use codeco_protocol::ids::Incarnation;
+use codeco_protocol::messages::NodeFacts;
+use codeco_protocol::taints::{Taint, TaintEffect, UNSCHEDULABLE};
 
 use super::*;
 
@@ -126,4 +129,74 @@ fn snapshot_equals_the_journal_if_a_place_returns_to_its_lost_mandate() {
     let config = HomeConfig::new(HOME, 1);
     let home = Home::recover(config.clone(), &journal);
     assert_eq!(Home::recover(config, &home.snapshot()), home);
+}
+
+/// Reports the only node, `n` in the east, with a taint for each of the keys.
+fn report_node(fixture: &mut Fixture, taints: &[&str]) {
+    let taint =
+        |key: &&str| Taint { key: (*key).to_owned(), value: String::new(), effect: TaintEffect::NoSchedule };
+    let size = Resources::new(MilliCpu(1_000), Bytes(0));
+    let facts = NodeFacts {
+        name: NodeName::new("n").unwrap(),
+        incarnation: Incarnation(1),
+        capacity: size.clone(),
+        free: size,
+        labels: vec![],
+        power: None,
+        cordoned: false,
+        round_trips: vec![],
+        draining: false,
+        coordinate: None,
+        traits: Default::default(),
+        taints: taints.iter().map(taint).collect(),
+    };
+    fixture.feed(HomeInput::Nodes(vec![ReportedNode { cluster: cluster(EAST), id: MemberId(77), facts }]));
+    fixture.advance(Micros::from_secs(1));
+}
+
+/// Returns a home whose application has a replica on each node, and a ready copy on the only one.
+fn placed_on_each_node(pod_spec_json: &str) -> Fixture {
+    let mut spec = app(0, 100);
+    spec.services[0].spec.settings_mut().each = Some(Each::Node);
+    spec.services[0].spec.pod_spec_json = pod_spec_json.to_owned();
+    let mut fixture = Fixture::new();
+    report_node(&mut fixture, &[]);
+    let asked = fixture.apply(spec);
+    assert_eq!(offers(&fixture.answer_bids(&asked, EAST)).len(), 1);
+    fixture.report_accepted(EAST, 0, 1);
+    fixture
+}
+
+fn wanted_indices(fixture: &Fixture) -> Vec<u32> {
+    let app = fixture.home.app(AppUid(1)).unwrap();
+    app.wanted(&app.spec.services[0]).collect()
+}
+
+#[test]
+fn node_that_kubernetes_cordons_loses_its_replica_only_from_the_end_of_its_copy_until_the_uncordon() {
+    let mut fixture = placed_on_each_node("");
+    report_node(&mut fixture, &[UNSCHEDULABLE]);
+    assert_eq!(wanted_indices(&fixture), [0], "a cordon stops no copy");
+    let app = fixture.home.app(AppUid(1)).unwrap();
+    let entry = app.replica(&replica(0).service, 0).unwrap();
+    assert!(fixture.home.is_pinned_to_cordon(&app.spec.services[0], entry), "a rollout leaves it alone");
+
+    fixture.return_mandate(EAST, 0);
+    fixture.advance(Micros::from_secs(1));
+    assert!(wanted_indices(&fixture).is_empty());
+
+    report_node(&mut fixture, &[]);
+    assert_eq!(wanted_indices(&fixture), [0]);
+}
+
+#[test]
+fn replica_without_a_copy_keeps_its_node_under_another_taint_or_a_cordon_that_it_tolerates() {
+    for (pod_spec_json, taint) in [("", "gpu"), (r#"{"tolerations":[{"operator":"Exists"}]}"#, UNSCHEDULABLE)]
+    {
+        let mut fixture = placed_on_each_node(pod_spec_json);
+        report_node(&mut fixture, &[taint]);
+        fixture.return_mandate(EAST, 0);
+        fixture.advance(Micros::from_secs(1));
+        assert_eq!(wanted_indices(&fixture), [0], "{taint}");
+    }
 }

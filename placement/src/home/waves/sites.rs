@@ -113,7 +113,7 @@ impl Home {
             if self.awaits_removal(app, service, entry) {
                 site.outdated += u32::from(may_remove);
                 site.deselected += u32::from(!may_remove);
-            } else if !(is_outdated && self.is_pinned_to_cordon(entry)) {
+            } else if !(is_outdated && self.is_pinned_to_cordon(service, entry)) {
                 site.count(app, service, held, pinned.is_some());
             }
             if site.outdated > outdated_before && self.awaits_window(app, service, held) {
