@@ -612,7 +612,8 @@ pub(super) fn level_filter(field: &str, wanted: Level, declared: Option<Level>) 
 pub(super) fn taint_filter(taints: &[Taint], rules: &PlaceRules) -> Option<FilterReason> {
     let taint = untolerated(taints, &rules.tolerations)?;
     Some(if taint.key == UNSCHEDULABLE {
-        FilterReason::Cordoned
+        // The advice for `FilterReason::Cordoned` is `codeco uncordon`, which does not end this cordon.
+        FilterReason::Other("node is cordoned until `kubectl uncordon`".to_owned())
     } else {
         FilterReason::Other(format!("node has the taint {taint}, which its pod spec does not tolerate"))
     })

@@ -23,6 +23,8 @@ use crate::acm::managed_clusters::ManagedClusters;
 /// Age of a view beyond which its member counts as not heard. Views stay fresh while the failure detector vouches for
 /// their members, however seldom it probes them.
 const UNHEARD_AFTER: Micros = Micros::from_secs(5);
+/// Reason of the condition `Cordoned` on a node that only `kubectl` has cordoned.
+pub(super) const CORDONED_IN_KUBERNETES: &str = "CordonedInKubernetes";
 
 /// Returns the time for which a view has aged. One that has never been fresh has only just arrived, or is forwarded.
 pub(super) fn aged_for(fresh_at: BootTime, now: BootTime) -> Micros {
@@ -150,10 +152,23 @@ fn full_condition(facts: &NodeFacts, since: WallTime) -> Option<Condition> {
     })
 }
 
-/// Returns the condition of a node that an operator has cordoned or is draining.
+/// Returns the condition of a node that an operator has cordoned or is draining, with `codeco` or `kubectl`.
 fn maintenance_condition(facts: &NodeFacts, cluster: &ClusterName, since: WallTime) -> Option<Condition> {
     let kind = if facts.draining { "Draining" } else { "Cordoned" };
-    facts.cordoned.then(|| cordon_condition(kind, &format!("{cluster}/{}", facts.name), since))
+    let own = facts.cordoned.then(|| cordon_condition(kind, &format!("{cluster}/{}", facts.name), since));
+    own.or_else(|| facts.is_cordoned_in_kubernetes().then(|| kubernetes_cordon_condition(since)))
+}
+
+/// Returns the condition of a node that `kubectl` has cordoned. It has no name in its advice, because Kubernetes may
+/// know the node by another one.
+pub(super) fn kubernetes_cordon_condition(since: WallTime) -> Condition {
+    Condition {
+        kind: "Cordoned".into(),
+        status: ConditionStatus::True,
+        reason: CORDONED_IN_KUBERNETES.into(),
+        message: "until `kubectl uncordon`, it takes only new work that tolerates the cordon".into(),
+        last_transition_time: since,
+    }
 }
 
 /// Returns the condition of a node or cluster that accepts no new work until it is uncordoned.

@@ -6,6 +6,7 @@ use codeco_protocol::api::{
 };
 
 use super::fleet::MemberFleet;
+use super::node_views::CORDONED_IN_KUBERNETES;
 
 impl MemberFleet {
     /// Returns a finding for each cluster, node and application that matches the filter and needs an
@@ -36,7 +37,11 @@ fn finding(object: String, check: &str, verdict: Verdict, found: String, next: S
 fn maintenance_finding(conditions: &[Condition], place: String) -> Option<CheckView> {
     let maintenance =
         conditions.iter().find(|condition| matches!(condition.kind.as_str(), "Cordoned" | "Draining"))?;
-    let next = format!("to let it take work again: `codeco uncordon {place}`");
+    let next = if maintenance.reason == CORDONED_IN_KUBERNETES {
+        "to let it take work again: `kubectl uncordon` in its cluster".to_owned()
+    } else {
+        format!("to let it take work again: `codeco uncordon {place}`")
+    };
     Some(finding(place, "upkeep", Verdict::Warning, maintenance.kind.to_lowercase(), next))
 }
 
@@ -95,4 +100,23 @@ fn app_finding(app: &AppView) -> Option<CheckView> {
         ),
     };
     Some(finding(format!("app/{name}"), "replicas", Verdict::Warning, found, next))
+}
+
+#[cfg(test)]
+mod tests {
+    use codeco_protocol::units::WallTime;
+
+    use super::super::node_views::{cordon_condition, kubernetes_cordon_condition};
+    use super::maintenance_finding;
+
+    #[test]
+    fn advice_for_a_cordon_names_the_tool_that_ends_it() {
+        for (condition, advice) in [
+            (cordon_condition("Cordoned", "edge/a", WallTime(0)), "`codeco uncordon edge/a`"),
+            (kubernetes_cordon_condition(WallTime(0)), "`kubectl uncordon`"),
+        ] {
+            let check = format!("{:?}", maintenance_finding(&[condition], "edge/a".to_owned()).unwrap());
+            assert!(check.contains(advice), "{check}");
+        }
+    }
 }

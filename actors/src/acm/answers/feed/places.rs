@@ -440,7 +440,7 @@ fn node_state(sight: &Sight<'_>, log: &ChangeLog, view: &View) -> Option<NodeSta
     let is_heard = status != NodeStatus::Unknown;
     let upkeep = match &member.node {
         Some(facts) if facts.cordoned && facts.draining => Upkeep::Draining,
-        Some(facts) if facts.cordoned => Upkeep::Cordoned,
+        Some(facts) if facts.cordoned || facts.is_cordoned_in_kubernetes() => Upkeep::Cordoned,
         _ => Upkeep::Open,
     };
     let mut state = NodeState {
