@@ -524,9 +524,9 @@ impl Shared {
             return;
         }
         let last_phase = std::mem::replace(&mut run.replica.phase, ReplicaPhase::Stopping);
-        let eviction = run.evicting_taint(&state.taints).map(|taint| {
-            format!("another party has deleted its pod {}, and its node has the taint {taint}", run.pod)
-        });
+        let eviction = run
+            .evicting_taint(&state.taints)
+            .map(|taint| format!("its pod {} was evicted, and its node has the taint {taint}", run.pod));
         drop(state);
         // The caller of `stop` reports a requested stop.
         if run.stopping {
