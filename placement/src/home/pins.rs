@@ -290,8 +290,9 @@ impl Home {
 
     /// Returns `true` if a replica has no copy, and a cordon of Kubernetes keeps the next one off its node.
     fn is_drained_by_kubernetes(&self, app: &App, service: &ServiceSpec, entry: &HomeReplica) -> bool {
-        // Before the roll call, a copy may run under a mandate that the journal lacks.
-        let has_no_copy = entry.newest_held().is_none() && (!app.inherited || entry.roll_call_done);
+        // A journal may lack a mandate whose copy runs. The roll call rules that out, and so does a hand-back.
+        let is_journal_current = !app.inherited || entry.roll_call_done || !entry.declined.is_empty();
+        let has_no_copy = entry.newest_held().is_none() && is_journal_current;
         // A job that has ended needs no node, and its result must stay in sight.
         let needs_copy = entry.finished.max(entry.failed) < Some(service.spec.generation);
         let node = entry.pin.as_ref().filter(|_| has_no_copy && needs_copy).and_then(|pin| self.node_of(pin));

@@ -200,3 +200,14 @@ fn replica_without_a_copy_keeps_its_node_under_another_taint_or_a_cordon_that_it
         assert_eq!(wanted_indices(&fixture), [0], "{taint}");
     }
 }
+
+#[test]
+fn home_that_has_restarted_takes_the_replica_from_a_node_that_kubernetes_drains() {
+    let mut fixture = placed_on_each_node("");
+    fixture.home.apps.get_mut(&AppUid(1)).unwrap().inherited = true;
+    report_node(&mut fixture, &[UNSCHEDULABLE]);
+    assert_eq!(wanted_indices(&fixture), [0]);
+    fixture.return_mandate(EAST, 0);
+    fixture.advance(Micros::from_secs(1));
+    assert!(wanted_indices(&fixture).is_empty());
+}
