@@ -155,4 +155,12 @@ fn summary_keeps_true_times_and_the_past_across_the_hubs_death() {
     let created: Vec<_> = told.iter().filter(|change| change.message == "app team/shop is created").collect();
     assert!(matches!(created[..], [change] if change.by.is_some()), "{told:#?}");
     assert!(told.iter().all(|change| !change.message.contains("secret")), "{told:#?}");
+
+    // The restarted hub has never heard the dead node, and learns of it from the lead.
+    stage.await_output(&["describe", "node/edge-2/node-2"], "Unknown");
+    stage.await_output(&["node", "forget", "edge-2/node-2"], "forgotten");
+    summary_where(&hub, "the three applications to be ready on the three other nodes", |it| {
+        it.counts.replicas_ready == 9 && it.attention.is_empty()
+    });
+    stage.run(&["node", "forget", "edge-2/node-2"]).failed_with_exit_code(3);
 }

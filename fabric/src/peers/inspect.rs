@@ -177,6 +177,8 @@ pub enum InspectRequest {
         /// The id of the token that the cluster has.
         held: Option<u64>,
     },
+    /// Asks the lead for the nodes that it has lost, as JSON. Only members of protocol 6 can read it.
+    LostNodes,
 }
 
 /// A hub's answer about a standing join token. It has no `Debug`, because a token is a secret.

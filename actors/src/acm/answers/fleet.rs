@@ -336,6 +336,7 @@ impl Fleet for MemberFleet {
     async fn nodes(&self, filter: Filter) -> Result<List<NodeView>, ApiError> {
         let window = self.clusters_of_page(&filter, usize::MAX);
         let (mut nodes, warnings) = self.nodes_of_fleet(&filter, window.as_ref()).await;
+        self.add_lost_nodes(&mut nodes, &filter, window.as_ref()).await;
         if let Some(text) = &filter.selector {
             let selector: Selector =
                 text.parse().map_err(|e: SelectorError| ApiError::invalid(e.to_string()))?;

@@ -6,6 +6,7 @@
 //! | `fan_out` | querying other members and merging their answers |
 //! | `survey`, `site_report` | an agent's knowledge of other clusters, in place of a hub's |
 //! | `referrals` | finding a node, and sending the client there if only it can answer |
+//! | `lost_nodes` | the dead nodes that only their lead still knows |
 //! | `silence` | warnings about nodes that are missing from an answer |
 //! | `events` | the list of events |
 //! | `feed` | the summary, its past and its stream; the actor that records changes |
@@ -53,6 +54,7 @@ mod fleet;
 mod homes;
 mod intents;
 mod listing;
+mod lost_nodes;
 mod naming;
 mod network;
 mod node_views;
@@ -81,6 +83,7 @@ pub use certs::{CertAuthority, CertifiedMember, Handover, TrustStatus, trust_sta
 pub(super) use feed::{answer_changes, recorder_child};
 pub use fleet::MemberFleet;
 pub(super) use fleet::error;
+pub use lost_nodes::answer_lost_nodes;
 pub(super) use naming::display_name;
 pub(super) use site_report::site_page;
 pub(super) use views::tracking_failure;

@@ -140,7 +140,10 @@ impl MemberFleet {
     async fn node_named(&self, member: &str) -> Result<NodeView, ApiError> {
         let cluster = member.split_once('/').and_then(|(cluster, _)| ClusterName::new(cluster).ok());
         let filter = Filter { cluster, ..Filter::default() };
-        let (nodes, _) = self.nodes_of_fleet(&filter, None).await;
+        let (mut nodes, _) = self.nodes_of_fleet(&filter, None).await;
+        if pick_node(&nodes, member, NodeView::absence).is_err() {
+            self.add_lost_nodes(&mut nodes, &filter, None).await;
+        }
         let mut missing = match pick_node(&nodes, member, NodeView::absence) {
             Ok(node) => return Ok(node.clone()),
             Err(missing) => missing,

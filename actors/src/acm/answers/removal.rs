@@ -51,7 +51,8 @@ impl MemberFleet {
     ) -> Result<Vec<String>, ApiError> {
         let name = format!("{cluster}/{node}");
         let filter = Filter { cluster: Some(cluster.clone()), ..Filter::default() };
-        let nodes = self.nodes_now(&filter);
+        let mut nodes = self.nodes_now(&filter);
+        self.add_lost_nodes(&mut nodes, &filter, None).await;
         // Of several members with this name, choose the one that has been silent longest.
         let found = pick_node(&nodes, &name, |node| std::cmp::Reverse(node.absence()))?;
         let id = found.id;
