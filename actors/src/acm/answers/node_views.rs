@@ -53,9 +53,12 @@ pub(super) fn liveness(shared_state: &SharedState, view: &View) -> Option<Livene
     }
 }
 
-pub(super) fn node_status(member: &MemberFact, liveness: Option<Liveness>) -> NodeStatus {
+/// Returns the status of a node. `leads` is the size of its cluster, if it is the lead.
+pub(super) fn node_status(member: &MemberFact, leads: Option<u32>, liveness: Option<Liveness>) -> NodeStatus {
+    // The only node of a cluster hears nobody once the hubs are gone, and lacks nothing that its cluster needs.
+    let is_cut_off = member.cut_off && leads != Some(1);
     match liveness {
-        Some(Liveness::Alive | Liveness::Suspect) if member.cut_off => NodeStatus::CutOff,
+        Some(Liveness::Alive | Liveness::Suspect) if is_cut_off => NodeStatus::CutOff,
         Some(Liveness::Alive | Liveness::Suspect) if member.node.is_none() => NodeStatus::Joining,
         Some(Liveness::Alive | Liveness::Suspect) if member.not_ready.is_none() => NodeStatus::Ready,
         Some(Liveness::Alive | Liveness::Suspect) => NodeStatus::NotReady,
@@ -69,7 +72,7 @@ pub(super) fn node_view(shared_state: &SharedState, view: &View, now: BootTime) 
     let member = view.member()?;
     let name = NodeName::new(member.name.clone()).ok()?;
     let age_ms = view.age(now).0 / 1_000;
-    let status = node_status(member, liveness(shared_state, view));
+    let status = node_status(member, view.cluster().map(|fact| fact.nodes), liveness(shared_state, view));
     let facts = member.node.as_ref();
     let (capacity, free) = facts.map_or_else(
         || (Resources::default(), Resources::default()),
@@ -341,6 +344,28 @@ fn electorate_view(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn node_that_hears_nobody_is_cut_off_unless_it_is_its_whole_cluster() {
+        let member = MemberFact {
+            name: "node-1".into(),
+            address: None,
+            version: String::new(),
+            started: WallTime(0),
+            not_ready: None,
+            certificate_expires: WallTime(0),
+            lead: None,
+            cut_off: true,
+            node: None,
+            term: codeco_protocol::token::Term::default(),
+            pid: 1,
+        };
+        let alive = Some(Liveness::Alive);
+        assert_eq!(node_status(&member, None, alive), NodeStatus::CutOff);
+        assert_eq!(node_status(&member, Some(2), alive), NodeStatus::CutOff);
+        // The ordinary rules apply, by which a node without facts is still joining.
+        assert_eq!(node_status(&member, Some(1), alive), NodeStatus::Joining);
+    }
 
     #[test]
     fn member_with_an_old_view_is_not_heard_whatever_the_failure_detector_says() {

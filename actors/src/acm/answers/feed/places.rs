@@ -436,7 +436,8 @@ fn foreign_copies(
 
 fn node_state(sight: &Sight<'_>, log: &ChangeLog, view: &View) -> Option<NodeState> {
     let member = view.member()?;
-    let status = node_status(member, liveness(sight.shared_state(), view));
+    let status =
+        node_status(member, view.cluster().map(|fact| fact.nodes), liveness(sight.shared_state(), view));
     let is_heard = status != NodeStatus::Unknown;
     let upkeep = match &member.node {
         Some(facts) if facts.cordoned && facts.draining => Upkeep::Draining,
