@@ -9,6 +9,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use codeco_api::feed::{Attention, AttentionCause};
 use codeco_api::fleet::ApiError;
 use codeco_fabric::clock::wall_now;
 use codeco_protocol::api::{ObjectView, codes, rfc3339};
@@ -155,6 +156,24 @@ impl KubernetesObjects {
         })
     }
 
+    /// Replaces the advice for stopped rollouts of applications that have an object, because it names commands that
+    /// are refused for them.
+    pub(super) fn amend_advice(&self, entries: &mut [Attention]) {
+        for entry in entries.iter_mut().filter(|entry| entry.cause == AttentionCause::RolloutStopped) {
+            let app =
+                entry.subjects.first().and_then(|first| first.namespace.as_ref().zip(first.app.as_ref()));
+            let Some(object) = app.and_then(|(namespace, name)| self.of(namespace.as_str(), name.as_str()))
+            else {
+                continue;
+            };
+            entry.next = format!(
+                "look at the logs of the new copy to see why it fails; then undo or mend the change in the source of \
+                 {object}, or with `kubectl -n {} edit codecoapp {}`",
+                object.namespace, object.name
+            );
+        }
+    }
+
     /// Returns the warning of a plan for an application that has an object.
     pub(super) fn warning(&self, namespace: &str, name: &str) -> Option<String> {
         let object = self.of(namespace, name)?;
@@ -165,6 +184,28 @@ impl KubernetesObjects {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn stopped_rollout_of_an_application_with_an_object_is_mended_in_the_object() {
+        let objects = KubernetesObjects::default();
+        objects.insert(("shop".to_owned(), "web".to_owned()), "1".to_owned());
+        let mut entries = ["web", "other"].map(|app| Attention {
+            cause: AttentionCause::RolloutStopped,
+            message: String::new(),
+            since: None,
+            count: 1,
+            subjects: vec![codeco_api::feed::Subject {
+                namespace: Some(codeco_protocol::ids::Namespace::new("shop").unwrap()),
+                app: Some(codeco_protocol::ids::AppName::new(app).unwrap()),
+                ..codeco_api::feed::Subject::of(codeco_api::feed::SubjectKind::App)
+            }],
+            next: "codeco rollback".to_owned(),
+            command: None,
+        });
+        objects.amend_advice(&mut entries);
+        assert!(entries[0].next.ends_with("`kubectl -n shop edit codecoapp web`"), "{}", entries[0].next);
+        assert_eq!(entries[1].next, "codeco rollback");
+    }
 
     #[tokio::test]
     async fn ownership_and_bypass_outlast_a_restart_and_end_with_the_object() {

@@ -96,6 +96,7 @@ pub use learned::Weeks;
 pub use preempt::Preemption;
 pub use record::{Hold, LeadRecord};
 pub(crate) use replace::is_available;
+pub use service_names::SERVICE_NAME_TAKEN;
 use state::HandedBack;
 pub use state::{Mandate, Member, PlacedCopy};
 pub use transfer::{TRANSFERS_MAX, Transfer, TransferError};

@@ -4,6 +4,9 @@
 use super::Lead;
 use super::offers::Offer;
 
+/// The words by which a refusal for a taken name is recognised.
+pub const SERVICE_NAME_TAKEN: &str = "belongs to application";
+
 impl Lead {
     /// Returns the reason to refuse a specification that needs a name which another application holds here. An
     /// application that needs the name already keeps running, healing and changing.
@@ -40,7 +43,7 @@ impl Lead {
                 format!("give {service} another service.name, or service.type None")
             };
             Some(format!(
-                "the Service {name} belongs to application {} in this cluster; {way_out}",
+                "the Service {name} {SERVICE_NAME_TAKEN} {} in this cluster; {way_out}",
                 m.context.name
             ))
         })

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use codeco_api::feed::{Attention, AttentionCause, ClusterHealth};
+use codeco_placement::lead::SERVICE_NAME_TAKEN;
 use codeco_protocol::api::{NAMESPACE_DEFAULT, NodeStatus};
 use codeco_protocol::units::WallTime;
 
@@ -59,7 +60,11 @@ pub(super) fn attention(scene: &Scene<'_>) -> Vec<Attention> {
     all.extend(singly(&apps_with(AppTrouble::RunFailed)).filter_map(|rows| failed_runs(rows, tense)));
     all.extend(rolled_back(scene));
     all.extend(lacking_apps(&apps_with(AppTrouble::Lacking), tense));
-    all.extend(waiting_apps(&apps_with(AppTrouble::Waiting), tense));
+    let (nameless, waiting): (Vec<_>, Vec<_>) = apps_with(AppTrouble::Waiting)
+        .into_iter()
+        .partition(|row| why(row, tense).contains(SERVICE_NAME_TAKEN));
+    all.extend(waiting_apps(&waiting, tense));
+    all.extend(apps_with_taken_names(&nameless, tense));
     all.extend(apps_without_data(&apps_with(AppTrouble::AwaitsData), tense));
     all.extend(silent_clusters(scene));
     all.extend(unknown_clusters(scene));
@@ -153,8 +158,9 @@ fn lacking_apps(rows: &[&Row<'_, AppState>], tense: Tense) -> Option<Attention> 
         1 => format!("app {} is short of replicas{}", app_name(first.key), why(first, tense)),
         count => format!("{count} apps are short of replicas"),
     };
-    let next = "look at the replica that is not ready: its log says why it ends, and one whose node is gone is \
-                replaced by itself if there is room";
+    let next = "look at the replica that is not ready: its log says why it ends; one whose node is gone is \
+                replaced if there is room, but with data there or `each: node` it waits until the node is back, or is \
+                removed with `codeco node forget`";
     Some(app_entry(AttentionCause::AppsShort, rows, Words::new(message, next, look_command(first))))
 }
 
@@ -173,6 +179,18 @@ fn waiting_apps(rows: &[&Row<'_, AppState>], tense: Tense) -> Option<Attention> 
     ))
 }
 
+fn apps_with_taken_names(rows: &[&Row<'_, AppState>], tense: Tense) -> Option<Attention> {
+    let first = rows.first()?;
+    let message = match rows.len() {
+        1 => format!("app {} waits for a place{}", app_name(first.key), why(first, tense)),
+        count => format!("{count} apps need Services whose names other apps have"),
+    };
+    let next =
+        "a namespace has one Service of each name: give this one another name, or delete the app that has it";
+    let words = Words::new(message, next, app_command("describe", first.key));
+    Some(app_entry(AttentionCause::AppsWaiting, rows, words))
+}
+
 fn apps_without_data(rows: &[&Row<'_, AppState>], tense: Tense) -> Option<Attention> {
     let first = rows.first()?;
     let message = match rows.len() {
@@ -180,7 +198,8 @@ fn apps_without_data(rows: &[&Row<'_, AppState>], tense: Tense) -> Option<Attent
         count => format!("{count} apps wait for the nodes that have their data"),
     };
     let next = "the replica starts only where its data is: let that node take replicas again with `codeco uncordon`, \
-                bring it back if it is down, or make room on it";
+                bring it back if it is down, or make room on it; if it is gone for good, `codeco node forget` lets the \
+                replica start elsewhere without its data";
     let words = Words::new(message, next, app_command("describe", first.key));
     Some(app_entry(AttentionCause::AppsAwaitData, rows, words))
 }

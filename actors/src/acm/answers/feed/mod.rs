@@ -117,6 +117,7 @@ impl Feed for MemberFleet {
         let past = self.prepare(namespaces, at, None).await;
         let mut summary = self.change_log().log().summary(wall_now(), &past.reading(namespaces));
         summary.warnings.extend(past.warnings);
+        self.objects.amend_advice(&mut summary.attention);
         summary
     }
 
@@ -202,6 +203,13 @@ impl Feed for MemberFleet {
             let wait = if self.member.shared_state.own.is_hub() { wait } else { wait.min(LOOK_PAUSE) };
             let _ = tokio::time::timeout(wait, versions.changed()).await;
         }
-        self.change_log().log().update(wall_now(), namespaces, after)
+        let mut update = self.change_log().log().update(wall_now(), namespaces, after);
+        if let Some(summary) = &mut update.summary {
+            self.objects.amend_advice(&mut summary.attention);
+        }
+        if let Some(attention) = &mut update.attention {
+            self.objects.amend_advice(attention);
+        }
+        update
     }
 }

@@ -173,6 +173,18 @@ fn cluster_that_an_agent_has_asked_in_vain_needs_attention() {
 }
 
 #[test]
+fn taken_name_of_a_service_is_not_cured_by_lower_requests() {
+    let mut case = Case::new();
+    let refused = |reason: &str| [ReplicaView { message: reason.to_owned(), ..replica(P::Pending) }];
+    case.enter(2, &refused("the Service db belongs to application shop in this cluster"));
+    let next = case.trouble(None).next;
+    assert!(next.contains("another name") && !next.contains("requests"), "{next}");
+    case.generation = 2;
+    case.enter(3, &refused("no node has enough memory"));
+    assert!(case.trouble(None).next.contains("lower its requests"));
+}
+
+#[test]
 fn stopped_rollback_is_not_cured_by_another() {
     let mut case = Case::new();
     let rollback = super::super::states::Rollback { restored: 1, failure: None, at: None };
