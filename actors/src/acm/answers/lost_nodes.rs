@@ -63,15 +63,22 @@ impl MemberFleet {
     ) {
         let mut leads = self.leads_with_more_lost(nodes, filter);
         leads.retain(|(cluster, _)| clusters.is_none_or(|clusters| clusters.contains(cluster)));
+        if leads.is_empty() {
+            return;
+        }
         let answers =
             join_all(leads.iter().map(|(_, lead)| self.inspect_node(*lead, InspectRequest::LostNodes))).await;
+        let certified = self.authority.as_ref().map(|authority| authority.members()).unwrap_or_default();
         let mut known: BTreeSet<MemberId> = nodes.iter().map(|node| node.id).collect();
         for ((cluster, _), answer) in leads.iter().zip(answers) {
             // A lead of an older version cannot be asked, and its lost nodes stay unlisted.
             let Ok(bytes) = answer else { continue };
             for node in serde_json::from_slice::<Vec<LostNode>>(&bytes).unwrap_or_default() {
-                // A lead is not believed about a member that is known here: it might name one of another cluster.
+                // Forgetting a node revokes it, so a lead is not believed about a member of another cluster, or a hub.
                 let is_new = node.id != self.member.shared_state.own.id
+                    && certified
+                        .iter()
+                        .all(|it| it.identity.id != node.id || it.identity.cluster() == Some(cluster))
                     && self.member.shared_state.with_views(|views| {
                         views.get(node.id).is_none_or(|view| {
                             view.identity.cluster() == Some(cluster) && view.member().is_none()
