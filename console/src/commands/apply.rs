@@ -68,6 +68,18 @@ pub(super) fn apply_all(
     wait: &WaitArgs,
     bypass: &BypassArg,
 ) -> Result<(), Failure> {
+    apply_under_heading(session, None, apps, objects, wait, bypass)
+}
+
+/// Does as [`apply_all`], and prints `heading` before the first outcome, so that a refusal follows no promise.
+pub(super) fn apply_under_heading(
+    session: &mut Session<'_>,
+    mut heading: Option<&str>,
+    apps: &[CodecoApp],
+    objects: &[GivenObject],
+    wait: &WaitArgs,
+    bypass: &BypassArg,
+) -> Result<(), Failure> {
     let client = bypass.client(session)?;
     let waiter = Waiter::new(&client, wait);
     let names: Vec<String> = apps.iter().map(|app| format!("app/{}", app.metadata.name)).collect();
@@ -80,6 +92,9 @@ pub(super) fn apply_all(
             failure
         });
         for applied in response? {
+            if let Some(line) = heading.take() {
+                printed = writeln!(session.stdout, "{line}").map_err(Failure::from);
+            }
             printed = printed.and_then(|()| print(session, &applied));
             results.push(applied);
         }

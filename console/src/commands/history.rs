@@ -9,7 +9,7 @@ use codeco_protocol::ids::{AppName, Namespace};
 use serde_json::Value;
 
 use super::AppArg;
-use super::apply::apply_all;
+use super::apply::apply_under_heading;
 use super::bypass::BypassArg;
 use super::rollout::EmergencyArg;
 use super::waiting::WaitArgs;
@@ -143,8 +143,8 @@ impl RollbackArgs {
             restored(&session.client()?, &namespace, &name, self.to)?;
         session.warn(warning.as_slice())?;
         apps.iter_mut().for_each(|app| self.emergency.declare_in(app));
-        writeln!(session.stdout, "app/{name} goes back to generation {generation}")?;
-        apply_all(session, &apps, &[], &self.wait, &self.bypass)
+        let heading = format!("app/{name} goes back to generation {generation}");
+        apply_under_heading(session, Some(heading.as_str()), &apps, &[], &self.wait, &self.bypass)
     }
 }
 
