@@ -26,8 +26,8 @@ use parking_lot::Mutex;
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 const WATCH_BACKOFF_MAX: Duration = Duration::from_secs(10);
 /// Time from the last change of an object to the apply. A chart changes its objects one after the other, and they
-/// should make one rollout.
-const SETTLE: Micros = Micros::from_secs(1);
+/// should make one rollout. Helm writes the `CodecoApp` last, which on a busy API server is more than a second later.
+const SETTLE: Micros = Micros::from_secs(3);
 /// Maximum number of objects that are looked up for one application.
 const NAMES_MAX: usize = 256;
 /// Maximum number of kinds that are watched.
