@@ -140,12 +140,25 @@ impl Warnings {
     pub(super) fn record(
         &mut self,
         shared: &Shared,
+        about: (&Namespace, &AppName),
+        reason: &'static str,
+        message: String,
+    ) {
+        self.record_for_version(shared, about, (0, 0), reason, message);
+    }
+
+    /// Records an event once for each version of an application, which is a number of its life and its generation.
+    /// A hub copies only the events that are newer than a change.
+    pub(super) fn record_for_version(
+        &mut self,
+        shared: &Shared,
         (namespace, app): (&Namespace, &AppName),
+        (life, generation): (u64, u64),
         reason: &'static str,
         message: String,
     ) {
         let Some(member) = shared.member.get() else { return };
-        if self.is_new(format!("{namespace}/{app}: {message}")) {
+        if self.is_new(format!("{namespace}/{app} {life} {generation}: {message}")) {
             tracing::warn!(%namespace, %app, "{message}");
             let event = NewEvent {
                 kind: EventType::Warning,

@@ -145,6 +145,8 @@ struct Shared {
     events: Outbox,
     /// The member whose log gets the events about the lead's objects.
     member: OnceLock<Arc<Member>>,
+    /// The warnings about travelling objects that this node has given.
+    shadowed: Mutex<desired::Warnings>,
     state: Mutex<State>,
     /// The node's guard, or the reason why there is none.
     guard: Result<Guard, String>,
@@ -211,6 +213,7 @@ impl KubernetesRuntime {
             parcels,
             events: Outbox::new(events),
             member: OnceLock::new(),
+            shadowed: Mutex::default(),
             state: Mutex::default(),
             guard,
             watch_events: watch::Sender::default(),

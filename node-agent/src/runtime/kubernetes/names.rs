@@ -43,6 +43,23 @@ struct Claim<'a> {
     plan: Value,
 }
 
+impl Claim<'_> {
+    fn warn(&self, shared: &Shared, warnings: &mut Warnings, message: String) {
+        let generation = self.local.and_then(DesiredService::newest).map_or(0, |spec| spec.generation);
+        let version = (self.local.map_or(0, |desired| desired.state.created), generation);
+        warnings.record_for_version(shared, (self.namespace, self.app), version, NOT_MADE, message);
+    }
+
+    /// Returns `true` if it expects traffic, and its application lists no Service of this name in place of ours.
+    fn needs_service(&self, name: &str, services: &DesiredServices) -> bool {
+        let of_app = services.iter().filter(|((n, a, _), _)| n == self.namespace && a == self.app);
+        let mut listed =
+            of_app.flat_map(|(_, desired)| desired.specs.values()).flat_map(WorkloadSpec::carried);
+        self.local.and_then(DesiredService::newest).is_some_and(WorkloadSpec::expects_traffic)
+            && !listed.any(|it| it.object.kind == "Service" && it.object.name == name)
+    }
+}
+
 /// One reconciliation step.
 #[derive(Debug, PartialEq)]
 enum Step {
@@ -78,7 +95,7 @@ pub(super) async fn reconcile(
     for (key, loser) in losers {
         let holder = holders.get(&key).map_or("", String::as_str);
         let message = format!("the Service {} leads to application {holder}; set service.name", key.1);
-        warnings.record(shared, (loser.namespace, loser.app), NOT_MADE, message);
+        loser.warn(shared, warnings, message);
     }
     let mut progress =
         if awaits_a_deletion(&existing, &claims) { Progress::Waiting } else { Progress::Settled };
@@ -107,11 +124,17 @@ pub(super) async fn reconcile(
                 progress = Progress::Waiting;
             }
             // A Service that is not ours has the name, and is left alone.
-            (Err(CallError::Refused(409, _)), _) if matches!(step, Step::Create(..)) => {}
+            (Err(CallError::Refused(409, _)), claim) if matches!(step, Step::Create(..)) => {
+                if let Some(claim) = claim.filter(|claim| claim.needs_service(&key.1, services)) {
+                    let message =
+                        format!("the cluster has its own Service {}; delete it, or set service.name", key.1);
+                    claim.warn(shared, warnings, message);
+                }
+            }
             // A namespace that is being deleted returns with its pods, and a node port may become free.
             (Err(error), Some(claim)) if error.is_refusal() && !error.is_missing() => {
                 let message = format!("the Service {} was not written: {error}", key.1);
-                warnings.record(shared, (claim.namespace, claim.app), NOT_MADE, message);
+                claim.warn(shared, warnings, message);
                 progress = Progress::Waiting;
             }
             (result, _) => first_error = first_error.or(result.err()),
@@ -370,6 +393,14 @@ mod tests {
         assert!(matches!(&changed[..], [Step::Update(..)]), "{changed:?}");
         let gone = steps_from(&existing, &names(&[("shop", "front", PORTS)]));
         assert!(matches!(&gone[..], [Step::Remove(name, _)] if *name == key("back")), "{gone:?}");
+    }
+
+    #[test]
+    fn only_a_service_with_ports_misses_its_name() {
+        let services = names(&[("shop", "front", PORTS), ("shop", "back", NO_PORTS)]);
+        let claims = choose(&services, &Holders::new()).0;
+        let needs = ["front", "back"].map(|name| claims[&key(name)].needs_service(name, &services));
+        assert_eq!(needs, [true, false]);
     }
 
     #[test]

@@ -142,6 +142,7 @@ impl Shared {
             let mut content = self.content_of(spec, carried).await?;
             if carried.need == Need::NamedByPod && (object.is_secret() || object.is_config_map()) {
                 if matches!(self.probe(&api, &object.name).await.map_err(failed)?, Found::Foreign) {
+                    self.warn_of_shadowed(workload, object);
                     continue;
                 }
                 let name = name_with_digest(carried);
@@ -150,11 +151,23 @@ impl Shared {
                 provided.names.insert(object.clone(), name);
             }
             let origin = self.put(&api, &content, spec, &owner).await.map_err(failed)?;
+            if origin == Origin::OfTheCluster {
+                self.warn_of_shadowed(workload, object);
+            }
             if carried.need == Need::NamedByPod && object.is_service_account() && origin == Origin::Carried {
                 provided.pull_secrets = content.get("imagePullSecrets").cloned();
             }
         }
         Ok(provided)
+    }
+
+    /// Reports that the cluster's own object takes the place of one that travels.
+    fn warn_of_shadowed(&self, workload: &Workload, object: &ObjectName) {
+        let spec = &workload.spec;
+        let (about, version) = ((&spec.namespace, &spec.app), (workload.token.epoch.number, spec.generation));
+        let message =
+            format!("the cluster has its own {object}, which is used in place of the one that travels");
+        self.shadowed.lock().record_for_version(self, about, version, "ObjectShadowed", message);
     }
 
     /// Reads an object from this node's store, and marks it as ours.
