@@ -15,7 +15,7 @@ use kube::{Client, ResourceExt as _};
 use tokio::sync::mpsc;
 
 use super::objects::resource;
-use super::signs::replica_of;
+use super::signs::{is_about_objects, replica_of};
 use super::status::{AppStatus, BYPASSED, COMPLETE, FAILED, Placed, ROLLED_BACK, STALLED};
 
 /// Name of the reporting controller.
@@ -54,6 +54,8 @@ pub(super) struct Announced {
     nodes: BTreeMap<(String, u32), Vec<String>>,
     /// The reasons of the copied warnings, and their messages without digits.
     warnings: BTreeSet<(String, String)>,
+    /// The notes of the warnings about objects since the last apply.
+    about_objects: BTreeSet<String>,
 }
 
 impl Announced {
@@ -67,6 +69,11 @@ impl Announced {
     /// Lets the warnings of a new change be copied, even if they repeat earlier ones.
     pub(super) fn begin_change(&mut self) {
         self.warnings.clear();
+    }
+
+    /// Lets the warnings about objects be copied again. They outlast readiness, so only an apply does that.
+    pub(super) fn begin_version(&mut self) {
+        self.about_objects.clear();
     }
 
     /// Returns the placements that deserve an event, and notes them.
@@ -106,6 +113,15 @@ impl Announced {
         let mut copies = Vec::new();
         // `FailedScheduling` stands for `Unplaceable`.
         for warning in warnings.iter().filter(|warning| warning.reason != "Unplaceable") {
+            if is_about_objects(warning) {
+                // Every node of a cluster may give the same warning.
+                let cluster = warning.member.split('/').next().unwrap_or_default();
+                let note = format!("{cluster}: {}", warning.message);
+                if self.about_objects.len() < COPIES_MAX && self.about_objects.insert(note.clone()) {
+                    copies.push(AppEvent { is_warning: true, reason: warning.reason.clone(), note });
+                }
+                continue;
+            }
             let gist = warning.message.replace(|c: char| c.is_ascii_digit(), "");
             if self.warnings.len() < COPIES_MAX && self.warnings.insert((warning.reason.clone(), gist)) {
                 let note = format!("{}: {}", replica_of(warning), warning.message);
@@ -288,6 +304,24 @@ mod tests {
         let tries = ["a", "b", "a", "c", "d", "b"].map(|node| count(node, "Starting"));
         assert_eq!(tries, [1, 1, 0, 1, 0, 0]);
         assert_eq!([count("d", "Running"), count("a", "Starting")], [1, 1]);
+    }
+
+    #[test]
+    fn warning_about_a_service_is_copied_once_for_each_cluster_and_apply() {
+        let warnings: [EventView; 3] = ["edge-1/a", "edge-1/b", "edge-2/a"].map(|member| {
+            serde_json::from_value(serde_json::json!({
+                "at": 1, "type": "Warning", "reason": "ServiceNotMade", "object": { "kind": "App", "name": "shop" },
+                "member": member, "message": "taken", "count": 1, "firstAt": 1,
+            }))
+            .unwrap()
+        });
+        let mut announced = Announced::default();
+        let notes: Vec<_> = announced.copies_of(&warnings).into_iter().map(|event| event.note).collect();
+        assert_eq!(notes, ["edge-1: taken", "edge-2: taken"]);
+        announced.begin_change();
+        assert_eq!(announced.copies_of(&warnings), []);
+        announced.begin_version();
+        assert_eq!(announced.copies_of(&warnings).len(), 2);
     }
 
     #[test]

@@ -8,11 +8,11 @@ use std::time::Duration;
 use codeco_api::as_author;
 use codeco_fabric::clock::{boot_now, wall_now};
 use codeco_protocol::api::{
-    AppPhase, AppView, CodecoApp, EventType, ReplicaView, RolledBack, codes, rfc3339,
+    AppPhase, AppView, CodecoApp, EventType, EventView, ReplicaView, RolledBack, codes, rfc3339,
 };
 use codeco_protocol::ids::{AppName, ClusterName, Namespace};
 use codeco_protocol::objects::GivenObject;
-use codeco_protocol::units::Micros;
+use codeco_protocol::units::{Micros, WallTime};
 use kube::ResourceExt as _;
 use kube::api::DynamicObject;
 
@@ -21,9 +21,10 @@ use super::controller::Server;
 use super::events::{AppEventRecorder, events_since, spec_warnings};
 use super::judge::{Judgement, Reason, Sight, Stage};
 use super::objects::{FINALIZER, REAPPLY, claim_object, manifest, remove_finalizer, write_status};
+use super::signs::is_about_objects;
 use super::sources::{SourceError, Sources, Watched};
 use super::status::{AppHealth, AppStatus, BYPASSED};
-use super::tracked::{Attempt, Outcome, TrackedObject, Wait};
+use super::tracked::{Attempt, Outcome, Review, TrackedObject, Wait};
 use crate::fleet::Filter;
 use crate::ocm::Delivery;
 
@@ -191,6 +192,11 @@ impl Round<'_> {
             (before, after) => before == after,
         };
         if !tracked.current_attempt().is_some_and(is_same) {
+            // The apply after a restart of the hub changes nothing, so no node is asked about it.
+            if tracked.current_attempt().is_none_or(|attempt| attempt.outcome != Outcome::TakenEarlier) {
+                tracked.review = Some(Review::of(&wait));
+                tracked.announced.begin_version();
+            }
             tracked.begin_wait(wait);
         }
         tracked.note_attempt(outcome, retry_after);
@@ -282,42 +288,66 @@ impl Round<'_> {
         let sight = Sight { are_deliveries_stale, ..self.sight(tracked, listed, &deliveries) };
         let judgement = tracked.wait.judge.judge(boot_now(), &sight);
         match judgement.reason {
-            Reason::AllReplicasReady => tracked.begin_wait(Wait::begin()),
-            // No pod is being started, so no node has anything to add.
-            Reason::JobRunning | Reason::JobFailed => {}
+            Reason::AllReplicasReady => {
+                self.review(tracked, listed.app).await;
+                tracked.begin_wait(Wait::begin());
+            }
+            // No pod is being started, so no node has anything to add about one.
+            Reason::JobRunning | Reason::JobFailed => self.review(tracked, listed.app).await,
             Reason::ReplicasNotHeard if listed.app.progressing().is_none() => {}
             _ => self.read_warnings(tracked, listed.app).await,
         }
         judgement
     }
 
-    /// Copies the fleet's warnings about an application's replicas to its object, if that is due.
+    /// Counts a read of warnings, and returns `true` if the round has room for it.
+    fn may_read_warnings(&self) -> bool {
+        self.event_reads.fetch_add(1, Ordering::Relaxed) < EVENT_READS_MAX
+    }
+
+    /// Copies the fleet's warnings about an application to its object, if that is due.
     async fn read_warnings(&self, tracked: &mut TrackedObject, app: &AppView) {
-        if !tracked.wait.are_warnings_due(boot_now())
-            || self.event_reads.fetch_add(1, Ordering::Relaxed) >= EVENT_READS_MAX
-        {
+        if !tracked.wait.are_warnings_due(boot_now()) || !self.may_read_warnings() {
             return;
         }
+        if tracked.review.is_none() {
+            tracked.review = Some(Review::of(&tracked.wait));
+        }
+        let warnings = self.warnings_about(app, tracked.wait.since).await;
+        tracked.wait.note_warnings_read(boot_now());
+        let Some(warnings) = warnings else { return };
+        tracked.wait.judge.handle_warnings(&warnings);
+        self.recorder.record(&tracked.object, tracked.announced.copies_of(&warnings));
+    }
+
+    /// Copies the warnings about an application's objects that the wait has missed, if that is due.
+    async fn review(&self, tracked: &mut TrackedObject, app: &AppView) {
+        let due = tracked.review.take_if(|review| review.comes_due(boot_now()) && self.may_read_warnings());
+        let Some(review) = due else { return };
+        let mut warnings = self.warnings_about(app, review.since).await.unwrap_or_default();
+        warnings.retain(is_about_objects);
+        self.recorder.record(&tracked.object, tracked.announced.copies_of(&warnings));
+    }
+
+    /// Asks the fleet for its warnings about an application's replicas and objects.
+    async fn warnings_about(&self, app: &AppView, since: WallTime) -> Option<Vec<EventView>> {
         let filter = Filter {
             namespace: Some(app.namespace.clone()),
             app: Some(app.name.clone()),
-            since: Some(tracked.wait.since.0),
+            since: Some(since.0),
             limit: Some(EVENTS_MAX),
             ..Filter::default()
         };
         let read =
             tokio::time::timeout(EVENT_READ_TIMEOUT, self.server.fleet.events(filter, Vec::new())).await;
-        tracked.wait.note_warnings_read(boot_now());
-        let Ok(Ok(list)) = read else { return };
-        let mut warnings = list.items;
+        let mut warnings = read.ok()?.ok()?.items;
         // An event without a namespace may be about another team's application of this name.
         warnings.retain(|event| {
             event.kind == EventType::Warning
-                && event.object.kind == "Replica"
+                && (event.object.kind == "Replica" || is_about_objects(event))
                 && event.object.namespace.as_ref() == Some(&app.namespace)
         });
-        tracked.wait.judge.handle_warnings(&warnings);
-        self.recorder.record(&tracked.object, tracked.announced.copies_of(&warnings));
+        Some(warnings)
     }
 
     /// Writes the status of an object whose hub is unreachable. Changes to its spec wait, because only that hub

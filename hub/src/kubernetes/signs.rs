@@ -54,6 +54,12 @@ pub(super) fn is_failing(app: &AppView, replica: &ReplicaView) -> bool {
     is_starting(replica) && !is_outdated && (keeps_ending || cannot_start)
 }
 
+/// Returns `true` for a warning about an application's Service or travelling objects. It holds while all replicas
+/// are ready, too.
+pub(super) fn is_about_objects(event: &EventView) -> bool {
+    matches!(event.reason.as_str(), "ServiceNotMade" | "ObjectShadowed")
+}
+
 /// Returns `SERVICE-INDEX` for an event about `APP/SERVICE-INDEX`.
 pub(super) fn replica_of(event: &EventView) -> &str {
     event.object.name.rsplit('/').next().unwrap_or_default()

@@ -15,6 +15,8 @@ use super::status::AppStatus;
 /// Shortest and longest pause between two reads of the fleet's warnings. Between them, it is half of the time waited.
 const WARNINGS_PAUSE_MIN: Micros = Micros::from_secs(2);
 const WARNINGS_PAUSE_MAX: Micros = Micros::from_secs(300);
+/// Time from the end of a wait to its review. A lead may write a Service after the pods have become ready.
+const REVIEW_DELAY: Micros = Micros::from_secs(5);
 
 /// The result of applying an object.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -65,12 +67,32 @@ impl Wait {
     }
 }
 
+/// One more read of the fleet's warnings after a wait, for those about objects.
+#[derive(Debug)]
+pub(super) struct Review {
+    /// The start of the wait.
+    pub(super) since: WallTime,
+    ended_at: Option<BootTime>,
+}
+
+impl Review {
+    pub(super) fn of(wait: &Wait) -> Self {
+        Self { since: wait.since, ended_at: None }
+    }
+
+    /// Returns `true` if the read is due. The first call marks the end of the wait.
+    pub(super) fn comes_due(&mut self, now: BootTime) -> bool {
+        now.since(*self.ended_at.get_or_insert(now)) >= REVIEW_DELAY
+    }
+}
+
 pub(super) struct TrackedObject {
     pub(super) object: DynamicObject,
     pub(super) attempt: Option<Attempt>,
     /// The objects that travel with the application, as the last apply has read them.
     pub(super) sources: Watched,
     pub(super) wait: Wait,
+    pub(super) review: Option<Review>,
     pub(super) announced: Announced,
     /// The status last written to the object.
     pub(super) written_status: Option<AppStatus>,
@@ -93,6 +115,7 @@ impl TrackedObject {
             attempt: None,
             sources: Watched::default(),
             wait: Wait::begin(),
+            review: None,
             written_at: BootTime(0),
         }
     }
