@@ -294,7 +294,8 @@ impl Round<'_> {
             }
             // No pod is being started, so no node has anything to add about one.
             Reason::JobRunning | Reason::JobFailed => self.review(tracked, listed.app).await,
-            Reason::ReplicasNotHeard if listed.app.progressing().is_none() => {}
+            // Only a lead that is heard can say what the replica of a silent node waits for.
+            Reason::ReplicasNotHeard if listed.app.progressing().is_none() && !sight.has_silent_node() => {}
             _ => self.read_warnings(tracked, listed.app).await,
         }
         judgement

@@ -178,6 +178,14 @@ impl Sight<'_> {
         own().find(|replica| is_unheard(replica, self.unheard)).filter(|_| !lacks_another)
     }
 
+    /// Returns `true` if a replica is not heard although its cluster is.
+    pub(super) fn has_silent_node(&self) -> bool {
+        self.replicas.iter().any(|replica| {
+            is_unheard(replica, self.unheard)
+                && replica.cluster.as_ref().is_some_and(|it| !self.unheard.contains(it))
+        })
+    }
+
     /// Returns `true` while the change waits as its spec asks: for a soak, a window or a job.
     fn waits_by_design(&self) -> bool {
         let is_paced = |phase| matches!(phase, RolloutPhase::Soaking | RolloutPhase::Waiting);
@@ -220,6 +228,8 @@ pub(super) struct Judge {
     advanced: BTreeSet<String>,
     /// The last reason for which a node has refused each replica. Such a copy is gone at once, so no row has it.
     rejections: BTreeMap<String, String>,
+    /// The lead's last word on each replica that waits for a node, which names the way out.
+    awaited: BTreeMap<String, String>,
     trouble: Option<Trouble>,
 }
 
@@ -230,12 +240,19 @@ impl Judge {
             served: None,
             advanced: BTreeSet::new(),
             rejections: BTreeMap::new(),
+            awaited: BTreeMap::new(),
             trouble: None,
         }
     }
 
     /// Takes the fleet's warnings since the start of the wait, oldest first.
     pub(super) fn handle_warnings(&mut self, warnings: &[EventView]) {
+        let awaits = |it: &&EventView| matches!(it.reason.as_str(), "AwaitsData" | "AwaitsDeletedNode");
+        self.awaited = warnings
+            .iter()
+            .filter(awaits)
+            .map(|it| (replica_of(it).to_owned(), it.message.clone()))
+            .collect();
         self.rejections.clear();
         for warning in
             warnings.iter().rev().filter(|warning| warning.reason == "Rejected").take(REJECTIONS_MAX)
@@ -293,11 +310,9 @@ impl Judge {
         if let Some(replica) = unheard {
             let place = replica.cluster.as_ref().map_or("its cluster", ClusterName::as_str);
             let detail = format!("{} in {place} is not heard, and may well run", name_of(replica));
-            return Judgement::new(
-                Stage::Unknown,
-                Reason::ReplicasNotHeard,
-                sight.message([detail.as_str()]),
-            );
+            let way_out = self.awaited.get(&name_of(replica)).map(String::as_str);
+            let message = sight.message([detail.as_str()].into_iter().chain(way_out));
+            return Judgement::new(Stage::Unknown, Reason::ReplicasNotHeard, message);
         }
         let explained = sight.replicas.iter().find(|it| is_starting(it) && !it.message.is_empty());
         let explained = explained.map(ReplicaView::clause);

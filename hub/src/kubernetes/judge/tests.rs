@@ -220,6 +220,16 @@ fn replica_that_is_not_heard_is_unknown_for_any_time() {
 }
 
 #[test]
+fn replica_that_waits_for_its_data_names_the_way_out() {
+    let mut case = Case::settled();
+    let awaits = EventView { reason: "AwaitsData".to_owned(), ..rejection("forget the node") };
+    case.judge.handle_warnings(&[awaits]);
+    let status = case.status(0, &[row(ReplicaPhase::Lost, 2, "")]);
+    assert_eq!(words(&status), UNKNOWN);
+    assert!(status.conditions[1].message.ends_with("may well run; forget the node"), "{status:?}");
+}
+
+#[test]
 fn job_is_complete_or_failed_and_a_scheduled_one_holds_nothing_up() {
     let after = |kind, phase| {
         let mut case = Case::job(kind);
