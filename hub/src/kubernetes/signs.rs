@@ -7,7 +7,7 @@ use codeco_protocol::api::{AppView, EventView, ReplicaPhase, ReplicaView};
 use codeco_protocol::ids::ClusterName;
 
 /// Number of restarts from which a copy counts as failing. Fewer are usual while it waits for another service.
-const RESTARTS_FAILING: u32 = 3;
+pub(super) const RESTARTS_FAILING: u32 = 3;
 /// The kubelet's reasons for a container that it cannot start (pkg/kubelet/images/types.go,
 /// pkg/kubelet/kuberuntime/kuberuntime_container.go, pkg/kubelet/events/event.go). Agents pass them on in messages. A
 /// failing probe is not among them: that is also how a slow start looks.
@@ -42,14 +42,15 @@ pub(super) fn is_starting(replica: &ReplicaView) -> bool {
     replica.phase == ReplicaPhase::Starting && !replica.message.ends_with(NODE_NOT_HEARD)
 }
 
-/// Returns `true` for a copy whose start fails, unless it waits for its wave to replace it.
-pub(super) fn is_failing(app: &AppView, replica: &ReplicaView) -> bool {
+/// Returns `true` for a copy whose start fails, unless it waits for its wave to replace it. `restarts` includes
+/// those of the replica's earlier copies.
+pub(super) fn is_failing(app: &AppView, replica: &ReplicaView, restarts: u32) -> bool {
     let is_outdated = app
         .rollouts
         .iter()
         .any(|it| it.service == replica.service && replica.generation < Some(it.generation));
     // A job has its own limit on retries.
-    let keeps_ending = replica.restarts >= RESTARTS_FAILING && app.job_kind(&replica.service).is_none();
+    let keeps_ending = restarts >= RESTARTS_FAILING && app.job_kind(&replica.service).is_none();
     let cannot_start = KUBELET_FAILURES.iter().any(|reason| replica.message.contains(reason));
     is_starting(replica) && !is_outdated && (keeps_ending || cannot_start)
 }

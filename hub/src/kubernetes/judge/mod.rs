@@ -15,7 +15,7 @@ use codeco_protocol::api::{
 use codeco_protocol::ids::ClusterName;
 use codeco_protocol::units::{BootTime, Micros};
 
-use super::signs::{is_failing, is_starting, is_unheard, replica_of};
+use super::signs::{RESTARTS_FAILING, is_failing, is_starting, is_unheard, replica_of};
 use crate::ocm::Delivery;
 
 /// Default time for which a failure must last to stall a change. The kubelet tries a pull three times within it, and
@@ -25,6 +25,8 @@ const FAILURE_GRACE: Micros = Micros::from_secs(60);
 const CALM: Micros = Micros::from_secs(20);
 /// Maximum number of remembered rejections.
 const REJECTIONS_MAX: usize = 64;
+/// Maximum number of copies whose restarts are remembered.
+const RESTARTED_MAX: usize = 64;
 
 /// The fate of the object's spec.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -215,6 +217,8 @@ struct Trouble {
     since: BootTime,
     seen_at: BootTime,
     cause: String,
+    /// The replica that keeps ending, if that is the cause.
+    crashing: Option<String>,
 }
 
 /// The memory of one wait for readiness.
@@ -230,6 +234,8 @@ pub(super) struct Judge {
     rejections: BTreeMap<String, String>,
     /// The lead's last word on each replica that waits for a node, which names the way out.
     awaited: BTreeMap<String, String>,
+    /// The restarts of unready copies, by replica, generation and token. A copy on another node counts from zero.
+    restarts: BTreeMap<(String, Option<u64>, Option<String>), u32>,
     trouble: Option<Trouble>,
 }
 
@@ -241,6 +247,7 @@ impl Judge {
             advanced: BTreeSet::new(),
             rejections: BTreeMap::new(),
             awaited: BTreeMap::new(),
+            restarts: BTreeMap::new(),
             trouble: None,
         }
     }
@@ -293,9 +300,13 @@ impl Judge {
             Readiness::Stopped(why) => format!("the rollout {why}"),
             Readiness::Changing(why) | Readiness::CopyFailed(why) => why.clone(),
         };
+        self.note_restarts(sight);
         self.note_progress(now, sight);
         let has_failed = matches!(readiness, Readiness::Stopped(_) | Readiness::CopyFailed(_));
-        self.note_trouble(now, self.cause_of_failure(sight).or_else(|| has_failed.then(|| why.clone())));
+        let failing = sight.replicas.iter().find(|it| is_failing(sight.app, it, self.restarts_of(it)));
+        let crashing = failing.filter(|it| self.restarts_of(it) >= RESTARTS_FAILING).map(name_of);
+        let cause = failing.map(ReplicaView::clause).or_else(|| self.lasting_rejection(sight));
+        self.note_trouble(now, cause.or_else(|| has_failed.then(|| why.clone())), crashing);
         if let Some(trouble) = &self.trouble {
             // A stopped rollout has used up the deadline already.
             let grace = if has_failed { sight.terms.grace().min(FAILURE_GRACE) } else { sight.terms.grace() };
@@ -331,6 +342,24 @@ impl Judge {
         )
     }
 
+    fn note_restarts(&mut self, sight: &Sight<'_>) {
+        for replica in sight.replicas.iter().filter(|it| is_starting(it) && it.restarts > 0) {
+            let copy = (name_of(replica), replica.generation, replica.token.clone());
+            if self.restarts.len() < RESTARTED_MAX || self.restarts.contains_key(&copy) {
+                self.restarts.insert(copy, replica.restarts);
+            }
+        }
+    }
+
+    /// Returns the restarts of a copy, with those of the replica's other copies in its generation.
+    fn restarts_of(&self, replica: &ReplicaView) -> u32 {
+        let own = name_of(replica);
+        let others = self.restarts.iter().filter(|((name, generation, token), _)| {
+            *name == own && *generation == replica.generation && *token != replica.token
+        });
+        others.fold(replica.restarts, |sum, (_, restarts)| sum.saturating_add(*restarts))
+    }
+
     /// Restarts the clocks if a replica serves for the first time, or in a newer generation. A copy that is ready
     /// between its crashes does so only once.
     fn note_progress(&mut self, now: BootTime, sight: &Sight<'_>) {
@@ -344,15 +373,16 @@ impl Judge {
             }
             served.insert(name.clone(), replica.generation);
             if !is_first_look {
+                // A replica that keeps ending may be ready for a moment, so its trouble ends only by calm.
+                self.trouble = self.trouble.take().filter(|it| it.crashing.as_ref() == Some(&name));
                 self.advanced.insert(name);
                 self.progress_at = now;
-                self.trouble = None;
             }
         }
     }
 
-    /// Returns what keeps a copy from starting, in the words of its node.
-    fn cause_of_failure(&self, sight: &Sight<'_>) -> Option<String> {
+    /// Returns a refusal of a copy that no other node has made up for, in the words of its node.
+    fn lasting_rejection(&self, sight: &Sight<'_>) -> Option<String> {
         let is_overcome = |name: &String| {
             let has_copy = |replica: &ReplicaView| {
                 is_starting(replica) || (replica.ready && replica.generation >= Some(sight.app.generation))
@@ -361,17 +391,24 @@ impl Judge {
                 || sight.replicas.iter().any(|it| has_copy(it) && name_of(it) == *name)
         };
         let rejection = self.rejections.iter().find(|(name, _)| !is_overcome(name));
-        let failing = sight.replicas.iter().find(|replica| is_failing(sight.app, replica));
-        failing
-            .map(ReplicaView::clause)
-            .or_else(|| rejection.map(|(name, why)| format!("{name} is rejected: {why}")))
+        rejection.map(|(name, why)| format!("{name} is rejected: {why}"))
     }
 
-    fn note_trouble(&mut self, now: BootTime, cause: Option<String>) {
-        let lasting =
-            self.trouble.take().filter(|trouble| cause.is_some() || now.since(trouble.seen_at) < CALM);
+    fn note_trouble(&mut self, now: BootTime, cause: Option<String>, crashing: Option<String>) {
+        let lasting = self.trouble.take().filter(|trouble| {
+            let has_served = trouble.crashing.as_ref().is_some_and(|name| self.advanced.contains(name));
+            if cause.is_some() {
+                // The failure of another replica has its own time, once the first has become ready.
+                return !has_served || trouble.crashing == crashing;
+            }
+            // A replica shows no sign of its failure while it moves to another node.
+            let calm = if trouble.crashing.is_some() && !has_served { FAILURE_GRACE } else { CALM };
+            now.since(trouble.seen_at) < calm
+        });
         self.trouble = match cause {
-            Some(cause) => Some(Trouble { since: lasting.map_or(now, |it| it.since), seen_at: now, cause }),
+            Some(cause) => {
+                Some(Trouble { since: lasting.map_or(now, |it| it.since), seen_at: now, cause, crashing })
+            }
             None => lasting,
         };
     }

@@ -159,6 +159,31 @@ fn copy_that_keeps_ending_stalls_by_the_deadline_of_its_spec() {
 }
 
 #[test]
+fn copy_that_keeps_ending_stalls_after_a_minute_though_it_moves_or_is_ready_for_a_moment() {
+    let crashing = |restarts| ReplicaView { restarts, ..row(ReplicaPhase::Starting, 2, "") };
+    let moved = ReplicaView { token: Some("1.1.1.2".to_owned()), ..crashing(1) };
+    for (between, last) in [(row(ReplicaPhase::Lost, 2, ""), moved), (running(2), crashing(4))] {
+        let mut case = Case::changing();
+        assert_eq!([0, 20].map(|second| case.conditions(second, &[crashing(3)])), [RECONCILING; 2]);
+        let second = if between.ready { 30 } else { 55 };
+        assert_eq!(case.conditions(second, &[between]), RECONCILING);
+        assert_eq!(case.conditions(60, &[last]), STALLED);
+    }
+}
+
+#[test]
+fn replica_that_overcomes_its_crashes_leaves_the_next_a_whole_minute() {
+    let crashing = |index| ReplicaView { index, restarts: 3, ..row(ReplicaPhase::Starting, 2, "") };
+    let mut case = Case::changing();
+    case.conditions(0, &[crashing(0)]);
+    let rows = [running(2), crashing(1)];
+    assert_eq!(
+        [50, 109, 110].map(|second| case.conditions(second, &rows)),
+        [RECONCILING, RECONCILING, STALLED]
+    );
+}
+
+#[test]
 fn refused_pod_stalls_through_its_tries_unless_another_node_takes_it() {
     let refused = || {
         let mut case = Case::changing();
