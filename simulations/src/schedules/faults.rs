@@ -93,7 +93,7 @@ impl World {
     ///
     /// A voter can be spared only if the electorate has at least three voters, and each of them has journaled
     /// that electorate.
-    fn can_spare(&self, node: usize) -> bool {
+    pub(crate) fn can_spare(&self, node: usize) -> bool {
         let cluster = self.nodes[node].cluster;
         let cluster_nodes = (0..self.nodes.len()).filter(|other| self.nodes[*other].cluster == cluster);
         let journals: Vec<_> = cluster_nodes

@@ -51,12 +51,15 @@ impl World {
     }
 
     /// Tells the lead of a cluster that the Nodes of all its lost members are deleted. During the faults their
-    /// machines may only be cut off, and they return.
+    /// machines may only be cut off, and they return. A deleted Node takes its vote along as a lost disk does, so the two
+    /// together never take a majority.
     pub(crate) fn delete_lost_nodes(&mut self, cluster: usize) -> Result<(), Violation> {
         let Some((node, lead)) = self.lead_of(cluster) else { return Ok(()) };
         let lost = lead.members().filter(|(_, member)| member.lost).map(|(member, _)| member);
-        let deleted: BTreeSet<MemberId> =
-            lost.filter(|member| self.faults_active || !self.machines.contains_key(member)).collect();
+        let may_go = |member: &MemberId| {
+            self.machines.get(member).is_none_or(|machine| self.faults_active && self.can_spare(*machine))
+        };
+        let deleted: BTreeSet<MemberId> = lost.filter(may_go).collect();
         if deleted.is_empty() {
             return Ok(());
         }
