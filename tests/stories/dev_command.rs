@@ -198,8 +198,9 @@ fn dev_fleet_stops_cleanly_and_restarts_unchanged() {
     for log in ["hub", "edge-1-node-1", "edge-2-node-2"] {
         let path = folder.path().join("state").join("logs").join(format!("{log}.log"));
         let text = std::fs::read_to_string(path).unwrap();
-        let stops =
-            text.lines().filter(|line| line.contains("hub stops") || line.contains("agent stops")).count();
+        // A lead's hand-over names its reason in the same words.
+        let lines = text.lines().filter(|line| !line.contains("hands the lead to"));
+        let stops = lines.filter(|line| line.contains("hub stops") || line.contains("agent stops")).count();
         assert_eq!(stops, 2, "{log} shut down cleanly both times");
     }
     let mut dev = Dev::start(folder.path());

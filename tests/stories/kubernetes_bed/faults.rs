@@ -30,7 +30,7 @@ const HUB_POD: &str = "pod/codeco-hub-0";
 
 /// Pairs functions of one type with their names.
 macro_rules! named {
-    ($kind:ty: $($case:ident),+ $(,)?) => {
+    ($kind:ty; $($case:ident),+ $(,)?) => {
         [$((stringify!($case), $case as $kind)),+]
     };
 }
@@ -443,9 +443,9 @@ fn long_daily_troubles_of_a_team_end_well() {
 
     let run = |(name, case): (&str, fn(&Bed))| report(&bed, name, attempt(|| case(&bed)));
     // A busy cluster may bid too late, so this case runs before the crowd.
-    failures.extend(named!(fn(&Bed): copies_that_tolerate_failures_reach_the_small_cluster).map(run));
+    failures.extend(named!(fn(&Bed); copies_that_tolerate_failures_reach_the_small_cluster).map(run));
     clear(&bed);
-    let side_by_side = named!(fn(&Bed):
+    let side_by_side = named!(fn(&Bed);
         helm_fails_for_a_version_that_cannot_run,
         second_application_with_a_services_name_is_refused,
         old_pods_keep_their_port_while_new_ones_do_not_start,
@@ -458,7 +458,7 @@ fn long_daily_troubles_of_a_team_end_well() {
         let threads = side_by_side.map(|case| scope.spawn(move || run(case)));
         failures.extend(threads.map(|thread| thread.join().unwrap()));
     });
-    for case in named!(fn(&Bed):
+    for case in named!(fn(&Bed);
         fence_pod_outlasts_the_pod_of_its_agent,
         readiness_is_unknown_to_a_hub_that_hears_no_agent,
         doctor_and_log_name_a_bad_certificate_of_the_api_server,
@@ -468,7 +468,7 @@ fn long_daily_troubles_of_a_team_end_well() {
         failures.push(run(case));
     }
     // These come last, because a cluster that has lost its lead stays without one.
-    for (name, case) in named!(fn(&mut Bed):
+    for (name, case) in named!(fn(&mut Bed);
         deleted_node_is_forgotten,
         cluster_has_a_lead_after_two_of_three_nodes_are_replaced,
     ) {

@@ -68,7 +68,11 @@ fn commands_of_the_tour_work_while_the_hub_is_stopped() {
     stage.cluster.kubectl(&["apply", "-f", "-"], &manifest).unwrap();
     wait_ready(&stage);
     let file = stage.folder.path().join("other.yaml");
-    std::fs::write(&file, manifest.replace("name: web", "name: other")).unwrap();
+    // The name of a Service belongs to one application.
+    let other = manifest
+        .replace("name: web", "name: other")
+        .replace("podspec:", "service: {name: other}\n    podspec:");
+    std::fs::write(&file, other).unwrap();
     let file = file.to_str().unwrap();
     let changed = stage.folder.path().join("changed.yaml");
     std::fs::write(&changed, manifest.replace("adoptAfter: 5s", "adoptAfter: 6s")).unwrap();

@@ -159,11 +159,17 @@ spec:
 
     /// Runs `db` in the first cluster on a node that is not the lead. Returns the lead and that node.
     pub(super) fn run_off_the_lead(&self, placement: &str) -> (usize, usize) {
-        let lead = self.until("a lead", || self.fleet.get::<ClusterView>("clusters").ok()?.remove(0).lead);
-        self.codeco(&format!("cordon edge-1/{lead}"));
-        let row = self.run_app("db", placement);
-        self.codeco(&format!("uncordon edge-1/{lead}"));
-        (self.agent_index(&format!("edge-1/{lead}")), self.agent_of(&row))
+        let node = self.agent_of(&self.run_app("db", placement));
+        // A cordon stops no copy, and the lead leaves that node.
+        self.codeco(&format!("cordon {}", self.agent_name(node)));
+        let lead = self.until("a lead on another node, whose voters are settled", || {
+            let cluster = self.fleet.get::<ClusterView>("clusters").ok()?.remove(0);
+            let lead = self.agent_index(&format!("edge-1/{}", cluster.lead?));
+            let is_settled = !cluster.electorate?.voters.len().is_multiple_of(2);
+            (lead != node && is_settled).then_some(lead)
+        });
+        self.codeco(&format!("uncordon {}", self.agent_name(node)));
+        (lead, node)
     }
 
     pub(super) fn signal_guard(&self, agent: usize, signal: Signal) {
