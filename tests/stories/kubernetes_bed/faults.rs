@@ -344,12 +344,11 @@ fn doctor_and_log_name_a_bad_certificate_of_the_api_server(bed: &Bed) {
     diagnosed.unwrap();
 }
 
-fn reinstalled_hub_keeps_its_node_ports(bed: &Bed) {
+fn reinstalled_hub_keeps_its_node_ports(bed: &mut Bed) {
     let ports =
         || bed.get(MANAGEMENT, &["-n", "codeco", "service", "codeco-hub"]).unwrap()["spec"]["ports"].take();
     let node_ports = |ports: &Value| [0, 1].map(|index| ports[index]["nodePort"].as_u64().unwrap());
-    let before = ports();
-    let [quic, api] = node_ports(&before);
+    let [quic, api] = node_ports(&ports());
     bed.helm(MANAGEMENT, &["uninstall", "codeco-hub", "--namespace=codeco", "--wait", PATIENCE]).unwrap();
     at_hub(bed, &["wait", "--for=delete", HUB_POD, PATIENCE]);
     let values = "service.type=NodePort,image.tag=bed";
@@ -360,15 +359,10 @@ fn reinstalled_hub_keeps_its_node_ports(bed: &Bed) {
         bed.install(MANAGEMENT, "hub", values).unwrap();
     }
     let after = node_ports(&ports());
-    if after != [quic, api] {
-        // The later cases need agents that reach their hub.
-        let patch = json!({"spec": {"ports": before}}).to_string();
-        at_hub(bed, &["patch", "service", "codeco-hub", "--type=merge", "--patch", &patch]);
-    }
+    assert!(after == [quic, api], "the ports {quic} and {api} have become {after:?}\n{installed:?}");
     for cluster in [EDGE, OTHER_EDGE] {
         bed.wait_for_agents(cluster).unwrap();
     }
-    assert!(after == [quic, api], "the ports {quic} and {api} have become {after:?}\n{installed:?}");
 }
 
 /// Replaces the oldest node as the upgrade of a pool does, and returns its name. CODECO is told nothing.
@@ -462,15 +456,15 @@ fn long_daily_troubles_of_a_team_end_well() {
         fence_pod_outlasts_the_pod_of_its_agent,
         readiness_is_unknown_to_a_hub_that_hears_no_agent,
         doctor_and_log_name_a_bad_certificate_of_the_api_server,
-        reinstalled_hub_keeps_its_node_ports,
     ) {
         clear(&bed);
         failures.push(run(case));
     }
-    // These come last, because a cluster that has lost its lead stays without one.
+    // These come last, because a cluster that has lost its lead or its hub stays without.
     for (name, case) in named!(fn(&mut Bed);
         deleted_node_is_forgotten,
         cluster_has_a_lead_after_two_of_three_nodes_are_replaced,
+        reinstalled_hub_keeps_its_node_ports,
     ) {
         let result = attempt(|| case(&mut bed));
         failures.push(report(&bed, name, result));
