@@ -91,7 +91,7 @@ impl AgentWatcher {
     }
 
     /// Has this agent's elector hand the lead over before the process ends. Returns once another member leads, or
-    /// after [`HAND_OVER_WITHIN`]; at once if this one does not lead, or has no other voter.
+    /// after `HAND_OVER_WITHIN`; at once if this one does not lead, or has no other voter.
     pub async fn hand_over_lead(&self, elector: &ElectorRef) {
         let mut changes = self.member.shared_state.subscribe_fleet_changes();
         let is_told = elector.try_send(CoreMessage::Input(ElectorInput::Stopping)).is_ok();
