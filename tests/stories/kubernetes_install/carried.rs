@@ -62,9 +62,11 @@ pub(super) fn write_objects_and_placeholders(stage: &Stage) {
     }
     let (mut documents, mut listed) = (Vec::new(), Vec::new());
     for (version, kind, spec) in &kinds {
-        documents.push(
-            json!({ "apiVersion": version, "kind": kind, "metadata": { "name": "stall" }, "spec": spec }),
-        );
+        let mut document = json!({ "apiVersion": version, "kind": kind, "metadata": { "name": "stall" } });
+        if !spec.is_null() {
+            document["spec"] = spec.clone();
+        }
+        documents.push(document);
         listed.push(json!({ "apiVersion": version, "kind": kind, "name": "stall" }));
     }
     let service = |name: &str, cpu: &str| {
