@@ -72,6 +72,10 @@ pub mod numbers {
         RESIGNED = 91;
         /// Fact: [`crate::gossip::ForgottenNodes`].
         FORGOTTEN_NODES = 92;
+        /// Fact: [`crate::sources::NodeSources`].
+        NODE_SOURCES = 110;
+        /// Field of `BidRequest`: [`crate::sources::NeededSources`].
+        NEEDED_SOURCES = 111;
 
         // 1000 to 1999: specifications and journal records.
 
@@ -105,6 +109,12 @@ pub mod numbers {
         COUNT_OVERRIDES = 1101;
         /// Field of a specification at its home: each [`crate::overrides::Track`].
         OVERRIDE_TRACKS = 1102;
+        /// Field of a specification: its [`crate::sources::Needs`], if it has any.
+        NEEDS = 1110;
+        /// Field of a replica's specification: [`crate::sources::SourcePin`].
+        SOURCE_PIN = 1111;
+        /// Field of a copy's specification: [`crate::sources::BoundSources`].
+        BOUND_SOURCES = 1112;
 
         /// Never given a meaning, so that tests can play a later version.
         UNASSIGNED = 65535;

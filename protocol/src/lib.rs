@@ -36,6 +36,7 @@ pub mod schedule;
 pub mod serial;
 pub mod settings;
 mod shared_text;
+pub mod sources;
 pub mod splitmix;
 pub mod taints;
 pub mod text;

@@ -7,6 +7,7 @@ use codeco_protocol::claims::{Claims, NODE_CLAIMS_MAX};
 use codeco_protocol::extension::Extensions;
 use codeco_protocol::gossip;
 use codeco_protocol::gossip::{Fact, FactKey};
+use codeco_protocol::sources::NodeSources;
 
 use super::View;
 
@@ -163,6 +164,12 @@ impl View {
     pub fn claims(&self) -> Option<BTreeSet<String>> {
         let Claims { names } = self.extensions(&FactKey::Claims)?.get().ok()??;
         (names.len() <= NODE_CLAIMS_MAX).then(|| names.into_iter().collect())
+    }
+
+    /// Returns the node's sources; `None` if they are unknown.
+    #[must_use]
+    pub fn sources(&self) -> Option<NodeSources> {
+        self.extensions(&FactKey::Sources)?.get().ok()?
     }
 
     /// Returns the nodes that the member's cluster has removed lately, if the member leads it.

@@ -102,6 +102,8 @@ fact_keys! {
     Host = "host", Member;
     /// The claims that a node without Kubernetes has.
     Claims = "claims", Fleet;
+    /// The devices and streams that a node can reach, if the fleet has classes of them.
+    Sources = "sources", Fleet;
     /// A node's load.
     Load = "load", Member;
     /// A node's energy use.
