@@ -233,13 +233,15 @@ choice! {
 }
 
 choice! {
-    /// Unit that gets one replica each: node or cluster.
+    /// Unit that gets one replica each: node, cluster or source.
     Each {
         /// Every node that matches the selector.
         #[default]
         Node = "node",
         /// Every cluster that matches the selector.
         Cluster = "cluster",
+        /// Every source that meets the service's first need.
+        Source = "source",
     }
 }
 

@@ -17,6 +17,7 @@ mod lifecycle;
 mod load;
 mod locate;
 mod manifest;
+mod needs;
 mod objects;
 mod overrides;
 mod placement;
@@ -64,6 +65,7 @@ pub use manifest::{
     API_VERSION, AppSpec, CHANNELS_PER_SERVICE_MAX, Channel, ChannelSettings, CodecoApp, KIND, Metadata,
     NAMESPACE_DEFAULT, OtherService, SERVICES_MAX, ServiceSpec,
 };
+pub use needs::SourceNeed;
 pub use objects::{ListedObject, PinnedObject};
 pub use overrides::{ContainerOverride, OVERRIDE_CLUSTERS_MAX, OVERRIDES_MAX, Override, first_names};
 pub use placement::{

@@ -8,6 +8,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::classes::{AdmitBy, ColdStart, DataPolicy, Each, OnReconnect, Partition};
+use super::needs::SourceNeed;
 use super::overrides::Override;
 use super::rollout::Rollout;
 
@@ -50,7 +51,7 @@ pub struct PlacementRules {
     /// Number of replicas, 0 to [`REPLICAS_PER_SERVICE_MAX`]. Defaults to [`REPLICAS_DEFAULT`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replicas: Option<u32>,
-    /// One replica for each matching node or cluster, in place of `replicas`.
+    /// One replica for each matching node, cluster or source, in place of `replicas`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub each: Option<Each>,
     /// Variables per location, keyed by `CLUSTER` or, with `each: node`, also by `CLUSTER/NODE`.
@@ -91,6 +92,9 @@ pub struct PlacementRules {
     /// Labels a node must have, in addition to the pod spec's `nodeSelector`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node_selector: Option<BTreeMap<String, String>>,
+    /// Devices and streams that each copy must reach, at most 8. A service's own list replaces that for all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub needs: Option<Vec<SourceNeed>>,
     /// Regions (`topology.kubernetes.io/region`) allowed to hold the service's copies and therefore its data.
     /// At most 16.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -163,6 +167,7 @@ impl PlacementRules {
             ocm_placement: self.ocm_placement.clone().or_else(|| general.ocm_placement.clone()),
             cluster_selector: self.cluster_selector.clone().or_else(|| general.cluster_selector.clone()),
             node_selector: self.node_selector.clone().or_else(|| general.node_selector.clone()),
+            needs: self.needs.clone().or_else(|| general.needs.clone()),
             residency: self.residency.clone().or_else(|| general.residency.clone()),
             spread: self.spread.or(general.spread),
             partition_policy: self.partition_policy.or(general.partition_policy),

@@ -12,6 +12,7 @@ use super::classes::{
 };
 use super::error::ManifestError;
 use super::manifest::{Channel, ChannelSettings, CodecoApp, ServiceSpec};
+use super::needs::SourceNeed;
 use super::placement::{MAX_UNAVAILABLE_DEFAULT, PlacementRules, REPLICAS_DEFAULT, Spread};
 use super::pod::{CPU_REQUEST_DEFAULT, Container, GRACE_SECONDS_DEFAULT, MEMORY_REQUEST_DEFAULT};
 use super::quantity::{Quantity, parse_count};
@@ -23,6 +24,7 @@ use crate::extension::Extensions;
 use crate::ids::{AppName, Namespace, ServiceName};
 use crate::resources::Resources;
 use crate::settings::Settings;
+use crate::sources::{Needs, SOURCES_LABEL};
 use crate::units::{BitsPerSecond, Bytes, Micros, MilliCpu};
 use crate::usage::Admission;
 use crate::workload::{ChannelSpec, ContainerSpec, PartitionPolicy, WorkloadSpec};
@@ -276,6 +278,14 @@ impl CodecoApp {
         workload
             .set_overrides(&rules.overrides, pod)
             .map_err(|error| self.field_error("overrides", "room for them in the workload", &error))?;
+        let needs = self.resolve_needs(&service.service_name)?;
+        if !needs.list.is_empty() {
+            node_selector.insert(SOURCES_LABEL.to_owned(), "true".to_owned());
+            workload
+                .extensions
+                .set(&needs)
+                .map_err(|error| self.field_error("needs", "room for them in the workload", &error))?;
+        }
         let mut cluster_selector = rules.cluster_selector.unwrap_or_default();
         let placement =
             rules.ocm_placement.map(|name| crate::ocm::placement_label(namespace.as_str(), &name));
@@ -301,6 +311,12 @@ impl CodecoApp {
                 .and_then(|budget| budget.max_unavailable)
                 .unwrap_or(MAX_UNAVAILABLE_DEFAULT),
         })
+    }
+
+    fn resolve_needs(&self, service: &str) -> Result<Needs, ResolveError> {
+        let list: Result<_, _> = self.needs_of(service).iter().map(SourceNeed::resolve).collect();
+        let list = list.map_err(|error| self.field_error("needs.maxAge", &error.expected, &error.found))?;
+        Ok(Needs { list })
     }
 
     fn resolve_settings(

@@ -98,7 +98,7 @@ pub(crate) trait Scene {
 
     fn place_of(&self, host: usize, workload: &Workload) -> Place {
         let spot = match workload.spec.each() {
-            None => Spot::Index(workload.replica.index),
+            None | Some(Each::Source) => Spot::Index(workload.replica.index),
             Some(Each::Cluster) => Spot::Cluster(self.cluster_of(host)),
             Some(Each::Node) => Spot::Node(host),
         };

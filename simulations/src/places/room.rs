@@ -80,7 +80,7 @@ pub(crate) trait Room: Scene {
     /// Returns the spots at which a service should have a replica.
     fn wanted_spots(&self, service: &ServiceSpec) -> Vec<Spot> {
         match service.spec.each() {
-            None => (0..service.replicas).map(Spot::Index).collect(),
+            None | Some(Each::Source) => (0..service.replicas).map(Spot::Index).collect(),
             Some(Each::Cluster) => (0..self.cluster_count())
                 .filter(|cluster| {
                     !self.stays_drained(*cluster) && self.is_cluster_selected(*cluster, service)

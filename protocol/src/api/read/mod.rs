@@ -6,6 +6,7 @@ mod exposure;
 mod fields;
 mod foreign;
 mod job;
+mod needs;
 pub(super) mod objects;
 mod overrides;
 mod path;

@@ -132,7 +132,11 @@ fn check_counts(report: &Report, entries: &[Located<'_>], service: &str, each: O
     for (path, count) in entries.iter().filter_map(|(path, entry)| Some((path, entry.replicas?))) {
         let (expected, hint) = match each {
             Some(Each::Cluster) => continue,
-            Some(Each::Node) if count <= 1 => continue,
+            Some(Each::Node | Each::Source) if count <= 1 => continue,
+            Some(Each::Source) => (
+                format!("0 or 1: {service} has each: source"),
+                "each: cluster takes any number for a cluster",
+            ),
             Some(Each::Node) => {
                 (format!("0 or 1: {service} has each: node"), "each: cluster takes any number for a cluster")
             }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::job::{check_job_rules, read_backoff_limit, read_time_zone};
+use super::needs::{check_each_source, read_needs};
 use super::overrides::{check_overrides, read_overrides};
 use super::path::Path;
 use super::rollout::read_rollout;
@@ -21,7 +22,7 @@ use crate::settings::Values;
 use crate::units::Micros;
 
 /// The fields allowed both for all services and for a single one.
-const RULES: [&str; 22] = [
+const RULES: [&str; 23] = [
     "replicas",
     "each",
     "values",
@@ -35,6 +36,7 @@ const RULES: [&str; 22] = [
     "ocmPlacement",
     "clusterSelector",
     "nodeSelector",
+    "needs",
     "residency",
     "spread",
     "partitionPolicy",
@@ -68,7 +70,7 @@ fn read_rules(fields: &Fields<'_>) -> PlacementRules {
     let each = fields.choice("each");
     if let Some(node) = fields.get("replicas").filter(|_| each.is_some()) {
         node.report_expected(
-            "either replicas or each: with each, the matching nodes or clusters decide the number",
+            "either replicas or each: with each, the matching nodes, clusters or sources decide the number",
         );
     }
     PlacementRules {
@@ -85,6 +87,7 @@ fn read_rules(fields: &Fields<'_>) -> PlacementRules {
         ocm_placement: fields.non_empty("ocmPlacement").and_then(|node| node.name()),
         cluster_selector: read_selector(fields, "clusterSelector"),
         node_selector: read_selector(fields, "nodeSelector"),
+        needs: fields.get("needs").map(|node| read_needs(&node)),
         residency: fields.get("residency").map(|node| read_residency(&node)),
         spread: fields.get("spread").and_then(|node| read_spread(&node)),
         partition_policy: fields.choice("partitionPolicy"),
@@ -234,6 +237,7 @@ pub(super) fn check_placement(fields: &Fields<'_>, spec: &AppSpec) {
             report.add(&path.key("disruptionBudget").key("maxUnavailable"), "0", expected, None);
         }
         check_schedule_and_each(report, &path, service, &rules);
+        check_each_source(report, &path, placement, &service.service_name);
         check_shifting(report, &path, spec, service, &rules);
         if rules.ocm_placement.is_some() && placement.adopt_after.is_some() {
             let expected = "no adoptAfter: only a hub knows the decisions of a Placement";
