@@ -10,6 +10,7 @@
 //! | `host` | derives facts from the kernel's data |
 //! | `passwords` | hides passwords in data sources |
 //! | `scanner` | reads the kernel's data |
+//! | [`sources`] | finds the devices and streams that the node can reach |
 //! | `tree` | the subtree of actors |
 //! | `views` | API views of facts, and node selection |
 
@@ -17,6 +18,7 @@ pub mod energy;
 mod host;
 mod passwords;
 mod scanner;
+pub mod sources;
 mod tree;
 mod views;
 

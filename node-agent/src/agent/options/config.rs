@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use codeco_actors::mdm::sources::SourceFolders;
 use codeco_actors::pdlc::sampler::replay_problem;
 use codeco_fabric::monitoring::{Access, RemoteWriteConfig, Server};
 use codeco_fabric::process::{ConfigError, Hubs, fleet_name, in_family_of};
@@ -89,6 +90,8 @@ pub struct AgentConfig {
     pub labels: Vec<(String, String)>,
     /// Data sources at this node.
     pub data_sources: Vec<(String, String)>,
+    /// The folders in which the node finds its sources.
+    pub source_folders: SourceFolders,
     /// Labels of the cluster.
     pub cluster_labels: Vec<(String, String)>,
     /// Power when idle and at full load.
@@ -200,8 +203,10 @@ impl AgentOptions {
         let duration = Micros::from_millis(lease_ms);
         // The lease's safety margin is a fifth of its duration.
         let margin = Micros(duration.0 / 5);
+        let state = self.state.clone().unwrap_or_else(|| "/var/lib/codeco/agent".into());
         Ok(AgentConfig {
-            state: self.state.clone().unwrap_or_else(|| "/var/lib/codeco/agent".into()),
+            source_folders: self.source_folders(&state)?,
+            state,
             name,
             listen: in_family_of(self.pod_ip, self.listen.unwrap_or_else(|| ([0, 0, 0, 0], 7400).into())),
             http: in_family_of(self.pod_ip, self.http.unwrap_or_else(|| ([127, 0, 0, 1], 7401).into())),
@@ -271,6 +276,25 @@ impl AgentOptions {
         let homes = self.accept_homes.as_ref().filter(|clusters| clusters.is_empty());
         let homes = homes.map(|_| "accept-homes: an empty list means none; write none or all".to_owned());
         rates.chain(memory).chain(replay).chain(homes).collect()
+    }
+
+    /// Returns the folders of sources. They are absolute, because copies get paths under them.
+    fn source_folders(&self, state: &Path) -> Result<SourceFolders, ConfigError> {
+        let folder = |option, configured: &Option<PathBuf>, default: PathBuf| {
+            let path = configured.clone().unwrap_or(default);
+            std::path::absolute(&path)
+                .map_err(|_| invalid_value(option, &path.to_string_lossy(), "a directory"))
+        };
+        Ok(SourceFolders {
+            sysfs: folder("sysfs-root", &self.sysfs_root, "/sys".into())?,
+            dev: folder("dev-root", &self.dev_root, "/dev".into())?,
+            features: folder("features-dir", &self.features_dir, state.join("features.d"))?,
+            credentials: folder(
+                "source-credentials",
+                &self.source_credentials,
+                state.join("source-credentials"),
+            )?,
+        })
     }
 
     fn energy(&self) -> Result<EnergyConfig, ConfigError> {

@@ -158,6 +158,20 @@ pub struct AgentOptions {
     #[arg(long = "data-source", env = "CODECO_DATA_SOURCES", value_delimiter = ',')]
     #[serde(alias = "data-source")]
     pub data_sources: Vec<String>,
+    /// Root of sysfs, in which classes of sources find devices [default: /sys].
+    #[arg(long, env = "CODECO_SYSFS_ROOT", value_name = "FOLDER")]
+    pub sysfs_root: Option<PathBuf>,
+    /// Directory of the device files. A copy gets no device outside it [default: /dev].
+    #[arg(long, env = "CODECO_DEV_ROOT", value_name = "FOLDER")]
+    pub dev_root: Option<PathBuf>,
+    /// Directory in which other programs describe this node: `*.json` files list sources, and all others are
+    /// feature files of Node Feature Discovery, which give labels [default: features.d in --state].
+    #[arg(long, env = "CODECO_FEATURES_DIR", value_name = "FOLDER")]
+    pub features_dir: Option<PathBuf>,
+    /// Directory with a directory for each `credentials` that a class of sources names [default:
+    /// source-credentials in --state].
+    #[arg(long, env = "CODECO_SOURCE_CREDENTIALS", value_name = "FOLDER")]
+    pub source_credentials: Option<PathBuf>,
     /// Labels of the cluster, as key=value. Used while this node is the lead.
     #[arg(long = "cluster-label", env = "CODECO_CLUSTER_LABELS", value_delimiter = ',')]
     #[serde(alias = "cluster-label")]
