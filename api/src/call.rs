@@ -104,7 +104,7 @@ pub(crate) trait RequestQuery: DeserializeOwned {
 }
 
 impl RequestQuery for Filter {
-    const HINT: &str = "namespace, app, cluster, node, limit, continue, selector, replica, since, state and search are understood";
+    const HINT: &str = "namespace, app, cluster, node, limit, continue, selector, replica, source, since, state and search are understood";
 }
 
 impl RequestQuery for TailQuery {

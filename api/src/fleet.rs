@@ -7,7 +7,7 @@ use codeco_protocol::api::{
     ActorView, AppView, BandwidthView, CaView, CertView, ClusterView, CodecoApp, DecisionView, DoctorView,
     ErrorBody, EventView, ExecStep, ExecView, LinkView, List, LogMark, ModelView, NodeUsageView, NodeView,
     PlanView, RecommendationView, ReplicaUsageView, ReplicaView, RevisionView, RevokedView, RunView,
-    ServiceUsageView, ShadowView, TrafficView,
+    ServiceUsageView, ShadowView, SourceView, TrafficView,
 };
 use codeco_protocol::ids::{AppName, ClusterName, DecisionId, Namespace, NodeName, Role, ServiceName};
 use codeco_protocol::objects::GivenObject;
@@ -17,6 +17,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::reasons::{Choices, Place, Survey};
 use crate::{BrakeView, EndpointView, FaultSpec, LostView, MaintenanceView, RebalanceView};
+
+/// Maximum number of sources in one page.
+pub const SOURCES_PAGE_MAX: u32 = 1_000;
 
 /// An error with the HTTP status it is answered with.
 #[derive(Debug, Clone)]
@@ -85,6 +88,8 @@ pub struct Filter {
     pub selector: Option<String>,
     /// Only decisions about this replica: `SERVICE-INDEX`.
     pub replica: Option<String>,
+    /// Only the sources of this class, or this one source: `CLASS` or `CLASS/ID`.
+    pub source: Option<String>,
     /// Only entries from this time on, in milliseconds since 1970.
     pub since: Option<u64>,
     /// Only applications, replicas, nodes or clusters with this phase or status, or events of this type, in any case.
@@ -204,6 +209,13 @@ pub trait Fleet: crate::feed::Feed {
     async fn recommendations(&self, filter: Filter) -> Result<List<RecommendationView>, ApiError>;
     /// Lists nodes.
     async fn nodes(&self, filter: Filter) -> Result<List<NodeView>, ApiError>;
+    /// Lists sources, cluster by cluster. The list has pages even without a `limit`: at most [`SOURCES_PAGE_MAX`] in
+    /// each. Unless `confined_to` is empty, it holds only the classes that those namespaces may use, and their copies.
+    async fn sources(
+        &self,
+        filter: Filter,
+        confined_to: Vec<Namespace>,
+    ) -> Result<List<SourceView>, ApiError>;
     /// Lists clusters.
     async fn clusters(&self, filter: Filter) -> Result<List<ClusterView>, ApiError>;
     /// Events, oldest first.

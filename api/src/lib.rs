@@ -60,6 +60,7 @@ mod rules_routes;
 mod server;
 mod sifting;
 mod sign_in;
+mod source_routes;
 mod token_files;
 mod token_routes;
 mod tokens;

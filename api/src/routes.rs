@@ -14,7 +14,7 @@ use codeco_protocol::api::{
     ActorView, AppView, BandwidthView, CaView, CertView, ClusterView, DecisionView, DoctorView, EventView,
     ExecStep, ExecView, LinkView, List, ModelView, NodeUsageView, NodeView, PlanView, RecommendationView,
     ReplicaUsageView, ReplicaView, RevisionView, RevokedView, RunView, ServiceUsageView, ShadowView,
-    TrafficView,
+    SourceView, TrafficView,
 };
 use codeco_protocol::ids::{AppName, ClusterName, DecisionId, Namespace, NodeName};
 
@@ -173,6 +173,10 @@ table! {
         /// Lists nodes.
         LIST_NODES = GET "/nodes", Token(Viewer), Reads, EachObject, ["get nodes"],
             cluster_routes::nodes(query: Filter) -> List<NodeView>;
+
+        /// Lists the devices and streams that nodes can reach, at most 1,000 in a page.
+        LIST_SOURCES = GET "/sources", Token(Viewer), Reads, EachObject, ["get sources"],
+            source_routes::list(query: Filter) -> List<SourceView>;
 
         /// Sets a node to `open`, `cordoned` or `draining`.
         MAINTAIN_NODE = POST "/nodes/{cluster}/{node}/upkeep", Token(Admin), Changes, WholeFleet,

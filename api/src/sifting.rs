@@ -3,7 +3,7 @@
 //! They are applied to the pages of the unfiltered list, so they need no support from the fleet, and `limit` and
 //! `continue` keep their meaning.
 
-use codeco_protocol::api::{AppView, ClusterView, EventView, List, NodeView, ReplicaView};
+use codeco_protocol::api::{AppView, ClusterView, EventView, List, NodeView, ReplicaView, SourceView};
 use futures::future::BoxFuture;
 
 use crate::feed::{NodeStates, Search, state_named};
@@ -57,6 +57,17 @@ impl Siftable for NodeView {
 
     fn text(&self) -> String {
         with_labels(format!("{}/{}", self.cluster, self.name), &self.labels)
+    }
+}
+
+impl Siftable for SourceView {
+    fn with_state(word: &str) -> Reply<IsWanted<Self>> {
+        let state: codeco_protocol::api::SourceStatus = state_named(word)?;
+        Ok(Box::new(move |source| source.state == state))
+    }
+
+    fn text(&self) -> String {
+        with_labels(self.name(), &self.attributes)
     }
 }
 

@@ -263,6 +263,7 @@ impl GetArgs {
             continue_from: None,
             selector: selector.map(|selector| selector.to_string()),
             replica: self.replica.clone(),
+            source: None,
             state: self.state.clone(),
             search: self.search.clone(),
             since: self.since.map(|seconds| now().0.saturating_sub(seconds.saturating_mul(1_000))),

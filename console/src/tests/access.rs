@@ -52,6 +52,7 @@ const RELEASED: &[(&str, &str, ApiRole, Confined, Trail)] = &[
     ("GET", "logs/NS/web/s/0", Viewer, InOwnNamespace, Recorded),
     ("POST", "exec/NS/web/s/0", Admin, Never, Recorded),
     ("GET", "nodes", Viewer, Always, Unrecorded),
+    ("GET", "sources?namespace=NS", Viewer, InOwnNamespace, Unrecorded),
     ("POST", "nodes/NS/a/upkeep", Admin, Never, Recorded),
     ("POST", "nodes/NS/a/leave", Admin, Never, Recorded),
     ("POST", "nodes/NS/a/forget", Operator, Never, Recorded),

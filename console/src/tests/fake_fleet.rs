@@ -11,7 +11,7 @@ use codeco_protocol::api::{
     ActorView, AppView, BandwidthView, CaView, CertState, CertView, ClusterView, CodecoApp, DecisionLevel,
     DecisionView, DoctorView, ErrorBody, EventView, ExecStep, ExecView, LinkView, List, LogMark, ModelView,
     NodeUsageView, NodeView, PlanView, RecommendationView, ReplicaUsageView, ReplicaView, RevisionView,
-    RevokedView, ServiceUsageView, ShadowView, TrafficView, Verdict,
+    RevokedView, ServiceUsageView, ShadowView, SourceView, TrafficView, Verdict,
 };
 use codeco_protocol::ids::{AppName, ClusterName, MemberId, Namespace, NodeName, Role, ServiceName};
 use codeco_protocol::objects::GivenObject;
@@ -35,6 +35,8 @@ pub(super) struct FakeFleet {
     pub(super) release: Notify,
     /// Nodes that are listed before the usual ones.
     pub(super) more_nodes: Mutex<Vec<NodeView>>,
+    /// The sources.
+    pub(super) sources: Mutex<Vec<SourceView>>,
     /// The stored manifests.
     pub(super) manifests: Mutex<Vec<serde_json::Value>>,
     /// The places of streams. There are none until a test adds some, so that a request for one ends.
@@ -313,6 +315,10 @@ impl Fleet for FakeFleet {
         let mut nodes = [self.more_nodes.lock().unwrap().clone(), nodes()].concat();
         nodes.retain(|node| filter.cluster.as_ref().is_none_or(|cluster| node.cluster == *cluster));
         Ok(List::new("Node", nodes))
+    }
+
+    async fn sources(&self, _: Filter, _: Vec<Namespace>) -> Result<List<SourceView>, ApiError> {
+        Ok(List::new("Source", self.sources.lock().unwrap().clone()))
     }
 
     async fn clusters(&self, _: Filter) -> Result<List<ClusterView>, ApiError> {

@@ -22,7 +22,8 @@ use codeco_protocol::api::{
     ActorView, AppView, BandwidthView, CaView, CertView, ClusterView, CodecoApp, DecisionView, DoctorView,
     ErrorBody, ErrorCode, EventView, ExecStep, ExecView, FleetRules, LinkView, List, LogMark, ModelView,
     NodeUsageView, NodeView, PlanView, RecommendationView, ReplicaUsageView, ReplicaView, RevisionView,
-    RevokedView, RunView, Selector, SelectorError, ServiceUsageView, ShadowView, TrafficView, codes,
+    RevokedView, RunView, Selector, SelectorError, ServiceUsageView, ShadowView, SourceView, TrafficView,
+    codes,
 };
 use codeco_protocol::ids::{
     AppName, ClusterName, DecisionId, Identity, Namespace, NodeName, Role, ServiceName,
@@ -347,6 +348,14 @@ impl Fleet for MemberFleet {
             page_by_key("Node", nodes, &filter, |node| format!("{}/{}/{}", node.cluster, node.name, node.id));
         self.date_nodes(&mut page.items);
         Ok(List { warnings, ..page })
+    }
+
+    async fn sources(
+        &self,
+        _filter: Filter,
+        _confined_to: Vec<Namespace>,
+    ) -> Result<List<SourceView>, ApiError> {
+        Ok(List::new("Source", Vec::new()))
     }
 
     async fn clusters(&self, filter: Filter) -> Result<List<ClusterView>, ApiError> {

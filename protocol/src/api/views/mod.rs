@@ -19,6 +19,7 @@ mod readiness;
 mod rollout;
 mod run;
 mod shadow;
+mod source;
 mod traffic;
 mod usage;
 
@@ -48,6 +49,7 @@ pub use readiness::Readiness;
 pub use rollout::{RolloutPhase, RolloutView, SiteState, SiteView};
 pub use run::{RunResult, RunTrigger, RunView, StopCause};
 pub use shadow::{Dissent, ShadowReport, ShadowView};
+pub use source::{SourceStatus, SourceUser, SourceView};
 pub use traffic::{BandwidthView, ReceiverView, TrafficStatus, TrafficView};
 pub use usage::{
     ContainerRequests, NodeUsageView, RecommendationView, ReplicaUsageView, ServiceUsageView, UsageFigures,
