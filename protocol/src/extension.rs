@@ -115,6 +115,8 @@ pub mod numbers {
         SOURCE_PIN = 1111;
         /// Field of a copy's specification: [`crate::sources::BoundSources`].
         BOUND_SOURCES = 1112;
+        /// Field of a specification: [`crate::sources::residency::Bound`].
+        BOUND = 1150;
 
         /// Never given a meaning, so that tests can play a later version.
         UNASSIGNED = 65535;

@@ -9,7 +9,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use super::read::Report;
 use super::tree::{self, TreeError};
-use super::{API_VERSION, QosClass, Quota, TOKEN_NAMESPACES_MAX, beyond_baseline};
+use super::{API_VERSION, QosClass, Quota, ReleasedChannel, TOKEN_NAMESPACES_MAX, beyond_baseline};
 use crate::demands::{Demands, Level, Priority, REGION_LABEL};
 use crate::ids::{ClusterName, Namespace};
 use crate::objects::{check_kind_entry, check_kinds};
@@ -35,6 +35,9 @@ pub struct FleetRules {
     namespaces: Vec<NamespaceRule>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     clusters: Vec<ClusterRule>,
+    /// The channels that may lead out of the regions to which sources bind their services.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub released_channels: Vec<ReleasedChannel>,
     /// The identity provider, if people sign in.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sign_in: Option<SignInRule>,
@@ -326,6 +329,9 @@ impl FleetRules {
                 }
             }
         }
+        for (index, released) in rules.released_channels.iter().enumerate() {
+            released.check().map_err(|mistake| format!("releasedChannels[{index}].{mistake}"))?;
+        }
         rules.sign_in.iter().try_for_each(SignInRule::check)?;
         Ok(rules)
     }
@@ -362,6 +368,7 @@ impl FleetRules {
         self.namespaces
             .iter()
             .any(|rule| rule.max_qos_class.is_some() || rule.quota.is_some() || rule.object_kinds.is_some())
+            || !self.released_channels.is_empty()
             || self.sign_in.iter().any(|rule| rule.assume_email_verified || !rule.trusted_clients.is_empty())
     }
 
@@ -489,6 +496,12 @@ impl FleetRules {
     #[must_use]
     pub fn sets_label(&self, key: &str) -> bool {
         self.clusters.iter().any(|rule| rule.labels.contains_key(key))
+    }
+
+    /// Returns the region in which the rules put a cluster.
+    #[must_use]
+    pub fn region_of(&self, cluster: &ClusterName) -> Option<&str> {
+        self.of_cluster(cluster)?.labels.get(REGION_LABEL).map(String::as_str)
     }
 
     /// Corrects the labels that a cluster claims. A key that the rules set for any cluster is theirs for all.

@@ -28,6 +28,7 @@ mod process_support;
 mod quantity;
 mod quota;
 mod read;
+mod released_channel;
 mod resolve;
 mod role;
 mod rollback;
@@ -83,6 +84,7 @@ pub use quantity::{
     QUANTITY_LEN_MAX, Quantity, QuantityError, QuantityProblem, milli_bandwidth_warning, parse_count,
 };
 pub use quota::{Quota, Usage};
+pub use released_channel::ReleasedChannel;
 pub use resolve::{
     ENV_APP, ENV_FENCING_TOKEN, ENV_INDEX, ENV_NAMESPACE, ENV_SERVICE, RESERVED_ENV, ResolvedApp,
     ResolvedService,

@@ -6,6 +6,7 @@
 mod class;
 mod fact;
 mod needs;
+pub mod residency;
 
 pub use class::{Connector, Mqtt, Probe, ProbeTarget, SourceClass, SourceClasses, Subsystem, Sysfs};
 pub use fact::{
