@@ -98,7 +98,7 @@ pub(crate) async fn list(call: &Call, filter: Filter) -> Reply<List<AppView>> {
 }
 
 pub(crate) async fn apply(call: &Call, bypass: BypassQuery, manifests: Manifests) -> Reply<Vec<Applied>> {
-    let Submission { apps, objects, warnings } = manifests.admit(call)?;
+    let Submission { apps, objects, warnings, .. } = manifests.admit(call)?;
     let names: Vec<_> =
         apps.iter().map(|app| (app.metadata.namespace.clone(), app.metadata.name.clone())).collect();
     bypass.admit(call, &names)?;
@@ -111,7 +111,7 @@ pub(crate) async fn apply(call: &Call, bypass: BypassQuery, manifests: Manifests
 }
 
 pub(crate) async fn plan(call: &Call, manifests: Manifests) -> Reply<Vec<PlanView>> {
-    let Submission { apps, objects, warnings } = manifests.admit(call)?;
+    let Submission { apps, objects, warnings, .. } = manifests.admit(call)?;
     let mut plans = call.fleet().plan(apps, objects).await?;
     if let Some(first) = plans.first_mut() {
         first.warnings.extend(warnings);

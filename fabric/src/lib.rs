@@ -2,8 +2,10 @@
 //! members and their gossip, journal files, and what every process has for its start, health and metrics.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+pub mod classes;
 pub mod clock;
 pub mod cores;
+pub mod documents;
 pub mod evidence;
 #[doc(hidden)]
 pub mod hostile;

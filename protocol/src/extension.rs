@@ -76,6 +76,8 @@ pub mod numbers {
         NODE_SOURCES = 110;
         /// Field of `BidRequest`: [`crate::sources::NeededSources`].
         NEEDED_SOURCES = 111;
+        /// Fact: [`crate::sources::ClassesVersion`].
+        CLASSES_VERSION = 115;
 
         // 1000 to 1999: specifications and journal records.
 

@@ -29,6 +29,7 @@ pub mod messages;
 pub mod objects;
 pub mod ocm;
 pub mod overrides;
+pub mod passwords;
 pub mod path;
 pub mod resources;
 pub mod run;

@@ -48,8 +48,8 @@ pub mod kinds {
     pub const SIGNED_TRUST: u16 = 9;
     /// The start time of a member's life; follows [`HELLO`] and [`WELCOME`].
     pub const LIFE: u16 = 10;
-    /// The fleet's rules, with the authority's signature.
-    pub const SIGNED_RULES: u16 = 11;
+    /// The fleet's rules or its classes of sources, with the authority's signature.
+    pub const SIGNED_DOCUMENT: u16 = 11;
     /// A list of extensions (inside another value).
     pub const EXTENSIONS: u16 = 12;
 }

@@ -57,7 +57,7 @@ fn classify(request: &InspectRequest) -> Option<(&'static str, Sender, bool)> {
         R::Site(_) | R::PassOn { .. } | R::SelectEvents(_) | R::KeepEvents(_) => return None,
         R::Actor(ActorRequest::Digest | ActorRequest::Tree | ActorRequest::Hubs) => return None,
         R::Actor(ActorRequest::Restart(_)) => ("restart actor", Person(ApiRole::Operator), true),
-        R::Choices(_) | R::JudgeNodes(_) | R::LostNodes => return None,
+        R::Choices(_) | R::JudgeNodes(_) | R::Classes | R::LostNodes => return None,
         R::Audit(_) => ("audit", Person(ApiRole::Admin), false),
         R::Home(HomeOrder::Drain(_)) => ("drain cluster", Person(ApiRole::Admin), true),
         R::Home(HomeOrder::Uncordon(_)) => ("uncordon cluster", Person(ApiRole::Admin), true),
@@ -168,6 +168,10 @@ impl<I: Inspector> OrderGate<I> {
         match request {
             InspectRequest::Rules => {
                 wire::encode(&self.member.rules().signed().ok_or("no rules are known here")?)
+                    .map_err(|e| e.to_string())
+            }
+            InspectRequest::Classes => {
+                wire::encode(&self.member.classes().signed().ok_or("no classes of sources are known here")?)
                     .map_err(|e| e.to_string())
             }
             InspectRequest::Apps(after) => {

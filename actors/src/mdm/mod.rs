@@ -8,7 +8,6 @@
 //! |---|---|
 //! | [`energy`] | measures power, and accounts for energy and carbon |
 //! | `host` | derives facts from the kernel's data |
-//! | `passwords` | hides passwords in data sources |
 //! | `scanner` | reads the kernel's data |
 //! | [`sources`] | finds the devices and streams that the node can reach |
 //! | `tree` | the subtree of actors |
@@ -16,13 +15,13 @@
 
 pub mod energy;
 mod host;
-mod passwords;
 mod scanner;
 pub mod sources;
 mod tree;
 mod views;
 
 pub use codeco_protocol::gossip::HostFact;
+use codeco_protocol::passwords;
 pub use host::{Readings, facts};
 pub use scanner::{HostScanner, SCAN_SECONDS};
 pub(crate) use scanner::{UNPRIVILEGED_FACT, read_file};

@@ -33,7 +33,7 @@ pub(crate) struct ApplyArgs {
 
 impl ApplyArgs {
     pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
-        let Submission { mut apps, objects, warnings } = read_all(&self.files, session)?;
+        let Submission { mut apps, objects, warnings, .. } = read_all(&self.files, session)?;
         session.warn(&warnings)?;
         apps.iter_mut().for_each(|app| self.emergency.declare_in(app));
         apply_all(session, &apps, &objects, &self.wait, &self.bypass)

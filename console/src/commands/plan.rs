@@ -26,7 +26,7 @@ pub(crate) struct PlanArgs {
 
 impl PlanArgs {
     pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
-        let Submission { apps, objects, warnings } = read_all(&self.files, session)?;
+        let Submission { apps, objects, warnings, .. } = read_all(&self.files, session)?;
         session.warn(&warnings)?;
         let client = session.client()?;
         let mut plans = Vec::new();

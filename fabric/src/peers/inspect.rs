@@ -179,6 +179,8 @@ pub enum InspectRequest {
     },
     /// Asks the lead for the nodes that it has lost, as JSON. Only members of protocol 6 can read it.
     LostNodes,
+    /// Returns the classes of sources as the authority signed them. Any member of protocol 6 may ask.
+    Classes,
 }
 
 /// A hub's answer about a standing join token. It has no `Debug`, because a token is a secret.

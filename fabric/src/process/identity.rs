@@ -15,8 +15,11 @@ use codeco_transport::{PeerConnection, RefusalReason};
 use parking_lot::Mutex;
 
 use super::member::Member;
+use crate::classes::Classes;
+use crate::documents::fetch_later;
 use crate::evidence::NewEvent;
 use crate::peers::{InspectRequest, inspect};
+use crate::rules::Rules;
 
 /// Maximum number of peers asked for a newer trust list per tick.
 const FETCH_PEERS_MAX: usize = 2;
@@ -57,7 +60,8 @@ impl TrustUpdater {
         for peer in self.peers_to_ask(member) {
             self.fetch(member, &peer).await;
         }
-        crate::rules::fetch_later(member).await;
+        fetch_later::<Rules>(member).await;
+        fetch_later::<Classes>(member).await;
         let persisted = self.enforce(member).map_err(|e| e.to_string());
         publish(member, state);
         persisted

@@ -24,13 +24,15 @@ use super::app_names::AppNames;
 use super::metrics::Metric;
 use super::readiness::Readiness;
 use super::reports;
+use crate::classes::{ClassStore, Classes};
 use crate::cores::router::ControlRouter;
+use crate::documents::announce;
 use crate::evidence::{AuditEntry, AuditTrail, DecisionLog, EventLog, NewEvent};
 use crate::mailbox::Introspection;
 use crate::parcels::ParcelStore;
 use crate::peers::{Components, SharedState};
 use crate::process::catalog;
-use crate::rules::RulesStore;
+use crate::rules::{Rules, RulesStore};
 use crate::supervision::{ChildSpec, Supervisor, SupervisorHandle, SupervisorSpec, Tree};
 
 /// Maximum size of a control message; the largest is the report of a full node.
@@ -112,6 +114,7 @@ pub struct Member {
     pub components: Components,
     /// The subtree that reports on connections and sessions, for the root of its tree.
     pub reports: ChildSpec,
+    classes: ClassStore,
     fact: Mutex<MemberFact>,
     names: Mutex<AppNames>,
 }
@@ -154,10 +157,12 @@ impl Member {
         transport_config.life = config.began.0;
         let transport = Transport::bind(transport_config, credentials)?;
         let own = transport.identity();
-        let rules = RulesStore::open(&config.state).map_err(|why| MemberError::State {
+        let damaged = |why: String| MemberError::State {
             path: config.state.clone(),
             source: std::io::Error::other(why),
-        })?;
+        };
+        let rules = RulesStore::open(&config.state).map_err(damaged)?;
+        let classes = ClassStore::open(&config.state).map_err(damaged)?;
         let router = ControlRouter::with_rules(own.clone(), rules);
         let audit = Arc::new(AuditTrail::new(&config.state.join("audit")));
         {
@@ -214,6 +219,7 @@ impl Member {
             reports,
             actors,
             readiness,
+            classes,
             fact: Mutex::new(fact),
             names: Mutex::default(),
         };
@@ -223,7 +229,8 @@ impl Member {
             member.shared_state.publish_fact(&FactKey::Dialable, Fact::Dialable(false));
         }
         member.shared_state.publish_fact(&FactKey::Frugal, Fact::Frugal);
-        crate::rules::publish_version(&member);
+        announce::<Rules>(&member);
+        announce::<Classes>(&member);
         // An empty change publishes the initial fact.
         member.update(|_| {});
         Ok(Arc::new(member))
@@ -253,6 +260,12 @@ impl Member {
     #[must_use]
     pub fn rules(&self) -> &RulesStore {
         &self.shared_state.router.rules
+    }
+
+    /// Returns the fleet's classes of sources, as this member has them.
+    #[must_use]
+    pub fn classes(&self) -> &ClassStore {
+        &self.classes
     }
 
     /// Returns the name by which the fleet knows this member: `CLUSTER/NODE`, or that of a hub.

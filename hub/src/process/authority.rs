@@ -20,10 +20,10 @@ use codeco_actors::acm::answers::{CertAuthority, CertifiedMember, Handover, Trus
 use codeco_protocol::ids::{Identity, MemberId};
 use codeco_protocol::units::WallTime;
 use codeco_transport::identity::{
-    Ca, ChainSummary, JoinGrant, JoinHandler, JoinRefusal, JoinRequest, KeyHash, REVOCATIONS_MAX, Registrar,
-    RenewGrant, RenewHandler, RenewRequest, RenewRequester, Revocation, RevocationTarget, SignedRules,
-    SignedTrust, SpiffeId, TokenId, Trust, TrustClock, TrustList, Validity, certificate_pem, read_private,
-    write_private,
+    Ca, ChainSummary, DocumentKind, JoinGrant, JoinHandler, JoinRefusal, JoinRequest, KeyHash,
+    REVOCATIONS_MAX, Registrar, RenewGrant, RenewHandler, RenewRequest, RenewRequester, Revocation,
+    RevocationTarget, SignedDocument, SignedTrust, SpiffeId, TokenId, Trust, TrustClock, TrustList, Validity,
+    certificate_pem, read_private, write_private,
 };
 use parking_lot::{Mutex, MutexGuard};
 
@@ -314,8 +314,8 @@ impl CertAuthority for Authority {
         Ok(true)
     }
 
-    fn sign_rules(&self, version: u64, text: String) -> Result<SignedRules, String> {
-        SignedRules::sign(version, text, &self.ca()).map_err(|e| e.to_string())
+    fn sign_rules(&self, version: u64, text: String) -> Result<SignedDocument, String> {
+        SignedDocument::sign(DocumentKind::Rules, version, text, &self.ca()).map_err(|e| e.to_string())
     }
 
     fn handover(&self) -> Handover {

@@ -16,12 +16,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use codeco_actors::acm::access::publish_api_address;
 use codeco_actors::acm::answers::{CertAuthority as _, trust_statuses};
 use codeco_api::{ApiTokens, ApiTokensError};
+use codeco_fabric::classes::Classes;
+use codeco_fabric::documents::{Document, adopt};
 use codeco_fabric::evidence::NewEvent;
 use codeco_fabric::process::{Member, MemberConfig, MemberError};
+use codeco_fabric::rules::Rules;
 use codeco_protocol::api::EventType;
 use codeco_transport::identity::{
-    CaError, ClockFile, CredentialsError, CredentialsSlot, IssueError, JoinHandler, KeyError, RenewHandler,
-    TokenBookError, TrustClock,
+    Ca, CaError, ClockFile, CredentialsError, CredentialsSlot, DocumentKind, IssueError, JoinHandler,
+    KeyError, RenewHandler, SignedDocument, TokenBookError, TrustClock,
 };
 use futures::future::BoxFuture;
 use tokio::net::TcpListener;
@@ -125,6 +128,10 @@ async fn run_until(config: HubConfig, shutdown: BoxFuture<'static, ()>) -> Resul
     };
     let join = Arc::clone(&authority) as Arc<dyn JoinHandler>;
     let member = Member::start(member_config, &credentials, clock.clone(), Some(join)).await?;
+    let signer = Arc::clone(&authority);
+    member.classes().set_signer(move |version, text| {
+        SignedDocument::sign(DocumentKind::Classes, version, text, &signer.ca()).map_err(|e| e.to_string())
+    });
     config
         .relay_rate
         .into_iter()
@@ -177,6 +184,16 @@ fn lock_state(path: &Path) -> Result<File, HubError> {
     Ok(lock)
 }
 
+/// Signs a document that another authority has signed: a member that joins after a hand-over trusts only the new one.
+fn sign_anew<D: Document>(member: &Member, ca: &Ca) -> Result<(), String> {
+    let Some(old) = D::store(member).signed().filter(|old| !old.is_signed_by(D::KIND, ca.certificate()))
+    else {
+        return Ok(());
+    };
+    let signed = SignedDocument::sign(D::KIND, old.version + 1, old.text, ca).map_err(|e| e.to_string())?;
+    adopt::<D>(member, signed)
+}
+
 /// The hub's authority and its own certificate, with the state needed to keep them up to date.
 struct Keys {
     authority: Arc<Authority>,
@@ -206,12 +223,10 @@ impl Keys {
                 message: description.to_owned(),
             });
         }
-        // A member that joins after a hand-over trusts only the new authority, so that one signs the rules too.
         let ca = self.authority.ca();
-        if ca.key_hash() == self.authority.trust().active()
-            && let Some(rules) = member.rules().signed().filter(|rules| !rules.is_signed_by(ca.certificate()))
-        {
-            codeco_fabric::rules::adopt(member, self.authority.sign_rules(rules.version + 1, rules.text)?)?;
+        if ca.key_hash() == self.authority.trust().active() {
+            sign_anew::<Rules>(member, &ca)?;
+            sign_anew::<Classes>(member, &ca)?;
         }
         let current = self.slot.get();
         let is_from_active_ca = current.ca_key_hash() == self.authority.trust().active();

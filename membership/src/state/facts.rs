@@ -7,7 +7,7 @@ use codeco_protocol::claims::{Claims, NODE_CLAIMS_MAX};
 use codeco_protocol::extension::Extensions;
 use codeco_protocol::gossip;
 use codeco_protocol::gossip::{Fact, FactKey};
-use codeco_protocol::sources::NodeSources;
+use codeco_protocol::sources::{ClassesVersion, NodeSources};
 
 use super::View;
 
@@ -220,6 +220,13 @@ impl View {
             Some(Fact::RulesVersion(version)) => *version,
             _ => 0,
         }
+    }
+
+    /// Returns the version of the classes of sources that the member has; zero without any.
+    #[must_use]
+    pub fn classes_version(&self) -> u64 {
+        let fact = self.extensions(&FactKey::Classes).and_then(|fact| fact.get::<ClassesVersion>().ok()?);
+        fact.map_or(0, |fact| fact.version)
     }
 
     /// Returns the address of the member's HTTP API.

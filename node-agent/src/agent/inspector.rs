@@ -148,6 +148,7 @@ impl Inspector for AgentInspector {
             InspectRequest::Apps(_)
             | InspectRequest::Actor(_)
             | InspectRequest::Rules
+            | InspectRequest::Classes
             | InspectRequest::Choices(_)
             | InspectRequest::Audit(_)
             | InspectRequest::Changes(_)

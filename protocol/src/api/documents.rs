@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use super::error::ManifestError;
 use super::load::{FILE_ERRORS_MAX, OtherKinds, load};
 use super::manifest::CodecoApp;
+use super::source_class::ClassDocument;
 use crate::objects::GivenObject;
 
 /// An object and its place in a file.
@@ -20,6 +21,8 @@ pub(super) struct Located {
 pub struct Documents {
     /// The applications, in the order of the files.
     pub apps: Vec<CodecoApp>,
+    /// The classes of sources, in the order of the files.
+    pub classes: Vec<ClassDocument>,
     pub(super) given: Vec<Located>,
 }
 
@@ -28,6 +31,8 @@ pub struct Documents {
 pub struct Submission {
     /// The applications, in the order of the files.
     pub apps: Vec<CodecoApp>,
+    /// The classes of sources, in the order of the files.
+    pub classes: Vec<ClassDocument>,
     /// The objects that any of them names or lists.
     pub objects: Vec<GivenObject>,
     /// The objects that were left out, because no application uses them.
@@ -63,7 +68,7 @@ impl Documents {
         let all = self.objects();
         let key = |object: &GivenObject| (object.namespace().to_owned(), object.name().clone());
         let used: BTreeSet<_> = self.apps.iter().flat_map(|app| app.objects_among(&all)).map(key).collect();
-        let mut submission = Submission { apps: self.apps, ..Submission::default() };
+        let mut submission = Submission { apps: self.apps, classes: self.classes, ..Submission::default() };
         let mut errors = Vec::new();
         for Located { object, no_app } in self.given {
             let name = object.name();

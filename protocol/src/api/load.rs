@@ -12,7 +12,9 @@ use super::locate::{line_of, source_text_at};
 use super::manifest::CodecoApp;
 use super::read::app::read_app;
 use super::read::objects::{is_other_object, read_given};
+use super::read::source_class::{is_class, read_class};
 use super::read::{Node, Problem, QUOTE_IT, Report};
+use super::source_class::ClassDocument;
 use super::tree::{Chunk, TreeError, parse, split, split_json};
 
 /// Maximum file size in bytes.
@@ -37,7 +39,8 @@ pub(super) enum OtherKinds {
     Unread,
 }
 
-/// Reads every application of a file that holds nothing else. `file_name` appears in messages.
+/// Reads every application of a file that holds nothing else but classes of sources, which are checked and left
+/// out. `file_name` appears in messages.
 ///
 /// # Errors
 /// Returns all errors found, in file order. If any document is invalid, no application is returned.
@@ -58,7 +61,11 @@ pub(super) fn load(
     text: &str,
     other_kinds: OtherKinds,
 ) -> Result<Documents, Vec<ManifestError>> {
-    read_file(file_name, text, other_kinds).map(|file| Documents { apps: file.apps, given: file.given })
+    read_file(file_name, text, other_kinds).map(|file| Documents {
+        apps: file.apps,
+        classes: file.classes,
+        given: file.given,
+    })
 }
 
 fn read_file<'a>(
@@ -94,6 +101,7 @@ fn read_file<'a>(
         weight: 0.0,
         other_kinds,
         apps: Vec::new(),
+        classes: Vec::new(),
         given: Vec::new(),
         unread: Vec::new(),
         errors: Vec::new(),
@@ -113,9 +121,11 @@ fn read_file<'a>(
     if other_kinds != OtherKinds::Unread
         && file.apps.is_empty()
         && file.given.is_empty()
+        && (file.classes.is_empty() || other_kinds == OtherKinds::Refused)
         && file.errors.is_empty()
     {
-        file.errors.push(file_error("no document".to_owned(), "at least one CodecoApp".to_owned()));
+        let found = if file.classes.is_empty() { "no document" } else { "only classes of sources" };
+        file.errors.push(file_error(found.to_owned(), "at least one CodecoApp".to_owned()));
     }
     file.errors.truncate(FILE_ERRORS_MAX);
     if file.errors.is_empty() { Ok(file) } else { Err(file.errors) }
@@ -148,6 +158,7 @@ struct File<'a> {
     weight: f64,
     other_kinds: OtherKinds,
     apps: Vec<CodecoApp>,
+    classes: Vec<ClassDocument>,
     given: Vec<Located>,
     unread: Vec<Value>,
     errors: Vec<ManifestError>,
@@ -175,6 +186,10 @@ impl File<'_> {
                 self.keep_unread(&node, &report);
                 continue;
             }
+            if is_class(node.value) {
+                self.read_class(&node, &report);
+                continue;
+            }
             if self.other_kinds == OtherKinds::Taken && is_other_object(node.value) {
                 self.read_object(chunk, &node);
                 continue;
@@ -197,6 +212,15 @@ impl File<'_> {
             report.into_problems().into_iter().map(|problem| self.locate_problem(chunk, problem)).collect();
         errors.sort_by_key(|error| error.line.unwrap_or(u64::MAX));
         self.errors.append(&mut errors);
+    }
+
+    fn read_class(&mut self, node: &Node<'_>, report: &Report) {
+        let Some(class) = read_class(node) else { return };
+        if self.classes.iter().any(|earlier| earlier.name() == class.name()) {
+            let found = format!("{:?} a second time", class.name());
+            report.add(&node.path.key("metadata").key("name"), found, "one document for each class", None);
+        }
+        self.classes.push(class);
     }
 
     fn keep_unread(&mut self, node: &Node<'_>, report: &Report) {

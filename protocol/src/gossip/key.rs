@@ -92,6 +92,8 @@ fact_keys! {
     ApiTokens = "api-tokens", Fleet;
     /// Version of the fleet's rules that the member enforces, if the fleet has ever had any.
     Rules = "rules", Fleet;
+    /// Version of the classes of sources that the member has, if the fleet has ever had any.
+    Classes = "classes", Fleet;
     /// A hub's orders to drain clusters and to open them again, if it has ever had any.
     Drains = "drains", Fleet;
     /// Set to `false` by a member that other clusters cannot dial.

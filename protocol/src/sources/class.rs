@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::api::Selector;
+use crate::ids::Namespace;
 use crate::units::Micros;
 
 /// The classes of a fleet, by name.
@@ -31,6 +32,17 @@ pub struct SourceClass {
     pub namespaces: Vec<String>,
     /// Attributes that every source of the class gets.
     pub attributes: BTreeMap<String, String>,
+}
+
+impl SourceClass {
+    /// Returns `true` if the applications of a namespace may need the class.
+    #[must_use]
+    pub fn allows(&self, namespace: &Namespace) -> bool {
+        let name = namespace.as_str();
+        let matches =
+            |own: &String| own.strip_suffix('*').map_or(own == name, |prefix| name.starts_with(prefix));
+        self.namespaces.is_empty() || self.namespaces.iter().any(matches)
+    }
 }
 
 /// A way to find sources.

@@ -4,11 +4,13 @@
 //! [`NodeSources`]. A service states a [`Need`], and its lead binds each copy to a source that meets it.
 
 mod class;
+mod class_set;
 mod fact;
 mod needs;
 pub mod residency;
 
 pub use class::{Connector, Mqtt, Probe, ProbeTarget, SourceClass, SourceClasses, Subsystem, Sysfs};
+pub use class_set::{CLASSES_BYTES_MAX, CLASSES_MAX, ClassOutcome, ClassSet, ClassesVersion};
 pub use fact::{
     ATTRIBUTES_MAX, ClassReport, NODE_SOURCES_MAX, NodeSources, Reach, SOURCE_TEXT_MAX, Source, SourceState,
     WatchState,

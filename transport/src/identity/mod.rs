@@ -37,7 +37,7 @@ mod local;
 mod registrar;
 mod renewal;
 mod serial;
-mod signed_rules;
+mod signed_document;
 mod spiffe;
 mod tls;
 mod token_book;
@@ -61,7 +61,7 @@ pub use registrar::{
 };
 pub use renewal::{RenewGrant, RenewHandler, RenewReply, RenewRequest, RenewRequester};
 pub use serial::serial_of;
-pub use signed_rules::SignedRules;
+pub use signed_document::{DocumentKind, SignedDocument};
 pub use spiffe::{SpiffeError, SpiffeId, TrustDomain};
 pub use tls::{
     ALPN_JOIN, ALPN_MEMBER, ALPN_RENEW, CredentialsSlot, TlsError, join_client_config, member_client_config,

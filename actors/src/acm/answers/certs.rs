@@ -74,7 +74,7 @@ pub trait CertAuthority: Send + Sync + 'static {
         &self,
         version: u64,
         text: String,
-    ) -> Result<codeco_transport::identity::SignedRules, String>;
+    ) -> Result<codeco_transport::identity::SignedDocument, String>;
     /// Returns the phase of the hand-over.
     fn handover(&self) -> Handover;
     /// Returns the members that the next step of the hand-over waits for.

@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 
 use codeco_api::RulesView;
 use codeco_api::fleet::{ApiError, Filter};
+use codeco_fabric::documents::{adopt, next_version};
+use codeco_fabric::rules::Rules;
 use codeco_placement::home::{App, AppSpec};
 use codeco_protocol::api::{FleetRules, codes};
 use codeco_protocol::ids::ClusterName;
@@ -115,12 +117,9 @@ impl MemberFleet {
             return Ok(RulesView { rules, warnings, ..self.rules_now() });
         }
         let text = rules.map(|rules| serde_json::to_string(&rules).unwrap_or_default()).unwrap_or_default();
-        // The time orders the changes of several hubs that have not heard each other.
-        let version =
-            self.member.shared_state.transport.clock().now().0.max(self.member.rules().version() + 1);
-        let adopted = authority
-            .sign_rules(version, text)
-            .and_then(|signed| codeco_fabric::rules::adopt(&self.member, signed));
+        let version = next_version::<Rules>(&self.member);
+        let adopted =
+            authority.sign_rules(version, text).and_then(|signed| adopt::<Rules>(&self.member, signed));
         adopted.map_err(|why| self.unavailable(why))?;
         Ok(RulesView { warnings, ..self.rules_now() })
     }

@@ -16,7 +16,7 @@ use crate::api::quantity::Quantity;
 use crate::units::{BitsPerSecond, Bytes, Micros};
 
 /// Metadata fields set by the Kubernetes API server. They are not part of the desired state.
-const SERVER_SET_METADATA: [&str; 10] = [
+pub(super) const SERVER_SET_METADATA: [&str; 10] = [
     "creationTimestamp",
     "deletionGracePeriodSeconds",
     "deletionTimestamp",
@@ -58,7 +58,7 @@ pub(crate) fn read_app(node: &Node<'_>) -> CodecoApp {
 }
 
 /// Returns `true` if the field `key` equals `value`; reports a problem otherwise.
-fn require_value(fields: &Fields<'_>, key: &str, value: &str) -> bool {
+pub(super) fn require_value(fields: &Fields<'_>, key: &str, value: &str) -> bool {
     let Some(node) = fields.require(key, value) else { return false };
     let is_valid = node.value.as_str() == Some(value);
     if !is_valid {

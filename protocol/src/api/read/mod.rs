@@ -2,6 +2,7 @@
 //! reports all problems. Their results are valid only if no problem was recorded.
 
 pub(super) mod app;
+mod connectors;
 mod exposure;
 mod fields;
 mod foreign;
@@ -15,6 +16,7 @@ pub(super) mod pod;
 pub(super) mod pod_fields;
 pub(super) mod probe;
 mod rollout;
+pub(super) mod source_class;
 
 use std::cell::RefCell;
 

@@ -157,7 +157,7 @@ pub(super) fn read_selector(fields: &Fields<'_>, key: &str) -> Option<BTreeMap<S
     Some(labels)
 }
 
-fn read_residency(node: &Node<'_>) -> Vec<String> {
+pub(super) fn read_residency(node: &Node<'_>) -> Vec<String> {
     let list = node.list(RESIDENCY_MAX);
     if list.is_empty() && node.value.is_array() {
         node.report.add(&node.path, "an empty list", "at least one region", None);

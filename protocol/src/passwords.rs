@@ -1,4 +1,4 @@
-//! Hides the passwords in data sources, which every member and every viewer can read.
+//! Hides the passwords in the addresses of sources, which every member and every viewer can read.
 
 /// The text in place of a password.
 const HIDDEN: &str = "***";
@@ -6,7 +6,8 @@ const HIDDEN: &str = "***";
 const SECRET_NAMES: [&str; 5] = ["pass", "pwd", "secret", "token", "key"];
 
 /// Returns a URL or a connection string without its user information and secret parameters.
-pub(super) fn without_passwords(source: &str) -> String {
+#[must_use]
+pub fn without_passwords(source: &str) -> String {
     let (scheme, rest) = source.split_at(source.find("://").map_or(0, |at| at + "://".len()));
     // People leave `/` and `@` in passwords unescaped, so all up to the last `@` may be one. Parameters go first,
     // because their values may hold an `@` too.
