@@ -99,6 +99,9 @@ pub struct ClassReport {
     /// The class's `settle`, in microseconds.
     #[prost(uint64, tag = "9")]
     pub settle_us: u64,
+    /// `HOST:PORT` of the node's broker; empty for other connectors. Only nodes of one broker share a subscription.
+    #[prost(string, tag = "15")]
+    pub broker: String,
 }
 
 /// The sources of a node. A class that it does not look for has no entry.
