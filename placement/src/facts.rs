@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use codeco_membership::{OwnState, Views};
 use codeco_protocol::demands::ClusterTraits;
+use codeco_protocol::extension::{Extensions, numbers};
 use codeco_protocol::gossip::{
     AppFact, BrakeFact, ClusterFact, ElectorateFact, Fact, FactKey, ReplicaFact, ReplicaState, VoterFact,
 };
@@ -140,7 +141,11 @@ pub struct RunDetails {
 /// The last published state of a ledger's copies. A ledger changes with each message and holds hundreds of
 /// copies, so facts are built only for the copies that differ.
 #[derive(Debug, Default)]
-pub struct PublishedCopies(BTreeMap<ReplicaId, CopyDigest>);
+pub struct PublishedCopies {
+    digests: BTreeMap<ReplicaId, CopyDigest>,
+    /// The added fields of the facts that are built and not yet published, if they have any.
+    fields: BTreeMap<ReplicaId, Extensions>,
+}
 
 /// A copy's token, its phase in the ledger, its phase in the runtime, its generation and its runtime details.
 type CopyDigest = (Token, HeldPhase, RunPhase, u64, RunDetails);
@@ -162,13 +167,14 @@ impl PublishedCopies {
             published_count += 1;
             let details = run_of(replica, token).unwrap_or_default();
             let digest = (token, held, entry.run, spec.generation, details);
-            if self.0.get(replica) != Some(&digest) {
+            if self.digests.get(replica) != Some(&digest) {
                 facts.push((FactKey::Replica(replica.clone()), Some(copy_fact(replica, spec, &digest))));
-                self.0.insert(replica.clone(), digest);
+                self.digests.insert(replica.clone(), digest);
+                self.fields.extend(copy_fields(spec).map(|fields| (replica.clone(), fields)));
             }
         }
         // Every current copy is in the map by now, so equal counts mean that none has gone.
-        if self.0.len() == published_count {
+        if self.digests.len() == published_count {
             return facts;
         }
         let held: BTreeSet<&ReplicaId> = ledger
@@ -177,7 +183,7 @@ impl PublishedCopies {
             .map(|(replica, _)| replica)
             .collect();
         let mut removals: CopyUpdates = Vec::new();
-        self.0.retain(|replica, _| {
+        self.digests.retain(|replica, _| {
             let stays = held.contains(replica);
             if !stays {
                 removals.push((FactKey::Replica(replica.clone()), None));
@@ -199,10 +205,17 @@ impl PublishedCopies {
                 continue;
             };
             let replica = fact.replica.clone();
+            let fields = self.fields.remove(&replica).unwrap_or_default();
             // The state is full. Forget the digest, so that the next call of `updates` builds this fact
             // again.
             if !state.set(&key, Fact::Replica(Box::new(fact))) && state.fact(&key).is_none() {
-                self.0.remove(&replica);
+                self.digests.remove(&replica);
+                continue;
+            }
+            let has_fields = !fields.is_empty();
+            if !state.set_fields(&key, fields) && has_fields && !state.has_fields(&key) {
+                // A digest that matches no copy repeats the update, and still removes the fact with its copy.
+                self.digests.entry(replica).and_modify(|(token, ..)| *token = Token::default());
             }
         }
     }
@@ -212,6 +225,13 @@ impl PublishedCopies {
 fn published_part(entry: &Entry) -> Option<(Token, HeldPhase, &WorkloadSpec)> {
     let (token, held) = entry.slot.held.filter(|(_, held)| *held != HeldPhase::Reserved)?;
     Some((token, held, entry.spec.as_ref()?))
+}
+
+/// Returns the added fields of a copy's fact, if it has any: the sources that it is bound to.
+fn copy_fields(spec: &WorkloadSpec) -> Option<Extensions> {
+    let mut fields = spec.extensions.clone();
+    fields.retain(|field| field.number == numbers::BOUND_SOURCES);
+    (!fields.is_empty()).then_some(fields)
 }
 
 fn copy_fact(replica: &ReplicaId, spec: &WorkloadSpec, digest: &CopyDigest) -> ReplicaFact {

@@ -9,6 +9,7 @@
 //! | [`every_home`] | an operator's orders to all homes |
 //! | [`presence`] | the failure detector's view, which lets idle nodes and leads rest |
 //! | [`run_list`] | a node's record of the runs of jobs |
+//! | [`sources`] | the devices and streams of a cluster, with their ages |
 //! | [`ranking`] | filters and scores |
 //! | [`rebalance`] | better places for all replicas of a cluster together |
 //! | [`pods`] | nodes for foreign pods |
@@ -39,6 +40,7 @@ pub mod rules;
 pub mod run_list;
 pub mod senders;
 pub mod small_map;
+pub mod sources;
 pub mod spec;
 #[cfg(test)]
 mod testing;

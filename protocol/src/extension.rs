@@ -78,6 +78,8 @@ pub mod numbers {
         NEEDED_SOURCES = 111;
         /// Fact: [`crate::sources::ClassesVersion`].
         CLASSES_VERSION = 115;
+        /// Field of `Accepted`: [`crate::sources::WithoutSource`].
+        WITHOUT_SOURCE = 130;
 
         // 1000 to 1999: specifications and journal records.
 

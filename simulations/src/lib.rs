@@ -19,6 +19,7 @@ mod generator;
 pub mod membership;
 mod places;
 pub mod schedules;
+mod sources;
 mod usage;
 
 pub use engine::invariant::{Invariant, Violation};

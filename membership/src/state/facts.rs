@@ -7,7 +7,8 @@ use codeco_protocol::claims::{Claims, NODE_CLAIMS_MAX};
 use codeco_protocol::extension::Extensions;
 use codeco_protocol::gossip;
 use codeco_protocol::gossip::{Fact, FactKey};
-use codeco_protocol::sources::{ClassesVersion, NodeSources};
+use codeco_protocol::ids::ReplicaId;
+use codeco_protocol::sources::{BoundSource, BoundSources, ClassesVersion, NodeSources};
 
 use super::View;
 
@@ -170,6 +171,14 @@ impl View {
     #[must_use]
     pub fn sources(&self) -> Option<NodeSources> {
         self.extensions(&FactKey::Sources)?.get().ok()?
+    }
+
+    /// Returns the sources of the node's copy of `replica`; none if it has none, or they are not known yet.
+    #[must_use]
+    pub fn bound_sources(&self, replica: &ReplicaId) -> Vec<BoundSource> {
+        let fields = self.fields(&FactKey::Replica(replica.clone()));
+        let BoundSources { list } = fields.and_then(|fields| fields.get().ok()?).unwrap_or_default();
+        list
     }
 
     /// Returns the nodes that the member's cluster has removed lately, if the member leads it.

@@ -232,6 +232,12 @@ impl OwnState {
         }
     }
 
+    /// Returns `true` if a fact has added fields.
+    #[must_use]
+    pub fn has_fields(&self, key: &FactKey) -> bool {
+        self.map.facts.get(&key.text_of_fields()).is_some()
+    }
+
     fn set_entry(&mut self, key: &str, fact: Fact) -> bool {
         let existing = self.map.facts.get(key);
         if existing.is_some_and(|(_, old)| **old == fact)

@@ -28,6 +28,8 @@ const FIELDS: &[u16] = &[
     numbers::GROW_FOR,
     numbers::MAY_GROW,
     numbers::VOTE_SPAN,
+    numbers::NEEDED_SOURCES,
+    numbers::WITHOUT_SOURCE,
 ];
 
 /// Number of the variants of [`ControlMessage`] that 0.2.0 has. They come first, and only they take fields.

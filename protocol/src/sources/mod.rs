@@ -8,6 +8,7 @@ mod class_set;
 mod fact;
 mod needs;
 pub mod residency;
+mod without;
 
 pub use class::{Connector, Mqtt, Probe, ProbeTarget, SourceClass, SourceClasses, Subsystem, Sysfs};
 pub use class_set::{CLASSES_BYTES_MAX, CLASSES_MAX, ClassOutcome, ClassSet, ClassesVersion};
@@ -16,3 +17,4 @@ pub use fact::{
     WatchState,
 };
 pub use needs::{BoundSource, BoundSources, NEEDS_MAX, Need, NeededSources, Needs, SOURCES_LABEL, SourcePin};
+pub use without::{SourceHold, WithoutSource};

@@ -6,7 +6,7 @@ use codeco_protocol::api::{API_VERSION, CodecoApp, KIND, load_manifests};
 
 use super::overrides::{Counts, Variety};
 use super::sites::{CLAIM, OCM_PLACEMENT, TIER_LABEL};
-use super::{Dice, listed};
+use super::{Dice, Sourcing, listed};
 
 /// The namespace of all drawn applications.
 pub(crate) const NAMESPACE: &str = "default";
@@ -107,6 +107,7 @@ pub(crate) struct Generator {
     pub(crate) focus: Focus,
     pub(crate) requests: Requests,
     pub(crate) variety: Variety,
+    pub(crate) sourcing: Sourcing,
     /// A cluster and one of its nodes, which `values` and `overrides` name.
     pub(crate) cluster: String,
     pub(crate) node: String,
@@ -245,6 +246,9 @@ impl Generator {
             let both = "{cpu: use, memory: use}";
             rules.draw(rng, 80, "admitBy", &[both, both, both, "{cpu: use}", "{cpu: request, memory: use}"]);
         }
+        if let Some(needs) = self.sourcing.draw_needs(&mut fastrand::Rng::with_seed(!rng.get_seed())) {
+            rules.set("needs", needs);
+        }
         rules
     }
 }
@@ -381,6 +385,7 @@ mod tests {
             focus: Focus::Anything,
             requests: Requests::Generous,
             variety: Variety::Overridden,
+            sourcing: Sourcing::Needed,
             cluster: "east".into(),
             node: "n10".into(),
         };

@@ -12,6 +12,7 @@ mod manifest;
 mod orders;
 mod overrides;
 pub(crate) mod sites;
+pub(crate) mod sources;
 
 pub(crate) use changes::{Change, is_broken, is_mistaken, mend, read_stored, repeated, scale};
 pub(crate) use dice::Dice;
@@ -21,6 +22,7 @@ pub(crate) use habits::{Habit, Pause, Step};
 pub use manifest::Focus;
 pub(crate) use manifest::{Generator, NAMESPACE, Requests, SERVICE_NAMES};
 pub(crate) use orders::Order;
+pub(crate) use sources::Sourcing;
 
 /// Declares an enum together with the list `ALL`, which thus cannot miss a variant.
 macro_rules! listed {

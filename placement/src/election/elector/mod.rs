@@ -136,6 +136,8 @@ pub enum ElectorInput {
     Rules(Option<std::sync::Arc<codeco_protocol::api::FleetRules>>),
     /// The claims that the nodes report, for the lead.
     Claims(crate::lead::ClaimsByNode),
+    /// The sources that the cluster's live nodes report. Every member is told them, so that a new lead knows their ages.
+    Sources(crate::sources::SourcesByNode),
     /// The weeks that the cluster's learner expects, for the lead. Until the first, the lead does not learn.
     Weeks(crate::lead::Weeks),
     /// All lost members whose Nodes are known to be deleted in Kubernetes, for the lead in its present term.
@@ -231,6 +233,7 @@ pub struct Elector {
     presence: Presence,
     fleet_rules: Option<std::sync::Arc<codeco_protocol::api::FleetRules>>,
     claims: crate::lead::ClaimsByNode,
+    sources: std::sync::Arc<crate::sources::SourceBook>,
     weeks: Option<crate::lead::Weeks>,
     rest: rest::VoterRest,
     extensions: JournalledExtensions,
@@ -280,6 +283,7 @@ impl Elector {
             presence: Presence::default(),
             fleet_rules: None,
             claims: Default::default(),
+            sources: Default::default(),
             weeks: None,
             rest: rest::VoterRest::default(),
             extensions: recovered.extensions,
@@ -332,6 +336,11 @@ impl Elector {
             ElectorInput::Presence(presence) => self.set_presence(now, presence),
             ElectorInput::Rules(rules) => self.fleet_rules = rules,
             ElectorInput::Claims(claims) => self.claims = claims,
+            ElectorInput::Sources(nodes) => {
+                if *self.sources.nodes() != nodes {
+                    std::sync::Arc::make_mut(&mut self.sources).update(now, nodes);
+                }
+            }
             ElectorInput::Weeks(weeks) => {
                 self.weeks = Some(weeks);
                 self.lead.set_weeks(self.weeks.clone());

@@ -11,7 +11,7 @@ use codeco_protocol::units::{Bytes, MilliWatts, WallTime};
 use super::super::acts::micros;
 use super::super::world::{Event, World};
 use crate::engine::ports::host_network_label;
-use crate::generator::{Dice, Focus, Generator, Order, Requests, Variety, sites};
+use crate::generator::{Dice, Focus, Generator, Order, Requests, Sourcing, Variety, sites};
 use crate::schedules::manifests::{CLOCK_ERROR_MAX_MS, UNSET_CLOCK_MS};
 
 /// The surroundings of one run. Without `users.manifests` they are empty.
@@ -87,6 +87,7 @@ impl World {
             focus: self.setting.focus.unwrap_or(Focus::Anything),
             requests: if self.learning.is_some() { Requests::Generous } else { Requests::Modest },
             variety: self.setting.variety,
+            sourcing: Sourcing::None,
             cluster: self.clusters[0].to_string(),
             node: self.machines[self.nodes_of(0).start].name.clone(),
         }

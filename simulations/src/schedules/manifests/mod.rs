@@ -15,6 +15,7 @@ mod run_lists;
 mod runs;
 mod scene;
 mod setting;
+mod sources;
 
 pub(crate) use history::History;
 pub(crate) use homes::Seat;

@@ -14,9 +14,10 @@ use codeco_protocol::units::{Bytes, MilliWatts, WallTime};
 
 use crate::engine::invariant::Violation;
 use crate::engine::ports::host_network_label;
-use crate::generator::{Dice, Focus, Generator, Habit, Order, Requests, Sight, Variety, sites};
+use crate::generator::{Dice, Focus, Generator, Habit, Order, Requests, Sight, Sourcing, Variety, sites};
 use crate::schedules::event::Event;
 use crate::schedules::world::World;
+use crate::sources::Sources;
 
 /// Largest error of a wall clock that is about right.
 pub(crate) const CLOCK_ERROR_MAX_MS: i64 = 8_000;
@@ -57,6 +58,8 @@ pub(crate) struct Setting {
     pub(super) cluster_labels: Vec<BTreeMap<String, String>>,
     /// The nodes that have the volume claim.
     pub(super) claims: BTreeSet<usize>,
+    /// The devices and streams, if the fleet has classes of them.
+    pub(super) sources: Option<Sources>,
     pub(super) rules: Option<Arc<FleetRules>>,
     /// The nodes that an operator has forgotten, and that have not come back.
     pub(super) forgotten: BTreeSet<MemberId>,
@@ -76,6 +79,7 @@ impl Default for Setting {
                 focus: Focus::Anything,
                 requests: Requests::Modest,
                 variety: Variety::Uniform,
+                sourcing: Sourcing::None,
                 cluster: String::new(),
                 node: String::new(),
             },
@@ -87,6 +91,7 @@ impl Default for Setting {
             apps_created: 0,
             cluster_labels: Vec::new(),
             claims: BTreeSet::new(),
+            sources: None,
             rules: None,
             forgotten: BTreeSet::new(),
             do_clocks_jump: false,
@@ -116,6 +121,7 @@ impl World {
                 focus,
                 requests,
                 variety,
+                sourcing: Sourcing::None,
                 cluster: self.clusters[0].name.to_string(),
                 node: self.nodes[0].config.name.to_string(),
             },
@@ -202,6 +208,7 @@ impl World {
                 self.feed_elector(node, ElectorInput::Clock(self.wall_of(node)))?;
             }
         }
+        self.play_sources()?;
         self.inform_homes()?;
         self.note_reported_runs();
         self.note_data_nodes();
