@@ -6,6 +6,8 @@
 mod pod_spec;
 #[path = "process_runtime/probes.rs"]
 mod probes;
+#[path = "process_runtime/sources.rs"]
+mod sources;
 #[path = "process_runtime/stops.rs"]
 mod stops;
 mod support;

@@ -121,6 +121,8 @@ pub mod numbers {
         BOUND_SOURCES = 1112;
         /// Field of a specification: [`crate::sources::residency::Bound`].
         BOUND = 1150;
+        /// Field of a specification at its runtime: [`crate::sources::GivenSources`].
+        GIVEN_SOURCES = 1155;
 
         /// Never given a meaning, so that tests can play a later version.
         UNASSIGNED = 65535;

@@ -54,7 +54,11 @@ impl Node {
         let (workloads_actor, actor) = workloads_child(workloads);
         let mut actors = NodeActors {
             before_ledger: vec![workloads_actor, workloads.events_child(events)],
-            independent: Vec::from_iter(workloads.hosts_child()),
+            independent: workloads
+                .hosts_child()
+                .into_iter()
+                .chain([workloads.source_paths_child()])
+                .collect(),
         };
         let kubernetes = kubernetes.map(|runtime| {
             let (scheduler, scheduler_actor) = LeadScheduler::new(runtime.client());

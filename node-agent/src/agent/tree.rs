@@ -61,7 +61,7 @@ pub(super) async fn build(
     let tokens = open_tokens(config)?;
     let faults = Faults::new(config.faults, member);
     let kubernetes = runtime.kubernetes();
-    let workloads = Workloads::new(runtime.runtime(), Arc::clone(member));
+    let workloads = Workloads::new(runtime.runtime(), Arc::clone(member), config.source_folders.dev.clone());
     let energy = Energy::open(config, kubernetes.cloned());
     let capacities = Capacities { link: config.traits.link, uplink: config.uplink };
     let carrier = Carrier::new(member, runtime.ground(config, &workloads), capacities);

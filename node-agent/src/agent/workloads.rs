@@ -10,9 +10,11 @@ mod listing;
 mod probation;
 mod promises;
 mod run_log;
+mod sources;
 mod wanted;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -42,6 +44,7 @@ use eviction::Evictions;
 use probation::Probation;
 use promises::Promises;
 pub(super) use run_log::RunLog;
+use sources::Followed;
 use wanted::{DesiredCopies, StartGate};
 
 /// Delay before retrying a start that failed temporarily, or a stop that was not confirmed.
@@ -129,10 +132,12 @@ pub(super) struct Workloads {
     stops: Mutex<BTreeSet<(ReplicaId, Token)>>,
     promises: Promises,
     evictions: Evictions,
+    followed: Followed,
 }
 
 impl Workloads {
-    pub(super) fn new(runtime: Arc<dyn Runtime>, member: Arc<Member>) -> Arc<Self> {
+    /// `dev_root` is the folder of the node's device files.
+    pub(super) fn new(runtime: Arc<dyn Runtime>, member: Arc<Member>, dev_root: PathBuf) -> Arc<Self> {
         Arc::new(Self {
             runtime,
             run_log: Arc::new(RunLog::open(&member.state.join("runs.jsonl"))),
@@ -149,6 +154,7 @@ impl Workloads {
             stops: Mutex::default(),
             promises: Promises::default(),
             evictions: Evictions::default(),
+            followed: Followed::new(dev_root),
         })
     }
 
@@ -202,6 +208,7 @@ impl Workloads {
 
     fn forget(&self, replica: &ReplicaId, token: Token) {
         self.promises.remove(replica, token);
+        self.followed.remove(replica, token);
         let mut runs = self.runs();
         if runs.get(replica).is_some_and(|run| run.token == token) {
             runs.remove(replica);
@@ -261,7 +268,7 @@ impl Workloads {
         if self.member.rules().get().is_some_and(|rules| !rules.is_privileged(&workload.spec.namespace)) {
             self.runtime.confine(&mut confined);
         }
-        match self.runtime.start(confined).await {
+        match self.start_with_sources(confined).await {
             Ok(()) => {
                 self.update_run(&replica, token, |run| run.since = wall_now());
                 self.run_log.note(&replica, token, RunEvent::Started);
@@ -426,10 +433,12 @@ impl Actor for WorkloadsActor {
                 let shared = Arc::clone(&self.shared);
                 self.shared.tasks.spawn(async move {
                     shared.await_contents(&workload).await;
+                    shared.await_sources(&workload).await;
                     let mut next = shared.start(workload, 0).await;
                     while let Some((workload, tries)) = next {
                         tokio::time::sleep(RETRY * tries.clamp(1, BACKOFF_FACTOR_MAX)).await;
                         shared.await_contents(&workload).await;
+                        shared.await_sources(&workload).await;
                         next = shared.start(workload, tries).await;
                     }
                 });

@@ -80,7 +80,7 @@ use std::process::ExitCode;
 pub(crate) use codec::{FRAME_LEN_MAX, decode, encode};
 pub use namespace::probe as probe_namespaces;
 pub use options::{GuardOptions, OptionsError};
-pub(crate) use setup::{HOSTS_FOLDER, name_contents, proposed_user};
+pub(crate) use setup::{HOSTS_FOLDER, grant_devices, name_contents, proposed_user, revoke_devices};
 pub use shim::shim;
 pub(crate) use spawn::ENV_REPLICA;
 pub use spawn::replica_label;

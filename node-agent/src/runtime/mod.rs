@@ -18,7 +18,7 @@ use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::token::Token;
 use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::usage::{Reading, Use};
-use codeco_protocol::workload::Workload;
+use codeco_protocol::workload::{Workload, WorkloadSpec};
 
 use crate::replica::{
     LogsError, ReplicaPhase, ResizeError, RunningReplica, StartError, StopError, Unavailable,
@@ -133,6 +133,12 @@ pub trait Runtime: Send + Sync {
 
     /// Holds a workload to the pod security standard `baseline`, where its pod spec alone does not.
     fn confine(&self, _workload: &mut Workload) {}
+
+    /// Returns `true` if a copy's access to a device ends with the device's file, and does not pass to the next file
+    /// of that path.
+    fn mounts_devices(&self, _spec: &WorkloadSpec) -> bool {
+        false
+    }
 
     /// Returns `true` if the runtime itself enforces CPU and memory limits.
     fn sets_limits(&self) -> bool {

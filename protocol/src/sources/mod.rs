@@ -6,6 +6,7 @@
 mod class;
 mod class_set;
 mod fact;
+mod given;
 mod needs;
 pub mod residency;
 mod without;
@@ -16,5 +17,6 @@ pub use fact::{
     ATTRIBUTES_MAX, ClassReport, NODE_SOURCES_MAX, NodeSources, Reach, SOURCE_TEXT_MAX, Source, SourceState,
     WatchState,
 };
+pub use given::{ENV_SOURCE, GivenSource, GivenSources};
 pub use needs::{BoundSource, BoundSources, NEEDS_MAX, Need, NeededSources, Needs, SOURCES_LABEL, SourcePin};
 pub use without::{SourceHold, WithoutSource};

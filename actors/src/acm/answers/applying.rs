@@ -62,6 +62,7 @@ impl MemberFleet {
                 .flat_map(|enforces_limits| process_runtime_warnings(resolved, enforces_limits)),
         );
         warnings.extend(self.unprivileged_nodes_warning(&resolved.namespace));
+        warnings.extend(self.device_warnings(resolved));
         warnings.extend(self.job_warnings(resolved));
         warnings.extend(self.object_warnings(resolved));
         warnings.extend(self.override_warnings(app));

@@ -44,6 +44,7 @@ mod brakes;
 mod certs;
 mod conditions;
 mod confinement;
+mod devices;
 mod diagnostics;
 mod electorates;
 mod events;

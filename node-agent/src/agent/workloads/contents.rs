@@ -79,7 +79,7 @@ impl Workloads {
         }
     }
 
-    fn show_wait(&self, workload: &Workload, message: Option<String>) {
+    pub(super) fn show_wait(&self, workload: &Workload, message: Option<String>) {
         if self.wanted.gate_of(&workload.replica, workload.token).is_none() {
             return;
         }

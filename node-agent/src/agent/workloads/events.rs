@@ -184,6 +184,7 @@ impl Workloads {
             }
             // The task that requested the stop reports it, together with the checkpoint.
             RuntimeEventKind::Stopped if self.is_stopping(&replica, token) => return,
+            RuntimeEventKind::Stopped if self.followed.was_restarted(&replica, token) => return,
             // An earlier life of the agent requested the stop. Without a checkpoint, the copy is reported as
             // `Fenced`, as after lease expiry, and restarts if it is still wanted.
             RuntimeEventKind::Stopped => self

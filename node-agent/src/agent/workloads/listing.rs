@@ -31,6 +31,7 @@ impl Workloads {
         for replica in unexpired {
             let (id, token) = (replica.workload.replica.clone(), replica.workload.token);
             self.prepare(&replica.workload).await;
+            self.follow(&replica.workload);
             // The runtime may know only the promise with which the copy has started.
             if let Some(spec) = committed_spec(ledger, &id, token) {
                 self.promises.set(&id, token, spec);

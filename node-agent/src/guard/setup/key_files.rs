@@ -19,7 +19,7 @@ use super::walk::{open_trusted, path_of};
 const ENTRIES_MAX: usize = 1_024;
 const BYTES_MAX: u64 = 4 << 20;
 /// The folder in the agent's state on which copies are mounted. It stays empty outside the containers.
-const STAGING_FOLDER: &str = "staging";
+pub(super) const STAGING_FOLDER: &str = "staging";
 const PERMISSION_BITS: u32 = 0o777;
 const OWNER_READS: u32 = 0o400;
 

@@ -9,6 +9,7 @@
 
 mod claims;
 mod composed;
+mod devices;
 mod hosts;
 mod key_files;
 mod mounts;
@@ -36,6 +37,7 @@ use super::groups::ContainerGroup;
 use super::groups::limits::Limit;
 use super::init::Launch;
 use super::{checkpoint_files, shim};
+pub(crate) use devices::{grant_devices, revoke_devices};
 pub(crate) use hosts::HOSTS_FOLDER;
 pub(crate) use namespace_user::proposed_user;
 pub(crate) use travelling::name_contents;
@@ -139,6 +141,9 @@ pub(super) fn prepare(launch: Launch, setup: &Setup) -> Result<PreparedContainer
     let run_as = user::resolve(&pod, container, &files)?;
     let user = run_as.user();
     let checkpoint = launch.checkpoint.as_deref().map(|file| prepare_checkpoint_file(path(file), user));
+    if let Some(user) = user {
+        devices::expose_all(&base_env, files.folder, user);
+    }
     volumes::mount_all(&pod, container, &files, path(&setup.scratch), run_as)?;
     if [container, &pod].iter().any(|spec| spec["securityContext"]["allowPrivilegeEscalation"] == false) {
         rustix::thread::set_no_new_privs(true)

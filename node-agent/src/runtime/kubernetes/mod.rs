@@ -21,6 +21,7 @@
 //! | `objects`, `object_watch` | put the objects that travel with a pod into the cluster, and restore them |
 //! | `references` | the ConfigMaps and Secrets that a pod spec names |
 //! | `revisions` | the owners of those objects, which the lead removes |
+//! | `sources` | what a pod gets of its devices and streams |
 //! | `unready` | the reason why a pod is not ready |
 //! | `desired` | the services of the cluster, whose objects the lead maintains |
 //! | `names`, `ports` | their Kubernetes Services, and the ports of those |
@@ -49,6 +50,7 @@ mod requests;
 mod resize;
 mod revisions;
 mod slices;
+mod sources;
 mod unready;
 mod volumes;
 

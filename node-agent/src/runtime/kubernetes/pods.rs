@@ -94,6 +94,7 @@ pub(super) fn pod_of(workload: &Workload, node: &str, owner: &str) -> Result<Val
     }
     super::requests::set_on(&mut pod, spec);
     super::ports::name_targets(&mut pod, spec);
+    super::sources::set_on(&mut pod, &spec.given_sources());
     let mut injected = vec![
         (ENV_APP, spec.app.to_string()),
         (ENV_SERVICE, replica.service.to_string()),

@@ -7,12 +7,13 @@ mod launch;
 mod link;
 mod reconcile;
 mod shutdown;
+mod sources;
 mod usage;
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::ffi::OsString;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
@@ -24,13 +25,16 @@ use codeco_protocol::ids::{NodeName, ReplicaId};
 use codeco_protocol::token::Token;
 use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::usage::{Reading, Use};
-use codeco_protocol::workload::Workload;
+use codeco_protocol::workload::{Workload, WorkloadSpec};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::guard::groups::limits;
 use crate::guard::messages::{Answer, RequestBody};
-use crate::guard::{HOSTS_FOLDER, checkpoint_files, enter, kill_inits, logs, mark_of, name_contents};
+use crate::guard::{
+    HOSTS_FOLDER, checkpoint_files, enter, grant_devices, kill_inits, logs, mark_of, name_contents,
+    revoke_devices,
+};
 use crate::replica::{
     LogsError, REPLICA_COUNT_MAX, ResizeError, RunningReplica, RuntimeEvent, StartError, StopError,
     Unavailable,
@@ -207,6 +211,15 @@ impl ProcessRuntime {
             .map_err(|_| Unavailable::new(format!("its guard has not answered within {time_max:?}")))?
     }
 
+    /// Changes the devices that copies may open. `change` gets the agent's state folder.
+    async fn change_grants(
+        &self,
+        change: impl FnOnce(&Path) -> std::io::Result<()> + Send + 'static,
+    ) -> std::io::Result<()> {
+        let Some(folder) = self.state_folder.parent().map(Path::to_owned) else { return Ok(()) };
+        tokio::task::spawn_blocking(move || change(&folder)).await?
+    }
+
     fn graces(&self) -> parking_lot::MutexGuard<'_, BTreeMap<ReplicaId, Micros>> {
         self.graces.lock()
     }
@@ -227,6 +240,10 @@ impl Runtime for ProcessRuntime {
 
     fn confine(&self, workload: &mut Workload) {
         confine::to_namespace_user(&mut workload.spec);
+    }
+
+    fn mounts_devices(&self, spec: &WorkloadSpec) -> bool {
+        spec.pod_spec_json.contains("\"runAsUser\"")
     }
 
     fn sets_limits(&self) -> bool {
@@ -251,6 +268,16 @@ impl Runtime for ProcessRuntime {
         let (replica, grace) = (workload.replica.clone(), workload.spec.stop_grace);
         if let Some(usage) = &self.usage {
             name_contents(&mut workload.spec);
+            sources::set_variables(&mut workload.spec);
+            let given = workload.spec.given_sources();
+            if !given.list.is_empty() {
+                let (replica, token) = (replica.clone(), workload.token);
+                let granted =
+                    self.change_grants(move |folder| grant_devices(folder, &replica, token, &given));
+                granted
+                    .await
+                    .map_err(|error| Unavailable::new(format!("its devices cannot be noted: {error}")))?;
+            }
             usage.add(&workload).await;
         }
         match self.ask(RequestBody::Start(Box::new(workload)), ANSWER_TIME_MAX).await?.answer {
@@ -285,6 +312,9 @@ impl Runtime for ProcessRuntime {
                 self.graces().remove(replica);
                 if let Some(usage) = &self.usage {
                     usage.remove(replica, token).await;
+                    let stopped = replica.clone();
+                    // A grant that stays is harmless, since it holds for this token alone.
+                    let _ = self.change_grants(move |folder| revoke_devices(folder, &stopped, token)).await;
                 }
                 Ok(())
             }
