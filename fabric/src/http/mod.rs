@@ -3,6 +3,7 @@
 pub mod client;
 mod limits;
 mod peers;
+pub mod probe;
 mod retirement;
 
 pub use limits::Limits;

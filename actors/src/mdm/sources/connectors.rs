@@ -14,6 +14,7 @@ pub(super) async fn run(job: Job) -> Result<(), String> {
             Err("this agent has no such connector".to_owned())
         }
 
-        Connector::Mqtt(_) | Connector::Probe(_) => Err("this agent has no such connector".to_owned()),
+        Connector::Mqtt(mqtt) => super::mqtt::run(job, mqtt).await,
+        Connector::Probe(probe) => super::probe::run(job, probe).await,
     }
 }
