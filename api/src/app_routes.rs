@@ -5,7 +5,7 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use codeco_protocol::api::{
     AppView, DecisionView, Documents, ExecStep, ExecView, List, PlanView, ReplicaView, RevisionView, RunView,
-    Submission, codes,
+    Submission, ValuesView, codes,
 };
 use codeco_protocol::ids::{AppName, Namespace};
 use codeco_protocol::objects::OBJECTS_MAX;
@@ -13,6 +13,7 @@ use codeco_protocol::text;
 
 use crate::bypass::BypassQuery;
 use crate::call::{Call, RequestBody};
+use crate::class_routes;
 use crate::fleet::{ApiError, Applied, Filter, LogQuery, ReplicaName};
 use crate::reply::{Accepted, Answer, Done, Reply};
 use crate::requests::{FILE_NAME_HEADER, RestartRequest, RunRequest, TailQuery};
@@ -98,10 +99,11 @@ pub(crate) async fn list(call: &Call, filter: Filter) -> Reply<List<AppView>> {
 }
 
 pub(crate) async fn apply(call: &Call, bypass: BypassQuery, manifests: Manifests) -> Reply<Vec<Applied>> {
-    let Submission { apps, objects, warnings, .. } = manifests.admit(call)?;
+    let Submission { apps, classes, objects, mut warnings } = manifests.admit(call)?;
     let names: Vec<_> =
         apps.iter().map(|app| (app.metadata.namespace.clone(), app.metadata.name.clone())).collect();
     bypass.admit(call, &names)?;
+    warnings.extend(class_routes::apply_with_apps(call, classes).await?);
     let mut applied = call.fleet().apply(apps, objects).await?;
     bypass.note(call, &names).await?;
     if let Some(first) = applied.first_mut() {
@@ -111,7 +113,13 @@ pub(crate) async fn apply(call: &Call, bypass: BypassQuery, manifests: Manifests
 }
 
 pub(crate) async fn plan(call: &Call, manifests: Manifests) -> Reply<Vec<PlanView>> {
-    let Submission { apps, objects, warnings, .. } = manifests.admit(call)?;
+    let Submission { apps, classes, objects, mut warnings } = manifests.admit(call)?;
+    for class in class_routes::differing(call, classes).await? {
+        warnings.push(format!(
+            "sourceclass/{} would be applied first; this plan is made without that",
+            class.name()
+        ));
+    }
     let mut plans = call.fleet().plan(apps, objects).await?;
     if let Some(first) = plans.first_mut() {
         first.warnings.extend(warnings);
@@ -145,6 +153,10 @@ pub(crate) async fn run(
     request: RunRequest,
 ) -> Reply<Applied> {
     call.fleet().run(namespace, name, request.service).await
+}
+
+pub(crate) async fn values(call: &Call, (namespace, name): (Namespace, AppName)) -> Reply<List<ValuesView>> {
+    call.fleet().values(namespace, name).await
 }
 
 pub(crate) async fn runs(call: &Call, filter: Filter) -> Reply<List<RunView>> {

@@ -4,10 +4,10 @@
 use async_trait::async_trait;
 use codeco_placement::ledger::Maintenance;
 use codeco_protocol::api::{
-    ActorView, AppView, BandwidthView, CaView, CertView, ClusterView, CodecoApp, DecisionView, DoctorView,
-    ErrorBody, EventView, ExecStep, ExecView, LinkView, List, LogMark, ModelView, NodeUsageView, NodeView,
-    PlanView, RecommendationView, ReplicaUsageView, ReplicaView, RevisionView, RevokedView, RunView,
-    ServiceUsageView, ShadowView, SourceView, TrafficView,
+    ActorView, AppView, BandwidthView, CaView, CertView, ClassDocument, ClusterView, CodecoApp, DecisionView,
+    DoctorView, ErrorBody, EventView, ExecStep, ExecView, LinkView, List, LogMark, ModelView, NodeUsageView,
+    NodeView, PlanView, RecommendationView, ReplicaUsageView, ReplicaView, RevisionView, RevokedView,
+    RunView, ServiceUsageView, ShadowView, SourceView, TrafficView, ValuesView,
 };
 use codeco_protocol::ids::{AppName, ClusterName, DecisionId, Namespace, NodeName, Role, ServiceName};
 use codeco_protocol::objects::GivenObject;
@@ -275,6 +275,14 @@ pub trait Fleet: crate::feed::Feed {
         rules: Option<codeco_protocol::api::FleetRules>,
         dry_run: bool,
     ) -> Result<crate::RulesView, ApiError>;
+    /// Returns the classes of sources.
+    fn source_classes(&self) -> crate::KnownClasses;
+    /// Signs and spreads new or changed classes of sources.
+    async fn apply_classes(&self, classes: Vec<ClassDocument>) -> Result<crate::ClassesChanged, ApiError>;
+    /// Deletes a class of sources; refused while an application needs it.
+    async fn delete_class(&self, name: String) -> Result<crate::ClassesChanged, ApiError>;
+    /// Computes the freshness, compliance and portability of an application's services.
+    async fn values(&self, namespace: Namespace, name: AppName) -> Result<List<ValuesView>, ApiError>;
     /// Reads the audit trail of a node.
     async fn audit_of(
         &self,

@@ -38,6 +38,7 @@ mod bypass;
 mod call;
 mod caller;
 mod cert_routes;
+mod class_routes;
 mod cluster_routes;
 mod credential;
 mod diagnostic_routes;
@@ -73,6 +74,7 @@ pub use actor_views::{
 pub use alto_routes::{AltoDocument, AltoUpdates};
 pub use app_routes::LogBytes;
 pub use bypass::BypassQuery;
+pub use class_routes::{ClassesChanged, ClassesRequest, KnownClasses};
 pub use codeco_fabric::evidence::{AuditEntry, AuditQuery};
 pub use codeco_fabric::http::Limits;
 pub use codeco_protocol::api::{ApiRole, TokenScope};

@@ -11,10 +11,10 @@
 use codeco_fabric::evidence::{AuditEntry, AuditQuery};
 use codeco_protocol::api::ApiRole::{Admin, Operator, Viewer};
 use codeco_protocol::api::{
-    ActorView, AppView, BandwidthView, CaView, CertView, ClusterView, DecisionView, DoctorView, EventView,
-    ExecStep, ExecView, LinkView, List, ModelView, NodeUsageView, NodeView, PlanView, RecommendationView,
-    ReplicaUsageView, ReplicaView, RevisionView, RevokedView, RunView, ServiceUsageView, ShadowView,
-    SourceView, TrafficView,
+    ActorView, AppView, BandwidthView, CaView, CertView, ClassDocument, ClusterView, DecisionView,
+    DoctorView, EventView, ExecStep, ExecView, LinkView, List, ModelView, NodeUsageView, NodeView, PlanView,
+    RecommendationView, ReplicaUsageView, ReplicaView, RevisionView, RevokedView, RunView, ServiceUsageView,
+    ShadowView, SourceView, TrafficView, ValuesView,
 };
 use codeco_protocol::ids::{AppName, ClusterName, DecisionId, Namespace, NodeName};
 
@@ -36,11 +36,11 @@ use crate::route::Needs::{SignInOr, Token};
 use crate::route::Scope::{AnyNamespace, EachObject, NamespaceInPath, NamespaceInQuery, WholeFleet};
 use crate::route::table;
 use crate::{
-    Accepted, AltoDocument, AltoUpdates, ApiTokenRequest, BrakeView, Done, ElectorateRequest, EndpointView,
-    FaultRequest, ForgetRequest, ForgetResponse, LogBytes, LostView, MaintenanceRequest, MaintenanceView,
-    MeasureRequest, NewApiToken, OpenApi, PanicRequest, RebalanceQuery, RebalanceView, RestartRequest,
-    RevokeRequest, RulesRequest, RulesView, RunRequest, SignInView, TailQuery, TokenRequest, TokenView,
-    VersionView,
+    Accepted, AltoDocument, AltoUpdates, ApiTokenRequest, BrakeView, ClassesChanged, ClassesRequest, Done,
+    ElectorateRequest, EndpointView, FaultRequest, ForgetRequest, ForgetResponse, LogBytes, LostView,
+    MaintenanceRequest, MaintenanceView, MeasureRequest, NewApiToken, OpenApi, PanicRequest, RebalanceQuery,
+    RebalanceView, RestartRequest, RevokeRequest, RulesRequest, RulesView, RunRequest, SignInView, TailQuery,
+    TokenRequest, TokenView, VersionView,
 };
 
 table! {
@@ -79,7 +79,7 @@ table! {
         LIST_APPS = GET "/apps", Token(Viewer), Reads, NamespaceInQuery, ["get apps"],
             app_routes::list(query: Filter) -> List<AppView>;
 
-        /// Creates or updates applications.
+        /// Creates or updates applications. A class of sources among them comes first, and its change needs an admin.
         APPLY = POST "/apps", Token(Operator), Changes, EachObject, ["apply"],
             app_routes::apply(query: BypassQuery, body: Manifests) -> Vec<Applied>;
 
@@ -98,6 +98,10 @@ table! {
         /// Runs the jobs of an application, or one of them, once more. A run under way ends first.
         RUN_APP = POST "/apps/{namespace}/{name}/run", Token(Operator), Changes, NamespaceInPath, ["run"],
             app_routes::run(path: (Namespace, AppName), body: RunRequest) -> Applied;
+
+        /// Computes the freshness, compliance and portability of an application's services. It asks the leads.
+        LIST_VALUES = GET "/apps/{namespace}/{name}/values", Token(Viewer), Reads, NamespaceInPath, ["describe"],
+            app_routes::values(path: (Namespace, AppName)) -> List<ValuesView>;
 
         /// Lists manifests as their homes store them. Their variables may hold passwords.
         LIST_MANIFESTS = GET "/manifests", Token(Operator), Reveals, NamespaceInQuery, ["get apps -o manifest"],
@@ -177,6 +181,18 @@ table! {
         /// Lists the devices and streams that nodes can reach, at most 1,000 in a page.
         LIST_SOURCES = GET "/sources", Token(Viewer), Reads, EachObject, ["get sources"],
             source_routes::list(query: Filter) -> List<SourceView>;
+
+        /// Lists the classes of sources, as they were applied.
+        LIST_CLASSES = GET "/source-classes", Token(Viewer), Reads, EachObject, ["get sourceclasses"],
+            class_routes::list() -> List<ClassDocument>;
+
+        /// Creates or replaces classes of sources.
+        APPLY_CLASSES = POST "/source-classes", Token(Admin), Changes, WholeFleet, ["apply"],
+            class_routes::apply(body: ClassesRequest) -> ClassesChanged;
+
+        /// Deletes a class of sources that no application needs.
+        DELETE_CLASS = DELETE "/source-classes/{name}", Token(Admin), Changes, WholeFleet, ["delete"],
+            class_routes::delete(path: String) -> ClassesChanged;
 
         /// Sets a node to `open`, `cordoned` or `draining`.
         MAINTAIN_NODE = POST "/nodes/{cluster}/{node}/upkeep", Token(Admin), Changes, WholeFleet,

@@ -20,11 +20,12 @@ pub(crate) enum Kind {
     Channel,
     Cert,
     Model,
+    SourceClass,
     Usage,
 }
 
 /// The spellings of each kind: the singular, then the plural, then aliases.
-const WORDS: [(Kind, &[&str]); 14] = [
+const WORDS: &[(Kind, &[&str])] = &[
     (Kind::App, &["app", "apps", "codecoapp", "codecoapps"]),
     (Kind::Replica, &["replica", "replicas", "rs"]),
     (Kind::Run, &["run", "runs"]),
@@ -37,6 +38,7 @@ const WORDS: [(Kind, &[&str]); 14] = [
     (Kind::Link, &["link", "links", "ln"]),
     (Kind::Channel, &["channel", "channels", "ch"]),
     (Kind::Cert, &["cert", "certs", "certificate", "certificates"]),
+    (Kind::SourceClass, &["sourceclass", "sourceclasses"]),
     (Kind::Model, &["model", "models", "mo"]),
     (Kind::Usage, &["usage", "usage", "use"]),
 ];

@@ -94,7 +94,32 @@ impl ClassStore {
 /// [`ChangeError`].
 pub fn change<T>(member: &Member, edit: impl FnOnce(&mut ClassSet, u64) -> T) -> Result<T, ChangeError> {
     let writer = Writer::<Classes>::of(member);
-    let (before, version) = (member.classes().written(), next_version::<Classes>(member));
+    change_as(member, writer, next_version::<Classes>(member), edit)
+}
+
+/// Like [`change`], for a hub that is starting. One without classes may replace a lost hub, so its first version is
+/// earlier than any that the fleet may have: the hub then fetches that one, and adds its own classes.
+///
+/// # Errors
+/// [`ChangeError`].
+pub fn change_at_start<T>(
+    member: &Member,
+    edit: impl FnOnce(&mut ClassSet, u64) -> T,
+) -> Result<T, ChangeError> {
+    let writer = Writer::<Classes>::of(member);
+    // Two new hubs must not give one number to different classes.
+    let first = 1 + member.seed() % 1_000_000_000;
+    let version = if member.classes().version() == 0 { first } else { next_version::<Classes>(member) };
+    change_as(member, writer, version, edit)
+}
+
+fn change_as<T>(
+    member: &Member,
+    writer: Writer<'_, Classes>,
+    version: u64,
+    edit: impl FnOnce(&mut ClassSet, u64) -> T,
+) -> Result<T, ChangeError> {
+    let before = member.classes().written();
     let mut set = before.clone();
     let result = edit(&mut set, version);
     if set != before {

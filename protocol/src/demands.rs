@@ -185,7 +185,7 @@ pub struct NodeTraits {
     pub security: Option<Level>,
     /// Level of compliance.
     pub compliance: Option<Level>,
-    /// Level of portability: the ease of moving work off the node.
+    /// Level of portability. It is only shown, as a fact of the node.
     pub portability: Option<Level>,
     /// Price of one core-hour, in thousandths of the operator's currency unit.
     pub cost: Option<u64>,

@@ -10,6 +10,7 @@
 //! | `rebalancing` | plans moves on the lead |
 //! | `reasons` | keeps the decisions about this node's copies, and answers for them |
 
+mod compliance;
 mod cores;
 mod kept_events;
 mod lead_events;

@@ -22,6 +22,7 @@ use codeco_protocol::ids::{ClusterName, Identity, MemberId, NodeName};
 use codeco_protocol::token::Term;
 use parking_lot::Mutex;
 
+use super::compliance::ComplianceWatch;
 use super::presence::PresenceFeed;
 use super::{ElectorRef, LedgerRef, SwmConfig};
 
@@ -210,6 +211,7 @@ pub(super) fn follow_lead(
         elector: elector.clone(),
         presence,
         sent_rules: 0,
+        compliance: ComplianceWatch::default(),
         sent_electorate: None,
     };
     routine_child("follow-lead", Policy::default(), cadence, move || fresh.clone())
@@ -223,6 +225,7 @@ struct LeadFollower {
     elector: ElectorRef,
     presence: PresenceFeed,
     sent_rules: u64,
+    compliance: ComplianceWatch,
     sent_electorate: Option<(Term, Electorate)>,
 }
 
@@ -236,6 +239,7 @@ impl Routine for LeadFollower {
         if self.sent_rules != version && tell_elector(ElectorInput::Rules(member.rules().get())) {
             self.sent_rules = version;
         }
+        self.compliance.update(member);
         self.presence.update(&self.ledger, &self.elector);
         let lead = self.watcher.lead();
         if let Some(lead) = lead {

@@ -4,6 +4,7 @@
 //! A *record* is a decision as it was made. A *survey* is what home and leads say now.
 
 mod placement;
+mod portability;
 mod survey;
 #[cfg(test)]
 mod tests;

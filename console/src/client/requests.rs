@@ -7,15 +7,15 @@ use codeco_api::feed::{ChangesQuery, ChangesView, SummaryQuery, SummaryView};
 use codeco_api::fleet::{Applied, Filter, LogQuery, NewToken, ReplicaName};
 use codeco_api::reasons::{Place, PlacementView, WhyNotQuery, WhyNotView};
 use codeco_api::{
-    ActorTreeQuery, ActorTreeView, ApiTokenRequest, AuditEntry, AuditQuery, BrakeView, ElectorateRequest,
-    FaultRequest, ForgetRequest, ForgetResponse, LostView, MaintenanceRequest, MaintenanceView,
-    MeasureRequest, NewApiToken, PanicRequest, RebalanceQuery, RebalanceView, RestartActorRequest,
-    RestartRequest, RevokeRequest, Route, RulesRequest, RulesView, RunRequest, SignInView, TailQuery,
-    TokenRequest, VersionView, routes,
+    ActorTreeQuery, ActorTreeView, ApiTokenRequest, AuditEntry, AuditQuery, BrakeView, ClassesChanged,
+    ClassesRequest, ElectorateRequest, FaultRequest, ForgetRequest, ForgetResponse, LostView,
+    MaintenanceRequest, MaintenanceView, MeasureRequest, NewApiToken, PanicRequest, RebalanceQuery,
+    RebalanceView, RestartActorRequest, RestartRequest, RevokeRequest, Route, RulesRequest, RulesView,
+    RunRequest, SignInView, TailQuery, TokenRequest, VersionView, routes,
 };
 use codeco_protocol::api::{
-    BandwidthView, CaView, DoctorView, Documents, ExecStep, ExecView, List, PlanView, ReplicaView,
-    RevisionView, RevokedView,
+    BandwidthView, CaView, ClassDocument, DoctorView, Documents, ExecStep, ExecView, List, PlanView,
+    ReplicaView, RevisionView, RevokedView, ValuesView,
 };
 use codeco_protocol::ids::{AppName, ClusterName, Namespace, NodeName};
 use serde::Serialize;
@@ -214,6 +214,23 @@ impl Client {
 
     pub(crate) fn replace_rules(&self, request: &RulesRequest) -> Result<RulesView, Failure> {
         self.send(&routes::REPLACE_RULES, &[], request)
+    }
+
+    /// Returns the classes unread, so that one of a later version costs no other.
+    pub(crate) fn source_classes(&self) -> Result<List<serde_json::Value>, Failure> {
+        self.call_json(&routes::LIST_CLASSES.method, &routes::LIST_CLASSES.path(&[]), &[], None)
+    }
+
+    pub(crate) fn apply_classes(&self, classes: &[ClassDocument]) -> Result<ClassesChanged, Failure> {
+        self.send(&routes::APPLY_CLASSES, &[], &ClassesRequest { classes: classes.to_vec() })
+    }
+
+    pub(crate) fn delete_class(&self, name: &str) -> Result<ClassesChanged, Failure> {
+        self.ask(&routes::DELETE_CLASS, &[&name])
+    }
+
+    pub(crate) fn values(&self, namespace: &Namespace, name: &AppName) -> Result<List<ValuesView>, Failure> {
+        self.ask(&routes::LIST_VALUES, &[namespace, name])
     }
 
     pub(crate) fn sign_in_settings(&self) -> Result<SignInView, Failure> {

@@ -1,4 +1,4 @@
-//! `codeco apply`: creates or updates applications. A generation is the version number of an application.
+//! `codeco apply`: creates or updates applications and classes of sources. A generation is the version number of an application.
 
 use std::path::PathBuf;
 
@@ -33,10 +33,11 @@ pub(crate) struct ApplyArgs {
 
 impl ApplyArgs {
     pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
-        let Submission { mut apps, objects, warnings, .. } = read_all(&self.files, session)?;
+        let Submission { mut apps, classes, objects, warnings } = read_all(&self.files, session)?;
         session.warn(&warnings)?;
+        let printed = super::classes::apply(session, &classes)?;
         apps.iter_mut().for_each(|app| self.emergency.declare_in(app));
-        apply_all(session, &apps, &objects, &self.wait, &self.bypass)
+        apply_all(session, &apps, &objects, &self.wait, &self.bypass).and(printed)
     }
 }
 

@@ -1,26 +1,26 @@
-//! `codeco delete`: deletes applications.
+//! `codeco delete`: deletes applications and classes of sources.
 
 use std::path::PathBuf;
 
 use clap::Args;
 use codeco_hub::api::note_partial_change;
-use codeco_protocol::ids::{AppName, Namespace};
+use codeco_protocol::ids::{AppName, Namespace, ServiceName};
 
 use super::NamespaceArg;
 use super::bypass::BypassArg;
 use super::manifests::read_all;
 use super::waiting::{WaitArgs, Waiter};
 use crate::failure::Failure;
-use crate::object::{Kind, name_of, parse_arg};
+use crate::object::{self, Kind, name_of, parse_arg};
 use crate::session::Session;
 
 /// Arguments of `delete`.
 #[derive(Debug, Args)]
 pub(crate) struct DeleteArgs {
-    /// Application to delete: app/NAME or app NAME.
+    /// Application to delete: app/NAME or app NAME. A class of sources is sourceclass/NAME.
     #[arg(num_args = 0..=2, required_unless_present = "files", conflicts_with = "files", value_name = "app/NAME")]
     object: Vec<String>,
-    /// Delete the applications defined in these files instead.
+    /// Delete the applications defined in these files instead, and then their classes of sources.
     #[arg(short, long = "filename", value_name = "FILE|-|DIR")]
     files: Vec<PathBuf>,
     #[command(flatten)]
@@ -34,12 +34,18 @@ pub(crate) struct DeleteArgs {
 impl DeleteArgs {
     pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
         let mut targets: Vec<(Namespace, AppName)> = Vec::new();
-        if self.files.is_empty() {
+        // Exactly one of the name and `--filename` is given.
+        let submission = read_all(&self.files, session)?;
+        let mut classes: Vec<String> =
+            submission.classes.iter().map(|class| class.name().to_owned()).collect();
+        if self.files.is_empty() && object::parse(&self.object)?.0 == Kind::SourceClass {
+            // Classes are named as services are.
+            classes.push(parse_arg::<ServiceName>(&name_of(&self.object, Kind::SourceClass)?)?.to_string());
+        } else if self.files.is_empty() {
             let name = name_of(&self.object, Kind::App)?;
             targets.push((parse_arg(&self.namespace.namespace)?, parse_arg(&name)?));
         }
-        // Exactly one of the name and `--filename` is given, so this loop is empty after the branch above.
-        for app in read_all(&self.files, session)?.apps {
+        for app in submission.apps {
             targets.push((parse_arg(&app.metadata.namespace)?, parse_arg(&app.metadata.name)?));
         }
         let client = self.bypass.client(session)?;
@@ -53,6 +59,7 @@ impl DeleteArgs {
             })?;
             printed = printed.and_then(|()| writeln!(session.stdout, "app/{name} deleting"));
         }
+        super::classes::delete(session, &client, &classes)?;
         printed?;
         let waiter = Waiter::new(&client, &self.wait);
         for (namespace, name) in targets.iter().filter(|_| self.wait.wait) {

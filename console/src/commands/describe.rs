@@ -65,6 +65,7 @@ impl DescribeArgs {
             | Kind::Link
             | Kind::Channel
             | Kind::Cert
+            | Kind::SourceClass
             | Kind::Model
             | Kind::Change
             | Kind::Usage => {
@@ -110,6 +111,14 @@ impl Describer {
             text.extend(view.week.as_ref().and_then(weeks::bars).map(|bars| format!("    {bars}\n")));
         }
         text + &warning_lines(&learned.warnings)
+    }
+
+    /// Renders the freshness, compliance and portability of an application's services.
+    fn values(&self, app: &AppView) -> String {
+        match self.client.values(&app.namespace, &app.name) {
+            Ok(list) => render::values::of_services(&list.items) + &warning_lines(&list.warnings),
+            Err(failure) => format!("\nValues: unknown: {}\n", clean(&failure.body.message)),
+        }
     }
 
     /// Renders the fields of a replica, with the live use of its copy and what is learned about its service.
@@ -182,6 +191,7 @@ impl Describer {
                 clean(&intent.effect)
             );
         }
+        text.push_str(&self.values(&app));
         text.push_str(&conditions(&app.conditions, self.now));
         text.push_str(&self.section("Replicas", &replicas));
         text.push_str(&awaited_weeks(&self.client, &filter, &replicas));
@@ -226,6 +236,7 @@ impl Describer {
         let replicas = self.client.list::<ReplicaView>("replicas", &filter)?.items;
         let mut text = node_fields(&node, self.now).render();
         text.push_str(&facts(&node.facts));
+        text.extend(node.compliance.as_ref().map(render::values::of_node));
         text.push_str(&conditions(&node.conditions, self.now));
         text.push_str(&self.section("Replicas", &replicas));
         // The lead records events about the node too.

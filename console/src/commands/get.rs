@@ -8,8 +8,8 @@ use codeco_api::ActorGroupView;
 use codeco_api::feed::ChangesQuery;
 use codeco_hub::fleet::Filter;
 use codeco_protocol::api::{
-    ActorView, AppView, CertView, ClusterView, DecisionView, EventView, LinkView, List, ModelView,
-    NAMESPACE_DEFAULT, NodeUsageView, NodeView, ReplicaUsageView, ReplicaView, RunView, Selector,
+    ActorView, AppView, CertView, ClassDocument, ClusterView, DecisionView, EventView, LinkView, List,
+    ModelView, NAMESPACE_DEFAULT, NodeUsageView, NodeView, ReplicaUsageView, ReplicaView, RunView, Selector,
     ServiceUsageView, TrafficView,
 };
 
@@ -65,7 +65,7 @@ enum UsageBy {
 #[derive(Debug, Args)]
 pub(crate) struct GetArgs {
     /// Kind of object, optionally followed by a name: apps, replicas, usage, runs, nodes, clusters, changes,
-    /// events, decisions, actors, links, channels, certs or models. Runs and usage take app/NAME.
+    /// events, decisions, actors, links, channels, sourceclasses, certs or models. Runs and usage take app/NAME.
     #[arg(num_args = 1..=2, required = true, value_name = "KIND [NAME]")]
     object: Vec<String>,
     /// Namespace of the applications [default: default]. The events of nodes and clusters are in `default`.
@@ -177,10 +177,15 @@ impl GetArgs {
             Kind::Actor => self.print::<ActorView>(session, kind, name.as_deref(), &filter),
             Kind::Link => self.print::<LinkView>(session, kind, name.as_deref(), &filter),
             Kind::Channel => self.print::<TrafficView>(session, kind, name.as_deref(), &filter),
+            Kind::SourceClass => self.print_classes(session, name.as_deref()),
             Kind::Cert => self.print::<CertView>(session, kind, name.as_deref(), &filter),
             Kind::Model => self.print::<ModelView>(session, kind, name.as_deref(), &filter),
             Kind::Usage => self.print_usage(session, name.as_deref(), filter),
         }
+    }
+
+    fn print_classes(&self, session: &mut Session<'_>, name: Option<&str>) -> Result<(), Failure> {
+        self.print::<ClassDocument>(session, Kind::SourceClass, name, &Filter::default())
     }
 
     fn print_usage(
@@ -398,10 +403,10 @@ fn is_confined(client: &Client) -> bool {
 /// Returns a warning for each option that does not narrow `kind`. Releases accept them, so they are not refused.
 fn ignored_options(kind: Kind, filter: &Filter) -> Vec<String> {
     let belongs_to_app = has_namespace(kind);
-    let belongs_to_node = !matches!(kind, Kind::App | Kind::Cluster | Kind::Model);
+    let belongs_to_node = !matches!(kind, Kind::App | Kind::Cluster | Kind::SourceClass | Kind::Model);
     let options = [
         ("app", filter.app.is_some() && !belongs_to_app),
-        ("cluster", filter.cluster.is_some() && kind == Kind::App),
+        ("cluster", filter.cluster.is_some() && matches!(kind, Kind::App | Kind::SourceClass)),
         ("node", filter.node.is_some() && !belongs_to_node),
     ];
     let ignored = options.into_iter().filter(|(_, is_ignored)| *is_ignored);

@@ -24,6 +24,7 @@ pub(super) fn read_all(paths: &[PathBuf], session: &mut Session<'_>) -> Result<S
     let mut all = Documents::default();
     let mut errors = Vec::new();
     let mut file_by_app: BTreeMap<(String, String), &Path> = BTreeMap::new();
+    let mut file_by_class: BTreeMap<String, &Path> = BTreeMap::new();
     for file in &files {
         if files.len().max(all.apps.len()) > APPS_MAX {
             return Err(Failure::usage(format!("more than {APPS_MAX} files or applications"))
@@ -34,13 +35,20 @@ pub(super) fn read_all(paths: &[PathBuf], session: &mut Session<'_>) -> Result<S
         // Collect the errors of an invalid file and continue, so that all errors are reported at once.
         let mut documents = loaded.map_err(|file_errors| errors.extend(file_errors)).unwrap_or_default();
         all.take_objects_of(&mut documents);
+        for class in documents.classes {
+            match file_by_class.insert(class.name().to_owned(), file) {
+                None => all.classes.push(class),
+                Some(_) if all.classes.contains(&class) => {}
+                Some(first) => errors.push(duplicate_error(&name, class.name(), "class", first)),
+            }
+        }
         for app in documents.apps {
             // `insert` returns the file that has already defined an application of this name, if any.
             match file_by_app.insert((app.metadata.namespace.clone(), app.metadata.name.clone()), file) {
                 None => all.apps.push(app),
                 // The same file may be given both directly and through its directory.
                 Some(_) if all.apps.contains(&app) => {}
-                Some(first) => errors.push(duplicate_error(&name, &app, first)),
+                Some(first) => errors.push(duplicate_error(&name, &app.metadata.name, "application", first)),
             }
         }
     }
@@ -111,14 +119,14 @@ pub(crate) fn to_yaml(manifest: &impl Serialize) -> Result<String, Failure> {
         .map_err(|error| Failure::new(ExitClass::Error, codes::OUTPUT, error.to_string()))
 }
 
-fn duplicate_error(file: &str, app: &CodecoApp, first: &Path) -> ManifestError {
+fn duplicate_error(file: &str, name: &str, kind: &str, first: &Path) -> ManifestError {
     ManifestError {
         file: file.to_owned(),
         document: 0,
         line: None,
         field: "metadata.name".to_owned(),
-        found: format!("{:?} a second time", app.metadata.name),
-        expected: "one document for each application".to_owned(),
+        found: format!("{name:?} a second time"),
+        expected: format!("one document for each {kind}"),
         hint: Some(format!("the other one is in {}", first.display())),
     }
 }

@@ -7,6 +7,7 @@ mod brake;
 mod bypass;
 mod certs;
 mod changes;
+mod classes;
 mod cluster;
 mod context;
 mod convert;

@@ -3,9 +3,11 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use codeco_protocol::api::{PlanView, PlannedAction, PlannedReplica, Submission, codes};
+use codeco_protocol::api::{ClassDocument, PlanView, PlannedAction, PlannedReplica, Submission, codes};
+use codeco_protocol::sources::ClassOutcome;
 
 use super::manifests::{explain_refused_objects, read_all, request_body};
+use crate::client::Client;
 use crate::failure::{ExitClass, Failure};
 use crate::render::{clean, differences, weeks};
 use crate::session::{Output, Session};
@@ -26,9 +28,10 @@ pub(crate) struct PlanArgs {
 
 impl PlanArgs {
     pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
-        let Submission { apps, objects, warnings, .. } = read_all(&self.files, session)?;
+        let Submission { apps, classes, objects, warnings } = read_all(&self.files, session)?;
         session.warn(&warnings)?;
         let client = session.client()?;
+        let changes_classes = self.print_classes(session, &client, &classes)?;
         let mut plans = Vec::new();
         for app in &apps {
             let planned = client.plan(&format!("app/{}", app.metadata.name), &request_body(app, &objects)?);
@@ -42,10 +45,36 @@ impl PlanArgs {
                 }
             }
         }
-        if self.detailed_exitcode && plans.iter().any(|plan| plan.changes) {
+        if self.detailed_exitcode && (changes_classes || plans.iter().any(|plan| plan.changes)) {
             return Err(Failure::new(ExitClass::Changes, codes::CLOSED, "there are changes to apply"));
         }
         Ok(())
+    }
+
+    /// Prints the effect on each class. Returns `true` if any would change.
+    fn print_classes(
+        &self,
+        session: &mut Session<'_>,
+        client: &Client,
+        classes: &[ClassDocument],
+    ) -> Result<bool, Failure> {
+        let outcomes = super::classes::plan(client, classes)?;
+        for (class, outcome) in classes.iter().zip(&outcomes) {
+            let line = match outcome {
+                ClassOutcome::Unchanged => format!("sourceclass/{} exists already", class.name()),
+                _ => format!(
+                    "sourceclass/{} would be {}; applications are planned without that",
+                    class.name(),
+                    super::classes::word(*outcome)
+                ),
+            };
+            // The JSON is a list of plans of applications, and stays one.
+            match self.output.yaml() {
+                Some(_) => writeln!(session.stderr, "{line}")?,
+                None => writeln!(session.stdout, "{line}")?,
+            }
+        }
+        Ok(outcomes.iter().any(|outcome| *outcome != ClassOutcome::Unchanged))
     }
 }
 

@@ -374,7 +374,6 @@ impl LocalFleet {
             // In an edge cluster, the first node represents a machine in a locked room.
             ("--security", if in_cloud || agent.name == "node-1" { "High" } else { "Good" }.into()),
             ("--compliance", if in_cloud { "Medium" } else { "High" }.into()),
-            ("--portability", if in_cloud { "High" } else { "Medium" }.into()),
             ("--cost", if in_cloud { "0.02" } else { "0.08" }.into()),
             ("--link", "1G".into()),
             ("--uplink", if in_cloud { "1G" } else { "100M" }.into()),

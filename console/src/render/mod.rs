@@ -5,6 +5,7 @@ pub(crate) mod actors;
 mod apps;
 mod certs;
 mod checks;
+mod classes;
 pub(crate) mod clusters;
 pub(crate) mod columns;
 mod decisions;
@@ -28,6 +29,7 @@ mod summary;
 mod table;
 mod traffic;
 pub(crate) mod usage;
+pub(crate) mod values;
 pub(crate) mod weeks;
 
 use codeco_protocol::units::WallTime;

@@ -69,6 +69,10 @@ const RELEASED: &[(&str, &str, ApiRole, Confined, Trail)] = &[
     ("GET", "tokens", Admin, Never, Unrecorded),
     ("POST", "tokens/revoke", Admin, Never, Recorded),
     ("GET", "audit", Admin, Never, Recorded),
+    ("GET", "source-classes", Viewer, Always, Unrecorded),
+    ("POST", "source-classes", Admin, Never, Recorded),
+    ("DELETE", "source-classes/NS", Admin, Never, Recorded),
+    ("GET", "apps/NS/web/values", Viewer, InOwnNamespace, Unrecorded),
     ("GET", "rules", Viewer, Always, Unrecorded),
     ("POST", "rules", Admin, Never, Recorded),
     // The fixture offers no sign-in, so these two need a token.

@@ -4,17 +4,19 @@ use std::sync::{Mutex, mpsc};
 
 use async_trait::async_trait;
 use codeco_api::reasons::{Choices, Place, Survey};
+use codeco_api::{ClassesChanged, KnownClasses};
 use codeco_hub::api::{BrakeView, FaultSpec, RebalanceView};
 use codeco_hub::fleet::{ApiError, Applied, Filter, Fleet, LogQuery, NewToken, ReplicaName};
 use codeco_placement::ledger::Maintenance;
 use codeco_protocol::api::{
-    ActorView, AppView, BandwidthView, CaView, CertState, CertView, ClusterView, CodecoApp, DecisionLevel,
-    DecisionView, DoctorView, ErrorBody, EventView, ExecStep, ExecView, LinkView, List, LogMark, ModelView,
-    NodeUsageView, NodeView, PlanView, RecommendationView, ReplicaUsageView, ReplicaView, RevisionView,
-    RevokedView, ServiceUsageView, ShadowView, SourceView, TrafficView, Verdict,
+    ActorView, AppView, BandwidthView, CaView, CertState, CertView, ClassDocument, ClusterView, CodecoApp,
+    DecisionLevel, DecisionView, DoctorView, ErrorBody, EventView, ExecStep, ExecView, LinkView, List,
+    LogMark, ModelView, NodeUsageView, NodeView, PlanView, RecommendationView, ReplicaUsageView, ReplicaView,
+    RevisionView, RevokedView, ServiceUsageView, ShadowView, SourceView, TrafficView, ValuesView, Verdict,
 };
 use codeco_protocol::ids::{AppName, ClusterName, MemberId, Namespace, NodeName, Role, ServiceName};
 use codeco_protocol::objects::GivenObject;
+use codeco_protocol::sources::ClassSet;
 use codeco_protocol::units::WallTime;
 use codeco_transport::identity::Invitation;
 use tokio::sync::Notify;
@@ -37,6 +39,8 @@ pub(super) struct FakeFleet {
     pub(super) more_nodes: Mutex<Vec<NodeView>>,
     /// The sources.
     pub(super) sources: Mutex<Vec<SourceView>>,
+    /// The classes of sources.
+    classes: Mutex<ClassSet>,
     /// The stored manifests.
     pub(super) manifests: Mutex<Vec<serde_json::Value>>,
     /// The places of streams. There are none until a test adds some, so that a request for one ends.
@@ -57,6 +61,32 @@ impl FakeFleet {
 impl Fleet for FakeFleet {
     fn rules(&self) -> codeco_hub::api::RulesView {
         codeco_hub::api::RulesView::default()
+    }
+
+    fn source_classes(&self) -> KnownClasses {
+        let documents = self.classes.lock().unwrap().documents().map(|(_, read)| read.unwrap()).collect();
+        KnownClasses { documents, warnings: Vec::new() }
+    }
+
+    async fn apply_classes(&self, classes: Vec<ClassDocument>) -> Result<ClassesChanged, ApiError> {
+        self.record(format!("apply {} classes", classes.len()));
+        let outcomes = classes.iter().map(|class| self.classes.lock().unwrap().put(class, 1)).collect();
+        Ok(ClassesChanged { outcomes, warnings: Vec::new() })
+    }
+
+    async fn delete_class(&self, name: String) -> Result<ClassesChanged, ApiError> {
+        self.record(format!("delete class {name}"));
+        self.classes.lock().unwrap().delete(&name, 1);
+        Ok(ClassesChanged::default())
+    }
+
+    async fn values(&self, _: Namespace, _: AppName) -> Result<List<ValuesView>, ApiError> {
+        let view = serde_json::json!({
+            "service": "origin",
+            "compliance": {"demanded": "Low", "level": "High", "met": true},
+            "portability": {"clusters": 1, "able": 1, "unknown": 0},
+        });
+        Ok(List::new("Values", vec![serde_json::from_value(view).unwrap()]))
     }
 
     async fn replace_rules(

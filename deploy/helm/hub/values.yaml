@@ -53,6 +53,10 @@ persistence:
   storageClass: ""
   size: 1Gi
 
+# Classes of sources by name, each with its spec (docs/sources.md), such as camera: {usb: {vendor: "046d"}}. A change
+# restarts the hub, which then applies them. One that is removed here stays until `codeco delete sourceclass`.
+sourceClasses: {}
+
 # Further settings of the hub, by the names that `codeco hub --help` lists, such as CODECO_TRUST_DOMAIN: fleet.example.
 settings: {}
 

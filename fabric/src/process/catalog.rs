@@ -56,6 +56,10 @@ catalog! {
         "Gossip messages sent.";
     PASSED_REQUESTS: Counter "passed_requests" ["result"], "agents",
         "Requests that took a route through other agents: `answered`, `failed`, or `shed` because too many waited.";
+    SOURCE_CLASSES: Gauge "source_classes" [], "all",
+        "Classes of sources that the member has and can read.";
+    COMPLIANCE_RULE_FAILED: Gauge "compliance_rule_failed" ["rule"], "agents, with rules of compliance",
+        "1 if the node fails the rule, 0 if it meets it.";
     PARCELS: Gauge "parcels" [], "all",
         "Contents of travelling objects that the member stores.";
     PARCELS_MISSING: Gauge "parcels_missing" [], "all",

@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
-use codeco_protocol::api::EventType;
+use codeco_protocol::api::{ComplianceView, EventType};
 use codeco_protocol::gossip::{Fact, FactKey, MemberFact};
 use codeco_protocol::ids::{AppName, AppUid, Identity, Namespace, ReplicaId};
 use codeco_protocol::token::Term;
@@ -262,6 +262,13 @@ impl Member {
         &self.shared_state.router.rules
     }
 
+    /// Judges this member by the fleet's rules of compliance. Returns `None` for a hub, and without such rules.
+    #[must_use]
+    pub fn compliance(&self) -> Option<ComplianceView> {
+        let rules = self.rules().get().filter(|rules| !rules.compliance.is_empty())?;
+        Some(ComplianceView::of(&rules.compliance, self.fact.lock().node.as_ref()?))
+    }
+
     /// Returns the fleet's classes of sources, as this member has them.
     #[must_use]
     pub fn classes(&self) -> &ClassStore {
@@ -422,6 +429,15 @@ impl Member {
             catalog::GOSSIP_MESSAGES_SENT.with(gossip_samples),
             catalog::CONTROL_LETTERS.with(batches),
         ];
+        metrics.push(catalog::SOURCE_CLASSES.value(self.classes.get().len() as f64));
+        if let Some(ComplianceView { passed, failed, .. }) = self.compliance() {
+            let results = failed
+                .into_iter()
+                .map(|rule| (rule.name, 1.0))
+                .chain(passed.into_iter().map(|name| (name, 0.0)));
+            let samples = results.map(|(name, value)| (vec![("rule", name)], value)).collect();
+            metrics.push(catalog::COMPLIANCE_RULE_FAILED.with(samples));
+        }
         metrics.extend(self.actor_metrics());
         metrics
     }

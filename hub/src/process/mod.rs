@@ -1,6 +1,7 @@
 //! The hub's process: its startup and shutdown. `tree` lists its actors.
 
 mod authority;
+mod classes;
 mod history;
 mod identity;
 mod inspector;
@@ -23,8 +24,8 @@ use codeco_fabric::process::{Member, MemberConfig, MemberError};
 use codeco_fabric::rules::Rules;
 use codeco_protocol::api::EventType;
 use codeco_transport::identity::{
-    Ca, CaError, ClockFile, CredentialsError, CredentialsSlot, DocumentKind, IssueError, JoinHandler,
-    KeyError, RenewHandler, SignedDocument, TokenBookError, TrustClock,
+    Ca, CaError, ClockFile, CredentialsError, CredentialsSlot, IssueError, JoinHandler, KeyError,
+    RenewHandler, SignedDocument, TokenBookError, TrustClock,
 };
 use futures::future::BoxFuture;
 use tokio::net::TcpListener;
@@ -128,10 +129,7 @@ async fn run_until(config: HubConfig, shutdown: BoxFuture<'static, ()>) -> Resul
     };
     let join = Arc::clone(&authority) as Arc<dyn JoinHandler>;
     let member = Member::start(member_config, &credentials, clock.clone(), Some(join)).await?;
-    let signer = Arc::clone(&authority);
-    member.classes().set_signer(move |version, text| {
-        SignedDocument::sign(DocumentKind::Classes, version, text, &signer.ca()).map_err(|e| e.to_string())
-    });
+    classes::start(&member, &authority, config.source_classes.as_deref());
     config
         .relay_rate
         .into_iter()

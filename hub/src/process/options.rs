@@ -114,6 +114,9 @@ pub struct HubOptions {
     /// none of them travels.
     #[arg(long, env = "CODECO_SKIP_OBJECTS")]
     pub skip_objects: bool,
+    /// File with `SourceClass` documents, which are applied at each start. Other classes stay [default: none].
+    #[arg(long, env = "CODECO_SOURCE_CLASSES", value_name = "FILE")]
+    pub source_classes: Option<PathBuf>,
     /// Act as the add-on of Open Cluster Management, whose hub is the cluster of --kubeconfig.
     #[arg(long, env = "CODECO_OCM_ADDON")]
     pub ocm_addon: bool,
@@ -198,6 +201,8 @@ pub struct HubConfig {
     pub kubeconfig: Option<String>,
     /// True if no objects travel from that cluster.
     pub skip_objects: bool,
+    /// File with classes of sources that are applied at the start.
+    pub source_classes: Option<PathBuf>,
     /// True if this hub is the add-on of Open Cluster Management.
     pub ocm_addon: bool,
     /// Name of the fleet, for labels of metrics.
@@ -321,6 +326,7 @@ impl HubOptions {
             usage_hour_ms: usage_hour_ms(self.usage_hour_ms)?,
             kubeconfig: self.kubeconfig.clone(),
             skip_objects: self.skip_objects,
+            source_classes: self.source_classes.clone(),
             ocm_addon: self.ocm_addon,
             fleet: fleet_name(self.fleet.as_deref())?,
             past_usage: prometheus.clone().map(past_usage).transpose()?,

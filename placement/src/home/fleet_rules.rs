@@ -3,8 +3,9 @@
 
 use std::sync::Arc;
 
-use codeco_protocol::api::FleetRules;
+use codeco_protocol::api::{FleetRules, rules_against};
 use codeco_protocol::ids::{ClusterName, MemberId};
+use codeco_protocol::messages::NodeFacts;
 use codeco_protocol::ocm::is_placement_label;
 
 use super::{App, ClusterFacts, Home, ServiceSpec};
@@ -33,6 +34,14 @@ impl Home {
         }
         let (rules, context) = (self.fleet_rules.as_ref()?, &app.spec.context);
         rules.check_cluster(&context.namespace, &context.demands, &service.regions, cluster).err()
+    }
+
+    /// Returns `true` unless a rule of compliance leaves a node below the level that an application demands.
+    pub(super) fn is_compliant(&self, app: &App, node: &NodeFacts) -> bool {
+        let wanted = app.spec.context.demands.compliance;
+        self.fleet_rules
+            .as_ref()
+            .is_none_or(|rules| rules_against(&rules.compliance, wanted, node).next().is_none())
     }
 
     /// Returns `true` if neither the service's selector nor a rule excludes a cluster.

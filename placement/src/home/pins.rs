@@ -369,6 +369,7 @@ impl Home {
                 |facts| {
                     let demand = self.demand_in(app, &key, service, facts, demand.clone());
                     app.count_in(service, facts) > 0
+                        && self.is_compliant(app, &node.facts)
                         && is_eligible_for_demand(&app.spec.context, &demand, &node.facts)
                 },
             )

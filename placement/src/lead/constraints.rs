@@ -396,6 +396,7 @@ impl Lead {
     ) -> Option<FilterReason> {
         let facts = member.facts.as_ref()?;
         node_property_filter(request, facts)
+            .or_else(|| self.compliance_filters(request.context, facts).next())
             .or_else(|| self.claim_filter(request, node))
             .or_else(|| spread_filters(request, node, facts, occupants).next())
             .or_else(|| occupants.port_filter(node))

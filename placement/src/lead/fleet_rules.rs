@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use codeco_protocol::api::FleetRules;
-use codeco_protocol::messages::{AppContext, Demand};
+use codeco_protocol::api::{ComplianceRule, FleetRules, rules_against};
+use codeco_protocol::messages::{AppContext, Demand, FilterReason, NodeFacts};
 
 use super::Lead;
 use super::offers::Offer;
@@ -17,6 +17,22 @@ impl Lead {
     pub(super) fn rule_against_demand(&self, context: &AppContext, demand: &Demand) -> Option<String> {
         let (rules, cluster) = (self.fleet_rules.as_ref()?, &self.config.cluster);
         rules.check_cluster(&context.namespace, &context.demands, &demand.rules.regions, cluster).err()
+    }
+
+    /// Returns a reason for each rule of compliance that leaves a node below the level that an application demands.
+    pub(super) fn compliance_filters<'a>(
+        &'a self,
+        context: &AppContext,
+        facts: &'a NodeFacts,
+    ) -> impl Iterator<Item = FilterReason> + use<'a> {
+        let rules = self.fleet_rules.as_ref().map_or(&[][..], |rules| &rules.compliance);
+        let wanted = context.demands.compliance;
+        rules_against(rules, wanted, facts).map(move |ComplianceRule { name, require, level }| {
+            FilterReason::Other(format!(
+                "complianceClass {wanted} is demanded, the node has at most {level}: it fails the rule {name} ({:.200})",
+                require.to_string()
+            ))
+        })
     }
 
     /// Returns the rule that an offer breaks. Its home is not trusted to have checked it.

@@ -157,6 +157,7 @@ impl Lead {
         let is_allowed = |node: &NodeId| {
             let facts = self.members.get(node).and_then(|member| member.facts.as_ref());
             facts.is_some_and(|facts| !facts.cordoned && is_eligible(request, facts))
+                && facts.is_some_and(|facts| self.compliance_filters(request.context, facts).next().is_none())
                 && self.claim_filter(request, *node).is_none()
         };
         let (context, rules) = (request.context, request.rules);

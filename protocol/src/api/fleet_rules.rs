@@ -7,6 +7,7 @@ use schemars::JsonSchema;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 
+use super::compliance::{ComplianceRule, check_rules};
 use super::read::Report;
 use super::tree::{self, TreeError};
 use super::{API_VERSION, QosClass, Quota, ReleasedChannel, TOKEN_NAMESPACES_MAX, beyond_baseline};
@@ -35,6 +36,9 @@ pub struct FleetRules {
     namespaces: Vec<NamespaceRule>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     clusters: Vec<ClusterRule>,
+    /// What every node must meet to keep the level of compliance that it declares. All entries count.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub compliance: Vec<ComplianceRule>,
     /// The channels that may lead out of the regions to which sources bind their services.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub released_channels: Vec<ReleasedChannel>,
@@ -332,6 +336,7 @@ impl FleetRules {
         for (index, released) in rules.released_channels.iter().enumerate() {
             released.check().map_err(|mistake| format!("releasedChannels[{index}].{mistake}"))?;
         }
+        check_rules(&rules.compliance)?;
         rules.sign_in.iter().try_for_each(SignInRule::check)?;
         Ok(rules)
     }
@@ -368,6 +373,7 @@ impl FleetRules {
         self.namespaces
             .iter()
             .any(|rule| rule.max_qos_class.is_some() || rule.quota.is_some() || rule.object_kinds.is_some())
+            || !self.compliance.is_empty()
             || !self.released_channels.is_empty()
             || self.sign_in.iter().any(|rule| rule.assume_email_verified || !rule.trusted_clients.is_empty())
     }

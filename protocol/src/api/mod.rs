@@ -7,6 +7,7 @@ mod affinity;
 mod causes;
 mod classes;
 pub mod codes;
+mod compliance;
 mod documents;
 mod edge_cluster;
 mod error;
@@ -50,6 +51,7 @@ pub use classes::{
     PortProtocol, Profile, QosClass, Restart, SecurityClass, ServiceClass, ServiceType,
 };
 pub use codes::ErrorCode;
+pub use compliance::{COMPLIANCE_RULES_MAX, ComplianceRule, compliance_level, rules_against};
 pub use documents::{Documents, Submission};
 pub use edge_cluster::{EdgeClusterSpec, EdgeClusterStatus, StatusCondition};
 pub use error::ManifestError;

@@ -64,6 +64,8 @@ pub enum Invariant {
     Unchanged,
     /// Nothing is placed in a drained cluster.
     Drained,
+    /// A node that fails a rule of compliance gets no new copy that demands more than the rule leaves it.
+    Compliance,
     /// Two running copies on one node never hold the same port.
     Ports,
     /// A promise is within the request. Only with consent is it below, or a copy moved or evicted for its use.
@@ -130,6 +132,7 @@ impl fmt::Display for Invariant {
             Self::Data => "data: a replica leaves it only on its owner's word, after a loss, or with an event",
             Self::Waves => "waves: a change keeps to its waves and to the maintenance windows",
             Self::Unchanged => "I6: new rules and changed settings stop no copy",
+            Self::Compliance => "compliance: a node that fails a rule gets no copy that demands its level",
             Self::Drained => "drains: nothing is placed in a drained cluster",
             Self::Ports => "ports: two running copies on one node never hold the same",
             Self::Consent => "use: a promise is within the request, and only consent lets a copy get less, move or be evicted",

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use codeco_protocol::api::{API_VERSION, FleetRules, GROUP_LABEL, WINDOW_LABEL};
-use codeco_protocol::demands::REGION_LABEL;
+use codeco_protocol::demands::{REGION_LABEL, ZONE_LABEL};
 use codeco_protocol::ids::ClusterName;
 use codeco_protocol::ocm;
 use codeco_protocol::units::WallTime;
@@ -20,6 +20,8 @@ pub(crate) const CLAIM: &str = "store";
 const WINDOWS: [&str; 4] = ["22:00-04:00", "00:00-06:00 Europe/Athens", "20:00-22:00", "never"];
 /// The label by which manifests select clusters.
 pub(crate) const TIER_LABEL: &str = "tier";
+/// The zone whose nodes meet the only rule of compliance.
+pub(crate) const COMPLIANT_ZONE: &str = "zone-0";
 /// The name of the only `Placement` of Open Cluster Management.
 pub(super) const OCM_PLACEMENT: &str = "chosen";
 
@@ -48,7 +50,10 @@ pub(crate) fn fleet_rules(cluster: &ClusterName, rng: &mut fastrand::Rng) -> Fle
         1 => format!(
             "namespaces: [{{{privileged}}}]\nclusters: [{{names: [{cluster}], labels: {{{TIER_LABEL}: edge}}}}]"
         ),
-        _ => format!("clusters: [{{names: [{cluster}], security: High, compliance: High}}]"),
+        _ => format!(
+            "clusters: [{{names: [{cluster}], security: High, compliance: High}}]\n\
+             compliance: [{{name: zoned, require: '{ZONE_LABEL}={COMPLIANT_ZONE}', level: Low}}]"
+        ),
     };
     FleetRules::parse(&format!("apiVersion: {API_VERSION}\nkind: FleetRules\n{body}\n"))
         .unwrap_or_else(|error| unreachable!("drawn rules are valid: {error}"))

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use codeco_api::ClassesChanged;
 use codeco_api::alto::Network;
 use codeco_api::fleet::{ApiError, Applied, Filter, Fleet, LogQuery, NewToken, ReplicaName};
 use codeco_api::reasons::{Choices, Place, Survey};
@@ -19,11 +20,11 @@ use codeco_fabric::peers::{InspectRequest, inspect};
 use codeco_fabric::process::{Faults, Member, RelayStatus};
 use codeco_placement::ledger::Maintenance;
 use codeco_protocol::api::{
-    ActorView, AppView, BandwidthView, CaView, CertView, ClusterView, CodecoApp, DecisionView, DoctorView,
-    ErrorBody, ErrorCode, EventView, ExecStep, ExecView, FleetRules, LinkView, List, LogMark, ModelView,
-    NodeUsageView, NodeView, PlanView, RecommendationView, ReplicaUsageView, ReplicaView, RevisionView,
-    RevokedView, RunView, Selector, SelectorError, ServiceUsageView, ShadowView, SourceView, TrafficView,
-    codes,
+    ActorView, AppView, BandwidthView, CaView, CertView, ClassDocument, ClusterView, CodecoApp, DecisionView,
+    DoctorView, ErrorBody, ErrorCode, EventView, ExecStep, ExecView, FleetRules, LinkView, List, LogMark,
+    ModelView, NodeUsageView, NodeView, PlanView, RecommendationView, ReplicaUsageView, ReplicaView,
+    RevisionView, RevokedView, RunView, Selector, SelectorError, ServiceUsageView, ShadowView, SourceView,
+    TrafficView, ValuesView, codes,
 };
 use codeco_protocol::ids::{
     AppName, ClusterName, DecisionId, Identity, Namespace, NodeName, Role, ServiceName,
@@ -532,6 +533,22 @@ impl Fleet for MemberFleet {
 
     fn rules(&self) -> RulesView {
         self.rules_now()
+    }
+
+    fn source_classes(&self) -> codeco_api::KnownClasses {
+        self.classes_now()
+    }
+
+    async fn apply_classes(&self, classes: Vec<ClassDocument>) -> Result<ClassesChanged, ApiError> {
+        self.sign_classes(classes).await
+    }
+
+    async fn delete_class(&self, name: String) -> Result<ClassesChanged, ApiError> {
+        self.remove_class(name).await
+    }
+
+    async fn values(&self, namespace: Namespace, name: AppName) -> Result<List<ValuesView>, ApiError> {
+        self.values_of(namespace, name).await
     }
 
     async fn replace_rules(&self, rules: Option<FleetRules>, dry_run: bool) -> Result<RulesView, ApiError> {

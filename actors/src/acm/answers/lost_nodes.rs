@@ -157,6 +157,7 @@ impl MemberFleet {
             labels: BTreeMap::new(),
             facts: Vec::new(),
             claims: None,
+            compliance: None,
         }
     }
 }

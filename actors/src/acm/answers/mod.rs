@@ -33,6 +33,8 @@
 //! | `rebalancing` | moving running copies to better nodes |
 //! | `certs` | certificates, revocation, the authority |
 //! | `rules` | the fleet's rules |
+//! | `classes` | the classes of sources |
+//! | `values` | the freshness, compliance and portability of services |
 //! | `confinement` | warnings about the users of `baseline` namespaces |
 //! | `quotas` | the amount that a namespace may request |
 //! | `naming` | names that are unique in the whole fleet |
@@ -42,6 +44,7 @@ mod applying;
 mod batches;
 mod brakes;
 mod certs;
+mod classes;
 mod conditions;
 mod confinement;
 mod devices;
@@ -77,6 +80,7 @@ mod site_report;
 mod stuck;
 mod survey;
 mod usage;
+mod values;
 mod versions;
 mod views;
 

@@ -7,7 +7,8 @@ use codeco_fabric::peers::SharedState;
 use codeco_membership::{Liveness, View};
 use codeco_protocol::api::ClusterEnergy;
 use codeco_protocol::api::{
-    ClusterStatus, ClusterView, Condition, ConditionStatus, ElectorateView, NodeStatus, NodeView, VoterView,
+    ClusterStatus, ClusterView, ComplianceView, Condition, ConditionStatus, ElectorateView, NodeStatus,
+    NodeView, VoterView,
 };
 use codeco_protocol::gossip::EnergySource;
 use codeco_protocol::gossip::{BrakeFact, ElectorateFact, MemberFact};
@@ -108,6 +109,7 @@ pub(super) fn node_view(shared_state: &SharedState, view: &View, now: BootTime) 
     conditions.extend(super::certs::conditions(shared_state, view));
     conditions.extend(facts.and_then(|facts| maintenance_condition(facts, &cluster, member.started)));
     conditions.extend(facts.and_then(|facts| full_condition(facts, member.started)));
+    let rules = shared_state.router.rules.get().filter(|rules| !rules.compliance.is_empty());
     Some(NodeView {
         name,
         cluster,
@@ -128,6 +130,7 @@ pub(super) fn node_view(shared_state: &SharedState, view: &View, now: BootTime) 
         labels: facts.map(|facts| facts.labels.iter().cloned().collect()).unwrap_or_default(),
         facts: crate::mdm::fact_views(view, now),
         claims: view.claims().map(Vec::from_iter),
+        compliance: rules.zip(facts).map(|(rules, facts)| ComplianceView::of(&rules.compliance, facts)),
     })
 }
 

@@ -130,7 +130,7 @@ impl MemberFleet {
             links.values().filter(|linked| linked.connection.protocol() < PROTOCOL_EXTENSIONS).count();
         (older > 0 && rules.is_unknown_to_0_2_0()).then(|| {
             format!(
-                "{older} members of an earlier version cannot read maxQosClass, quota, objectKinds, \
+                "{older} members of an earlier version cannot read compliance, maxQosClass, quota, objectKinds, \
                  trustedClients and assumeEmailVerified, and keep their present rules until they are upgraded"
             )
         })

@@ -21,6 +21,9 @@ spec:
         {{- include "codeco.labels" . | nindent 8 }}
       annotations:
         kubectl.kubernetes.io/default-container: hub
+        {{- with .Values.sourceClasses }}
+        checksum/source-classes: {{ toJson . | sha256sum | quote }}
+        {{- end }}
     spec:
       serviceAccountName: {{ include "codeco.name" . }}
       automountServiceAccountToken: {{ .Values.applications.serve }}
@@ -73,6 +76,10 @@ spec:
             {{- if .Values.authoritySecret }}
             - name: CODECO_CA_FROM
               value: /run/codeco/authority
+            {{- end }}
+            {{- if .Values.sourceClasses }}
+            - name: CODECO_SOURCE_CLASSES
+              value: /etc/codeco-classes/classes.yaml
             {{- end }}
             {{- range $name, $value := .Values.settings }}
             {{- if has $name (list "CODECO_API" "CODECO_HTTP" "CODECO_HUB_NAME" "CODECO_LISTEN" "CODECO_STATE") }}
@@ -127,8 +134,18 @@ spec:
               mountPath: /run/codeco
               readOnly: true
             {{- end }}
-      {{- if or $hasFiles .Values.authoritySecret }}
+            {{- if .Values.sourceClasses }}
+            - name: classes
+              mountPath: /etc/codeco-classes
+              readOnly: true
+            {{- end }}
+      {{- if or $hasFiles .Values.authoritySecret .Values.sourceClasses }}
       volumes:
+      {{- end }}
+      {{- if .Values.sourceClasses }}
+        - name: classes
+          configMap:
+            name: {{ include "codeco.name" . }}-classes
       {{- end }}
       {{- if $hasFiles }}
         {{- include "codeco.files" .Values.files | nindent 8 }}

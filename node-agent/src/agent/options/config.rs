@@ -275,7 +275,10 @@ impl AgentOptions {
         // Up to 0.2.0 an empty list meant all, and `--print-config` wrote one.
         let homes = self.accept_homes.as_ref().filter(|clusters| clusters.is_empty());
         let homes = homes.map(|_| "accept-homes: an empty list means none; write none or all".to_owned());
-        rates.chain(memory).chain(replay).chain(homes).collect()
+        let portability = self.portability.as_ref().map(|_| {
+            "portability: the level decides nothing; `codeco describe app/NAME` computes that of each service".to_owned()
+        });
+        rates.chain(memory).chain(replay).chain(homes).chain(portability).collect()
     }
 
     /// Returns the folders of sources. They are absolute, because copies get paths under them.

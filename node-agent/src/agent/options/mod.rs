@@ -261,7 +261,8 @@ pub struct AgentOptions {
     /// Compliance level of this node: None, Low, Medium, Good or High [default: not declared].
     #[arg(long, env = "CODECO_COMPLIANCE")]
     pub compliance: Option<String>,
-    /// Portability level of this node: None, Low, Medium, Good or High [default: not declared].
+    /// A level that is only shown as a fact of this node: None, Low, Medium, Good or High. `codeco describe`
+    /// computes the portability of services [default: not declared].
     #[arg(long, env = "CODECO_PORTABILITY")]
     pub portability: Option<String>,
     /// Price of one CPU core per hour on this node, such as 0.05. Use the same currency across the fleet

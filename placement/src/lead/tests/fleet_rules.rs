@@ -1,6 +1,7 @@
 //! The fleet's rules against a home that has not checked them, and the grace for an agent's restart.
 
 use codeco_protocol::api::{API_VERSION, FleetRules};
+use codeco_protocol::demands::Level;
 
 use super::*;
 use crate::presence::{Presence, REST_INTERVAL, Seen};
@@ -46,6 +47,30 @@ fn replica_runs_on_under_new_rules_and_takes_only_a_change_that_keeps_them() {
         let offer = offer_with(&harness, generation, "default", pod);
         let sent = harness.receive(HOME, offer);
         assert_eq!(any_sent(&sent, |message| matches!(message, M::Close { .. })), is_replaced, "{sent:?}");
+    }
+}
+
+#[test]
+fn node_that_fails_a_rule_of_compliance_gets_only_what_its_lowered_level_allows() {
+    let body = "clusters: [{names: ['*'], compliance: High}]\n\
+                compliance: [{name: patched, require: 'fact/os!=old', level: Medium}]";
+    for (os, demanded, is_placed) in [
+        (Some("new"), Level::High, true),
+        (Some("old"), Level::High, false),
+        (None, Level::High, false),
+        (Some("old"), Level::Medium, true),
+    ] {
+        let mut harness = Harness::with_nodes();
+        set_rules(&mut harness, body);
+        for facts in harness.lead.members.values_mut().filter_map(|member| member.facts.as_mut()) {
+            facts.traits.compliance = Some(Level::High);
+            facts.labels.extend(os.map(|os| ("fact/os".to_owned(), os.to_owned())));
+        }
+        let mut offer = offer_with(&harness, 1, "default", "{}");
+        let M::Offer { context, .. } = &mut offer else { unreachable!() };
+        context.demands.compliance = demanded;
+        let sent = harness.receive(HOME, offer);
+        assert_eq!(find_reserve(&sent).is_some(), is_placed, "{os:?} {demanded}: {sent:?}");
     }
 }
 

@@ -257,7 +257,7 @@ impl<'a> Node<'a> {
 
 /// Returns `true` if the document is a list of documents.
 pub(super) fn is_list(document: &Value) -> bool {
-    matches!(document["kind"].as_str(), Some("List" | "CodecoAppList"))
+    matches!(document["kind"].as_str(), Some("List" | "CodecoAppList" | "SourceClassList"))
 }
 
 /// Returns a valid name similar to `text`, for the hint.

@@ -75,6 +75,9 @@ pub struct NodeView {
     /// namespaces. Absent if the node does not report its claims, as on Kubernetes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub claims: Option<Vec<String>>,
+    /// Its compliance. Absent if the fleet's rules have none of compliance.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub compliance: Option<super::ComplianceView>,
 }
 
 /// Origin of a fact.

@@ -22,6 +22,7 @@ mod shadow;
 mod source;
 mod traffic;
 mod usage;
+mod values;
 
 pub use actor::{ActorState, ActorTrouble, ActorView};
 pub use app::{
@@ -54,4 +55,7 @@ pub use traffic::{BandwidthView, ReceiverView, TrafficStatus, TrafficView};
 pub use usage::{
     ContainerRequests, NodeUsageView, RecommendationView, ReplicaUsageView, ServiceUsageView, UsageFigures,
     WeekView,
+};
+pub use values::{
+    Bar, ComplianceView, FailedRule, Freshness, Portability, ServiceCompliance, SourceFreshness, ValuesView,
 };

@@ -4,6 +4,7 @@
 //! end and a second home, and the invariants about places, runs, data and changes.
 
 mod changes;
+mod compliance;
 mod copies;
 mod history;
 mod homes;

@@ -366,6 +366,7 @@ impl World {
     fn set_rules(&mut self, rules: Option<FleetRules>) -> Result<(), Violation> {
         self.log.line(self.now, format_args!("the rules are {rules:?}"));
         self.setting.rules = rules.map(Arc::new);
+        self.setting.rules_set_at = self.now;
         (0..self.nodes.len()).try_for_each(|node| self.tell_rules(node))?;
         self.tell_homes_rules()?;
         self.inform_homes()

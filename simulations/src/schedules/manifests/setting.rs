@@ -61,6 +61,8 @@ pub(crate) struct Setting {
     /// The devices and streams, if the fleet has classes of them.
     pub(super) sources: Option<Sources>,
     pub(super) rules: Option<Arc<FleetRules>>,
+    /// The time of the last change to the rules, in microseconds.
+    pub(super) rules_set_at: u64,
     /// The nodes that an operator has forgotten, and that have not come back.
     pub(super) forgotten: BTreeSet<MemberId>,
     pub(super) do_clocks_jump: bool,
@@ -93,6 +95,7 @@ impl Default for Setting {
             claims: BTreeSet::new(),
             sources: None,
             rules: None,
+            rules_set_at: 0,
             forgotten: BTreeSet::new(),
             do_clocks_jump: false,
             clock_errors_ms: BTreeMap::new(),

@@ -1,0 +1,86 @@
+//! Classes of sources in `apply`, `plan`, `get` and `delete`.
+
+use codeco_protocol::api::ApiRole;
+
+use super::fixture::Fixture;
+use crate::failure::ExitClass;
+
+const APP: &str = "{apiVersion: codeco.he-codeco.eu/v1alpha1, kind: CodecoApp, metadata: {name: web}, spec: \
+                   {codecoapp-msspec: [{serviceName: s, podspec: {containers: [{name: c, image: i}]}}]}}";
+
+fn class(name: &str, spec: &str) -> String {
+    format!(
+        "apiVersion: codeco.he-codeco.eu/v1alpha1\nkind: SourceClass\nmetadata: {{name: {name}}}\nspec: {spec}\n"
+    )
+}
+
+/// Returns a file with an application, and then a class.
+fn file(spec: &str) -> String {
+    format!("{APP}\n---\n{}", class("camera", spec))
+}
+
+#[test]
+fn classes_are_applied_before_applications_and_deleted_after_them() {
+    let fixture = Fixture::new();
+    let text = file("{usb: {vendor: 046d}}");
+    let planned = fixture.run_with(&["plan", "--detailed-exitcode", "-f", "-"], class("camera", "{usb: {}}"));
+    assert_eq!(planned.class, ExitClass::Changes, "{}", planned.stderr);
+    assert!(planned.stdout.starts_with("sourceclass/camera would be created"), "{}", planned.stdout);
+    let applied = fixture.run_with(&["apply", "-f", "-"], &text);
+    assert!(applied.stdout.starts_with("sourceclass/camera created\napp/web"), "{}", applied.stderr);
+    let table = fixture.run(&["get", "sourceclasses"]).stdout;
+    assert!(table.contains("usb") && table.contains("vendor=046d"), "{table}");
+    let deleted = fixture.run_with(&["delete", "-f", "-"], &text);
+    assert_eq!(deleted.stdout, "app/web deleting\nsourceclass/camera deleted\n", "{}", deleted.stderr);
+    assert_eq!(fixture.run(&["get", "sourceclass", "camera"]).class, ExitClass::NotFound);
+}
+
+#[test]
+fn printed_classes_apply_as_unchanged() {
+    let fixture = Fixture::new();
+    let text =
+        [class("a", "{pci: {vendor: '1e10', product: '0403'}}"), class("b", "{folder: {}}")].join("---\n");
+    fixture.run_with(&["apply", "-f", "-"], text);
+    for format in ["yaml", "json"] {
+        let all = fixture.run(&["get", "sourceclasses", "-o", format]).stdout;
+        let again = fixture.run_with(&["apply", "-f", "-"], all);
+        assert_eq!(again.stdout, "sourceclass/a unchanged\nsourceclass/b unchanged\n", "{}", again.stderr);
+        let one = fixture.run(&["get", "sourceclass/b", "-o", format]).stdout;
+        assert_eq!(fixture.run_with(&["apply", "-f", "-"], one).stdout, "sourceclass/b unchanged\n");
+    }
+}
+
+#[test]
+fn operator_may_repeat_a_class_but_not_change_it() {
+    let fixture = Fixture::new();
+    fixture.run_with(&["apply", "-f", "-"], class("camera", "{usb: {}}"));
+    let token = fixture.token_of(ApiRole::Operator);
+    fixture.add_context("operator", &token);
+    let post = |body: &str| {
+        let head = format!(
+            "POST /api/v1/apps HTTP/1.1\r\nHost: hub\r\nAuthorization: Bearer {token}\r\nConnection: close"
+        );
+        fixture.raw(format!("{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len()).as_bytes())
+    };
+    let apply = |text: &str| fixture.run_with(&["apply", "-f", "-"], text);
+
+    let (changed, calls) = (file("{pci: {}}"), fixture.fleet.calls());
+    let refused = apply(&changed).stderr;
+    assert!(refused.contains("have an admin apply sourceclass/camera"), "{refused}");
+    assert!(post(&changed).starts_with("HTTP/1.1 403"));
+    assert_eq!(fixture.fleet.calls(), calls, "neither class nor application was applied");
+
+    assert!(apply(&file("{usb: {}}")).stdout.starts_with("sourceclass/camera unchanged\napp/web"));
+    assert!(post(&file("{usb: {}}")).starts_with("HTTP/1.1 200"));
+}
+
+#[test]
+fn confined_token_lists_only_the_classes_of_its_namespaces() {
+    let fixture = Fixture::new();
+    let of = |name: &str| class(name, &format!("{{folder: {{}}, namespaces: [{name}]}}"));
+    fixture.run_with(&["apply", "-f", "-"], [of("own"), of("other")].join("---\n"));
+    let token = fixture.run(&["token", "create", "--api", "viewer", "--name", "team", "-n", "own"]).stdout;
+    fixture.add_context("team", token.trim());
+    let table = fixture.run(&["get", "sourceclasses"]).stdout;
+    assert!(table.contains("own") && !table.contains("other"), "{table}");
+}

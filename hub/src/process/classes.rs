@@ -1,0 +1,53 @@
+//! The classes of sources at a hub: their signature, and the file of `--source-classes`.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use codeco_fabric::classes;
+use codeco_fabric::evidence::NewEvent;
+use codeco_fabric::process::Member;
+use codeco_protocol::api::{ClassDocument, Documents, EventType, FILE_BYTES_MAX};
+use codeco_protocol::text;
+use codeco_transport::identity::{DocumentKind, SignedDocument};
+
+use super::authority::Authority;
+
+/// Lets the hub sign classes, and applies those of `file`. A mistake in the file is an event and leaves the classes
+/// as they are, because a fleet needs its hub for more than classes.
+pub(super) fn start(member: &Member, authority: &Arc<Authority>, file: Option<&Path>) {
+    let authority = Arc::clone(authority);
+    member.classes().set_signer(move |version, text| {
+        SignedDocument::sign(DocumentKind::Classes, version, text, &authority.ca()).map_err(|e| e.to_string())
+    });
+    if let Some(Err(why)) = file.map(|file| apply(member, file)) {
+        member.events.record(NewEvent {
+            kind: EventType::Warning,
+            reason: "SourceClassesRefused",
+            object_kind: "Member",
+            object: member.name.clone(),
+            message: format!("applies no class of --source-classes: {why}"),
+        });
+    }
+}
+
+fn apply(member: &Member, file: &Path) -> Result<(), String> {
+    let documents = read(file)?;
+    let changed = classes::change_at_start(member, |set, version| {
+        for document in &documents {
+            set.put(document, version);
+        }
+    });
+    changed.map_err(|error| error.to_string())
+}
+
+fn read(file: &Path) -> Result<Vec<ClassDocument>, String> {
+    let name = file.display().to_string();
+    let text = text::read_file(file, FILE_BYTES_MAX).map_err(|error| format!("{name}: {error}"))?;
+    let submission = Documents::load(&name, &text).and_then(Documents::into_submission);
+    let submission =
+        submission.map_err(|errors| errors.first().map(ToString::to_string).unwrap_or_default())?;
+    match submission.apps.first() {
+        Some(app) => Err(format!("{name}: found app/{}, expected only classes", app.metadata.name)),
+        None => Ok(submission.classes),
+    }
+}
