@@ -9,6 +9,7 @@ mod brake;
 mod carbon;
 mod changes;
 mod channels;
+mod classes;
 mod console;
 mod console_server;
 mod crash;
@@ -84,6 +85,7 @@ fn main() -> ExitCode {
             kubernetes_bed::releases::STORIES,
             kubernetes_bed::STORIES,
             changes::STORIES,
+            classes::STORIES,
             kubernetes_install::ocm::STORIES,
             thanos::STORIES,
             channels::faults::STORIES,

@@ -2,13 +2,18 @@
 
 /// Parses, checks and resolves manifests.
 pub(crate) mod manifest {
-    use codeco_protocol::api::{Documents, FILE_ERRORS_MAX, load_manifests};
+    use codeco_protocol::api::{API_VERSION, Documents, FILE_ERRORS_MAX, load_manifests};
 
     use crate::samples;
 
     pub(crate) fn run(data: &[u8]) {
         let text = String::from_utf8_lossy(data);
-        let _ = Documents::load("app.yaml", &text).and_then(Documents::into_submission);
+        let submission = Documents::load("app.yaml", &text).and_then(Documents::into_submission);
+        for class in submission.map(|submission| submission.classes).unwrap_or_default() {
+            // Members read a class from the JSON that a hub has signed.
+            let signed = serde_json::to_string(&class).unwrap_or_default();
+            assert_eq!(serde_json::from_str(&signed).ok(), Some(class), "{signed}");
+        }
         let Ok(apps) = load_manifests("app.yaml", &text).inspect_err(|errors| {
             assert!((1..=FILE_ERRORS_MAX).contains(&errors.len()), "a bounded list of errors");
         }) else {
@@ -26,7 +31,17 @@ pub(crate) mod manifest {
     }
 
     pub(crate) fn seeds() -> Vec<Vec<u8>> {
-        samples::manifests()
+        let class = |spec: &str| {
+            format!(
+                "{{apiVersion: {API_VERSION}, kind: SourceClass, metadata: {{name: a}}, spec: {{{spec}}}}}"
+            )
+        };
+        let specs = [
+            "usb: {vendor: '0x046D', class: 0e}, nodes: 'a in (b)', period: 1s, namespaces: [a*]",
+            "mqtt: {broker: '[::1]:1883', topic: 'a/+/#', credentials: c}, attributes: {a: b}",
+            "probe: {prometheus: {url: 'https://p:9090/a', query: up}}, staleAfter: 1m, residency: [eu]",
+        ];
+        [samples::manifests(), specs.map(|spec| class(spec).into_bytes()).into()].concat()
     }
 }
 
