@@ -33,6 +33,7 @@ mod report;
 mod scale;
 mod simulator;
 mod sites;
+mod streams;
 mod submit;
 mod testbed;
 mod usage;
@@ -126,6 +127,8 @@ enum Bench {
     Simulator(simulator::Options),
     /// Measure the traffic, CPU and memory of a site at rest in fleets of 10 to 200 sites.
     Sites(sites::Options),
+    /// Measure what watching MQTT topics costs an agent: 100 steady sources, and 1,000 messages a second.
+    Streams(streams::Options),
     /// Apply many applications at once and measure the time until all replicas start, with real processes and
     /// journals.
     Submit(submit::Options),
@@ -207,6 +210,7 @@ fn run(arguments: &Arguments) -> Result<Option<Report>, Box<dyn std::error::Erro
         Bench::Scale(options) => Ok(Some(scale::run(options, arguments.seed, bars)?)),
         Bench::Simulator(options) => Ok(Some(simulator::run(options, arguments.seed, bars)?)),
         Bench::Sites(options) => Ok(Some(sites::run(options, arguments.seed, bars)?)),
+        Bench::Streams(options) => Ok(Some(streams::run(options, arguments.seed, bars)?)),
         Bench::Submit(options) => Ok(Some(submit::run(options, arguments.seed, bars)?)),
         Bench::Burst(options) => Ok(Some(burst::run(options, arguments.seed, bars)?)),
         Bench::Watching(options) => Ok(Some(watching::run(options, arguments.seed, bars)?)),

@@ -104,3 +104,23 @@ pub(crate) fn sent() -> Result<(u64, u64), Error> {
     // The ninth and tenth columns hold the bytes and packets transmitted.
     column(8).zip(column(9)).ok_or_else(|| "/proc/net/dev does not list lo".into())
 }
+
+/// Counts the bytes of UDP, which only members send. The count ends with the namespace.
+pub(crate) struct UdpCounter(());
+
+impl UdpCounter {
+    pub(crate) fn start() -> Result<Self, Error> {
+        let rules = "add table inet udp_bytes; \
+                     add chain inet udp_bytes out { type filter hook output priority 0; }; \
+                     add rule inet udp_bytes out meta l4proto udp counter";
+        run("nft", &[rules]).map(Self)
+    }
+
+    /// Returns the bytes so far, headers included.
+    pub(crate) fn bytes(&self) -> Result<u64, Error> {
+        let table = Command::new("nft").args(["list", "table", "inet", "udp_bytes"]).output()?.stdout;
+        let table = String::from_utf8(table)?;
+        let count = table.split_whitespace().skip_while(|word| *word != "bytes").nth(1);
+        Ok(count.ok_or("nft lists no counter")?.parse()?)
+    }
+}

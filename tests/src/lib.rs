@@ -6,6 +6,7 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub mod accounts;
+mod asyncua;
 pub mod bed;
 mod closed_port;
 mod error;
@@ -20,6 +21,7 @@ mod kubernetes;
 mod layout;
 mod lease_length;
 mod manifest;
+mod mosquitto;
 mod needs;
 pub mod netlab;
 mod outside;
@@ -34,6 +36,7 @@ mod released_json;
 pub mod story;
 mod watch;
 
+pub use asyncua::with_asyncua;
 pub use closed_port::ClosedPort;
 pub use error::TestError;
 pub use fleet::{Fleet, FleetShape, folder, program};
@@ -42,9 +45,10 @@ pub use kepler::FakeKepler;
 pub use kubernetes::{cluster, kubernetes};
 pub use lease_length::Lease;
 pub use manifest::{FENCED, app};
+pub use mosquitto::{Mosquitto, Retain, Sensor};
 pub use needs::{
-    BED, BED_AND_REGISTRY, CHANNELS, CONTAINERS, DATABASES, FAKETIME, KEPLER, KUBERNETES,
-    KUBERNETES_AND_RELEASE_0_2_0, KUBERNETES_IN_NETWORKS, LUA, MEASURED_PROCESSES, NETWORKS, OCM,
+    ASYNCUA, BED, BED_AND_REGISTRY, CHANNELS, CONTAINERS, DATABASES, FAKETIME, KEPLER, KUBERNETES,
+    KUBERNETES_AND_RELEASE_0_2_0, KUBERNETES_IN_NETWORKS, LUA, MEASURED_PROCESSES, MOSQUITTO, NETWORKS, OCM,
     OCM_DEFINITIONS, OTLP_RECEIVER, POD_NETWORKS, PROMETHEUS, PROMETHEUS_AND_FAKETIME, RELEASE_0_1_0,
     RELEASE_0_2_0, ROOT, THANOS, postgresql_programs,
 };

@@ -5,6 +5,8 @@ use std::process::{Command, Stdio};
 
 use codeco_console::kubernetes::Tools;
 
+use crate::asyncua::{install_asyncua, missing_pip};
+use crate::mosquitto::missing_mosquitto;
 use crate::netlab::{faketime, missing};
 use crate::real_node::{missing_for_containers, missing_for_pod_networks};
 use crate::story::Need;
@@ -27,6 +29,12 @@ pub static CHANNELS: Need = Need::without_preparation(|| {
 
 /// The version of Lua that Argo CD has.
 pub static LUA: Need = Need::without_preparation(|| missing_program("lua5.1"));
+
+/// Debian's broker of MQTT.
+pub static MOSQUITTO: Need = Need::without_preparation(missing_mosquitto);
+
+/// Python's library for OPC UA, which pip installs.
+pub static ASYNCUA: Need = Need { missing: missing_pip, prepare: install_asyncua };
 
 /// The right to run processes as other users.
 pub static ROOT: Need =

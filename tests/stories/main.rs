@@ -62,6 +62,7 @@ mod second_hub;
 mod sign_in;
 mod sites;
 mod stage;
+mod streams;
 mod summary;
 mod supervision;
 mod thanos;
@@ -94,6 +95,7 @@ fn main() -> ExitCode {
             channels::everyday::STORIES,
             databases::STORIES,
             traffic::STORIES,
+            streams::STORIES,
             identity::STORIES,
             kubernetes_faults::STORIES,
             netlab::STORIES,

@@ -9,7 +9,7 @@ use crate::mdm::sources::endpoint::host_and_port;
 const PLAIN_PORT: u16 = 1883;
 const TLS_PORT: u16 = 8883;
 
-/// Where a broker listens.
+/// The address of a broker.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Broker {
     /// A name, or an address without brackets.

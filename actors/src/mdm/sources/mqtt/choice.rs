@@ -1,4 +1,4 @@
-//! Which node of a cluster subscribes. Every node applies the same rule to the gossiped facts, so it takes no message.
+//! The choice of the node that subscribes. Every node applies the same rule to the gossiped facts, so it takes no message.
 //! While their views differ two may subscribe, which only costs the broker a second copy of each message.
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
@@ -8,7 +8,7 @@ use codeco_protocol::sources::{Reach, WatchState};
 use super::broker::Broker;
 use crate::mdm::sources::endpoint::is_own_host;
 
-/// What another node of the cluster reports of the class.
+/// The report of another node of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Peer {
     pub(super) id: MemberId,

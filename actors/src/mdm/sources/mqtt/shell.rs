@@ -30,7 +30,7 @@ const STEADY_AFTER: Micros = Micros::from_secs(30);
 const NEWS_GAP_MIN: Micros = Micros::from_millis(500);
 /// Size of the buffer for reading, in bytes.
 const BUFFER_BYTES: usize = 16 << 10;
-/// What one round reads at most. With [`BUSY_REST`] these bound the share of a core that a flood gets.
+/// Limits of one round of reading. With [`BUSY_REST`] they bound the share of a core that a flood gets.
 const ROUND_BYTES_MAX: usize = 1 << 20;
 const ROUND_PACKETS_MAX: usize = 2_000;
 /// Bytes in a round from which the stream counts as busy. Its rests are then short, so that the socket's buffer suffices.

@@ -1,4 +1,4 @@
-//! What a message of Sparkplug B says about the life of its sender (Eclipse Sparkplug 3.0, chapters 4 to 6).
+//! Births and deaths of Sparkplug B (Eclipse Sparkplug 3.0, chapters 4 to 6).
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
 /// The first level of every topic (tck-id-topic-structure-namespace-a).

@@ -10,7 +10,7 @@ use crate::mdm::sources::endpoint::{host_and_port, is_own_host};
 use crate::mdm::sources::freshness::{Freshness, RoundTrip};
 use crate::mdm::sources::moment::Moment;
 
-/// What tells the versions of a file apart. Its time is only compared with itself, so a writer's clock may be wrong.
+/// The marks that tell the versions of a file apart. Its time is only compared with itself, so a writer's clock may be wrong.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct FileVersion {
     pub(super) inode: u64,
@@ -57,7 +57,7 @@ pub(super) fn identity(target: &ProbeTarget, node: &str) -> Source {
     Source { id, address, attributes, ..Source::default() }
 }
 
-/// What a node knows of the source that it probes.
+/// A node's knowledge of the source that it probes.
 #[derive(Debug)]
 pub(super) struct Record {
     identity: Source,
