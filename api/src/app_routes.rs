@@ -15,9 +15,9 @@ use crate::bypass::BypassQuery;
 use crate::call::{Call, RequestBody};
 use crate::class_routes;
 use crate::fleet::{ApiError, Applied, Filter, LogQuery, ReplicaName};
+use crate::query::{self, Selection};
 use crate::reply::{Accepted, Answer, Done, Reply};
 use crate::requests::{FILE_NAME_HEADER, RestartRequest, RunRequest, TailQuery};
-use crate::sifting;
 
 /// Default number of log bytes in a response.
 const TAIL_BYTES_DEFAULT: u32 = 64 << 10;
@@ -94,8 +94,8 @@ impl Answer for LogBytes {
     }
 }
 
-pub(crate) async fn list(call: &Call, filter: Filter) -> Reply<List<AppView>> {
-    sifting::page(filter, &|filter| call.fleet().apps(filter)).await
+pub(crate) async fn list(call: &Call, selection: Selection) -> Reply<List<AppView>> {
+    query::page(call, selection, &|filter| call.fleet().apps(filter)).await
 }
 
 pub(crate) async fn apply(call: &Call, bypass: BypassQuery, manifests: Manifests) -> Reply<Vec<Applied>> {
@@ -179,8 +179,8 @@ pub(crate) async fn take_over(call: &Call, (namespace, name): (Namespace, AppNam
     Ok(Done {})
 }
 
-pub(crate) async fn replicas(call: &Call, filter: Filter) -> Reply<List<ReplicaView>> {
-    sifting::page(filter, &|filter| call.fleet().replicas(filter)).await
+pub(crate) async fn replicas(call: &Call, selection: Selection) -> Reply<List<ReplicaView>> {
+    query::page(call, selection, &|filter| call.fleet().replicas(filter)).await
 }
 
 pub(crate) async fn decisions(call: &Call, filter: Filter) -> Reply<List<DecisionView>> {

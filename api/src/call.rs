@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::body::{Body, Bytes};
 use axum::extract::{FromRequest, FromRequestParts, Path, Query, Request};
 use axum::http::request::Parts;
-use axum::http::{StatusCode, header};
+use axum::http::{StatusCode, Uri, header};
 use codeco_fabric::evidence::{AuditQuery, Poll};
 use codeco_protocol::api::codes;
 use serde::de::DeserializeOwned;
@@ -101,6 +101,10 @@ impl Call {
 pub(crate) trait RequestQuery: DeserializeOwned {
     /// The advice after a query that cannot be read.
     const HINT: &str;
+
+    fn parse(uri: &Uri) -> Result<Self, String> {
+        Query::try_from_uri(uri).map(|Query(query)| query).map_err(|rejection| rejection.to_string())
+    }
 }
 
 impl RequestQuery for Filter {
@@ -143,8 +147,7 @@ impl Input<'_> {
     }
 
     pub(crate) async fn query<T: RequestQuery>(&mut self) -> Result<T, ApiError> {
-        Query::try_from_uri(&self.call.head.uri)
-            .map(|Query(query)| query)
+        T::parse(&self.call.head.uri)
             .map_err(|rejection| ApiError::invalid(format!("the query is wrong: {rejection}")).next(T::HINT))
     }
 

@@ -6,6 +6,7 @@ use codeco_protocol::ids::{ClusterName, NodeName};
 
 use crate::call::Call;
 use crate::fleet::{ApiError, Filter};
+use crate::query::{self, Selection};
 use crate::reply::{Done, Reply};
 use crate::requests::{
     BrakeView, ElectorateRequest, ForgetRequest, ForgetResponse, LostView, MOVES_DEFAULT, MOVES_MAX,
@@ -13,8 +14,13 @@ use crate::requests::{
 };
 use crate::sifting;
 
-pub(crate) async fn nodes(call: &Call, filter: Filter) -> Reply<List<NodeView>> {
-    let mut nodes = sifting::page(filter, &|filter| call.fleet().nodes(filter)).await?;
+pub(crate) async fn nodes(call: &Call, selection: Selection) -> Reply<List<NodeView>> {
+    query::page(call, selection, &|filter| Box::pin(visible_nodes(call, filter))).await
+}
+
+/// Lists nodes without the claims of other namespaces, which an expression must not see either.
+async fn visible_nodes(call: &Call, filter: Filter) -> Reply<List<NodeView>> {
+    let mut nodes = call.fleet().nodes(filter).await?;
     let namespaces = &call.caller()?.bearer.scope.namespaces;
     let is_own = |claim: &String| {
         let namespace = claim.split('/').next();

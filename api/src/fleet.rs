@@ -7,7 +7,7 @@ use codeco_protocol::api::{
     ActorView, AppView, BandwidthView, CaView, CertView, ClassDocument, ClusterView, CodecoApp, DecisionView,
     DoctorView, ErrorBody, EventView, ExecStep, ExecView, LinkView, List, LogMark, ModelView, NodeUsageView,
     NodeView, PlanView, RecommendationView, ReplicaUsageView, ReplicaView, RevisionView, RevokedView,
-    RunView, ServiceUsageView, ShadowView, SourceView, TrafficView, ValuesView,
+    RunView, ServiceUsageView, ShadowView, SilentSite, SourceView, TrafficView, ValuesView,
 };
 use codeco_protocol::ids::{AppName, ClusterName, DecisionId, Namespace, NodeName, Role, ServiceName};
 use codeco_protocol::objects::GivenObject;
@@ -216,6 +216,8 @@ pub trait Fleet: crate::feed::Feed {
         filter: Filter,
         confined_to: Vec<Namespace>,
     ) -> Result<List<SourceView>, ApiError>;
+    /// Returns the clusters of which no node is heard.
+    fn silent_sites(&self) -> Vec<SilentSite>;
     /// Lists clusters.
     async fn clusters(&self, filter: Filter) -> Result<List<ClusterView>, ApiError>;
     /// Events, oldest first.

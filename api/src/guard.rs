@@ -3,14 +3,14 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use axum::extract::{FromRequestParts, Query, RawPathParams, Request};
+use axum::extract::{FromRequestParts, RawPathParams, Request};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use codeco_fabric::evidence::AuditEntry;
 use codeco_protocol::api::{ApiRole, codes};
 use tokio::time::timeout;
 
-use super::call::{Call, Input};
+use super::call::{Call, Input, RequestQuery as _};
 use super::caller::Caller;
 use super::credential::{as_author, on_behalf_of};
 use super::refusals::RefusalReason;
@@ -18,7 +18,8 @@ use super::requests::MEMBER_HEADER;
 use super::route::{Effect, Handler, Needs, Policy, Scope};
 use super::server::Shared;
 use super::tokens::Bearer;
-use crate::fleet::{ApiError, Filter};
+use crate::fleet::ApiError;
+use crate::query::Selection;
 
 const NO_TOKEN: &str = "the request carries no bearer token";
 
@@ -157,8 +158,7 @@ async fn namespace_in_path(call: &Call) -> Option<String> {
 
 /// Reads the namespace from the query, as the handler does.
 fn namespace_in_query(call: &Call) -> Option<String> {
-    let Query(filter) = Query::<Filter>::try_from_uri(&call.head.uri).ok()?;
-    Some(filter.namespace?.to_string())
+    Some(Selection::parse(&call.head.uri).ok()?.filter.namespace?.to_string())
 }
 
 /// Returns the bearer token, or `None` unless there is exactly one `authorization` header.

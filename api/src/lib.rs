@@ -17,6 +17,7 @@
 //! | `reasons` | the reasons for a replica's place, for the routes and for `codeco explain` |
 //! | `feed` | the summary, its past and its stream: views, queries, and the interface to the log of changes |
 //! | `sifting` | the filters by state and text |
+//! | `query` | expressions in CEL over lists |
 //! | `reference` | tests that write `docs/api.md` and `docs/openapi.json` from the table |
 //! | `tokens`, `token_files` | API tokens, of which the hub stores only hashes |
 //! | `caller`, `credential` | the client of a request |
@@ -48,6 +49,7 @@ pub mod fleet;
 mod guard;
 mod partial;
 mod placement_routes;
+mod query;
 pub mod reasons;
 #[cfg(test)]
 mod reference;
@@ -82,6 +84,7 @@ pub use credential::{as_author, author, on_behalf_of, with_credential};
 pub use diagnostic_routes::OpenApi;
 pub use feed_routes::Updates;
 pub use partial::note_partial_change;
+pub use query::{Question, Selection};
 pub use refusals::{REFUSED_QUEUE_MAX, RefusalReason, RefusalReport, Refusals};
 pub use reply::{Accepted, Done};
 pub use requests::{

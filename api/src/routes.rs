@@ -39,8 +39,8 @@ use crate::{
     Accepted, AltoDocument, AltoUpdates, ApiTokenRequest, BrakeView, ClassesChanged, ClassesRequest, Done,
     ElectorateRequest, EndpointView, FaultRequest, ForgetRequest, ForgetResponse, LogBytes, LostView,
     MaintenanceRequest, MaintenanceView, MeasureRequest, NewApiToken, OpenApi, PanicRequest, RebalanceQuery,
-    RebalanceView, RestartRequest, RevokeRequest, RulesRequest, RulesView, RunRequest, SignInView, TailQuery,
-    TokenRequest, TokenView, VersionView,
+    RebalanceView, RestartRequest, RevokeRequest, RulesRequest, RulesView, RunRequest, Selection, SignInView,
+    TailQuery, TokenRequest, TokenView, VersionView,
 };
 
 table! {
@@ -77,7 +77,7 @@ table! {
     "Applications" {
         /// Lists applications.
         LIST_APPS = GET "/apps", Token(Viewer), Reads, NamespaceInQuery, ["get apps"],
-            app_routes::list(query: Filter) -> List<AppView>;
+            app_routes::list(query: Selection) -> List<AppView>;
 
         /// Creates or updates applications. A class of sources among them comes first, and its change needs an admin.
         APPLY = POST "/apps", Token(Operator), Changes, EachObject, ["apply"],
@@ -117,7 +117,7 @@ table! {
 
         /// Lists replicas.
         LIST_REPLICAS = GET "/replicas", Token(Viewer), Reads, NamespaceInQuery, ["get replicas"],
-            app_routes::replicas(query: Filter) -> List<ReplicaView>;
+            app_routes::replicas(query: Selection) -> List<ReplicaView>;
 
         /// Lists the recent runs of jobs, oldest first.
         LIST_RUNS = GET "/runs", Token(Viewer), Reads, NamespaceInQuery, ["get runs"],
@@ -176,11 +176,11 @@ table! {
     "Nodes and clusters" {
         /// Lists nodes.
         LIST_NODES = GET "/nodes", Token(Viewer), Reads, EachObject, ["get nodes"],
-            cluster_routes::nodes(query: Filter) -> List<NodeView>;
+            cluster_routes::nodes(query: Selection) -> List<NodeView>;
 
         /// Lists the devices and streams that nodes can reach, at most 1,000 in a page.
         LIST_SOURCES = GET "/sources", Token(Viewer), Reads, EachObject, ["get sources"],
-            source_routes::list(query: Filter) -> List<SourceView>;
+            source_routes::list(query: Selection) -> List<SourceView>;
 
         /// Lists the classes of sources, as they were applied.
         LIST_CLASSES = GET "/source-classes", Token(Viewer), Reads, EachObject, ["get sourceclasses"],

@@ -82,6 +82,7 @@ pub(super) struct Shared {
     pub(super) refusals: Arc<Refusals>,
     pub(super) limits: Limits,
     pub(super) alto_streams: Arc<tokio::sync::Semaphore>,
+    pub(super) query_turns: Arc<tokio::sync::Semaphore>,
     /// Name of the member that answers.
     pub(super) member: String,
 }
@@ -106,7 +107,8 @@ impl ApiServer {
         member: String,
     ) -> Self {
         let alto_streams = super::alto_routes::stream_permits();
-        let shared = Arc::new(Shared { fleet, access, refusals, limits, alto_streams, member });
+        let query_turns = super::query::turns();
+        let shared = Arc::new(Shared { fleet, access, refusals, limits, alto_streams, query_turns, member });
         Self { tls: TlsAcceptor::from(tls), shared }
     }
 

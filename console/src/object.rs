@@ -22,6 +22,7 @@ pub(crate) enum Kind {
     Model,
     SourceClass,
     Usage,
+    Source,
 }
 
 /// The spellings of each kind: the singular, then the plural, then aliases.
@@ -30,6 +31,7 @@ const WORDS: &[(Kind, &[&str])] = &[
     (Kind::Replica, &["replica", "replicas", "rs"]),
     (Kind::Run, &["run", "runs"]),
     (Kind::Node, &["node", "nodes", "no"]),
+    (Kind::Source, &["source", "sources"]),
     (Kind::Cluster, &["cluster", "clusters", "cl"]),
     (Kind::Change, &["change", "changes"]),
     (Kind::Event, &["event", "events", "ev"]),

@@ -14,10 +14,20 @@ use tokio::sync::Notify;
 /// The machine's boot clock, which also counts while suspended.
 #[must_use]
 pub fn boot_now() -> BootTime {
-    let now = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
+    BootTime(read_micros(rustix::time::ClockId::Boottime))
+}
+
+/// The processor time that the calling thread has used.
+#[must_use]
+pub fn thread_time() -> Micros {
+    Micros(read_micros(rustix::time::ClockId::ThreadCPUTime))
+}
+
+fn read_micros(clock: rustix::time::ClockId) -> u64 {
+    let now = rustix::time::clock_gettime(clock);
     let secs = u64::try_from(now.tv_sec).unwrap_or(0);
     let nanos = u64::try_from(now.tv_nsec).unwrap_or(0);
-    BootTime(secs.saturating_mul(1_000_000).saturating_add(nanos / 1_000))
+    secs.saturating_mul(1_000_000).saturating_add(nanos / 1_000)
 }
 
 /// The wall clock, for timestamps shown to users.

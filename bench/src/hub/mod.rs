@@ -8,6 +8,7 @@ mod browser;
 pub(crate) mod console;
 mod lead;
 mod site;
+mod sources;
 mod stage;
 
 use std::path::PathBuf;
@@ -41,6 +42,9 @@ const CASE: &str = "hub";
 pub(crate) struct Options {
     #[command(flatten)]
     size: Size,
+    /// Sources, dealt out to the clusters: at most 256 to each.
+    #[arg(long, default_value_t = 20_000, value_parser = clap::value_parser!(u32).range(1_000..=25_000))]
+    sources: u32,
     /// Afterwards run the benchmark `console` on the same fleet, which saves building a second one.
     #[arg(long)]
     console: bool,
@@ -102,10 +106,12 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
     // The page of metrics takes memory too, so it is read afterwards.
     check_profiles(&stage.fleet, shared)?;
     measure_requests(&stage.api, apps, seed, &mut report)?;
+    let published = sources::measure(&stage, options.sources as usize, &mut report)?;
     measure_restart(&mut stage.fleet, clusters, apps, &mut report)?;
+    stage.api = Api::new(&stage.fleet.access()?, Vec::new())?;
+    published.measure_after_restart(&stage, &mut report)?;
     if options.console {
         report.continue_as(console::BENCH);
-        stage.api = Api::new(&stage.fleet.access()?, Vec::new())?;
         console::measure(&stage, size, picture.as_deref(), &mut report)?;
     }
     stage.stop()?;

@@ -3,6 +3,7 @@
 //! A context is a saved set of a hub's address, its credentials, and the addresses of other members.
 
 mod learned;
+mod queries;
 mod referral;
 mod relay;
 mod requests;

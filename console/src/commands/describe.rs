@@ -1,10 +1,12 @@
 //! `codeco describe`: shows the details of one object.
 
 use clap::Args;
+use codeco_api::Question;
 use codeco_hub::fleet::Filter;
 use codeco_protocol::api::{
     AppView, ClusterEnergy, ClusterView, Condition, DecisionView, EnergyView, EventType, EventView, FactView,
-    List, NodeView, RecommendationView, ReplicaUsageView, ReplicaView, RunView, ServiceUsageView, rfc3339,
+    List, NodeView, RecommendationView, ReplicaUsageView, ReplicaView, RunView, ServiceUsageView, SourceView,
+    rfc3339,
 };
 use codeco_protocol::carbon::Consumption;
 use codeco_protocol::units::WallTime;
@@ -19,6 +21,7 @@ use crate::render::clusters::voters;
 use crate::render::numbers::counted;
 use crate::render::numbers::{age, since};
 use crate::render::runs::last_runs;
+use crate::render::sources::source_fields;
 use crate::render::usage::with_usage;
 use crate::render::{self, Fields, Row, TableOptions, clean, columns, weeks};
 use crate::session::{Output, Session};
@@ -29,7 +32,8 @@ const EVENTS_SHOWN: usize = 20;
 /// Arguments of `describe`.
 #[derive(Debug, Args)]
 pub(crate) struct DescribeArgs {
-    /// Object to describe: app/NAME, replica/APP/SERVICE-INDEX, node/NAME, cluster/NAME, or actor/PATH with --member.
+    /// Object to describe: app/NAME, replica/APP/SERVICE-INDEX, node/NAME, source/CLASS/ID, cluster/NAME, or actor/PATH
+    /// with --member.
     #[arg(num_args = 1..=2, required = true, value_name = "KIND/NAME")]
     object: Vec<String>,
     #[command(flatten)]
@@ -55,6 +59,7 @@ impl DescribeArgs {
             Kind::App => describer.app(&self.namespace, &name)?,
             Kind::Replica => describer.replica(&self.namespace, &name)?,
             Kind::Node => describer.node(&name)?,
+            Kind::Source => describer.source(&name)?,
             Kind::Cluster => describer.cluster(&name)?,
             Kind::Actor => {
                 return super::actors::describe(session, &name, self.member, self.output.unwrap_or_default());
@@ -239,10 +244,39 @@ impl Describer {
         text.extend(node.compliance.as_ref().map(render::values::of_node));
         text.push_str(&conditions(&node.conditions, self.now));
         text.push_str(&self.section("Replicas", &replicas));
+        text.push_str(&self.sources_of_node(&filter));
         // The lead records events about the node too.
         let of_cluster = Filter { node: None, ..filter };
         text.push_str(&self.events(Kind::Node, &format!("{}/{}", node.cluster, node.name), &of_cluster)?);
         Ok(text)
+    }
+
+    /// Renders the sources that a node can use, if it has any or a problem with them.
+    fn sources_of_node(&self, filter: &Filter) -> String {
+        match self.client.select::<SourceView>(SourceView::PATH, filter, &Question::default()) {
+            Ok(list) if list.items.is_empty() && list.warnings.is_empty() => String::new(),
+            Ok(list) => self.section("Sources", &list.items) + &warning_lines(&list.warnings),
+            // A member of an earlier release knows no sources.
+            Err(failure) if failure.status == Some(404) => String::new(),
+            Err(failure) => format!("\nSources: unknown: {}\n", clean(&failure.body.message)),
+        }
+    }
+
+    /// Renders a source once for each place that lists it.
+    fn source(&self, name: &str) -> Result<String, Failure> {
+        if !name.contains('/') {
+            return Err(Failure::usage(format!("which source of the class {name}? write source/{name}/ID"))
+                .next(format!("codeco get sources {name}")));
+        }
+        let filter = Filter { source: Some(name.to_owned()), ..Filter::default() };
+        let list = self.client.select::<SourceView>(SourceView::PATH, &filter, &Question::default())?;
+        if list.items.is_empty() {
+            return Err(Failure::not_found(format!("source/{name}")).next("codeco get sources"));
+        }
+        let places: Vec<String> =
+            list.items.iter().map(|source| source_fields(source, self.now).render()).collect();
+        let heading = if list.warnings.is_empty() { "" } else { "\nWarnings:\n" };
+        Ok(places.join("\n") + heading + &warning_lines(&list.warnings))
     }
 
     fn cluster(&self, name: &str) -> Result<String, Failure> {

@@ -10,12 +10,13 @@ use codeco_hub::fleet::Filter;
 use codeco_protocol::api::{
     ActorView, AppView, CertView, ClassDocument, ClusterView, DecisionView, EventView, LinkView, List,
     ModelView, NAMESPACE_DEFAULT, NodeUsageView, NodeView, ReplicaUsageView, ReplicaView, RunView, Selector,
-    ServiceUsageView, TrafficView,
+    ServiceUsageView, SourceView, TrafficView,
 };
 
 use super::changes::ChangeList;
 use super::manifests::to_yaml;
 use super::now;
+use super::queries::{QueryArgs, print_result};
 use crate::client::Client;
 use crate::failure::{ExitClass, Failure};
 use crate::object::{self, Kind, parse_arg};
@@ -25,6 +26,9 @@ use crate::session::{Output, Session};
 
 /// Poll interval of `--watch`.
 const WATCH_PAUSE: Duration = Duration::from_secs(1);
+/// The next steps after an empty list of sources.
+const NO_SOURCES_ADVICE: &str = "Nodes look only for the classes that `codeco get sourceclasses` lists. An admin adds \
+                                 one with `codeco apply -f FILE`; docs/sources.md has examples.";
 
 /// Output formats of `get`: the common ones, plus manifests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -64,8 +68,9 @@ enum UsageBy {
 /// Arguments of `get`.
 #[derive(Debug, Args)]
 pub(crate) struct GetArgs {
-    /// Kind of object, optionally followed by a name: apps, replicas, usage, runs, nodes, clusters, changes,
-    /// events, decisions, actors, links, channels, sourceclasses, certs or models. Runs and usage take app/NAME.
+    /// Kind of object, optionally followed by a name: apps, replicas, usage, runs, nodes, sources, clusters, changes,
+    /// events, decisions, actors, links, channels, sourceclasses, certs or models. Runs and usage take app/NAME, and
+    /// sources take CLASS or CLASS/ID.
     #[arg(num_args = 1..=2, required = true, value_name = "KIND [NAME]")]
     object: Vec<String>,
     /// Namespace of the applications [default: default]. The events of nodes and clusters are in `default`.
@@ -94,13 +99,15 @@ pub(crate) struct GetArgs {
     /// (ssd,nvme),!old,fact/os.
     #[arg(short = 'l', long)]
     selector: Option<String>,
-    /// Show only apps, replicas, nodes or clusters with this phase or status, or events of this type. `down` is every
+    /// Show only apps, replicas, nodes, sources or clusters with this phase or status, or events of this type. `down` is every
     /// node that is not ready.
     #[arg(long)]
     state: Option<String>,
-    /// Show only apps, replicas, nodes, clusters, changes or events with this text in their name, labels or message.
+    /// Show only apps, replicas, nodes, sources, clusters, changes or events with this text in their name, labels or message.
     #[arg(long, value_name = "TEXT")]
     search: Option<String>,
+    #[command(flatten)]
+    query: QueryArgs,
     /// Rows of usage [default: replica].
     #[arg(long, value_enum)]
     by: Option<UsageBy>,
@@ -133,6 +140,7 @@ impl GetArgs {
             selector: None,
             state: None,
             search: None,
+            query: QueryArgs::default(),
             by: None,
             worst: false,
             limit: None,
@@ -144,14 +152,18 @@ impl GetArgs {
     pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
         let (kind, name) = object::parse(&self.object)?;
         let filter = self.filter(kind)?;
+        self.query.check(kind, name.as_deref())?;
         session.warn(&ignored_options(kind, &filter))?;
         // As with kubectl, this is no error, and neither is -A.
-        if self.namespace.is_some() && !has_namespace(kind) {
+        if self.namespace.is_some() && !has_namespace(kind) && kind != Kind::Source {
             session.warn(&[format!("--namespace does not filter {}", kind.plural())])?;
         }
         match kind {
             _ if self.output == GetFormat::Manifest && (self.state.is_some() || self.search.is_some()) => {
                 Err(Failure::usage("-o manifest takes neither --state nor --search"))
+            }
+            _ if self.output == GetFormat::Manifest && !self.query.question().is_empty() => {
+                Err(Failure::usage("-o manifest takes no expressions"))
             }
             Kind::App if self.output == GetFormat::Manifest && !self.watch => {
                 manifests(session, name.as_deref(), filter)
@@ -166,6 +178,7 @@ impl GetArgs {
                 None => self.print::<RunView>(session, kind, name.as_deref(), &filter),
             },
             Kind::Node => self.print::<NodeView>(session, kind, name.as_deref(), &filter),
+            Kind::Source => self.print_sources(session, name, filter),
             Kind::Cluster => self.print::<ClusterView>(session, kind, name.as_deref(), &filter),
             Kind::Change => self.print_changes(session, name.as_deref(), filter),
             Kind::Event => self.print::<EventView>(session, kind, name.as_deref(), &filter),
@@ -210,6 +223,24 @@ impl GetArgs {
         }
     }
 
+    /// Prints sources. They have no namespace, so one that is named selects the classes that it may use.
+    fn print_sources(
+        &self,
+        session: &mut Session<'_>,
+        name: Option<String>,
+        filter: Filter,
+    ) -> Result<(), Failure> {
+        let namespace = self.namespace.as_deref().map(parse_arg).transpose()?;
+        // A class without sources is an empty list, and a source that is named must exist.
+        let one = name.clone().filter(|name| name.contains('/') && self.query.question().is_empty());
+        self.print::<SourceView>(
+            session,
+            Kind::Source,
+            one.as_deref(),
+            &Filter { namespace, source: name, ..filter },
+        )
+    }
+
     fn print_changes(
         &self,
         session: &mut Session<'_>,
@@ -252,7 +283,7 @@ impl GetArgs {
         only_for(self.by.is_some(), "by", &[Kind::Usage])?;
         only_for(self.worst, "worst", &[Kind::Actor])?;
         only_for(self.since.is_some(), "since", &[Kind::Event, Kind::Decision, Kind::Run, Kind::Change])?;
-        let with_states = [Kind::App, Kind::Replica, Kind::Node, Kind::Cluster, Kind::Event];
+        let with_states = [Kind::App, Kind::Replica, Kind::Node, Kind::Source, Kind::Cluster, Kind::Event];
         only_for(self.state.is_some(), "state", &with_states)?;
         only_for(self.search.is_some(), "search", &[&with_states[..], &[Kind::Change]].concat())?;
         // Report an invalid selector before any request is sent.
@@ -294,7 +325,7 @@ impl GetArgs {
         if self.watch {
             return self.watch::<R>(session, &client, name, filter);
         }
-        let list = self.narrowed(client.list_in_pages::<R>(R::PATH, filter)?, name);
+        let list = self.narrowed(self.fetch::<R>(&client, filter)?, name);
         session.warn(&list.warnings)?;
         if let (Some(name), true) = (name, list.items.is_empty()) {
             return Err(
@@ -309,18 +340,34 @@ impl GetArgs {
         {
             // A single object that was requested by name is printed without the list around it.
             return match (name, list.items.as_slice()) {
-                (Some(_), [only]) if !matches!(kind, Kind::Run | Kind::Usage) => {
+                (Some(_), [only]) if !matches!(kind, Kind::Run | Kind::Usage | Kind::Source) => {
                     session.write_value(only, as_yaml)
                 }
                 _ => session.write_value(&list, as_yaml),
             };
         }
+        let table = render::table(&list.items, now()).render(self.table_options(session));
+        session.stdout.write_all(table.as_bytes())?;
+        if let Some(query) = &list.query {
+            return print_result(session, &list, query);
+        }
         if list.items.is_empty() {
             let place = filter.namespace.as_ref().map(|n| format!(" in namespace {n}")).unwrap_or_default();
-            return Ok(writeln!(session.stderr, "No {} found{place}.", kind.plural())?);
+            writeln!(session.stderr, "No {} found{place}.", kind.plural())?;
+            if kind == Kind::Source {
+                writeln!(session.stderr, "{NO_SOURCES_ADVICE}")?;
+            }
         }
-        let table = render::table(&list.items, now());
-        Ok(session.stdout.write_all(table.render(self.table_options(session)).as_bytes())?)
+        Ok(())
+    }
+
+    fn fetch<R: Row>(&self, client: &Client, filter: &Filter) -> Result<List<R>, Failure> {
+        let question = self.query.question();
+        if question.is_empty() && R::PATH != SourceView::PATH {
+            client.list_in_pages(R::PATH, filter)
+        } else {
+            client.select(R::PATH, filter, &question)
+        }
     }
 
     /// Keeps the rows with this name. The route of the worst actors takes no limit, so that is applied here too.
@@ -351,7 +398,7 @@ impl GetArgs {
         let (mut previous_rows, mut is_unreachable, mut is_header_printed) = (Vec::new(), false, false);
         let mut warnings_before = 0;
         loop {
-            match client.list_in_pages::<R>(R::PATH, filter) {
+            match self.fetch::<R>(client, filter) {
                 Ok(list) => {
                     is_unreachable = false;
                     let list = self.narrowed(list, name);
@@ -402,7 +449,7 @@ fn is_confined(client: &Client) -> bool {
 
 /// Returns a warning for each option that does not narrow `kind`. Releases accept them, so they are not refused.
 fn ignored_options(kind: Kind, filter: &Filter) -> Vec<String> {
-    let belongs_to_app = has_namespace(kind);
+    let belongs_to_app = has_namespace(kind) || kind == Kind::Source;
     let belongs_to_node = !matches!(kind, Kind::App | Kind::Cluster | Kind::SourceClass | Kind::Model);
     let options = [
         ("app", filter.app.is_some() && !belongs_to_app),

@@ -28,6 +28,7 @@ mod manifests;
 mod measure;
 mod node;
 mod plan;
+mod queries;
 mod rebalance;
 mod recommend;
 mod replica;

@@ -136,6 +136,21 @@ impl Table {
     }
 }
 
+/// Renders rows under titles that are known only at run time. Without rows it is empty.
+pub(super) fn plain(titles: &[String], rows: &[Vec<Cell>]) -> String {
+    if rows.is_empty() {
+        return String::new();
+    }
+    let header: Vec<Cell> = titles.iter().map(Cell::new).collect();
+    let all = || std::iter::once(&header).chain(rows);
+    let width_of =
+        |column: usize| all().filter_map(|row| row.get(column)).map(|it| columns::width(&it.text)).max();
+    let widths: Vec<usize> = (0..titles.len()).filter_map(width_of).collect();
+    all()
+        .map(|row| line(row.iter().map(|cell| (cell.text.as_str(), cell.tone)), &widths, false) + "\n")
+        .collect()
+}
+
 fn is_shown(visibility: ColumnVisibility, options: TableOptions) -> bool {
     match visibility {
         ColumnVisibility::Always => true,

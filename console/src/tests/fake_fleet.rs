@@ -12,7 +12,8 @@ use codeco_protocol::api::{
     ActorView, AppView, BandwidthView, CaView, CertState, CertView, ClassDocument, ClusterView, CodecoApp,
     DecisionLevel, DecisionView, DoctorView, ErrorBody, EventView, ExecStep, ExecView, LinkView, List,
     LogMark, ModelView, NodeUsageView, NodeView, PlanView, RecommendationView, ReplicaUsageView, ReplicaView,
-    RevisionView, RevokedView, ServiceUsageView, ShadowView, SourceView, TrafficView, ValuesView, Verdict,
+    RevisionView, RevokedView, ServiceUsageView, ShadowView, SilentSite, SourceView, TrafficView, ValuesView,
+    Verdict,
 };
 use codeco_protocol::ids::{AppName, ClusterName, MemberId, Namespace, NodeName, Role, ServiceName};
 use codeco_protocol::objects::GivenObject;
@@ -347,8 +348,26 @@ impl Fleet for FakeFleet {
         Ok(List::new("Node", nodes))
     }
 
-    async fn sources(&self, _: Filter, _: Vec<Namespace>) -> Result<List<SourceView>, ApiError> {
-        Ok(List::new("Source", self.sources.lock().unwrap().clone()))
+    async fn sources(
+        &self,
+        filter: Filter,
+        confined_to: Vec<Namespace>,
+    ) -> Result<List<SourceView>, ApiError> {
+        let mut sources = self.sources.lock().unwrap().clone();
+        let is_named = |source: &SourceView, name: &String| source.class == *name || source.name() == *name;
+        sources.retain(|source| filter.source.as_ref().is_none_or(|name| is_named(source, name)));
+        sources.retain(|source| filter.node.as_ref().is_none_or(|node| source.nodes.contains(node)));
+        for source in sources.iter_mut().filter(|_| !confined_to.is_empty()) {
+            source.used_by.retain(|user| confined_to.contains(&user.namespace));
+        }
+        let first: usize = filter.continue_from.and_then(|token| token.parse().ok()).unwrap_or(0);
+        let end = filter.limit.map_or(usize::MAX, |limit| first + limit as usize).min(sources.len());
+        let continue_from = (end < sources.len()).then(|| end.to_string());
+        Ok(List { continue_from, ..List::new("Source", sources[first..end].to_vec()) })
+    }
+
+    fn silent_sites(&self) -> Vec<SilentSite> {
+        vec![SilentSite { cluster: "edge-2".parse().unwrap(), age_ms: 420_000 }]
     }
 
     async fn clusters(&self, _: Filter) -> Result<List<ClusterView>, ApiError> {

@@ -14,6 +14,7 @@ mod fixture;
 pub(crate) mod fleet;
 mod hostile;
 mod openapi;
+mod queries;
 mod released;
 mod roles;
 mod tables;

@@ -81,6 +81,7 @@ targets! {
     manifest in crate::text, 400;
     parcels in crate::objects, 20_000;
     texts in crate::text, 60_000;
+    queries in crate::text, 300;
     intensities in crate::text, 20_000;
     identity_texts in crate::identity, 60_000;
     certificates in crate::identity, 6_000;

@@ -117,3 +117,28 @@ pub(crate) mod intensities {
         .to_vec()
     }
 }
+
+/// The expressions of a query: the first line is the condition, and the rest are the columns.
+pub(crate) mod queries {
+    use codeco_api::Question;
+
+    pub(crate) fn run(data: &[u8]) {
+        let text = String::from_utf8_lossy(data);
+        let mut parts = text.splitn(2, '\n').map(str::to_owned);
+        let question = Question { condition: parts.next(), columns: parts.next(), count_by: None };
+        let source = serde_json::from_value::<codeco_protocol::api::SourceView>(serde_json::json!({
+            "class": "press", "id": "7", "cluster": "a", "nodes": ["n"], "state": "Fresh", "since": 0,
+            "staleAfterMs": 1, "exclusive": false, "ageMs": 0, "attributes": {"line": "ä"},
+        }));
+        let _ = question.count_matches(&Vec::from_iter(source));
+    }
+
+    pub(crate) fn seeds() -> Vec<Vec<u8>> {
+        [
+            "state in ['Fresh'] && (attributes.line == \"ä\" || !has(self.node))\nid,ageMs * 0.5,{1: 'a,\\''}",
+            "nodes.map(n, n + id).exists(namespace, namespace.matches('^n[0-9]+$'))\nsize(usedBy) > 0 ? -1 : 2",
+        ]
+        .map(|text| text.as_bytes().to_vec())
+        .to_vec()
+    }
+}

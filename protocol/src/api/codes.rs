@@ -132,6 +132,9 @@ codes! {
     INVALID_MANIFEST = "invalid-manifest", exit 6: "A manifest is invalid; each error names the file, the field, and the found and expected values";
         aftermath: "nothing in the file was applied";
         remedy: "correct the fields named and apply again".
+    INVALID_QUERY = "invalid-query", exit 2: "An expression of `--where`, `--columns` or `--count-by` is wrong";
+        aftermath: "nothing was changed";
+        remedy: "correct it at the line and column named; the fields are those of `-o json`".
     INVALID_REQUEST = "invalid-request", exit 2: "A name in the path is invalid, or a query or body has an unknown or wrong field";
         aftermath: "nothing was changed";
         remedy: "compare the versions of client and hub: `codeco version`".
@@ -183,6 +186,9 @@ codes! {
     PROMISE_BROKEN = "promise-broken", exit 1: "A simulated fleet violated a guarantee";
         aftermath: "no real fleet was touched; a smaller scenario that fails in the same way may be in the working folder";
         remedy: "rerun the seed with `--trace`, and report it".
+    QUERY_TOO_COSTLY = "query-too-costly", exit 1: "A query has passed a limit on time or memory";
+        aftermath: "nothing was changed";
+        remedy: "simplify the expression, or ask about less, as with `--cluster`".
     REBALANCE_REFUSED = "rebalance-refused", exit 1: "A cluster's lead could not look for better places";
         aftermath: "nothing was moved";
         remedy: "retry in a moment: the lead may have just been elected, or be carrying out an earlier plan".
@@ -225,6 +231,9 @@ codes! {
     TOO_LARGE = "too-large", exit 2: "The body of a request is too large";
         aftermath: "nothing was changed";
         remedy: "put fewer applications into one file".
+    TOO_MANY_QUERIES = "too-many-queries", exit 1: "The member is busy with other queries";
+        aftermath: "nothing was changed";
+        remedy: "try again".
     TOO_MANY_STREAMS = "too-many-streams", exit 5: "The member has as many streams of changes open as it allows";
         aftermath: "no stream was opened";
         remedy: "close a console or a `--watch`, and try again".

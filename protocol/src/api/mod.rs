@@ -97,6 +97,7 @@ pub use rollback::{ROLLED_BACK_ANNOTATION, RolledBack};
 pub use rollout::{GROUP_LABEL, PROGRESS_DEADLINE_DEFAULT, Rollout, SOAK_DEFAULT, WAVES_MAX, Wave};
 pub use selector::{LabelCondition, REQUIREMENTS_MAX, Selector, SelectorError};
 pub use source_class::{CLASS_BYTES_MAX, CLASS_KIND, ClassDocument};
+pub use suggest::nearest;
 pub use times::{http_date, parse_rfc3339, rfc3339};
 pub use token_scope::{TOKEN_NAMESPACES_MAX, TokenScope};
 pub use tree::{DOCUMENT_BYTES_MAX, DOCUMENT_DEPTH_MAX, DOCUMENT_TEXT_MAX, DOCUMENT_VALUES_MAX};

@@ -5,7 +5,8 @@
 use strsim::osa_distance;
 
 /// Returns the known word closest to `word`, if it is close enough to be a typo.
-pub(super) fn nearest<'a>(word: &str, known: &[&'a str]) -> Option<&'a str> {
+#[must_use]
+pub fn nearest<'a>(word: &str, known: &[&'a str]) -> Option<&'a str> {
     // A long word is not a typo of a known one, and the distance takes quadratic time.
     if word.len() > 64 {
         return None;

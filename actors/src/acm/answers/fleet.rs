@@ -23,8 +23,8 @@ use codeco_protocol::api::{
     ActorView, AppView, BandwidthView, CaView, CertView, ClassDocument, ClusterView, CodecoApp, DecisionView,
     DoctorView, ErrorBody, ErrorCode, EventView, ExecStep, ExecView, FleetRules, LinkView, List, LogMark,
     ModelView, NodeUsageView, NodeView, PlanView, RecommendationView, ReplicaUsageView, ReplicaView,
-    RevisionView, RevokedView, RunView, Selector, SelectorError, ServiceUsageView, ShadowView, SourceView,
-    TrafficView, ValuesView, codes,
+    RevisionView, RevokedView, RunView, Selector, SelectorError, ServiceUsageView, ShadowView, SilentSite,
+    SourceView, TrafficView, ValuesView, codes,
 };
 use codeco_protocol::ids::{
     AppName, ClusterName, DecisionId, Identity, Namespace, NodeName, Role, ServiceName,
@@ -353,10 +353,14 @@ impl Fleet for MemberFleet {
 
     async fn sources(
         &self,
-        _filter: Filter,
-        _confined_to: Vec<Namespace>,
+        filter: Filter,
+        confined_to: Vec<Namespace>,
     ) -> Result<List<SourceView>, ApiError> {
-        Ok(List::new("Source", Vec::new()))
+        self.list_sources(&filter, &confined_to).await
+    }
+
+    fn silent_sites(&self) -> Vec<SilentSite> {
+        self.list_silent_sites()
     }
 
     async fn clusters(&self, filter: Filter) -> Result<List<ClusterView>, ApiError> {

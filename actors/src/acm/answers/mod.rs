@@ -11,6 +11,7 @@
 //! | `events` | the list of events |
 //! | `feed` | the summary, its past and its stream; the actor that records changes |
 //! | `listing` | lists of applications and replicas; pages |
+//! | `sources` | the list of sources; the clusters that are silent |
 //! | `applying` | applying applications |
 //! | `pinning` | the objects that travel with an application |
 //! | `batches` | applying several applications in one request |
@@ -77,6 +78,7 @@ mod rules;
 mod runs;
 mod silence;
 mod site_report;
+mod sources;
 mod stuck;
 mod survey;
 mod usage;

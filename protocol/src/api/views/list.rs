@@ -3,6 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::QueryView;
 use crate::api::ManifestError;
 
 /// A list returned by the API.
@@ -20,13 +21,16 @@ pub struct List<T> {
     /// Set if more elements may follow: the value of `continue` in the request for the next page.
     #[serde(default, rename = "continue", skip_serializing_if = "Option::is_none")]
     pub continue_from: Option<String>,
+    /// The result of `where`, `columns` and `countBy`, if the request had any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub query: Option<Box<QueryView>>,
 }
 
 impl<T> List<T> {
     /// Creates a complete list of `kind` (`App`, `Node`, …).
     #[must_use]
     pub fn new(kind: &str, items: Vec<T>) -> Self {
-        Self { kind: format!("{kind}List"), items, warnings: Vec::new(), continue_from: None }
+        Self { kind: format!("{kind}List"), items, warnings: Vec::new(), continue_from: None, query: None }
     }
 }
 

@@ -1,0 +1,161 @@
+//! The list of sources.
+//!
+//! A member keeps each node's fact as the bytes that it received. A page decodes only the clusters that it covers, and
+//! keeps nothing, so many sources cost a hub little memory.
+
+mod page;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+
+use codeco_api::fleet::{ApiError, Filter};
+use codeco_fabric::clock::{boot_now, wall_now};
+use codeco_fabric::peers::SharedState;
+use codeco_membership::{Liveness, View};
+use codeco_protocol::api::{List, SilentSite, SourceUser, SourceView};
+use codeco_protocol::ids::{ClusterName, MemberId, Namespace, NodeName};
+use codeco_protocol::sources::{BoundSource, NodeSources};
+
+use self::page::{Facts, Page, Reporter};
+use super::fleet::MemberFleet;
+use super::node_views::liveness;
+use super::survey::clusters_are;
+use crate::acm::directory::own_node_view;
+
+fn is_heard(shared_state: &SharedState, view: &View) -> bool {
+    matches!(liveness(shared_state, view), Some(Liveness::Alive | Liveness::Suspect))
+}
+
+/// The views that a member holds. Each reading takes the lock anew, so that gossip never waits for a page.
+struct Gossip<'a> {
+    shared_state: &'a SharedState,
+    own: View,
+}
+
+impl Gossip<'_> {
+    fn read<T>(&self, node: MemberId, read: impl FnOnce(&View) -> Option<T>) -> Option<T> {
+        if node == self.own.identity.id {
+            return read(&self.own);
+        }
+        self.shared_state.with_views(|views| read(views.get(node)?))
+    }
+
+    /// Returns the nodes of the wanted clusters, by cluster.
+    fn nodes(&self, is_wanted: impl Fn(&ClusterName) -> bool) -> Vec<(ClusterName, MemberId)> {
+        let placed = |view: &View| {
+            let cluster = view.identity.cluster().filter(|cluster| is_wanted(cluster))?;
+            Some((cluster.clone(), view.identity.id))
+        };
+        let mut nodes: Vec<_> = self
+            .shared_state
+            .with_views(|views| views.iter().chain([&self.own]).filter_map(placed).collect());
+        nodes.sort_unstable();
+        nodes
+    }
+
+    fn reporter(&self, id: MemberId) -> Option<Reporter> {
+        self.read(id, |view| {
+            Some(Reporter {
+                id,
+                name: NodeName::new(view.member()?.name.clone()).ok()?,
+                is_heard: is_heard(self.shared_state, view),
+                age_ms: view.age(boot_now()).0 / 1_000,
+                has_classes: view.classes_version() > 0,
+            })
+        })
+    }
+}
+
+impl Facts for Gossip<'_> {
+    fn sources(&self, node: &Reporter) -> Option<NodeSources> {
+        self.read(node.id, View::sources)
+    }
+
+    fn users(&self, node: &Reporter) -> Vec<(BoundSource, SourceUser)> {
+        let mut users = Vec::new();
+        self.read(node.id, |view| {
+            for copy in view.replicas() {
+                let user = || SourceUser {
+                    namespace: copy.namespace.clone(),
+                    app: copy.app.clone(),
+                    service: copy.replica.service.clone(),
+                    index: copy.replica.index,
+                    node: node.name.clone(),
+                };
+                users.extend(view.bound_sources(&copy.replica).into_iter().map(|source| (source, user())));
+            }
+            Some(())
+        });
+        users
+    }
+}
+
+impl MemberFleet {
+    pub(super) async fn list_sources(
+        &self,
+        filter: &Filter,
+        confined_to: &[Namespace],
+    ) -> Result<List<SourceView>, ApiError> {
+        self.refer_to_cluster(filter).await?;
+        let warning = self.warn_of_other_clusters(filter).await;
+        let shared_state = &*self.member.shared_state;
+        let classes = self.member.classes().get();
+        let mut page = Page::new(filter, &classes, confined_to, wall_now())?;
+        let gossip = Gossip { shared_state, own: own_node_view(shared_state, boot_now()) };
+        // An agent hears only a few nodes of other clusters, and a part would pass for the whole.
+        let is_known = |cluster: &ClusterName| shared_state.own.cluster().is_none_or(|own| own == cluster);
+        let nodes = gossip.nodes(|cluster| is_known(cluster) && page.covers(cluster));
+        for of_cluster in nodes.chunk_by(|(one, _), (other, _)| one == other) {
+            let reporters = of_cluster.iter().filter_map(|(_, id)| gossip.reporter(*id)).collect();
+            page.add_cluster(&of_cluster[0].0, reporters, &gossip);
+            if page.is_full() {
+                break;
+            }
+        }
+        let mut list = page.finish();
+        list.warnings.extend(warning);
+        Ok(list)
+    }
+
+    /// Returns the warning about the wanted clusters whose sources this member lacks, because it is an agent.
+    async fn warn_of_other_clusters(&self, filter: &Filter) -> Option<String> {
+        let own = self.member.shared_state.own.cluster()?;
+        if let Some(wanted) = &filter.cluster {
+            return (wanted != own).then(|| {
+                format!("cluster {wanted} is unknown without a hub: no agent there serves the API")
+            });
+        }
+        let survey = self.survey().await;
+        let others: Vec<&str> =
+            survey.sites.keys().chain(survey.unknown.keys()).map(ClusterName::as_str).collect();
+        (!others.is_empty()).then(|| {
+            format!(
+                "{} unknown without a hub: an agent has the sources of its own cluster; name another with --cluster",
+                clusters_are(&others)
+            )
+        })
+    }
+
+    /// Returns the clusters of which a hub hears no node. An agent's lists warn of those that it lacks.
+    pub(super) fn list_silent_sites(&self) -> Vec<SilentSite> {
+        let shared_state = &*self.member.shared_state;
+        if !shared_state.own.is_hub() {
+            return Vec::new();
+        }
+        let now = boot_now();
+        shared_state.with_views(|views| {
+            // `None`, which is the least, stands for a node that is heard.
+            let mut silences: BTreeMap<&ClusterName, Option<u64>> = BTreeMap::new();
+            for view in views.iter() {
+                let Some(cluster) = view.identity.cluster() else { continue };
+                let silence = (!is_heard(shared_state, view)).then(|| view.age(now).0 / 1_000);
+                let shortest = silences.entry(cluster).or_insert(silence);
+                *shortest = silence.min(*shortest);
+            }
+            let silent =
+                silences.into_iter().filter_map(|(cluster, age_ms)| Some((cluster.clone(), age_ms?)));
+            silent.map(|(cluster, age_ms)| SilentSite { cluster, age_ms }).collect()
+        })
+    }
+}
