@@ -12,6 +12,7 @@
 //! | [`sources`] | the devices and streams of a cluster, with their ages |
 //! | [`ranking`] | filters and scores |
 //! | [`rebalance`] | better places for all replicas of a cluster together |
+//! | [`residency`] | the channels that may carry the data of a source |
 //! | [`pods`] | nodes for foreign pods |
 //! | [`spec`], [`facts`], [`clusters`] | conversions from manifests, and from and to gossip |
 //! | [`extensions`], `compat` | the growth of journals; the forms in which releases store them |
@@ -36,6 +37,7 @@ pub mod pods;
 pub mod presence;
 pub mod ranking;
 pub mod rebalance;
+pub mod residency;
 pub mod rules;
 pub mod run_list;
 pub mod senders;

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::{AppName, Identity, Namespace, ServiceName};
 use crate::messages::{HeldPhase, RunPhase};
+use crate::sources::residency::CopyBound;
 use crate::units::BitsPerSecond;
 use crate::wire::WireMessage;
 use crate::workload::ChannelSpec;
@@ -174,6 +175,16 @@ pub struct FlowRequest {
     pub rate: Option<BitsPerSecond>,
 }
 
+/// An agent's word on the residency of the copy at its end of a flow. The default stands for an agent that says
+/// nothing, as one of 0.2.0.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Encode, Decode)]
+pub struct Standing {
+    /// What binds the copy.
+    pub bound: CopyBound,
+    /// The region of the agent's node.
+    pub region: Option<String>,
+}
+
 /// The first message on each stream of a trunk. New variants must be appended.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub enum Opening {
@@ -181,6 +192,8 @@ pub enum Opening {
     Flow(FlowRequest),
     /// Follows a train, and asks for one of this many datagrams.
     Train(u8),
+    /// Begins a flow in a fleet whose sources bind services. An agent of 0.2.0 ends the stream without an answer.
+    StatedFlow(FlowRequest, Standing),
 }
 
 /// The answer to an [`Opening`]. New variants must be appended.
@@ -192,6 +205,10 @@ pub enum Answer {
     Refused(String),
     /// The rate at which the train has arrived.
     Train(Option<BitsPerSecond>),
+    /// The receiver of an [`Opening::StatedFlow`] is connected.
+    AcceptedBy(Standing),
+    /// Residency forbids an [`Opening::StatedFlow`], for this reason.
+    Forbidden(String),
 }
 
 macro_rules! wire_messages {
@@ -207,8 +224,8 @@ macro_rules! wire_messages {
 wire_messages! {
     Subscription = 112, 1 << 20;
     HostList = 113, 1 << 20;
-    Opening = 114, 1 << 10;
-    Answer = 115, 1 << 10;
+    Opening = 114, 16 << 10;
+    Answer = 115, 16 << 10;
 }
 
 /// A datagram of a trunk.

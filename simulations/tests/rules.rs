@@ -202,3 +202,8 @@ fn two_copies_hold_one_port_unless_ports_are_resources() {
 fn node_that_watches_nothing_gets_a_trimmed_copy_unless_only_watchful_nodes_trim() {
     assert_manifests_need(Rule::OnlyWatchfulNodesTrim, Invariant::Watchful, 5);
 }
+
+#[test]
+fn bytes_leave_through_a_free_copy_unless_both_ends_share_their_bound() {
+    assert_manifests_need(Rule::EndsShareTheirBound, Invariant::Residency, 0);
+}

@@ -36,6 +36,27 @@ fn schedules_with_wrong_profiles_keep_invariants_and_trim_resize_move_and_evict(
     panic!("nothing is proven about what never happened: {unseen:?}");
 }
 
+/// Every eleventh seed has classes with a residency. They are played until I9 has met each of its cases.
+#[test]
+fn schedules_with_bound_sources_keep_their_bytes_in_their_regions() {
+    let is_of_residency = |label: &str| {
+        ["seen BoundBytes", "seen Channel", "seen RefusedForResidency", "seen OtherAppRebound"]
+            .iter()
+            .any(|beginning| label.starts_with(beginning))
+    };
+    let (mut drawn, mut unseen) = (codeco_simulations::Drawn::default(), Vec::new());
+    for seed in (0..1_100).step_by(11) {
+        drawn.add(&Draw::Manifests.search(seed).unwrap_or_else(|failure| panic!("{failure}")).drawn);
+        unseen = drawn.missing();
+        unseen.retain(|label| is_of_residency(label));
+        if unseen.is_empty() {
+            println!("the last was seen with seed {seed}");
+            return;
+        }
+    }
+    panic!("nothing is proven about what never happened: {unseen:?}");
+}
+
 /// Each of these seeds has exposed a bug that shows in fewer than one schedule in a thousand.
 #[test]
 fn schedules_of_regression_seeds_keep_invariants() {

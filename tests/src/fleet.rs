@@ -171,6 +171,12 @@ impl Fleet {
         &self.state
     }
 
+    /// The file of contexts through which `codeco` reaches the fleet.
+    #[must_use]
+    pub fn contexts(&self) -> &Path {
+        &self.contexts
+    }
+
     /// Builds a `codeco` command without starting it.
     fn command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(program());

@@ -92,6 +92,7 @@ fn main() -> ExitCode {
             channels::faults::STORIES,
             channels::links::STORIES,
             channels::panics::STORIES,
+            channels::residency::STORIES,
             channels::everyday::STORIES,
             databases::STORIES,
             traffic::STORIES,

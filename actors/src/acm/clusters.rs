@@ -6,11 +6,13 @@ use std::sync::atomic::Ordering;
 use codeco_fabric::clock::{boot_now, wall_now};
 use codeco_fabric::cores::shell::{CoreMessage, Job};
 use codeco_fabric::peers::SharedState;
+use codeco_fabric::process::Member;
 use codeco_membership::{Liveness, View};
 use codeco_placement::clusters::{clusters_of, keepers_of, members_of, peer_changes_of};
 use codeco_placement::home::{ClusterFacts, Home, HomeInput, PeerOverview, ReportedNode};
 use codeco_protocol::api::FleetRules;
 use codeco_protocol::ids::MemberId;
+use codeco_protocol::sources::residency::Borders;
 use codeco_protocol::units::{BootTime, Micros};
 use parking_lot::Mutex;
 
@@ -51,7 +53,8 @@ impl HomeFeed {
 
 /// Sends the home the current clusters, keepers and other members. A restarting home gets them on the next
 /// update. In a large fleet most calls are skipped.
-pub fn update_home(shared_state: &Arc<SharedState>, home: &HomeRef) {
+pub fn update_home(member: &Member, home: &HomeRef) {
+    let shared_state = &member.shared_state;
     let changes = [shared_state.fleet_change_count(), *shared_state.sessions.subscribe_changes().borrow()];
     if !shared_state.components.get::<HomeFeed>().try_update(boot_now(), shared_state.links().len(), changes)
     {
@@ -71,6 +74,7 @@ pub fn update_home(shared_state: &Arc<SharedState>, home: &HomeRef) {
         .0
         .load(Ordering::Relaxed)
         .then(|| HomeInput::Nodes(nodes(shared_state)));
+    let borders = Arc::new(borders_of(member));
     let shared_state = Arc::clone(shared_state);
     // The changes are read inside the actor, against what the home has, so a lost update loses none.
     let job: Job<Home> = Box::new(move |home, now, out| {
@@ -78,11 +82,17 @@ pub fn update_home(shared_state: &Arc<SharedState>, home: &HomeRef) {
         let peers =
             shared_state.with_views(|views| peer_changes_of(home, own, views, forgotten, &*shared_state));
         home.set_fleet_rules(rules);
+        home.set_borders(borders);
         let inputs = inputs.into_iter().chain([HomeInput::PeerChanges(peers)]).chain(nodes);
         home.handle_all(now, inputs.collect(), out);
         Box::new(|| {})
     });
     let _ = home.try_send(CoreMessage::Job("update_home", job));
+}
+
+/// Returns the regions of a member's classes of sources, and the channels that its rules release.
+pub(super) fn borders_of(member: &Member) -> Borders {
+    Borders::new(&member.classes().get(), member.rules().get().as_deref())
 }
 
 /// Returns the nodes that are alive, with the facts that they report.
@@ -107,7 +117,7 @@ pub fn cluster_facts(shared_state: &SharedState, now: BootTime) -> Vec<ClusterFa
     cluster_facts_under(shared_state, shared_state.router.rules.get().as_deref(), now)
 }
 
-fn cluster_facts_under(
+pub(super) fn cluster_facts_under(
     shared_state: &SharedState,
     rules: Option<&FleetRules>,
     now: BootTime,

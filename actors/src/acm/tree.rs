@@ -77,14 +77,14 @@ impl Acm {
 }
 
 /// Returns the actor that sends the home the views of the clusters, whenever the fleet or a session changes.
-fn clusters_child(member: &Member, home: HomeRef) -> ChildSpec {
-    let shared_state = Arc::clone(&member.shared_state);
+fn clusters_child(member: &Arc<Member>, home: HomeRef) -> ChildSpec {
+    let (shared_state, member) = (&member.shared_state, Arc::clone(member));
     // Most applications wait on a hub's views, and a node saves its processor.
     let min = Duration::from_millis(if shared_state.own.is_hub() { 50 } else { 100 });
     let intervals = IntervalBounds { min, max: Duration::from_secs(1) };
     let triggers = vec![shared_state.subscribe_fleet_changes(), shared_state.sessions.subscribe_changes()];
     change_driven_child("clusters", Policy::default(), intervals, triggers, move || {
-        update_home(&shared_state, &home);
+        update_home(&member, &home);
         async { Ok(()) }.boxed()
     })
 }

@@ -9,7 +9,8 @@ use clap::Args;
 use codeco_api::reasons::is_placed_by;
 use codeco_hub::fleet::Filter;
 use codeco_protocol::api::{
-    AppView, DecisionLevel, DecisionView, Profile, RecommendationView, ReplicaPhase, ReplicaView, RunView,
+    AppView, DecisionLevel, DecisionView, IntentView, Profile, RESIDENCY_INHERITED, RecommendationView,
+    ReplicaPhase, ReplicaView, RunView,
 };
 use codeco_protocol::ids::ServiceName;
 
@@ -21,7 +22,7 @@ use crate::object::{Kind, name_of};
 use crate::render::explain::{later_decision_note, render};
 use crate::render::rollout::rollback_line;
 use crate::render::runs::last_runs;
-use crate::render::{Row as _, TableOptions, present, table, weeks};
+use crate::render::{Row as _, TableOptions, clean, present, table, weeks};
 use crate::session::{Output, Session};
 
 /// Arguments of `explain`.
@@ -142,6 +143,7 @@ fn write_state(
     let mut text: String = apps.iter().map(rollback_line).collect();
     let name = of_app.app.as_ref().map_or("", |app| app.as_str());
     text += &present::render(name, replicas, decisions, session.paint);
+    text += &inherited_regions(&apps);
     text += &present_weeks(client, of_app, decisions);
     text += &awaited_weeks(client, of_app, replicas);
     text += &questions::present_refusals(client, replicas, session)?;
@@ -149,6 +151,17 @@ fn write_state(
     let runs = client.list::<RunView>(RunView::PATH, of_app).map(|it| it.items).unwrap_or_default();
     text += &render_last_runs(runs, replicas, session);
     Ok(session.stdout.write_all(text.as_bytes())?)
+}
+
+/// Renders the regions that services inherit from their sources, with the paths.
+fn inherited_regions(apps: &[AppView]) -> String {
+    let line = |intent: &IntentView| {
+        let field = intent.field.strip_prefix("placement.services.")?;
+        let service = field.strip_suffix(RESIDENCY_INHERITED)?.strip_suffix('.')?;
+        Some(format!("  {}: {}: {}\n", clean(service), clean(&intent.value), clean(&intent.effect)))
+    };
+    let lines: String = apps.iter().flat_map(|app| &app.intents).filter_map(line).collect();
+    if lines.is_empty() { lines } else { format!("\nResidency:\n{lines}") }
 }
 
 /// Renders what is learned by now of each service whose decisions speak of learned use.

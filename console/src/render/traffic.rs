@@ -40,6 +40,7 @@ impl Row for TrafficView {
 
     fn cells(&self, _: WallTime) -> Vec<Cell> {
         let (state, tone) = match self.status {
+            _ if self.forbidden.is_some() => ("forbidden", Tone::Bad),
             TrafficStatus::Up => ("up", Tone::Good),
             TrafficStatus::Idle => ("idle", Tone::Plain),
             TrafficStatus::Down => ("down", Tone::Bad),
@@ -59,7 +60,7 @@ impl Row for TrafficView {
             Cell::new(self.failed),
             Cell::new(&self.to),
             Cell::maybe(self.assured.as_ref()),
-            Cell::maybe(self.problem.as_ref()),
+            Cell::maybe(self.forbidden.as_ref().or(self.problem.as_ref())),
         ]
     }
 

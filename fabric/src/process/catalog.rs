@@ -160,6 +160,8 @@ catalog! {
         "Open connections and UDP flows of a channel that begins on this node.";
     CHANNEL_CONNECTIONS_FAILED: Counter "channel_connections_failed" ["app_namespace", "app", "channel"], "agents",
         "Connections that reached no receiver.";
+    CHANNEL_CONNECTIONS_FORBIDDEN: Counter "channel_connections_forbidden" ["app_namespace", "app", "channel"], "agents",
+        "Connections that residency has refused or ended.";
     CHANNEL_SENT_BYTES: Counter "channel_sent_bytes" ["app_namespace", "app", "channel"], "agents",
         "Bytes towards a channel's receivers.";
     CHANNEL_RECEIVED_BYTES: Counter "channel_received_bytes" ["app_namespace", "app", "channel"], "agents",

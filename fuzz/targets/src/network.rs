@@ -32,7 +32,9 @@ pub(crate) mod wire_channels {
         // The size of a batch's datagrams, then two packets of one trunk.
         let batch = [&[16][..], &b"\x08trunk0123456789".repeat(2)].concat();
         let messages = [
+            seeds_of(&Opening::StatedFlow(request.clone(), Default::default())),
             seeds_of(&Opening::Flow(request)),
+            seeds_of(&Answer::AcceptedBy(Default::default())),
             seeds_of(&Answer::Refused("no".to_owned())),
             seeds_of(&Subscription([key.clone()].into())),
             seeds_of(&HostList(key, Vec::new())),

@@ -18,6 +18,7 @@ use codeco_fabric::peers::{LinksConfig, LinksObserver, links_child};
 use codeco_fabric::process::{Faults, HealthServer, IntervalBounds, Member, change_driven_child};
 use codeco_fabric::supervision::{ChildSpec, Policy, Strategy, SupervisorSpec};
 use codeco_fabric::traces;
+use codeco_protocol::demands::REGION_LABEL;
 use codeco_protocol::ids::ClusterName;
 use futures::FutureExt as _;
 use tokio::net::TcpListener;
@@ -64,7 +65,8 @@ pub(super) async fn build(
     let workloads = Workloads::new(runtime.runtime(), Arc::clone(member), config.source_folders.dev.clone());
     let energy = Energy::open(config, kubernetes.cloned());
     let capacities = Capacities { link: config.traits.link, uplink: config.uplink };
-    let carrier = Carrier::new(member, runtime.ground(config, &workloads), capacities);
+    let region = config.cluster_labels.iter().find(|(key, _)| key == REGION_LABEL).map(|(_, it)| it.clone());
+    let carrier = Carrier::new(member, runtime.ground(config, &workloads), capacities, region);
 
     let (node, mut node_actors) =
         Node::new(&workloads, events, &carrier, config.capacity.clone(), kubernetes);

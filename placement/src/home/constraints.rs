@@ -353,8 +353,9 @@ impl Home {
         }
     }
 
-    /// Returns `true` if a copy's cluster no longer satisfies its specification: the cluster lacks a label,
-    /// is too far from the other end of an ASSURED channel, or has too little uplink bandwidth.
+    /// Returns `true` if a copy's cluster no longer satisfies its specification: the cluster lacks a label, is
+    /// outside the regions of its sources, is too far from the other end of an ASSURED channel, or has too little
+    /// uplink bandwidth.
     pub(super) fn is_misplaced(&self, app: &App, key: &Key, held: &HomeMandate) -> bool {
         let service = app.spec.services.iter().find(|s| s.name == key.0);
         let (Some(service), Some(facts)) = (service, self.clusters.get(&held.cluster)) else { return false };
@@ -370,7 +371,11 @@ impl Home {
             let usable_delay = partner.delay.filter(|delay| outdated || !delay.estimated);
             limit.is_some_and(|limit| usable_delay.is_some_and(|delay| delay.one_way > limit))
         });
-        lacks_label || is_too_far || self.uplink_filter_reason(app, key, facts, false).is_some()
+        let is_out_of_bounds = self.region_against_bound(service, &held.cluster).is_some();
+        lacks_label
+            || is_out_of_bounds
+            || is_too_far
+            || self.uplink_filter_reason(app, key, facts, false).is_some()
     }
 }
 

@@ -46,6 +46,8 @@ mod pins;
 mod plan;
 mod progress;
 mod record;
+mod regions;
+mod residency;
 mod rest;
 mod roll_call;
 mod rollback;
@@ -104,6 +106,8 @@ pub use pins::{Pin, ReportedNode};
 pub use plan::{PLANS_MAX, Plan, PlanAction, PlanEntry};
 pub use progress::{Progress, RolloutWait};
 pub use record::HomeRecord;
+pub use regions::{BindError, Hindrance, NO_REGION};
+pub use residency::{Binding, Elsewhere, Knowledge, Rebinding};
 pub use rollout::Pick;
 pub use take_over::TakeOverError;
 pub use undated::ClockState;
@@ -501,6 +505,8 @@ pub struct Home {
     /// Time of the next search for copies that should move to cleaner electricity.
     next_shift: BootTime,
     fleet_rules: Option<std::sync::Arc<codeco_protocol::api::FleetRules>>,
+    /// The regions of the classes of sources, and the released channels.
+    borders: std::sync::Arc<codeco_protocol::sources::residency::Borders>,
     profiles: Profiles,
     /// Time of the next inquiry to keepers.
     next_inquiry: BootTime,
@@ -545,6 +551,7 @@ impl Home {
             clock_state: ClockState::Known,
             next_shift: BootTime(0),
             fleet_rules: None,
+            borders: std::sync::Arc::default(),
             profiles: Profiles::default(),
             next_inquiry: BootTime(0),
             next_announcement: BootTime(0),

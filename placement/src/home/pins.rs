@@ -22,6 +22,7 @@ use codeco_protocol::api::Each;
 use codeco_protocol::demands::{HOSTNAME_LABEL, REGION_LABEL};
 use codeco_protocol::ids::{AppUid, ClusterName, MemberId, NodeName, ReplicaId, ServiceName};
 use codeco_protocol::messages::NodeFacts;
+use codeco_protocol::sources::SOURCES_LABEL;
 
 use codeco_protocol::workload::{PartitionPolicy, WorkloadSpec};
 
@@ -191,7 +192,10 @@ impl App {
             .and_then(|entry| if service.spec.each().is_some() { entry.place() } else { entry.pin.as_ref() });
         let node = pin.and_then(|pin| pin.target().1);
         let hostname = node.map(|node| (HOSTNAME_LABEL.to_owned(), node.to_string()));
-        service.node_selector.iter().cloned().chain(hostname).collect()
+        // An older agent states no bound, so the other ends would refuse all its channels.
+        let enforcing = service.spec.bound().map(|_| (SOURCES_LABEL.to_owned(), "true".to_owned()));
+        let enforcing = enforcing.filter(|label| !service.node_selector.contains(label));
+        service.node_selector.iter().cloned().chain(hostname).chain(enforcing).collect()
     }
 
     pub(super) fn set_pin(&mut self, key: (ServiceName, u32), pin: Option<Pin>) {

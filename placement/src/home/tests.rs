@@ -584,6 +584,7 @@ mod lifecycle;
 mod name_conflicts;
 mod places;
 mod plan;
+mod residency;
 mod roll_call;
 mod rollouts;
 mod scale;

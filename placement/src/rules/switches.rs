@@ -98,6 +98,8 @@ pub enum Rule {
     OrderedRunIsOwed,
     /// `lead/ordered_runs.rs`: an ordered run waits even for a copy that does not get ready.
     OrderStopsNoRun,
+    /// `residency/passage.rs`: a channel carries bytes only between copies that are bound to the same regions.
+    EndsShareTheirBound,
     /// `lead/loads.rs`: only a node that watches its copies gets one that is promised less than it requests.
     OnlyWatchfulNodesTrim,
 }

@@ -195,6 +195,9 @@ codes! {
     REPLICA_NOT_FOUND = "replica-not-found", exit 3: "No such replica is known, or it has no node yet";
         aftermath: "nothing was changed";
         remedy: "`codeco get replicas` lists what runs where".
+    RESIDENCY_CONFLICT = "residency-conflict", exit 1: "The data of a source would leave its regions";
+        aftermath: "nothing was changed";
+        remedy: "keep every service of the path in those regions, or ask an admin to release one of its channels".
     RULES_REFUSED = "rules-refused", exit 4: "The fleet's rules do not allow the application";
         aftermath: "nothing was changed";
         remedy: "change what the message names, or ask an admin; `codeco rules show` prints the rules".

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// An invariant of the protocol. I1 to I8 number the main ones; several variants may check parts of one.
+/// An invariant of the protocol. I1 to I9 number the main ones; several variants may check parts of one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Invariant {
     /// I1: a node never promises more than its capacity minus the known use of foreign pods.
@@ -35,6 +35,8 @@ pub enum Invariant {
     Converges,
     /// I8 during a rollout: no more copies are stopped at once than the service's disruption budget allows.
     Budget,
+    /// I9: no byte of a bound source crosses a channel out of its regions.
+    Residency,
     /// The next copy receives its predecessor's checkpoint, and an outdated checkpoint is never marked as
     /// fresh.
     HandOver,
@@ -119,6 +121,7 @@ impl fmt::Display for Invariant {
                  gone, and home, lead and ledger agree"
             }
             Self::Budget => "I8: a change takes away at most as many copies of a service as its budget allows",
+            Self::Residency => "I9: no byte of a bound source crosses a channel out of its regions",
             Self::HandOver => {
                 "hand-over: the next copy is told what the last one has left, and never that it is fresh if it is not"
             }

@@ -26,6 +26,15 @@ listed! {
         PromiseRaised,
         OutgrownCopyMoved,
         EvictedBySteward,
+        BoundBytesPushed,
+        BoundBytesPulled,
+        BoundBytesCrossedThreeChannels,
+        BoundBytesCrossedApps,
+        BoundBytesReachedMovedReplica,
+        ChannelForbidden,
+        ChannelReleased,
+        RefusedForResidency,
+        OtherAppRebound,
     }
 }
 

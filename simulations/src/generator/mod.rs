@@ -11,6 +11,7 @@ mod habits;
 mod manifest;
 mod orders;
 mod overrides;
+mod residency;
 pub(crate) mod sites;
 pub(crate) mod sources;
 
@@ -22,6 +23,7 @@ pub(crate) use habits::{Habit, Pause, Step};
 pub use manifest::Focus;
 pub(crate) use manifest::{Generator, NAMESPACE, Requests, SERVICE_NAMES};
 pub(crate) use orders::Order;
+pub(crate) use residency::Charter;
 pub(crate) use sources::Sourcing;
 
 /// Declares an enum together with the list `ALL`, which thus cannot miss a variant.

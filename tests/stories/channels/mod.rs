@@ -7,6 +7,7 @@ pub(crate) mod everyday;
 pub(crate) mod faults;
 pub(crate) mod links;
 pub(crate) mod panics;
+pub(crate) mod residency;
 
 use std::fs;
 use std::path::PathBuf;

@@ -123,6 +123,21 @@ def job_basics(found):
         found["echoed"].append(size)
 
 
+def job_echoes(found):
+    """Counts the datagrams of one socket that come back."""
+    datagrams = socket.socket(type=socket.SOCK_DGRAM)
+    datagrams.settimeout(0.2)
+    found["echoed"] = 0
+    while "stop" not in found:
+        datagrams.sendto(b"echo", entrance())
+        try:
+            datagrams.recv(16)
+            found["echoed"] += 1
+            time.sleep(0.05)
+        except TimeoutError:
+            pass
+
+
 def job_file(found, blocks, pause):
     """Reads a block each `pause` seconds, and the rest at once when told to stop."""
     found.update(gap=0, blocks=0)

@@ -7,7 +7,7 @@ use codeco_fabric::clock::boot_now;
 use codeco_fabric::cores::shell::ask;
 use codeco_fabric::evidence::NewEvent;
 use codeco_membership::View;
-use codeco_placement::home::{AppSpec, ApplyError, ClockState, ReportedNode};
+use codeco_placement::home::{AppSpec, ApplyError, BindError, Binding, ClockState, ReportedNode};
 use codeco_placement::spec::app_spec;
 use codeco_protocol::api::{CodecoApp, Each, ErrorBody, EventType, ResolvedApp, codes};
 use codeco_protocol::ids::{AppName, AppUid};
@@ -15,6 +15,7 @@ use codeco_protocol::objects::Parcel;
 
 use super::fleet::{MemberFleet, error};
 use super::intents::{process_runtime_warnings, without_effect};
+use super::residency::residency_error;
 use super::versions::withdrawn_warning;
 use crate::acm::directory::own_node_view;
 
@@ -120,17 +121,24 @@ impl MemberFleet {
         warnings.extend(self.service_name_warnings(&spec).await);
         let turn = self.quota_turn(&namespace).await;
         self.ensure_allowed(&spec).await?;
+        let elsewhere = self.apps_elsewhere(&spec).await?;
         self.store_parcels(&name, parcels).await?;
         let nodes = self.nodes_for(&spec);
         let clock = self.member.shared_state.transport.clock().clone();
         self.change_log().expect_order(&namespace, &name, crate::acm::changes::Verb::Apply);
-        let (applied, data_warnings) = ask(&self.home, move |home, now, out| {
+        let outcome = ask(&self.home, move |home, now, out| {
             nodes.into_iter().for_each(|nodes| home.set_nodes(nodes));
             home.set_clock_state(if clock.is_behind() { ClockState::Behind } else { ClockState::Known });
+            // The bounds are found in the step that stores them, so that no other apply comes between.
+            let Binding { spec, others, warnings } = home.bind(spec, &elsewhere)?;
             let present = home.find(&spec.context.namespace, &spec.context.name);
             let data_warnings = present.map(|(_, app)| app.data_warnings(&spec)).unwrap_or_default();
             // The home may have given the application up since the checks above.
-            (home.apply_unless_kept(now, clock.now(), spec, &ended, out), data_warnings)
+            let applied = home.apply_unless_kept(now, clock.now(), spec, &ended, out);
+            if applied.is_ok() {
+                home.rebind(now, &others, out);
+            }
+            Ok::<_, Box<BindError>>((applied, data_warnings, warnings))
         })
         .await
         .map_err(|e| {
@@ -145,7 +153,9 @@ impl MemberFleet {
             )
         })?;
         drop(turn);
-        // The error above means that the home did not answer; this one is its refusal.
+        // The error above means that the home did not answer; these are its refusals.
+        let (applied, data_warnings, bound_warnings) = outcome.map_err(|why| residency_error(&name, &why))?;
+        warnings.extend(bound_warnings);
         let applied = applied.map_err(|why| match why {
             ApplyError::Elsewhere { home } => self.other_home_error(&namespace, &name, home),
             other => apply_error(&name, &other),

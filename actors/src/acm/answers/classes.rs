@@ -55,6 +55,10 @@ impl MemberFleet {
     ) -> Result<ClassesChanged, ApiError> {
         self.require_authority()?;
         let mut warnings = self.excluded_apps(&documents).await?;
+        let mut classes = self.member.classes().get().as_ref().clone();
+        classes.extend(documents.iter().map(ClassDocument::class).map(|it| (it.name.clone(), it.clone())));
+        let rules = self.member.rules().get();
+        warnings.extend(self.residency_warnings(&classes, rules.as_deref()).await);
         let put_all = move |set: &mut ClassSet, version| -> Vec<ClassOutcome> {
             documents.iter().map(|document| set.put(document, version)).collect()
         };

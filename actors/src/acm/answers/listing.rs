@@ -13,6 +13,7 @@ use codeco_protocol::ids::{AppUid, ClusterName, NodeName};
 
 use super::fleet::MemberFleet;
 use super::intents::effective_intents;
+use super::residency::residency_intents;
 use super::views::{AppSnapshot, Copies, app_view, replica_views};
 use crate::acm::apps::Window;
 use crate::acm::directory::Directory;
@@ -145,11 +146,13 @@ impl MemberFleet {
     pub(super) async fn list_apps(&self, filter: &Filter) -> Result<List<AppView>, ApiError> {
         let (apps, next, warnings) = self.apps_from(filter, position_of(filter)?.0, limit_of(filter)).await?;
         let copies = self.copies_of(&apps).await;
+        let closure = self.closure_around(filter, &apps).await;
         let views = apps.iter().map(|snapshot| {
             let mut view = app_view(snapshot, &replica_views(snapshot, &copies), &copies);
             view.intents = effective_intents(&snapshot.app.spec.manifest_json);
             view.object = self.objects.of(view.namespace.as_str(), view.name.as_str());
             view.intents.extend(self.override_intents(&snapshot.app.spec));
+            view.intents.extend(residency_intents(&snapshot.app.spec, &closure));
             view.conditions.extend(
                 self.member.components.get::<DuplicateReplicas>().condition(&view.namespace, &view.name),
             );

@@ -36,6 +36,7 @@
 //! | `rules` | the fleet's rules |
 //! | `classes` | the classes of sources |
 //! | `values` | the freshness, compliance and portability of services |
+//! | `residency` | the regions that services inherit from their sources |
 //! | `confinement` | warnings about the users of `baseline` namespaces |
 //! | `quotas` | the amount that a namespace may request |
 //! | `naming` | names that are unique in the whole fleet |
@@ -73,6 +74,7 @@ mod recommending;
 mod referrals;
 mod removal;
 mod replicas;
+mod residency;
 mod restoring;
 mod rules;
 mod runs;

@@ -6,7 +6,7 @@ use codeco_api::fleet::ApiError;
 use codeco_fabric::cores::shell::ask;
 use codeco_fabric::evidence::decision_view;
 use codeco_fabric::peers::InspectRequest;
-use codeco_placement::home::{ApplyError, Home, Plan, PlanAction, PlanEntry};
+use codeco_placement::home::{ApplyError, Binding, Home, Plan, PlanAction, PlanEntry};
 use codeco_placement::ledger::Maintenance;
 use codeco_placement::ranking::feasibility::names_full_link;
 use codeco_placement::spec::app_spec;
@@ -44,6 +44,9 @@ impl MemberFleet {
         // An application that an apply would refuse is not planned either.
         self.ensure_allowed(&spec).await?;
         self.ensure_owned(&namespace, &name).await?;
+        let elsewhere = self.apps_elsewhere(&spec).await?;
+        let Binding { spec, warnings: bound_warnings, .. } = self.binding_of(spec, elsewhere).await?;
+        warnings.extend(bound_warnings);
         let weeks = self.weeks_for(&spec);
         let (nodes, new_manifest) =
             (self.nodes_for(&spec), serde_json::from_str(&spec.manifest_json).unwrap_or_default());

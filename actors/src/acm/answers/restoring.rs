@@ -26,7 +26,8 @@ pub(super) fn keep_restored_copies(home: &Home, manifest: &CodecoApp, entries: &
             !version_in(&versions, app.generation).is_some_and(|it| it.as_ref().is_some_and(is_next));
         // The home's own plan has judged a service with tracks.
         let has_tracks = app.spec.services.iter().any(|it| it.name == *service && app.has_tracks(it));
-        if is_restored && is_changed && !has_tracks && !is_follower(&next, service) {
+        let is_bound = app.spec.services.iter().any(|it| it.name == *service && it.spec.bound().is_some());
+        if is_restored && is_changed && !has_tracks && !is_bound && !is_follower(&next, service) {
             entry.action = PlanAction::Keep;
             entry.to.clone_from(&entry.from);
             "its copy still runs this version".clone_into(&mut entry.why);
@@ -51,6 +52,7 @@ fn has_same_workload(earlier: &AppSpec, next: &AppSpec, name: &ServiceName) -> b
         // A job runs again after any change.
         !after.spec.is_job()
             && earlier.context.channels == next.context.channels
+            && earlier.has_needs_of(next)
             && before.spec.is_same_but_for_counts(&after.spec)
             && before.node_selector == after.node_selector
             && before.cluster_selector == after.cluster_selector

@@ -113,6 +113,7 @@ impl MemberFleet {
             warnings.extend(cut(rules.warnings()));
             warnings.extend(self.warning_about_versions(rules));
         }
+        warnings.extend(self.residency_warnings(&self.member.classes().get(), rules.as_ref()).await);
         if dry_run {
             return Ok(RulesView { rules, warnings, ..self.rules_now() });
         }
@@ -131,7 +132,8 @@ impl MemberFleet {
         (older > 0 && rules.is_unknown_to_0_2_0()).then(|| {
             format!(
                 "{older} members of an earlier version cannot read compliance, maxQosClass, quota, objectKinds, \
-                 trustedClients and assumeEmailVerified, and keep their present rules until they are upgraded"
+                 releasedChannels, trustedClients and assumeEmailVerified, and keep their present rules until \
+                 they are upgraded"
             )
         })
     }

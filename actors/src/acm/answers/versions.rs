@@ -3,6 +3,7 @@
 use codeco_api::fleet::{ApiError, Applied};
 use codeco_fabric::clock::wall_now;
 use codeco_fabric::cores::shell::ask;
+use codeco_placement::home::{Binding, Elsewhere};
 use codeco_protocol::api::{CodecoApp, List, RevisionView, RolledBack, codes};
 use codeco_protocol::ids::{AppName, Namespace, ServiceName};
 
@@ -69,6 +70,13 @@ impl MemberFleet {
     ) -> Result<Applied, ApiError> {
         self.ensure_owned(&namespace, &name).await?;
         let key = (namespace.clone(), name.clone());
+        let stored = key.clone();
+        let stored =
+            self.read_home(move |home| Some(home.find(&stored.0, &stored.1)?.1.spec.clone())).await?;
+        let elsewhere = match &stored {
+            Some(spec) => self.apps_elsewhere(spec).await?,
+            None => Elsewhere::default(),
+        };
         let applied = ask(&self.home, move |home, now, out| {
             let (namespace, name) = key;
             let (_, app) = home
@@ -85,11 +93,20 @@ impl MemberFleet {
             };
             // The same specification is applied again; "renewing" a service has its copies replaced all the
             // same.
-            home.apply_renewing(now, wall_now(), app.spec.clone(), &to_restart, out)
-                .map_err(|why| apply_error(&name, &why))
+            let Binding { spec, others, warnings } =
+                home.bind(app.spec.clone(), &elsewhere).unwrap_or_else(|why| {
+                    // A restart must stay possible under a class that has changed since.
+                    let warnings = vec![format!("its bound stays outdated: {why}")];
+                    Binding { spec: app.spec.clone(), others: Vec::new(), warnings }
+                });
+            let applied = home
+                .apply_renewing(now, wall_now(), spec, &to_restart, out)
+                .map_err(|why| apply_error(&name, &why))?;
+            home.rebind(now, &others, out);
+            Ok((applied, warnings))
         });
         // Of the two `?` below, the first is for a home that did not answer, the second for its refusal.
-        let applied = applied.await.map_err(|e| {
+        let (applied, warnings) = applied.await.map_err(|e| {
             let message = format!("it is not known whether {name} is restarted: {e}");
             error(
                 503,
@@ -107,7 +124,7 @@ impl MemberFleet {
             generation: applied.generation,
             durable_on,
             rolled_back: None,
-            warnings: Vec::new(),
+            warnings,
         })
     }
 }

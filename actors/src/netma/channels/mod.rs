@@ -5,11 +5,13 @@
 //! |---|---|
 //! | `finder`, `subscription` | the nodes that run a service |
 //! | `sending`, `receiving` | both ends of a flow's opening |
+//! | `border` | the flows that residency forbids |
 //! | `tcp`, `udp` | the bytes of a flow |
 //! | `line`, `upkeep` | lines, and the periodic work on them |
 //! | `shares` | the division of a link |
 //! | `measuring` | bandwidth |
 
+mod border;
 mod finder;
 mod line;
 mod measuring;
@@ -82,6 +84,7 @@ pub struct Channels {
     member: Arc<Member>,
     receivers: Arc<dyn Receivers>,
     capacities: Capacities,
+    border: border::Border,
     lines: Mutex<Lines>,
     /// Marked when a dial has ended.
     dialled: watch::Sender<()>,
@@ -105,9 +108,15 @@ fn raise_descriptor_limit(wanted: u64) -> u64 {
 }
 
 impl Channels {
-    /// Creates the lines of a member, which work while their [`Self::subtree`] runs.
+    /// Creates the lines of a member, which work while their [`Self::subtree`] runs. `cluster_region` is the region
+    /// among the labels that the agent has for its cluster.
     #[must_use]
-    pub fn new(member: Arc<Member>, receivers: Arc<dyn Receivers>, capacities: Capacities) -> Arc<Self> {
+    pub fn new(
+        member: Arc<Member>,
+        receivers: Arc<dyn Receivers>,
+        capacities: Capacities,
+        cluster_region: Option<String>,
+    ) -> Arc<Self> {
         // A flow between two copies on this node takes two descriptors.
         let descriptors = raise_descriptor_limit(2 * FLOWS_MAX + DESCRIPTORS_KEPT);
         let flows = (descriptors.saturating_sub(DESCRIPTORS_KEPT) / 2).min(FLOWS_MAX);
@@ -116,6 +125,7 @@ impl Channels {
             member,
             receivers,
             capacities,
+            border: border::Border::new(cluster_region),
             lines: Mutex::default(),
             dialled: watch::Sender::new(()),
             flows: Arc::new(Semaphore::new(usize::try_from(flows).unwrap_or(0))),
@@ -132,7 +142,12 @@ impl Channels {
         let channels = Arc::clone(self);
         let lines = task_child("lines", Policy::default(), move || {
             let channels = Arc::clone(&channels);
-            async move { channels.tasks.own(channels.accept()).await }
+            async move {
+                let work = async {
+                    tokio::select! { () = channels.accept() => {}, () = channels.follow_law() => {} }
+                };
+                channels.tasks.own(work).await
+            }
         });
         let channels = Arc::clone(self);
         let upkeep = loop_child("upkeep", move || Arc::clone(&channels).keep_up());

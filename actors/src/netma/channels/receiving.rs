@@ -1,18 +1,21 @@
 //! The receiver's side of a channel: checks each flow that another agent asks for, and connects it to a copy.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use codeco_protocol::channels::{Answer, FlowKind, FlowRequest, Host, Opening, ServiceKey};
+use codeco_protocol::channels::{Answer, FlowKind, FlowRequest, Host, Opening, ServiceKey, Standing};
+use codeco_protocol::sources::residency::CopyBound;
 use codeco_transport::{read_frame, write_frame};
 use parking_lot::Mutex;
 use quinn::{RecvStream, SendStream};
 use tokio::net::TcpStream;
+use tokio::sync::watch;
 use tokio::time::timeout;
 
+use super::border::{FORBIDDEN, Passage, Side, unless};
 use super::finder::{Hosts, Reach, watch_hosts};
 use super::line::Line;
 use super::{Channels, UdpEnd, measuring, tcp, udp};
@@ -25,6 +28,8 @@ const SENDER_DEADLINE: Duration = Duration::from_secs(10);
 const CONNECT_DEADLINE: Duration = Duration::from_secs(3);
 /// Maximum number of services that one line may claim to send for.
 const SENDERS_MAX: usize = 256;
+/// Maximum number of characters in a refusal for an agent of 0.2.0, which reads answers of up to 1 KiB.
+const PLAIN_REFUSAL_MAX: usize = 500;
 
 /// The copies on this node, as receivers.
 #[async_trait]
@@ -35,12 +40,35 @@ pub trait Receivers: Send + Sync {
     /// The reason why none does, for the sender's user.
     fn addresses(&self, request: &FlowRequest) -> Result<Vec<SocketAddr>, String>;
 
-    /// Returns those of the [addresses](Self::addresses) at which the flow would now end at a copy, and not at
-    /// another program.
+    /// Returns those of the [addresses](Self::addresses) at which the flow would now end at a copy with one of
+    /// the `bounds`, and not at another program.
     ///
     /// # Errors
     /// The reason why there is none, for the sender's user.
-    async fn own_addresses(&self, request: &FlowRequest) -> Result<Vec<SocketAddr>, String>;
+    async fn own_addresses(
+        &self,
+        request: &FlowRequest,
+        bounds: &BTreeSet<CopyBound>,
+    ) -> Result<Vec<SocketAddr>, String>;
+
+    /// Returns the bounds of a service's copies, also of those that are being stopped.
+    fn bounds(&self, service: &ServiceKey) -> BTreeSet<CopyBound>;
+
+    /// Returns a receiver that is marked before each new copy starts.
+    fn subscribe_new_copies(&self) -> watch::Receiver<()>;
+}
+
+/// The reason why a node does not take a flow, for the sender's user.
+pub(super) enum Refused {
+    /// Residency forbids it.
+    Forbidden(String),
+    Otherwise(String),
+}
+
+impl From<String> for Refused {
+    fn from(why: String) -> Self {
+        Self::Otherwise(why)
+    }
 }
 
 /// A connection to a copy on this node.
@@ -70,34 +98,65 @@ impl Channels {
         mut receive: RecvStream,
     ) {
         let mut flow = line.enter(None);
-        let request = match read_frame(&mut receive, FRAME_DEADLINE).await {
-            Ok(Opening::Flow(request)) => request,
+        let (request, standing) = match read_frame(&mut receive, FRAME_DEADLINE).await {
+            Ok(Opening::Flow(request)) => (request, None),
+            Ok(Opening::StatedFlow(request, standing)) => (request, Some(standing)),
             Ok(Opening::Train(count)) => {
                 let answer = measuring::answer_train(line, count);
                 return drop(write_frame(&mut send, &answer, FRAME_DEADLINE).await);
             }
             Err(_) => return,
         };
+        let is_stated = standing.is_some();
         let admitted = async {
             let permit = self.permit()?;
             self.check_sender(line, senders, &request).await?;
-            Ok((permit, self.connect_here(&request).await?))
+            let sender = Side::There(line.trunk.peer().clone(), standing.unwrap_or_default());
+            Ok::<_, Refused>((permit, self.connect_here(&request, sender).await?))
         };
-        let (_permit, receiver) = match admitted.await {
+        let (_permit, (receiver, passage)) = match admitted.await {
             Ok(admitted) => admitted,
-            Err(why) => return drop(write_frame(&mut send, &Answer::Refused(why), FRAME_DEADLINE).await),
+            Err(refused) => {
+                let answer = match refused {
+                    Refused::Forbidden(why) if is_stated => Answer::Forbidden(why),
+                    Refused::Forbidden(why) => Answer::Refused(why.chars().take(PLAIN_REFUSAL_MAX).collect()),
+                    Refused::Otherwise(why) => Answer::Refused(why),
+                };
+                return drop(write_frame(&mut send, &answer, FRAME_DEADLINE).await);
+            }
         };
         let FlowRequest { from, to, port, rate, .. } = request;
         line.state().reserved = rate.map(|rate| ((from, to, port), rate));
         let parts =
             matches!(receiver, Receiver::Udp(_)).then(|| flow.receive_datagrams(udp::index_of(&send)));
-        if write_frame(&mut send, &Answer::Accepted, FRAME_DEADLINE).await.is_err() {
+        let accepted = if is_stated {
+            Answer::AcceptedBy(self.standing_of(&passage.receiver))
+        } else {
+            Answer::Accepted
+        };
+        if write_frame(&mut send, &accepted, FRAME_DEADLINE).await.is_err() {
             return;
         }
+        let cut = async {
+            let why = self.until_forbidden(&passage).await;
+            let FlowRequest { from, to, .. } = &passage.request;
+            self.report(FORBIDDEN, to, &format!("ended a connection of {from}: {why}"));
+        };
         match (receiver, parts) {
-            (Receiver::Tcp(connection), _) => tcp::carry(connection, flow, send, receive).await,
-            (Receiver::Udp(end), Some(parts)) => udp::carry(end, flow, parts, (send, receive)).await,
+            (Receiver::Tcp(connection), _) => tcp::carry(connection, flow, send, receive, cut).await,
+            (Receiver::Udp(end), Some(parts)) => {
+                unless(cut, udp::carry(end, flow, parts, (send, receive))).await;
+            }
             (Receiver::Udp(_), None) => {}
+        }
+    }
+
+    /// Returns what this agent states of a receiver. The bounds that one flow may reach have the same regions, or
+    /// do not matter to it.
+    fn standing_of(&self, receiver: &Side) -> Standing {
+        match receiver {
+            Side::Here(bounds) => bounds.first().map(|bound| self.law().standing(bound)).unwrap_or_default(),
+            Side::There(_, standing) => standing.clone(),
         }
     }
 
@@ -132,10 +191,27 @@ impl Channels {
         Err(why)
     }
 
-    /// Connects to a copy of the receiver on this node.
-    pub(super) async fn connect_here(&self, request: &FlowRequest) -> Result<Receiver, String> {
+    /// Connects to a copy of the receiver on this node, if residency allows it.
+    pub(super) async fn connect_here(
+        &self,
+        request: &FlowRequest,
+        sender: Side,
+    ) -> Result<(Receiver, Passage), Refused> {
+        let bounds = self.permitted_bounds(request, &sender).map_err(|why| {
+            self.report(FORBIDDEN, &request.to, &format!("refused {}: {why}", request.from));
+            Refused::Forbidden(why.to_string())
+        })?;
+        let receiver = self.connect_to_copy(request, &bounds).await?;
+        Ok((receiver, Passage { request: request.clone(), sender, receiver: Side::Here(bounds) }))
+    }
+
+    async fn connect_to_copy(
+        &self,
+        request: &FlowRequest,
+        bounds: &BTreeSet<CopyBound>,
+    ) -> Result<Receiver, String> {
         let mut error = std::io::Error::from(std::io::ErrorKind::NotFound);
-        for address in self.receivers.own_addresses(request).await? {
+        for address in self.receivers.own_addresses(request, bounds).await? {
             let connect = async {
                 match request.kind {
                     FlowKind::Tcp => {

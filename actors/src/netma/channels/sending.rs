@@ -5,18 +5,23 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-use codeco_protocol::api::{TrafficStatus, TrafficView};
-use codeco_protocol::channels::{Answer, FlowKind, FlowRequest, Host, Opening, Outlet, ServiceKey, Serving};
+use codeco_protocol::api::{ReceiverView, TrafficStatus, TrafficView};
+use codeco_protocol::channels::{
+    Answer, FlowKind, FlowRequest, Host, Opening, Outlet, ServiceKey, Serving, Standing,
+};
 use codeco_protocol::ids::{Identity, MemberId};
+use codeco_protocol::sources::residency::CopyBound;
 use codeco_protocol::units::{Bytes, Micros};
+use codeco_protocol::wire::WireError;
 use codeco_transport::{read_frame, write_frame};
 use parking_lot::Mutex;
 use quinn::{RecvStream, SendStream};
 use tokio::net::TcpStream;
 
+use super::border::{Bars, FORBIDDEN, Passage, Refusals, Side, unless};
 use super::finder::{Hosts, Reach, watch_hosts};
 use super::line::{Flow, Line, Reservation, Volume};
-use super::receiving::Receiver;
+use super::receiving::{Receiver, Refused};
 use super::{Channels, Dial, UdpEnd, tcp, udp};
 
 /// The longest wait for a receiver. A `fence` receiver that moves has no copy for a moment.
@@ -39,10 +44,15 @@ pub struct Route {
     pub from: ServiceKey,
     /// The channel.
     pub outlet: Outlet,
+    /// What binds the sender's copies. Copies that differ in it, as in a rollout, have a route each.
+    pub bound: CopyBound,
     /// The nodes of the receiver.
     hosts: Hosts,
     volume: Arc<Volume>,
     failed: AtomicU64,
+    /// The flows that residency has refused or ended.
+    refused: AtomicU64,
+    refusals: Refusals,
     turn: AtomicUsize,
     /// The nodes that have refused lately.
     shunned: Mutex<BTreeMap<MemberId, Instant>>,
@@ -62,6 +72,10 @@ impl Route {
     fn request(&self, kind: FlowKind) -> FlowRequest {
         let Outlet { port, rate, .. } = self.outlet;
         FlowRequest { kind, from: self.from.clone(), to: self.from.receiver(&self.outlet), port, rate }
+    }
+
+    fn side(&self) -> Side {
+        Side::Here(BTreeSet::from([self.bound.clone()]))
     }
 
     /// A channel with a reservation has lines of its own, so it never waits behind other traffic.
@@ -95,13 +109,16 @@ enum Choice {
 impl Channels {
     /// Begins to follow the receivers of a channel of `from`.
     #[must_use]
-    pub fn route(&self, from: ServiceKey, outlet: Outlet) -> Route {
+    pub fn route(&self, from: ServiceKey, outlet: Outlet, bound: CopyBound) -> Route {
         Route {
             hosts: watch_hosts(self.shared_state(), from.receiver(&outlet), Reach::Fleet),
             from,
             outlet,
+            bound,
             volume: Arc::default(),
             failed: 0.into(),
+            refused: 0.into(),
+            refusals: Refusals::default(),
             turn: 0.into(),
             shunned: Mutex::default(),
             problem: Mutex::default(),
@@ -113,36 +130,63 @@ impl Channels {
     pub async fn carry_tcp(self: &Arc<Self>, route: &Route, connection: TcpStream) {
         tcp::prepare(&connection);
         let _open = Arc::clone(&route.open);
-        match self.reach(route, FlowKind::Tcp).await {
-            Some(Reached::Here(Receiver::Tcp(receiver))) => {
-                tcp::join(connection, receiver, &route.volume).await;
+        let Some((reached, passage)) = self.reach(route, FlowKind::Tcp).await else { return };
+        let cut = self.cut(route, &passage);
+        match reached {
+            Reached::Here(Receiver::Tcp(receiver)) => {
+                unless(cut, tcp::join(connection, receiver, &route.volume)).await;
             }
-            Some(Reached::There(flow, send, receive)) => tcp::carry(connection, flow, send, receive).await,
-            _ => {}
+            Reached::There(flow, send, receive) => tcp::carry(connection, flow, send, receive, cut).await,
+            Reached::Here(Receiver::Udp(_)) => {}
         }
     }
 
     /// Carries the datagrams of a sender's socket until they pause or their receiver is gone.
     pub async fn carry_udp(self: &Arc<Self>, route: &Route, end: UdpEnd) {
         let _open = Arc::clone(&route.open);
-        match self.reach(route, FlowKind::Udp).await {
-            Some(Reached::Here(Receiver::Udp(receiver))) => udp::join(end, receiver, &route.volume).await,
-            Some(Reached::There(mut flow, send, receive)) => {
-                let parts = flow.receive_datagrams(udp::index_of(&send));
-                udp::carry(end, flow, parts, (send, receive)).await;
+        let Some((reached, passage)) = self.reach(route, FlowKind::Udp).await else { return };
+        let carry = async {
+            match reached {
+                Reached::Here(Receiver::Udp(receiver)) => udp::join(end, receiver, &route.volume).await,
+                Reached::There(mut flow, send, receive) => {
+                    let parts = flow.receive_datagrams(udp::index_of(&send));
+                    udp::carry(end, flow, parts, (send, receive)).await;
+                }
+                Reached::Here(Receiver::Tcp(_)) => {}
             }
-            _ => {}
-        }
+        };
+        unless(self.cut(route, &passage), carry).await;
     }
 
-    async fn reach(self: &Arc<Self>, route: &Route, kind: FlowKind) -> Option<Reached> {
+    /// Waits until residency forbids an open flow, and reports that.
+    async fn cut(&self, route: &Route, passage: &Passage) {
+        let why = self.until_forbidden(passage).await;
+        route.refused.fetch_add(1, Relaxed);
+        self.report(
+            FORBIDDEN,
+            &route.from,
+            &format!("channel {}: ended a connection: {why}", route.outlet.name),
+        );
+        *route.problem.lock() = Some(why.to_string());
+    }
+
+    fn bars(&self, route: &Route) -> Bars {
+        let receiver = route.from.receiver(&route.outlet);
+        Bars::new(self.law(), route.from.clone(), receiver, &route.bound, &route.refusals)
+    }
+
+    async fn reach(self: &Arc<Self>, route: &Route, kind: FlowKind) -> Option<(Reached, Passage)> {
         let mut why = format!("no node with a copy of {} answers", route.from.receiver(&route.outlet));
         let reached = tokio::time::timeout(OPEN_DEADLINE, self.try_receivers(route, kind, &mut why)).await;
         let reached = reached.ok().flatten();
         let problem = reached.is_none().then_some(why);
         if let Some(why) = &problem {
+            let bars = self.bars(route);
+            let is_forbidden = bars.reason_against_all(&self.candidates(route, &bars)).is_some();
             route.failed.fetch_add(1, Relaxed);
-            self.report("ChannelFailed", &route.from, &format!("channel {}: {why}", route.outlet.name));
+            route.refused.fetch_add(is_forbidden.into(), Relaxed);
+            let reason = if is_forbidden { FORBIDDEN } else { "ChannelFailed" };
+            self.report(reason, &route.from, &format!("channel {}: {why}", route.outlet.name));
         }
         *route.problem.lock() = problem;
         reached
@@ -154,16 +198,17 @@ impl Channels {
         route: &Route,
         kind: FlowKind,
         why: &mut String,
-    ) -> Option<Reached> {
+    ) -> Option<(Reached, Passage)> {
         let (request, began) = (route.request(kind), Instant::now());
         let (mut hosts, mut dialled) = (route.hosts.clone(), self.dialled.subscribe());
         let mut tried = BTreeSet::new();
         loop {
             let (node, attempt) = match self.choose(route, &tried, began.elapsed(), why) {
                 Choice::Here => {
-                    (self.shared_state().own.id, self.connect_here(&request).await.map(Reached::Here))
+                    let connected = self.connect_here(&request, route.side()).await;
+                    (self.shared_state().own.id, connected.map(|(it, passage)| (Reached::Here(it), passage)))
                 }
-                Choice::There(line) => (line.trunk.peer().id, open(&line, route, &request).await),
+                Choice::There(line) => (line.trunk.peer().id, self.open(&line, route, &request).await),
                 Choice::None(reason) => {
                     *why = reason;
                     return None;
@@ -179,20 +224,31 @@ impl Channels {
                 }
             };
             match attempt {
-                Ok(reached) => return Some(reached),
-                Err(reason) => *why = reason,
+                Ok(reached) => {
+                    route.refusals.forget(node);
+                    return Some(reached);
+                }
+                Err(Refused::Forbidden(reason)) => {
+                    route.refusals.note(node, reason.clone(), self.law());
+                    *why = reason;
+                }
+                Err(Refused::Otherwise(reason)) => *why = reason,
             }
             tried.insert(node);
             route.shunned().insert(node, Instant::now());
         }
     }
 
-    /// Returns the nodes to use: ready ones first, then the nearer. Each sender prefers others among equals.
-    fn candidates(&self, route: &Route) -> Vec<Host> {
+    /// Returns the nodes to use: those that residency permits first, then ready ones, then the nearer. Each sender
+    /// prefers others among equals.
+    fn candidates(&self, route: &Route, bars: &Bars) -> Vec<Host> {
         let own = &self.shared_state().own;
         let hosts = route.hosts.borrow().clone().unwrap_or_default();
         let mut hosts: Vec<&Host> = hosts.iter().filter(|host| host.serving != Serving::Stopping).collect();
-        hosts.sort_by_key(|host| (self.rank(host), host.agent.identity.id.0 ^ own.id.0));
+        hosts.sort_by_cached_key(|host| {
+            let barred = (bars.exclusion(host).is_some(), bars.has_refused(host));
+            (barred, self.rank(host), host.agent.identity.id.0 ^ own.id.0)
+        });
         hosts.into_iter().take(RECEIVERS_MAX).cloned().collect()
     }
 
@@ -208,7 +264,8 @@ impl Channels {
         waited: Duration,
         why: &mut String,
     ) -> Choice {
-        let (candidates, shunned) = (self.candidates(route), route.shunned().clone());
+        let bars = self.bars(route);
+        let (candidates, shunned) = (self.candidates(route, &bars), route.shunned().clone());
         if candidates.is_empty() {
             *why = format!("no copy of {} is known", route.from.receiver(&route.outlet));
             return Choice::Wait;
@@ -217,7 +274,11 @@ impl Channels {
         let (mut usable, mut down) = (Vec::new(), Vec::new());
         for host in &candidates {
             let id = host.agent.identity.id;
-            let rank = (shunned.contains_key(&id), self.rank(host));
+            if let Some(why) = bars.exclusion(host) {
+                down.push(format!("{}: {why}", host.agent.name));
+                continue;
+            }
+            let rank = (bars.has_refused(host), shunned.contains_key(&id), self.rank(host));
             // No line is dialled to a node that would not be chosen.
             if tried.contains(&id) || usable.iter().any(|(best, _)| *best < rank) {
                 continue;
@@ -255,8 +316,17 @@ impl Channels {
     /// Returns the state and the counts of a channel.
     #[must_use]
     pub fn view(&self, route: &Route) -> TrafficView {
-        let receivers: Vec<_> =
-            self.candidates(route).iter().map(|host| self.receiver_view(host, route.reservation())).collect();
+        let bars = self.bars(route);
+        let candidates = self.candidates(route, &bars);
+        let receiver = |host: &Host| {
+            let view = self.receiver_view(host, route.reservation());
+            if bars.reason(host).is_some() {
+                ReceiverView { status: TrafficStatus::Down, ..view }
+            } else {
+                view
+            }
+        };
+        let receivers: Vec<_> = candidates.iter().map(receiver).collect();
         let ServiceKey { namespace, app, service } = route.from.clone();
         TrafficView {
             namespace,
@@ -270,35 +340,76 @@ impl Channels {
             receivers,
             connections: Arc::strong_count(&route.open) as u64 - 1,
             failed: route.failed.load(Relaxed),
+            refused: route.refused.load(Relaxed),
             sent: Bytes(route.volume.sent.load(Relaxed)),
             received: Bytes(route.volume.received.load(Relaxed)),
             problem: route.problem.lock().clone(),
+            forbidden: bars.reason_against_all(&candidates),
         }
+    }
+
+    /// Asks the node at the other end of `line` for a flow. No byte is sent before both agents agree, so a failure is
+    /// harmless.
+    async fn open(
+        &self,
+        line: &Arc<Line>,
+        route: &Route,
+        request: &FlowRequest,
+    ) -> Result<(Reached, Passage), Refused> {
+        let flow = line.enter(Some(Arc::clone(&route.volume)));
+        line.state().reserved = route.reservation().zip(request.rate);
+        let admit = |standing: Standing| {
+            let receiver = Side::There(line.trunk.peer().clone(), standing);
+            let passage = Passage { request: request.clone(), sender: route.side(), receiver };
+            self.check(&passage).map(|()| passage).map_err(|why| Refused::Forbidden(why.to_string()))
+        };
+        let exchange = async {
+            let law = self.law();
+            let mut answered = None;
+            if law.concerns(&route.bound) {
+                answered =
+                    ask(line, &Opening::StatedFlow(request.clone(), law.standing(&route.bound))).await?;
+            }
+            if answered.is_none() {
+                // An agent that takes no statement gives none, so its copy counts as free.
+                admit(Standing::default())?;
+                answered = ask(line, &Opening::Flow(request.clone())).await?;
+            }
+            let (answer, send, receive) = answered.ok_or_else(|| "it gave no answer".to_owned())?;
+            let passage = match answer {
+                Answer::Accepted => admit(Standing::default()),
+                Answer::AcceptedBy(standing) => admit(standing),
+                Answer::Forbidden(why) => Err(Refused::Forbidden(why)),
+                Answer::Refused(why) => Err(why.into()),
+                Answer::Train(_) => Err("it gave the answer to another request".to_owned().into()),
+            };
+            passage.map(|passage| (Reached::There(flow, send, receive), passage))
+        };
+        let silence = async {
+            while line.silence() < ABANDON_AFTER {
+                tokio::time::sleep(RETRY_PAUSE).await;
+            }
+        };
+        let result = tokio::select! {
+            result = exchange => result,
+            () = silence => Err("it does not answer".to_owned().into()),
+        };
+        let name = || line.state().agent.as_ref().map(|agent| agent.name.clone()).unwrap_or_default();
+        result.map_err(|refused| match refused {
+            Refused::Otherwise(why) => format!("{}: {why}", name()).into(),
+            forbidden @ Refused::Forbidden(_) => forbidden,
+        })
     }
 }
 
-/// Asks the node at the other end of `line` for a flow. No byte is sent before it agrees, so a failure is harmless.
-async fn open(line: &Arc<Line>, route: &Route, request: &FlowRequest) -> Result<Reached, String> {
-    let flow = line.enter(Some(Arc::clone(&route.volume)));
-    line.state().reserved = route.reservation().zip(request.rate);
-    let exchange = async {
-        let (mut send, mut receive) = line.trunk.quic().open_bi().await.map_err(|e| e.to_string())?;
-        write_frame(&mut send, &Opening::Flow(request.clone()), OPEN_DEADLINE)
-            .await
-            .map_err(|e| e.to_string())?;
-        match read_frame(&mut receive, OPEN_DEADLINE).await.map_err(|e| e.to_string())? {
-            Answer::Accepted => Ok(Reached::There(flow, send, receive)),
-            Answer::Refused(why) => Err(why),
-            Answer::Train(_) => Err("it gave the answer to another request".to_owned()),
-        }
-    };
-    let silence = async {
-        while line.silence() < ABANDON_AFTER {
-            tokio::time::sleep(RETRY_PAUSE).await;
-        }
-    };
-    let result =
-        tokio::select! { result = exchange => result, () = silence => Err("it does not answer".to_owned()) };
-    let name = || line.state().agent.as_ref().map(|agent| agent.name.clone()).unwrap_or_default();
-    result.map_err(|why| format!("{}: {why}", name()))
+/// Opens a stream with `opening`. Returns `None` if the other agent ends it unanswered, as it does one that it
+/// cannot read.
+async fn ask(line: &Line, opening: &Opening) -> Result<Option<(Answer, SendStream, RecvStream)>, String> {
+    let (mut send, mut receive) = line.trunk.quic().open_bi().await.map_err(|e| e.to_string())?;
+    write_frame(&mut send, opening, OPEN_DEADLINE).await.map_err(|e| e.to_string())?;
+    match read_frame(&mut receive, OPEN_DEADLINE).await {
+        Ok(answer) => Ok(Some((answer, send, receive))),
+        Err(WireError::Ended { .. }) => Ok(None),
+        Err(error) => Err(error.to_string()),
+    }
 }

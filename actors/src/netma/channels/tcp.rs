@@ -12,6 +12,7 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 use tokio::net::tcp::{ReadHalf, WriteHalf};
 
+use super::border::unless;
 use super::line::{Flow, Volume};
 
 /// Size of the first read. It doubles while reads fill it, so a quiet connection holds no buffer.
@@ -35,15 +36,19 @@ fn finish(connection: TcpStream) {
     drop(connection);
 }
 
-/// Copies in both directions until both have ended.
+/// Copies in both directions until both have ended. Once `cut` is ready, both ends get a reset.
 pub(super) async fn carry(
     mut connection: TcpStream,
     flow: Flow,
     mut send: SendStream,
     mut receive: RecvStream,
+    cut: impl Future<Output = ()>,
 ) {
     let (reader, writer) = connection.split();
-    if tokio::try_join!(upload(&reader, &flow, &mut send), download(writer, &flow, &mut receive)).is_ok() {
+    let copy =
+        async { tokio::try_join!(upload(&reader, &flow, &mut send), download(writer, &flow, &mut receive)) };
+    let is_whole = unless(cut, copy).await.is_some_and(|copied| copied.is_ok());
+    if is_whole {
         finish(connection);
         // The flow keeps its line until the last byte is acknowledged.
         let _ = send.stopped().await;

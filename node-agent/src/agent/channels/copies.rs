@@ -9,9 +9,11 @@ use async_trait::async_trait;
 use codeco_actors::netma::channels::Receivers;
 use codeco_protocol::channels::{ChannelEnds, FlowRequest, Outlet, ServiceKey, Serving};
 use codeco_protocol::ids::ReplicaId;
+use codeco_protocol::sources::residency::CopyBound;
 use codeco_protocol::token::Token;
 use codeco_protocol::workload::WorkloadSpec;
 use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::watch;
 
 use super::Ground;
 use crate::guard::replica_label;
@@ -20,6 +22,7 @@ use crate::guard::replica_label;
 pub(super) struct LocalCopy {
     pub(super) token: Token,
     pub(super) service: ServiceKey,
+    pub(super) bound: CopyBound,
     ends: ChannelEnds,
     /// The ports of its pod spec, which are open to the namespace as those of a Kubernetes Service are.
     declared: BTreeSet<u16>,
@@ -32,6 +35,7 @@ impl LocalCopy {
         Self {
             token,
             service: ServiceKey { namespace, app, service },
+            bound: spec.copy_bound(),
             ends: spec.channel_ends(),
             declared: spec.container_ports(),
             serving: Serving::Unready,
@@ -48,11 +52,13 @@ pub(super) struct Copies {
     ground: Arc<Ground>,
     all: Mutex<BTreeMap<ReplicaId, LocalCopy>>,
     turn: AtomicUsize,
+    /// Marked for each new copy.
+    added: watch::Sender<()>,
 }
 
 impl Copies {
     pub(super) fn new(ground: Arc<Ground>) -> Self {
-        Self { ground, all: Mutex::default(), turn: 0.into() }
+        Self { ground, all: Mutex::default(), turn: 0.into(), added: watch::Sender::new(()) }
     }
 
     fn all(&self) -> MutexGuard<'_, BTreeMap<ReplicaId, LocalCopy>> {
@@ -67,7 +73,9 @@ impl Copies {
         }
         let (copy, sends) =
             (LocalCopy::new(replica, token, spec), |copy: &LocalCopy| !copy.ends.outlets.is_empty());
-        sends(&copy) | all.insert(replica.clone(), copy).as_ref().is_some_and(sends)
+        let has_changed = sends(&copy) | all.insert(replica.clone(), copy).as_ref().is_some_and(sends);
+        self.added.send_replace(());
+        has_changed
     }
 
     /// Replaces all copies. Returns `true` if that changes the senders.
@@ -88,10 +96,10 @@ impl Copies {
         has_changed
     }
 
-    /// Returns the labels by which the guard knows the copies of a service.
-    fn labels_of(&self, service: &ServiceKey) -> BTreeSet<String> {
+    /// Returns the labels by which the guard knows those copies of a service that have one of the `bounds`.
+    fn labels_of(&self, service: &ServiceKey, bounds: &BTreeSet<CopyBound>) -> BTreeSet<String> {
         let all = self.all();
-        let copies = all.iter().filter(|(_, copy)| copy.service == *service);
+        let copies = all.iter().filter(|(_, copy)| copy.service == *service && bounds.contains(&copy.bound));
         copies.map(|(replica, _)| replica_label(replica)).collect()
     }
 
@@ -105,16 +113,18 @@ impl Copies {
                 .for_each(|(index, outlet)| visit(replica, copy, index, outlet));
         }
     }
-}
 
-#[async_trait]
-impl Receivers for Copies {
-    fn addresses(&self, request: &FlowRequest) -> Result<Vec<SocketAddr>, String> {
+    /// Returns the addresses of those copies of a flow's receiver whose bound `is_meant`.
+    fn addresses_of(
+        &self,
+        request: &FlowRequest,
+        is_meant: impl Fn(&CopyBound) -> bool,
+    ) -> Result<Vec<SocketAddr>, String> {
         let mut copies: Vec<_> = {
             let all = self.all();
-            let copies = all
-                .iter()
-                .filter(|(_, copy)| copy.service == request.to && copy.serving != Serving::Stopping);
+            let copies = all.iter().filter(|(_, copy)| {
+                copy.service == request.to && copy.serving != Serving::Stopping && is_meant(&copy.bound)
+            });
             copies
                 .map(|(replica, copy)| (copy.is_open_to(request), copy.serving, replica.clone(), copy.token))
                 .collect()
@@ -136,12 +146,31 @@ impl Receivers for Copies {
         }
         Ok(addresses.into_iter().map(|ip| SocketAddr::new(ip, request.port)).collect())
     }
+}
 
-    async fn own_addresses(&self, request: &FlowRequest) -> Result<Vec<SocketAddr>, String> {
-        let addresses = self.addresses(request)?;
+#[async_trait]
+impl Receivers for Copies {
+    fn addresses(&self, request: &FlowRequest) -> Result<Vec<SocketAddr>, String> {
+        self.addresses_of(request, |_| true)
+    }
+
+    async fn own_addresses(
+        &self,
+        request: &FlowRequest,
+        bounds: &BTreeSet<CopyBound>,
+    ) -> Result<Vec<SocketAddr>, String> {
+        let addresses = self.addresses_of(request, |bound| bounds.contains(bound))?;
         // Only processes share their addresses with other programs.
         let Ground::Processes { listening, .. } = &*self.ground else { return Ok(addresses) };
-        listening.keep_own(request, addresses, &self.labels_of(&request.to)).await
+        listening.keep_own(request, addresses, &self.labels_of(&request.to, bounds)).await
+    }
+
+    fn bounds(&self, service: &ServiceKey) -> BTreeSet<CopyBound> {
+        self.all().values().filter(|copy| copy.service == *service).map(|copy| copy.bound.clone()).collect()
+    }
+
+    fn subscribe_new_copies(&self) -> watch::Receiver<()> {
+        self.added.subscribe()
     }
 }
 
@@ -165,6 +194,7 @@ mod tests {
         let copy = LocalCopy {
             token: Token::default(),
             service: service("shop/web/db"),
+            bound: CopyBound::default(),
             ends: ChannelEnds { outlets: Vec::new(), ports: [1].into() },
             declared: [2].into(),
             serving: Serving::Ready,

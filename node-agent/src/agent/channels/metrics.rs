@@ -26,6 +26,7 @@ impl super::Carrier {
             catalog::CHANNEL_UP.with(samples(1, |it| (it.status <= TrafficStatus::Idle).into())),
             catalog::CHANNEL_CONNECTIONS.with(samples(u64::MAX, |it| it.connections)),
             catalog::CHANNEL_CONNECTIONS_FAILED.with(samples(u64::MAX, |it| it.failed)),
+            catalog::CHANNEL_CONNECTIONS_FORBIDDEN.with(samples(u64::MAX, |it| it.refused)),
             catalog::CHANNEL_SENT_BYTES.with(samples(u64::MAX, |it| it.sent.0)),
             catalog::CHANNEL_RECEIVED_BYTES.with(samples(u64::MAX, |it| it.received.0)),
         ]

@@ -28,6 +28,7 @@ use codeco_protocol::api::TrafficView;
 use codeco_protocol::channels::{Outlet, ServiceKey, Serving};
 use codeco_protocol::ids::{Identity, ReplicaId};
 use codeco_protocol::messages::HeldPhase;
+use codeco_protocol::sources::residency::CopyBound;
 use codeco_protocol::token::Token;
 use codeco_protocol::workload::WorkloadSpec;
 use parking_lot::{Mutex, MutexGuard};
@@ -55,7 +56,7 @@ struct Sender {
 
 #[derive(Default)]
 struct State {
-    routes: BTreeMap<(ServiceKey, Outlet), Arc<Route>>,
+    routes: BTreeMap<(ServiceKey, Outlet, CopyBound), Arc<Route>>,
     senders: BTreeMap<Door, Vec<Sender>>,
     entrances: BTreeMap<Door, Entrance>,
 }
@@ -74,11 +75,16 @@ pub(super) struct Carrier {
 }
 
 impl Carrier {
-    pub(super) fn new(member: &Arc<Member>, ground: Ground, capacities: Capacities) -> Arc<Self> {
+    pub(super) fn new(
+        member: &Arc<Member>,
+        ground: Ground,
+        capacities: Capacities,
+        cluster_region: Option<String>,
+    ) -> Arc<Self> {
         let ground = Arc::new(ground);
         let copies = Arc::new(Copies::new(Arc::clone(&ground)));
         Arc::new(Self {
-            channels: Channels::new(Arc::clone(member), Arc::clone(&copies) as _, capacities),
+            channels: Channels::new(Arc::clone(member), Arc::clone(&copies) as _, capacities, cluster_region),
             own: member.shared_state.own.clone(),
             ground,
             copies,
@@ -128,8 +134,9 @@ impl Carrier {
             let Some(door) = self.ground.door(&self.own, replica, &copy.service, index, outlet) else {
                 return;
             };
-            let key = (copy.service.clone(), outlet.clone());
-            let new_route = || Arc::new(self.channels.route(copy.service.clone(), outlet.clone()));
+            let key = (copy.service.clone(), outlet.clone(), copy.bound.clone());
+            let new_route =
+                || Arc::new(self.channels.route(copy.service.clone(), outlet.clone(), copy.bound.clone()));
             let route = state.routes.get(&key).or_else(|| known.get(&key)).cloned().unwrap_or_else(new_route);
             state.routes.insert(key, Arc::clone(&route));
             let sender = Sender { replica: replica.clone(), token: copy.token, route };
@@ -208,7 +215,9 @@ impl Carrier {
             let state = self.state();
             let senders = state.entrances.keys().filter_map(|door| state.senders.get(door)).flatten();
             senders
-                .map(|Sender { route, .. }| ((route.from.clone(), route.outlet.clone()), Arc::clone(route)))
+                .map(|Sender { route, .. }| {
+                    ((route.from.clone(), route.outlet.clone(), route.bound.clone()), Arc::clone(route))
+                })
                 .collect()
         };
         routes.values().map(|route| self.channels.view(route)).collect()

@@ -13,7 +13,9 @@ use codeco_protocol::units::BootTime;
 use super::policy::Policy;
 use super::run::{Halt, Run};
 use crate::home::apply::Renewal;
-use crate::home::{App, AppSpec, ClusterFacts, Home, HomeNote, HomeOutput, HomeRecord, Mark, ServiceSpec};
+use crate::home::{
+    App, AppSpec, Binding, ClusterFacts, Elsewhere, Home, HomeNote, HomeOutput, HomeRecord, Mark, ServiceSpec,
+};
 use crate::rules::Rule;
 use crate::spec::app_spec;
 
@@ -32,6 +34,9 @@ pub enum RollbackObstacle {
     /// An apply of the earlier manifest would be refused.
     #[error("the fleet's rules refuse the earlier version: {0}")]
     Rules(String),
+    /// The earlier version would take the data of a source out of its regions.
+    #[error("residency refuses the earlier version: {0}")]
+    Residency(String),
 }
 
 /// Returns `false` if the manifest surely asks for no rollback, which saves parsing it.
@@ -142,8 +147,9 @@ impl Home {
         // Only the creation of an application and a restart read the wall time.
         let wall = app.created;
         match self.fallback_spec(uid, app, reason) {
-            Ok((spec, rollback)) => {
+            Ok((Binding { spec, others, .. }, rollback)) => {
                 if self.store_spec(now, wall, spec, &[], Renewal::Restart, out).is_ok() {
+                    self.rebind(now, &others, out);
                     out.push(HomeOutput::Note(HomeNote::RolledBack(uid, name, rollback)));
                 }
             }
@@ -162,7 +168,7 @@ impl Home {
         uid: AppUid,
         app: &App,
         reason: String,
-    ) -> Result<(AppSpec, RolledBack), RollbackObstacle> {
+    ) -> Result<(Binding, RolledBack), RollbackObstacle> {
         let complete = app.last_complete.ok_or(RollbackObstacle::NoCompleteVersion)?;
         let manifest_of = |wanted: u64| {
             let stored = self.versions(uid).find(|(generation, _)| *generation == wanted);
@@ -189,7 +195,9 @@ impl Home {
         if let Some(rules) = &self.fleet_rules {
             self.check_fallback(rules, app, &spec).map_err(RollbackObstacle::Rules)?;
         }
-        Ok((spec, rollback))
+        // The home cannot ask other homes here.
+        let binding = self.bind_as_it_is(spec, &Elsewhere::default());
+        Ok((binding.map_err(|why| RollbackObstacle::Residency(why.to_string()))?, rollback))
     }
 
     /// Holds a rollback to the rules as an apply is. The quota counts the applications of this home only.

@@ -228,6 +228,9 @@ impl fmt::Display for EnergyView {
     }
 }
 
+/// The last part of the [`IntentView::field`] of the regions that a service inherits. No manifest has it.
+pub const RESIDENCY_INHERITED: &str = "inheritedResidency";
+
 /// One effective intent of an application.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]

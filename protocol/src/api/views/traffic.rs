@@ -62,6 +62,9 @@ pub struct TrafficView {
     pub connections: u64,
     /// Connections that reached no receiver.
     pub failed: u64,
+    /// Connections that residency has refused or ended.
+    #[serde(default)]
+    pub refused: u64,
     /// Bytes towards the receivers.
     pub sent: Bytes,
     /// Bytes back from them.
@@ -69,6 +72,9 @@ pub struct TrafficView {
     /// The reason why the latest connection failed, if it did.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
+    /// The reason why residency forbids every receiver, if it does. The status is then `Down`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub forbidden: Option<String>,
 }
 
 /// A measurement of the path that channels take between two nodes.

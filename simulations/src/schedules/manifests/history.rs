@@ -92,6 +92,7 @@ impl World {
         match record {
             HomeRecord::Applied { app, generation, spec, .. } => {
                 self.note_applied(*app, spec);
+                self.note_bounds(*app, spec);
                 self.check_automatic_rollback(*app, *generation, spec)?;
             }
             HomeRecord::ClusterDrained { cluster, drained: true } => {
@@ -195,7 +196,11 @@ impl World {
 
     /// Notes an event of a home.
     pub(crate) fn note_home_event(&mut self, note: &HomeNote) {
-        if let HomeNote::NotRolledBack(.., RollbackObstacle::Invalid(_) | RollbackObstacle::Rules(_)) = note {
+        if let HomeNote::NotRolledBack(
+            ..,
+            RollbackObstacle::Invalid(_) | RollbackObstacle::Rules(_) | RollbackObstacle::Residency(_),
+        ) = note
+        {
             self.history.owed_rollbacks.clear();
         }
         if let HomeNote::DataLeft(replica, ..) = note {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use codeco_placement::election::elector::ElectorInput;
 use codeco_placement::election::electorate::Electorate;
-use codeco_placement::home::{App, AppSpec};
+use codeco_placement::home::{App, AppSpec, Binding};
 use codeco_placement::ledger::Maintenance;
 use codeco_placement::spec::app_spec;
 use codeco_protocol::api::{CodecoApp, FleetRules, WINDOW_LABEL};
@@ -199,12 +199,16 @@ impl World {
             }
             manifest = self.setting.generator.manifest(name, &mut self.rng);
         }
+        self.wire_new(&mut manifest);
         self.apply(&Target { seat, uid, manifest }, &[])
     }
 
     /// Applies a manifest, and replaces the copies of the services in `renew` even if they are unchanged.
     fn apply(&mut self, target: &Target, renew: &[ServiceName]) -> Result<Effect, Violation> {
         let Some(spec) = target.spec() else { return Ok(Effect::Void) };
+        let Some(Binding { spec, others, .. }) = self.bind(target.seat, spec)? else {
+            return Ok(Effect::Void);
+        };
         self.drawn.count_fields(&target.manifest);
         self.log.line(
             self.now,
@@ -220,6 +224,9 @@ impl World {
                 [] => home.apply_unless_kept(now, wall, spec, &[], out),
                 _ => home.apply_renewing(now, wall, spec, renew, out),
             });
+            if answer.as_ref().is_some_and(Result::is_ok) {
+                home.rebind(now, &others, out);
+            }
         })?;
         self.log.line(self.now, format_args!("its answer: {answer:?}"));
         self.watch_change(target.uid, &target.manifest, &at_rest);
@@ -229,6 +236,7 @@ impl World {
 
     fn change(&mut self, mut target: Target) -> Result<Effect, Violation> {
         let change = self.setting.generator.change(&mut target.manifest, &mut self.rng);
+        self.wire_changed(&mut target.manifest);
         self.apply_change(change, &target)
     }
 
@@ -255,10 +263,12 @@ impl World {
         let Some(home) = self.home_at(target.seat) else { return Ok(Effect::Void) };
         target.manifest = generator::repeated(home, target.uid, &target.manifest);
         let generation_of = |world: &Self| Some(world.home_at(target.seat)?.app(target.uid)?.generation);
-        let before = generation_of(self);
+        let (before, bounds) = (generation_of(self), self.bounds_of(target.seat, target.uid));
         let effect = self.apply(&target, &[])?;
         let after = generation_of(self);
-        check(after.is_none() || after == before, Invariant::Repeated, || {
+        // An apply catches up with a class or a release that has changed since.
+        let is_rebound = bounds != self.bounds_of(target.seat, target.uid);
+        check(after.is_none() || after == before || is_rebound, Invariant::Repeated, || {
             format!("{:?} goes from generation {before:?} to {after:?}", target.uid)
         })?;
         Ok(effect)

@@ -65,6 +65,7 @@ pub(crate) struct Setting {
     pub(super) rules_set_at: u64,
     /// The nodes that an operator has forgotten, and that have not come back.
     pub(super) forgotten: BTreeSet<MemberId>,
+    pub(super) residency: Option<super::residency::Residency>,
     pub(super) do_clocks_jump: bool,
     /// The error of each machine's wall clock that has one.
     pub(super) clock_errors_ms: BTreeMap<usize, i64>,
@@ -97,6 +98,7 @@ impl Default for Setting {
             rules: None,
             rules_set_at: 0,
             forgotten: BTreeSet::new(),
+            residency: None,
             do_clocks_jump: false,
             clock_errors_ms: BTreeMap::new(),
             started_at: WallTime(0),
@@ -212,6 +214,7 @@ impl World {
             }
         }
         self.play_sources()?;
+        self.play_residency()?;
         self.inform_homes()?;
         self.note_reported_runs();
         self.note_data_nodes();

@@ -1,0 +1,131 @@
+//! Residency at the API: the other homes' part in a bound, refusals, paths for users, and the warnings for admins.
+
+use std::sync::Arc;
+
+use codeco_api::fleet::{ApiError, Filter};
+use codeco_fabric::clock::boot_now;
+use codeco_fabric::cores::shell::ask;
+use codeco_placement::home::{App, AppSpec, BindError, Binding, Elsewhere, Knowledge, NO_REGION};
+use codeco_placement::residency::{Regime, consequences, wiring_of};
+use codeco_protocol::api::{FleetRules, IntentView, RESIDENCY_INHERITED, codes};
+use codeco_protocol::demands::REGION_LABEL;
+use codeco_protocol::ids::AppName;
+use codeco_protocol::sources::SourceClasses;
+use codeco_protocol::sources::residency::{Borders, Closure};
+
+use super::fleet::{MemberFleet, error};
+use super::rules::cut;
+use super::views::AppSnapshot;
+use crate::acm::clusters::{borders_of, cluster_facts_under};
+
+/// Returns the error for an application that would take data out of its regions.
+pub(super) fn residency_error(name: &AppName, why: &BindError) -> ApiError {
+    let next = format!("{}; nothing was changed", why.remedy());
+    error(409, codes::RESIDENCY_CONFLICT, Some(format!("app/{name}")), why.to_string(), &next)
+}
+
+/// Returns a line for each bound service, with the paths by which its classes reach it.
+pub(super) fn residency_intents(spec: &AppSpec, closure: &Closure) -> Vec<IntentView> {
+    let mut intents = Vec::new();
+    for service in &spec.services {
+        let paths = closure.paths_to(&spec.key_of(&service.name));
+        let written = service.spec.bound().unwrap_or_default();
+        let mut causes: Vec<String> = paths.iter().map(ToString::to_string).collect();
+        let former = written.classes.iter().filter(|class| paths.iter().all(|path| path.class != **class));
+        causes.extend(former.map(|class| format!("{class}, by no path that is known now")));
+        if causes.is_empty() {
+            continue;
+        }
+        let due: Vec<String> =
+            closure.regions_of(&spec.key_of(&service.name)).into_iter().flatten().collect();
+        let note = if due == written.regions { "" } else { "; apply it again to bring its bound up to date" };
+        intents.push(IntentView {
+            field: format!("placement.services.{}.{RESIDENCY_INHERITED}", service.name),
+            value: if written.regions.is_empty() { due.join(",") } else { written.regions.join(",") },
+            effect: format!("its copies and channels stay in these regions: {}{note}", causes.join("; ")),
+        });
+    }
+    intents
+}
+
+fn standing(apps: &[AppSnapshot]) -> impl Iterator<Item = &AppSnapshot> {
+    apps.iter().filter(|found| !found.app.deleting)
+}
+
+impl MemberFleet {
+    /// Gives the home the present classes and releases, and returns the applications of other homes that may bind
+    /// `spec`. A fleet without bound classes asks nobody.
+    pub(super) async fn apps_elsewhere(&self, spec: &AppSpec) -> Result<Elsewhere, ApiError> {
+        let (borders, own) = (Arc::new(borders_of(&self.member)), spec.clone());
+        let may_bind = ask(&self.home, move |home, _, _| {
+            home.set_borders(borders);
+            home.may_bind(&own)
+        });
+        // A home that does not answer fails the next step.
+        if !may_bind.await.unwrap_or(false) {
+            return Ok(Elsewhere::default());
+        }
+        let filter = Filter { namespace: Some(spec.context.namespace.clone()), ..Filter::default() };
+        let (apps, unlisted) = self.all_apps(&filter).await?;
+        let foreign =
+            standing(&apps).filter_map(|it| it.home.clone().map(|home| (it.app.spec.clone(), home)));
+        let knowledge = if unlisted.is_empty() { Knowledge::Complete } else { Knowledge::Partial };
+        Ok(Elsewhere { apps: foreign.collect(), knowledge })
+    }
+
+    /// Returns `spec` with the bounds that an apply would give it now.
+    pub(super) async fn binding_of(&self, spec: AppSpec, elsewhere: Elsewhere) -> Result<Binding, ApiError> {
+        let name = spec.context.name.clone();
+        let bound = self.read_home(move |home| home.bind(spec, &elsewhere)).await?;
+        bound.map_err(|why| residency_error(&name, &why))
+    }
+
+    /// Returns what binds the services of `listed`. The list of one application gets the paths through others too.
+    pub(super) async fn closure_around(&self, filter: &Filter, listed: &[AppSnapshot]) -> Closure {
+        let borders = borders_of(&self.member);
+        let is_bound = listed.iter().any(|found| found.app.spec.is_bound());
+        if !is_bound && !borders.binds_anything() {
+            return Closure::default();
+        }
+        let mut around = None;
+        if is_bound && filter.app.is_some() {
+            let namespace = Filter { namespace: filter.namespace.clone(), ..Filter::default() };
+            around = self.all_apps(&namespace).await.ok();
+        }
+        let apps = around.as_ref().map_or(listed, |(apps, _)| apps.as_slice());
+        wiring_of(standing(apps).map(|found| &found.app.spec)).closure(&borders)
+    }
+
+    fn regime(&self, classes: &SourceClasses, rules: Option<&FleetRules>) -> Regime {
+        let is_ruled = rules.is_some_and(|rules| rules.sets_label(REGION_LABEL));
+        let clusters = cluster_facts_under(&self.member.shared_state, rules, boot_now());
+        let regions = clusters.into_iter().filter_map(|mut facts| {
+            let region =
+                facts.labels.remove(REGION_LABEL).or_else(|| is_ruled.then(|| NO_REGION.to_owned()))?;
+            Some((facts.name, region))
+        });
+        Regime { borders: Borders::new(classes, rules), regions: regions.collect() }
+    }
+
+    /// Returns warnings about the channels that would be cut, and the bounds that would be outdated, if these were
+    /// the classes and the rules.
+    pub(super) async fn residency_warnings(
+        &self,
+        classes: &SourceClasses,
+        rules: Option<&FleetRules>,
+    ) -> Vec<String> {
+        let before = self.regime(&self.member.classes().get(), self.member.rules().get().as_deref());
+        let after = self.regime(classes, rules);
+        if before == after || !(before.borders.binds_anything() || after.borders.binds_anything()) {
+            return Vec::new();
+        }
+        let Ok((apps, _)) = self.all_apps(&Filter::default()).await else {
+            return vec![
+                "the applications cannot be listed now, so it is not known which channels this cuts"
+                    .to_owned(),
+            ];
+        };
+        let apps: Vec<&App> = standing(&apps).map(|found| &found.app).collect();
+        cut(consequences(&apps, &before, &after))
+    }
+}

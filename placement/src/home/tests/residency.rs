@@ -1,0 +1,228 @@
+//! Bounds at the home. The cluster `east` is in `eu`, and `west` in `us`.
+
+use std::sync::Arc;
+
+use codeco_protocol::api::{API_VERSION, load_manifests};
+use codeco_protocol::demands::REGION_LABEL;
+use codeco_protocol::sources::SOURCES_LABEL;
+use codeco_protocol::sources::residency::Borders;
+
+use super::*;
+use crate::residency::{Regime, consequences};
+use crate::spec::app_spec;
+
+const NEED: &str = "needs: [{source: press, preferred: true}]";
+
+/// Each service is its name, the `APP/SERVICE` that it sends to, if any, and its placement rules.
+fn spec(name: &str, services: &[(&str, &str, &str)]) -> AppSpec {
+    let service = |(service, to, _): &(&str, &str, &str)| {
+        let channel = to.split_once('/').map(|(app, to)| {
+            format!(", serviceChannels: [{{otherService: {{appName: {app}, serviceName: {to}, port: 80}}}}]")
+        });
+        format!(
+            "{{serviceName: {service}, podspec: {{containers: [{{name: c, image: i}}]}}{}}}",
+            channel.unwrap_or_default()
+        )
+    };
+    let listed: Vec<String> = services.iter().map(service).collect();
+    let rules: Vec<String> =
+        services.iter().map(|(service, _, rules)| format!("{service}: {{{rules}}}")).collect();
+    let text = format!(
+        "apiVersion: {API_VERSION}\nkind: CodecoApp\nmetadata: {{name: {name}}}\nspec:\n  codecoapp-msspec: [{}]\n  \
+         placement: {{services: {{{}}}}}\n",
+        listed.join(", "),
+        rules.join(", ")
+    );
+    let manifest = load_manifests("test.yaml", &text).unwrap().remove(0);
+    app_spec(manifest.resolve(0).unwrap(), &manifest, AppUid(name.bytes().map(u128::from).sum()))
+}
+
+fn borders(classes: &[(&str, &str)]) -> Borders {
+    let mut borders = Borders::default();
+    for (class, regions) in classes {
+        borders.set_class(class, &regions.split_whitespace().map(str::to_owned).collect::<Vec<_>>());
+    }
+    borders
+}
+
+fn complete() -> Elsewhere {
+    Elsewhere { apps: Vec::new(), knowledge: Knowledge::Complete }
+}
+
+fn fleet() -> Fixture {
+    let mut fixture = Fixture::new();
+    let site = |(lead, region): (MemberId, &str)| {
+        let labels =
+            [(REGION_LABEL, region), ("site", region)].map(|(key, it)| (key.to_owned(), it.to_owned()));
+        ClusterFacts { labels: labels.into(), ..facts(cluster(lead), term(1, lead), true) }
+    };
+    fixture.feed(HomeInput::Clusters([(EAST, "eu"), (WEST, "us")].map(site).into()));
+    fixture.home.set_borders(Arc::new(borders(&[("press", "eu"), ("badge", "us"), ("clock", "")])));
+    fixture
+}
+
+impl Fixture {
+    /// Applies as the API does. Returns the warnings and the messages.
+    fn apply_bound(&mut self, spec: AppSpec, elsewhere: &Elsewhere) -> (Vec<String>, Vec<(MemberId, M)>) {
+        let Binding { spec, others, warnings } = self.home.bind(spec, elsewhere).unwrap();
+        let mut out = vec![];
+        let sent = self.apply(spec);
+        self.home.rebind(self.now, &others, &mut out);
+        self.carry_out(out);
+        (warnings, sent)
+    }
+
+    fn refusal(&self, spec: AppSpec, elsewhere: &Elsewhere) -> String {
+        self.home.bind(spec, elsewhere).unwrap_err().to_string()
+    }
+
+    /// Returns the regions and the generation of each service.
+    fn regions(&self) -> BTreeMap<String, String> {
+        let of_app = |(_, app): (AppUid, &App)| -> Vec<(String, String)> {
+            let row = |it: &ServiceSpec| {
+                (app.spec.key_of(&it.name).to_string(), format!("{:?} {}", it.regions, it.spec.generation))
+            };
+            app.spec.services.iter().map(row).collect()
+        };
+        self.home.apps().flat_map(of_app).collect()
+    }
+}
+
+#[test]
+fn manifest_that_touches_no_bound_class_stays_as_it_is() {
+    let plain = spec("line", &[("reader", "line/cleaner", "needs: [{source: clock}]"), ("cleaner", "", "")]);
+    let binding = fleet().home.bind(plain.clone(), &complete()).unwrap();
+    assert_eq!(binding, Binding { spec: plain, others: vec![], warnings: vec![] });
+}
+
+#[test]
+fn inherited_regions_reach_the_leads_and_keep_older_agents_out() {
+    let line = spec("line", &[("reader", "", NEED), ("report", "line/reader", "residency: [eu, us]")]);
+    let (_, asked) = fleet().apply_bound(line, &complete());
+    let demands = asked.iter().flat_map(|(_, message)| match message.plain() {
+        M::BidRequest { demands, .. } => demands.clone(),
+        _ => vec![],
+    });
+    let demands: Vec<Demand> = demands.filter(|it| it.replica.service.as_str() == "report").collect();
+    assert!(!demands.is_empty());
+    for demand in demands {
+        assert_eq!(demand.rules.regions, ["eu"]);
+        assert!(demand.node_selector.iter().any(|(key, _)| key == SOURCES_LABEL));
+    }
+}
+
+#[test]
+fn service_that_cannot_stay_in_the_regions_is_refused_with_its_path() {
+    let line = |rules| spec("line", &[("cleaner", "line/report", NEED), ("report", "", rules)]);
+    let in_us = "press → cleaner → report, in us: the data of class press must stay in eu";
+    for rules in [
+        "residency: [us]",
+        "clusterSelector: {site: us}",
+        "nodeSelector: {topology.kubernetes.io/region: us}",
+    ] {
+        assert_eq!(fleet().refusal(line(rules), &complete()), in_us, "{rules}");
+    }
+    let refusal = fleet().refusal(line("needs: [{source: badge}]"), &complete());
+    assert_eq!(
+        refusal,
+        "no region is left for line/cleaner: badge → report → cleaner must stay in us; press → cleaner must stay in eu"
+    );
+}
+
+#[test]
+fn other_application_is_bound_and_freed_with_the_one_that_reads() {
+    let mut fixture = fleet();
+    fixture.apply_bound(
+        spec("office", &[("report", "line/reader", "residency: [eu, us]"), ("mail", "", "")]),
+        &complete(),
+    );
+    let (warnings, _) = fixture.apply_bound(spec("line", &[("reader", "", NEED)]), &complete());
+    assert_eq!(
+        warnings,
+        ["office/report restarts, because it is bound to eu (press → line/reader → office/report)"]
+    );
+    assert_eq!(fixture.regions()["office/report"], r#"["eu"] 2"#);
+    assert_eq!(fixture.regions()["office/mail"], "[] 1");
+    fixture.apply_bound(spec("line", &[("reader", "", NEED)]), &complete());
+    assert_eq!(fixture.regions()["office/report"], r#"["eu"] 2"#, "a repeated apply restarts nothing");
+    fixture.apply_bound(spec("line", &[("reader", "", "")]), &complete());
+    assert_eq!(fixture.regions()["office/report"], r#"["eu", "us"] 3"#);
+}
+
+#[test]
+fn application_that_runs_outside_or_has_another_home_is_not_bound_unasked() {
+    let mut fixture = fleet();
+    let office = spec("office", &[("report", "", "")]);
+    let line = spec("line", &[("reader", "office/report", NEED)]);
+    let foreign = Elsewhere { apps: vec![(office.clone(), "hub-2".to_owned())], ..complete() };
+    assert!(
+        fixture.refusal(line.clone(), &foreign).contains("office/report, which only its home hub-2 can bind")
+    );
+    let (_, asked) = fixture.apply_bound(office, &complete());
+    fixture.answer_bids(&asked, WEST);
+    let error = fixture.home.bind(line.clone(), &complete()).unwrap_err();
+    assert!(error.to_string().starts_with("press → line/reader → office/report, in us"), "{error}");
+    assert!(error.remedy().contains(NEED), "{}", error.remedy());
+
+    // The remedy works at another home too.
+    let prepared = fixture.home.bind(spec("office", &[("report", "", NEED)]), &complete()).unwrap().spec;
+    let foreign = Elsewhere { apps: vec![(prepared, "hub-2".to_owned())], ..complete() };
+    assert_eq!(fleet().home.bind(line.clone(), &foreign).unwrap().warnings, [""; 0]);
+
+    let mut released = borders(&[("press", "eu")]);
+    let (from, to) = line.ends_of(&line.context.channels[0]);
+    released.release(from, to);
+    fixture.home.set_borders(Arc::new(released));
+    fixture.apply_bound(line, &complete());
+    assert_eq!(fixture.regions()["office/report"], "[] 1");
+}
+
+#[test]
+fn bound_outlasts_a_silent_home_and_a_deleted_class() {
+    let mut fixture = fleet();
+    let line = fixture.home.bind(spec("line", &[("reader", "", NEED)]), &complete()).unwrap().spec;
+    let office = spec("office", &[("report", "line/reader", "")]);
+    let heard = Elsewhere { apps: vec![(line, "hub-2".to_owned())], ..complete() };
+    fixture.apply_bound(office.clone(), &heard);
+    let (warnings, _) = fixture.apply_bound(office.clone(), &Elsewhere::default());
+    assert!(warnings[0].starts_with("service report stays bound to eu"), "{warnings:?}");
+    fixture.home.set_borders(Arc::default());
+    fixture.apply_bound(office.clone(), &heard);
+    assert_eq!(fixture.regions()["office/report"], r#"["eu"] 1"#);
+    fixture.apply_bound(office, &complete());
+    assert_eq!(fixture.regions()["office/report"], "[] 2");
+}
+
+#[test]
+fn plain_residency_only_warns_of_a_channel_that_leads_out() {
+    let warnings = |rules| {
+        let line = spec("line", &[("camera", "line/sink", "residency: [eu]"), ("sink", "", rules)]);
+        let binding = fleet().home.bind(line.clone(), &complete()).unwrap();
+        assert_eq!(binding.spec, line);
+        binding.warnings
+    };
+    assert!(
+        warnings("")[0].contains("leads out of the residency of line/camera: line/sink may run outside eu")
+    );
+    assert_eq!([warnings("residency: [eu]"), warnings("clusterSelector: {site: eu}")].concat(), [""; 0]);
+}
+
+#[test]
+fn class_that_gains_a_residency_names_the_channel_that_it_cuts() {
+    let mut fixture = fleet();
+    let before =
+        Regime { borders: borders(&[("press", "")]), regions: [(cluster(EAST), "eu".to_owned())].into() };
+    fixture.home.set_borders(Arc::new(before.borders.clone()));
+    let (_, asked) =
+        fixture.apply_bound(spec("line", &[("reader", "line/sink", NEED), ("sink", "", "")]), &complete());
+    fixture.answer_bids(&asked, EAST);
+    let after = Regime { borders: borders(&[("press", "eu")]), ..before.clone() };
+    let apps: Vec<&App> = fixture.home.apps().map(|(_, app)| app).collect();
+    let warnings = consequences(&apps, &before, &after);
+    assert_eq!(
+        warnings[0],
+        "this cuts channel reader-sink of app default/line: residency: line/reader is bound to eu, but line/sink is not bound"
+    );
+    assert!(warnings[2].starts_with("line/sink belongs in eu now (press → reader → sink)"), "{warnings:?}");
+    assert_eq!(consequences(&apps, &after, &after), [""; 0]);
+}
