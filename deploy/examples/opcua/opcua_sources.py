@@ -32,9 +32,8 @@ class Server:
 
     url: str
     name: str
-    # Time of the last good value on this node's clock, because the server's may be wrong. Until then, of its discovery.
-    last_data: float
-    has_answered: bool = False
+    # Time of the last good value on this node's clock, because the server's may be wrong.
+    last_data: float | None = None
 
 
 async def discover(url: str, servers: dict[str, Server]) -> None:
@@ -49,7 +48,7 @@ async def discover(url: str, servers: dict[str, Server]) -> None:
         if uri in servers:
             servers[uri].url = urls[0]
         elif len(servers) < SERVERS_MAX:
-            servers[uri] = Server(urls[0], application.ApplicationName.Text or "", time.time())
+            servers[uri] = Server(urls[0], application.ApplicationName.Text or "")
         else:
             logging.warning("%s is left out: there are more than %d servers", uri, SERVERS_MAX)
 
@@ -59,7 +58,6 @@ async def read(server: Server, variable: str) -> None:
     async with asyncio.timeout(DEADLINE_SECONDS), Client(server.url) as client:
         await client.get_node(variable).read_data_value()
     server.last_data = time.time()
-    server.has_answered = True
 
 
 def rfc3339(seconds: float) -> str:
@@ -75,7 +73,7 @@ def write(path: Path, source_class: str, servers: dict[str, Server], expires: fl
             "address": server.url,
             "attributes": {"name": server.name},
             "expires": rfc3339(expires),
-            **({"lastData": rfc3339(server.last_data)} if server.has_answered else {"state": "unknown"}),
+            **({"lastData": rfc3339(server.last_data)} if server.last_data else {"state": "unknown"}),
         }
         for uri, server in sorted(servers.items())
     ]

@@ -52,7 +52,8 @@ impl Peers {
 fn peer(view: &View, class: &str) -> Option<Peer> {
     let report = view.sources()?.classes.remove(class)?;
     let watch = report.watch();
-    let topics =
-        report.sources.into_iter().filter_map(|mut source| source.attributes.remove("topic")).collect();
+    // The class's own attributes may have replaced the attribute `topic`. The address is `SCHEME://BROKER/TOPIC`.
+    let topics = report.sources.iter().filter_map(|source| source.address.splitn(4, '/').nth(3));
+    let topics = topics.map(str::to_owned).collect();
     Some(Peer { id: view.identity.id, is_live: false, watch, broker: report.broker, topics })
 }
