@@ -46,6 +46,7 @@ mod diagnostic_routes;
 pub mod feed;
 mod feed_routes;
 pub mod fleet;
+pub mod graph;
 mod guard;
 mod partial;
 mod placement_routes;

@@ -30,6 +30,7 @@ use crate::feed::{
 };
 use crate::feed_routes::Updates;
 use crate::fleet::{Applied, Filter, NewToken, ReplicaName};
+use crate::graph::GraphView;
 use crate::reasons::{PlacementView, WhatIfQuery, WhatIfView, WhyNotQuery, WhyNotView};
 use crate::route::Effect::{Changes, Reads, Reveals};
 use crate::route::Needs::{SignInOr, Token};
@@ -118,6 +119,10 @@ table! {
         /// Lists replicas.
         LIST_REPLICAS = GET "/replicas", Token(Viewer), Reads, NamespaceInQuery, ["get replicas"],
             app_routes::replicas(query: Selection) -> List<ReplicaView>;
+
+        /// Returns the graph of sources, services, channels and places, of a `namespace`, an `app` or a `cluster`.
+        SHOW_GRAPH = GET "/graph", Token(Viewer), Reads, NamespaceInQuery, ["graph"],
+            graph::show(query: Filter) -> GraphView;
 
         /// Lists the recent runs of jobs, oldest first.
         LIST_RUNS = GET "/runs", Token(Viewer), Reads, NamespaceInQuery, ["get runs"],

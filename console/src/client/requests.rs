@@ -5,6 +5,7 @@ use std::fmt::Display;
 use codeco_api::feed::WhoAmIView;
 use codeco_api::feed::{ChangesQuery, ChangesView, SummaryQuery, SummaryView};
 use codeco_api::fleet::{Applied, Filter, LogQuery, NewToken, ReplicaName};
+use codeco_api::graph::GraphView;
 use codeco_api::reasons::{Place, PlacementView, WhyNotQuery, WhyNotView};
 use codeco_api::{
     ActorTreeQuery, ActorTreeView, ApiTokenRequest, AuditEntry, AuditQuery, BrakeView, ClassesChanged,
@@ -272,6 +273,10 @@ impl Client {
 
     pub(crate) fn measure(&self, request: &MeasureRequest) -> Result<BandwidthView, Failure> {
         self.send(&routes::MEASURE, &[], request)
+    }
+
+    pub(crate) fn graph(&self, filter: &Filter) -> Result<GraphView, Failure> {
+        self.ask_with(&routes::SHOW_GRAPH, &[], filter)
     }
 
     pub(crate) fn doctor(&self, filter: &Filter) -> Result<DoctorView, Failure> {

@@ -21,7 +21,8 @@ mod explain;
 pub(crate) mod fates;
 mod fault;
 mod get;
-pub(crate) mod history;
+pub(crate) mod graph;
+mod history;
 mod login;
 mod logs;
 mod manifests;
@@ -110,6 +111,8 @@ pub(crate) enum Command {
     Describe(describe::DescribeArgs),
     /// Show the state of each replica of an application and the reasons for its placement.
     Explain(explain::ExplainArgs),
+    /// Show how sources, services, channels and nodes are joined, also for Graphviz.
+    Graph(graph::GraphArgs),
     /// Recommend requests for services, from a week of their measured use.
     Recommend(recommend::RecommendArgs),
     /// Remove nodes from the fleet.
@@ -191,6 +194,7 @@ impl Command {
             Self::Get(args) => args.run(session),
             Self::Describe(args) => args.run(session),
             Self::Explain(args) => args.run(session),
+            Self::Graph(args) => args.run(session),
             Self::Recommend(args) => args.run(session),
             Self::Node(command) => command.run(session),
             Self::Doctor(args) => args.run(session),

@@ -14,6 +14,7 @@ mod events;
 pub(crate) mod explain;
 mod fields;
 mod footprints;
+pub(crate) mod graph;
 mod links;
 mod models;
 pub(crate) mod nodes;

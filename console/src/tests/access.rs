@@ -34,6 +34,7 @@ const RELEASED: &[(&str, &str, ApiRole, Confined, Trail)] = &[
     ("DELETE", "apps/NS/web", Operator, InOwnNamespace, Recorded),
     ("POST", "apps/NS/web/restart", Operator, InOwnNamespace, Recorded),
     ("POST", "apps/NS/web/run", Operator, InOwnNamespace, Recorded),
+    ("GET", "graph?namespace=NS", Viewer, InOwnNamespace, Unrecorded),
     ("GET", "runs?namespace=NS", Viewer, InOwnNamespace, Unrecorded),
     ("GET", "manifests?namespace=NS", Operator, InOwnNamespace, Recorded),
     ("HEAD", "manifests?namespace=NS", Operator, InOwnNamespace, Recorded),

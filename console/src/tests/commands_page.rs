@@ -32,6 +32,7 @@ const GROUPS: &[(&str, &[&str])] = &[
             "status",
             "get",
             "describe",
+            "graph",
             "explain",
             "recommend",
             "console",

@@ -12,6 +12,7 @@ mod fake_fleet;
 mod feed;
 mod fixture;
 pub(crate) mod fleet;
+mod graph;
 mod hostile;
 mod openapi;
 mod queries;

@@ -588,6 +588,8 @@ pub(super) fn app_view(snapshot: &AppSnapshot, rows: &[ReplicaView], copies: &Co
                 partition_policy: service.spec.partition.into(),
                 job: JobKind::of(&service.spec),
                 each: service.spec.each(),
+                source_classes: service.spec.needs().into_iter().map(|need| need.class).collect(),
+                bound_regions: service.spec.bound().unwrap_or_default().regions,
                 data: service.spec.local_data().map(|data| DataView {
                     volumes: data.to_string(),
                     policy: data.policy,
@@ -608,6 +610,7 @@ pub(super) fn app_view(snapshot: &AppSnapshot, rows: &[ReplicaView], copies: &Co
                 assured: channel.assured,
                 bandwidth: channel.bandwidth,
                 delay_max: channel.delay_max,
+                released: false,
             })
             .collect(),
         intents: Vec::new(),

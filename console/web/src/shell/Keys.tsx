@@ -13,6 +13,7 @@ export const SECTIONS = [
   { title: "Fleet", path: [], key: "f" },
   { title: "Clusters", path: ["clusters"], key: "c" },
   { title: "Applications", path: ["apps"], key: "a" },
+  { title: "Sources", path: ["sources"], key: "s" },
   { title: "Actors", path: ["actors"], key: "t" },
   { title: "Learning", path: ["learning"], key: "l" },
   { title: "Events", path: ["events"], key: "e" },

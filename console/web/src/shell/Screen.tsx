@@ -10,6 +10,7 @@ import { Applications, Clusters, Nodes } from "../screens/fleet/Lists";
 import { Learning } from "../screens/Learning";
 import { Cluster } from "../screens/place/Cluster";
 import { Node } from "../screens/place/Node";
+import { Sources } from "../screens/sources/Sources";
 import { Heading } from "../ui/Layout";
 
 function NotFound() {
@@ -44,6 +45,8 @@ export function Screen() {
       return <Nodes />;
     case "apps":
       return applicationScreen(rest);
+    case "sources":
+      return <Sources />;
     case "actors":
       return rest.length === 0 ? <WorstActors /> : <ActorTree member={rest.join("/")} />;
     case "learning":

@@ -8,6 +8,7 @@ import type {
   ReplicaPhase,
   RunResult,
   SiteState,
+  SourceStatus,
   TrafficStatus,
 } from "../api/schema";
 
@@ -35,6 +36,13 @@ export const NODE_TONE: Record<NodeStatus, Tone> = {
   Joining: "changing",
   CutOff: "silent",
   Unknown: "silent",
+};
+
+export const SOURCE_TONE: Record<SourceStatus, Tone> = {
+  Fresh: "well",
+  Stale: "warning",
+  Gone: "failed",
+  Unknown: "unknown",
 };
 
 export const REPLICA_TONE: Record<ReplicaPhase, Tone> = {

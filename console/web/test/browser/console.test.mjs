@@ -254,6 +254,7 @@ describe("the console", () => {
       "clusters/edge-2",
       "clusters/edge-2/node-1",
       "apps",
+      "sources",
       "actors",
       "learning",
       "events",

@@ -92,6 +92,7 @@ export const SCREENS = {
   "application-events": "apps/default/shop/events",
   decision: "apps/default/media-streaming/why/origin/0?why-not=edge-1/node-2&profile=Greenness",
   waiting: "apps/default/trainer/why/worker/0",
+  sources: "sources",
   actors: "actors",
   actor: "actors/edge-1/node-2?actor=agent/netma/measuring",
   learning: "learning",

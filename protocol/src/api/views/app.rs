@@ -266,6 +266,12 @@ pub struct ServiceView {
     /// The kind of place that gets one replica each; absent for a service with a number of replicas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub each: Option<Each>,
+    /// The classes of which each copy needs or prefers a source.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub source_classes: Vec<String>,
+    /// The regions that it has inherited from sources, by its own needs or over channels.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub bound_regions: Vec<String>,
 }
 
 /// The data that a replica keeps on its node.
@@ -319,6 +325,9 @@ pub struct ChannelView {
     /// Maximum one-way delay in microseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub delay_max: Option<Micros>,
+    /// True if the fleet's rules let it lead out of the regions of sources.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub released: bool,
 }
 
 /// Phase of a replica.
