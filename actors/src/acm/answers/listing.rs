@@ -16,6 +16,7 @@ use super::intents::effective_intents;
 use super::residency::residency_intents;
 use super::views::{AppSnapshot, Copies, app_view, replica_views};
 use crate::acm::apps::Window;
+use crate::acm::clusters::borders_of;
 use crate::acm::directory::Directory;
 use crate::acm::duplicates::DuplicateReplicas;
 use crate::acm::history::LastDay;
@@ -147,12 +148,17 @@ impl MemberFleet {
         let (apps, next, warnings) = self.apps_from(filter, position_of(filter)?.0, limit_of(filter)).await?;
         let copies = self.copies_of(&apps).await;
         let closure = self.closure_around(filter, &apps).await;
+        let borders = borders_of(&self.member);
         let views = apps.iter().map(|snapshot| {
             let mut view = app_view(snapshot, &replica_views(snapshot, &copies), &copies);
             view.intents = effective_intents(&snapshot.app.spec.manifest_json);
             view.object = self.objects.of(view.namespace.as_str(), view.name.as_str());
             view.intents.extend(self.override_intents(&snapshot.app.spec));
             view.intents.extend(residency_intents(&snapshot.app.spec, &closure));
+            for (shown, channel) in view.channels.iter_mut().zip(&snapshot.app.spec.context.channels) {
+                let (from, to) = snapshot.app.spec.ends_of(channel);
+                shown.released = borders.is_released(&from, &to);
+            }
             view.conditions.extend(
                 self.member.components.get::<DuplicateReplicas>().condition(&view.namespace, &view.name),
             );

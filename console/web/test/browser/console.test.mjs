@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { after, afterEach, before, describe, it } from "node:test";
 import { audit, DESKTOP, launch, openPage, PATIENCE_MS, PHONE } from "./browser.mjs";
 import { Fleet, settled, show, until, visit } from "./fleet.mjs";
-import { application, applyHealthy, causeTrouble, SCREENS, script } from "./scenery.mjs";
+import { application, applyHealthy, causeTrouble, porch, SCREENS, script } from "./scenery.mjs";
 
 const MARKUP = '<img src=x onerror="alert(1)"><script>alert(2)</script>';
 
@@ -218,6 +218,17 @@ describe("the console", () => {
     await confirm(admin, "Uncordon", /codeco uncordon .*edge-1\/node-1/);
     await admin.getByRole("button", { name: "Cordon", exact: true }).waitFor();
     await show(operator, "");
+  });
+
+  step("draws a camera with its reader, and follows both to another node", async () => {
+    await fleet.apply(porch, "--wait");
+    await show(viewer, "sources?app=porch");
+    const graph = panel(viewer, "The way of the data");
+    await sees(graph, /runs on edge-1\/node-1[^]*fresh on edge-1\/node-1[^]*feeds porch\/watcher/);
+    await fleet.codeco(["dev", "plug", "camera/front", "--node", "edge-1/node-3"]);
+    await sees(graph, /runs on edge-1\/node-3[^]*fresh on edge-1\/node-3[^]*feeds porch\/watcher/);
+    await sees(panel(viewer, "Devices and streams"), /camera\/front\s+fresh\s+edge-1\/node-3\s+porch/);
+    await show(viewer, "");
   });
 
   step("keeps markup in logs, manifests, messages, filters and addresses as text", async () => {

@@ -51,6 +51,9 @@ export const trainer = application(
 const backup = application("backup", { nightly: script("echo saved") }, {});
 backup.spec["codecoapp-msspec"][0].podspec.restartPolicy = "Never";
 
+/** It reads the camera that `codeco dev` plays. */
+export const porch = application("porch", { watcher: script(SERVE) }, { needs: [{ source: "camera" }] });
+
 export async function applyHealthy(fleet) {
   await Promise.all([shop(SERVE), vision, backup].map((manifest) => fleet.apply(manifest, "--wait")));
 }
