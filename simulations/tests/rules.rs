@@ -207,3 +207,35 @@ fn node_that_watches_nothing_gets_a_trimmed_copy_unless_only_watchful_nodes_trim
 fn bytes_leave_through_a_free_copy_unless_both_ends_share_their_bound() {
     assert_manifests_need(Rule::EndsShareTheirBound, Invariant::Residency, 0);
 }
+
+#[test]
+fn two_copies_have_one_exclusive_source_unless_leads_give_it_once() {
+    assert_sources_need(Rule::ExclusiveSourceIsGivenOnce, Invariant::Exclusive, 4);
+}
+
+#[test]
+fn copy_stays_without_its_source_unless_copies_follow() {
+    assert_sources_need(Rule::CopiesFollowSources, Invariant::Follows, 4);
+}
+
+#[test]
+fn blind_node_loses_its_copy_unless_unknown_moves_nothing() {
+    assert_sources_need(Rule::UnknownSourceMovesNothing, Invariant::Follows, 4);
+}
+
+#[test]
+fn copy_follows_a_blip_unless_sources_settle() {
+    assert_sources_need(Rule::SourcesSettle, Invariant::Follows, 4);
+}
+
+/// Like `assert_manifests_need`, for the schedules with sources: `first` and every seventh from there.
+fn assert_sources_need(rule: Rule, invariant: Invariant, first: u64) {
+    let seeds = (first..1_000).step_by(7);
+    let mut failures = seeds.filter_map(|seed| rule.with_disabled(|| Draw::Manifests.search(seed)).err());
+    let failure = failures
+        .find(|failure| {
+            failure.violation.invariant == invariant && Draw::Manifests.search(failure.seed).is_ok()
+        })
+        .expect("a violation without the rule");
+    println!("without {rule:?}: seed {}: {}", failure.seed, failure.violation);
+}

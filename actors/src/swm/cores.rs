@@ -36,6 +36,7 @@ use super::SwmConfig;
 use super::lead_events::record_lead_note;
 use super::presence::PresenceFeed;
 use super::rebalancing::PLAN_WITHIN;
+use super::sources::{FollowingFigures, SourceFeed};
 use super::watch::ElectorStatus;
 use crate::acm::parcels::Deliveries;
 
@@ -118,6 +119,7 @@ pub(super) fn restore_elector(
             let inputs = vec![
                 ElectorInput::Presence(presence.current()),
                 ElectorInput::Rules(member.rules().get()),
+                ElectorInput::Sources(SourceFeed::new(&member).current()),
                 ElectorInput::Tick,
             ];
             Ok(RestoredCore { core, journal: opened.journal, outputs, inputs })
@@ -368,6 +370,7 @@ impl Effects<Elector> for ElectorEffects {
             None => {
                 *self.published.lock() = None;
                 self.node.on_not_leading();
+                FollowingFigures::of(&self.member).observe(None);
                 self.member.shared_state.publish(|state| {
                     for key in &FactKey::OF_A_LEAD {
                         state.remove(key);
@@ -385,6 +388,7 @@ impl ElectorEffects {
         }
         let fact = cluster_fact(&self.cluster, &self.name, &self.labels, lead);
         self.node.on_leading(lead, &fact);
+        FollowingFigures::of(&self.member).observe(Some(lead));
         let shared_state = &self.member.shared_state;
         let before = shared_state.own_fact(&FactKey::Cluster);
         let has_same_term_and_readiness = matches!(&before, Some(Fact::Cluster(known)) if (known.term, known.ready) == (fact.term, fact.ready));

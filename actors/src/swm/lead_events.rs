@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use codeco_fabric::evidence::NewEvent;
 use codeco_fabric::process::Member;
-use codeco_placement::lead::{DataOnNode, LeadNote};
+use codeco_placement::lead::{DataOnNode, LeadNote, SourceMove};
 use codeco_protocol::api::EventType;
 use codeco_protocol::ids::{ClusterName, NodeName, ReplicaId};
 
 use super::kept_events::copy_next_warnings;
+use super::sources::FollowingFigures;
 
 /// Records the event of a note. Steps that another event tells of go to the debug log.
 pub(super) fn record_lead_note(member: &Arc<Member>, cluster: &ClusterName, note: LeadNote) {
@@ -151,6 +152,23 @@ pub(super) fn record_lead_note(member: &Arc<Member>, cluster: &ClusterName, note
             let place = to.map_or_else(|| "may go to another cluster".to_owned(), |to| format!("starts on node {to}"));
             let message = format!("it {place}; what it wrote to {volumes} stays on node {node}");
             replica_event(Warning, "DataLeftBehind", &replica, message);
+        }
+        LeadNote::FollowsSource(replica, SourceMove { lost, reason, to, next_id, .. }) => {
+            FollowingFigures::of(member).count_move();
+            let message = format!("{reason}; it moves to {}/{next_id} on node {to}", lost.class);
+            replica_event(Normal, "FollowsSource", &replica, message);
+        }
+        LeadNote::StoppedForSource(replica, node, _, reason) => {
+            replica_event(Warning, "StoppedForSource", &replica, format!("the copy on node {node} is stopped: {reason}"));
+        }
+        LeadNote::WithoutSource(replica, without) => replica_event(Warning, "WithoutSource", &replica, without.reason),
+        LeadNote::SourceBrakeEngaged(class, brake) => cluster_event(
+            Warning,
+            "SourceBrakeEngaged",
+            format!("class {class}: {brake}, so their copies wait for them for a few minutes, and move to no other source"),
+        ),
+        LeadNote::SourceBrakeReleased(class) => {
+            cluster_event(Normal, "SourceBrakeReleased", format!("class {class}: copies follow its sources again"));
         }
         LeadNote::SchedulePaused(replica, reached) => replica_event(
             Warning,

@@ -7,6 +7,7 @@
 //! | `cores` | restores ledger and elector, and carries out their outputs |
 //! | `watch` | follows the cluster's lead |
 //! | `presence` | tells the cores who is alive, so that they may rest |
+//! | `sources` | tells the elector the sources of the cluster's nodes |
 //! | `rebalancing` | plans moves on the lead |
 //! | `reasons` | keeps the decisions about this node's copies, and answers for them |
 
@@ -17,6 +18,7 @@ mod lead_events;
 mod presence;
 pub mod reasons;
 mod rebalancing;
+mod sources;
 mod watch;
 
 use std::path::PathBuf;
@@ -48,6 +50,7 @@ use crate::acm::parcels::Deliveries;
 pub use cores::{found_electorate, set_journals_aside};
 pub(crate) use kept_events::keep_events;
 pub use rebalancing::Rebalancer;
+pub use sources::FollowingFigures;
 pub use watch::{AgentWatcher, ElectorStatus, remembered_peers};
 
 /// A reference to this node's ledger.

@@ -24,6 +24,7 @@ use parking_lot::Mutex;
 
 use super::compliance::ComplianceWatch;
 use super::presence::PresenceFeed;
+use super::sources::SourceFeed;
 use super::{ElectorRef, LedgerRef, SwmConfig};
 
 /// Maximum number of remembered peer addresses.
@@ -67,6 +68,12 @@ impl ElectorStatus {
     /// Returns the term in which this node leads its cluster.
     pub fn leading_term(&self) -> Option<Term> {
         self.0.lock().0
+    }
+
+    /// Returns `true` if this node leads, or is one of several voters.
+    fn may_lead(&self) -> bool {
+        let (leading_term, peers) = &*self.0.lock();
+        leading_term.is_some() || !peers.is_empty()
     }
 
     fn peers(&self) -> Vec<MemberId> {
@@ -196,7 +203,7 @@ impl LinksObserver for AgentWatcher {
 }
 
 /// Builds the actor that passes each change of lead to the ledger and the router, and the published
-/// electorate and the fleet's rules to the elector.
+/// electorate, the fleet's rules and the cluster's sources to the elector.
 pub(super) fn follow_lead(
     watcher: &Arc<AgentWatcher>,
     presence: PresenceFeed,
@@ -210,6 +217,7 @@ pub(super) fn follow_lead(
         ledger: ledger.clone(),
         elector: elector.clone(),
         presence,
+        sources: SourceFeed::new(&watcher.member),
         sent_rules: 0,
         compliance: ComplianceWatch::default(),
         sent_electorate: None,
@@ -224,6 +232,7 @@ struct LeadFollower {
     ledger: LedgerRef,
     elector: ElectorRef,
     presence: PresenceFeed,
+    sources: SourceFeed,
     sent_rules: u64,
     compliance: ComplianceWatch,
     sent_electorate: Option<(Term, Electorate)>,
@@ -241,6 +250,7 @@ impl Routine for LeadFollower {
         }
         self.compliance.update(member);
         self.presence.update(&self.ledger, &self.elector);
+        self.sources.update(&self.elector, self.watcher.elector_status.may_lead());
         let lead = self.watcher.lead();
         if let Some(lead) = lead {
             member.shared_state.router.set_lead(lead);

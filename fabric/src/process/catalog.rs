@@ -92,6 +92,12 @@ catalog! {
         "1 if failover is suspended because most nodes went missing at once.";
     CLUSTER_REPLICAS: Gauge "cluster_replicas" ["cluster"], "hubs, leads",
         "Replicas that a cluster is to run.";
+    CLUSTER_REPLICAS_WITHOUT_SOURCE: Gauge "cluster_replicas_without_source" ["cluster"], "leads",
+        "Replicas whose copy stays although its source is gone or stale.";
+    CLUSTER_SOURCE_BRAKE_ENGAGED: Gauge "cluster_source_brake_engaged" ["cluster", "class"], "leads",
+        "One sample for each class whose copies wait, because most of its sources were lost at once.";
+    REPLICA_SOURCE_MOVES: Counter "replica_source_moves" [], "agents",
+        "Copies that the agent, as lead, has moved because their source was gone or stale.";
     CLUSTER_CPU_FREE_CORES: Gauge "cluster_cpu_free_cores" ["cluster"], "hubs, leads",
         "CPU of a cluster's ready nodes that is not reserved.";
     CLUSTER_MEMORY_FREE_BYTES: Gauge "cluster_memory_free_bytes" ["cluster"], "hubs, leads",

@@ -83,6 +83,7 @@ impl Exporter {
             metrics.extend(app_metrics(&runtime, home));
             metrics.push(member.components.get::<DuplicateReplicas>().metric());
             metrics.push(codeco_actors::swm::reasons::KeptReasons::of(member).metric());
+            metrics.extend(codeco_actors::swm::FollowingFigures::of(member).metrics(member));
             metrics.extend(refusals.as_deref().map(refusals_metric));
             metrics.push(codeco_actors::acm::passed_requests_metric(member));
             metrics.extend(codeco_actors::acm::parcels::Deliveries::of(member).metrics());

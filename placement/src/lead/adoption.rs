@@ -4,6 +4,7 @@
 //! out; then the lead is `ready`. A copy is owed if the lead has given it up and its node must still close
 //! it.
 
+use codeco_protocol::extension::numbers;
 use codeco_protocol::ids::{Incarnation, NodeId, ReplicaId};
 use codeco_protocol::messages::{
     AppContext, HeldBrief, HeldPhase, HeldReplica, Profile, ReplacePolicy, RunPhase,
@@ -56,6 +57,7 @@ impl Lead {
             // fresh.
             spec.mark_checkpoint_stale();
             spec.restore_request();
+            spec.extensions.remove(numbers::BOUND_SOURCES);
             self.record(
                 LeadRecord::Mandated {
                     replica: replica.clone(),
@@ -93,6 +95,10 @@ impl Lead {
             mandate.placed.resources = copy.spec.resources.clone();
             mandate.placed.requested = copy.spec.requested();
             mandate.placed.ports = Ports::of(&copy.spec);
+            mandate.set_sources(copy.spec.bound_sources());
+            if !mandate.placed.sources.is_empty() {
+                self.following.look_soon();
+            }
             self.reserve_for_adopted(&replica, out);
             let Some(mandate) = self.mandates.get_mut(&replica) else { return };
             mandate.placed.run = run;

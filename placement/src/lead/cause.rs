@@ -37,6 +37,8 @@ pub(super) enum Cause {
     MakesRoom,
     // The copy needs more than its node can give.
     Outgrown,
+    // The copy's source is gone, stale, or given to a later copy.
+    SourceLost,
     // A scheduled job is due.
     Scheduled,
 }
@@ -50,7 +52,7 @@ impl Cause {
     /// Returns `true` if the lead stopped the last copy on purpose, so the end of that copy must not
     /// overwrite this cause.
     pub(super) fn is_deliberate_stop(self) -> bool {
-        matches!(self, Self::Outdated | Self::Drained | Self::Preempted | Self::Scheduled)
+        matches!(self, Self::Outdated | Self::Drained | Self::Preempted | Self::SourceLost | Self::Scheduled)
     }
 
     /// Returns `true` if the next copy replaces one that is gone. It runs the same version until the home
@@ -69,7 +71,8 @@ impl Cause {
             | Self::Preempted
             | Self::Planned
             | Self::MakesRoom
-            | Self::Outgrown => true,
+            | Self::Outgrown
+            | Self::SourceLost => true,
         }
     }
 }
@@ -93,6 +96,7 @@ impl fmt::Display for Cause {
             Self::Planned => "a better place was planned",
             Self::MakesRoom => cause_words::MAKES_ROOM,
             Self::Outgrown => cause_words::OUTGROWN,
+            Self::SourceLost => cause_words::SOURCE_LOST,
             Self::Scheduled => "its scheduled run is due",
         })
     }

@@ -23,12 +23,15 @@ use codeco_protocol::demands::{
 use codeco_protocol::ids::{NodeId, ReplicaId};
 use codeco_protocol::messages::{AppContext, Demand, FilterReason, NodeFacts};
 use codeco_protocol::resources::Resources;
+use codeco_protocol::sources::BoundSource;
 use codeco_protocol::taints::{Taint, UNSCHEDULABLE, untolerated};
 use codeco_protocol::token::Token;
 use codeco_protocol::units::{BitsPerSecond, MilliCpu, MilliWatts};
 use codeco_protocol::workload::ChannelSpec;
 
+use super::binding::SourceRequest;
 use super::free_by_node::FreeByNode;
+use super::holders::Holders;
 use super::learned::UsageTerms;
 use super::links::{Links, usage};
 use super::loads::Newcomer;
@@ -65,6 +68,7 @@ pub(super) struct NodeRequest<'a> {
     pub(super) ports: Option<&'a Ports>,
     /// The claims that its node must have.
     pub(super) claims: &'a [String],
+    pub(super) sources: SourceRequest<'a>,
     /// The free resources of each node, if already computed.
     pub(super) free_by_node: Option<&'a FreeByNode>,
 }
@@ -95,6 +99,7 @@ impl<'a> NodeRequest<'a> {
             free_by_node,
             ports,
             claims: &[],
+            sources: SourceRequest::default(),
             terms: UsageTerms::default(),
             freed: None,
         }
@@ -118,6 +123,7 @@ pub(super) struct Tentative<'a> {
     pub(super) node: NodeId,
     pub(super) requested: &'a Resources,
     pub(super) promised: &'a Resources,
+    pub(super) sources: &'a [BoundSource],
 }
 
 /// A copy on a node, either real or tentative.
@@ -163,6 +169,8 @@ pub(super) struct Occupants<'a> {
     pub(super) tied_to: Option<&'a DataNode>,
     /// Nodes on which another copy uses one of its host ports, with that port.
     ports_taken: BTreeMap<NodeId, &'a str>,
+    /// The copies that have sources of the classes that it needs.
+    pub(super) holders: Holders<'a>,
     /// Link reservations, if any of its channels reserves bandwidth.
     pub(super) links: Option<Links>,
     /// Its expected use, if profiles are in use.
@@ -329,6 +337,7 @@ impl Lead {
             tied_to: self.tied_node(request.replica),
             links: self.links(request, &of_app),
             ports_taken: self.ports_taken(request),
+            holders: self.holders(request),
             free_by_node,
             recent,
         };

@@ -13,6 +13,7 @@ use codeco_protocol::units::BootTime;
 use codeco_protocol::usage::BidUsage;
 use codeco_protocol::workload::WorkloadSpec;
 
+use super::binding::{SourceRequest, needs_in_bid};
 use super::constraints::{
     NodeRequest, Occupants, has_labels, level_filter, power_filter, region_filter, spread_filters,
     taint_filter,
@@ -65,6 +66,7 @@ impl Lead {
         }
         let needed: NeededClaims = fields.get().ok().flatten().unwrap_or_default();
         let usage: BidUsage = fields.get().ok().flatten().unwrap_or_default();
+        let needs = needs_in_bid(&fields.get().ok().flatten().unwrap_or_default(), &demand.replica);
         let earmarked = self.earmarked_nodes(now);
         let mandate = self.mandates.get(&demand.replica);
         let refused: BTreeSet<NodeId> = match mandate {
@@ -75,6 +77,7 @@ impl Lead {
             Some(m) => m.node_request(&demand.replica, &refused),
             None => NodeRequest {
                 claims: needed.by_service.get(demand.replica.service.as_str()).map_or(&[], |it| &it.names),
+                sources: SourceRequest::of(&needs),
                 terms: UsageTerms::in_bid(&usage, &demand.replica),
                 ports: Some(ports),
                 ..NodeRequest::from_demand(context, demand, &refused)
@@ -123,6 +126,7 @@ impl Lead {
         let of_claim =
             |claim| self.claim_filter(&NodeRequest { claims: slice::from_ref(claim), ..*request }, node);
         failed.extend(request.claims.iter().filter_map(of_claim));
+        failed.extend(self.binder(now, request, &occupants.holders).filters(node));
         // The room and the links of a silent node are unknown.
         if member.lost || member.reported.is_none() {
             return failed;

@@ -53,6 +53,7 @@ impl Mandate {
     /// Returns the specification for the copy with `token`, including the checkpoint left by earlier copies.
     pub(super) fn spec_for(&self, token: Token) -> WorkloadSpec {
         let mut spec = self.spec.clone();
+        self.add_sources_to(&mut spec);
         if self.placed.resources != self.placed.requested {
             spec.set_promise(Use::of(&self.placed.resources));
         }

@@ -4,15 +4,17 @@ use std::collections::BTreeSet;
 
 use codeco_protocol::ids::{ClusterName, MemberId, NodeId, NodeName, ReplicaId};
 use codeco_protocol::messages::ControlMessage;
+use codeco_protocol::sources::WithoutSource;
 use codeco_protocol::token::{Epoch, Term, Token};
 use codeco_protocol::units::{BitsPerSecond, BootTime, Micros, WallTime};
 use codeco_protocol::usage::Use;
 
-use super::{DataOnNode, LeadRecord, MOVES_PER_SECOND};
+use super::{DataOnNode, LeadRecord, MOVES_PER_SECOND, SourceMove};
 use crate::ranking::advice::Advice;
 use crate::ranking::decision::Decision;
 use crate::rules::brake::Missing;
 use crate::rules::lease::LeaseConfig;
+use crate::sources::SourceBrake;
 
 /// Settings that do not change while the process lives.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -186,6 +188,16 @@ pub enum LeadNote {
     AwaitsData(ReplicaId, DataOnNode),
     /// A replica leaves its data behind: for the named node, or else for another cluster.
     DataLeft(ReplicaId, DataOnNode, Option<NodeName>),
+    /// A copy leaves a source that is gone or stale.
+    FollowsSource(ReplicaId, SourceMove),
+    /// A copy is stopped without a move, for the given reason about its source.
+    StoppedForSource(ReplicaId, NodeName, Token, String),
+    /// A copy stays although its source is gone or stale.
+    WithoutSource(ReplicaId, WithoutSource),
+    /// Most sources of the named class were lost at once. Their copies wait for them.
+    SourceBrakeEngaged(String, SourceBrake),
+    /// Those sources are back, or have been awaited for long enough.
+    SourceBrakeReleased(String),
     /// A schedule has reached the given time, and waits because the lead's clock is behind that.
     SchedulePaused(ReplicaId, WallTime),
     /// The home answers again, so the replica may run.

@@ -17,7 +17,7 @@ use crate::rules::lease::LeaseConfig;
 impl Mandate {
     /// Returns `true` if the current and the next copy may run at the same time.
     pub(super) fn may_overlap(&self) -> bool {
-        self.runs_without_lease() && !self.is_bound_to_its_run()
+        self.runs_without_lease() && !self.is_bound_to_its_run() && !self.has_exclusive_source()
     }
 
     /// Returns `true` if neither the current nor the next copy needs a lease.

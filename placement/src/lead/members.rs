@@ -142,6 +142,7 @@ impl Lead {
         let briefs = held.iter().map(|h| h.brief.clone()).collect();
         self.update_member(now, from, Some(facts), briefs, order, out);
         self.update_fenced_copies(from, &held);
+        self.update_bound_copies(from, &held);
         self.end_unreported_copies(from, &held, now, out);
         for copy in held {
             self.adopt_unknown(now, from, incarnation, copy, out);
@@ -293,7 +294,8 @@ impl Lead {
         // - its mandate is recalled;
         // - its replacement is ready;
         // - it is the outgoing copy of what has become a job, and that needs no copy now;
-        // - it belongs to another mandate; or
+        // - it belongs to another mandate;
+        // - another copy has been given its exclusive source; or
         // - it has not started yet, and another copy may exist: the lead's takeover is incomplete
         //   (`!self.ready`), or the replica has an open attempt.
         self.mandates.get(replica).is_none_or(|m| {
@@ -302,6 +304,7 @@ impl Lead {
                 || (matches!(m.stage, Stage::Held(_)) && super::is_available(m.placed.run))
                 || (m.has_ended() && m.change.outgoing.as_ref().is_some_and(|it| it.placement.token == token))
                 || (m.epoch, m.mandate) != (token.epoch, token.mandate)
+                || self.shares_exclusive_source(replica, token)
                 || ((!self.ready || m.stage.placement().is_some()) && self.waits_for_a_lease(replica, token))
         })
     }
@@ -471,6 +474,7 @@ impl Lead {
         });
         for (replica, token, may_run) in copies {
             if may_run {
+                self.keep_sources_of_lost_copy(node, &replica, token);
                 self.record(LeadRecord::Owed { node, replica: replica.clone(), token }, out);
             }
             if let Some(mandate) = self.mandates.get_mut(&replica) {

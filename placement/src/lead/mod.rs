@@ -9,6 +9,7 @@
 
 mod adoption;
 mod bid_hints;
+mod binding;
 mod brake;
 mod cause;
 pub mod cause_words;
@@ -22,11 +23,13 @@ mod departures;
 mod failed_filters;
 mod failover;
 mod fleet_rules;
+mod following;
 mod forget;
 mod free_by_node;
 mod growth;
 mod handover;
 mod held_back;
+mod holders;
 #[cfg(debug_assertions)]
 mod invariants;
 mod io;
@@ -37,6 +40,7 @@ mod links;
 mod loads;
 mod mandates;
 mod members;
+mod move_history;
 mod names;
 mod node_loads;
 mod offers;
@@ -88,6 +92,7 @@ pub(crate) use constraints::{has_labels, is_eligible_for_demand};
 pub use data::DataOnNode;
 pub use departures::Standing;
 pub use failed_filters::NodeQuestion;
+pub use following::SourceMove;
 pub use forget::ForgetError;
 pub use growth::AwaitedRoom;
 pub use io::{LeadConfig, LeadInput, LeadNote, LeadOutput};
@@ -176,6 +181,8 @@ pub struct Lead {
     reminders: cold_start::Reminders,
     presence: Presence,
     claims: ClaimsByNode,
+    sources: std::sync::Arc<crate::sources::SourceBook>,
+    following: following::Following,
     learned: learned::Learned,
     outgrown: outgrown::Outgrown,
     fleet_rules: Option<std::sync::Arc<codeco_protocol::api::FleetRules>>,
@@ -226,6 +233,8 @@ impl Lead {
             reminders: cold_start::Reminders::default(),
             presence: Presence::default(),
             claims: ClaimsByNode::default(),
+            sources: Default::default(),
+            following: following::Following::default(),
             learned: learned::Learned::default(),
             outgrown: outgrown::Outgrown::default(),
             fleet_rules: None,
@@ -331,6 +340,7 @@ impl Lead {
         self.takeover = Takeover::of(self.members.keys().copied());
         self.brake = Brake::default();
         self.departures.on_new_term();
+        self.following.look_soon();
         for member in self.members.values_mut() {
             member.lease = LeadLease::assumed(now);
             member.reported = None;
@@ -400,7 +410,9 @@ impl Lead {
                 let usage = fields.get().ok().flatten().unwrap_or_default();
                 self.learn_from_bid(now, &context, &usage);
                 let grow_for = fields.get().ok().flatten().unwrap_or_default();
-                let request = offers::BidRequest { request, context, demands, grow_for, claims, usage };
+                let sources = fields.get().ok().flatten().unwrap_or_default();
+                let request =
+                    offers::BidRequest { request, context, demands, grow_for, claims, sources, usage };
                 self.handle_bid_request(now, from, &request, out);
             }
             M::Offer {
@@ -474,6 +486,7 @@ impl Lead {
             self.track_draining_nodes(now);
             self.expire_preemptions(now);
             self.replace_due_copies(now, out);
+            self.follow_sources(now, out);
             self.advance_transfers(now, out);
             self.expire_weeks(now);
             self.move_outgrown(now, out);
@@ -571,6 +584,7 @@ impl Lead {
     pub fn next_tick(&self, now: BootTime) -> BootTime {
         let mut next = now + self.config.resend;
         next = self.next_permission_expiry().map_or(next, |end| next.min(end));
+        next = self.next_source_look().map_or(next, |look| next.min(look));
         for (_, mandate) in self.mandates.awake() {
             let due = match mandate.stage {
                 // No timer is needed for replicas that cannot be placed now. In order: a finished job; a lead

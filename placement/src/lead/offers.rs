@@ -10,11 +10,13 @@ use codeco_protocol::messages::{
     ReplacePolicy, Rollback, RunPhase,
 };
 use codeco_protocol::resources::Resources;
+use codeco_protocol::sources::{BoundSource, Need, NeededSources};
 use codeco_protocol::token::{Epoch, MandateId, Term, Token};
 use codeco_protocol::units::BootTime;
 use codeco_protocol::usage::BidUsage;
 use codeco_protocol::workload::{PartitionPolicy, WorkloadSpec};
 
+use super::binding::{Choice, SourceRequest, needs_in_bid};
 use super::constraints::{NodeRequest, Tentative, cost_of, power_of};
 use super::learned::UsageTerms;
 use super::ordered_runs::only_orders_runs;
@@ -55,7 +57,15 @@ pub(super) struct BidRequest {
     pub(super) demands: Vec<Demand>,
     pub(super) grow_for: GrowFor,
     pub(super) claims: NeededClaims,
+    pub(super) sources: NeededSources,
     pub(super) usage: BidUsage,
+}
+
+/// The node that a bid gives to a replica.
+struct BidPlace {
+    node: NodeId,
+    promise: Resources,
+    sources: Vec<BoundSource>,
 }
 
 impl BidRequest {
@@ -209,8 +219,12 @@ impl Lead {
             && !mandate.has_ended();
         let is_permitted =
             replace != ReplacePolicy::Keep || only_orders_runs(&offer.spec, mandate.spec.generation);
-        let must_keep_version =
-            mandate.is_committing_a_run() || ((has_copy || replaces_lost_copy) && !is_permitted);
+        // A repeated Commit carries the newest specification, which the sources that were chosen must still suit.
+        let is_committing_sources =
+            matches!(mandate.stage, Stage::Committing(_)) && offer.spec.needs() != mandate.needs;
+        let must_keep_version = mandate.is_committing_a_run()
+            || is_committing_sources
+            || ((has_copy || replaces_lost_copy) && !is_permitted);
         let takes_new_spec = offer.spec.generation > mandate.spec.generation && !must_keep_version;
         // Drop a reservation for the older specification first, or it would count against the uplink
         // bandwidth requested now.
@@ -469,15 +483,20 @@ impl Lead {
         let mut bids: Vec<Option<(BidLine, bool)>> = vec![None; demands.len()];
         let mut reason_count = 0;
         let mut promises: Vec<Resources> = demands.iter().map(|demand| demand.resources.clone()).collect();
+        let needs: Vec<Vec<Need>> =
+            demands.iter().map(|demand| needs_in_bid(&asked.sources, &demand.replica)).collect();
+        let mut bound: Vec<Vec<BoundSource>> = vec![Vec::new(); demands.len()];
         let nodes = place_jointly(demands.len(), is_placed_jointly, |index, nodes: &[Option<NodeId>]| {
             let tentative = (0..demands.len()).filter(|other| lacks_mandate[*other]).filter_map(|other| {
                 let Demand { replica, resources: requested, .. } = &demands[other];
-                Some(Tentative { replica, node: nodes[other]?, requested, promised: &promises[other] })
+                let (promised, sources) = (&promises[other], bound[other].as_slice());
+                Some(Tentative { replica, node: nodes[other]?, requested, promised, sources })
             });
             let tentative: Vec<_> = tentative.collect();
             let node_request = NodeRequest {
                 tentative: &tentative,
                 claims: asked.claims_of(&demands[index]),
+                sources: SourceRequest::of(&needs[index]),
                 terms: UsageTerms::in_bid(&asked.usage, &demands[index].replica),
                 free_by_node: free_by_node.as_ref(),
                 ..NodeRequest::from_demand(context, &demands[index], &refused)
@@ -492,8 +511,9 @@ impl Lead {
             line.filter_reasons.truncate(FILTER_REASONS_MAX - reason_count);
             reason_count += line.filter_reasons.len();
             bids[index] = Some((line, is_short));
-            let (node, promise) = place?;
+            let BidPlace { node, promise, sources } = place?;
             promises[index] = promise;
+            bound[index] = sources;
             Some(node)
         });
         self.bid_hints.remove_expired(now);
@@ -503,13 +523,13 @@ impl Lead {
             self.bid_hints.set(now, from, &demands[index].replica, hint);
         }
         let (mut met, mut unmet, mut lines) = (Vec::new(), Vec::new(), Vec::with_capacity(demands.len()));
-        for (demand, (line, is_short)) in demands.iter().zip(bids.into_iter().flatten()) {
+        for (wanted, (line, is_short)) in demands.iter().zip(&needs).zip(bids.into_iter().flatten()) {
             let list = if is_short { &mut unmet } else { &mut met };
-            list.push(demand);
+            list.push(wanted);
             lines.push(line);
         }
-        met.into_iter().for_each(|demand| self.unmet.forget(now, &demand.replica));
-        unmet.into_iter().for_each(|demand| self.unmet.record(now, context, demand));
+        met.into_iter().for_each(|(demand, _)| self.unmet.forget(now, &demand.replica));
+        unmet.into_iter().for_each(|(demand, needs)| self.unmet.record(now, context, demand, needs));
         self.compare_with_mandates(now, from, context, demands, &mut lines, out);
         let cluster = self.config.cluster.clone();
         let fields = self.note_growth(now, asked, &lines);
@@ -518,16 +538,19 @@ impl Lead {
     }
 
     /// Returns the best node for a replica with its promise, its line in the bid, and `true` if it fits nowhere and some node
-    /// lacks resources.
+    /// lacks resources, or has a device whose holder it may preempt.
     fn bid(
         &self,
         now: BootTime,
         request: &NodeRequest<'_>,
         scale: &ScoreScale,
-    ) -> (Option<(NodeId, Resources)>, BidLine, bool) {
-        let sites = self.sites(now, request);
+    ) -> (Option<BidPlace>, BidLine, bool) {
+        let occupants = self.occupants(request);
+        let sites = self.sites_among(now, request, &occupants);
         let mut ranking =
             score::rank_nodes(&sites, request.resources, request.selector, weighing(request.context), scale);
+        let binder = self.binder(now, request, &occupants.holders);
+        binder.score_preferences(&mut ranking);
         if let Some(m) = self.mandates.get(request.replica) {
             m.prefer_data_node(&mut ranking);
         }
@@ -544,12 +567,16 @@ impl Lead {
             cost: facts.and_then(|facts| cost_of(facts, request.resources.cpu)),
         };
         if let Some(site) = best.and_then(|best| sites.iter().find(|site| site.id == best.id)) {
-            return (Some((site.id, site.promise_for(request.resources))), line, false);
+            let promise = site.promise_for(request.resources);
+            return (Some(BidPlace { node: site.id, promise, sources: binder.bind(site.id) }), line, false);
         }
         let lacks_resources = |candidate: &score::Candidate| {
             matches!(candidate.filter_reason, Some(FilterReason::Insufficient(_)))
         };
-        let is_short = ranking.candidates.iter().any(lacks_resources);
+        let preempting = request.choosing(Choice::Preempting(request.context.demands.priority));
+        let by_force = self.binder(now, &preempting, &occupants.holders);
+        let may_take_device = |node: &score::Candidate| !binder.admits(node.id) && by_force.admits(node.id);
+        let is_short = ranking.candidates.iter().any(|node| lacks_resources(node) || may_take_device(node));
         let reasons =
             ranking.candidates.into_iter().filter_map(|c| Some((self.name_of(c.id), c.filter_reason?)));
         line.filter_reasons.extend(reasons.take(FILTER_REASONS_MAX));

@@ -11,6 +11,7 @@ use codeco_protocol::token::Token;
 use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::usage::{Promises, Use};
 
+use super::binding::Choice;
 use super::cause::Cause;
 use super::constraints::NodeRequest;
 use super::placing::{RETRY, weighing};
@@ -145,7 +146,8 @@ impl Lead {
         }
         let mut refused: BTreeSet<NodeId> = m.excluded_nodes(&self.earmarked_nodes(now));
         refused.insert(from);
-        let sites = self.sites(now, &NodeRequest { overlaps: true, ..m.node_request(replica, &refused) });
+        let request = NodeRequest { overlaps: true, ..m.node_request(replica, &refused) };
+        let sites = self.sites(now, &request.choosing(Choice::Kept));
         let scale = self.score_scale(std::iter::empty());
         let ranking =
             score::rank_nodes(&sites, &m.spec.resources, &m.node_selector, weighing(&m.context), &scale);

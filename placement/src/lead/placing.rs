@@ -58,6 +58,7 @@ impl Mandate {
             generation: Some(self.spec.generation),
             ports: Some(&self.ports),
             claims: &self.claims,
+            sources: self.source_request(),
             terms: self.terms,
             ..NodeRequest::new(replica, &self.context, rules, selector, resources, refused)
         }
@@ -158,7 +159,12 @@ impl Lead {
         let sites = self.sites_among(now, &request, &occupants);
         let weighing = weighing(&m.context);
         let mut ranking = score::rank_nodes(&sites, &m.spec.resources, &m.node_selector, weighing, scale);
+        let binder = self.binder(now, &request, &occupants.holders);
+        binder.score_preferences(&mut ranking);
         m.prefer_data_node(&mut ranking);
+        if m.planned_node().is_none() {
+            binder.prefer_kept(&mut ranking);
+        }
         // The rebalancer's plan considers all replicas together, so its node overrides all other choices.
         let if_feasible =
             |node| ranking.candidates.iter().find(|c| c.id == node && c.filter_reason.is_none());
@@ -171,8 +177,13 @@ impl Lead {
                 let hinted = hint.and_then(|(node, score_max)| {
                     if_feasible(node).filter(|c| score::bid_of(c) <= score_max)
                 });
-                // In order of preference: the node with the last copy's files, the hint, the best score.
-                m.search.returns_to.and_then(if_feasible).or(hinted).or_else(|| ranking.best())
+                // In order of preference: the node that its source was found on, the node with the last copy's
+                // files, the hint, the best score.
+                let with_source = m.search.source_plan.as_ref().and_then(|plan| if_feasible(plan.node));
+                with_source
+                    .or_else(|| m.search.returns_to.and_then(if_feasible))
+                    .or(hinted)
+                    .or_else(|| ranking.best())
             }
         };
         let chosen = chosen.map(|best| (best.id, best.name.clone()));
@@ -183,6 +194,7 @@ impl Lead {
         } else {
             FailedFilters::new()
         };
+        let sources = chosen.as_ref().map(|(node, _)| binder.bind(*node)).unwrap_or_default();
         drop(occupants);
         let Some((node, name)) = chosen else {
             self.cannot_place(now, replica, ranking, usage, failed_filters, out);
@@ -216,6 +228,7 @@ impl Lead {
         m.placed.requested = m.spec.resources.clone();
         m.placed.channels = m.context.channels.clone();
         m.placed.ports = m.ports.clone();
+        m.set_sources(sources);
         m.placed.run = RunPhase::Waiting;
         m.change.replace = ReplacePolicy::Keep;
         m.search.reserve_sent_at = None;
@@ -271,7 +284,12 @@ impl Lead {
         self.sites_among(now, request, &self.occupants(request))
     }
 
-    fn sites_among(&self, now: BootTime, request: &NodeRequest<'_>, occupants: &Occupants<'_>) -> Vec<Site> {
+    pub(super) fn sites_among(
+        &self,
+        now: BootTime,
+        request: &NodeRequest<'_>,
+        occupants: &Occupants<'_>,
+    ) -> Vec<Site> {
         self.members
             .iter()
             .map(|(node, member)| self.site_of(now, request, occupants, *node, member))
@@ -308,7 +326,8 @@ impl Lead {
             .or_else(|| self.availability_filter(now, node, member, request.refused))
             .or_else(|| (occupants.replaced == Some(node)).then_some(FilterReason::Replaced))
             .or_else(|| no_pod_left(&free))
-            .or_else(|| self.constraint_filter(request, node, member, occupants));
+            .or_else(|| self.constraint_filter(request, node, member, occupants))
+            .or_else(|| self.binder(now, request, &occupants.holders).filters(node).next());
         let free = match request.freed {
             Some(freed) => free.plus(freed),
             None => free,
@@ -459,6 +478,9 @@ impl Lead {
         m.search.returns_to = None;
         m.search.destination = None;
         m.search.cause = Cause::Placed;
+        if !m.placed.sources.is_empty() {
+            self.following.look_soon();
+        }
         if !is_recheck {
             out.push(LeadOutput::Note(LeadNote::Placed(replica.clone(), name, token)));
             self.report_to_home(now, replica, out);
@@ -493,7 +515,8 @@ impl Lead {
             });
         let returns_to_data = current.and_then(Mandate::data_node).is_some_and(|node| node.id == from);
         // Other replicas would take the room while the successor waited for the next report.
-        let needs_its_room = current.is_some_and(Mandate::has_stopped_for_update);
+        let needs_its_room =
+            current.is_some_and(|m| m.has_stopped_for_update() || m.search.source_plan.is_some());
         let has_recent_refusal =
             self.members.get(&from).is_some_and(|member| member.free_at_refusal.is_some());
         // `free` becomes `Some` if it must override the node's last report, which is out of date after:

@@ -16,6 +16,7 @@ use codeco_protocol::resources::Resources;
 use codeco_protocol::token::Token;
 use codeco_protocol::units::{BootTime, Micros, MilliCpu};
 
+use super::binding::Choice;
 use super::placing::weighing;
 use super::unmet::UnmetDemand;
 use super::{Cause, Lead, LeadConfig, LeadNote, LeadOutput, Mandate};
@@ -176,14 +177,24 @@ impl Lead {
         taken: &BTreeSet<NodeId>,
     ) -> Option<(NodeId, Vec<Victim<'_>>)> {
         let refused = BTreeSet::new();
-        let request = demand.node_request(&refused);
-        let victims_by_node = self.victims_below(demand.context.demands.priority);
-        let options = self.sites(now, &request).into_iter().filter_map(|site| {
+        let class = demand.context.demands.priority;
+        let request = demand.node_request(&refused).choosing(Choice::Preempting(class));
+        let victims_by_node = self.victims_below(class);
+        let occupants = self.occupants(&request);
+        let binder = self.binder(now, &request, &occupants.holders);
+        let options = self.sites_among(now, &request, &occupants).into_iter().filter_map(|site| {
             if site.ruled_out.is_some() || taken.contains(&site.id) {
                 return None;
             }
             let candidates = victims_by_node.get(&site.id).map_or(&[][..], Vec::as_slice);
-            let (copies, free) = pick_victims(candidates, &site.free, request.resources)?;
+            // The holders of its devices give way in any case, and their room counts first.
+            let holders = binder.victims(site.id);
+            let (mut copies, others): (Vec<Victim<'_>>, Vec<Victim<'_>>) =
+                candidates.iter().partition(|(replica, ..)| holders.contains(replica));
+            let free =
+                copies.iter().fold(site.free.clone(), |free, (_, m, _)| free.plus(&m.placed.resources));
+            let (for_room, free) = pick_victims(&others, &free, request.resources)?;
+            copies.extend(for_room);
             let site = Site { free, ..site };
             let id = site.id;
             // With the victims gone, the node must pass the remaining filters too.
@@ -220,11 +231,11 @@ impl LeadConfig {
 }
 
 impl Mandate {
-    fn class(&self) -> Priority {
+    pub(super) fn class(&self) -> Priority {
         self.context.demands.priority
     }
 
-    fn is_preemptible(&self) -> bool {
+    pub(super) fn is_preemptible(&self) -> bool {
         matches!(self.stage, Stage::Held(_))
             && self.change.outgoing.is_none()
             && self.change.preempt_until.is_none()

@@ -11,10 +11,12 @@ use std::collections::BTreeSet;
 use codeco_protocol::ids::{NodeId, NodeName, ReplicaId};
 use codeco_protocol::messages::{self, ControlMessage, DrainOutlook, FilterReason, ReplacePolicy, RunPhase};
 use codeco_protocol::resources::Resources;
+use codeco_protocol::sources::BoundSource;
 use codeco_protocol::token::Token;
 use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::workload::ChannelSpec;
 
+use super::binding::Choice;
 use super::constraints::NodeRequest;
 use super::placing::RETRY;
 use super::ports::Ports;
@@ -42,6 +44,7 @@ pub(super) struct OutgoingCopy {
     /// The channels it was placed with.
     channels: Vec<ChannelSpec>,
     pub(super) ports: Ports,
+    pub(super) sources: Vec<BoundSource>,
     /// The time at which Close is next sent to its node.
     next_close: BootTime,
     /// The start of the replacement.
@@ -159,6 +162,7 @@ impl Lead {
             requested: m.placed.requested.clone(),
             channels: m.placed.channels.clone(),
             ports: m.placed.ports.clone(),
+            sources: m.placed.sources.clone(),
             next_close: now,
             since: now,
             deadline: None,
@@ -230,7 +234,7 @@ impl Lead {
         // The last argument is `overlaps`: `false` assumes that this copy has stopped first.
         let fits_elsewhere = self.fits_elsewhere(now, replica, p.node, false);
         // Overlapping copies need more link bandwidth than consecutive ones, so the fit is checked again.
-        let can_overlap = m.may_overlap() && is_serving;
+        let can_overlap = m.may_overlap() && is_serving && !self.stops_to_keep_sources(now, replica, m, p);
         if can_overlap && self.fits_elsewhere(now, replica, p.node, true) {
             let is_move = !outdated;
             return if is_move && self.moves_in_progress(now, replica) >= MOVES_PER_SERVICE_MAX {
@@ -257,6 +261,22 @@ impl Lead {
             (false, None) => self.lack_of_room(now, replica, p),
         };
         ReplaceStep::Wait(reason)
+    }
+
+    /// Returns `true` if a new version can keep the copy's sources only on its node, and the copy may stop first.
+    fn stops_to_keep_sources(&self, now: BootTime, replica: &ReplicaId, m: &Mandate, p: Placement) -> bool {
+        if m.placed.sources.is_empty() || !m.is_outdated() || m.change.replace != ReplacePolicy::StopFirst {
+            return false;
+        }
+        let refused = BTreeSet::new();
+        let request = m.node_request(replica, &refused).choosing(Choice::Kept);
+        let fits = |sites: &[score::Site]| {
+            score::rank(sites, &m.spec.resources, &m.node_selector, m.context.profile).best().is_some()
+        };
+        let in_place = self.site(now, &NodeRequest { freed: Some(&m.placed.resources), ..request }, p.node);
+        let mut elsewhere = self.sites(now, &NodeRequest { overlaps: true, ..request });
+        elsewhere.retain(|site| site.id != p.node);
+        fits(in_place.as_slice()) && !fits(&elsewhere)
     }
 
     /// Returns the reason why the next copy has no node.
@@ -338,6 +358,7 @@ impl Lead {
         if (!must_leave && (!outdated || is_superseded || is_withheld || m.is_run_before_an_order()))
             || m.has_failed()
             || m.has_finished_copy()
+            || (!must_leave && self.has_unknown_source(now, m, p.node))
         {
             return DrainOutlook::NotDraining;
         }
@@ -377,6 +398,10 @@ impl Lead {
         m.placed.requested = outgoing.requested;
         m.placed.channels = outgoing.channels;
         m.placed.ports = outgoing.ports;
+        m.set_sources(outgoing.sources);
+        if !m.placed.sources.is_empty() {
+            self.following.look_soon();
+        }
         m.search.idle_since = None;
         m.search.refused.clear();
         m.search.next_try = now + RETRY.max(m.pause_after_rejections());

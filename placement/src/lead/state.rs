@@ -8,12 +8,14 @@ use codeco_protocol::messages::{
     AppContext, HeldBrief, NodeFacts, ReplacePolicy, ReportOrder, Rollback, RunPhase,
 };
 use codeco_protocol::resources::Resources;
+use codeco_protocol::sources::{BoundSource, Need, WithoutSource};
 use codeco_protocol::token::{Epoch, MandateId, Term, Token};
 use codeco_protocol::units::{BootTime, Micros, WallTime};
 use codeco_protocol::workload::{ChannelSpec, WorkloadSpec};
 
 use super::cause::Cause;
 use super::data::ReplicaData;
+use super::following::SourcePlan;
 use super::handover::StoredCheckpoint;
 use super::jobs::PlacedRun;
 use super::learned::UsageTerms;
@@ -42,6 +44,8 @@ pub struct Member {
     pub held: BTreeMap<ReplicaId, HeldBrief>,
     /// The copies in its last report that were started as `fence`, regardless of their current policy.
     pub(super) fenced: BTreeSet<Token>,
+    /// The sources of the copies in its last report, and of those that were given up on it since.
+    pub(super) bound: BTreeMap<ReplicaId, (Token, Vec<BoundSource>)>,
     /// The free resources it stated in its last refusal. Cleared by its next report or lease request.
     pub free_at_refusal: Option<Resources>,
     /// It was silent for the failover time and has not answered since.
@@ -88,6 +92,8 @@ pub struct Mandate {
     pub(super) ports: Ports,
     /// The claims that its node must have.
     pub(super) claims: Vec<String>,
+    /// The sources that each copy needs.
+    pub(super) needs: Vec<Need>,
     pub(super) terms: UsageTerms,
     /// The stage of its current placement attempt, if there is one.
     pub stage: Stage,
@@ -134,6 +140,12 @@ pub struct PlacedCopy {
     /// Its channels, which may be reserved on links.
     pub(super) channels: Vec<ChannelSpec>,
     pub(super) ports: Ports,
+    /// The sources that it is bound to.
+    pub(super) sources: Vec<BoundSource>,
+    /// The reason why it stays without one of them.
+    pub(super) without_source: Option<WithoutSource>,
+    /// True once an event has reported that.
+    pub(super) is_loss_announced: bool,
     /// The time at which an unanswered order is next resent.
     pub(super) next_send: BootTime,
 }
@@ -160,6 +172,10 @@ pub(super) struct NodeSearch {
     pub(super) returns_to: Option<NodeId>,
     /// The last copy that may have run, as far as this lead knows.
     pub(super) last: Option<Placement>,
+    /// The place that the next copy was found, when the last one left its source.
+    pub(super) source_plan: Option<SourcePlan>,
+    /// True if the sources of the last copy are no longer kept for the next one.
+    pub(super) has_released_sources: bool,
 }
 
 /// The state of replacing one copy by the next.
@@ -237,6 +253,7 @@ impl Member {
             reported: None,
             held: BTreeMap::new(),
             fenced: BTreeSet::new(),
+            bound: BTreeMap::new(),
             free_at_refusal: None,
             lost: false,
             may_hold_lease: false,
@@ -259,6 +276,12 @@ impl Mandate {
         present.into_iter().chain(self.change.outgoing.as_ref().map(|copy| copy.generation))
     }
 
+    /// Returns `true` if `token` is its present copy, or the one that serves until that is ready.
+    pub(super) fn has_copy(&self, token: Token) -> bool {
+        let outgoing = self.change.outgoing.as_ref().map(|copy| copy.placement);
+        self.stage.placement().into_iter().chain(outgoing).any(|p| p.token == token)
+    }
+
     pub(super) fn new(
         epoch: Epoch,
         mandate: MandateId,
@@ -273,6 +296,7 @@ impl Mandate {
             checkpoint: StoredCheckpoint::from_spec(&spec),
             ports: Ports::of(&spec),
             claims: spec.needed_claims(),
+            needs: spec.needs(),
             terms: UsageTerms::of(&spec),
             reporting: HomeExchange { newest_generation: spec.generation, ..HomeExchange::default() },
             epoch,

@@ -4,13 +4,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use codeco_protocol::demands::ZONE_LABEL;
-use codeco_protocol::ids::{AppUid, NodeId, ServiceName};
+use codeco_protocol::ids::{AppUid, NodeId, ReplicaId, ServiceName};
 use codeco_protocol::messages::{Demand, RunPhase};
 use codeco_protocol::resources::Resources;
 use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::workload::ChannelSpec;
 
+use super::binding::Choice;
 use super::constraints::{NodeRequest, Occupant, is_eligible, label};
+use super::holders::Holders;
 use super::placing::weighing;
 use super::{Lead, Mandate, is_available};
 use crate::ranking::advice::Outlook;
@@ -97,16 +99,21 @@ impl Lead {
         for (replica, m, p, node_index) in held {
             let service_index =
                 *service_indices.entry((replica.app, &replica.service)).or_insert_with(|| {
-                    survey.services.push(self.survey_service(&m.node_request(replica, &refused), nodes));
+                    survey.services.push(self.survey_service(now, &m.node_request(replica, &refused), nodes));
                     survey.services.len() - 1
                 });
+            let allowed = nodes.keys().zip(&survey.services[service_index].nodes);
+            let allowed = allowed.filter(|(_, is_allowed)| **is_allowed).map(|(node, _)| *node);
+            let may_move = m.may_transfer()
+                && m.placed.run != RunPhase::Leaving
+                && self.keeps_sources_on(now, replica, m, allowed.chain([p.node]));
             survey.running.push(SurveyReplica {
                 replica: replica.clone(),
                 token: p.token,
                 service: service_index,
                 node: node_index,
                 resources: m.placed.resources.clone(),
-                may_move: m.may_transfer() && m.placed.run != RunPhase::Leaving,
+                may_move,
             });
             survey.with_data.extend(m.data.on_one_node().map(|volumes| (replica.clone(), volumes.clone())));
             let internal = m.context.channels.iter().filter(|channel| channel.to_app.is_none());
@@ -118,10 +125,18 @@ impl Lead {
             let Demand { replica, resources, .. } = &unmet.demand;
             let mut service_index =
                 *service_indices.entry((replica.app, &replica.service)).or_insert_with(|| {
-                    survey.services.push(self.survey_service(&unmet.node_request(&refused), nodes));
+                    survey.services.push(self.survey_service(now, &unmet.node_request(&refused), nodes));
                     survey.services.len() - 1
                 });
             // The planner allows nodes by service, so a replica with a node of its own counts as another service.
+            let request = unmet.node_request(&refused);
+            if !request.sources.needs.is_empty() {
+                let service = self.survey_service(now, &request, nodes);
+                if service.nodes != survey.services[service_index].nodes {
+                    service_index = survey.services.len();
+                    survey.services.push(service);
+                }
+            }
             if let Some(tied_to) = self.tied_node(replica) {
                 let mut service = survey.services[service_index].clone();
                 service
@@ -152,13 +167,41 @@ impl Lead {
         }
     }
 
+    /// Returns `true` if a copy has its present sources on each of `nodes`. The planner allows nodes by service and
+    /// knows no preferred needs, so it may move no other copy.
+    fn keeps_sources_on(
+        &self,
+        now: BootTime,
+        replica: &ReplicaId,
+        m: &Mandate,
+        mut nodes: impl Iterator<Item = NodeId>,
+    ) -> bool {
+        if m.needs.is_empty() {
+            return true;
+        }
+        let refused = BTreeSet::new();
+        let request = m.node_request(replica, &refused).choosing(Choice::Kept);
+        // A copy with an exclusive source does not come here, so holders do not count.
+        let holders = Holders::default();
+        let binder = self.binder(now, &request, &holders);
+        m.needs.iter().all(|need| !need.preferred) && nodes.all(|node| binder.admits(node))
+    }
+
     /// Describes the service of a replica for the planner: its eligible nodes, weights and spread limits.
-    fn survey_service(&self, request: &NodeRequest<'_>, nodes: &BTreeMap<NodeId, usize>) -> SurveyService {
+    fn survey_service(
+        &self,
+        now: BootTime,
+        request: &NodeRequest<'_>,
+        nodes: &BTreeMap<NodeId, usize>,
+    ) -> SurveyService {
+        let holders = self.holders(request);
+        let binder = self.binder(now, request, &holders);
         let is_allowed = |node: &NodeId| {
             let facts = self.members.get(node).and_then(|member| member.facts.as_ref());
             facts.is_some_and(|facts| !facts.cordoned && is_eligible(request, facts))
                 && facts.is_some_and(|facts| self.compliance_filters(request.context, facts).next().is_none())
                 && self.claim_filter(request, *node).is_none()
+                && binder.admits(*node)
         };
         let (context, rules) = (request.context, request.rules);
         // The planner has one limit for all zones, so subtract the highest count that other clusters have in

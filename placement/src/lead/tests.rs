@@ -310,6 +310,7 @@ mod retries;
 mod returns;
 mod runs;
 mod services;
+mod sources;
 mod terms;
 mod transfer;
 mod usage;

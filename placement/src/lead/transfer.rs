@@ -15,6 +15,7 @@ use codeco_protocol::token::Token;
 use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::workload::PartitionPolicy;
 
+use super::binding::Choice;
 use super::cause_words::{BETTER_PLACE, SLOW_CHANNEL};
 use super::constraints::NodeRequest;
 use super::placing::weighing;
@@ -97,6 +98,7 @@ impl Mandate {
             && !self.is_bound_to_its_run()
             && self.change.outgoing.is_none()
             && !self.data.is_on_one_node()
+            && !self.has_exclusive_source()
             && !(self.recalled || self.holds.suspended || self.is_outdated())
     }
 }
@@ -284,7 +286,8 @@ impl Lead {
             return Err("too many copies are moving to that node".into());
         }
         let refused = BTreeSet::new();
-        let request = NodeRequest { overlaps: true, ..m.node_request(replica, &refused) };
+        let request =
+            NodeRequest { overlaps: true, ..m.node_request(replica, &refused) }.choosing(Choice::Kept);
         let sites: Vec<score::Site> = self.site(now, &request, *to).into_iter().collect();
         let ranking = score::rank(&sites, &m.spec.resources, &m.node_selector, weighing(&m.context));
         if ranking.best().is_none() {

@@ -10,8 +10,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use codeco_protocol::backoff::Backoff;
 use codeco_protocol::ids::{NodeId, ReplicaId};
 use codeco_protocol::messages::{AppContext, Demand};
+use codeco_protocol::sources::Need;
 use codeco_protocol::units::{BootTime, Micros};
 
+use super::binding::SourceRequest;
 use super::constraints::NodeRequest;
 
 /// Minimum time for which a home must have been asking.
@@ -35,6 +37,7 @@ pub(super) struct UnmetDemands(BTreeMap<ReplicaId, UnmetDemand>);
 pub(super) struct UnmetDemand {
     pub(super) context: AppContext,
     pub(super) demand: Demand,
+    needs: Vec<Need>,
     first_requested: BootTime,
     last_requested: BootTime,
     /// The earliest time for the next search for room.
@@ -46,7 +49,8 @@ pub(super) struct UnmetDemand {
 impl UnmetDemand {
     /// Returns the request for a node for this demand.
     pub(super) fn node_request<'a>(&'a self, refused: &'a BTreeSet<NodeId>) -> NodeRequest<'a> {
-        NodeRequest::from_demand(&self.context, &self.demand, refused)
+        let request = NodeRequest::from_demand(&self.context, &self.demand, refused);
+        NodeRequest { sources: SourceRequest::of(&self.needs), ..request }
     }
 
     /// Returns `true` if a search for room is due: the home has asked for long enough, still asks, and the
@@ -60,15 +64,24 @@ impl UnmetDemand {
 
 impl UnmetDemands {
     /// Records that no node had room for a replica.
-    pub(super) fn record(&mut self, now: BootTime, context: &AppContext, demand: &Demand) {
+    pub(super) fn record(&mut self, now: BootTime, context: &AppContext, demand: &Demand, needs: &[Need]) {
         self.0.retain(|_, unmet| now.since(unmet.last_requested) < DEMAND_TTL);
-        if let Some(existing) = self.0.get_mut(&demand.replica).filter(|existing| existing.demand == *demand)
+        let existing = self.0.get_mut(&demand.replica);
+        if let Some(existing) =
+            existing.filter(|existing| existing.demand == *demand && existing.needs == needs)
         {
             existing.last_requested = now;
         } else if let Some(due) = self.admit(now, &demand.replica) {
             let (context, demand) = (context.clone(), demand.clone());
-            let unmet =
-                UnmetDemand { context, demand, first_requested: now, last_requested: now, due, tries: 0 };
+            let unmet = UnmetDemand {
+                context,
+                demand,
+                needs: needs.to_vec(),
+                first_requested: now,
+                last_requested: now,
+                due,
+                tries: 0,
+            };
             self.0.insert(unmet.demand.replica.clone(), unmet);
         }
     }
@@ -154,7 +167,7 @@ mod tests {
         for second in 0..40 {
             let now = BootTime(Micros::from_secs(second).0);
             // One demand more than the table holds.
-            (0..=max).for_each(|index| unmet.record(now, &context(), &demand(index)));
+            (0..=max).for_each(|index| unmet.record(now, &context(), &demand(index), &[]));
             seen.extend(unmet.due(now).map(|entry| entry.demand.replica.index));
             unmet.mark_tried(now, Micros(0));
         }
@@ -165,11 +178,11 @@ mod tests {
     fn only_repeated_demands_trigger_searches_with_growing_delays() {
         let (demand, context) = (demand(0), context());
         let (mut unmet, second) = (UnmetDemands::default(), |second| BootTime(Micros::from_secs(second).0));
-        unmet.record(second(0), &context, &demand);
+        unmet.record(second(0), &context, &demand, &[]);
         assert_eq!(unmet.due(second(4)).count(), 0, "asked once, it was only a question");
         let due: Vec<u64> = (1..40)
             .filter(|at| {
-                unmet.record(second(*at), &context, &demand);
+                unmet.record(second(*at), &context, &demand, &[]);
                 let is_due = unmet.due(second(*at)).count() > 0;
                 unmet.mark_tried(second(*at), Micros(0));
                 is_due

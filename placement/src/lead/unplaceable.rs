@@ -104,6 +104,9 @@ impl Lead {
             is_taking_over: !self.ready,
             waited_long_enough: without_node_for >= limit,
         };
+        if inputs.waited_long_enough {
+            m.release_sources();
+        }
         // Other nodes are waited for only during the first half of the time until a hand-back.
         m.reset_refusals(&ranking, without_node_for.0 < limit.0 / 2);
         let is_first_failure = !std::mem::replace(&mut m.search.unplaceable_reported, true);

@@ -16,6 +16,7 @@ mod record;
 mod recover;
 mod rest;
 mod runtime_events;
+mod sources;
 
 use std::collections::BTreeMap;
 

@@ -263,9 +263,15 @@ impl Ledger {
     ) {
         // A lead of 0.2.0 passes the failure of an earlier copy on to the next.
         super::jobs::take_failure(&mut spec);
+        let held = self.entries.get(&replica).and_then(|entry| entry.slot.held);
+        let is_reserved = held == Some((token, HeldPhase::Reserved));
+        if is_reserved && let Some(shortage) = self.source_shortage(&replica, &spec) {
+            self.close_token(&replica, token, out);
+            self.send_closed(from, &replica, token, ClosedReason::NoRoom(shortage), out);
+            return;
+        }
         let mut term = self.term;
         let entry = self.entries.entry(replica.clone()).or_default();
-        let is_reserved = entry.slot.held == Some((token, HeldPhase::Reserved));
         if is_reserved && !spec.resources.fits_in(&entry.resources) {
             // A Commit for more than was reserved would allocate unchecked resources. That is a fault and is
             // not answered. An already committed token is still answered, because a lead that rechecks it

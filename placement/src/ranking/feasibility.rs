@@ -97,6 +97,7 @@ fn kind(reason: &FilterReason) -> String {
         }
         FilterReason::Link { link, free, .. } => format!("{link} declared: {}", free.is_some()),
         FilterReason::Region { allowed, .. } => format!("region {}", allowed.join(",")),
+        FilterReason::Other(text) => crate::sources::without_age(text).to_owned(),
         other => other.to_string(),
     }
 }

@@ -6,6 +6,7 @@ pub mod decision;
 pub mod delay;
 pub mod feasibility;
 pub mod joint_placement;
+pub(crate) mod nearness;
 pub(crate) mod packing;
 pub mod reference;
 pub mod replay;

@@ -102,6 +102,20 @@ pub enum Rule {
     EndsShareTheirBound,
     /// `lead/loads.rs`: only a node that watches its copies gets one that is promised less than it requests.
     OnlyWatchfulNodesTrim,
+    /// `lead/binding.rs`: a lead gives an exclusive source to one copy at a time.
+    ExclusiveSourceIsGivenOnce,
+    /// `ledger/sources.rs`: a node commits no second copy with an exclusive source.
+    NodeKeepsSourceExclusive,
+    /// `lead/following.rs`: a copy leaves a source that is gone or stale for a fresh one.
+    CopiesFollowSources,
+    /// `lead/following.rs`: a copy stays while nothing is known of its source.
+    UnknownSourceMovesNothing,
+    /// `lead/following.rs`: a copy follows only a change that has lasted.
+    SourcesSettle,
+    /// `lead/move_history.rs`: a replica that has followed a source waits longer before it does so again.
+    MovesBackOff,
+    /// `lead/following.rs`: copies wait for their own sources if most were lost at once.
+    SourceBrakeHolds,
 }
 
 #[cfg(debug_assertions)]

@@ -21,16 +21,24 @@ pub fn sources_by_node(views: &Views, nodes: impl IntoIterator<Item = NodeId>) -
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Scope {
     Node(NodeId),
-    Cluster,
+    /// The nodes of one broker, named by a digest of its address.
+    Broker(u64),
 }
 
 impl Scope {
     pub(super) fn of(node: NodeId, report: &ClassReport) -> Self {
         match report.reach() {
             Reach::Node => Self::Node(node),
-            Reach::Cluster => Self::Cluster,
+            Reach::Cluster => Self::Broker(digest(&report.broker)),
         }
     }
+}
+
+/// Returns the FNV-1a digest of an address.
+fn digest(address: &str) -> u64 {
+    address
+        .bytes()
+        .fold(0xcbf2_9ce4_8422_2325, |sum, byte| (sum ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3))
 }
 
 /// A source as one node lists it.
@@ -40,8 +48,8 @@ pub struct Listing<'a> {
     pub class: &'a str,
     /// The node that lists it.
     pub watcher: NodeId,
-    /// That node's report on the class. With [`Reach::Cluster`], each node that is not blind for the class can use
-    /// the source.
+    /// That node's report on the class. With [`Reach::Cluster`], each node that has the same broker and is not blind can
+    /// use the source.
     pub report: &'a ClassReport,
     /// The source.
     pub source: &'a Source,
@@ -72,7 +80,7 @@ impl Listing<'_> {
 }
 
 /// Returns the sources of one cluster by class and id: one of [`Reach::Node`] for each node that lists it, and one of
-/// [`Reach::Cluster`] once.
+/// [`Reach::Cluster`] once for each broker.
 #[must_use]
 pub fn listings(nodes: &SourcesByNode) -> Vec<Listing<'_>> {
     let mut best: BTreeMap<(&str, &str, Scope), Listing<'_>> = BTreeMap::new();

@@ -16,4 +16,4 @@ mod verdict;
 pub use book::{Obstacle, Sighting, SourceBook};
 pub use brake::SourceBrake;
 pub use listing::{Listing, SourcesByNode, listings, sources_by_node};
-pub use verdict::{Now, Uncertainty, Verdict, span_in_words};
+pub use verdict::{Now, Uncertainty, Verdict, span_in_words, without_age};

@@ -1,10 +1,12 @@
 use codeco_protocol::ids::MemberId;
+use codeco_protocol::messages::FilterReason;
 use codeco_protocol::sources::SourceState::{Fresh, Stale};
 use codeco_protocol::sources::{ClassReport, NODE_SOURCES_MAX, Need, Reach, SourceState, WatchState};
 use codeco_protocol::units::{BootTime, Micros, WallTime};
 
 use super::testing::{facts, need, report};
 use super::*;
+use crate::ranking::feasibility::reason_kinds;
 
 const ONE: MemberId = MemberId(1);
 const TWO: MemberId = MemberId(2);
@@ -67,6 +69,17 @@ fn stream_counts_for_each_node_that_reaches_its_broker_while_a_watcher_lives() {
 }
 
 #[test]
+fn stream_does_not_count_for_a_node_with_another_broker() {
+    let mut book = SourceBook::default();
+    let elsewhere = ClassReport { broker: "other:1883".into(), ..report(Reach::Cluster, &[]) };
+    book.update(at(1), facts("press", [(ONE, report(Reach::Cluster, &[("7", Fresh)])), (TWO, elsewhere)]));
+    assert_eq!(
+        [ONE, TWO].map(|node| book.judge(now(1), node, &need("press"), "7").admits_new_copy()),
+        [true, false]
+    );
+}
+
+#[test]
 fn wall_clock_keeps_new_copies_from_a_stale_source_and_moves_none() {
     let mut book = SourceBook::default();
     book.update(at(100), facts("press", [(TWO, report(Reach::Cluster, &[("7", Stale)]))]));
@@ -76,6 +89,8 @@ fn wall_clock_keeps_new_copies_from_a_stale_source_and_moves_none() {
     let late = Now { wall: WallTime(250_000), ..now(100) };
     let words = book.obstacle(late, TWO, &need).unwrap().about(&need, "node-2");
     assert_eq!(words, "press/7 on node-2: last data 4 min ago, 60 s allowed");
+    let kinds = |words: &str| reason_kinds(&[("node-2".into(), FilterReason::Other(words.into()))]);
+    assert_eq!(kinds(&words), kinds(&words.replace("4 min", "5 min")), "a new age is no new reason");
     assert_eq!(book.judge(late, TWO, &need, "7").due_at(), Some(at(130)));
 }
 

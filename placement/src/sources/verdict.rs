@@ -4,6 +4,9 @@ use std::fmt;
 
 use codeco_protocol::units::{BootTime, Micros, WallTime};
 
+/// The words that precede the age of a stale source.
+const LAST_DATA: &str = "last data ";
+
 /// The reader's two clocks. Only the boot clock moves work.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Now {
@@ -122,7 +125,7 @@ impl fmt::Display for Verdict {
         match self {
             Self::Fresh { .. } => f.write_str("fresh"),
             Self::Stale { age, allowed, .. } => {
-                write!(f, "last data {} ago, {} allowed", span_in_words(*age), span_in_words(*allowed))
+                write!(f, "{LAST_DATA}{} ago, {} allowed", span_in_words(*age), span_in_words(*allowed))
             }
             Self::Gone { .. } => f.write_str("gone"),
             Self::Unsuited { .. } => f.write_str("it lacks the attributes that are needed"),
@@ -141,6 +144,13 @@ impl fmt::Display for Uncertainty {
             Self::Undecided => "its watcher cannot tell yet",
         })
     }
+}
+
+/// Returns a sentence of [`Verdict::about`] up to its age, which changes each second; any other text whole. A filter
+/// reason about a source travels as text, because the list of their kinds is closed.
+#[must_use]
+pub fn without_age(sentence: &str) -> &str {
+    sentence.split_once(LAST_DATA).map_or(sentence, |(before, _)| before)
 }
 
 /// Returns a span in the largest unit of which it has at least two, such as `60 s` or `4 min`.

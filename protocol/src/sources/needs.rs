@@ -84,6 +84,14 @@ pub struct BoundSource {
     pub exclusive: bool,
 }
 
+impl BoundSource {
+    /// Returns `true` if two copies may not have these at the same time.
+    #[must_use]
+    pub fn excludes(&self, other: &Self) -> bool {
+        (self.exclusive || other.exclusive) && self.class == other.class && self.id == other.id
+    }
+}
+
 /// The sources of a copy. Addresses and paths change, so its node looks them up.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct BoundSources {

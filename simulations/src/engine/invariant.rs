@@ -70,6 +70,10 @@ pub enum Invariant {
     Compliance,
     /// Two running copies on one node never hold the same port.
     Ports,
+    /// I1 for sources: an exclusive one has one copy in its cluster.
+    Exclusive,
+    /// A copy has the sources that it needs, and leaves one only after a lasting loss and for a settled one.
+    Follows,
     /// A promise is within the request. Only with consent is it below, or a copy moved or evicted for its use.
     Consent,
     /// Only a node that has said that it may trim gets a trimmed copy.
@@ -138,6 +142,8 @@ impl fmt::Display for Invariant {
             Self::Compliance => "compliance: a node that fails a rule gets no copy that demands its level",
             Self::Drained => "drains: nothing is placed in a drained cluster",
             Self::Ports => "ports: two running copies on one node never hold the same",
+            Self::Exclusive => "I1: an exclusive source has at most one copy in its cluster",
+            Self::Follows => "sources: a copy follows a lasting loss of its source to a settled one, and nothing else",
             Self::Consent => "use: a promise is within the request, and only consent lets a copy get less, move or be evicted",
             Self::Watchful => "use: only a node that has said that it may trim gets a trimmed copy",
             Self::KnownPromises => "I8: at rest, a copy's lead and runtime know the promise that its ledger has",

@@ -35,6 +35,8 @@ listed! {
         ChannelReleased,
         RefusedForResidency,
         OtherAppRebound,
+        ExclusiveCopyStarted,
+        SourceFollowed,
     }
 }
 

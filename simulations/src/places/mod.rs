@@ -5,6 +5,7 @@
 
 mod rest;
 mod room;
+mod sources;
 mod views;
 
 use std::collections::BTreeMap;
@@ -18,6 +19,7 @@ use codeco_protocol::token::MandateId;
 use codeco_protocol::workload::{Workload, WorkloadSpec};
 
 use crate::engine::runtime::{Process, Runtime};
+use crate::sources::Sources;
 
 pub(crate) use rest::{Judged, is_same_version};
 pub(crate) use room::{Room, beyond_promises};
@@ -90,6 +92,11 @@ pub(crate) trait Scene {
 
     /// Returns an application with its home, unless that is down.
     fn home_of(&self, app: AppUid) -> Option<(&Home, &App)>;
+
+    /// Returns the true sources, if the fleet has any.
+    fn sources(&self) -> Option<&Sources> {
+        None
+    }
 
     /// Returns the cluster of a node.
     fn cluster_of(&self, host: usize) -> usize {

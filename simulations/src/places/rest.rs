@@ -91,6 +91,7 @@ impl<S: Scene> Judged<'_, S> {
         let all = scene.copies().map(|(host, process)| (host, &process.workload));
         let copies: Vec<_> =
             all.filter(|(_, it)| it.replica.app == uid && it.replica.service == service.name).collect();
+        self.check_sources(&copies)?;
         let is_wanted = |(host, copy): &(usize, &Workload)| spots.contains(&scene.place_of(*host, copy).spot);
         // After a change of `each`, an old copy may hold the index of a place until its turn comes.
         let is_converting = copies.iter().any(|(_, copy)| copy.spec.each() != service.spec.each());
@@ -291,9 +292,11 @@ impl<S: Scene> Judged<'_, S> {
     fn has_room(&self, place: &Place, present: Option<(usize, &Process)>) -> bool {
         let Self { scene, app, service, .. } = *self;
         let can_run = |host| scene.can_run(host, app, service, place);
-        // A `fence` copy must stop first, and so must a server that becomes a job.
+        // A `fence` copy must stop first, and so must one with an exclusive source, and a server that becomes a job.
         let must_stop_first = |process: &Process| {
-            process.needs_lease() || (service.spec.is_job() && !process.workload.spec.is_job())
+            process.needs_lease()
+                || process.workload.spec.bound_sources().iter().any(|source| source.exclusive)
+                || (service.spec.is_job() && !process.workload.spec.is_job())
         };
         match present {
             Some((_, process)) if service.max_unavailable == 0 && must_stop_first(process) => false,

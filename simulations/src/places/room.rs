@@ -13,6 +13,7 @@ use codeco_protocol::resources::Resources;
 use codeco_protocol::usage::Use;
 use codeco_protocol::workload::{PartitionPolicy, WorkloadSpec};
 
+use super::sources::has_sources;
 use super::{Place, Scene, Spot, has_claim, has_data};
 use crate::engine::ports::ports_on;
 
@@ -136,6 +137,7 @@ pub(crate) trait Room: Scene {
             && meets(node.config.traits.security, demands.security)
             && meets(node.config.traits.compliance, demands.compliance)
             && (!has_claim(&service.spec) || node.has_claim)
+            && has_sources(self, host, &service.spec, place)
             && self.suits_other_copies(host, service, place)
     }
 

@@ -305,6 +305,7 @@ impl World {
                     if self.draw == Draw::Manifests {
                         self.note_lead_event(&note);
                         self.check_move_for_use(&note)?;
+                        self.check_following(cluster, &note)?;
                     }
                     self.log.line(self.now, format_args!("lead {own_id:?} notes {note:?}"));
                 }

@@ -63,6 +63,8 @@ pub(crate) struct Oracle {
     permitted_in_place: BTreeSet<ReplicaId>,
     /// Copies that were chosen for preemption.
     pub(crate) preempted: BTreeSet<(ReplicaId, Token)>,
+    /// The copies that a lead has taken from their sources.
+    pub(crate) left_sources: BTreeSet<(ReplicaId, Token)>,
     /// The copy that ran last, for each `fence` replica.
     last_run: BTreeMap<ReplicaId, Token>,
     /// Checkpoint references that leads have journalled.
@@ -475,8 +477,9 @@ impl World {
                         .any(|p| p.workload.replica == replica && p.workload.token == token)
             });
             let copy = (replica.clone(), token);
-            let already_ordered =
-                self.oracle.ordered.contains(&copy) || self.oracle.preempted.contains(&copy);
+            let already_ordered = self.oracle.ordered.contains(&copy)
+                || self.oracle.preempted.contains(&copy)
+                || self.oracle.left_sources.contains(&copy);
             check(
                 !runs
                     || already_ordered
@@ -514,6 +517,7 @@ impl World {
             || self.service_of(replica).is_some_and(|service| service.spec.is_job());
         if !by_choice
             || unwanted
+            || self.oracle.left_sources.contains(&(replica.clone(), token))
             || self.oracle.permitted_in_place.contains(replica)
             || is_now_a_job
             || !self.oracle.wants(replica)

@@ -1,5 +1,7 @@
-//! Sources in the simulator: where they truly are, what happens to them, and the facts that nodes publish.
+//! Sources in the simulator: where they truly are, the facts that nodes publish, and the invariants.
 
+mod oracle;
 mod truth;
 
+pub(crate) use oracle::{SourceOracle, check_binding};
 pub(crate) use truth::Sources;

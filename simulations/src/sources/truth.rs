@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use codeco_protocol::sources::{ClassReport, NodeSources, Reach, Source, SourceState, WatchState};
+use codeco_protocol::sources::{ClassReport, Need, NodeSources, Reach, Source, SourceState, WatchState};
 use codeco_protocol::units::WallTime;
 
 use crate::generator::Dice;
@@ -143,6 +143,20 @@ impl Sources {
             Reach::Node => source.host == host,
             Reach::Cluster => self.clusters[source.host] == self.clusters[host],
         }
+    }
+
+    /// Returns `true` if a node can truly use a source now.
+    pub(crate) fn is_fresh(&self, host: usize, class: &str, id: &str) -> bool {
+        self.all.iter().any(|source| {
+            (source.class.name, source.id, source.state) == (class, id, SourceState::Fresh)
+                && self.is_within_reach(source, host)
+        })
+    }
+
+    /// Returns `true` if the source `id` of the need's class has the id and the attributes that it asks for.
+    pub(crate) fn fits(need: &Need, id: &str) -> bool {
+        need.id.as_ref().is_none_or(|wanted| wanted == id)
+            && need.attributes.get(LINE).is_none_or(|line| line == line_of(id))
     }
 
     /// Returns the fact of a node. Of the nodes of a cluster, the one that `is_watcher` lists the streams.

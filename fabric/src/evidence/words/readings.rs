@@ -122,6 +122,8 @@ pub(super) fn reading(
         }
         ("channel delay", Some(_)) => Reading::words("no partner placed"),
         ("channel delay", None) => Reading::percent(raw, "of the delay limit"),
+        ("source delay", _) if part.note.is_empty() => Reading::new(raw, &part.unit, "to its source"),
+        ("source delay", _) => Reading::new(raw, &part.unit, "to its source, through another node"),
         ("bid", _) if part.note.is_empty() => Reading::words("as its lead rates it"),
         ("bid", _) => Reading::words(&part.note),
         ("cost", _) => Reading::new(raw / 1e3, "", "per hour"),

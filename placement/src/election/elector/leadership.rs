@@ -293,6 +293,7 @@ impl Elector {
         self.lead.set_fleet_rules(self.fleet_rules.clone());
         self.lead.set_weeks(self.weeks.clone());
         self.lead.set_claims(std::sync::Arc::clone(&self.claims));
+        self.lead.set_sources(&self.sources);
         self.lead.handle_all(now, inputs, &mut outputs);
         self.handle_lead_outputs(now, outputs, out);
     }

@@ -607,9 +607,10 @@ impl Elector {
         let next = match &self.role {
             RaftRole::Follower => self.election_deadline().unwrap_or(idle_tick),
             RaftRole::PreCandidate(pre_vote) => pre_vote.next_send.min(pre_vote.deadline),
-            RaftRole::Leader(leadership) => {
-                leadership.rest.until.unwrap_or_else(|| leadership.next_tick().min(self.lead.next_tick(now)))
-            }
+            RaftRole::Leader(leadership) => match leadership.rest.until {
+                Some(until) => self.lead.next_source_look().map_or(until, |look| until.min(look)),
+                None => leadership.next_tick().min(self.lead.next_tick(now)),
+            },
         };
         // The lower limit prevents a busy loop on an overdue timer.
         next.max(now + Micros::from_millis(2))

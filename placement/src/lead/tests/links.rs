@@ -160,6 +160,7 @@ proptest! {
             fenced: false,
             generation: None,
             claims: &[],
+            sources: Default::default(),
             free_by_node: None,
             terms: Default::default(),
             freed: None,

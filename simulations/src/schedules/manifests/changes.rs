@@ -90,6 +90,8 @@ impl World {
             home.app(uid).filter(|app| !app.deleting).into_iter().flat_map(|app| &app.spec.services);
         services
             .filter(|service| !service.spec.is_job() && !service.spec.follows_carbon())
+            // Sources move copies at any time.
+            .filter(|service| service.spec.needs().iter().all(|need| need.preferred))
             .filter_map(at_rest)
             .collect()
     }

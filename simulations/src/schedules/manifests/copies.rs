@@ -51,6 +51,7 @@ impl World {
             self.after(duration, Event::ProcessEnds { node, process: id });
         }
         check_ports(&self.nodes[node].config, &self.nodes[node].runtime, &workload)?;
+        self.check_sources_of_copy(node, &workload)?;
         if self.oracle.excused.contains(&workload.replica.app) {
             return Ok(());
         }

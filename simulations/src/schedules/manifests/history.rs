@@ -44,6 +44,7 @@ pub(crate) struct History {
     pub(super) spared_mandates: BTreeSet<(ReplicaId, MandateId)>,
     /// The number of orders that may each run an application's jobs once more.
     pub(super) runs_ordered: BTreeMap<AppUid, usize>,
+    pub(super) sources: crate::sources::SourceOracle,
     pub(super) run_lists: RunLists,
     pub(super) watches: BTreeMap<(AppUid, ServiceName), Watch>,
     /// Every specification, by application and generation.

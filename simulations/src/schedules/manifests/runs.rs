@@ -281,11 +281,14 @@ impl World {
         let host = &self.nodes[node];
         // A drain does not wait for a copy that has long seemed unready, as it may amid faults.
         let is_drained = host.drained || self.history.ever_drained.contains(&host.cluster);
+        // Nor does a move to another source.
+        let has_left_source = self.oracle.left_sources.contains(&(replica.clone(), *token));
         let is_excused = self.oracle.is_unwanted(replica, token.mandate)
             || self.history.runs_ordered.contains_key(&replica.app)
             || (is_drained && self.setting.weather != Weather::Calm)
             || self.history.server_generations.get(&service).is_some_and(|it| *it > spec.generation)
             || self.oracle.preempted.contains(&(replica.clone(), *token))
+            || (has_left_source && self.setting.weather != Weather::Calm)
             || self.oracle.suspended.contains(replica)
             || self.may_be_given_up(node, replica);
         check(is_excused, Invariant::RunsToItsEnd, || format!("{replica} {token} is stopped on node {node}"))

@@ -8,6 +8,7 @@ use codeco_protocol::ids::{AppUid, ClusterName};
 
 use crate::places::{PastRun, Place, Scene, SceneNode};
 use crate::schedules::world::World;
+use crate::sources::Sources;
 
 impl Scene for World {
     fn host_count(&self) -> usize {
@@ -48,6 +49,10 @@ impl Scene for World {
 
     fn lead(&self, cluster: usize) -> Option<&Lead> {
         self.lead_of(cluster).map(|(_, lead)| lead)
+    }
+
+    fn sources(&self) -> Option<&Sources> {
+        self.setting.sources.as_ref()
     }
 
     fn has_held_data(&self, place: &Place, host: usize) -> bool {

@@ -1,15 +1,19 @@
-//! Sources in a schedule: their changes, and their way to the cores in place of gossip.
+//! Sources in a schedule: their changes, their way to the cores in place of gossip, and the checks of copies.
 
 use std::sync::Arc;
 
 use codeco_placement::election::elector::ElectorInput;
+use codeco_placement::lead::{LeadNote, SourceMove};
 use codeco_placement::sources::SourcesByNode;
+use codeco_protocol::ids::NodeName;
 use codeco_protocol::sources::SOURCES_LABEL;
+use codeco_protocol::workload::{PartitionPolicy, Workload};
 
-use crate::engine::invariant::Violation;
-use crate::generator::Sourcing;
+use crate::engine::invariant::{Invariant, Violation, check};
+use crate::generator::{Sight, Sourcing};
+use crate::places::Scene;
 use crate::schedules::world::World;
-use crate::sources::Sources;
+use crate::sources::{Sources, check_binding};
 
 impl World {
     /// Gives the fleet sources, if the seed has them.
@@ -48,10 +52,62 @@ impl World {
         } else if let Some(line) = sources.disturb(self.now, wall) {
             self.log.line(self.now, format_args!("{line}"));
         }
+        self.history.sources.observe(self.now, self.nodes.len(), sources);
         for node in 0..self.nodes.len() {
             let seen = self.sources_seen_by(node, self.nodes[node].cluster);
             self.feed_elector(node, ElectorInput::Sources(seen))?;
         }
         Ok(())
+    }
+
+    /// Checks the sources of a copy that has just started.
+    pub(super) fn check_sources_of_copy(
+        &mut self,
+        node: usize,
+        workload: &Workload,
+    ) -> Result<(), Violation> {
+        check_binding(workload)?;
+        let own = workload.spec.bound_sources();
+        if !own.iter().any(|source| source.exclusive) {
+            return Ok(());
+        }
+        self.drawn.count_sight(Sight::ExclusiveCopyStarted);
+        // An `autonomous` copy runs on while its node is silent, and starts again when that boots.
+        let is_given_up = |host: usize, copy: &Workload| {
+            copy.spec.partition == PartitionPolicy::Autonomous && self.may_be_given_up(host, &copy.replica)
+        };
+        let rival = self.copies().find(|(host, process)| {
+            let other = &process.workload;
+            process.runs()
+                && (*host, &other.replica, other.token) != (node, &workload.replica, workload.token)
+                && self.nodes[*host].cluster == self.nodes[node].cluster
+                && other
+                    .spec
+                    .bound_sources()
+                    .iter()
+                    .any(|held| own.iter().any(|source| source.excludes(held)))
+                && (*host == node || !(is_given_up(*host, other) || is_given_up(node, workload)))
+        });
+        let rival = rival.map(|(host, process)| (host, process.workload.replica.to_string()));
+        check(rival.is_none(), Invariant::Exclusive, || {
+            format!("{} starts on node {node} with {own:?}, which {rival:?} has", workload.replica)
+        })
+    }
+
+    /// Checks a lead's move of a copy for its source, and notes the stops that sources justify.
+    pub(crate) fn check_following(&mut self, cluster: usize, note: &LeadNote) -> Result<(), Violation> {
+        if let LeadNote::StoppedForSource(replica, _, token, _) = note {
+            self.oracle.left_sources.insert((replica.clone(), *token));
+        }
+        let LeadNote::FollowsSource(replica, SourceMove { token, from, lost, to, next_id, .. }) = note else {
+            return Ok(());
+        };
+        self.drawn.count_sight(Sight::SourceFollowed);
+        self.oracle.left_sources.insert((replica.clone(), *token));
+        let host_of = |name: &NodeName| {
+            self.nodes_of(cluster).into_iter().find(|node| self.nodes[*node].config.name == *name)
+        };
+        let Some((from, to)) = host_of(from).zip(host_of(to)) else { return Ok(()) };
+        self.history.sources.check_move(self.now, (from, lost), (to, next_id))
     }
 }
