@@ -119,6 +119,8 @@ pub mod numbers {
         SOURCE_PIN = 1111;
         /// Field of a copy's specification: [`crate::sources::BoundSources`].
         BOUND_SOURCES = 1112;
+        /// Kind of record of an application at its home: [`crate::sources::SourceTie`].
+        SOURCE_TIE = 1140;
         /// Field of a specification: [`crate::sources::residency::Bound`].
         BOUND = 1150;
         /// Field of a specification at its runtime: [`crate::sources::GivenSources`].

@@ -185,6 +185,11 @@ impl Home {
         out.push(HomeOutput::Note(HomeNote::Applied(uid, app.spec.context.name.clone(), generation)));
         app.sync_replica_entries();
         app.track_versions_with_data();
+        // The reason of a replica without a source names the needs, which may have changed.
+        app.replicas
+            .values_mut()
+            .filter(|entry| entry.is_sourceless)
+            .for_each(|entry| entry.retry_at_once(now));
         self.run_pass_for_user(now, uid, out);
     }
 
@@ -319,10 +324,9 @@ impl App {
     /// Returns `true` if the specification asks for this replica.
     #[must_use]
     pub fn wants(&self, service: &ServiceName, index: u32) -> bool {
-        let is_pinned = || self.replica(service, index).is_some_and(|entry| entry.pin.is_some());
-        // A service with one replica per node or cluster pins each replica there, and wants all that are
-        // pinned.
-        !self.deleting && self.service(service).is_some_and(|s| index < s.replicas || is_pinned())
+        let has_place = |spec| self.replica(service, index).is_some_and(|entry| entry.has_place_in(spec));
+        // A service with `each` wants all replicas that are pinned to a place or tied to a source.
+        !self.deleting && self.service(service).is_some_and(|spec| index < spec.replicas || has_place(spec))
     }
 
     pub(super) fn service(&self, name: &ServiceName) -> Option<&ServiceSpec> {

@@ -135,11 +135,21 @@ impl Home {
             // An application too large to send gets no backup; it is reported as durable only on its home.
             let Ok(records) = wire::encode(&AppRecords(self.records_of(uid))).map(Opaque) else { continue };
             for to in members {
-                let records = records.clone();
+                // Such a member is sent a backup only to learn that the application is deleted, or no longer its own.
+                let plain =
+                    self.sources.older_members.contains(&to).then(|| self.plain_backup(uid)).flatten();
+                let records = plain.unwrap_or_else(|| records.clone());
                 let message = ControlMessage::StoreBackup { app: uid, epoch, revision, records };
                 out.push(HomeOutput::Send { to, message });
             }
         }
+    }
+
+    /// Returns the backup of an application without the records that 0.2.0 cannot decode.
+    fn plain_backup(&self, uid: AppUid) -> Option<Opaque> {
+        let mut records = self.records_of(uid);
+        records.retain(HomeRecord::is_known_to_0_2_0);
+        wire::encode(&AppRecords(records)).map(Opaque).ok()
     }
 
     /// Handles a message from another home, which may be any member.

@@ -21,6 +21,7 @@ use super::index::include;
 use super::pacing::SMALL_FLEET_MAX;
 use super::sampling::KeysByPin;
 use super::shifting::{Claims, Shift, Wait};
+use super::source_bids::SOURCELESS_RETRY;
 use super::{
     App, ClusterFacts, Home, HomeMandate, HomeNote, HomeOutput, HomeRecord, HomeReplica, ServiceSpec,
 };
@@ -110,7 +111,9 @@ impl Home {
                 // The last try was at `next_try - retry_delay`.
                 let since_last_try = (now + replica.retry_delay).since(replica.next_try);
                 let asked_recently = since_last_try < recently;
-                if replica.mandate.is_none() && replica.waiting.is_some() && !asked_recently {
+                let awaits_room =
+                    replica.mandate.is_none() && replica.waiting.is_some() && !replica.is_sourceless;
+                if awaits_room && !asked_recently {
                     replica.next_try = replica.next_try.min(now);
                     self.agenda.wake(uid);
                 }
@@ -203,8 +206,10 @@ impl Home {
             let demands = if is_roll_call {
                 self.roll_call_demands(app, uid, &keys, &facts, out)
             } else {
-                self.demands_of(app, uid, &by_pin.for_cluster(&facts.name), &facts)
+                let keys = self.keys_within_reach(app, by_pin.for_cluster(&facts.name), &facts.name);
+                self.demands_of(app, uid, &keys, &facts)
             };
+            let fields = app.with_needs(&demands, fields);
             let context = app.spec.context.clone();
             let fields = self.with_growth(now, app, &keys, &facts.name, fields);
             let message = ControlMessage::BidRequest { request, context, demands }.with_fields(fields);
@@ -236,11 +241,9 @@ impl Home {
         app: &'a App,
     ) -> impl Iterator<Item = (&'a (ServiceName, u32), &'a HomeReplica)> {
         app.replicas.iter().map(|(key, replica)| (key, &**replica)).filter(move |(key, replica)| {
-            replica
-                .mandate
-                .as_ref()
-                .is_none_or(|held| held.rolling.is_some() && self.wants_to_migrate(app, key))
-                && app.wants(&key.0, key.1)
+            replica.mandate.as_ref().is_none_or(|held| {
+                (held.rolling.is_some() || held.follows_source()) && self.wants_to_migrate(app, key)
+            }) && app.wants(&key.0, key.1)
                 && !app.has_finished(&key.0, key.1)
                 && !app.awaits_wave(&key.0, replica)
         })
@@ -293,6 +296,7 @@ impl Home {
             self.agenda.rounds.remove(&bidding.request);
             app.note_refused_name(now, &bidding);
             for key in bidding.wanted.clone() {
+                self.note_bids_for_move(now, uid, &key, &bidding);
                 self.decide_replica(now, uid, &key, &bidding, out);
                 if let Some(app) = self.app(uid) {
                     bidding.keep_clusters_open(app, &key);
@@ -336,7 +340,15 @@ impl Home {
         let retry_max = self.stretched(RETRY_MAX);
         let starts_successor_first = self.may_start_successor_first(app, key);
         // Only the kinds of reasons are compared, so that changing ages and amounts cause no new event.
-        let kinds = feasibility::reason_kinds(&reasons);
+        let mut kinds = feasibility::reason_kinds(&reasons);
+        let with_needs = app.service(&key.0).filter(|service| service.has_needs());
+        if with_needs.is_some() {
+            // A lead gives the age of a source in words.
+            kinds.retain(|c| !c.is_ascii_digit());
+        }
+        let is_sourceless = chosen.is_none()
+            && current_mandate.is_none()
+            && with_needs.is_some_and(|service| self.has_no_source_anywhere(app, service, key));
         let is_reported = |entry: &HomeReplica| entry.reported_waiting.as_ref() == Some(&kinds);
         let is_news = chosen.is_some() || !app.replicas.get(key).is_some_and(|entry| is_reported(entry));
         let decided = is_news.then(|| {
@@ -360,6 +372,7 @@ impl Home {
         let Some(entry) = app.replicas.get_mut(key) else { return };
         entry.roll_call_done |= ends_roll_call;
         entry.growth = growth.map(Box::new);
+        entry.is_sourceless = is_sourceless;
         let Some(cluster) = chosen.and_then(|name| ClusterName::new(name).ok()) else {
             let mut reason = feasibility::explain(&requests, &reasons);
             if let Some(cluster) = entry.growing_cluster(now) {
@@ -368,6 +381,9 @@ impl Home {
                 );
             }
             entry.retry_delay = Backoff { first: RETRY_FIRST, max: retry_max }.after(entry.retry_delay);
+            if is_sourceless {
+                entry.retry_delay = SOURCELESS_RETRY.max(retry_max);
+            }
             entry.next_try = now + entry.retry_delay;
             entry.waiting = Some(reason.clone());
             if is_news {
@@ -385,12 +401,14 @@ impl Home {
         out.extend(decided);
         // Mandate ids start at 1.
         let mandate = MandateId(entry.next_mandate.max(1));
+        entry.end_source_move();
         if let Some(old) = current_mandate {
             entry.next_try = now;
             let replica = demand.replica.clone();
             if !starts_successor_first {
                 // Another cluster would take the replica: recall the mandate, and reassign it once it is
                 // returned.
+                self.begin_source_move(now, &replica, &cluster, out);
                 return self.record(HomeRecord::Recalling { replica, mandate: old }, out);
             }
             self.record(HomeRecord::Lost { replica, mandate: old, recalled: false }, out);
@@ -475,6 +493,8 @@ impl Home {
         let rules = service.zip(facts).map(|(service, facts)| self.rules_for(app, &key, service, facts));
         let entry = app.replicas.get(&key);
         let cause = match entry.and_then(|entry| entry.mandate.as_ref()) {
+            Some(held) if held.follows_source() => cause_words::SOURCE_ELSEWHERE,
+            None if entry.is_some_and(|entry| entry.left_source().is_some()) => cause_words::SOURCE_ELSEWHERE,
             Some(held) if held.shift == Shift::Leaves => cause_words::CLEANER_ELECTRICITY,
             Some(_) => cause_words::LEAVES_CLUSTER,
             None if entry.is_some_and(|entry| entry.wait == Wait::Crowded) => {
@@ -489,6 +509,7 @@ impl Home {
         let failed_filters = service.map(|service| self.failed_filters_in(app, &key, service, &ranking));
         let mut intents = describe_intents(&app.spec.context, &rules.unwrap_or_default());
         intents.extend(overrides.into_iter().flatten());
+        intents.extend(app.describe_needs(&key));
         Decision {
             level: Level::Cluster,
             replica: replica.clone(),

@@ -24,6 +24,7 @@ use codeco_protocol::units::{BitsPerSecond, BootTime, MilliWatts};
 use codeco_protocol::workload::ChannelSpec;
 
 use super::bidding::Bidding;
+use super::sources::Supply;
 use super::{App, ClusterFacts, Home, HomeMandate, ServiceSpec};
 
 /// A replica's reservation on its cluster's uplink.
@@ -353,9 +354,9 @@ impl Home {
         }
     }
 
-    /// Returns `true` if a copy's cluster no longer satisfies its specification: the cluster lacks a label, is
-    /// outside the regions of its sources, is too far from the other end of an ASSURED channel, or has too little
-    /// uplink bandwidth.
+    /// Returns `true` if a copy's cluster no longer satisfies its specification: the cluster lacks a label or a
+    /// source, is outside the regions of its sources, is too far from the other end of an ASSURED channel, or has too
+    /// little uplink bandwidth.
     pub(super) fn is_misplaced(&self, app: &App, key: &Key, held: &HomeMandate) -> bool {
         let service = app.spec.services.iter().find(|s| s.name == key.0);
         let (Some(service), Some(facts)) = (service, self.clusters.get(&held.cluster)) else { return false };
@@ -372,7 +373,9 @@ impl Home {
             limit.is_some_and(|limit| usable_delay.is_some_and(|delay| delay.one_way > limit))
         });
         let is_out_of_bounds = self.region_against_bound(service, &held.cluster).is_some();
+        let lacks_source = outdated && held.supply == Supply::Absent;
         lacks_label
+            || lacks_source
             || is_out_of_bounds
             || is_too_far
             || self.uplink_filter_reason(app, key, facts, false).is_some()

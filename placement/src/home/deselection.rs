@@ -10,19 +10,21 @@
 //! So a slip that matches no place stops nothing. The home keeps no earlier selectors; it blames the
 //! specification whenever the copy is outdated.
 
-use codeco_protocol::ids::ServiceName;
+use codeco_protocol::ids::{ClusterName, ServiceName};
 use codeco_protocol::messages::DrainOutlook;
 
 use super::pins::Absence;
-use super::{App, Home, HomeReplica, ServiceSpec};
+use super::source_census::SourceClaim;
+use super::source_ties::tie_change;
+use super::{App, Home, HomeReplica, ReportedNode, ServiceSpec};
 use crate::lead::has_labels;
 use crate::rules::Rule;
 
 /// The owner of the labels that keep a service out of a place.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum LabelOwner {
-    Place,
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum LabelOwner {
     FleetRules,
+    Place,
 }
 
 impl HomeReplica {
@@ -38,11 +40,25 @@ impl Home {
     /// Returns the owner of the labels that deselect a replica's place; `None` if it matches or is not in
     /// sight.
     fn mismatch(&self, service: &ServiceSpec, entry: &HomeReplica) -> Option<LabelOwner> {
+        if let Some(source) = entry.source.as_ref().filter(|_| service.is_per_source()) {
+            let SourceClaim::Deselected(owner) = source.standing.claim else { return None };
+            return Some(owner);
+        }
         let pin = entry.pin.as_ref()?;
-        if self.node_of(pin).is_some_and(|node| !has_labels(&service.node_selector, &node.facts)) {
+        self.mismatch_at(service, &pin.cluster, self.node_of(pin))
+    }
+
+    /// Returns the owner of the labels that keep a service from a cluster, or from one of its nodes.
+    pub(super) fn mismatch_at(
+        &self,
+        service: &ServiceSpec,
+        cluster: &ClusterName,
+        node: Option<&ReportedNode>,
+    ) -> Option<LabelOwner> {
+        if node.is_some_and(|node| !has_labels(&service.node_selector, &node.facts)) {
             return Some(LabelOwner::Place);
         }
-        let facts = self.clusters.get(&pin.cluster).filter(|facts| !facts.suits(service))?;
+        let facts = self.clusters.get(cluster).filter(|facts| !facts.suits(service))?;
         let rules = self.fleet_rules.as_ref().filter(|_| Rule::RulesStopNoPinnedCopy.is_enabled());
         let is_ruled =
             rules.is_some_and(|rules| facts.unmet_labels(service).all(|key| rules.sets_label(key)));
@@ -70,7 +86,7 @@ impl Home {
 
     /// Returns `true` if it is for the rollout to take a replica from its deselected place.
     pub(super) fn awaits_removal(&self, app: &App, service: &ServiceSpec, entry: &HomeReplica) -> bool {
-        let held = entry.mandate.as_ref().filter(|held| entry.pin.is_some() && !held.recalling);
+        let held = entry.mandate.as_ref().filter(|held| entry.has_place_in(service) && !held.recalling);
         let running = held.and_then(|held| app.running_generation(service, held));
         running.is_some_and(|running| running < service.spec.generation) && self.is_deselected(service, entry)
     }
@@ -92,7 +108,7 @@ impl Home {
     pub(super) fn unpin_deselected(&self, app: &mut App) {
         let mut removed: Vec<(ServiceName, u32)> = Vec::new();
         for service in &app.spec.services {
-            let pinned = app.entries(&service.name).filter(|(_, entry)| entry.pin.is_some());
+            let pinned = app.entries(&service.name).filter(|(_, entry)| entry.has_place_in(service));
             let (leaving, staying): (Vec<_>, Vec<_>) =
                 pinned.partition(|(_, entry)| self.awaits_removal(app, service, entry));
             if !staying.is_empty() {
@@ -100,7 +116,11 @@ impl Home {
             }
         }
         for key in removed {
-            app.set_pin(key, None);
+            if app.source_of(&key).is_some() {
+                app.replay_extension(&tie_change(&key, None));
+            } else {
+                app.set_pin(key, None);
+            }
         }
     }
 }

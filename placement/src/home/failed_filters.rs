@@ -75,12 +75,14 @@ impl Home {
             return None;
         }
         let demand = self.demand_in(app, key, service, facts, demand);
-        let workload = app.workload_in(service, cluster);
+        let mut workload = app.workload_in(service, cluster);
+        app.pin_to_source(key, &mut workload);
         // The lead has the profile from the bid requests, and it would not fit into a question.
         let mut usage = BidUsage::default();
         usage.by_service.insert(service.name.to_string(), ServiceUsage::new(&workload, None));
         let mut fields = app.claim_fields();
         fields.set(&usage).ok()?;
+        let fields = app.with_needs(std::slice::from_ref(&demand), fields);
         Some(NodeQuestion::new(app.spec.context.clone(), demand, fields, &workload))
     }
 

@@ -68,10 +68,12 @@ pub(super) struct Index {
     pub(super) with_lost: BTreeSet<AppUid>,
     /// The applications whose former home had yet to retire at their last pass.
     pub(super) with_former_home: BTreeSet<AppUid>,
-    /// Applications with a service that has one replica for each cluster or node.
+    /// Applications with a service that has one replica for each cluster, node or source.
     pub(super) pinning: BTreeSet<AppUid>,
     /// Those of them with one for each node.
     pub(super) pinning_nodes: BTreeSet<AppUid>,
+    /// Applications with a service that needs or prefers a source.
+    pub(super) needing: BTreeSet<AppUid>,
     mandate_counts: BTreeMap<AppUid, usize>,
     /// Number of current mandates of all applications.
     pub(super) mandates: usize,
@@ -126,6 +128,7 @@ impl Index {
         let kinds = || app.into_iter().flat_map(|app| &app.spec.services).filter_map(|s| s.spec.each());
         include(&mut self.pinning, uid, kinds().next().is_some());
         include(&mut self.pinning_nodes, uid, kinds().any(|each| each == Each::Node));
+        include(&mut self.needing, uid, app.is_some_and(App::has_needs));
         include(&mut self.with_former_home, uid, app.is_some_and(|app| app.former_home.is_some()));
         include(&mut self.with_lost, uid, replicas().any(|replica| !replica.lost.is_empty()));
         let count = replicas().filter(|replica| replica.mandate.is_some()).count();
@@ -196,8 +199,9 @@ impl Home {
         }
     }
 
-    /// Wakes the applications that have a mandate or pin in a cluster, or may get a pin there.
+    /// Wakes the applications that have a mandate or pin in a cluster, or may get a pin or a source there.
     pub(super) fn wake_for_cluster(&mut self, cluster: &ClusterName) {
+        self.agenda.wake_all(self.index.needing.iter().copied());
         self.agenda.wake_all(self.index.clusters.apps_of(cluster).chain(self.index.pinning.iter().copied()));
     }
 

@@ -8,6 +8,7 @@ use codeco_protocol::checkpoint::Checkpoint;
 use codeco_protocol::extension::Extensions;
 use codeco_protocol::ids::{AppUid, ClusterName, NodeName, ReplicaId};
 use codeco_protocol::messages::{ControlMessage, DrainOutlook, Refusal, Rollback, RunPhase, WaitsFor};
+use codeco_protocol::sources::WithoutSource;
 use codeco_protocol::token::{MandateId, Term, Token};
 use codeco_protocol::units::{BitsPerSecond, BootTime, Micros};
 
@@ -37,6 +38,8 @@ pub(super) struct AcceptedReport {
     pub(super) rollback: Option<Rollback>,
     /// The lead's reason for neither starting nor replacing the copy.
     pub(super) waits_for: Option<WaitsFor>,
+    /// The source that the copy lacks.
+    pub(super) without_source: Option<WithoutSource>,
 }
 
 impl Home {
@@ -67,6 +70,10 @@ impl Home {
         for cluster in changed.iter().chain(before.keys()) {
             self.brake.settled = None;
             self.wake_for_cluster(cluster);
+        }
+        if has_new_lead {
+            // The new lead may know needs, or not.
+            self.agenda.wake_all(self.index.needing.iter().copied());
         }
         if has_new_lead || !changed.is_empty() || !before.is_empty() {
             self.wake_unkept();
@@ -197,6 +204,7 @@ impl Home {
         let node =
             app.replica(&replica.service, replica.index).and_then(|entry| entry.pin.as_ref()?.target().1);
         spec.choose_values(cluster.as_str(), node.map(NodeName::as_str));
+        app.pin_to_source(&key, &mut spec);
         spec.set_max_unavailable(service.max_unavailable);
         spec.set_channels(&service.name, &app.spec.context.channels);
         if let Some((returned_with, checkpoint)) =
@@ -279,7 +287,9 @@ impl Home {
         // A lead that has had no offer in its term may be waiting for one.
         let awaits_offer = stretch > 1 && held.offers.offered_to < Some(report.order.0);
         held.withdrawn_at.take_if(|at| now.since(*at) >= ASK_SOON);
-        held.ask_again = if held.rolling.is_some() || held.withdrawn_at.is_some() || awaits_offer {
+        held.note_source(now, report.without_source);
+        let is_changing = held.rolling.is_some() || held.withdrawn_at.is_some() || held.follows_source();
+        held.ask_again = if is_changing || awaits_offer {
             now + ASK_SOON
         } else if is_available(report.run) {
             next_poll

@@ -23,6 +23,7 @@ mod data;
 mod deselection;
 mod failed_filters;
 mod fleet_rules;
+mod following;
 mod growth;
 mod history;
 mod index;
@@ -56,6 +57,10 @@ mod sampling;
 mod service_names;
 mod shifting;
 mod sites;
+mod source_bids;
+mod source_census;
+mod source_ties;
+mod sources;
 mod successors;
 mod take_over;
 mod tombstones;
@@ -78,6 +83,7 @@ use codeco_protocol::ids::{AppUid, ClusterName, MemberId, NodeName, ReplicaId, S
 use codeco_protocol::messages::{ControlMessage, DrainOutlook, Refusal, Rollback, RunPhase, WaitsFor};
 use codeco_protocol::resources::Resources;
 use codeco_protocol::run::RunProgress;
+use codeco_protocol::sources::WithoutSource;
 use codeco_protocol::token::{Epoch, MandateId, Term, Token};
 use codeco_protocol::units::{BootTime, Micros, WallTime};
 
@@ -109,6 +115,8 @@ pub use record::HomeRecord;
 pub use regions::{BindError, Hindrance, NO_REGION};
 pub use residency::{Binding, Elsewhere, Knowledge, Rebinding};
 pub use rollout::Pick;
+pub use source_census::SourceLoss;
+pub use sources::SourcesByCluster;
 pub use take_over::TakeOverError;
 pub use undated::ClockState;
 pub use usage::Profiles;
@@ -198,6 +206,8 @@ pub enum HomeInput {
     Clusters(Vec<ClusterFacts>),
     /// The current view of the nodes; needed only while [`Home::wants_nodes`] is true.
     Nodes(Vec<ReportedNode>),
+    /// The current view of the sources; needed only while [`Home::wants_sources`] is true.
+    Sources(SourcesByCluster),
     /// A control message from a lead.
     Message {
         /// The sender, authenticated by its certificate.
@@ -288,6 +298,10 @@ pub struct HomeMandate {
     pub uplink: UplinkShare,
     /// The state of moves to cleaner electricity.
     shift: shifting::Shift,
+    /// Set while the lead reports that the copy lacks its source.
+    loss: Option<Box<following::Loss>>,
+    /// The cluster's sources for the next version, while the copy is outdated.
+    supply: sources::Supply,
     // Earliest time of the next offer or recall.
     next_send: BootTime,
     // Time at which an accepted offer is repeated, to poll the copy's state.
@@ -313,6 +327,8 @@ impl HomeMandate {
             stop_grace: Micros(0),
             token_before_loss: None,
             shift: shifting::Shift::default(),
+            loss: None,
+            supply: sources::Supply::default(),
             report_order: None,
             confirmed_rollback: None,
             unready: None,
@@ -341,6 +357,11 @@ pub struct HomeReplica {
     /// The node or cluster that the replica is pinned to, if its service runs one replica on each.
     pub pin: Option<Pin>,
     absence: Option<pins::Absence>,
+    /// The source that owns the index, if its service runs one replica for each.
+    source: Option<Box<source_ties::TiedSource>>,
+    /// True if the last round of bids has failed, and no cluster had a source for the replica.
+    is_sourceless: bool,
+    source_move: Option<Box<following::SourceMove>>,
     /// The last generation under which the replica finished.
     finished: Option<u64>,
     /// The last generation under which the replica, a job without a schedule, failed for good.
@@ -453,6 +474,7 @@ pub struct App {
     /// The last generation that was complete; known only while the manifest asks for automatic rollbacks.
     last_complete: Option<u64>,
     waves: waves::Waves,
+    sources_left_out: usize,
     extensions: JournalledExtensions,
 }
 
@@ -500,6 +522,7 @@ pub struct Home {
     history: history::History,
     extensions: JournalledExtensions,
     nodes: pins::Nodes,
+    sources: sources::KnownSources,
     wall: waves::WallClock,
     clock_state: ClockState,
     /// Time of the next search for copies that should move to cleaner electricity.
@@ -547,6 +570,7 @@ impl Home {
             written_off: write_off::WriteOffs::default(),
             history: history::History::default(),
             nodes: pins::Nodes::new(),
+            sources: sources::KnownSources::default(),
             wall: waves::WallClock::default(),
             clock_state: ClockState::Known,
             next_shift: BootTime(0),
@@ -588,6 +612,7 @@ impl Home {
                 self.handle_message(now, from, &cluster, message, out);
             }
             HomeInput::Nodes(nodes) => self.set_nodes(nodes),
+            HomeInput::Sources(sources) => self.set_sources(now, sources),
             HomeInput::Keepers(members) => self.handle_keepers(now, members),
             HomeInput::Peers(others) => {
                 self.handle_peers(now, others, out);
@@ -641,6 +666,7 @@ impl Home {
                     uplink,
                     rollback,
                     waits_for,
+                    without_source: WithoutSource::find(&fields),
                 };
                 self.handle_accepted(now, cluster, mandate, &replica, report, out);
             }

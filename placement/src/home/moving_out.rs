@@ -21,6 +21,8 @@ impl Home {
             && self.is_serving(held)
             // An outdated copy may have been started as `fence`.
             && app.running_generation(service, held) >= Some(service.spec.generation)
+            && !held.follows_source()
+            && !self.may_need_exclusive_source(service)
             // At most two copies run.
             && entry.lost.is_empty()
             && Rule::SuccessorPrecedesRecall.is_enabled()

@@ -6,7 +6,7 @@ use codeco_protocol::ids::{AppName, AppUid, ClusterName, MemberId, Namespace, No
 use codeco_protocol::token::Epoch;
 use codeco_protocol::units::Micros;
 
-use super::{Claim, RollbackObstacle, WaveNote};
+use super::{Claim, RollbackObstacle, SourceLoss, WaveNote};
 use crate::rules::brake::Missing;
 
 /// An event for operators.
@@ -38,6 +38,16 @@ pub enum HomeNote {
     CannotMigrate(ReplicaId, String),
     /// A replica goes to the second cluster, and whatever it wrote to these volumes stays in the first.
     DataLeft(ReplicaId, LocalData, ClusterName, ClusterName),
+    /// The source with this name has got a replica of a service with `each: source`.
+    SourceGotReplica(ReplicaId, String),
+    /// The source with this name has lost its replica.
+    SourceLostReplica(ReplicaId, String, SourceLoss),
+    /// This many sources get no replica, because their services have the most that they may.
+    SourcesLeftOut(AppUid, AppName, usize),
+    /// A replica leaves the first cluster for the second, which has a source for it. The text describes the lost one.
+    FollowsSource(ReplicaId, ClusterName, ClusterName, String),
+    /// A copy stays without its source, because most copies have lost theirs of this class.
+    SourceBrake(ReplicaId, String),
     /// A cluster has been silent too long, so the replica may run elsewhere. The flag is true if the old copy
     /// has surely stopped.
     ClusterLost(ReplicaId, ClusterName, bool),

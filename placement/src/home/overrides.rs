@@ -76,21 +76,25 @@ impl ServiceSpec {
         !self.spec.container_overrides().is_empty() || !self.spec.count_overrides().is_empty()
     }
 
-    /// Adds what the service counts against a quota, given the clusters where it may run and, for `each: node`, the
-    /// number of its nodes in each. Counted replicas may move, so they count with the largest requests that they
+    /// Adds what the service counts against a quota, given the clusters where it may run and, for `each: node` or
+    /// `source`, the number of those in each. Counted replicas may move, so they count with the largest requests that they
     /// can get, also in a cluster that has yet to join.
     pub fn add_usage<'a>(
         &self,
         usage: &mut Usage,
         clusters: impl Iterator<Item = &'a ClusterFacts>,
-        nodes_in: impl Fn(&ClusterFacts) -> u64,
+        places_in: impl Fn(&ClusterFacts) -> u64,
     ) {
         let (entries, counts) = (self.spec.container_overrides(), self.spec.count_overrides());
         // The number of replicas for each combination of entries, by their positions.
         let mut variants: BTreeMap<Vec<usize>, u64> = BTreeMap::new();
         for facts in clusters {
             let (name, labels) = (facts.name.as_str(), &facts.labels);
-            let places = if self.spec.each() == Some(Each::Node) { nodes_in(facts) } else { 1 };
+            let places = if matches!(self.spec.each(), Some(Each::Node | Each::Source)) {
+                places_in(facts)
+            } else {
+                1
+            };
             let matching = (0..entries.len()).filter(|position| entries[*position].matches(name, labels));
             *variants.entry(matching.collect()).or_default() +=
                 places * u64::from(count_in(&counts, name, labels));

@@ -90,7 +90,8 @@ impl Home {
         self.inquire(now, &apps, out);
         self.announce_take_overs(now, &apps, out);
         self.assume_contact(now, &apps);
-        self.pin_replicas(&apps, out);
+        self.forget_unneeded_sources();
+        self.pin_replicas(now, &apps, out);
         self.write_off(&apps, out);
         self.run_pass(now, &apps, true, out);
         self.resend_drops(now, out);
@@ -110,7 +111,7 @@ impl Home {
         self.agenda.wake(app);
         self.pacer.exempt = true;
         self.assume_contact(now, &[app]);
-        self.pin_replicas(&[app], out);
+        self.pin_replicas(now, &[app], out);
         self.write_off(&[app], out);
         self.run_pass(now, &[app], false, out);
     }
@@ -125,6 +126,7 @@ impl Home {
             self.declare_lost(now, apps, out);
         }
         scopes().for_each(|scope| self.reconcile(now, scope, out));
+        self.follow_sources(now, apps, out);
         self.decide_bids(now, apps, out);
         self.ask_for_bids(now, apps, out);
         scopes().for_each(|scope| self.advance_rollouts(now, scope, out));

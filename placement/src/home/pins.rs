@@ -23,7 +23,7 @@ use codeco_protocol::demands::{HOSTNAME_LABEL, REGION_LABEL};
 use codeco_protocol::ids::{AppUid, ClusterName, MemberId, NodeName, ReplicaId, ServiceName};
 use codeco_protocol::messages::NodeFacts;
 use codeco_protocol::sources::SOURCES_LABEL;
-
+use codeco_protocol::units::BootTime;
 use codeco_protocol::workload::{PartitionPolicy, WorkloadSpec};
 
 use super::{App, ClusterFacts, Home, HomeMandate, HomeOutput, HomeRecord, HomeReplica, ServiceSpec};
@@ -105,6 +105,11 @@ impl HomeReplica {
         self.pin.as_ref().or_else(|| self.idle_pin())
     }
 
+    /// Returns `true` if the replica is wanted for a node, a cluster or a source.
+    pub(super) fn has_place_in(&self, service: &ServiceSpec) -> bool {
+        self.pin.is_some() || (self.active_tie().is_some() && service.is_per_source())
+    }
+
     fn pin_to(&mut self, pin: Pin) {
         if self.place().map(Pin::target) != Some(pin.target()) {
             self.absence = None;
@@ -143,7 +148,7 @@ impl App {
         // The counted replicas come first, then the pinned ones beyond that count.
         let pinned = self
             .entries(&service.name)
-            .filter(|(index, entry)| entry.pin.is_some() && *index >= service.replicas);
+            .filter(|(index, entry)| entry.has_place_in(service) && *index >= service.replicas);
         (0..service.replicas).chain(pinned.map(|(index, _)| index))
     }
 
@@ -166,7 +171,10 @@ impl App {
         key: &(ServiceName, u32),
         leaving: &[(&(ServiceName, u32), &HomeMandate)],
     ) -> Option<String> {
-        let (cluster, node) = self.pin(key)?.target();
+        let Some(pin) = self.pin(key) else {
+            return self.taken_source_reason(key, leaving.iter().map(|(other, _)| *other));
+        };
+        let (cluster, node) = pin.target();
         let is_in_place =
             |held: &HomeMandate| held.cluster == *cluster && node.is_none_or(|it| held.node() == Some(it));
         let ((service, index), _) =
@@ -220,10 +228,10 @@ impl App {
 }
 
 impl Home {
-    /// Returns `true` if any service has one replica per node.
+    /// Returns `true` if any service has one replica per node, or has needs.
     #[must_use]
     pub fn wants_nodes(&self) -> bool {
-        !self.index.pinning_nodes.is_empty()
+        !self.index.pinning_nodes.is_empty() || self.wants_sources()
     }
 
     /// Updates the known nodes like [`HomeInput::Nodes`](super::HomeInput::Nodes), but without acting on
@@ -232,6 +240,17 @@ impl Home {
         let nodes: Nodes =
             nodes.into_iter().map(|node| ((node.cluster.clone(), node.facts.name.clone()), node)).collect();
         if nodes != self.nodes {
+            // Round trips change often, and decide nothing about sources.
+            let course = |node: &ReportedNode| (node.id, node.facts.cordoned, node.facts.draining);
+            let is_alike = |(one, other): (&ReportedNode, &ReportedNode)| {
+                course(one) == course(other) && one.facts.labels == other.facts.labels
+            };
+            if !(nodes.keys().eq(self.nodes.keys()) && nodes.values().zip(self.nodes.values()).all(is_alike))
+            {
+                self.sources.node_names =
+                    nodes.values().map(|node| (node.id, node.facts.name.clone())).collect();
+                self.agenda.wake_all(self.index.needing.iter().copied());
+            }
             self.nodes = nodes;
             self.agenda.wake_all(self.index.pinning_nodes.iter().copied());
         }
@@ -245,7 +264,9 @@ impl Home {
         pins.filter_map(|pin| Some((pin.cluster.clone(), pin.node.as_ref()?.1))).collect()
     }
 
-    pub(super) fn pin_replicas(&mut self, apps: &[AppUid], out: &mut Vec<HomeOutput>) {
+    /// Updates the pins and the ties to sources, and ends the waits for sources that have appeared.
+    pub(super) fn pin_replicas(&mut self, now: BootTime, apps: &[AppUid], out: &mut Vec<HomeOutput>) {
+        self.sources.now = now;
         let mut records = Vec::new();
         for (uid, app) in self.among(apps).filter(|(_, app)| !app.deleting && !app.is_awaiting_keepers()) {
             records.extend(self.pin_changes(app).into_iter().map(|((service, index), pin)| {
@@ -253,6 +274,10 @@ impl Home {
             }));
         }
         records.into_iter().for_each(|record| self.record(record, out));
+        for uid in apps {
+            self.tie_sources(*uid, out);
+            self.retry_sourceless(now, *uid);
+        }
     }
 
     /// Returns the pins to set or remove.
@@ -276,7 +301,7 @@ impl Home {
             }
         }
         for service in &app.spec.services {
-            let Some(each) = service.spec.each() else { continue };
+            let Some(each) = service.spec.each().filter(|each| *each != Each::Source) else { continue };
             let covered = pinned.remove(&service.name).unwrap_or_default();
             let mut new_pins = self.unpinned_targets(app, service, each, &covered);
             new_pins.truncate(PINS_MAX.saturating_sub(covered.values().sum::<u32>() as usize));

@@ -123,6 +123,8 @@ impl Home {
         for (key, pin) in self.pin_changes(&app) {
             app.set_pin(key, pin);
         }
+        self.sources.now = now;
+        self.tie_planned_sources(&mut app);
         self.unpin_deselected(&mut app);
         let before = before.map(|(_, app)| app);
         let mandate_of = |key: &(ServiceName, u32)| before.as_ref()?.replicas.get(key)?.mandate.as_ref();
@@ -175,7 +177,13 @@ impl Home {
                 |key: &&(ServiceName, u32)| mandate_of(key).is_none_or(|held| held.cluster == facts.name);
             let keys: Vec<(ServiceName, u32)> =
                 by_pin.for_cluster(&facts.name).iter().filter(is_asked).cloned().collect();
+            let (placed, new): (Vec<_>, Vec<_>) =
+                keys.iter().cloned().partition(|key| mandate_of(key).is_some());
+            let within_reach: BTreeSet<_> =
+                self.keys_within_reach(app, new, &facts.name).into_iter().chain(placed).collect();
+            let keys: Vec<_> = keys.into_iter().filter(|key| within_reach.contains(key)).collect();
             let demands = self.demands_of(app, context.uid, &keys, facts);
+            let fields = app.with_needs(&demands, fields);
             out.push(HomeOutput::Send {
                 to: facts.lead,
                 message: ControlMessage::BidRequest { request, context, demands }.with_fields(fields),
@@ -414,6 +422,7 @@ impl Bidding {
                 let fits_in_its_place = |other: &&super::ServiceSpec| {
                     (&other.node_selector, &other.regions)
                         == (&placed_service.node_selector, &placed_service.regions)
+                        && other.spec.needs() == placed_service.spec.needs()
                         && app
                             .requests_in(other, cluster.as_str())
                             .fits_in(app.requests_in(placed_service, cluster.as_str()))
@@ -421,13 +430,13 @@ impl Bidding {
                 let lacks_room = |(name, why): &(NodeName, FilterReason)| {
                     name == node && matches!(why, FilterReason::Insufficient(_))
                 };
-                // The replica must have been refused, and have no mandate or pin. It must also be either of
+                // The replica must have been refused, and have no mandate, pin or tie. It must also be either of
                 // the same service, or of one that lacked room on that node, has the same constraints and is
                 // no larger.
                 line.answer.is_err()
                     && app
                         .replica(&line.replica.service, line.replica.index)
-                        .is_some_and(|r| r.mandate.is_none() && r.pin.is_none())
+                        .is_some_and(|r| r.mandate.is_none() && r.pin.is_none() && r.active_tie().is_none())
                     && (line.replica.service == placed_service.name
                         || (line.filter_reasons.iter().any(lacks_room)
                             && app.service(&line.replica.service).filter(fits_in_its_place).is_some()))

@@ -63,6 +63,8 @@ pub enum RolloutWait {
     Run,
     /// It should leave its cluster, and its data holds it there.
     Data,
+    /// Its cluster has no source with which the next copy could start.
+    Source,
 }
 
 impl fmt::Display for RolloutWait {
@@ -75,6 +77,7 @@ impl fmt::Display for RolloutWait {
             Self::Cluster => "until its cluster can be reached",
             Self::Node => "for its node",
             Self::Cordon => "until its node is uncordoned",
+            Self::Source => "until its source is back",
             Self::Slot => "until the replicas that are being replaced are ready",
             Self::Relapse => "until the copies of the new version are ready again",
             Self::Budget => "until maxUnavailable allows it to stop",

@@ -396,7 +396,7 @@ impl Home {
             HomeRecord::Extended { app: None, change } => self.extensions.apply(change),
             HomeRecord::Extended { app: Some(app), change } => {
                 if let Some(app) = self.apps.get_mut(app) {
-                    app.extensions.apply(change);
+                    app.replay_extension(change);
                 }
             }
             HomeRecord::Finished { replica, generation } => {
@@ -431,6 +431,7 @@ impl Home {
                     held.may_run_on = !recalled;
                     held.token_before_loss = held.accepted.take().map(|(.., token)| Box::new(token));
                     held.phase = None;
+                    held.loss = None;
                     held.rolling = None;
                     held.next_send = BootTime(0);
                     entry.lost.push(held);
@@ -598,6 +599,7 @@ impl App {
             outranked: std::collections::BTreeSet::new(),
             last_complete: None,
             waves: super::waves::Waves::default(),
+            sources_left_out: 0,
             extensions: Default::default(),
             backup: super::backups::BackupProgress { revision, ..Default::default() },
         }

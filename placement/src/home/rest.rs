@@ -77,6 +77,11 @@ impl Home {
         if !app.deleting && app.service(&key.0).is_some_and(|it| self.loses_pin(app, it, replica)) {
             return None;
         }
+        if !app.deleting {
+            let of_source = replica.source.as_ref().and_then(|source| source.standing.review_at());
+            let of_copy = replica.mandate.as_ref().and_then(HomeMandate::stay_ends_at);
+            of_source.into_iter().chain(of_copy).for_each(|at| rest.end_by(at));
+        }
         for held in replica.mandate.iter().chain(&replica.lost) {
             let is_reachable = self.is_reachable(&held.cluster);
             let is_unanswered = held.recalling || held.accepted.is_none();

@@ -27,6 +27,7 @@ use codeco_protocol::workload::PartitionPolicy;
 use super::constraints::leaders_of;
 use super::progress::AwaitedCopy;
 use super::shifting::Shift;
+use super::source_ties::idle_record;
 use super::waves::{Clearance, KEEP_VERSION};
 use super::{
     App, Home, HomeMandate, HomeOutput, HomeRecord, HomeReplica, Mark, RolloutWait, Scope, ServiceSpec,
@@ -145,7 +146,12 @@ impl Planner<'_> {
         let has_waves = app.has_waves(service);
         let mut groups: BTreeMap<Option<&ClusterName>, Vec<u32>> = BTreeMap::new();
         for (index, entry) in app.entries(&service.name) {
-            if let Some(pin) = entry.place().filter(|_| entry.pin.is_some() || entry.was_deselected(service))
+            if let Some(held) =
+                entry.mandate.as_ref().filter(|_| service.is_per_source() && entry.tie().is_some())
+            {
+                groups.entry(has_waves.then_some(&held.cluster)).or_default().push(index);
+            } else if let Some(pin) =
+                entry.place().filter(|_| entry.pin.is_some() || entry.was_deselected(service))
             {
                 groups.entry(has_waves.then_some(&pin.cluster)).or_default().push(index);
             }
@@ -165,7 +171,7 @@ impl Planner<'_> {
             return;
         };
         let is_reachable = home.is_reachable(&held.cluster);
-        if entry.was_deselected(service) {
+        if entry.was_deselected(service) || (service.is_per_source() && entry.active_tie().is_none()) {
             // A removal keeps its slot until the copy has ended.
             budget.slots_taken += u32::from(is_reachable);
             return;
@@ -175,7 +181,8 @@ impl Planner<'_> {
         let is_removal = home.awaits_removal(app, service, entry);
         // The lead of a cordoned node could stop the copy, but not start the next.
         let is_cordoned = is_outdated && home.is_pinned_to_cordon(service, entry);
-        if !is_removal && !is_cordoned {
+        let lacks_source = entry.is_held_up_by_source(is_outdated) && !home.is_leaving(held);
+        if !is_removal && !is_cordoned && !lacks_source {
             budget.slots_taken += u32::from(home.is_moving_out(entry));
             return self.count_copy(index, held, budget);
         }
@@ -183,7 +190,11 @@ impl Planner<'_> {
         if held.rolling.is_some() && (is_removal || app.unconfirmed_rollback(service, held).is_none()) {
             self.set_pick(index, held.id, None);
         }
+        budget.unavailable +=
+            u32::from(lacks_source && service.spec.each().is_none() && !home.is_serving(held));
         match home.clearance(app, service, held) {
+            _ if !is_outdated => {}
+            _ if !is_removal && lacks_source => self.wait(index, RolloutWait::Source),
             _ if !is_removal => self.wait(index, RolloutWait::Cordon),
             _ if !self.may_remove => self.wait(index, RolloutWait::Proof),
             _ if !is_reachable => self.wait(index, RolloutWait::Cluster),
@@ -405,6 +416,10 @@ impl Planner<'_> {
     /// Takes a replica from its deselected place. The next pass recalls its mandate.
     fn remove(&mut self, index: u32) {
         let replica = self.replica_id(index);
+        let key = (replica.service.clone(), index);
+        if let Some(tie) = self.app.source_of(&key) {
+            return self.step.records.push(idle_record(replica.app, &key, tie));
+        }
         let generation = self.service.spec.generation;
         let mark = Mark::Deselected { service: replica.service.clone(), index, generation };
         let marked = HomeRecord::Marked { app: replica.app, mark };
@@ -535,10 +550,14 @@ impl Home {
         }
     }
 
-    /// Returns `true` for a picked replica that must move to another cluster. Bids are requested before its
+    /// Returns `true` for a picked replica that must move to another cluster, or one that follows its source. Bids are requested before its
     /// mandate is recalled.
     pub(super) fn wants_to_migrate(&self, app: &App, key: &(ServiceName, u32)) -> bool {
         app.replicas.get(key).and_then(|r| r.mandate.as_ref()).is_some_and(|held| {
+            let lets_run_end = app.service(&key.0).is_some_and(|service| service.lets_run_end(held));
+            if held.follows_source() {
+                return !lets_run_end;
+            }
             // Stopping a broken copy costs nothing, and only its successor can free the budget.
             let is_broken = held.phase == Some(RunPhase::Failed)
                 || app.service(&key.0).is_some_and(|service| held.is_stuck(&service.spec));
@@ -548,7 +567,7 @@ impl Home {
                     || self.may_start_successor_first(app, key)
                     || self.tied_cluster(app, key) == Some(&held.cluster)
             }) && !held.recalling
-                && !app.service(&key.0).is_some_and(|service| service.lets_run_end(held))
+                && !lets_run_end
                 && (self.must_migrate(held) || self.is_misplaced(app, key, held))
         })
     }

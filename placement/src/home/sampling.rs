@@ -43,7 +43,7 @@ impl KeysByPin {
 }
 
 impl Home {
-    /// Returns the clusters to ask: those that replicas are pinned to or have data in, plus a sample for each kind of
+    /// Returns the clusters to ask: those that replicas are pinned to or have data or sources in, plus a sample for each kind of
     /// selector among the unpinned replicas.
     pub(super) fn bidders(&self, app: &App, keys: &[Key], request: u64) -> Vec<ClusterFacts> {
         let mut rng =
@@ -63,6 +63,7 @@ impl Home {
             bidders.extend(self.sample_for(app, service, needed.max(self.config.bidders_max), &mut rng));
             bidders.extend(self.cleanest(app, service));
         }
+        bidders.extend(self.clusters_with_sources(app, keys, request));
         let pinned: BTreeSet<_> = keys.iter().filter_map(|key| Some(&app.pin(key)?.cluster)).collect();
         let with_data: BTreeSet<_> = keys.iter().filter_map(|key| Some(app.data_of(key)?.0)).collect();
         let growing: BTreeSet<_> =

@@ -85,6 +85,7 @@ impl Home {
         }
         let tied_to = self.tied_cluster(app, key);
         let is_admitted_by_use = service.spec.admission().allows_trimming();
+        let preferred_sources = self.preferred_sources(app, key);
         let (candidates, unasked) = self.candidates(pinned, service, bidding);
         candidates
             .into_iter()
@@ -98,6 +99,8 @@ impl Home {
                 let missing_label = facts.missing_label(service);
                 let current_mandate = app.replicas.get(key).and_then(|r| r.mandate.as_ref());
                 let because = |text: &str| Some(FilterReason::Other(text.to_owned()));
+                let lack =
+                    bid_line.is_none().then(|| self.lack_of_own_source(app, key, &facts.name)).flatten();
                 let exclusion = match (facts.reachable, missing_label, recent_decline, bid_line) {
                     _ if self.drained.contains(&facts.name) => because(DRAINED),
                     _ if app
@@ -106,6 +109,11 @@ impl Home {
                         .is_some_and(|r| r.lost.iter().any(|l| l.cluster == facts.name)) =>
                     {
                         because("it has an older mandate, which must be returned first")
+                    }
+                    _ if current_mandate
+                        .is_some_and(|held| held.cluster == facts.name && held.follows_source()) =>
+                    {
+                        because("its source here is lost, and no other would do")
                     }
                     _ if current_mandate.is_some_and(|held| held.cluster == facts.name) => {
                         because("it is to leave its node here, and no other node would do")
@@ -116,9 +124,13 @@ impl Home {
                     (false, ..) => because(Absence::Unreachable.text()),
                     (_, Some(label), ..) => because(&label_missing(label)),
                     (_, _, Some((_, reason)), _) => because(&declined_lately(reason)),
+                    (.., None) if lack.is_some() => lack.map(FilterReason::Other),
                     (.., None) if !bidding.asked.contains(&facts.name) => because(Absence::NotAsked.text()),
                     (.., None) => because(Absence::Late.text()),
                     (.., Some(BidLine { answer: Err(reason), .. })) => because(&reason.to_string()),
+                    _ if self.is_unsettled_in(now, app, key, &facts.name) => {
+                        because("its source has not been fresh for the settling time")
+                    }
                     (.., Some(BidLine { answer: Ok(_), .. })) => None,
                 };
                 let without_data = tied_to.filter(|cluster| **cluster != facts.name).map(data_elsewhere);
@@ -145,6 +157,11 @@ impl Home {
                         .partners(app, &key.0, facts)
                         .into_iter()
                         .chain(self.expected_partners(app, &key.0, facts, colocation.as_ref()))
+                        .chain(
+                            preferred_sources
+                                .iter()
+                                .map(|(need, having)| self.source_partner(facts, need, having)),
+                        )
                         .collect(),
                     bid: bid_line.and_then(|line| line.answer.as_ref().ok()).map(|(total, _)| *total),
                     age: facts.age,
@@ -184,7 +201,7 @@ impl Home {
         partners
     }
 
-    fn delay_between(&self, facts: &ClusterFacts, other: &ClusterName) -> Option<Delay> {
+    pub(super) fn delay_between(&self, facts: &ClusterFacts, other: &ClusterName) -> Option<Delay> {
         if *other == facts.name {
             return Some(Delay::NONE);
         }

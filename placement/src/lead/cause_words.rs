@@ -33,5 +33,7 @@ pub const SLOW_CHANNEL: &str = "channel ";
 pub const LEAVES_NODE: &str = "leaves ";
 /// The home moves the replica out of its cluster.
 pub const LEAVES_CLUSTER: &str = "replica to leave its cluster";
+/// The home moves the replica to a cluster that has a source for it.
+pub const SOURCE_ELSEWHERE: &str = "replica to follow its source to another cluster";
 /// The home moves the replica to a cluster with cleaner electricity.
 pub const CLEANER_ELECTRICITY: &str = "replica to move to cleaner electricity";

@@ -36,6 +36,16 @@ pub enum Rule {
     PlaceAwaitsItsCopy,
     /// `home/pins.rs`: a pin ends when its node is alive under another name.
     PinEndsWithItsName,
+    /// `home/source_census.rs`: a source that loses its replica keeps its index, so its next copy waits for the last.
+    SourceKeepsItsIndex,
+    /// `home/source_census.rs`: a source that is gone keeps its replica for some minutes.
+    GoneSourceKeepsItsReplica,
+    /// `home/source_census.rs`: only the node of a copy can tell that its source is gone.
+    UnknownSourceKeepsItsReplica,
+    /// `home/following.rs`: a copy moves only to a cluster whose source has been fresh for the settling time.
+    HomeAwaitsSettling,
+    /// `home/following.rs`: a copy without its source holds up no rollout.
+    LostSourceTakesNoSlot,
     /// `home/deselection.rs`: a place that a new specification excludes loses its replica in the rollout.
     LosingPlacesIsAChange,
     /// `home/deselection.rs`: a label that the fleet's rules control stops no pinned copy.

@@ -9,6 +9,7 @@ mod fact;
 mod given;
 mod needs;
 pub mod residency;
+mod tie;
 mod without;
 
 pub use class::{Connector, Mqtt, Probe, ProbeTarget, SourceClass, SourceClasses, Subsystem, Sysfs};
@@ -19,4 +20,5 @@ pub use fact::{
 };
 pub use given::{ENV_SOURCE, GivenSource, GivenSources};
 pub use needs::{BoundSource, BoundSources, NEEDS_MAX, Need, NeededSources, Needs, SOURCES_LABEL, SourcePin};
+pub use tie::{SOURCE_REPLICAS_MAX, SourceTie};
 pub use without::{SourceHold, WithoutSource};

@@ -17,6 +17,7 @@ const MOVES: [(&str, &str); 12] = [
     (cause_words::OUTGROWN, "moved there because it needed more than its node could give"),
     (cause_words::SOURCE_LOST, "placed there because its source was gone or stale"),
     (cause_words::LEAVES_CLUSTER, "moved there because it had to leave its cluster"),
+    (cause_words::SOURCE_ELSEWHERE, "moved there because its earlier cluster had no fresh source for it"),
     (cause_words::CLEANER_ELECTRICITY, "moved there for cleaner electricity"),
 ];
 

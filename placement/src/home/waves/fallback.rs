@@ -232,7 +232,9 @@ impl Home {
                 let clusters = self.clusters.values().filter(|facts| self.is_selected(app, service, facts));
                 let nodes = |facts: &ClusterFacts| {
                     let places = app.entries(&service.name).filter_map(|(_, entry)| entry.place());
-                    places.filter(|pin| pin.cluster == facts.name).count() as u64
+                    let tied = app.entries(&service.name).filter(|(_, entry)| entry.tie().is_some());
+                    let tied = tied.filter_map(|(_, entry)| entry.last_cluster.as_ref());
+                    places.map(|pin| &pin.cluster).chain(tied).filter(|it| **it == facts.name).count() as u64
                 };
                 service.add_usage(usage, clusters, nodes);
             } else {

@@ -70,7 +70,8 @@ impl Default for Site {
 impl Home {
     /// Returns `true` if a replica leaves its cluster for another, has yet to ask for one, or has just arrived.
     pub(super) fn is_placing(&self, now: BootTime, app: &App, service: &ServiceSpec) -> bool {
-        let mut counted = (0..service.replicas).filter_map(|index| app.replica(&service.name, index));
+        let wanted = app.wanted(service).filter_map(|index| app.replica(&service.name, index));
+        let mut counted = wanted.filter(|entry| entry.pin.is_none());
         counted.any(|entry| match &entry.mandate {
             Some(held) => {
                 let has_just_arrived =
@@ -113,8 +114,10 @@ impl Home {
             if self.awaits_removal(app, service, entry) {
                 site.outdated += u32::from(may_remove);
                 site.deselected += u32::from(!may_remove);
-            } else if !(is_outdated && self.is_pinned_to_cordon(service, entry)) {
-                site.count(app, service, held, pinned.is_some());
+            } else if !(is_outdated && self.is_pinned_to_cordon(service, entry)
+                || entry.is_held_up_by_source(is_outdated))
+            {
+                site.count(app, service, held, entry.has_place_in(service));
             }
             if site.outdated > outdated_before && self.awaits_window(app, service, held) {
                 site.awaiting_window += 1;
