@@ -1,5 +1,6 @@
 //! The home's inputs about clusters, nodes and other members, derived from gossip views.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -14,10 +15,12 @@ use codeco_protocol::api::FleetRules;
 use codeco_protocol::ids::MemberId;
 use codeco_protocol::sources::residency::Borders;
 use codeco_protocol::units::{BootTime, Micros};
+use codeco_transport::PROTOCOL_EXTENSIONS;
 use parking_lot::Mutex;
 
 use super::directory::own_node_view;
 use super::home::HomeRef;
+use super::source_feed::{forget_sources, sources};
 use crate::acm::managed_clusters::ManagedClusters;
 
 /// Pause between two updates of the home, for each member that an update reads.
@@ -29,9 +32,13 @@ const PAUSE_MAX: Micros = Micros::from_secs(1);
 /// Time after which a large fleet is read again although nothing has changed but ages and round trips.
 const REFRESH: Micros = Micros::from_secs(5);
 
-/// True if this member's home has a service with one replica per node, and so needs the list of all nodes.
+/// True if this member's home has a service with needs or with one replica per node, and so needs the list of all nodes.
 #[derive(Debug, Default)]
 pub(super) struct WantsNodes(pub(super) std::sync::atomic::AtomicBool);
+
+/// True if this member's home has a service with needs, and so needs the sources of all nodes.
+#[derive(Debug, Default)]
+pub(super) struct WantsSources(pub(super) std::sync::atomic::AtomicBool);
 
 /// The time of the last update of the home, and the counts of changes to the fleet and to sessions by then.
 #[derive(Debug, Default)]
@@ -75,6 +82,12 @@ pub fn update_home(member: &Member, home: &HomeRef) {
         .load(Ordering::Relaxed)
         .then(|| HomeInput::Nodes(nodes(shared_state)));
     let borders = Arc::new(borders_of(member));
+    let wants_sources = shared_state.components.get::<WantsSources>().0.load(Ordering::Relaxed);
+    let sources = wants_sources.then(|| HomeInput::Sources(sources(shared_state)));
+    if !wants_sources {
+        forget_sources(shared_state);
+    }
+    let older_members = older_members(shared_state);
     let shared_state = Arc::clone(shared_state);
     // The changes are read inside the actor, against what the home has, so a lost update loses none.
     let job: Job<Home> = Box::new(move |home, now, out| {
@@ -83,7 +96,8 @@ pub fn update_home(member: &Member, home: &HomeRef) {
             shared_state.with_views(|views| peer_changes_of(home, own, views, forgotten, &*shared_state));
         home.set_fleet_rules(rules);
         home.set_borders(borders);
-        let inputs = inputs.into_iter().chain([HomeInput::PeerChanges(peers)]).chain(nodes);
+        home.set_older_members(older_members);
+        let inputs = inputs.into_iter().chain([HomeInput::PeerChanges(peers)]).chain(nodes).chain(sources);
         home.handle_all(now, inputs.collect(), out);
         Box::new(|| {})
     });
@@ -93,6 +107,13 @@ pub fn update_home(member: &Member, home: &HomeRef) {
 /// Returns the regions of a member's classes of sources, and the channels that its rules release.
 pub(super) fn borders_of(member: &Member) -> Borders {
     Borders::new(&member.classes().get(), member.rules().get().as_deref())
+}
+
+/// Returns the connected members of 0.2.0 and earlier.
+pub(super) fn older_members(shared_state: &SharedState) -> BTreeSet<MemberId> {
+    let links = shared_state.links();
+    let older = links.values().filter(|linked| linked.connection.protocol() < PROTOCOL_EXTENSIONS);
+    older.map(|linked| linked.connection.identity().id).collect()
 }
 
 /// Returns the nodes that are alive, with the facts that they report.

@@ -17,7 +17,7 @@ use futures::FutureExt as _;
 use parking_lot::Mutex;
 
 use super::changes::HomeWatch;
-use super::clusters::WantsNodes;
+use super::clusters::{WantsNodes, WantsSources};
 use super::home_events::record_home_note;
 use super::parcels::Deliveries;
 use crate::acm::duplicates::DuplicateReplicas;
@@ -97,6 +97,12 @@ impl HomeEffects {
             .get::<WantsNodes>()
             .0
             .store(home.wants_nodes(), Ordering::Relaxed);
+        self.member
+            .shared_state
+            .components
+            .get::<WantsSources>()
+            .0
+            .store(home.wants_sources(), Ordering::Relaxed);
         self.changes.fetch_add(1, Ordering::Relaxed);
         for (uid, fact) in &updates {
             fact.iter().for_each(|fact| self.member.learn_app(*uid, &fact.namespace, &fact.name));

@@ -5,6 +5,7 @@ use codeco_fabric::process::Member;
 use codeco_placement::home::HomeNote;
 use codeco_protocol::api::EventType;
 use codeco_protocol::ids::{AppName, AppUid, MemberId, Namespace};
+use codeco_protocol::sources::SOURCE_REPLICAS_MAX;
 
 /// Records the event of a note. Steps that another event tells of go to the debug log.
 pub(super) fn record_home_note(member: &Member, note: HomeNote) {
@@ -146,6 +147,35 @@ pub(super) fn record_home_note(member: &Member, note: HomeNote) {
             let message =
                 format!("it goes to cluster {to}; what it wrote to {volumes} stays in cluster {from}");
             member.record_about(&id, Warning, "DataLeftBehind", message);
+        }
+        HomeNote::SourceGotReplica(id, source) => {
+            member.record_about(
+                &id,
+                Normal,
+                "ReplicaForSource",
+                format!("it is the replica for the source {source}"),
+            );
+        }
+        HomeNote::SourceLostReplica(id, source, loss) => {
+            let message = format!("it ends, because its source {source} {loss}; it returns with that source");
+            member.record_about(&id, Normal, "ReplicaRetired", message);
+        }
+        HomeNote::SourcesLeftOut(uid, name, count) => {
+            let message = format!(
+                "{count} sources get no replica, because a service has at most {SOURCE_REPLICAS_MAX}; divide them \
+                 among applications by attributes or clusterSelector"
+            );
+            app(Warning, "SourcesLeftOut", uid, &name, message);
+        }
+        HomeNote::FollowsSource(id, from, to, lack) => {
+            let message = format!("it leaves cluster {from}, because {to} has a fresh source for it: {lack}");
+            member.record_about(&id, Normal, "FollowsSource", message);
+        }
+        HomeNote::SourceBrake(id, class) => {
+            let message = format!(
+                "it stays for up to five minutes, because most copies have lost their sources of the class {class} at once"
+            );
+            member.record_about(&id, Warning, "FollowingBraked", message);
         }
         HomeNote::CannotMigrate(id, why) => {
             let message = format!("it runs where it is, and no other cluster can take it now: {why}");

@@ -48,6 +48,7 @@ pub mod parcels;
 mod passing;
 mod removals;
 pub mod serve;
+mod source_feed;
 mod tree;
 
 pub use passing::passed_requests_metric;

@@ -17,6 +17,7 @@ use codeco_transport::identity::TokenKey;
 
 use super::answers::{display_name, site_page};
 use super::apps::page;
+use super::clusters::older_members;
 use super::home_orders::obey;
 use super::parcels::answer_parcel;
 use super::passing::pass_on;
@@ -176,7 +177,11 @@ impl<I: Inspector> OrderGate<I> {
             }
             InspectRequest::Apps(after) => {
                 let pages = ask(&home()?, move |home, _, _| page(home, after, &only)).await;
-                wire::encode(&pages.map_err(|e| e.to_string())?).map_err(|e| e.to_string())
+                let mut pages = pages.map_err(|e| e.to_string())?;
+                if older_members(&self.member.shared_state).contains(&from.id) {
+                    pages.keep_records_of_0_2_0();
+                }
+                wire::encode(&pages).map_err(|e| e.to_string())
             }
             InspectRequest::Delete(namespace, name) if from.is_hub() => {
                 let deleted =

@@ -199,6 +199,7 @@ impl Describer {
         text.push_str(&self.values(&app));
         text.push_str(&conditions(&app.conditions, self.now));
         text.push_str(&self.section("Replicas", &replicas));
+        text.push_str(&crate::render::present::sources(&replicas, &[]));
         text.push_str(&awaited_weeks(&self.client, &filter, &replicas));
         text.push_str(&self.usage(&filter));
         if app.services.iter().any(|service| service.job.is_some()) {
@@ -390,6 +391,7 @@ fn replica_fields(replica: &ReplicaView, now: WallTime) -> Fields {
         .with("Ready", if replica.ready { "yes" } else { "no" })
         .maybe("Cluster", replica.cluster.as_ref())
         .maybe("Node", replica.node.as_ref())
+        .if_known("Sources", Some(replica.sources.join(", ")).filter(|names| !names.is_empty()))
         .maybe("Token", replica.token.as_ref())
         .maybe("Mandate", replica.mandate.as_ref())
         .maybe("Decision", replica.decision.as_ref())

@@ -12,6 +12,8 @@ pub(crate) enum Fate {
     StopsForData,
     /// Its service has one replica for each place.
     Stops,
+    /// Its service has one replica for each source.
+    FollowsItsSource,
     /// It has `partitionPolicy: fence`.
     StopsAndMoves,
     Moves,
@@ -24,9 +26,10 @@ pub(crate) enum Fate {
 
 impl Fate {
     /// All fates, the gravest first.
-    pub(crate) const ALL: [Self; 7] = [
+    pub(crate) const ALL: [Self; 8] = [
         Self::StopsForData,
         Self::Stops,
+        Self::FollowsItsSource,
         Self::StopsAndMoves,
         Self::Moves,
         Self::EndsItsRun,
@@ -44,7 +47,9 @@ impl Fate {
         let held_data = service.data.as_ref().filter(|data| data.policy == DataPolicy::Stay);
         if service.job.is_some() && matches!(replica.phase, ReplicaPhase::Finished | ReplicaPhase::Failed) {
             None
-        } else if service.each.is_some_and(|each| each == Each::Node || !is_node) {
+        } else if service.each == Some(Each::Source) && service.job.is_none() && held_data.is_none() {
+            Some(Self::FollowsItsSource)
+        } else if service.each.is_some_and(|each| each == Each::Node || (each == Each::Cluster && !is_node)) {
             Some(Self::Stops)
         } else if service.job.is_some() {
             Some(Self::EndsItsRun)
@@ -62,6 +67,7 @@ impl Fate {
         match self {
             Self::StopsForData => "will stop and stay down, because of data there",
             Self::Stops => "will stop and not move, because the service has one for each place",
+            Self::FollowsItsSource => "will move if another node reaches the same source, and stop otherwise",
             Self::StopsAndMoves => "will stop first, and then start elsewhere",
             Self::Moves => "will move",
             Self::EndsItsRun => "will stay until the job's run ends",
@@ -78,6 +84,7 @@ pub(super) fn tally(fates: &[Fate]) -> String {
         vec![format!("{} to move", counted(count(&[Fate::Moves, Fate::StopsAndMoves]), "replica"))];
     let others = [
         (count(&[Fate::Stops, Fate::StopsForData]), "to stop"),
+        (count(&[Fate::FollowsItsSource]), "to follow a source or stop"),
         (count(&[Fate::EndsItsRun]), "to finish a run"),
         (count(&[Fate::HeldByData]), "held by data"),
         (count(&[Fate::Unknown]), "not known"),
@@ -108,6 +115,7 @@ mod tests {
             (plain(), &node, Fate::Moves),
             (ServiceView { partition_policy: Partition::Fence, ..plain() }, &node, Fate::StopsAndMoves),
             (ServiceView { each: Some(Each::Node), ..plain() }, &node, Fate::Stops),
+            (ServiceView { each: Some(Each::Source), ..plain() }, &cluster, Fate::FollowsItsSource),
             (ServiceView { each: Some(Each::Cluster), ..plain() }, &node, Fate::Moves),
             (ServiceView { each: Some(Each::Cluster), ..plain() }, &cluster, Fate::Stops),
             (ServiceView { data: data(DataPolicy::Stay), ..plain() }, &node, Fate::StopsForData),

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use codeco_api::reasons::is_placed_by;
+use codeco_placement::lead::cause_words;
 use codeco_protocol::api::{DecisionView, ReplicaPhase, ReplicaView};
 
 use super::explain::why;
@@ -60,13 +61,29 @@ pub(crate) fn render(app: &str, replicas: &[ReplicaView], decisions: &[DecisionV
     let ready = replicas.iter().filter(|replica| replica.ready).count();
     let table = Table { columns: COLUMNS, rows: replicas.iter().map(row).collect() };
     format!(
-        "app/{}: {ready} of {} copies are ready now\n{}{}{}",
+        "app/{}: {ready} of {} copies are ready now\n{}{}{}{}",
         clean(app),
         replicas.len(),
         table.render(TableOptions { paint, ..TableOptions::default() }),
         footprints::summary(decisions).unwrap_or_default(),
+        sources(replicas, decisions),
         usage_reasons(decisions)
     )
+}
+
+/// Renders the sources of each replica that has any, and the loss for which it has changed its cluster.
+pub(crate) fn sources(replicas: &[ReplicaView], decisions: &[DecisionView]) -> String {
+    let mut text = String::new();
+    for replica in replicas.iter().filter(|replica| !replica.sources.is_empty()) {
+        let own = decisions.iter().filter(|it| it.service == replica.service && it.index == replica.index);
+        let mut sentences = own.flat_map(|decision| &decision.intents);
+        let moved = sentences.find(|sentence| sentence.starts_with(cause_words::LEFT_SOURCE));
+        let note =
+            replica.without_source.as_ref().or(moved).map(|note| format!("; {note}")).unwrap_or_default();
+        let line = format!("{}-{}: {}{note}", replica.service, replica.index, replica.sources.join(", "));
+        let _ = writeln!(text, "  {}", clean(&line));
+    }
+    if text.is_empty() { text } else { format!("\nSources:\n{text}") }
 }
 
 /// Renders what learned use has added to the decisions. Replicas with the same sentence share a line.

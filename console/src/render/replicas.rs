@@ -28,6 +28,7 @@ impl Row for ReplicaView {
         // The age of this view. `--watch` ignores changes in a volatile column.
         Column::wide("SEEN").volatile(),
         Column::wide("DECISION"),
+        Column::wide("SOURCES"),
         Column::wide("MESSAGE"),
     ];
 
@@ -52,6 +53,7 @@ impl Row for ReplicaView {
             Cell::maybe(self.pid.as_ref()),
             Cell::new(age(self.age_ms)),
             Cell::maybe(self.decision.as_ref()),
+            Cell::maybe(Some(self.sources.join(",")).filter(|names| !names.is_empty()).as_ref()),
             Cell::new(&self.message),
         ]
     }

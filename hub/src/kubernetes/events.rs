@@ -249,6 +249,7 @@ mod tests {
             cluster_name: "edge-1".into(),
             node_name: Some((*node).to_owned()),
             phase: "Running".into(),
+            sources: Vec::new(),
             decision: None,
         });
         AppStatus {

@@ -231,10 +231,11 @@ impl Round<'_> {
             Err(error) if error.body.code == codes::APP_ELSEWHERE.as_str() && tracked.was_accepted() => {
                 (Outcome::Taken(0), None)
             }
-            // The spec was refused. A conflict ends, the fleet's rules may change, and a listed object may follow.
+            // The spec was refused. A conflict ends, the fleet's rules may change, and an object or a class may follow.
             Err(error) if (400..500).contains(&error.status) => {
                 let may_pass = error.status == CONFLICT
                     || error.body.code == codes::OBJECT_MISSING.as_str()
+                    || error.body.code == codes::SOURCE_CLASS_MISSING.as_str()
                     || error.body.code == codes::RULES_REFUSED.as_str();
                 (Outcome::Refused(error.body.message), may_pass.then_some(CONFLICT_RETRY))
             }

@@ -8,7 +8,8 @@
 use std::collections::BTreeSet;
 
 use codeco_protocol::api::{
-    AppPhase, ConditionStatus, EnergyView, ReplicaPhase, ReplicaView, StatusCondition,
+    AppPhase, AppView, ConditionStatus, EnergyView, ReplicaPhase, ReplicaView, SOURCES_AVAILABLE,
+    StatusCondition,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -64,7 +65,7 @@ pub struct AppStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub carbon: Option<String>,
     /// `Accepted` and `Ready`, and those of `Reconciling`, `Stalled`, `Complete`, `Failed`, `RolledBack` and `Bypassed`
-    /// that hold.
+    /// that hold. An application with needs also has `SourcesAvailable`.
     #[serde(default)]
     pub conditions: Vec<StatusCondition>,
     /// Placement of each replica.
@@ -88,6 +89,9 @@ pub struct Placed {
     /// Phase of the replica: `Unknown` while its cluster is not heard, and `Scheduled` for a job that waits for its
     /// time.
     pub phase: String,
+    /// The sources of the replica, as `CLASS/ID`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub sources: Vec<String>,
     /// Id of the decision that placed the replica; `codeco explain` shows the reasons.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub decision: Option<String>,
@@ -169,10 +173,12 @@ impl AppStatus {
                 cluster_name: cluster.to_string(),
                 node_name: replica.node.as_ref().map(ToString::to_string),
                 phase: if is_unknown { "Unknown".to_owned() } else { replica.status() },
+                sources: replica.sources.clone(),
                 decision: replica.decision.map(|decision| decision.to_string()),
             })
         };
         self.placements = replicas.iter().filter_map(placed).take(PLACEMENTS_MAX).collect();
+        self.add_sources_condition(app);
         // The failed run of a scheduled job holds up no change, as with a CronJob, but it deserves a warning.
         let failed_run = replicas.iter().find(|replica| replica.phase == ReplicaPhase::Failed);
         if let Some(run) =
@@ -182,6 +188,24 @@ impl AppStatus {
             self.error_msg = format!("{} replicas are ready; {}", self.ready, run.clause());
         }
         self
+    }
+
+    /// Repeats the application's condition on its sources. A copy without one may be ready, but deserves a warning.
+    fn add_sources_condition(&mut self, app: &AppView) {
+        let of_sources = app.conditions.iter().find(|condition| condition.kind == SOURCES_AVAILABLE);
+        // All conditions of a status have the same time and generation.
+        let Some((of_sources, other)) = of_sources.zip(self.conditions.first().cloned()) else { return };
+        if of_sources.status == ConditionStatus::False && self.status == AppHealth::OK {
+            self.status = AppHealth::Warning;
+            self.error_msg.clone_from(&of_sources.message);
+        }
+        self.conditions.push(StatusCondition {
+            kind: SOURCES_AVAILABLE.to_owned(),
+            status: format!("{:?}", of_sources.status),
+            reason: of_sources.reason.clone(),
+            message: of_sources.message.clone(),
+            ..other
+        });
     }
 
     /// Returns the condition of this type, if it is true.

@@ -35,6 +35,7 @@ fn needs_agents(
     let demands = &context.demands;
     let obstacles = [
         (service.spec.is_job(), "it is a job"),
+        (service.has_needs(), "it needs a source"),
         (service.spec.partition == PartitionPolicy::Fence, "it has the policy fence"),
         (demands.security.max(demands.compliance) > Level::Low, "it demands a level that only nodes declare"),
         (

@@ -143,8 +143,14 @@ impl Home {
     /// Judges the copies of these applications that are outdated or without their source.
     pub(super) fn follow_sources(&mut self, now: BootTime, apps: &[AppUid], out: &mut Vec<HomeOutput>) {
         self.sources.now = now;
-        for uid in apps.iter().filter(|uid| self.index.needing.contains(uid)).copied().collect::<Vec<_>>() {
-            let Some(app) = self.app(uid).filter(|app| !app.deleting) else { continue };
+        for uid in apps.iter().copied() {
+            // The judgements of an earlier version with needs must end too.
+            let is_judged = |held: &HomeMandate| held.loss.is_some() || held.supply != Supply::Unseen;
+            let is_concerned = |app: &&App| {
+                self.index.needing.contains(&uid)
+                    || app.replicas.values().any(|entry| entry.mandate.as_ref().is_some_and(is_judged))
+            };
+            let Some(app) = self.app(uid).filter(|app| !app.deleting).filter(is_concerned) else { continue };
             let mut brakes = BTreeMap::new();
             let mut reviews = Vec::new();
             for service in &app.spec.services {
@@ -181,7 +187,9 @@ impl Home {
 
     /// Judges a cluster's sources for the copy that would replace an outdated one.
     fn supply_for_update(&self, app: &App, service: &ServiceSpec, key: &Key, held: &HomeMandate) -> Supply {
-        if app.running_generation(service, held).is_none_or(|running| running >= service.spec.generation) {
+        let is_outdated =
+            app.running_generation(service, held).is_some_and(|it| it < service.spec.generation);
+        if !is_outdated || !service.has_needs() {
             Supply::Unseen
         } else if self.lead_ignores_needs(service, &held.cluster) {
             Supply::Absent
@@ -202,7 +210,9 @@ impl Home {
         let entry = app.replicas.get(key)?;
         let held = entry.mandate.as_ref()?;
         let loss = held.loss.as_ref()?;
-        if loss.report.hold() != SourceHold::NoPlace {
+        let needs = app.required_needs_of(key);
+        let is_needed = needs.iter().any(|need| need.class == loss.report.class);
+        if !is_needed || loss.report.hold() != SourceHold::NoPlace {
             return Some(Stay::Lead);
         }
         if entry.pin.is_some() {
@@ -211,7 +221,6 @@ impl Home {
         if self.tied_cluster(app, key).is_some() {
             return Some(Stay::Data);
         }
-        let needs = app.required_needs_of(key);
         let others = self.clusters_for(app, service).filter(|facts| facts.name != held.cluster);
         let settled_at = |cluster: &ClusterName| {
             // The bids tell of a cluster that is not in sight.

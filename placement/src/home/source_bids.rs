@@ -11,6 +11,7 @@ use codeco_protocol::units::{BootTime, Micros};
 
 use super::sources::Supply;
 use super::{App, ClusterFacts, Home, HomeReplica, ServiceSpec};
+use crate::lead::cause_words;
 use crate::ranking::delay::Delay;
 use crate::ranking::score::{DELAY_REFERENCE, Partner};
 
@@ -72,7 +73,7 @@ impl App {
             }
         };
         let left = self.replicas.get(key).and_then(|entry| entry.left_source());
-        let left = left.map(|lack| format!("it has left its cluster for want of its source: {lack}"));
+        let left = left.map(|lack| format!("{}{lack}", cause_words::LEFT_SOURCE));
         self.needs_of(key).into_iter().map(describe).chain(left).collect()
     }
 }

@@ -162,7 +162,9 @@ impl Home {
         };
         let Some(app) = self.app(uid).filter(is_concerned) else { return };
         let Census { standings, unserved } = self.take_census(app);
-        self.apps.get_mut(&uid).into_iter().zip([standings]).for_each(|(app, it)| app.note_standings(it));
+        if let Some(app) = self.apps.get_mut(&uid) {
+            app.note_standings(standings);
+        }
         let Some(app) = self.app(uid) else { return };
         let (changes, left_out) = self.tie_changes(app, unserved);
         for TieChange { key, tie, loss } in changes {
@@ -257,7 +259,11 @@ impl Home {
                 let is_named = tie.class == need.class && need.id.as_ref().is_none_or(|id| *id == tie.id);
                 let standing = if is_named {
                     served.insert(tie.id.as_str());
-                    self.standing_of(entry, &need, listings.get(tie.id.as_str()).map_or(&[], Vec::as_slice))
+                    self.standing_of(
+                        entry,
+                        &need,
+                        listings.get(tie.id.as_str()).map_or(&[][..], Vec::as_slice),
+                    )
                 } else {
                     Standing { claim: SourceClaim::Deselected(LabelOwner::Place), witness: None }
                 };

@@ -61,9 +61,10 @@ fn is_absence(obstacle: Obstacle<'_>) -> bool {
 /// Adds the classes on which the two sets of facts differ.
 fn add_changed_classes(before: &SourcesByNode, after: &SourcesByNode, changed: &mut BTreeSet<String>) {
     for (one, other) in [(before, after), (after, before)] {
-        for (node, fact) in one.iter().filter(|(node, fact)| other.get(node) != Some(fact)) {
+        for (node, fact) in one.iter().filter(|(node, fact)| other.get(*node) != Some(*fact)) {
             let other_report = |class: &String| other.get(node)?.classes.get(class);
-            let differing = fact.classes.iter().filter(|(class, report)| other_report(class) != Some(report));
+            let differing =
+                fact.classes.iter().filter(|(class, report)| other_report(class) != Some(*report));
             changed.extend(differing.map(|(class, _)| class.clone()));
         }
     }

@@ -576,6 +576,7 @@ mod brake;
 mod contact;
 mod data;
 mod data_messages;
+mod following;
 mod growth;
 mod handover;
 mod jobs;
@@ -589,6 +590,8 @@ mod roll_call;
 mod rollouts;
 mod scale;
 mod shifting;
+mod source_ties;
+mod sourced_sites;
 
 #[test]
 fn home_asks_a_new_lead_until_it_answers() {

@@ -35,5 +35,7 @@ pub const LEAVES_NODE: &str = "leaves ";
 pub const LEAVES_CLUSTER: &str = "replica to leave its cluster";
 /// The home moves the replica to a cluster that has a source for it.
 pub const SOURCE_ELSEWHERE: &str = "replica to follow its source to another cluster";
+/// The beginning of the sentence about the source that such a replica has lost.
+pub const LEFT_SOURCE: &str = "moved here from another cluster, where it had lost its source: ";
 /// The home moves the replica to a cluster with cleaner electricity.
 pub const CLEANER_ELECTRICITY: &str = "replica to move to cleaner electricity";

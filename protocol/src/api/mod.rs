@@ -69,7 +69,7 @@ pub use manifest::{
     API_VERSION, AppSpec, CHANNELS_PER_SERVICE_MAX, Channel, ChannelSettings, CodecoApp, KIND, Metadata,
     NAMESPACE_DEFAULT, OtherService, SERVICES_MAX, ServiceSpec,
 };
-pub use needs::SourceNeed;
+pub use needs::{NeedError, SourceNeed};
 pub use objects::{ListedObject, PinnedObject};
 pub use overrides::{ContainerOverride, OVERRIDE_CLUSTERS_MAX, OVERRIDES_MAX, Override, first_names};
 pub use placement::{

@@ -65,6 +65,7 @@ impl MemberFleet {
         warnings.extend(self.unprivileged_nodes_warning(&resolved.namespace));
         warnings.extend(self.device_warnings(resolved));
         warnings.extend(self.job_warnings(resolved));
+        warnings.extend(self.need_warnings(resolved));
         warnings.extend(self.object_warnings(resolved));
         warnings.extend(self.override_warnings(app));
         warnings.extend(self.admission_warnings(resolved));
@@ -89,9 +90,12 @@ impl MemberFleet {
         ask(&self.home, move |home, _, _| home.service_name_warnings(&spec)).await.unwrap_or_default()
     }
 
-    /// Returns the list of nodes if a service runs on each node: the home may not have tracked nodes so far.
+    /// Returns the list of nodes if a service runs on each node or has needs: the home may not have tracked nodes so far.
     pub(super) fn nodes_for(&self, spec: &AppSpec) -> Option<Vec<ReportedNode>> {
-        let needs_nodes = spec.services.iter().any(|service| service.spec.each() == Some(Each::Node));
+        let needs_nodes = spec
+            .services
+            .iter()
+            .any(|service| service.spec.each() == Some(Each::Node) || service.has_needs());
         needs_nodes.then(|| crate::acm::clusters::nodes(&self.member.shared_state))
     }
 
@@ -124,10 +128,12 @@ impl MemberFleet {
         let elsewhere = self.apps_elsewhere(&spec).await?;
         self.store_parcels(&name, parcels).await?;
         let nodes = self.nodes_for(&spec);
+        let sources = self.sources_for(&spec);
         let clock = self.member.shared_state.transport.clock().clone();
         self.change_log().expect_order(&namespace, &name, crate::acm::changes::Verb::Apply);
         let outcome = ask(&self.home, move |home, now, out| {
             nodes.into_iter().for_each(|nodes| home.set_nodes(nodes));
+            sources.into_iter().for_each(|sources| home.set_sources(now, sources));
             home.set_clock_state(if clock.is_behind() { ClockState::Behind } else { ClockState::Known });
             // The bounds are found in the step that stores them, so that no other apply comes between.
             let Binding { spec, others, warnings } = home.bind(spec, &elsewhere)?;

@@ -145,8 +145,13 @@ impl MemberFleet {
             match answer {
                 Ok(list) => {
                     for (uid, app) in list {
-                        let snapshot =
-                            AppSnapshot { uid, app, changes: Vec::new(), home: Some(name.clone()) };
+                        let snapshot = AppSnapshot {
+                            uid,
+                            app,
+                            changes: Vec::new(),
+                            without_source: Default::default(),
+                            home: Some(name.clone()),
+                        };
                         // A member lists the applications that it owns and its backups. Keep the newest
                         // backup of each.
                         if snapshot.app.epoch.owner == id {

@@ -8,11 +8,12 @@ use std::fmt::Display;
 
 use codeco_placement::spec::demands_of;
 use codeco_protocol::api::{
-    AdmitBy, CodecoApp, DataPolicy, IntentView, ResolvedApp, ResolvedService, ignored_by_processes,
+    AdmitBy, CodecoApp, DataPolicy, Each, IntentView, ResolvedApp, ResolvedService, ignored_by_processes,
     needs_kubernetes,
 };
 use codeco_protocol::demands::{Level, SpreadPreference};
 use codeco_protocol::objects::{Need, ObjectName};
+use codeco_protocol::sources::SOURCES_LABEL;
 use codeco_protocol::workload::PartitionPolicy;
 
 /// Maximum number of fields in one warning.
@@ -94,13 +95,23 @@ fn service_intents(service: &ResolvedService) -> Vec<IntentView> {
     let selectors =
         [("clusterSelector", &service.cluster_selector), ("nodeSelector", &service.node_selector)];
     for (field, labels) in selectors {
-        if !labels.is_empty() {
-            let pairs: Vec<String> = labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
+        // The label of nodes that know sources comes with the needs, which have lines of their own.
+        let written = labels.iter().filter(|(key, _)| *key != SOURCES_LABEL);
+        let pairs: Vec<String> = written.map(|(key, value)| format!("{key}={value}")).collect();
+        if !pairs.is_empty() {
             intents.push(view(field_path(field), &pairs.join(","), "only places with these labels"));
         }
     }
     if let Some(each) = service.workload.each() {
-        intents.push(view(field_path("each"), &each, "one replica for each such place that has the labels"));
+        let effect = match each {
+            Each::Node | Each::Cluster => "one replica for each such place that has the labels",
+            Each::Source => "one replica for each source that meets the first need",
+        };
+        intents.push(view(field_path("each"), &each, effect));
+    }
+    for (position, need) in service.workload.needs().iter().enumerate() {
+        let (value, effect) = super::needs::need_in_words(need);
+        intents.push(view(field_path(&format!("needs[{position}]")), &value, effect));
     }
     if let Some(data) = service.workload.local_data() {
         let effect = match data.policy {

@@ -62,6 +62,7 @@ mod intents;
 mod listing;
 mod lost_nodes;
 mod naming;
+mod needs;
 mod network;
 mod node_views;
 mod overrides;

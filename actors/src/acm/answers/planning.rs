@@ -48,6 +48,7 @@ impl MemberFleet {
         let Binding { spec, warnings: bound_warnings, .. } = self.binding_of(spec, elsewhere).await?;
         warnings.extend(bound_warnings);
         let weeks = self.weeks_for(&spec);
+        let sources = self.sources_for(&spec);
         let (nodes, new_manifest) =
             (self.nodes_for(&spec), serde_json::from_str(&spec.manifest_json).unwrap_or_default());
         // The home returns three values:
@@ -56,6 +57,7 @@ impl MemberFleet {
         // - `begun`: the id of the new plan. None is begun for an application that is being deleted.
         let (existing, old_manifest, begun) = ask(&self.home, move |home, now, out| {
             nodes.into_iter().for_each(|nodes| home.set_nodes(nodes));
+            sources.into_iter().for_each(|sources| home.set_sources(now, sources));
             // The stored application, which the `match` reduces to that pair.
             let existing = home.find(&spec.context.namespace, &spec.context.name);
             let old_manifest = existing.map(|(_, app)| app.spec.manifest_json.clone());

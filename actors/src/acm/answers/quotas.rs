@@ -8,15 +8,17 @@ use std::sync::Arc;
 
 use codeco_api::fleet::{ApiError, Filter};
 use codeco_fabric::clock::boot_now;
-use codeco_placement::home::{AppSpec, ClusterFacts, ReportedNode, ServiceSpec};
-use codeco_protocol::api::{FleetRules, Usage};
+use codeco_placement::home::{AppSpec, ClusterFacts, ReportedNode, ServiceSpec, SourcesByCluster};
+use codeco_protocol::api::{Each, FleetRules, Usage};
 use codeco_protocol::ids::{AppName, Namespace};
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
 use super::fleet::MemberFleet;
+use super::needs::count_sources;
 use super::rules::refusal;
 use super::views::AppSnapshot;
 use crate::acm::clusters::{cluster_facts, nodes};
+use crate::acm::source_feed::sources;
 
 /// Held from the check of a quota until the home has the application, so that two requests cannot both take the rest.
 #[derive(Debug, Default)]
@@ -30,6 +32,7 @@ struct Places<'a> {
     rules: &'a FleetRules,
     clusters: Vec<ClusterFacts>,
     nodes: Vec<ReportedNode>,
+    sources: SourcesByCluster,
 }
 
 impl Places<'_> {
@@ -45,6 +48,12 @@ impl Places<'_> {
                     .check_cluster(&context.namespace, &context.demands, &service.regions, &cluster.name)
                     .is_ok()
         });
+        if service.spec.each() == Some(Each::Source) {
+            let counts =
+                count_sources(&self.sources, &service.spec, clusters.clone().map(|cluster| &cluster.name));
+            return service
+                .add_usage(usage, clusters, |cluster| counts.get(&cluster.name).copied().unwrap_or(0));
+        }
         let is_selected = |node: &&ReportedNode| {
             service.node_selector.iter().all(|label| node.facts.labels.contains(label))
         };
@@ -77,7 +86,12 @@ fn by_namespace(apps: &[AppSnapshot]) -> BTreeMap<&Namespace, Specs<'_>> {
 impl MemberFleet {
     fn places<'a>(&self, rules: &'a FleetRules) -> Places<'a> {
         let shared_state = &self.member.shared_state;
-        Places { rules, clusters: cluster_facts(shared_state, boot_now()), nodes: nodes(shared_state) }
+        Places {
+            rules,
+            clusters: cluster_facts(shared_state, boot_now()),
+            nodes: nodes(shared_state),
+            sources: sources(shared_state),
+        }
     }
 
     /// Waits until no other application with a quota is being applied here, if `namespace` has one.

@@ -74,6 +74,7 @@ impl MemberFleet {
 
     /// Like `ensure_allowed`, for applications that are applied in this order.
     pub(super) async fn ensure_all_allowed(&self, specs: &[AppSpec]) -> Result<(), ApiError> {
+        specs.iter().try_for_each(|spec| self.ensure_needs_allowed(spec))?;
         let Some(rules) = self.member.rules().get() else {
             return specs.iter().try_for_each(ensure_default_kinds);
         };

@@ -1,6 +1,6 @@
 //! An agent's report on its own cluster, for an agent of another that answers in place of a hub.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use bincode::{Decode, Encode};
@@ -14,7 +14,7 @@ use codeco_protocol::wire::{self, WireMessage};
 use serde::{Deserialize, Serialize};
 
 use super::node_views::{cluster_views, node_view};
-use super::views::tracking_failure;
+use super::views::{source_names, tracking_failure};
 use crate::acm::access::api_address;
 use crate::acm::passing::ask_along;
 
@@ -52,6 +52,9 @@ pub(super) struct SiteNode {
     pub(super) homes: BTreeSet<MemberId>,
     /// Set if the node cannot track the state of its copies: the reason.
     pub(super) tracking_failure: Option<String>,
+    /// The sources of the copies that have any, by the name of the replica.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) sources: BTreeMap<String, Vec<String>>,
     /// These travel in [`SitePage::copies`].
     #[serde(skip)]
     pub(super) copies: Vec<ReplicaFact>,
@@ -127,6 +130,11 @@ pub(in crate::acm) fn site_page(
             api: api_address(view),
             homes: view.apps().map(|app| app.epoch.owner).collect(),
             tracking_failure: view.member().and_then(|member| tracking_failure(member.not_ready.as_deref()?)),
+            sources: view
+                .replicas()
+                .map(|fact| (fact.replica.to_string(), source_names(view, &fact.replica)))
+                .filter(|(_, names)| !names.is_empty())
+                .collect(),
             copies: view.replicas().cloned().collect(),
         })
     };

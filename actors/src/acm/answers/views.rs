@@ -5,23 +5,25 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use codeco_api::fleet::Filter;
-use codeco_fabric::clock::wall_now;
+use codeco_fabric::clock::{boot_now, wall_now};
 use codeco_fabric::evidence::profile_of;
 use codeco_fabric::peers::SharedState;
 use codeco_membership::{Liveness, View};
 use codeco_placement::home::{App, Home, HomeReplica, Progress};
 use codeco_protocol::api::{
-    AppPhase, AppView, ChannelView, DataView, EnergyView, JobKind, NodeStatus, ReplicaPhase, ReplicaView,
-    ServiceView, UsedEnergy, rfc3339,
+    AppPhase, AppView, ChannelView, DataView, Each, EnergyView, JobKind, NodeStatus, ReplicaPhase,
+    ReplicaView, ServiceView, UsedEnergy, rfc3339,
 };
 use codeco_protocol::carbon::Consumption;
 use codeco_protocol::gossip::{APPS_METERED_MAX, EnergySource, ReplicaFact, SERVICES_ACCOUNTED_MAX};
 use codeco_protocol::ids::{AppUid, ClusterName, NodeName, ReplicaId, ServiceName};
 use codeco_protocol::messages::{HeldPhase, RunPhase};
 use codeco_protocol::resources::Resources;
+use codeco_protocol::sources::SourceTie;
 use codeco_protocol::units::{BootTime, MicroJoules, WallTime};
 
 use super::conditions::{conditions, progressing_condition, rolled_back_condition};
+use super::needs::sources_condition;
 use super::node_views::liveness;
 use super::survey::Survey;
 use crate::acm::apps::Window;
@@ -43,6 +45,8 @@ pub(super) struct AppSnapshot {
     pub(super) app: App,
     /// Rollout progress of each service.
     pub(super) changes: Vec<(ServiceName, Progress)>,
+    /// The reason for each replica whose copy runs without its source.
+    pub(super) without_source: BTreeMap<(ServiceName, u32), String>,
     /// Name of its home, if that is another member.
     pub(super) home: Option<String>,
 }
@@ -66,19 +70,29 @@ pub(super) fn snapshot(home: &Home, filter: &Filter, window: Window) -> Vec<AppS
 pub(super) fn snapshot_of(home: &Home, uid: AppUid, app: &App) -> AppSnapshot {
     let names = app.spec.services.iter().map(|service| service.name.clone());
     let changes = names.map(|name| (name.clone(), home.progress(uid, &name))).collect();
-    AppSnapshot { uid, app: app.clone(), changes, home: None }
+    let now = boot_now();
+    let lacks = app.replicas.keys().filter_map(|key| Some((key, home.without_source(now, app, key)?)));
+    let without_source = lacks.map(|(key, reason)| (key.clone(), reason)).collect();
+    AppSnapshot { uid, app: app.clone(), changes, without_source, home: None }
 }
 
 /// A copy of a replica, as its node reports it.
 #[derive(Debug, Clone)]
 struct Copy {
     fact: ReplicaFact,
+    /// Its sources, as `CLASS/ID`.
+    sources: Vec<String>,
     cluster: ClusterName,
     node: Option<NodeName>,
     liveness: Liveness,
     /// Set if the node is reachable but cannot track the state of its copies: the reason.
     tracking_failure: Option<String>,
     age_ms: u64,
+}
+
+/// Returns the sources of a node's copy of `replica`, as `CLASS/ID`.
+pub(super) fn source_names(view: &View, replica: &ReplicaId) -> Vec<String> {
+    view.bound_sources(replica).iter().map(|source| format!("{}/{}", source.class, source.id)).collect()
 }
 
 /// The known copies of some applications, newest token first, and their energy use as nodes report it.
@@ -123,6 +137,7 @@ impl Copies {
                     }
                     copies.entry(fact.replica.clone()).or_default().push(Copy {
                         fact: fact.clone(),
+                        sources: source_names(view, &fact.replica),
                         cluster: cluster.clone(),
                         node: view.member().and_then(|member| NodeName::new(member.name.clone()).ok()),
                         liveness,
@@ -161,6 +176,7 @@ impl Copies {
                 }
                 self.by_replica.entry(fact.replica.clone()).or_default().push(Copy {
                     fact: fact.clone(),
+                    sources: node.sources.get(&fact.replica.to_string()).cloned().unwrap_or_default(),
                     cluster: view.cluster.clone(),
                     node: Some(view.name.clone()),
                     liveness: if view.status == NodeStatus::Unknown {
@@ -236,6 +252,7 @@ pub(super) fn replica_views(snapshot: &AppSnapshot, copies: &Copies) -> Vec<Repl
         if main.is_none() {
             mark_unknown_cluster(copies, &mut row);
         }
+        mark_sources(snapshot, replica, &mut row);
         rows.push(row);
         for copy in
             replica_copies.iter().filter(|copy| main.is_none_or(|main| main.fact.token != copy.fact.token))
@@ -265,6 +282,22 @@ fn mark_unknown_cluster(copies: &Copies, row: &mut ReplicaView) {
         row.phase = ReplicaPhase::Unknown;
         row.ready = false;
         row.stale = true;
+    }
+}
+
+/// Adds the source that a replica is for, and the reason why it lacks one.
+fn mark_sources(snapshot: &AppSnapshot, replica: &HomeReplica, row: &mut ReplicaView) {
+    let key = (row.service.clone(), row.index);
+    if row.sources.is_empty() {
+        row.sources.extend(snapshot.app.source_of(&key).map(SourceTie::name));
+    }
+    if let Some(reason) = snapshot.without_source.get(&key) {
+        if !row.message.contains(reason) {
+            row.message = join(reason, &row.message);
+        }
+        row.without_source = Some(reason.clone());
+    } else if replica.waits_for_a_source() {
+        row.without_source = Some(row.message.clone());
     }
 }
 
@@ -430,6 +463,8 @@ fn empty_row(snapshot: &AppSnapshot, service: &ServiceName, index: u32) -> Repli
         mandate: None,
         generation: None,
         resources: None,
+        sources: Vec::new(),
+        without_source: None,
         stale: false,
         age_ms: 0,
     }
@@ -485,6 +520,7 @@ fn copy_row(snapshot: &AppSnapshot, service: &ServiceName, index: u32, copy: &Co
     row.token = Some(copy.fact.token.to_string());
     row.generation = Some(copy.fact.generation);
     row.resources = promise_of(&snapshot.app, service, &copy.cluster, copy.fact.generation);
+    row.sources.clone_from(&copy.sources);
     row.restarts = state.restarts;
     row.pid = state.pid;
     row.age_ms = copy.age_ms;
@@ -573,6 +609,8 @@ pub(super) fn app_view(snapshot: &AppSnapshot, rows: &[ReplicaView], copies: &Co
         conditions: {
             let mut conditions = conditions(rows, wanted, ready, finished, scheduled);
             conditions.extend(progressing_condition(app, &snapshot.changes, rows));
+            // Another home's records do not say which copies lack their source.
+            conditions.extend(snapshot.home.is_none().then(|| sources_condition(app, rows)).flatten());
             conditions.extend(rolled_back.as_ref().map(|it| rolled_back_condition(it, rows)));
             conditions
         },
@@ -593,7 +631,7 @@ pub(super) fn app_view(snapshot: &AppSnapshot, rows: &[ReplicaView], copies: &Co
                 data: service.spec.local_data().map(|data| DataView {
                     volumes: data.to_string(),
                     policy: data.policy,
-                    pinned: service.spec.each().is_some(),
+                    pinned: matches!(service.spec.each(), Some(Each::Node | Each::Cluster)),
                 }),
             })
             .collect(),

@@ -28,6 +28,9 @@ pub enum AppPhase {
     Deleting,
 }
 
+/// The type of the condition that says whether the replicas of an application have the sources that they need.
+pub const SOURCES_AVAILABLE: &str = "SourcesAvailable";
+
 /// Status of a condition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 pub enum ConditionStatus {
@@ -405,6 +408,12 @@ pub struct ReplicaView {
     /// that is admitted by use: only the list of use has those amounts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<Resources>,
+    /// The sources of its copy, as `CLASS/ID`. With `each: source`, a replica without a copy names its own.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub sources: Vec<String>,
+    /// The reason why it runs or waits without a source that it needs. Only its home reports that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub without_source: Option<String>,
     /// True if this view is older than the heartbeat limit and may be out of date.
     pub stale: bool,
     /// Age of this view.

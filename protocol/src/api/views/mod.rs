@@ -28,7 +28,7 @@ mod values;
 pub use actor::{ActorState, ActorTrouble, ActorView};
 pub use app::{
     AppPhase, AppView, ChannelView, Condition, ConditionStatus, DataView, EnergyView, IntentView, JobKind,
-    ObjectView, RESIDENCY_INHERITED, ReplicaPhase, ReplicaView, ServiceView, UsedEnergy,
+    ObjectView, RESIDENCY_INHERITED, ReplicaPhase, ReplicaView, SOURCES_AVAILABLE, ServiceView, UsedEnergy,
 };
 pub use certs::{CaView, CertState, CertView, RevokedView};
 pub use decision::{

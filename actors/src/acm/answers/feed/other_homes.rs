@@ -169,7 +169,13 @@ impl MemberFleet {
                 }
             }
         }
-        let snapshot = |(uid, app)| AppSnapshot { uid, app, changes: Vec::new(), home: Some(name.clone()) };
+        let snapshot = |(uid, app)| AppSnapshot {
+            uid,
+            app,
+            changes: Vec::new(),
+            without_source: Default::default(),
+            home: Some(name.clone()),
+        };
         let snapshots = apps.map(|apps| apps.into_iter().map(snapshot).collect());
         HomeAnswer { home, snapshots, is_complete, is_connected: shared_state.link(home).is_some() }
     }

@@ -1,0 +1,185 @@
+//! Tests of services with one replica for each source.
+
+use codeco_protocol::api::Each;
+use codeco_protocol::sources::SourceState::{Fresh, Gone, Stale, Unknown};
+use codeco_protocol::sources::{Need, SOURCE_REPLICAS_MAX};
+
+use super::sourced_sites::{CLASS, Sites, reader, with_need};
+use super::*;
+use crate::rules::Rule;
+use crate::sources::testing::need;
+use crate::testing::assert_needs;
+
+fn per_source() -> AppSpec {
+    let mut spec = reader(0);
+    spec.services[0].spec.settings_mut().each = Some(Each::Source);
+    spec
+}
+
+fn serving(sources: &[(MemberId, &str)]) -> Sites {
+    let mut sites = Sites::with(sources);
+    sites.apply(per_source());
+    sites.run(1);
+    sites
+}
+
+#[test]
+fn each_id_gets_one_replica_however_many_clusters_reach_it() {
+    let mut sites = serving(&[(EAST, "a"), (WEST, "a"), (WEST, "b")]);
+    assert_eq!(sites.places(), [(0, EAST, "a"), (1, WEST, "b")]);
+    sites.set(NORTH, "c", Stale);
+    sites.set(NORTH, "d", Unknown);
+    sites.run(1);
+    assert_eq!(sites.app().replicas.len(), 2, "only a fresh source gets one");
+    sites.set(NORTH, "c", Fresh);
+    sites.run(1);
+    assert_eq!(sites.places()[2], (2, NORTH, "c"));
+}
+
+#[test]
+fn ties_outlast_a_restart_and_reach_a_keeper() {
+    let mut sites = serving(&[(WEST, "b")]);
+    sites.set(EAST, "a", Fresh);
+    sites.run(1);
+    let snapshot = sites.fixture.home.snapshot();
+    assert_eq!(Home::recover(HomeConfig::new(HOME, 1), &sites.fixture.journal).snapshot(), snapshot);
+    let kept = Home::app_of(AppUid(1), &sites.fixture.home.records_of(AppUid(1)), &[]).unwrap();
+    assert_eq!(kept.source_of(&(replica(1).service, 1)).unwrap().name(), "press/a");
+    sites.restart();
+    sites.run(30);
+    assert_eq!(sites.places(), [(0, WEST, "b"), (1, EAST, "a")]);
+    assert_eq!(sites.recalls, 0);
+}
+
+#[test]
+fn replica_follows_its_own_source_to_another_cluster() {
+    let mut sites = serving(&[(EAST, "a"), (WEST, "b"), (NORTH, "c")]);
+    for (id, from, to) in [("a", EAST, WEST), ("b", WEST, EAST)] {
+        sites.set(from, id, Gone);
+        sites.set(to, id, Fresh);
+    }
+    sites.run(12);
+    assert_eq!(sites.places(), [(0, WEST, "a"), (1, EAST, "b"), (2, NORTH, "c")]);
+}
+
+#[test]
+fn source_that_is_gone_keeps_its_replica_for_ten_minutes() {
+    assert_needs(Rule::GoneSourceKeepsItsReplica, || {
+        let mut sites = serving(&[(EAST, "a")]);
+        sites.set(EAST, "a", Gone);
+        sites.run(595);
+        let was_kept = sites.recalls == 0;
+        sites.run(10);
+        was_kept && sites.copies.is_empty()
+    });
+}
+
+#[test]
+fn source_that_returns_has_its_index_again() {
+    assert_needs(Rule::SourceKeepsItsIndex, || {
+        let mut sites = serving(&[(EAST, "a")]);
+        sites.set(EAST, "a", Gone);
+        sites.run(605);
+        sites.set(EAST, "b", Fresh);
+        sites.run(1);
+        sites.restart();
+        sites.set(WEST, "a", Fresh);
+        sites.run(30);
+        sites.places() == [(0, WEST, "a"), (1, EAST, "b")]
+    });
+}
+
+#[test]
+fn source_that_is_stale_or_out_of_sight_keeps_its_replica() {
+    assert_needs(Rule::UnknownSourceKeepsItsReplica, || {
+        let mut sites = serving(&[(EAST, "a"), (WEST, "b"), (NORTH, "c")]);
+        sites.set(EAST, "a", Stale);
+        sites.set(WEST, "b", Unknown);
+        sites.in_sight = vec![EAST, WEST];
+        sites.run(700);
+        sites.recalls == 0
+    });
+}
+
+#[test]
+fn drain_moves_a_replica_whose_source_is_reached_from_elsewhere_and_ends_the_others() {
+    let mut sites = serving(&[(EAST, "a"), (EAST, "b")]);
+    sites.set(WEST, "b", Fresh);
+    sites.run(1);
+    let drain = |sites: &mut Sites, is_drained| {
+        let Fixture { home, now, .. } = &mut sites.fixture;
+        home.drain_cluster(*now, &cluster(EAST), is_drained, &mut Vec::new());
+        sites.run(5);
+    };
+    drain(&mut sites, true);
+    assert_eq!(sites.places(), [(1, WEST, "b")]);
+    drain(&mut sites, false);
+    assert_eq!(sites.places(), [(0, EAST, "a"), (1, WEST, "b")]);
+}
+
+#[test]
+fn rollout_passes_over_a_replica_without_its_source_and_reaches_it_later() {
+    assert_needs(Rule::LostSourceTakesNoSlot, || {
+        let mut sites = serving(&[(EAST, "a"), (EAST, "b"), (WEST, "c")]);
+        sites.set(EAST, "a", Stale);
+        sites.run(15);
+        let mut next = per_source();
+        next.services[0].spec.resources.cpu = MilliCpu(20);
+        sites.apply(next);
+        sites.run(10);
+        let generations = |sites: &Sites| Vec::from_iter(sites.copies.values().map(|copy| copy.generation));
+        let waits = sites.fixture.home.progress(AppUid(1), &replica(0).service).waits;
+        let has_passed = generations(&sites) == [1, 2, 2] && waits == [(0, RolloutWait::Source)].into();
+        sites.set(EAST, "a", Fresh);
+        sites.run(5);
+        has_passed && generations(&sites) == [2, 2, 2]
+    });
+}
+
+#[test]
+fn narrower_need_takes_replicas_away_only_if_one_is_left() {
+    let only = |id: &str| with_need(per_source(), Need { id: Some(id.to_owned()), ..need(CLASS) });
+    let mut sites = serving(&[(EAST, "a"), (WEST, "b")]);
+    let Fixture { home, now, .. } = &mut sites.fixture;
+    let request = home.begin_plan(*now, only("b"), &mut Vec::new()).unwrap();
+    let plan = home.finish_plan(*now + Micros::from_secs(1), request, &mut Vec::new()).unwrap();
+    assert_eq!(
+        Vec::from_iter(plan.replicas.iter().map(|it| it.action)),
+        [PlanAction::Remove, PlanAction::Change]
+    );
+    sites.apply(only("slip"));
+    sites.run(30);
+    assert_eq!(sites.recalls, 0);
+    sites.apply(only("b"));
+    sites.run(10);
+    assert_eq!(sites.places(), [(1, WEST, "b")]);
+}
+
+#[test]
+fn fence_replica_of_a_source_waits_for_the_counted_one_that_may_have_it() {
+    let mut sites = Sites::with(&[(EAST, "a")]);
+    sites.apply(reader(1));
+    sites.set(WEST, "a", Fresh);
+    sites.mute = vec![EAST];
+    sites.apply(per_source());
+    sites.run(5);
+    assert_eq!(sites.places(), [(0, EAST, "a")]);
+    sites.mute.clear();
+    sites.run(5);
+    assert_eq!(Vec::from_iter(sites.copies.keys().copied()), [1]);
+}
+
+#[test]
+fn sources_beyond_the_limit_get_no_replica_and_one_event() {
+    let mut sites = Sites::with(&[]);
+    sites.mute = vec![EAST, WEST, NORTH];
+    for number in 0..SOURCE_REPLICAS_MAX + 2 {
+        sites.set(EAST, &number.to_string(), Fresh);
+    }
+    sites.apply(per_source());
+    sites.apply(per_source());
+    sites.run(1);
+    assert_eq!(sites.app().replicas.len(), SOURCE_REPLICAS_MAX);
+    let is_the_event = |note: &&HomeNote| matches!(note, HomeNote::SourcesLeftOut(.., 2));
+    assert_eq!(sites.fixture.notes.iter().filter(is_the_event).count(), 1);
+}
