@@ -20,6 +20,14 @@ pub fn without_passwords(source: &str) -> String {
     }
 }
 
+/// Returns the value of a source's attribute without passwords. Names such as `keys` or `bypass` hide nothing.
+#[must_use]
+pub fn attribute_without_passwords(name: &str, value: &str) -> String {
+    let name = name.to_ascii_lowercase();
+    let is_secret = ["passw", "pwd", "secret", "token"].iter().any(|part| name.contains(part));
+    if is_secret { HIDDEN.to_owned() } else { without_passwords(value) }
+}
+
 fn is_separator(c: char) -> bool {
     matches!(c, '?' | '&' | ';' | ' ')
 }

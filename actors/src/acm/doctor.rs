@@ -71,6 +71,7 @@ pub async fn check_up(member: &Arc<Member>) -> CheckUp {
     checks.extend(check_links(member));
     checks.extend(RelayStatus::of(member).check());
     checks.extend(member.components.get::<GuardCheck>().0.get().map(|check| check()));
+    checks.extend(crate::mdm::sources::checks(member));
     checks.push(check_certificate(member.fact().certificate_expires, wall_now()));
     // The task is cancelled only when the process is ending.
     checks.extend(disk.unwrap_or_default());

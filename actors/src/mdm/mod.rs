@@ -7,22 +7,30 @@
 //! | file | concept |
 //! |---|---|
 //! | [`energy`] | measures power, and accounts for energy and carbon |
+//! | [`features`] | reads the files that describe the node |
 //! | `host` | derives facts from the kernel's data |
+//! | `labels` | merges the node's labels |
 //! | `scanner` | reads the kernel's data |
 //! | [`sources`] | finds the devices and streams that the node can reach |
 //! | `tree` | the subtree of actors |
 //! | `views` | API views of facts, and node selection |
+//! | `watching` | notices changes of files and devices |
 
 pub mod energy;
+pub mod features;
 mod host;
+mod labels;
 mod scanner;
 pub mod sources;
 mod tree;
 mod views;
+mod watching;
 
 pub use codeco_protocol::gossip::HostFact;
 use codeco_protocol::passwords;
 pub use host::{Readings, facts};
+pub use labels::Labels;
+pub(crate) use labels::OwnLabels;
 pub use scanner::{HostScanner, SCAN_SECONDS};
 pub(crate) use scanner::{UNPRIVILEGED_FACT, read_file};
 pub use tree::{HostConfig, subtree};

@@ -10,7 +10,11 @@ use codeco_fabric::supervision::{self, ChildSpec, Policy};
 use codeco_placement::ledger::LedgerInput;
 use codeco_protocol::gossip::{Fact, FactKey};
 use codeco_protocol::resources::Resources;
+use tokio::sync::watch;
 
+use super::features::{self, ConfiguredLabels};
+use super::labels::{self, Labels, Origin, OwnLabels};
+use super::sources::{self, OwnSources, SourceFolders};
 use super::{HostScanner, SCAN_SECONDS};
 use crate::swm::LedgerRef;
 
@@ -28,9 +32,18 @@ pub struct HostConfig {
     pub data_sources: Vec<(String, String)>,
     /// The node's capacity, unless its runtime reports that itself.
     pub declared_capacity: Option<Resources>,
+    /// The labels in the agent's options.
+    pub configured_labels: ConfiguredLabels,
+    /// The labels that the runtime gives the node.
+    pub runtime_labels: watch::Receiver<Labels>,
+    /// The folders in which the node finds its sources.
+    pub folders: SourceFolders,
 }
 
-/// Returns the subtree `mdm`: the actor `host`, and the `connectors` that read other sources.
+/// Returns the subtree `mdm`: the actors `host`, `features` and `labels`, the subtree `sources`, and the
+/// `connectors` that read other things.
+///
+/// It reads all labels before it returns, and blocks for that. So the ledger never reports the node without one.
 #[must_use]
 pub fn subtree(
     member: &Arc<Member>,
@@ -38,23 +51,47 @@ pub fn subtree(
     ledger: &LedgerRef,
     connectors: Vec<ChildSpec>,
 ) -> ChildSpec {
+    let scanner = Arc::new(HostScanner {
+        state: member.state.clone(),
+        runtime: config.runtime,
+        limits: config.sets_limits,
+        data_sources: config.data_sources,
+        ..HostScanner::default()
+    });
+    let own_labels = OwnLabels::of(member);
+    own_labels.set_standard(&member.name);
+    own_labels.add_host(&scanner.scan());
+    own_labels.set(Origin::Runtime, config.runtime_labels.borrow().clone());
+    if let Some(capacity) = &config.declared_capacity {
+        OwnSources::of(member).set_capacity(capacity);
+    }
+    let folders = Arc::new(config.folders);
+    let mut children = vec![
+        host_child(member, ledger, scanner, config.declared_capacity),
+        features::open(member, &folders, config.configured_labels),
+        labels::child(own_labels, config.runtime_labels, ledger.clone()),
+        sources::subtree(member, folders),
+    ];
+    children.extend(connectors);
+    supervision::subtree("mdm", children)
+}
+
+fn host_child(
+    member: &Arc<Member>,
+    ledger: &LedgerRef,
+    scanner: Arc<HostScanner>,
+    declared_capacity: Option<Resources>,
+) -> ChildSpec {
     let member = Arc::clone(member);
     let ledger = ledger.clone();
     let cadence = Cadence::Every(Duration::from_secs(ROUND_SECONDS.into()));
-    let host = routine_child("host", Policy::default(), cadence, move || Host {
-        scanner: Arc::new(HostScanner {
-            state: member.state.clone(),
-            runtime: config.runtime.clone(),
-            limits: config.sets_limits,
-            data_sources: config.data_sources.clone(),
-            ..HostScanner::default()
-        }),
-        declared_capacity: config.declared_capacity.clone(),
+    routine_child("host", Policy::default(), cadence, move || Host {
+        scanner: Arc::clone(&scanner),
+        declared_capacity: declared_capacity.clone(),
         member: Arc::clone(&member),
         ledger: ledger.clone(),
         rounds_until_scan: 0,
-    });
-    supervision::subtree("mdm", std::iter::once(host).chain(connectors).collect())
+    })
 }
 
 /// Reports this node's capacity, readiness and facts.
@@ -80,6 +117,7 @@ impl Routine for Host {
             let scanner = Arc::clone(&self.scanner);
             let host =
                 tokio::task::spawn_blocking(move || scanner.scan()).await.map_err(|e| e.to_string())?;
+            OwnLabels::of(&self.member).add_host(&host);
             self.member.shared_state.publish_fact(&FactKey::Host, Fact::Host(Box::new(host)));
         }
         self.rounds_until_scan -= 1;

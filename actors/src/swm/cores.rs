@@ -19,7 +19,6 @@ use codeco_placement::facts::{LeadDigest, PublishedCopies, brake_fact, cluster_f
 use codeco_placement::lead::{Lead, LeadConfig, LeadOutput, Standing};
 use codeco_placement::ledger::{Ledger, LedgerConfig, LedgerInput, LedgerNote, LedgerOutput, Maintenance};
 use codeco_protocol::api::EventType;
-use codeco_protocol::demands::{ARCH_LABEL, architecture};
 use codeco_protocol::extension::Extensions;
 use codeco_protocol::gossip::{Fact, FactKey, ForgottenNodes};
 use codeco_protocol::ids::{ClusterName, Incarnation, MemberId, NodeName};
@@ -39,6 +38,8 @@ use super::rebalancing::PLAN_WITHIN;
 use super::sources::{FollowingFigures, SourceFeed};
 use super::watch::ElectorStatus;
 use crate::acm::parcels::Deliveries;
+use crate::mdm::OwnLabels;
+use crate::mdm::sources::OwnSources;
 
 /// Restores the ledger from its journal, the node's capacity and the runtime's list of replicas.
 pub(super) fn restore_ledger(
@@ -51,7 +52,7 @@ pub(super) fn restore_ledger(
     let ledger_config = LedgerConfig {
         id: member.shared_state.own.id,
         name: config.name.clone(),
-        labels: node_labels(config),
+        labels: Vec::new(),
         power: config.power,
         traits: config.traits,
         lease: config.lease,
@@ -60,9 +61,10 @@ pub(super) fn restore_ledger(
     };
     let node = Arc::clone(node);
     let presence = PresenceFeed::new(config, member);
+    let labels = OwnLabels::of(member);
     Arc::new(move || {
         let (path, node, find_lead) = (path.clone(), Arc::clone(&node), Arc::clone(&find_lead));
-        let mut ledger_config = ledger_config.clone();
+        let mut ledger_config = LedgerConfig { labels: labels.pairs(), ..ledger_config.clone() };
         let presence = presence.clone();
         async move {
             // Nonces number the requests. Deriving the first from the time since boot sets it apart from
@@ -159,20 +161,6 @@ async fn open<R: codeco_protocol::wire::WireMessage + Send + 'static>(
     opened.map_err(|e| e.to_string())
 }
 
-/// Returns the standard node labels, overridden and extended by the configured ones.
-fn node_labels(config: &SwmConfig) -> Vec<(String, String)> {
-    let mut labels = vec![
-        (codeco_protocol::demands::HOSTNAME_LABEL.to_owned(), config.name.to_string()),
-        ("kubernetes.io/os".to_owned(), std::env::consts::OS.to_owned()),
-        (ARCH_LABEL.to_owned(), architecture(std::env::consts::ARCH).to_owned()),
-    ];
-    for (key, value) in &config.labels {
-        labels.retain(|(known, _)| known != key);
-        labels.push((key.clone(), value.clone()));
-    }
-    labels
-}
-
 /// Carries out the ledger's outputs and publishes its state.
 pub(super) struct LedgerEffects {
     pub(super) member: Arc<Member>,
@@ -224,6 +212,7 @@ impl Effects<Ledger> for LedgerEffects {
         self.room.send_if_modified(|known| std::mem::replace(known, room) != room || !updates.is_empty());
         if !updates.is_empty() {
             self.node.on_copies_changed(ledger);
+            OwnSources::of(&self.member).observe_copies(ledger);
         }
         for fact in updates.iter().filter_map(|(_, fact)| fact.as_ref()) {
             self.member.learn_app(fact.replica.app, &fact.namespace, &fact.app);

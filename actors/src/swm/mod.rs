@@ -70,8 +70,6 @@ pub struct SwmConfig {
     pub name: NodeName,
     /// Its cluster.
     pub cluster: ClusterName,
-    /// Its labels, besides the standard ones.
-    pub labels: Vec<(String, String)>,
     /// The labels that it gives its cluster while it leads.
     pub cluster_labels: Vec<(String, String)>,
     /// Its declared power when idle and at full load.

@@ -404,7 +404,13 @@ fn replica_fields(replica: &ReplicaView, now: WallTime) -> Fields {
 }
 
 fn node_fields(node: &NodeView, now: WallTime) -> Fields {
-    let labels: Vec<String> = node.labels.iter().map(|(name, value)| format!("{name}={value}")).collect();
+    // The facts that are labels too are listed once, with their ages.
+    let is_fact = |key: &str, value: &str| {
+        let name = key.strip_prefix("fact/").or_else(|| key.starts_with("data-source/").then_some(key));
+        node.facts.iter().any(|fact| Some(fact.name.as_str()) == name && fact.value == value)
+    };
+    let labels = node.labels.iter().filter(|(key, value)| !is_fact(key, value));
+    let labels: Vec<String> = labels.map(|(name, value)| format!("{name}={value}")).collect();
     let expires = node.certificate_expires.map(|expiry| match expiry.0.checked_sub(now.0) {
         Some(left) => format!("{} ({} left)", rfc3339(expiry), age(left)),
         None => format!("{} (expired)", rfc3339(expiry)),

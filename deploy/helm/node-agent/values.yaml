@@ -51,6 +51,13 @@ files:
   configMap: ""
   secret: ""
 
+# Devices and streams (docs/sources.md).
+sources:
+  # Folder of each node with feature files and JSON files of sources. If it is empty, that is features.d in stateFolder.
+  featuresFolder: ""
+  # Secrets of this namespace that classes may name as their `credentials`.
+  credentials: []
+
 # Pods that are not replicas of applications (docs/scheduler.md).
 pods:
   # Whether agents get the rights to give nodes to them. Whether they do says the object EdgeCluster of this cluster.
@@ -97,6 +104,8 @@ networkPolicy:
   apiServerPorts: [443, 6443, 8443, 16443]
   # TCP port of the kubelets, at which each agent reads the use of its pods.
   kubeletPort: 10250
+  # TCP ports of the brokers and servers that classes of sources name.
+  sourcePorts: [1883, 8883]
 
 # Agents run on the nodes that these allow, and applications with them.
 nodeSelector: {}

@@ -160,6 +160,14 @@ catalog! {
         "Memory not reserved by replicas.";
     NODE_LOAD_RATIO: Gauge "node_load_ratio" ["resource"], "agents",
         "Share of the machine's CPU and memory in use during the last load step.";
+    SOURCES: Gauge "sources" ["class", "state"], "agents",
+        "Sources that the node lists: `fresh`, `stale`, `gone` or `unknown`.";
+    SOURCES_LEFT_OUT: Gauge "sources_left_out" ["class"], "agents",
+        "Sources that the node does not list, because it has too many or cannot read them.";
+    SOURCE_CONNECTOR_BLIND: Gauge "source_connector_blind" ["class"], "agents",
+        "1 while the node cannot tell the state of a class's sources.";
+    SOURCE_CONNECTOR_FAILURES: Counter "source_connector_failures" ["class"], "agents",
+        "Panics, errors and hangs after which a class's connector was restarted.";
     CHANNEL_UP: Gauge "channel_up" ["app_namespace", "app", "channel"], "agents",
         "0 if no receiver of a channel is known, or none answers.";
     CHANNEL_CONNECTIONS: Gauge "channel_connections" ["app_namespace", "app", "channel"], "agents",

@@ -92,6 +92,37 @@ pub(crate) mod texts {
     }
 }
 
+/// Parses the feature files and the JSON files of a node's folder.
+pub(crate) mod features {
+    use std::path::Path;
+
+    use codeco_actors::mdm::features::{FeatureFile, read_records};
+    use codeco_protocol::units::WallTime;
+
+    pub(crate) fn run(data: &[u8]) {
+        let text = String::from_utf8_lossy(data);
+        for key in FeatureFile::parse(&text).labels(WallTime(0)).keys() {
+            assert!(key.contains('/') && !key.starts_with("topology.kubernetes.io/"), "{key}");
+        }
+        for record in read_records(&text, Path::new("/dev"), |_| false).unwrap_or_default() {
+            let device = record.source.device;
+            assert!(
+                device.is_empty() || (Path::new(&device).starts_with("/dev") && !device.contains("/../"))
+            );
+        }
+    }
+
+    pub(crate) fn seeds() -> Vec<Vec<u8>> {
+        [
+            "a\n# +expiry-time=2030-01-01T00:00:00Z\nvendor.io/b=1\n# +no-label\nc\ntopology.kubernetes.io/d",
+            r#"{"class": "plc", "id": 7, "device": "/dev/a/b", "attributes": {"a": "b"}, "state": "stale"}"#,
+            r#"[{"class": "c", "id": "1", "address": "a://b:c@d", "lastData": "2030-01-01T00:00:00Z"}]"#,
+        ]
+        .map(|text| text.as_bytes().to_vec())
+        .to_vec()
+    }
+}
+
 /// Parses tables of carbon intensities, and forecasts from them.
 pub(crate) mod intensities {
     use codeco_actors::mdm::energy::read_intensities;

@@ -88,6 +88,7 @@ impl Exporter {
             metrics.push(codeco_actors::acm::passed_requests_metric(member));
             metrics.extend(codeco_actors::acm::parcels::Deliveries::of(member).metrics());
             metrics.extend(node_metrics(member));
+            metrics.extend(codeco_actors::mdm::sources::metrics(member));
             metrics.extend(usage_metrics(member));
             metrics.extend(member.traces.get().into_iter().flat_map(|exporter| exporter.metrics()));
             metrics.extend(remote_write.iter().flat_map(|writer| writer.metrics()));

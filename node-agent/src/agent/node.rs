@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use codeco_actors::mdm::sources::OwnSources;
 use codeco_actors::swm::{LocalNode, NodeActors};
 use codeco_fabric::cores::shell::CoreMessage;
 use codeco_fabric::supervision::{ChildRef, loop_child};
@@ -187,6 +188,7 @@ async fn forward_capacity(mut capacity: watch::Receiver<NodeCapacity>, workloads
     while capacity.changed().await.is_ok() {
         let Some(running) = ledger.running().await else { return };
         let latest = capacity.borrow_and_update().clone();
+        OwnSources::of(&workloads.member).set_capacity(&latest.capacity);
         for input in capacity_inputs(latest) {
             // If the ledger fails now, it reads the current value when it restarts.
             let _ = running.send(CoreMessage::Input(input));

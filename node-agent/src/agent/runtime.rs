@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use codeco_actors::mdm::Labels;
 use codeco_fabric::evidence::NewEvent;
 use codeco_fabric::parcels::ParcelStore;
 use codeco_fabric::process::Member;
@@ -9,7 +10,7 @@ use codeco_fabric::supervision::{ChildSpec, loop_child, subtree};
 use codeco_protocol::api::EventType;
 use codeco_protocol::demands::HOST_NETWORK_LABEL;
 use futures::FutureExt as _;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 
 use super::channels::{Ground, Listening};
 use super::workloads::Workloads;
@@ -130,6 +131,15 @@ impl RuntimeHandle {
         }
     }
 
+    /// Returns a receiver of the labels that the runtime gives the node.
+    pub(super) fn watch_labels(&self) -> watch::Receiver<Labels> {
+        match self {
+            Self::Simulated(_) => watch::channel(Labels::new()).1,
+            Self::Kubernetes(runtime) => runtime.watch_labels(),
+            Self::Process(_) => watch::channel([(HOST_NETWORK_LABEL.to_owned(), "true".to_owned())].into()).1,
+        }
+    }
+
     /// Completes the configuration with what the runtime knows of the node, and reports what it cannot do here.
     pub(super) fn describe_node(&self, config: &mut AgentConfig, member: &Member) {
         let object = config.name.to_string();
@@ -142,8 +152,8 @@ impl RuntimeHandle {
                 runtime.offer_check(member);
                 // Configured labels take precedence over the Kubernetes node's labels.
                 let is_new = |key: &String| !config.labels.iter().any(|(configured, _)| configured == key);
-                let labels: Vec<_> =
-                    runtime.labels().iter().filter(|(key, _)| is_new(key)).cloned().collect();
+                let of_node = runtime.watch_labels().borrow().clone();
+                let labels: Vec<_> = of_node.into_iter().filter(|(key, _)| is_new(key)).collect();
                 config.labels.extend(labels);
                 // An unfenced node cannot stop copies when its lease expires, so it takes no `fence` replicas.
                 if let Some(reason) = runtime.unfenced_reason() {
@@ -156,8 +166,6 @@ impl RuntimeHandle {
                 }
             }
             Self::Process(_) => {
-                // A configured label of this name comes later, and so takes precedence.
-                config.labels.insert(0, (HOST_NETWORK_LABEL.to_owned(), "true".to_owned()));
                 if let Err(why) = crate::guard::probe_namespaces() {
                     let message = format!(
                         "cannot make PID namespaces ({why}; that needs CAP_SYS_ADMIN): exits are proven by counting \

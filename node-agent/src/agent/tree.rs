@@ -87,7 +87,7 @@ pub(super) async fn build(
         connectors.push(super::deleted_nodes::child(runtime.client(), member, lost_nodes, &swm.elector));
         connectors.push(crate::scheduler::leaderless_child(runtime.client(), cluster.clone(), in_touch));
     }
-    let mdm = mdm::subtree(member, host_config(config, &workloads), &swm.ledger, connectors);
+    let mdm = mdm::subtree(member, host_config(config, &workloads, runtime), &swm.ledger, connectors);
 
     let mut network = vec![carrier.subtree()];
     network.extend(kubernetes.map(|runtime| topology::child(runtime.client(), &swm)));
@@ -194,7 +194,6 @@ fn swm_config(config: &AgentConfig, cluster: &ClusterName) -> SwmConfig {
         state: config.state.clone(),
         name: config.name.clone(),
         cluster: cluster.clone(),
-        labels: config.labels.clone(),
         cluster_labels: config.cluster_labels.clone(),
         power: config.power,
         traits: config.traits,
@@ -211,12 +210,15 @@ fn swm_config(config: &AgentConfig, cluster: &ClusterName) -> SwmConfig {
     }
 }
 
-fn host_config(config: &AgentConfig, workloads: &Workloads) -> mdm::HostConfig {
+fn host_config(config: &AgentConfig, workloads: &Workloads, runtime: &RuntimeHandle) -> mdm::HostConfig {
     mdm::HostConfig {
         runtime: format!("{:?}", config.runtime).to_lowercase(),
         sets_limits: workloads.runtime.sets_limits(),
         data_sources: config.data_sources.clone(),
         declared_capacity: (config.runtime != RuntimeKind::Kubernetes).then(|| config.capacity.clone()),
+        configured_labels: config.configured_labels.clone(),
+        runtime_labels: runtime.watch_labels(),
+        folders: config.source_folders.clone(),
     }
 }
 

@@ -54,7 +54,7 @@ pub struct LedgerConfig {
     pub id: NodeId,
     /// Its name within the cluster.
     pub name: NodeName,
-    /// Labels.
+    /// Labels at the start.
     pub labels: Vec<(String, String)>,
     /// Power when idle and at full load.
     pub power: Option<(MilliWatts, MilliWatts)>,
@@ -114,6 +114,8 @@ pub enum LedgerInput {
     },
     /// The node's taints.
     Taints(Vec<Taint>),
+    /// The node's labels. They replace those of its configuration.
+    Labels(Vec<(String, String)>),
     /// Measured round trips.
     RoundTrips(Vec<(MemberId, Micros)>),
     /// The node's network coordinate.
@@ -314,6 +316,7 @@ impl Ledger {
             LedgerInput::Resize(need) => self.resize(now, &need, out),
             LedgerInput::Outgrown(copies) => self.set_outgrown(now, copies, out),
             LedgerInput::Taints(taints) => self.set_taints(now, taints, out),
+            LedgerInput::Labels(labels) => self.set_labels(now, labels, out),
             LedgerInput::RoundTrips(list) => self.round_trips = list,
             LedgerInput::Coordinate(coordinate) => self.coordinate = Some(coordinate),
             LedgerInput::Power(idle, full) => self.config.power = Some((idle, full)),
@@ -350,6 +353,14 @@ impl Ledger {
     fn set_taints(&mut self, now: BootTime, taints: Vec<Taint>, out: &mut Vec<LedgerOutput>) {
         if self.taints != taints {
             self.taints = taints;
+            self.request_lease(now, out);
+        }
+    }
+
+    /// Reports changed labels to the lead at once, so that it places by them.
+    fn set_labels(&mut self, now: BootTime, labels: Vec<(String, String)>, out: &mut Vec<LedgerOutput>) {
+        if self.config.labels != labels {
+            self.config.labels = labels;
             self.request_lease(now, out);
         }
     }

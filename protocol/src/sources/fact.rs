@@ -80,7 +80,7 @@ pub struct ClassReport {
     /// The sources, by ascending id.
     #[prost(message, repeated, tag = "3")]
     pub sources: Vec<Source>,
-    /// Number of sources beyond [`NODE_SOURCES_MAX`]. If there are any, one that is not listed is unknown.
+    /// Number of sources beyond [`NODE_SOURCES_MAX`] or unreadable. If there are any, one that is not listed is unknown.
     #[prost(uint32, tag = "4")]
     pub left_out: u32,
     /// Why the connector is blind, or what it could not read; may be empty.

@@ -1,18 +1,14 @@
-//! What a connector is given, and how it reports.
+//! The task of a connector, and the way of its reports.
 //!
 //! A connector is a future that watches one class. It is dropped when the class changes or no longer selects the
-//! node. Its class is blind until its first report, and again once it returns, panics or misses a deadline that it
-//! has set itself; it then starts anew, after a growing delay.
+//! node. Its class is blind until its first report, and again once it returns or panics; it then starts anew,
+//! after a growing delay. A connector gives each of its calls a deadline, and reports itself blind past it.
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
 
-use codeco_fabric::clock::boot_now;
 use codeco_fabric::process::Member;
 use codeco_protocol::sources::{ClassReport, SourceClass};
-use codeco_protocol::units::BootTime;
-use tokio::sync::watch;
 
 /// The folders in which a node's connectors look.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -37,19 +33,17 @@ pub(super) struct Job {
 }
 
 /// The way of a connector's results to the node's fact.
-#[derive(Clone)]
 pub(super) struct Reporter {
-    deliver: Arc<dyn Fn(ClassReport) + Send + Sync>,
-    deadline: watch::Sender<Option<BootTime>>,
+    deliver: Box<dyn Fn(ClassReport) + Send + Sync>,
 }
 
 impl Reporter {
     /// Returns a reporter that passes each report to `deliver`.
     pub(super) fn new(deliver: impl Fn(ClassReport) + Send + Sync + 'static) -> Self {
-        Self { deliver: Arc::new(deliver), deadline: watch::Sender::default() }
+        Self { deliver: Box::new(deliver) }
     }
 
-    /// Replaces all that is known of the class, and lifts the deadline. A repeated report publishes nothing.
+    /// Replaces all that is known of the class. A repeated report publishes nothing.
     ///
     /// A connector fills in `watch`, `reach`, `sources`, and what it has of `left_out`, `problem` and
     /// `round_trip_us`. The rest is done for it:
@@ -59,12 +53,11 @@ impl Reporter {
     /// - A source that is no longer listed is gone if its reach is the node, and dropped otherwise.
     /// - A blind report needs no sources: the earlier ones stay, as unknown.
     pub(super) fn report(&self, report: ClassReport) {
-        self.deadline.send_if_modified(|deadline| deadline.take().is_some());
         (self.deliver)(report);
     }
+}
 
-    /// Declares that the connector hangs unless it reports, or calls this again, within `span`.
-    pub(super) fn expect_within(&self, span: Duration) {
-        self.deadline.send_replace(Some(boot_now() + span.into()));
-    }
+/// Returns the report of a connector that cannot tell.
+pub(super) fn blind(problem: String) -> ClassReport {
+    ClassReport { problem, ..ClassReport::default() }
 }

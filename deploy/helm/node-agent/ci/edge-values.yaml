@@ -12,3 +12,6 @@ guard: {enabled: true, criSocket: /run/k3s/containerd/containerd.sock}
 kepler: {enabled: true}
 files:
   configMap: carbon
+sources:
+  featuresFolder: /etc/kubernetes/node-feature-discovery/features.d
+  credentials: [press-broker, plant.prometheus]

@@ -7,6 +7,7 @@
 {{- end }}
 {{- end }}
 {{- $hasFiles := or (.Values.files).configMap (.Values.files).secret }}
+{{- $sources := .Values.sources | default dict }}
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
@@ -119,6 +120,12 @@ spec:
             {{- if .Values.guard.enabled }}
             {{- $_ := set $defaults "CODECO_FAILOVER_MS" "5000" }}
             {{- end }}
+            {{- if $sources.featuresFolder }}
+            {{- $_ := set $defaults "CODECO_FEATURES_DIR" "/run/codeco/features.d" }}
+            {{- end }}
+            {{- if $sources.credentials }}
+            {{- $_ := set $defaults "CODECO_SOURCE_CREDENTIALS" "/run/codeco/source-credentials" }}
+            {{- end }}
             {{- range $name, $value := mergeOverwrite $defaults (.Values.settings | default dict) }}
             {{- if has $name (list "CODECO_DIAL_OUT_ONLY" "CODECO_HTTP" "CODECO_HUBS" "CODECO_JOIN" "CODECO_LISTEN" "CODECO_NODE_NAME" "CODECO_POD_IP" "CODECO_RUNTIME" "CODECO_STATE") }}
             {{- fail (printf "settings.%s: the chart sets this itself" $name) }}
@@ -171,6 +178,17 @@ spec:
               mountPath: /etc/codeco
               readOnly: true
             {{- end }}
+            {{- /* Devices need no mount: every container has the node's sysfs, and the agent opens no device file. */}}
+            {{- if $sources.featuresFolder }}
+            - name: features
+              mountPath: /run/codeco/features.d
+              readOnly: true
+            {{- end }}
+            {{- range $index, $name := $sources.credentials }}
+            - name: source-credentials-{{ $index }}
+              mountPath: /run/codeco/source-credentials/{{ $name }}
+              readOnly: true
+            {{- end }}
       {{- with .Values.nodeSelector }}
       nodeSelector:
         {{- toYaml . | nindent 8 }}
@@ -187,4 +205,17 @@ spec:
             type: DirectoryOrCreate
         {{- if $hasFiles }}
         {{- include "codeco.files" .Values.files | nindent 8 }}
+        {{- end }}
+        {{- with $sources.featuresFolder }}
+        - name: features
+          hostPath:
+            path: {{ . | quote }}
+            type: DirectoryOrCreate
+        {{- end }}
+        {{- range $index, $name := $sources.credentials }}
+        # A missing Secret blinds its classes, and must not keep the agent from starting.
+        - name: source-credentials-{{ $index }}
+          secret:
+            secretName: {{ $name | quote }}
+            optional: true
         {{- end }}

@@ -74,6 +74,14 @@ spec:
     - ports:
         - port: {{ .Values.networkPolicy.kubeletPort | default 10250 }}
           protocol: TCP
+    {{- with .Values.networkPolicy.sourcePorts }}
+    # Brokers, and the servers that probes ask.
+    - ports:
+        {{- range . }}
+        - port: {{ . }}
+          protocol: TCP
+        {{- end }}
+    {{- end }}
     # Hubs and other members, at whatever port they are seen, and DNS. A range would need `endPort`, which some plugins ignore.
     - ports:
         - protocol: UDP

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use codeco_actors::mdm::features::ConfiguredLabels;
 use codeco_actors::mdm::sources::SourceFolders;
 use codeco_actors::pdlc::sampler::replay_problem;
 use codeco_fabric::monitoring::{Access, RemoteWriteConfig, Server};
@@ -23,7 +24,7 @@ use codeco_transport::identity::JoinToken;
 
 use super::values::{
     accept_homes, api, bandwidth, cluster_labels, cost, data_sources, invalid_value, labels, level,
-    load_step_ms, parse_join, power, relays,
+    load_step_ms, parse_join, power, relays, resources,
 };
 use super::{AgentOptions, RuntimeKind};
 use crate::agent::carbon::CarbonSource;
@@ -86,8 +87,10 @@ pub struct AgentConfig {
     pub placeholders: Option<crate::runtime::PlaceholderSettings>,
     /// Resources available to replicas.
     pub capacity: Resources,
-    /// Labels of the node.
+    /// Labels of the node at the start, from which its power and its zone of the grid are taken.
     pub labels: Vec<(String, String)>,
+    /// The labels in the options, and the file in which they may change.
+    pub configured_labels: ConfiguredLabels,
     /// Data sources at this node.
     pub data_sources: Vec<(String, String)>,
     /// The folders in which the node finds its sources.
@@ -228,6 +231,7 @@ impl AgentOptions {
             placeholders: self.placeholders()?,
             capacity: self.capacity()?,
             labels: labels("label", &self.labels)?,
+            configured_labels: super::labels::configured(self)?,
             data_sources: data_sources(&self.data_sources)?,
             cluster_labels: cluster_labels(&self.cluster_labels)?,
             power: self.power_watts.as_deref().map(power).transpose()?,
@@ -379,7 +383,12 @@ impl AgentOptions {
                 .map_err(|e| invalid_value("memory", &e.found, "a quantity such as 8Gi"))?,
             None => host_memory,
         };
-        Ok(Resources::new(cpu, memory))
+        if let Some(first) = self.resources.first().filter(|_| self.runtime == Some(RuntimeKind::Kubernetes))
+        {
+            let expected = "none with --runtime kubernetes: a device plugin gives them to the Node";
+            return Err(invalid_value("resource", first, expected));
+        }
+        Ok(Resources { cpu, memory, extended: resources(&self.resources)? })
     }
 }
 
@@ -427,6 +436,20 @@ mod tests {
         let empty = read("accept-homes = []");
         assert_eq!(empty.accept_homes, Some(Vec::new()));
         assert!(empty.warnings[0].starts_with("accept-homes"), "{:?}", empty.warnings);
+    }
+
+    #[test]
+    fn extended_resources_join_the_capacity_except_on_kubernetes() {
+        let resolve = |text: &str, runtime| {
+            AgentOptions { resources: vec![text.to_owned()], runtime, ..Default::default() }.resolve()
+        };
+        let capacity = resolve("nvidia.com/gpu = 2,a.io/tpu=0", None).unwrap().capacity;
+        assert_eq!(capacity.extended.into_iter().collect::<Vec<_>>(), [("nvidia.com/gpu".to_owned(), 2)]);
+        for (text, runtime) in
+            [("pods=2", None), ("a.io/b=many", None), ("a.io/b=1", Some(RuntimeKind::Kubernetes))]
+        {
+            assert!(resolve(text, runtime).unwrap_err().to_string().contains("resource"), "{text}");
+        }
     }
 
     #[test]

@@ -1,7 +1,8 @@
 //! Options of the agent: one struct for flags, environment, file and `--print-config`. `config` validates them, with
-//! the parsers in `values`.
+//! the parsers in `values`; `labels` reads those of the file again.
 
 mod config;
+mod labels;
 mod values;
 
 use std::net::{IpAddr, SocketAddr};
@@ -149,12 +150,21 @@ pub struct AgentOptions {
     #[arg(long, env = "CODECO_MEMORY")]
     #[serde(deserialize_with = "text_or_number")]
     pub memory: Option<String>,
-    /// Labels of this node, as key=value.
+    /// Extended resources available to replicas, as name=count, such as nvidia.com/gpu=2. They are only counted.
+    /// Not for the `kubernetes` runtime, which reads them from its Node.
+    #[arg(long = "resource", env = "CODECO_RESOURCES", value_delimiter = ',', value_name = "RESOURCES")]
+    #[serde(alias = "resource")]
+    pub resources: Vec<String>,
+    /// Labels of this node, as key=value. Those in the configuration file are read again when it changes.
     #[arg(long = "label", env = "CODECO_LABELS", value_delimiter = ',')]
     #[serde(alias = "label")]
     pub labels: Vec<String>,
-    /// Data sources available at this node, as name=value, such as camera-1=rtsp://10.0.0.9/1. Find such
-    /// nodes with `get nodes -l data-source/camera-1`.
+    /// The configuration file, if it decides on the labels.
+    #[arg(skip)]
+    #[serde(skip)]
+    pub label_file: Option<PathBuf>,
+    /// Data sources available at this node, as name=value, such as camera-1=rtsp://10.0.0.9/1. The node gets
+    /// the label `data-source/camera-1`.
     #[arg(long = "data-source", env = "CODECO_DATA_SOURCES", value_delimiter = ',')]
     #[serde(alias = "data-source")]
     pub data_sources: Vec<String>,
@@ -362,6 +372,7 @@ impl AgentOptions {
         let mut merged = resolve_options(self, file)?;
         merged.join = join;
         merged.pre_delete = self.pre_delete;
+        merged.label_file = self.config.clone().filter(|_| self.labels.is_empty());
         Ok(merged)
     }
 }

@@ -1,13 +1,15 @@
 //! Parsers for the values of single options.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use codeco_fabric::process::ConfigError;
 use codeco_learning::{LOAD_STEP_MS, LOAD_STEP_MS_DEFAULT, is_load_step};
-use codeco_protocol::api::Quantity as _;
+use codeco_protocol::api::{Quantity as _, parse_count};
 use codeco_protocol::demands::Level;
 use codeco_protocol::gossip::HOST_ITEMS_MAX;
 use codeco_protocol::ids::ClusterName;
+use codeco_protocol::resources::EXTENDED_MAX;
 use codeco_protocol::units::{BitsPerSecond, MilliWatts};
 use codeco_transport::identity::JoinToken;
 
@@ -114,6 +116,30 @@ pub(super) fn data_sources(texts: &[String]) -> Result<Vec<(String, String)>, Co
         }
     }
     Ok(sources)
+}
+
+/// Parses extended resources. As in Kubernetes, their names have a domain and their amounts are whole.
+pub(super) fn resources(texts: &[String]) -> Result<BTreeMap<String, u64>, ConfigError> {
+    let mut all = BTreeMap::new();
+    for (name, amount) in labels("resource", texts)? {
+        let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-_./".contains(c);
+        let is_name = name.contains('/') && name.len() <= 253 && name.chars().all(is_allowed);
+        let Some(count) = parse_count(&amount).ok().filter(|_| is_name) else {
+            let expected = "a name with a domain and a whole number, such as nvidia.com/gpu=2";
+            return Err(invalid_value("resource", &format!("{name}={amount}"), expected));
+        };
+        all.insert(name, count);
+    }
+    // An amount of zero means the same as none.
+    all.retain(|_, count| *count > 0);
+    if all.len() > EXTENDED_MAX {
+        return Err(invalid_value(
+            "resource",
+            &all.len().to_string(),
+            &format!("at most {EXTENDED_MAX} of them"),
+        ));
+    }
+    Ok(all)
 }
 
 pub(super) fn level(field: &'static str, text: &str) -> Result<Level, ConfigError> {

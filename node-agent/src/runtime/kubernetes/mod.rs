@@ -61,6 +61,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use codeco_actors::mdm::Labels;
 use codeco_fabric::parcels::ParcelStore;
 use codeco_fabric::process::Member;
 use codeco_fabric::supervision::{ChildSpec, Policy, TaskGroup, consumer_child, loop_child, task_child};
@@ -74,8 +75,8 @@ use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::usage::{Reading, Use};
 use codeco_protocol::workload::Workload;
 use k8s_openapi::api::core::v1::{Node, Pod};
+use kube::Client;
 use kube::api::{Api, DeleteParams, ListParams, LogParams, Preconditions};
-use kube::{Client, ResourceExt as _};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, mpsc, watch};
 
@@ -129,7 +130,6 @@ pub struct NodeCapacity {
 pub struct KubernetesRuntime {
     shared: Arc<Shared>,
     capacity: watch::Receiver<NodeCapacity>,
-    labels: Vec<(String, String)>,
     /// The actor that takes the guard's events, if there is a guard.
     guard_events: Option<ChildSpec>,
     services: watch::Sender<Option<DesiredServices>>,
@@ -155,6 +155,8 @@ struct Shared {
     /// A counter that is incremented on each watch event.
     watch_events: watch::Sender<u64>,
     capacity: watch::Sender<NodeCapacity>,
+    /// The labels that the Node had last.
+    labels: watch::Sender<Labels>,
     write_permits: Semaphore,
     namespaces: create::NamespaceUids,
     /// Deletions and confirmations, each retried until it is done. They outlast a restart of the watch.
@@ -220,6 +222,7 @@ impl KubernetesRuntime {
             guard,
             watch_events: watch::Sender::default(),
             capacity: capacity_sender,
+            labels: watch::Sender::default(),
             write_permits: Semaphore::new(WRITES_MAX),
             namespaces: create::NamespaceUids::default(),
             cleanups: TaskGroup::default(),
@@ -231,7 +234,6 @@ impl KubernetesRuntime {
         running.items.iter().for_each(|pod| shared.on_pod_applied(pod));
         shared.recover_orphaned_runs(guarded);
         shared.on_node_changed(Some(&node_object));
-        let labels = node_object.labels().clone().into_iter().collect();
         let guard_events = guard_events.map(|events| {
             let shared = Arc::clone(&shared);
             consumer_child("guard-events", events, move |event| shared.on_guard_event(event))
@@ -239,7 +241,6 @@ impl KubernetesRuntime {
         let runtime = Self {
             shared,
             capacity: capacity_updates,
-            labels,
             guard_events,
             services: watch::Sender::default(),
             placeholders: watch::Sender::default(),
@@ -347,10 +348,10 @@ impl KubernetesRuntime {
         state.kepler_pods.values().next().copied().or(state.node_address)
     }
 
-    /// Labels of the node.
+    /// Returns a receiver for the labels of the node.
     #[must_use]
-    pub fn labels(&self) -> &[(String, String)] {
-        &self.labels
+    pub fn watch_labels(&self) -> watch::Receiver<Labels> {
+        self.shared.labels.subscribe()
     }
 }
 

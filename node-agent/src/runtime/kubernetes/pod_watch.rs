@@ -286,6 +286,10 @@ impl Shared {
             state.capacity = node_object.map(node::capacity_of).unwrap_or_default();
             state.taints = node_object.map_or_else(node::deleted_node_taints, node::taints_of);
         }
+        // A deleted Node keeps its labels, because its taint already decides on its replicas.
+        if let Some(labels) = node_object.map(kube::ResourceExt::labels) {
+            self.labels.send_if_modified(|known| std::mem::replace(known, labels.clone()) != *labels);
+        }
         self.publish_capacity();
         self.emit_leaving();
     }

@@ -132,8 +132,11 @@ pub(super) fn pod_of(workload: &Workload, node: &str, owner: &str) -> Result<Val
     }
     pod["schedulerName"] = MANAGER.into();
     pod["nodeName"] = node.into();
-    // Remove the node selector: the agent has already checked it, also against configured labels that the
-    // kubelet does not know.
+    // Remove the node selector and the required node affinity: the agent has already checked them, also against
+    // labels that the kubelet does not know.
+    if let Some(affinity) = pod.pointer_mut("/affinity/nodeAffinity").and_then(Value::as_object_mut) {
+        affinity.remove("requiredDuringSchedulingIgnoredDuringExecution");
+    }
     if let Some(pod) = pod.as_object_mut() {
         pod.remove("nodeSelector");
         DEPLOYMENT_FIELDS.iter().for_each(|field| drop(pod.remove(*field)));
@@ -471,6 +474,18 @@ pub(super) mod tests {
         assert_eq!(requests_of(&pod), Resources::new(MilliCpu(250), Bytes(128 << 20)));
         pod.metadata.labels.as_mut().unwrap().insert(MANAGED_BY.into(), "Helm".into());
         assert_eq!(workload_of(&pod), None, "it is somebody else's");
+    }
+
+    #[test]
+    fn kubelet_is_not_asked_for_labels_that_only_the_agent_knows() {
+        let term = "{matchExpressions: [{key: fact/cores, operator: Gt, values: ['2']}]}";
+        let fields = format!(
+            "podspec: {{containers: [{{name: c, image: i}}], nodeSelector: {{fact/runtime: kubernetes}}, affinity: \
+             {{nodeAffinity: {{requiredDuringSchedulingIgnoredDuringExecution: {{nodeSelectorTerms: [{term}]}}}}}}}}"
+        );
+        let pod = build_pod(&Workload { spec: spec_with("a", &fields), ..workload(1) });
+        let spec = serde_json::to_string(&pod.spec).unwrap();
+        assert!(!spec.contains("fact/"), "{spec}");
     }
 
     #[test]
