@@ -134,6 +134,16 @@ fn slips_in_a_pod_spec_are_named_and_repeated_entries_run() {
         });
     }
     assert_eq!(await_serving(&cluster, 1)[0]["metadata"]["labels"]["app.kubernetes.io/name"], "twice");
+
+    // The Node's labels count without a restart of its agent.
+    for (change, count) in [("line=a", 1), ("line-", 0)] {
+        cluster.kubectl(&["label", "node", "node-1", change], "").unwrap();
+        until(&format!("the hub to know of {change}"), || {
+            let nodes = fleet.nodes().map_err(|e| e.to_string())?;
+            let labelled = nodes.iter().filter(|node| node.labels.contains_key("line")).count();
+            if labelled == count { Ok(()) } else { Err(format!("{nodes:?}")) }
+        });
+    }
 }
 
 fn baseline_forbids_the_same_pods_as_the_api_server() {

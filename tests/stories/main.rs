@@ -19,6 +19,7 @@ mod dev_command;
 mod election;
 mod energy;
 mod examples;
+mod features;
 mod gitops;
 mod handover;
 mod homes;
@@ -154,6 +155,7 @@ fn main() -> ExitCode {
             console_server::STORIES,
             sites::STORIES,
             looking::STORIES,
+            features::STORIES,
             summary::STORIES,
             hubless::STORIES,
             once::disks::STORIES,

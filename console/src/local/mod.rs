@@ -388,7 +388,8 @@ impl LocalFleet {
         for label in cluster_labels(&agent.cluster, in_cloud) {
             arguments.extend(["--cluster-label".into(), label.into()]);
         }
-        for label in node_labels(&agent.cluster, &agent.name, in_cloud) {
+        let has_labels = !agent.omitted_options.contains(&"--label");
+        for label in node_labels(&agent.cluster, &agent.name, in_cloud).into_iter().filter(|_| has_labels) {
             arguments.extend(["--label".into(), label.into()]);
         }
         arguments.extend(Some("--stop-workloads-on-exit").filter(|flag| is_wanted(flag)).map(Into::into));

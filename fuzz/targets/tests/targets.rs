@@ -107,8 +107,8 @@ tests! {
     arbitrary_manifests_are_read_or_refused: "manifest";
     arbitrary_parcels_are_read_or_refused: "parcels";
     arbitrary_texts_are_read_or_refused: "texts";
-    arbitrary_tables_of_intensities_are_read_or_refused: "intensities";
     arbitrary_queries_are_answered_or_refused: "queries";
+    arbitrary_tables_of_intensities_are_read_or_refused: "intensities";
     arbitrary_files_of_features_are_read_or_refused: "features";
     arbitrary_identities_are_read_or_refused: "identity_texts";
     arbitrary_certificates_are_read_or_refused: "certificates";

@@ -39,12 +39,14 @@ pub(super) fn devices(root: &Path, subsystem: Subsystem, files: &FileWatch) -> R
     for entry in entries(&list)? {
         let Some(folder) = scan.follow(&entry)? else { continue };
         let name = name_of(&entry);
-        devices.extend(match subsystem {
+        let device = match subsystem {
             Subsystem::Usb => scan.usb_device(&name, &folder)?,
             Subsystem::Pci => pci_hardware(&folder)?.map(|hardware| Device { hardware, ..Device::default() }),
             Subsystem::Serial => scan.tty(&name, &folder)?,
             Subsystem::Video => scan.video(&name, &folder)?,
-        });
+        };
+        // A device that was unplugged meanwhile may have lost its serial number first, and would look like another.
+        devices.extend(device.filter(|_| entry.exists()));
     }
     Ok(devices)
 }
@@ -67,7 +69,8 @@ impl Scan<'_> {
     /// Returns the folder that a link leads to.
     fn follow(&self, link: &Path) -> Result<Option<PathBuf>, String> {
         // The target of a link may be made after it.
-        let target = std::fs::read_link(link).map_or_else(|_| link.to_owned(), |target| link.with_file_name(target));
+        let target =
+            std::fs::read_link(link).map_or_else(|_| link.to_owned(), |target| link.with_file_name(target));
         self.files.watch(&target);
         unless_missing(link, link.canonicalize())
     }
@@ -178,7 +181,8 @@ fn usb_port(folder: &Path) -> Result<String, String> {
     let name = name_of(folder);
     let bus = folder.ancestors().find_map(|hub| Some((bus_number(hub)?, hub.parent()?)));
     let (Some((bus, controller)), Some((_, ports))) = (bus, name.split_once('-')) else { return Ok(name) };
-    let rank = entries(controller)?.iter().filter_map(|hub| bus_number(hub)).filter(|other| *other < bus).count();
+    let rank =
+        entries(controller)?.iter().filter_map(|hub| bus_number(hub)).filter(|other| *other < bus).count();
     Ok(format!("{}-usb{rank}-{ports}", name_of(controller)))
 }
 
@@ -225,7 +229,8 @@ fn text(folder: &Path, name: &str) -> Result<Option<String>, String> {
 fn attribute(folder: &Path, name: &str) -> Result<Option<String>, String> {
     let path = folder.join(name);
     let mut bytes = Vec::with_capacity(256);
-    let read = std::fs::File::open(&path).and_then(|file| file.take(ATTRIBUTE_BYTES_MAX).read_to_end(&mut bytes));
+    let read =
+        std::fs::File::open(&path).and_then(|file| file.take(ATTRIBUTE_BYTES_MAX).read_to_end(&mut bytes));
     Ok(unless_missing(&path, read)?.map(|_| String::from_utf8_lossy(&bytes).into_owned()))
 }
 
