@@ -4,8 +4,11 @@
 #
 # KPI (our choice for this example): one-way delay of at most 20 ms, and never two controllers at a time.
 #
-# The vehicles move with their access point: change `position` and apply again, and the controller follows it.
-# Wants nodes with the label codeco.he-codeco.eu/position that declare `--security Good` and a link: `codeco dev` has them.
+# `vehicles` runs at the access point that has them, and the controller near it. To see them drive to another hall:
+# `codeco dev plug vehicles/line-1 --node edge-2/node-3`.
+#
+# Wants a source of the class `vehicles` in sources/classes.yaml, and nodes that declare `--security Good` and a link:
+# `codeco dev` has them.
 apiVersion: codeco.he-codeco.eu/v1alpha1
 kind: CodecoApp
 metadata:
@@ -33,7 +36,7 @@ spec:
               - |
                 trap 'kill "$pause" 2>/dev/null; exit 0' TERM INT
                 while :; do
-                  echo "vehicles: positions sent"
+                  echo "vehicles of $CODECO_SOURCE_ID: positions sent"
                   sleep 1 & pause=$!
                   wait "$pause"
                 done
@@ -73,4 +76,4 @@ spec:
     services:
       vehicles:
         clusterSelector: {site: edge-2}
-        nodeSelector: {codeco.he-codeco.eu/position: stretch-2}
+        needs: [{source: vehicles, id: line-1}]

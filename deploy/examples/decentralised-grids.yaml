@@ -5,7 +5,8 @@
 # KPI (our choice for this example): all copies together may draw at most 5 % of the fleet's power at full load, and
 # all data stay in the grid's region.
 #
-# Wants places with topology.kubernetes.io/region=eu-edge and declared power: `codeco dev --clusters 3 --nodes 3` has them.
+# Wants twelve sources of the class `meter` in sources/classes.yaml, and places with topology.kubernetes.io/region=eu-edge
+# and declared power: `codeco dev --clusters 3 --nodes 3` has them.
 apiVersion: codeco.he-codeco.eu/v1alpha1
 kind: CodecoApp
 metadata:
@@ -35,7 +36,7 @@ spec:
                 n=0
                 while :; do
                   n=$((n + 1))
-                  echo "meter $CODECO_INDEX: reading $n: $((230 + (n + CODECO_INDEX) % 3)) V"
+                  echo "meter $CODECO_SOURCE_ID: reading $n: $((230 + (n + CODECO_INDEX) % 3)) V"
                   sleep 10 & pause=$!
                   wait "$pause"
                 done
@@ -69,5 +70,5 @@ spec:
     residency: [eu-edge]                  # (KPI) for every service
     partitionPolicy: autonomous           # the grid goes on while it is cut off
     services:
-      meter: {replicas: 12}
+      meter: {replicas: 12, needs: [{source: meter, maxAge: 60s}]}   # the class is exclusive: a meter each
       balancer: {replicas: 2, spread: {maxPerCluster: 1}}

@@ -6,8 +6,8 @@
 # each by a copy on its own node, and no picture leaves the region of the cameras.
 #
 # Runs as it is on the runtimes `process` (the commands) and on any that pulls images (busybox has the same commands).
-# It wants nodes with the labels camera=true and topology.kubernetes.io/region=eu-edge that declare `--security Good`
-# and `--compliance High`, and a cluster with the label tier=cloud: `codeco dev --clusters 3 --nodes 3` has them.
+# It wants three cameras of the class `street-camera` in sources/classes.yaml, on nodes in the region eu-edge that declare
+# `--security Good`, and a cluster with the label tier=cloud: `codeco dev --clusters 3 --nodes 3` has them.
 apiVersion: codeco.he-codeco.eu/v1alpha1
 kind: CodecoApp
 metadata:
@@ -37,7 +37,7 @@ spec:
                 n=0
                 while :; do
                   n=$((n + 1))
-                  echo "camera $CODECO_INDEX: picture $n judged, $((n % 7)) findings"
+                  echo "camera $CODECO_SOURCE_ID: picture $n judged, $((n % 7)) findings"
                   sleep 3 & pause=$!
                   wait "$pause"
                 done
@@ -71,7 +71,7 @@ spec:
     services:
       inference:
         replicas: 3
-        nodeSelector: {camera: "true"}
+        needs: [{source: street-camera}]  # the class is exclusive: a camera each
         residency: [eu-edge]              # pictures of people stay in the region
         spread: {maxPerNode: 1}           # (KPI) one camera, one copy
         partitionPolicy: autonomous       # watches on while cut off

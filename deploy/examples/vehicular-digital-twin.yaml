@@ -9,7 +9,8 @@
 #
 # KPI (our choice for this example): one-way delay between twin and gateway of at most 40 ms, before and after a move.
 #
-# Wants nodes with the label codeco.he-codeco.eu/position and a declared link: `codeco dev` has them.
+# Wants nodes with the label codeco.he-codeco.eu/position, a declared link, and a radio of the class `roadside-radio` in
+# sources/classes.yaml: `codeco dev` has them.
 apiVersion: codeco.he-codeco.eu/v1alpha1
 kind: CodecoApp
 metadata:
@@ -37,7 +38,7 @@ spec:
               - |
                 trap 'kill "$pause" 2>/dev/null; exit 0' TERM INT
                 while :; do
-                  echo "gateway: road users seen"
+                  echo "gateway: road users seen at $CODECO_SOURCE_DEVICE"
                   sleep 2 & pause=$!
                   wait "$pause"
                 done
@@ -74,6 +75,7 @@ spec:
         partitionPolicy: fence
         clusterSelector: {site: edge-1}
         nodeSelector: {codeco.he-codeco.eu/position: stretch-1}   # where the road users are now
+        needs: [{source: roadside-radio}]
       twin:
         replicas: 1
         partitionPolicy: fence            # two twins would contradict each other

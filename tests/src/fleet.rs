@@ -6,8 +6,8 @@ use std::process::{Child, Command, Stdio};
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
-use codeco_console::local::{Api, LocalFleet, LocalOptions, RuntimeKind};
-use codeco_protocol::api::{AppView, ClusterView, NodeView, PlanView, ReplicaView};
+use codeco_console::local::{Api, EXAMPLE_CLASSES, LocalFleet, LocalOptions, RuntimeKind, plug_examples};
+use codeco_protocol::api::{AppView, ClusterView, NodeView, PlanView, ReplicaView, SourceStatus, SourceView};
 use rustix::process::{Pid, Signal, kill_process};
 use serde::de::DeserializeOwned;
 use tempfile::TempDir;
@@ -330,6 +330,21 @@ impl Fleet {
         let path = self.state.join(format!("{name}.yaml"));
         fs::write(&path, text).map_err(TestError::file(&path))?;
         Ok(path.display().to_string())
+    }
+
+    /// Applies the classes of the examples, plugs in their sources, and waits until all are fresh. The agents must
+    /// play sources.
+    ///
+    /// # Errors
+    /// [`TestError`].
+    pub fn play_examples(&self) -> Result<(), TestError> {
+        self.codeco(&["apply", "-f", &self.write_manifest("classes", EXAMPLE_CLASSES.1)?])?;
+        let count = plug_examples(&self.state).map_err(TestError::file(&self.state))?;
+        self.until("the sources of the examples are fresh", |fleet| {
+            let sources: Vec<SourceView> = fleet.get("sources").map_err(|e| e.to_string())?;
+            let fresh = sources.iter().filter(|source| source.state == SourceStatus::Fresh).count();
+            if fresh == count { Ok(()) } else { Err(format!("{sources:#?}")) }
+        })
     }
 
     /// Polls until the closure returns `Ok`.

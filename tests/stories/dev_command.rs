@@ -8,7 +8,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 
 use crate::console_server::Page;
-use crate::stage::{codeco, until};
+use crate::stage::{codeco, until, workspace};
 use codeco_tests::{Story, story};
 use codeco_tests::{WAIT_TIMEOUT, program};
 use rustix::process::{Pid, Signal, kill_process};
@@ -16,6 +16,7 @@ use serde_json::Value;
 
 pub(crate) const STORIES: &[Story] = &[
     story!(dev_fleet_stops_cleanly_and_restarts_unchanged, members: 5).in_first_tier(),
+    story!(commands_of_the_pages_make_work_follow_its_sources, members: 5),
     story!(time_lapse_parts_two_peaks_and_makes_room_for_waiting_replicas, members: 4),
     story!(dev_names_a_damaged_journal_and_runs_once_it_is_moved_away, members: 2),
     story!(hub_runs_although_its_log_cannot_be_written, members: 1),
@@ -206,6 +207,71 @@ fn dev_fleet_stops_cleanly_and_restarts_unchanged() {
     let mut dev = Dev::start(folder.path());
     dev.await_line("5 of 5 replicas ready in ");
     assert_eq!(dev.identities(), before);
+    dev.signal(Signal::INT);
+    assert!(dev.child.wait().unwrap().success());
+    wait_until_no_process_is_left(folder.path());
+}
+
+/// Returns the commands of the block in a page that applies the doorbell, without their comments.
+fn doorbell_commands(page: &str) -> Vec<String> {
+    let text = std::fs::read_to_string(workspace(page)).unwrap();
+    let block = text.split("```").find(|block| block.starts_with("sh\n") && block.contains("doorbell.yaml"));
+    let lines = block.unwrap().lines().filter_map(|line| line.strip_prefix("codeco "));
+    lines.map(|line| line.split('#').next().unwrap().trim().to_owned()).collect()
+}
+
+fn commands_of_the_pages_make_work_follow_its_sources() {
+    let folder = codeco_tests::folder("dev-").unwrap();
+    let state = folder.path().join("state").display().to_string();
+    let mut dev = Dev::start(folder.path());
+    dev.await_line("Ctrl-C stops everything.");
+    let run = |line: &str| {
+        let line = line.replace("deploy/", &format!("{}/", workspace("deploy").display()));
+        let mut words: Vec<&str> = line.split(' ').collect();
+        if words[0] == "dev" {
+            words.extend(["--state", &state]);
+        }
+        codeco(&dev.contexts, &words, "")
+    };
+    let prints = |line: &str, parts: &[&str]| {
+        until(&format!("`{line}` to print {parts:?}"), || {
+            let output = run(line).stdout;
+            let has_all = |row: &str| parts.iter().all(|part| row.contains(part));
+            if output.lines().any(has_all) { Ok(()) } else { Err(output) }
+        });
+    };
+    let (first_minutes, commands) = (doorbell_commands("README.md"), doorbell_commands("docs/sources.md"));
+    assert!(
+        first_minutes.len() > 1 && commands.starts_with(&first_minutes),
+        "{first_minutes:?}, {commands:?}"
+    );
+    let mut effects = 0;
+    for line in &commands {
+        let said = run(line).ok();
+        assert!(!line.starts_with("dev ") || said.contains(" get sources "), "{said}");
+        let (look, parts): (&str, &[&str]) = match line.as_str() {
+            "dev plug camera/front --node edge-1/node-2" => {
+                ("logs app/doorbell watcher", &["front", "1-node-2/"])
+            }
+            "dev unplug camera/front" => ("logs app/doorbell watcher", &["back", "2-node-1/"]),
+            "dev pause visitors/entrance" => ("explain app/doorbell", &["visitors/entrance", "last data"]),
+            "dev resume visitors/entrance" => ("get sources", &["entrance", "Fresh"]),
+            _ => continue,
+        };
+        prints(look, parts);
+        effects += 1;
+    }
+    assert_eq!(effects, 4, "{commands:?}");
+    for (line, code, expected) in [
+        ("dev unplug camera/front", 3, "camera/back"),
+        ("dev plug camera/front --node node-9", 3, "edge-2/node-3"),
+        ("dev plug kamera/front", 3, "kamera"),
+        ("dev pause camera/back", 1, "no stream"),
+        ("dev unplug camera", 2, "CLASS/ID"),
+    ] {
+        let refused = run(line).failed_with_exit_code(code);
+        assert!(refused.contains(expected), "{line}: {refused}");
+    }
     dev.signal(Signal::INT);
     assert!(dev.child.wait().unwrap().success());
     wait_until_no_process_is_left(folder.path());

@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 
-use codeco_protocol::api::{AppView, DecisionLevel, DecisionView, NodeView, PlannedAction, ReplicaView};
+use codeco_protocol::api::{
+    AppView, DecisionLevel, DecisionView, NodeView, PlannedAction, ReplicaView, SourceView,
+};
 use codeco_tests::{Fleet, FleetShape, Lease, TestError};
 use codeco_tests::{Story, story};
 
@@ -108,7 +110,8 @@ impl FleetSnapshot {
 }
 
 fn all_six_examples_run_together_and_meet_their_kpis() {
-    let mut fleet = Fleet::start(SHAPE).unwrap();
+    let mut fleet = Fleet::start_placed(SHAPE, false, |local| local.play_sources().unwrap()).unwrap();
+    fleet.play_examples().unwrap();
     for (app, file, replicas) in EXAMPLES {
         let plan = fleet.plan(&example(file)).unwrap();
         let found = plan.replicas.iter().filter(|r| r.action == PlannedAction::Create).count();
@@ -123,6 +126,7 @@ fn all_six_examples_run_together_and_meet_their_kpis() {
     media_stay_within_their_delay(&snapshot);
     single_controller_is_near_its_vehicles(&snapshot).unwrap();
     twin_is_near_its_gateway(&snapshot).unwrap();
+    each_reader_has_a_source_of_its_own(&fleet);
     intents_are_shown(&fleet);
     twin_follows_its_gateway(&fleet);
     buildings_run_on_without_a_hub(&mut fleet, &snapshot);
@@ -199,6 +203,17 @@ fn twin_is_near_its_gateway(snapshot: &FleetSnapshot) -> Result<(), String> {
     }
     let delay = snapshot.relative_delay("vehicular-digital-twin", "twin")?;
     if delay <= 1.0 { Ok(()) } else { Err(format!("{delay} limits")) }
+}
+
+fn each_reader_has_a_source_of_its_own(fleet: &Fleet) {
+    let poll = |fleet: &Fleet| {
+        let sources: Vec<SourceView> = fleet.get("sources").map_err(|e| e.to_string())?;
+        let used =
+            |class: &str| sources.iter().filter(|it| it.class == class && it.used_by.len() == 1).count();
+        let counts = ["street-camera", "meter", "vehicles", "roadside-radio"].map(used);
+        if counts == [3, 12, 1, 1] { Ok(()) } else { Err(format!("{sources:#?}")) }
+    };
+    fleet.until("each source of a reader has that one user", poll).unwrap();
 }
 
 fn intents_are_shown(fleet: &Fleet) {

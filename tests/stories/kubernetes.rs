@@ -109,8 +109,12 @@ fn applications_from_kubectl_run_and_survive_an_api_server_outage() {
     std::fs::copy(cluster.kubeconfig(), &of_hub).unwrap();
     let kubeconfig = format!("--kubeconfig={}", of_hub.display());
     // The `false` leaves fault injection off.
-    let mut fleet =
-        Fleet::start_placed(SHAPE, false, |local| local.add_hub_arg(kubeconfig.clone().into())).unwrap();
+    let fleet = Fleet::start_placed(SHAPE, false, |local| {
+        local.add_hub_arg(kubeconfig.clone().into());
+        local.play_sources().unwrap();
+    });
+    let mut fleet = fleet.unwrap();
+    fleet.play_examples().unwrap();
     for name in EXAMPLES {
         cluster.kubectl(&["apply", "-f", "-"], &example(name)).unwrap();
     }

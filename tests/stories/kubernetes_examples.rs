@@ -146,6 +146,7 @@ impl KubernetesStage {
         // The `false` leaves fault injection off.
         let fleet = Fleet::start_placed(SHAPE, false, |local| {
             edges.iter().for_each(|edge| local.run_pods(edge.name(), &edge.kubeconfig()));
+            local.play_sources().unwrap();
             for agent in 0..local.agents().len() {
                 local.add_agent_args(agent, ["--cri-socket".into(), containers.socket().into_os_string()]);
             }
@@ -211,8 +212,34 @@ impl KubernetesStage {
     }
 }
 
+/// A pod is replaced by one of the same name, and so of the same token. `apply` says that it may not open the device.
+fn pod_gets_the_new_path_of_its_camera(stage: &KubernetesStage) {
+    let names_by_device = || {
+        let variable = "{.spec.containers[0].env[?(@.name=='CODECO_SOURCE_DEVICE')].value}";
+        let output = format!("-o=jsonpath={{range .items[*]}}{variable} {{.metadata.name}}{{'\\n'}}{{end}}");
+        let pods =
+            ["get", "pods", "-l", "serviceName=inference", "--field-selector=spec.nodeName=node-1", &output];
+        stage.edges[0].kubectl(&pods, "").unwrap()
+    };
+    let before = names_by_device();
+    let (device, name) = before.trim().split_once(' ').unwrap();
+    assert!(device.contains("/dev/video"), "{before}");
+    let state = stage.fleet.state().to_str().unwrap();
+    let said = stage.fleet.codeco(&["dev", "plug", "street-camera/north", "--state", state]).unwrap();
+    let is_replaced = |_: &Fleet| {
+        let now = names_by_device();
+        let (new_device, new_name) = now.trim().split_once(' ').ok_or("no pod")?;
+        if new_device != device && said.contains(new_device) && new_name == name { Ok(()) } else { Err(now) }
+    };
+    stage.fleet.until("the pod has the new path", is_replaced).unwrap();
+    let file = crate::stage::workspace("deploy/examples/infrastructure-monitoring.yaml");
+    let warnings = stage.fleet.plan(file.to_str().unwrap()).unwrap().warnings;
+    assert!(warnings.iter().any(|warning| warning.contains("may not open it")), "{warnings:?}");
+}
+
 fn examples_and_published_manifests_are_placed_and_reported_correctly() {
     let stage = KubernetesStage::start();
+    stage.fleet.play_examples().unwrap();
     let kubectl = |arguments: &[&str]| stage.management.kubectl(arguments, "").unwrap();
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/examples");
     for (app, ..) in EXAMPLES {
@@ -244,6 +271,7 @@ fn examples_and_published_manifests_are_placed_and_reported_correctly() {
         let node = pods[0].1.split('/').nth(1).unwrap();
         assert!(explained.contains(node), "{app}, {pods:?}:\n{explained}");
     }
+    pod_gets_the_new_path_of_its_camera(&stage);
     kubectl(&["delete", "codecoapp", "--all", "--timeout=90s"]);
     for (app, ..) in EXAMPLES {
         assert_eq!(stage.pods(app).unwrap(), [], "{app} is deleted");

@@ -16,6 +16,7 @@ mod crash;
 mod daily;
 mod databases;
 mod dev_command;
+mod devices;
 mod election;
 mod energy;
 mod examples;
@@ -134,6 +135,7 @@ fn main() -> ExitCode {
             hostile::STORIES,
             supervision::STORIES,
             handover::STORIES,
+            devices::STORIES,
             examples::STORIES,
             released::STORIES,
             upgrade::STORIES,

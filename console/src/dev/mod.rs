@@ -5,9 +5,10 @@ mod kubernetes;
 mod readiness;
 mod screen;
 mod shadow;
+mod sources;
 mod time_lapse;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -19,12 +20,16 @@ use codeco_protocol::api::{AppView, NodeView, ReplicaView, codes};
 use crate::client::Client;
 use crate::contexts::{self, Context};
 use crate::failure::{ExitClass, Failure};
-use crate::local::{ExitedProcess, LocalError, LocalFleet, LocalOptions, RuntimeKind, describe, file};
+use crate::local::{
+    ExitedProcess, LocalError, LocalFleet, LocalOptions, RuntimeKind, describe, example_classes, file,
+    plug_examples,
+};
 use crate::render::numbers::counted;
 use crate::session::Session;
 use console::DevConsole;
 use kubernetes::Kubernetes;
 use screen::Screen;
+use sources::SourceCommand;
 use time_lapse::Narrator;
 
 /// The example, in a form that runs on any Linux.
@@ -50,6 +55,8 @@ enum Runtime {
 /// Options of `codeco dev`.
 #[derive(Debug, Args)]
 pub(crate) struct DevCommand {
+    #[command(subcommand)]
+    source: Option<SourceCommand>,
     /// Number of edge clusters [default: 2, or 3 with --kubernetes].
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=250))]
     clusters: Option<u32>,
@@ -61,9 +68,9 @@ pub(crate) struct DevCommand {
     runtime: Runtime,
     /// State directory. Starting again with the same directory resumes the same fleet [default:
     /// ~/.local/state/codeco/dev].
-    #[arg(long, env = "CODECO_DEV_STATE")]
+    #[arg(long, global = true, env = "CODECO_DEV_STATE")]
     state: Option<PathBuf>,
-    /// Do not apply the example application.
+    /// Do not apply the example application, nor the classes and sources of the examples.
     #[arg(long)]
     no_example: bool,
     /// Run replicas as pods. Starts a Kubernetes API server with fake nodes for each cluster, and another one
@@ -103,7 +110,10 @@ fn default_state() -> PathBuf {
 }
 
 impl DevCommand {
-    pub(crate) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
+    pub(crate) fn run(mut self, session: &mut Session<'_>) -> Result<(), Failure> {
+        if let Some(command) = self.source.take() {
+            return command.run(&self.state_folder()?, &own_command_line()?, session);
+        }
         let stop = stop_flag()?;
         if let Some(kubeconfig) = &self.kubeconfig {
             return shadow::watch_cluster(kubeconfig, self.once, &stop, session);
@@ -120,6 +130,9 @@ impl DevCommand {
             true => Some(Kubernetes::start(&state, &mut fleet, (clusters, self.nodes), session)?),
             false => None,
         };
+        if !self.time_lapse {
+            fleet.play_sources().map_err(|e| failed(&e))?;
+        }
         writeln!(
             session.stdout,
             "starting a hub and {} of {}, state in {}",
@@ -147,6 +160,9 @@ impl DevCommand {
         };
         let client = Client::new(&context)?;
         contexts::save_and_use(&session.contexts, context.clone())?;
+        if !self.no_example && !self.time_lapse {
+            play_examples(&client, &state)?;
+        }
         if !self.no_example {
             self.place_example(&client, kubernetes.as_ref(), &stop, session)?;
         }
@@ -167,12 +183,16 @@ impl DevCommand {
         Ok(())
     }
 
+    fn state_folder(&self) -> std::io::Result<PathBuf> {
+        std::path::absolute(self.state.clone().unwrap_or_else(default_state))
+    }
+
     fn fleet_options(&self) -> Result<LocalOptions, Failure> {
         let traces: Vec<std::ffi::OsString> =
             self.otlp_endpoint.iter().map(|url| format!("--otlp-endpoint={url}").into()).collect();
         let options = LocalOptions {
             program: crate::own_command()?,
-            state: std::path::absolute(self.state.clone().unwrap_or_else(default_state))?,
+            state: self.state_folder()?,
             clusters: self.clusters.unwrap_or(if self.kubernetes { 3 } else { 2 }),
             nodes: self.nodes,
             runtime: match self.runtime {
@@ -321,6 +341,18 @@ impl DevCommand {
         }
         Ok(())
     }
+}
+
+/// Gives a fleet the classes and the sources of the examples, once: a later start leaves the user's changes alone.
+fn play_examples(client: &Client, state: &Path) -> Result<(), Failure> {
+    let mark = state.join("examples-played");
+    if mark.exists() {
+        return Ok(());
+    }
+    client.apply_classes(&example_classes()?)?;
+    plug_examples(state)
+        .and_then(|_| std::fs::write(&mark, ""))
+        .map_err(|e| failed(&file(state, "play sources in")(e)))
 }
 
 /// Fetches the current nodes and replicas. Returns `None` if the hub does not respond.

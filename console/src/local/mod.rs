@@ -6,6 +6,7 @@
 
 mod api;
 mod http;
+mod played;
 mod ports;
 mod process;
 
@@ -28,6 +29,8 @@ use crate::client::Client;
 use crate::contexts::Context;
 pub use api::Api;
 pub use http::get;
+pub(crate) use played::example_classes;
+pub use played::{EXAMPLE_CLASSES, Flow, PlayedNode, plug_examples};
 pub(crate) use ports::free_tcp;
 use ports::{AgentPorts, HubPorts, Ports};
 pub use ports::{PORTS, PORTS_FROM, free_address};
@@ -257,6 +260,19 @@ impl LocalFleet {
         for agent in self.agents.iter_mut().filter(|agent| agent.cluster == cluster) {
             agent.arguments = vec!["--kubeconfig".into(), kubeconfig.into()];
         }
+    }
+
+    /// Has all agents look for sources in folders of their own, which [`PlayedNode`] fills. Call before starting any
+    /// agent, and after [`Self::run_pods`].
+    ///
+    /// # Errors
+    /// [`LocalError::File`].
+    pub fn play_sources(&mut self) -> Result<(), LocalError> {
+        for agent in &mut self.agents {
+            let options = PlayedNode::prepare(&agent.state).map_err(file(&agent.state, "prepare"))?;
+            agent.arguments.extend(options);
+        }
+        Ok(())
     }
 
     /// Adds arguments for one agent. Call before starting the agent.

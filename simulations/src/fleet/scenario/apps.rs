@@ -27,6 +27,9 @@ pub struct AppShape {
     /// The cluster whose first agent is the home, numbered from 1. If not given, a hub is the home.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub home: Option<usize>,
+    /// True if the manifest's `needs` are left out, as if every node had the sources.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub without_needs: bool,
     /// The stops that one of the application's services must follow.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub route: Option<Route>,
@@ -73,6 +76,10 @@ impl AppShape {
             return Err(format!("{}: found {} applications, expected one", self.manifest, apps.len()));
         }
         let mut app = apps.remove(0);
+        if let Some(placement) = app.spec.placement.as_mut().filter(|_| self.without_needs) {
+            placement.all.needs = None;
+            placement.services.values_mut().for_each(|rules| rules.needs = None);
+        }
         if self.copies > 1 {
             app.metadata.name = format!("{}-{}", app.metadata.name, instance + 1);
             // Channels refer to the application by this name, so clear it in both places.

@@ -68,7 +68,8 @@ impl Known<'_> {
     fn listings(&self, class: &str, id: &str) -> Vec<&Source> {
         let Some(own) = self.own.classes.get(class) else { return Vec::new() };
         let others = self.peers.iter().filter_map(|peer| peer.classes.get(class));
-        let shared = others.filter(|report| is_shared(own) && report.reach() == Reach::Cluster);
+        let shared =
+            others.filter(|it| is_shared(own) && it.reach() == Reach::Cluster && it.broker == own.broker);
         let seeing = [own].into_iter().chain(shared).filter(|report| report.watch() != WatchState::Blind);
         seeing.flat_map(|report| &report.sources).filter(|source| source.id == id).collect()
     }
