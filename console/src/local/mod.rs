@@ -367,7 +367,7 @@ impl LocalFleet {
         };
         let mut arguments: Vec<OsString> = Vec::new();
         let in_cloud = is_cloud(&agent.cluster, self.options.clusters);
-        let pairs: [(&str, OsString); 17] = [
+        let pairs: [(&str, OsString); 16] = [
             ("--api", agent.api().to_string().into()),
             ("--state", agent.state.clone().into()),
             ("--name", agent.name.clone().into()),

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use codeco_actors::acm::access::publish_api_address;
-use codeco_actors::acm::answers::{CertAuthority as _, trust_statuses};
+use codeco_actors::acm::answers::trust_statuses;
 use codeco_api::{ApiTokens, ApiTokensError};
 use codeco_fabric::classes::Classes;
 use codeco_fabric::documents::{Document, adopt};

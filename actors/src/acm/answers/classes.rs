@@ -31,7 +31,7 @@ impl MemberFleet {
             match read {
                 Ok(document) => known.documents.push(document),
                 Err(_) => {
-                    known.warnings.push(format!("sourceclass/{name} is of a later version, and left out"))
+                    known.warnings.push(format!("sourceclass/{name} is of a later version, and left out"));
                 }
             }
         }
