@@ -237,6 +237,7 @@ impl Home {
     ) -> bool {
         (!app.wants(service, *index) && !self.lets_run_end_in_place(app, key, held))
             || replica.pin.as_ref().is_some_and(|pin| pin.excludes(held))
+            || (app.source_of(key).is_some() && self.is_left_out_by_override(app, service, &held.cluster))
             || self.is_move_abandoned(app, key, held)
             // A finished job can leave a drained cluster without finding another one.
             || (self.drained.contains(&held.cluster) && app.has_finished(service, *index))

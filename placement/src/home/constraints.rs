@@ -373,7 +373,7 @@ impl Home {
             limit.is_some_and(|limit| usable_delay.is_some_and(|delay| delay.one_way > limit))
         });
         let is_out_of_bounds = self.region_against_bound(service, &held.cluster).is_some();
-        let lacks_source = outdated && held.supply == Supply::Absent;
+        let lacks_source = outdated && matches!(held.supply, Supply::Absent | Supply::Elsewhere);
         lacks_label
             || lacks_source
             || is_out_of_bounds

@@ -15,6 +15,7 @@ use crate::ranking::score::{Candidate, Ranking};
 type Key = (ServiceName, u32);
 
 pub(super) const DRAINED: &str = "cluster is being drained";
+pub(super) const LEFT_OUT: &str = "an override gives this cluster 0 replicas";
 
 pub(super) fn label_missing((key, value): &(String, String)) -> String {
     format!("cluster label {key}={value} is missing")
@@ -91,8 +92,8 @@ impl Home {
         bars.extend(self.tied_cluster(app, key).filter(|tied| **tied != facts.name).map(data_elsewhere));
         let pin = app.pin(key).filter(|pin| pin.cluster != facts.name);
         bars.extend(pin.map(|pin| format!("this replica belongs to cluster {}", pin.cluster)));
-        let is_left_out = app.count_in(service, facts) == 0;
-        bars.extend(is_left_out.then(|| "an override gives this cluster 0 replicas".to_owned()));
+        let is_left_out = app.count_in(service, facts) == 0 && !service.is_per_source();
+        bars.extend(is_left_out.then(|| LEFT_OUT.to_owned()));
         bars.extend(self.drained.contains(&facts.name).then(|| DRAINED.to_owned()));
         let missing =
             service.cluster_selector.iter().filter(|(key, value)| facts.labels.get(key) != Some(value));

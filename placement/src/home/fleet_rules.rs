@@ -8,6 +8,7 @@ use codeco_protocol::ids::{ClusterName, MemberId};
 use codeco_protocol::messages::NodeFacts;
 use codeco_protocol::ocm::is_placement_label;
 
+use super::failed_filters::LEFT_OUT;
 use super::{App, ClusterFacts, Home, ServiceSpec};
 
 impl Home {
@@ -31,6 +32,9 @@ impl Home {
             && !service.cluster_selector.iter().any(|(label, _)| is_placement_label(label))
         {
             return Some(format!("its ManagedCluster has the taint {taint}"));
+        }
+        if service.is_per_source() && self.is_left_out_by_override(app, &service.name, cluster) {
+            return Some(LEFT_OUT.to_owned());
         }
         if self.lead_ignores_needs(service, cluster) {
             return Some("its lead is of an earlier version, which knows no needs".to_owned());

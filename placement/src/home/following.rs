@@ -14,7 +14,7 @@ use codeco_protocol::units::{BootTime, Micros};
 
 use super::bidding::Bidding;
 use super::sources::Supply;
-use super::{App, Home, HomeMandate, HomeNote, HomeOutput, HomeReplica, ServiceSpec};
+use super::{App, ClusterFacts, Home, HomeMandate, HomeNote, HomeOutput, HomeReplica, ServiceSpec};
 use crate::rules::Rule;
 use crate::sources::Verdict;
 
@@ -99,8 +99,9 @@ impl HomeMandate {
         !self.recalling && self.loss.as_ref().is_some_and(|loss| loss.stay.is_none())
     }
 
-    /// Returns the time at which the reason to stay ends by itself.
-    pub(super) fn stay_ends_at(&self) -> Option<BootTime> {
+    /// Returns the time at which the copy's reason to stay without its source ends by itself.
+    #[must_use]
+    pub fn stay_ends_at(&self) -> Option<BootTime> {
         match self.loss.as_ref().filter(|_| !self.recalling)?.stay? {
             Stay::Settling(at) | Stay::BackOff(at) | Stay::Brake(at) => Some(at),
             Stay::Lead | Stay::Unconfirmed | Stay::Pinned | Stay::Data | Stay::NoCluster => None,
@@ -124,7 +125,8 @@ impl HomeReplica {
     pub(super) fn is_held_up_by_source(&self, is_outdated: bool) -> bool {
         let Some(held) = &self.mandate else { return false };
         let is_held_up = if is_outdated {
-            held.supply.is_lacking() && (held.loss.is_some() || self.active_tie().is_some())
+            held.supply.is_lacking()
+                && (held.loss.is_some() || self.active_tie().is_some() || self.pin.is_some())
         } else {
             held.loss.is_some()
         };
@@ -194,7 +196,15 @@ impl Home {
         } else if self.lead_ignores_needs(service, &held.cluster) {
             Supply::Absent
         } else {
-            self.supply(&app.required_needs_of(key), &held.cluster)
+            let needs = app.required_needs_of(key);
+            let has_them = |facts: &ClusterFacts| self.supply(&needs, &facts.name) == Supply::Present;
+            let may_move = app.pin(key).is_none() && self.tied_cluster(app, key).is_none();
+            match self.supply(&needs, &held.cluster) {
+                Supply::Absent if may_move && self.clusters_for(app, service).any(has_them) => {
+                    Supply::Elsewhere
+                }
+                supply => supply,
+            }
         }
     }
 

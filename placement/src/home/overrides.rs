@@ -7,13 +7,13 @@
 use std::collections::BTreeMap;
 
 use codeco_protocol::api::{Each, Override, Usage};
-use codeco_protocol::ids::ClusterName;
+use codeco_protocol::ids::{ClusterName, ServiceName};
 use codeco_protocol::overrides::{Track, count_in};
 use codeco_protocol::resources::Resources;
 use codeco_protocol::usage::Use;
 use codeco_protocol::workload::WorkloadSpec;
 
-use super::{App, ClusterFacts, ServiceSpec};
+use super::{App, ClusterFacts, Home, ServiceSpec};
 
 /// The overrides and tracks of one service, decoded once for each specification.
 #[derive(Debug, Clone, PartialEq)]
@@ -118,6 +118,19 @@ impl ServiceSpec {
         let amounts = possible.iter().map(|positions| Use::of(&requests(positions)));
         let largest = amounts.fold(Use::default(), Use::max_each);
         usage.add(&largest.within(&self.spec.resources), self.replicas.into());
+    }
+}
+
+impl Home {
+    /// Returns `true` if an override gives a cluster no replica of a service.
+    pub(super) fn is_left_out_by_override(
+        &self,
+        app: &App,
+        service: &ServiceName,
+        cluster: &ClusterName,
+    ) -> bool {
+        let known = app.service(service).zip(self.clusters.get(cluster));
+        known.is_some_and(|(service, facts)| app.count_in(service, facts) == 0)
     }
 }
 

@@ -257,13 +257,16 @@ impl Home {
             for (index, entry) in app.entries(&service.name) {
                 let Some(tie) = entry.active_tie() else { continue };
                 let is_named = tie.class == need.class && need.id.as_ref().is_none_or(|id| *id == tie.id);
-                let standing = if is_named {
-                    served.insert(tie.id.as_str());
-                    self.standing_of(
-                        entry,
-                        &need,
-                        listings.get(tie.id.as_str()).map_or(&[][..], Vec::as_slice),
-                    )
+                let listed =
+                    listings.get(tie.id.as_str()).filter(|_| is_named).map_or(&[][..], Vec::as_slice);
+                served.extend(is_named.then_some(tie.id.as_str()));
+                let standing = if self.is_in_closed_place(app, service, entry)
+                    && !listed.iter().any(|it| it.is_startable)
+                {
+                    // Whatever the state of its source, the replica would hold up the drain for ever.
+                    Standing { claim: SourceClaim::Closed, witness: None }
+                } else if is_named {
+                    self.standing_of(entry, &need, listed)
                 } else {
                     Standing { claim: SourceClaim::Deselected(LabelOwner::Place), witness: None }
                 };
@@ -339,6 +342,14 @@ impl Home {
             return SourceClaim::Closed;
         }
         self.mismatch_at(service, cluster, node).map_or(SourceClaim::Holds, SourceClaim::Deselected)
+    }
+
+    /// Returns `true` if a replica's copy is on a node or in a cluster that gets no more of the service.
+    fn is_in_closed_place(&self, app: &App, service: &ServiceSpec, entry: &HomeReplica) -> bool {
+        entry.mandate.as_ref().filter(|held| !held.recalling).is_some_and(|held| {
+            let node = held.node().and_then(|name| self.nodes.get(&(held.cluster.clone(), name.clone())));
+            self.claim_of_place(app, service, &held.cluster, node) == SourceClaim::Closed
+        })
     }
 
     fn can_start(&self, app: &App, service: &ServiceSpec, node: &ReportedNode) -> bool {

@@ -35,14 +35,16 @@ pub(super) enum Supply {
     Unseen,
     /// A node has all that a new copy needs.
     Present,
-    /// No node has, but some source is only stale or unknown.
+    /// No node has, but the sources of some are unknown.
     Doubtful,
-    /// No node has anything of the kind.
+    /// No node has: its sources are missing or too old.
     Absent,
+    /// As `Absent`, and another cluster has them. Only an outdated copy is judged so.
+    Elsewhere,
 }
 
 impl Supply {
-    /// Returns `true` if the cluster is known to start no copy now.
+    /// Returns `true` if the cluster starts no copy now, and no other is known to.
     pub(super) fn is_lacking(self) -> bool {
         matches!(self, Self::Doubtful | Self::Absent)
     }
@@ -207,7 +209,8 @@ impl Home {
             if obstacles.is_empty() {
                 return Supply::Present;
             }
-            if !obstacles.into_iter().any(is_absence) {
+            let is_too_old = |it| matches!(it, Obstacle::Source { verdict: Verdict::Stale { .. }, .. });
+            if !obstacles.into_iter().any(|obstacle| is_absence(obstacle) || is_too_old(obstacle)) {
                 supply = Supply::Doubtful;
             }
         }

@@ -37,6 +37,8 @@ listed! {
         OtherAppRebound,
         ExclusiveCopyStarted,
         SourceFollowed,
+        SourceFollowedToCluster,
+        SourceGotReplica,
     }
 }
 

@@ -246,8 +246,13 @@ impl Generator {
             let both = "{cpu: use, memory: use}";
             rules.draw(rng, 80, "admitBy", &[both, both, both, "{cpu: use}", "{cpu: request, memory: use}"]);
         }
-        if let Some(needs) = self.sourcing.draw_needs(&mut fastrand::Rng::with_seed(!rng.get_seed())) {
+        let own_rng = &mut fastrand::Rng::with_seed(!rng.get_seed());
+        if let Some(needs) = self.sourcing.draw_needs(own_rng) {
             rules.set("needs", needs);
+            if own_rng.chance(40) {
+                rules.0.retain(|entry| !entry.starts_with("replicas:") && !entry.starts_with("each:"));
+                rules.set("each", "source");
+            }
         }
         rules
     }

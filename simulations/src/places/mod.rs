@@ -24,12 +24,14 @@ use crate::sources::Sources;
 pub(crate) use rest::{Judged, is_same_version};
 pub(crate) use room::{Room, beyond_promises};
 
-/// The mark by which users tell a service's replicas apart: the index, or with `each` the cluster or node.
+/// The mark by which users tell a service's replicas apart: the index, or with `each` the cluster, node or source.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Spot {
     Index(u32),
     Cluster(usize),
     Node(usize),
+    /// The class and the id.
+    Source(&'static str, &'static str),
 }
 
 /// A replica as its users know it.
@@ -105,7 +107,8 @@ pub(crate) trait Scene {
 
     fn place_of(&self, host: usize, workload: &Workload) -> Place {
         let spot = match workload.spec.each() {
-            None | Some(Each::Source) => Spot::Index(workload.replica.index),
+            None => Spot::Index(workload.replica.index),
+            Some(Each::Source) => sources::spot_of(&workload.spec),
             Some(Each::Cluster) => Spot::Cluster(self.cluster_of(host)),
             Some(Each::Node) => Spot::Node(host),
         };

@@ -139,7 +139,10 @@ impl<S: Scene> Judged<'_, S> {
             let is_excused = if is_drained {
                 has_data(&copy.spec)
             } else {
-                is_held_up || is_unproven || self.is_unknown(scene.place_of(*host, copy).spot)
+                is_held_up
+                    || is_unproven
+                    || self.keeps_lost_source(*host, copy)
+                    || self.is_unknown(scene.place_of(*host, copy).spot)
             };
             check(is_excused, if is_drained { Invariant::Drained } else { Invariant::Converges }, || {
                 format!("{} is not wanted and runs on node {host}; {rollout:?}", copy.replica)
@@ -245,6 +248,9 @@ impl<S: Scene> Judged<'_, S> {
     fn has_outdated_mandate(&self, place: &Place) -> bool {
         match place.spot {
             Spot::Index(_) => false,
+            Spot::Source(..) => (0..self.scene.cluster_count())
+                .flat_map(|cluster| self.outdated_mandates(cluster))
+                .any(|mandate| super::sources::spot_of(&mandate.spec) == place.spot),
             Spot::Cluster(cluster) => self.outdated_mandates(cluster).next().is_some(),
             Spot::Node(host) => {
                 let id = self.scene.node(host).map(|node| node.config.id);

@@ -13,7 +13,7 @@ use codeco_protocol::resources::Resources;
 use codeco_protocol::usage::Use;
 use codeco_protocol::workload::{PartitionPolicy, WorkloadSpec};
 
-use super::sources::has_sources;
+use super::sources::{fresh_spots, has_sources};
 use super::{Place, Scene, Spot, has_claim, has_data};
 use crate::engine::ports::ports_on;
 
@@ -81,7 +81,13 @@ pub(crate) trait Room: Scene {
     /// Returns the spots at which a service should have a replica.
     fn wanted_spots(&self, service: &ServiceSpec) -> Vec<Spot> {
         match service.spec.each() {
-            None | Some(Each::Source) => (0..service.replicas).map(Spot::Index).collect(),
+            None => (0..service.replicas).map(Spot::Index).collect(),
+            Some(Each::Source) => {
+                let is_open = |host: &usize| {
+                    !self.stays_drained(self.cluster_of(*host)) && self.is_selected(*host, service)
+                };
+                fresh_spots(self, &self.hosts().filter(is_open).collect::<Vec<_>>(), &service.spec)
+            }
             Some(Each::Cluster) => (0..self.cluster_count())
                 .filter(|cluster| {
                     !self.stays_drained(*cluster) && self.is_cluster_selected(*cluster, service)
@@ -106,7 +112,7 @@ pub(crate) trait Room: Scene {
     /// Returns `true` if a copy on `host` would belong to `spot`.
     fn covers(&self, spot: Spot, host: usize) -> bool {
         match spot {
-            Spot::Index(_) => true,
+            Spot::Index(_) | Spot::Source(..) => true,
             Spot::Cluster(cluster) => self.cluster_of(host) == cluster,
             Spot::Node(pinned) => pinned == host,
         }

@@ -4,10 +4,29 @@ use codeco_placement::lead::{Lead, Mandate};
 use codeco_protocol::sources::{BoundSource, Need, SourceHold};
 use codeco_protocol::workload::{Workload, WorkloadSpec};
 
-use super::{Judged, Place, Room, Scene};
+use super::{Judged, Place, Room, Scene, Spot, has_data};
 use crate::engine::invariant::{Invariant, Violation, check};
 use crate::generator::sources::{CLASSES, SOURCE_IDS};
 use crate::sources::Sources;
+
+/// Returns the spot of a replica of a service with `each: source`, by the specification that it was offered.
+pub(super) fn spot_of(spec: &WorkloadSpec) -> Spot {
+    let need = spec.needs().into_iter().next().unwrap_or_default();
+    let class = CLASSES.iter().find(|class| class.name == need.class).map(|class| class.name);
+    let id = SOURCE_IDS.into_iter().find(|id| need.id.as_deref() == Some(*id));
+    Spot::Source(class.unwrap_or_default(), id.unwrap_or_default())
+}
+
+/// Returns the sources that meet the first need of `spec`, and are fresh on one of `hosts`.
+pub(super) fn fresh_spots(scene: &(impl Scene + ?Sized), hosts: &[usize], spec: &WorkloadSpec) -> Vec<Spot> {
+    let Some((sources, need)) = scene.sources().zip(spec.needs().into_iter().next()) else {
+        return Vec::new();
+    };
+    let Some(class) = CLASSES.iter().find(|class| class.name == need.class) else { return Vec::new() };
+    let is_fresh = |id: &str| hosts.iter().any(|host| sources.is_fresh(*host, class.name, id));
+    let ids = SOURCE_IDS.into_iter().filter(|id| Sources::fits(&need, id) && is_fresh(id));
+    ids.map(|id| Spot::Source(class.name, id)).collect()
+}
 
 /// Returns `true` if a node has a fresh source for each need of `spec` that no copy of another place holds.
 pub(super) fn has_sources(
@@ -32,12 +51,34 @@ pub(super) fn has_sources(
                 && !held.iter().any(|other| other.excludes(&wanted))
         })
     };
-    spec.needs().iter().all(|need| need.preferred || is_met(need))
+    let mut needs = spec.needs();
+    if let (Some(first), Spot::Source(_, id)) = (needs.first_mut(), place.spot) {
+        first.id = Some(id.to_owned());
+    }
+    needs.iter().all(|need| need.preferred || is_met(need))
 }
 
 impl<S: Scene> Judged<'_, S> {
-    /// Checks that each server of the newest version has fresh sources, or else that its lead says why, and has no
-    /// place for it.
+    /// Returns `true` for the copy of a source that its node has lost. It keeps its replica for longer than a run lasts.
+    pub(super) fn keeps_lost_source(&self, host: usize, copy: &Workload) -> bool {
+        let Spot::Source(class, id) = self.scene.place_of(host, copy).spot else { return false };
+        self.service.spec.each() == copy.spec.each()
+            && self.scene.sources().is_some_and(|sources| !sources.is_fresh(host, class, id))
+    }
+
+    /// Returns `true` if the home may leave a copy without its source, for which its own cluster has no place.
+    fn may_stay_in_its_cluster(&self, copy: &Workload, place: &Place) -> bool {
+        let Self { scene, app, service, .. } = *self;
+        let entry = app.replicas.get(&(copy.replica.service.clone(), copy.replica.index));
+        let held = entry.and_then(|entry| entry.mandate.as_ref());
+        // The home's pauses and its brake outlast a run.
+        held.is_none_or(|held| held.id != copy.token.mandate || held.stay_ends_at().is_some())
+            || has_data(&service.spec)
+            || !scene.hosts().any(|other| scene.can_run(other, app, service, place))
+    }
+
+    /// Checks that each server of the newest version has fresh sources, or else that its lead says why, and no
+    /// cluster has a place for it.
     pub(super) fn check_sources(&self, copies: &[(usize, &Workload)]) -> Result<(), Violation> {
         let Self { scene, app, service, .. } = *self;
         let Some(sources) = scene.sources().filter(|_| !service.spec.is_job()) else { return Ok(()) };
@@ -64,7 +105,8 @@ impl<S: Scene> Judged<'_, S> {
                 // These outlast a run.
                 Some(SourceHold::Brake | SourceHold::BackOff | SourceHold::Data) => true,
                 Some(SourceHold::NoPlace) => {
-                    self.has_changed_home || !near.any(|other| scene.can_run(other, app, service, &place))
+                    let has_place_near = near.any(|other| scene.can_run(other, app, service, &place));
+                    self.has_changed_home || (!has_place_near && self.may_stay_in_its_cluster(copy, &place))
                 }
                 Some(SourceHold::Settling | SourceHold::Run | SourceHold::Other) | None => false,
             };

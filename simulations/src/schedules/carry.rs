@@ -441,7 +441,7 @@ impl World {
                 }
                 HomeOutput::Decided(_) => {}
                 HomeOutput::Note(note) => {
-                    self.note_home_event(&note);
+                    self.note_home_event(&note)?;
                     if !matches!(note, HomeNote::Unplaceable(..) | HomeNote::CannotMigrate(..)) {
                         self.log.line(self.now, format_args!("home notes {note:?}"));
                     }

@@ -90,7 +90,7 @@ impl World {
                 }
                 HomeOutput::Send { to, message } => self.send_as(id, self.home_machine(), to, &message),
                 HomeOutput::Note(note) => {
-                    self.note_home_event(&note);
+                    self.note_home_event(&note)?;
                     self.log.line(self.now, format_args!("peer notes {note:?}"));
                 }
                 HomeOutput::Decided(_) => {}

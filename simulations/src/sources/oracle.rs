@@ -15,6 +15,9 @@ const CLOCK_GAIN_MAX: u64 = 100_000;
 /// The longest time between a lead's decision and its event, which waits for the voters.
 const EVENT_DELAY_MAX: u64 = 15_000_000;
 
+/// The greatest age of what a home knows when it moves a copy.
+const VIEW_AGE_MAX: u64 = 4_000_000;
+
 /// The past of one source, as one node could use it.
 #[derive(Debug, Clone, Copy, Default)]
 struct Past {
@@ -62,6 +65,34 @@ impl SourceOracle {
         let past =
             known.and_then(|(class, id)| Some(self.0.get(&(host, class.name, *id))?.until(now, class.reach)));
         past.unwrap_or_default()
+    }
+
+    /// Checks a home's move of `copy` from the node `from`, to the cluster with the nodes `to`.
+    pub(crate) fn check_move_between_clusters(
+        &self,
+        now: u64,
+        (from, copy): (usize, &Workload),
+        to: &[usize],
+    ) -> Result<(), Violation> {
+        let is_recent = |time: Option<u64>| time.is_some_and(|time| now - time <= VIEW_AGE_MAX);
+        let bound = copy.spec.bound_sources();
+        let has_lost_one = bound.iter().any(|it| is_recent(self.past(now, from, &it.class, &it.id).due_at));
+        check(has_lost_one, Invariant::Follows, || {
+            format!(
+                "{} leaves its cluster, although none of {bound:?} was lost for long enough",
+                copy.replica
+            )
+        })?;
+        let needs = copy.spec.needs();
+        let has_settled = |host: &usize| {
+            needs.iter().filter(|need| !need.preferred).all(|need| {
+                let mut ids = SOURCE_IDS.into_iter().filter(|id| Sources::fits(need, id));
+                ids.any(|id| is_recent(self.past(now, *host, &need.class, id).settled_at))
+            })
+        };
+        check(to.iter().any(has_settled), Invariant::Follows, || {
+            format!("{} moves to the nodes {to:?}, where no source for it has settled", copy.replica)
+        })
     }
 
     /// Checks a lead's move of a copy from the source `lost` on the node `from`, to `next_id` on the node `to`.

@@ -183,3 +183,14 @@ fn sources_beyond_the_limit_get_no_replica_and_one_event() {
     let is_the_event = |note: &&HomeNote| matches!(note, HomeNote::SourcesLeftOut(.., 2));
     assert_eq!(sites.fixture.notes.iter().filter(is_the_event).count(), 1);
 }
+
+#[test]
+fn replica_whose_source_is_unknown_holds_up_no_drain() {
+    let mut sites = serving(&[(EAST, "a")]);
+    sites.set(EAST, "a", Unknown);
+    sites.run(1);
+    let Fixture { home, now, .. } = &mut sites.fixture;
+    home.drain_cluster(*now, &cluster(EAST), true, &mut Vec::new());
+    sites.run(2);
+    assert_eq!(sites.places(), []);
+}

@@ -121,6 +121,7 @@ impl World {
                     Spot::Index(index) => index < service.replicas,
                     Spot::Cluster(_) => service.spec.each() == Some(Each::Cluster),
                     Spot::Node(_) => service.spec.each() == Some(Each::Node),
+                    Spot::Source(..) => service.spec.each() == Some(Each::Source),
                 })
         };
         history.data_nodes.retain(|place, _| remains(place));

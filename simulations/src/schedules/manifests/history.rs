@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use codeco_placement::extensions::ExtensionChange;
 use codeco_placement::home::{AppSpec, HomeNote, HomeRecord, RollbackObstacle};
 use codeco_placement::lead::LeadNote;
 use codeco_protocol::api::{ColdStart, Each};
@@ -121,7 +122,14 @@ impl World {
                 self.history.owed.remove(replica);
                 self.history.run_lists.unserved.remove(replica);
             }
-
+            HomeRecord::Extended { app: Some(app), change: ExtensionChange::Set { key, .. } } => {
+                // A source has got or lost the replica with this key.
+                let is_other = |replica: &ReplicaId| {
+                    replica.app != *app || *key != format!("{}/{}", replica.service, replica.index)
+                };
+                self.history.owed.retain(|replica, _| is_other(replica));
+                self.history.run_lists.unserved.retain(|replica, _| is_other(replica));
+            }
             _ => {}
         }
         Ok(())
@@ -156,6 +164,7 @@ impl World {
                     Spot::Index(index) => index < service.replicas,
                     Spot::Cluster(_) => service.spec.each() == Some(Each::Cluster),
                     Spot::Node(_) => service.spec.each() == Some(Each::Node),
+                    Spot::Source(..) => service.spec.each() == Some(Each::Source),
                 })
         };
         history.data_nodes.retain(|place, _| remains(place));
@@ -195,8 +204,8 @@ impl World {
         }
     }
 
-    /// Notes an event of a home.
-    pub(crate) fn note_home_event(&mut self, note: &HomeNote) {
+    /// Notes an event of a home, and checks it if it concerns a source.
+    pub(crate) fn note_home_event(&mut self, note: &HomeNote) -> Result<(), Violation> {
         if let HomeNote::NotRolledBack(
             ..,
             RollbackObstacle::Invalid(_) | RollbackObstacle::Rules(_) | RollbackObstacle::Residency(_),
@@ -207,6 +216,7 @@ impl World {
         if let HomeNote::DataLeft(replica, ..) = note {
             self.history.said_to_leave_data.insert(replica.clone());
         }
+        self.check_sources_at_home(note)
     }
 
     /// Returns `true` if the fleet may have given a copy up for lost, with its node or with its cluster.

@@ -103,6 +103,9 @@ impl World {
             if home.wants_nodes() {
                 inputs.push(HomeInput::Nodes(nodes.clone()));
             }
+            if home.wants_sources() {
+                inputs.push(HomeInput::Sources(self.sources_seen_by_homes()));
+            }
             let view = self.view_from(seat);
             inputs.push(HomeInput::Keepers(view.alive.iter().copied().collect()));
             inputs.push(HomeInput::Peers(view));

@@ -217,9 +217,15 @@ impl World {
         let at_rest = self.services_at_rest(target.seat, target.uid);
         let wall = self.wall_of(self.home_machine());
         let nodes = self.reachable_nodes();
+        let sources = spec
+            .services
+            .iter()
+            .any(|service| !service.spec.needs().is_empty())
+            .then(|| self.sources_seen_by_homes());
         let mut answer = None;
         self.command_home(target.seat, |home, now, out| {
             home.set_nodes(nodes);
+            sources.into_iter().for_each(|sources| home.set_sources(now, sources));
             answer = Some(match renew {
                 [] => home.apply_unless_kept(now, wall, spec, &[], out),
                 _ => home.apply_renewing(now, wall, spec, renew, out),

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use codeco_placement::election::elector::ElectorInput;
+use codeco_placement::home::{HomeNote, SourceLoss, SourcesByCluster};
 use codeco_placement::lead::{LeadNote, SourceMove};
 use codeco_placement::sources::SourcesByNode;
 use codeco_protocol::ids::NodeName;
@@ -11,9 +12,12 @@ use codeco_protocol::workload::{PartitionPolicy, Workload};
 
 use crate::engine::invariant::{Invariant, Violation, check};
 use crate::generator::{Sight, Sourcing};
-use crate::places::Scene;
+use crate::places::{Room, Scene};
 use crate::schedules::world::World;
 use crate::sources::{Sources, check_binding};
+
+/// The time for which a source that is gone keeps its replica, in microseconds.
+const GONE_KEPT_FOR: u64 = 600_000_000;
 
 impl World {
     /// Gives the fleet sources, if the seed has them.
@@ -41,6 +45,52 @@ impl World {
         heard
             .map(|node| (self.nodes[node].config.id, Arc::new(sources.fact_of(node, Some(node) == watcher))))
             .collect()
+    }
+
+    /// Returns the sources of each cluster of which the homes hear a node.
+    pub(super) fn sources_seen_by_homes(&self) -> SourcesByCluster {
+        let of_cluster = |cluster: usize| {
+            let nodes = self.sources_seen_by(self.home_machine(), cluster);
+            (!nodes.is_empty()).then(|| (self.clusters[cluster].name.clone(), nodes))
+        };
+        (0..self.clusters.len()).filter_map(of_cluster).collect()
+    }
+
+    /// Checks a home's move of a copy for its source, and its reason for taking a replica from one.
+    pub(super) fn check_sources_at_home(&mut self, note: &HomeNote) -> Result<(), Violation> {
+        match note {
+            HomeNote::SourceGotReplica(..) => self.drawn.count_sight(Sight::SourceGotReplica),
+            HomeNote::SourceLostReplica(replica, source, loss) => {
+                check(*loss != SourceLoss::Gone || self.now >= GONE_KEPT_FOR, Invariant::Follows, || {
+                    format!("{source} loses {replica}, although it cannot have been gone for long")
+                })?;
+            }
+            HomeNote::FollowsSource(replica, from, to, _) => {
+                self.drawn.count_sight(Sight::SourceFollowedToCluster);
+                let hosts_of = |name| {
+                    (0..self.nodes.len())
+                        .filter(move |it| self.clusters[self.nodes[*it].cluster].name == name)
+                };
+                let own = self.copies().filter(|(_, process)| process.workload.replica == *replica);
+                let own: Vec<_> =
+                    own.filter(|(host, _)| hosts_of(from.clone()).any(|it| it == *host)).collect();
+                // The copy may have ended with its node, and the specification may have changed since it started.
+                let ([(host, process)], Some(service)) = (&own[..], self.service_of(replica)) else {
+                    return Ok(());
+                };
+                let is_newest = process.workload.spec.generation == service.spec.generation;
+                let targets: Vec<usize> = hosts_of(to.clone()).collect();
+                if is_newest {
+                    self.history.sources.check_move_between_clusters(
+                        self.now,
+                        (*host, &process.workload),
+                        &targets,
+                    )?;
+                }
+            }
+            _ => {}
+        }
+        Ok(())
     }
 
     /// Changes the sources while faults last, and tells each elector those of its cluster.
