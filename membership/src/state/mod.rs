@@ -235,7 +235,7 @@ impl OwnState {
     /// Returns `true` if a fact has added fields.
     #[must_use]
     pub fn has_fields(&self, key: &FactKey) -> bool {
-        self.map.facts.get(&key.text_of_fields()).is_some()
+        self.map.facts.contains_key(&key.text_of_fields())
     }
 
     fn set_entry(&mut self, key: &str, fact: Fact) -> bool {

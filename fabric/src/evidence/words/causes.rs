@@ -5,7 +5,7 @@ use codeco_placement::lead::cause_words;
 use codeco_protocol::api::DecisionView;
 
 /// The causes that take a copy from its place, each with the clause that follows the name of the new place.
-const MOVES: [(&str, &str); 12] = [
+const MOVES: [(&str, &str); 13] = [
     (cause_words::NODE_LOST, "moved there because its node was lost"),
     (cause_words::NODE_FORGOTTEN, "moved there because its node was removed"),
     (cause_words::DRAINED, "moved there because its node was drained"),
