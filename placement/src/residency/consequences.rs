@@ -87,7 +87,8 @@ pub fn consequences(apps: &[&App], before: &Regime, after: &Regime) -> Vec<Strin
         };
         let ServiceKey { namespace, app, .. } = service;
         warnings.push(format!(
-            "{service} {change}; it is placed as before until its next apply, or `codeco restart app/{app} -n {namespace}`"
+            "{service} {change}; it is placed as before until its next apply, or \
+             `codeco restart app/{app} -n {namespace}`"
         ));
     }
     warnings

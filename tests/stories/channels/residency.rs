@@ -2,6 +2,7 @@
 
 use codeco_console::local::get;
 use codeco_protocol::api::{API_VERSION, EventView};
+use codeco_protocol::demands::REGION_LABEL;
 use codeco_tests::{CHANNELS, Fleet, Story, story};
 use serde_json::{Value, json};
 
@@ -20,9 +21,10 @@ fn submit(fleet: &Fleet, arguments: &[&str], document: &Value) -> String {
 
 /// Puts `edge-1` in `eu` and `edge-2` in `us`. Returns the warnings once every member has the rules.
 fn apply_rules(fleet: &Fleet, released: &Value) -> String {
-    let site = |name: &str, region: &str| json!({ "names": [name], "labels": { "topology.kubernetes.io/region": region } });
+    let site = |name: &str, region: &str| json!({ "names": [name], "labels": { REGION_LABEL: region } });
     let rules = json!({
-        "apiVersion": API_VERSION, "kind": "FleetRules", "namespaces": [{ "names": ["default"], "podSecurity": "privileged" }],
+        "apiVersion": API_VERSION, "kind": "FleetRules",
+        "namespaces": [{ "names": ["default"], "podSecurity": "privileged" }],
         "clusters": [site("edge-1", "eu"), site("edge-2", "us")], "releasedChannels": released,
     });
     let warnings = submit(fleet, &["rules", "apply", "-f", "-"], &rules);
@@ -34,7 +36,9 @@ fn apply_rules(fleet: &Fleet, released: &Value) -> String {
 }
 
 fn apply_class(fleet: &Fleet, spec: &Value) -> String {
-    let class = json!({ "apiVersion": API_VERSION, "kind": "SourceClass", "metadata": { "name": "press" }, "spec": spec });
+    let class = json!({
+        "apiVersion": API_VERSION, "kind": "SourceClass", "metadata": { "name": "press" }, "spec": spec,
+    });
     submit(fleet, &["apply", "-f", "-"], &class)
 }
 

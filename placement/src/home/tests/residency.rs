@@ -125,7 +125,8 @@ fn service_that_cannot_stay_in_the_regions_is_refused_with_its_path() {
     let refusal = fleet().refusal(line("needs: [{source: badge}]"), &complete());
     assert_eq!(
         refusal,
-        "no region is left for line/cleaner: badge → report → cleaner must stay in us; press → cleaner must stay in eu"
+        "no region is left for line/cleaner: badge → report → cleaner must stay in us; \
+         press → cleaner must stay in eu"
     );
 }
 
@@ -221,7 +222,8 @@ fn class_that_gains_a_residency_names_the_channel_that_it_cuts() {
     let warnings = consequences(&apps, &before, &after);
     assert_eq!(
         warnings[0],
-        "this cuts channel reader-sink of app default/line: residency: line/reader is bound to eu, but line/sink is not bound"
+        "this cuts channel reader-sink of app default/line: residency: line/reader is bound to eu, \
+         but line/sink is not bound"
     );
     assert!(warnings[2].starts_with("line/sink belongs in eu now (press → reader → sink)"), "{warnings:?}");
     assert_eq!(consequences(&apps, &after, &after), [""; 0]);
