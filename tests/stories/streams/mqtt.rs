@@ -17,7 +17,7 @@ const TOPIC: &str = "line/7/press";
 const MAX_AGE: Duration = Duration::from_secs(6);
 const NODES: usize = 2;
 
-fn classes(probed: &Mosquitto) -> String {
+fn classes(first: &Mosquitto) -> String {
     let class = |name: &str, connector: &str| {
         format!(
             "apiVersion: codeco.he-codeco.eu/v1alpha1
@@ -27,11 +27,11 @@ spec: {{{connector}, period: 1s, staleAfter: 4s, settle: 1s}}
 "
         )
     };
-    let broker = "brokerLabel: broker, tls: true, credentials: plant";
+    let broker = format!("broker: '{}', brokerLabel: broker, tls: true, credentials: plant", first.guarded);
     [
         class("press", &format!("mqtt: {{{broker}, topic: 'line/+/press'}}")),
         class("plant", &format!("mqtt: {{{broker}, topic: 'spBv1.0/plant/#', sparkplug: true}}")),
-        class("port", &format!("probe: {{tcp: '{}'}}", probed.open)),
+        class("port", &format!("probe: {{tcp: '{}'}}", first.open)),
     ]
     .join("---\n")
 }

@@ -173,6 +173,16 @@ fn read_topic(node: &Node<'_>) -> Option<String> {
     read_checked(node, expected, is_topic_filter)
 }
 
+/// Reads a filter for the topics `spBv1.0/GROUP/TYPE/NODE[/DEVICE]` (Eclipse Sparkplug 3.0, chapter 4).
+fn read_sparkplug_topic(node: &Node<'_>) -> Option<String> {
+    let is_valid = |filter: &str| {
+        let levels_min = if filter.ends_with('#') { 2 } else { 4 };
+        let has_levels = (levels_min..=5).contains(&filter.split('/').count());
+        filter.starts_with("spBv1.0/") && has_levels && is_topic_filter(filter)
+    };
+    read_checked(node, "a filter of Sparkplug B, such as spBv1.0/GROUP/#", is_valid)
+}
+
 fn read_mqtt(node: &Node<'_>) -> Option<Mqtt> {
     let fields = without_password(node)?.object()?;
     let known = ["broker", "brokerLabel", "topic", "sparkplug", "tls", "credentials"];
@@ -180,16 +190,18 @@ fn read_mqtt(node: &Node<'_>) -> Option<Mqtt> {
     let address = "HOST:PORT without a scheme, such as broker.local:1883";
     let broker = fields.require("broker", address);
     let broker = broker.and_then(|node| read_checked(without_password(&node)?, address, is_host_and_port));
-    let topic = fields.require("topic", "a topic filter").and_then(|node| read_topic(&node));
+    let switch = |key| fields.get(key).and_then(|node| read_switch(&node)).unwrap_or(false);
+    let sparkplug = switch("sparkplug");
+    let read_filter = if sparkplug { read_sparkplug_topic } else { read_topic };
+    let topic = fields.require("topic", "a topic filter").and_then(|node| read_filter(&node));
     let is_key = |text: &str| {
         text.parse::<Selector>().is_ok_and(|it| matches!(it.requirements(), [(_, LabelCondition::Exists)]))
     };
-    let switch = |key| fields.get(key).and_then(|node| read_switch(&node)).unwrap_or(false);
     Some(Mqtt {
         broker_label: fields
             .get("brokerLabel")
             .and_then(|it| read_checked(&it, "the key of a label", is_key)),
-        sparkplug: switch("sparkplug"),
+        sparkplug,
         tls: switch("tls"),
         credentials: read_credentials(&fields),
         broker: broker?,

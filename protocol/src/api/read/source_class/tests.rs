@@ -72,6 +72,7 @@ fn mistake_names_its_file_field_and_line() {
         (mqtt("a+/b"), 5, "spec.mqtt.topic"),
         (mqtt("#/#"), 5, "spec.mqtt.topic"),
         (mqtt(""), 5, "spec.mqtt.topic"),
+        ("mqtt: {broker: 'b:1', topic: 'line/#', sparkplug: true}".to_owned(), 5, "a filter of Sparkplug B"),
         (mqtt("$share/g/a"), 5, "take messages away"),
         ("mqtt: {broker: 'mqtt://b:1883', topic: a}".to_owned(), 5, "without a scheme"),
         ("mqtt: {broker: b, topic: a}".to_owned(), 5, "expected HOST:PORT"),
