@@ -37,8 +37,15 @@ pub(super) trait Facts {
     fn users(&self, node: &Reporter) -> Vec<(BoundSource, SourceUser)>;
 }
 
-/// A place in the list: cluster, node, class and id. The node of a shared stream is empty.
-type Position<'a> = [&'a str; 4];
+/// A place in the list: cluster, node, class, id, and the first node that can use the source. The node of a shared
+/// stream is empty, and the last part tells those of different brokers apart.
+type Position<'a> = [&'a str; 5];
+
+fn position_of(source: &SourceView) -> Position<'_> {
+    let [node, first_user] =
+        [source.node.as_ref(), source.nodes.first()].map(|it| it.map_or("", NodeName::as_str));
+    [source.cluster.as_str(), node, &source.class, &source.id, first_user]
+}
 
 /// Copies, by the class and the id of their source.
 type Users = BTreeMap<String, BTreeMap<String, Vec<SourceUser>>>;
@@ -76,10 +83,12 @@ impl<'a> Page<'a> {
         confined_to: &'a [Namespace],
         now: WallTime,
     ) -> Result<Self, ApiError> {
-        let token = filter.continue_from.as_deref().filter(|token| !token.is_empty()).unwrap_or("///");
-        let first = Position::try_from(token.splitn(4, '/').collect::<Vec<_>>()).map_err(|_| {
-            ApiError::invalid("continue is not a token from an earlier page of this list; begin without one")
-        })?;
+        let token = filter.continue_from.as_deref().filter(|token| !token.is_empty()).unwrap_or("////");
+        let [cluster, node, class, first_user, id] = token.splitn(5, '/').collect::<Vec<_>>()[..] else {
+            return Err(ApiError::invalid(
+                "continue is not a token from an earlier page of this list; begin without one",
+            ));
+        };
         // An id may have slashes, as one from a topic does.
         let mut name = filter.source.iter().flat_map(|name| name.splitn(2, '/'));
         Ok(Self {
@@ -89,7 +98,7 @@ impl<'a> Page<'a> {
             now,
             wanted_class: name.next(),
             wanted_id: name.next(),
-            first,
+            first: [cluster, node, class, id, first_user],
             limit: filter.limit.map_or(SOURCES_PAGE_MAX, |limit| limit.min(SOURCES_PAGE_MAX)) as usize,
             items: Vec::new(),
             warnings: Vec::new(),
@@ -152,8 +161,8 @@ impl<'a> Page<'a> {
     pub(super) fn finish(mut self) -> List<SourceView> {
         let next = if self.is_full() { self.items.pop() } else { None };
         let continue_from = next.map(|next| {
-            let node = next.node.as_ref().map_or("", NodeName::as_str);
-            [next.cluster.as_str(), node, &next.class, &next.id].join("/")
+            let [cluster, node, class, id, first_user] = position_of(&next);
+            [cluster, node, class, first_user, id].join("/")
         });
         if self.warnings.len() > WARNINGS_MAX {
             let more = self.warnings.split_off(WARNINGS_MAX).len();
@@ -227,9 +236,10 @@ impl<'a> Page<'a> {
             return;
         }
         let users = self.users([node], facts);
+        let name = node.name.as_str();
         for (class, mut report) in fact.classes {
             let mut sources = std::mem::take(&mut report.sources);
-            sources.retain(|it| self.shows_source([cluster.as_str(), node.name.as_str(), &class, &it.id]));
+            sources.retain(|it| self.shows_source([cluster.as_str(), name, &class, &it.id, name]));
             sources.sort_by(|a, b| a.id.cmp(&b.id));
             let found = Found { cluster, watcher: node, class: &class, report: &report };
             for source in sources {
@@ -258,7 +268,8 @@ impl<'a> Page<'a> {
         for reports in [heard, silent] {
             for listing in listings(reports) {
                 let (class, id) = (listing.class, listing.source.id.as_str());
-                if !self.shows_source([cluster.as_str(), "", class, id]) || !listed.insert((class, id)) {
+                let broker = listing.report.broker.as_str();
+                if !listed.insert((class, id, broker)) {
                     continue;
                 }
                 let Some(watcher) = nodes.iter().find(|node| node.id == listing.watcher) else { continue };
@@ -266,15 +277,16 @@ impl<'a> Page<'a> {
                 let Some(mut view) = self.view(&found, listing.source.clone(), &users) else { continue };
                 let reaches = |node: &&Reporter| {
                     let report = reports.get(&node.id).and_then(|fact| fact.classes.get(class));
-                    report.is_some_and(|report| report.watch() != WatchState::Blind)
+                    report.is_some_and(|it| it.watch() != WatchState::Blind && it.broker == broker)
                 };
                 view.nodes = nodes.iter().filter(reaches).map(|node| node.name.clone()).collect();
-                if self.filter.node.as_ref().is_none_or(|wanted| view.nodes.contains(wanted)) {
+                let is_in_reach = self.filter.node.as_ref().is_none_or(|wanted| view.nodes.contains(wanted));
+                if is_in_reach && self.shows_source(position_of(&view)) {
                     views.push(view);
                 }
             }
         }
-        views.sort_by(|a, b| (&a.class, &a.id).cmp(&(&b.class, &b.id)));
+        views.sort_by(|a, b| position_of(a).cmp(&position_of(b)));
         views
     }
 

@@ -163,8 +163,12 @@ fn stream_is_listed_once_with_the_nodes_that_reach_it_and_a_device_with_its_node
 
 #[test]
 fn pages_of_any_size_add_up_to_the_list() {
-    let fleet = plant();
-    for limit in 1..8 {
+    let mut fleet = plant();
+    let of_another_broker =
+        ClassReport { broker: "other:1883".to_owned(), ..streams(SourceState::Fresh, &["l/7"]) };
+    fleet.node("a/n0", &[("press", of_another_broker)]);
+    assert_eq!(lines(&fleet.all())[..2], ["a press/l/7 n0 Fresh", "a press/l/7 n1,n2 Stale"]);
+    for limit in 1..9 {
         let mut filter = Filter { limit: Some(limit), ..Filter::default() };
         let mut listed = Vec::new();
         loop {
