@@ -67,19 +67,15 @@ impl World {
             }
             HomeNote::FollowsSource(replica, from, to, _) => {
                 self.drawn.count_sight(Sight::SourceFollowedToCluster);
-                let hosts_of = |name| {
-                    (0..self.nodes.len())
-                        .filter(move |it| self.clusters[self.nodes[*it].cluster].name == name)
-                };
+                let is_in = |host: usize, name| self.cluster_name(self.nodes[host].cluster) == name;
                 let own = self.copies().filter(|(_, process)| process.workload.replica == *replica);
-                let own: Vec<_> =
-                    own.filter(|(host, _)| hosts_of(from.clone()).any(|it| it == *host)).collect();
+                let own: Vec<_> = own.filter(|(host, _)| is_in(*host, from)).collect();
                 // The copy may have ended with its node, and the specification may have changed since it started.
                 let ([(host, process)], Some(service)) = (&own[..], self.service_of(replica)) else {
                     return Ok(());
                 };
                 let is_newest = process.workload.spec.generation == service.spec.generation;
-                let targets: Vec<usize> = hosts_of(to.clone()).collect();
+                let targets: Vec<usize> = (0..self.nodes.len()).filter(|host| is_in(*host, to)).collect();
                 if is_newest {
                     self.history.sources.check_move_between_clusters(
                         self.now,
