@@ -8,16 +8,12 @@ use codeco_fabric::process::Member;
 use codeco_fabric::supervision::{ChildSpec, loop_child};
 use codeco_placement::ledger::LedgerInput;
 use codeco_protocol::demands::{ARCH_LABEL, HOSTNAME_LABEL, architecture};
-use codeco_protocol::gossip::HostFact;
+use codeco_protocol::gossip::{HostFact, VOLATILE_FACTS};
 use codeco_protocol::sources::SOURCES_LABEL;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::swm::LedgerRef;
-
-/// The facts that are no labels. They change by themselves, the sizes a little with each boot, and a changed label
-/// is gossiped and may end a replica.
-const VOLATILE_FACTS: [&str; 4] = ["boot-id", "disk", "disk-free", "memory"];
 
 /// Labels, by their keys.
 pub type Labels = BTreeMap<String, String>;
@@ -80,7 +76,8 @@ impl OwnLabels {
     pub(super) fn add_host(&self, host: &HostFact) {
         let steady = host.discovered.iter().filter(|(name, _)| !VOLATILE_FACTS.contains(&name.as_str()));
         let facts = steady.map(|(name, value)| (format!("fact/{name}"), value.clone()));
-        let declared = host.data_sources.iter().map(|(name, value)| (format!("data-source/{name}"), value.clone()));
+        let declared =
+            host.data_sources.iter().map(|(name, value)| (format!("data-source/{name}"), value.clone()));
         self.change(Origin::Host, |present| present.extend(facts.chain(declared)));
     }
 
@@ -100,7 +97,11 @@ impl OwnLabels {
 }
 
 /// Returns the actor `labels`, which follows those of the runtime and tells the ledger of each change.
-pub(super) fn child(own: Arc<OwnLabels>, of_runtime: watch::Receiver<Labels>, ledger: LedgerRef) -> ChildSpec {
+pub(super) fn child(
+    own: Arc<OwnLabels>,
+    of_runtime: watch::Receiver<Labels>,
+    ledger: LedgerRef,
+) -> ChildSpec {
     loop_child("labels", move || forward(Arc::clone(&own), of_runtime.clone(), ledger.clone()))
 }
 
@@ -138,9 +139,15 @@ mod tests {
         let own = OwnLabels::default();
         let value = |key: &str| own.subscribe().borrow().get(key).cloned().unwrap_or_default();
         own.set_standard("node-1");
-        own.set(Origin::Configured, pairs(&[("zone", "option"), (SOURCES_LABEL, "false")]).into_iter().collect());
+        own.set(
+            Origin::Configured,
+            pairs(&[("zone", "option"), (SOURCES_LABEL, "false")]).into_iter().collect(),
+        );
         own.set(Origin::Runtime, pairs(&[("zone", "node")]).into_iter().collect());
-        assert_eq!([value("zone"), value(SOURCES_LABEL), value(HOSTNAME_LABEL)], ["option", "true", "node-1"]);
+        assert_eq!(
+            [value("zone"), value(SOURCES_LABEL), value(HOSTNAME_LABEL)],
+            ["option", "true", "node-1"]
+        );
         own.set(Origin::Configured, Labels::new());
         assert_eq!(value("zone"), "node");
     }

@@ -27,7 +27,6 @@ mod views;
 mod watching;
 
 pub use codeco_protocol::gossip::HostFact;
-use codeco_protocol::passwords;
 pub use host::{Readings, facts};
 pub use labels::Labels;
 pub(crate) use labels::OwnLabels;

@@ -3,11 +3,11 @@
 use std::path::{Path, PathBuf};
 
 use codeco_protocol::gossip::{HOST_ITEMS_MAX, HostFact};
+use codeco_protocol::passwords::without_passwords;
 use codeco_protocol::units::Bytes;
 use parking_lot::Mutex;
 
 use super::host::{Readings, facts, free_percent};
-use super::passwords::without_passwords;
 
 /// Interval between two scans, in seconds.
 pub const SCAN_SECONDS: u32 = 60;

@@ -5,9 +5,8 @@ use codeco_protocol::api::{FactSource, FactView, NodeView, Selector};
 use codeco_protocol::demands::{ARCH_LABEL, Level, architecture};
 use codeco_protocol::gossip::{EnergyFact, HOST_ITEMS_MAX};
 use codeco_protocol::messages::{NodeFacts, watts};
+use codeco_protocol::passwords::without_passwords;
 use codeco_protocol::units::{BootTime, MilliWatts};
-
-use super::passwords::without_passwords;
 
 /// Maximum length of a displayed error text, in characters.
 const VALUE_MAX: usize = 300;

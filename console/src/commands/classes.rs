@@ -71,7 +71,7 @@ pub(super) fn delete(session: &mut Session<'_>, client: &Client, names: &[String
 }
 
 /// Returns the word for an outcome, as `kubectl apply` has it.
-pub(super) fn word(outcome: ClassOutcome) -> &'static str {
+fn word(outcome: ClassOutcome) -> &'static str {
     match outcome {
         ClassOutcome::Created => "created",
         ClassOutcome::Configured => "configured",

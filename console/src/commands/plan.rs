@@ -3,11 +3,12 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use codeco_protocol::api::{ClassDocument, PlanView, PlannedAction, PlannedReplica, Submission, codes};
+use codeco_protocol::api::{
+    ClassDocument, CodecoApp, PlanView, PlannedAction, PlannedReplica, Submission, codes,
+};
 use codeco_protocol::sources::ClassOutcome;
 
 use super::manifests::{explain_refused_objects, read_all, request_body};
-use crate::client::Client;
 use crate::failure::{ExitClass, Failure};
 use crate::render::{clean, differences, weeks};
 use crate::session::{Output, Session};
@@ -31,9 +32,18 @@ impl PlanArgs {
         let Submission { apps, classes, objects, warnings } = read_all(&self.files, session)?;
         session.warn(&warnings)?;
         let client = session.client()?;
-        let changes_classes = self.print_classes(session, &client, &classes)?;
+        let outcomes = super::classes::plan(&client, &classes)?;
+        self.print_classes(session, &classes, &outcomes)?;
+        let changes_classes = outcomes.iter().any(|outcome| *outcome != ClassOutcome::Unchanged);
+        let created = classes.iter().zip(&outcomes).filter(|(_, outcome)| **outcome == ClassOutcome::Created);
+        let created: Vec<&str> = created.map(|(class, _)| class.name()).collect();
         let mut plans = Vec::new();
         for app in &apps {
+            if let Some(class) = needed_among(app, &created) {
+                let name = &app.metadata.name;
+                self.note(session, &format!("app/{name} can be planned once sourceclass/{class} exists"))?;
+                continue;
+            }
             let planned = client.plan(&format!("app/{}", app.metadata.name), &request_body(app, &objects)?);
             plans.extend(planned.map_err(explain_refused_objects)?);
         }
@@ -51,31 +61,38 @@ impl PlanArgs {
         Ok(())
     }
 
-    /// Prints the effect on each class. Returns `true` if any would change.
     fn print_classes(
         &self,
         session: &mut Session<'_>,
-        client: &Client,
         classes: &[ClassDocument],
-    ) -> Result<bool, Failure> {
-        let outcomes = super::classes::plan(client, classes)?;
-        for (class, outcome) in classes.iter().zip(&outcomes) {
-            let line = match outcome {
-                ClassOutcome::Unchanged => format!("sourceclass/{} exists already", class.name()),
-                _ => format!(
-                    "sourceclass/{} would be {}; applications are planned without that",
-                    class.name(),
-                    super::classes::word(*outcome)
-                ),
+        outcomes: &[ClassOutcome],
+    ) -> Result<(), Failure> {
+        for (class, outcome) in classes.iter().zip(outcomes) {
+            let effect = match outcome {
+                ClassOutcome::Created => "would be created",
+                ClassOutcome::Configured => "would be changed; applications are planned with the present one",
+                ClassOutcome::Unchanged => "exists already",
             };
-            // The JSON is a list of plans of applications, and stays one.
-            match self.output.yaml() {
-                Some(_) => writeln!(session.stderr, "{line}")?,
-                None => writeln!(session.stdout, "{line}")?,
-            }
+            self.note(session, &format!("sourceclass/{} {effect}", class.name()))?;
         }
-        Ok(outcomes.iter().any(|outcome| *outcome != ClassOutcome::Unchanged))
+        Ok(())
     }
+
+    /// Prints a line that is no plan of an application. JSON and YAML stay a list of those.
+    fn note(&self, session: &mut Session<'_>, line: &str) -> Result<(), Failure> {
+        match self.output.yaml() {
+            Some(_) => writeln!(session.stderr, "{line}")?,
+            None => writeln!(session.stdout, "{line}")?,
+        }
+        Ok(())
+    }
+}
+
+/// Returns the first of these classes that an application needs.
+fn needed_among(app: &CodecoApp, classes: &[&str]) -> Option<String> {
+    let services = app.resolve(1).ok()?.services;
+    let needs = services.iter().flat_map(|service| service.workload.needs());
+    needs.map(|need| need.class).find(|class| classes.contains(&class.as_str()))
 }
 
 fn print(session: &mut Session<'_>, plan: &PlanView, wide: bool) -> Result<(), Failure> {

@@ -26,6 +26,9 @@ fn classes_are_applied_before_applications_and_deleted_after_them() {
     let planned = fixture.run_with(&["plan", "--detailed-exitcode", "-f", "-"], class("camera", "{usb: {}}"));
     assert_eq!(planned.class, ExitClass::Changes, "{}", planned.stderr);
     assert!(planned.stdout.starts_with("sourceclass/camera would be created"), "{}", planned.stdout);
+    let needing = text.replace("{codecoapp-", "{placement: {needs: [{source: camera}]}, codecoapp-");
+    let planned = fixture.run_with(&["plan", "-f", "-"], needing).stdout;
+    assert!(planned.ends_with("app/web can be planned once sourceclass/camera exists\n"), "{planned}");
     let applied = fixture.run_with(&["apply", "-f", "-"], &text);
     assert!(applied.stdout.starts_with("sourceclass/camera created\napp/web"), "{}", applied.stderr);
     let table = fixture.run(&["get", "sourceclasses"]).stdout;

@@ -8,6 +8,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::{ComplianceView, FailedRule, LabelCondition, Selector};
 use crate::demands::{ARCH_LABEL, Level, architecture};
+use crate::gossip::VOLATILE_FACTS;
 use crate::ids::ServiceName;
 use crate::messages::NodeFacts;
 
@@ -50,7 +51,7 @@ fn read_level<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Level, D::Er
     })
 }
 
-/// Checks the number and the names of the rules.
+/// Checks the number of the rules, their names, and the facts that they read.
 pub(super) fn check_rules(rules: &[ComplianceRule]) -> Result<(), String> {
     if rules.len() > COMPLIANCE_RULES_MAX {
         return Err(format!(
@@ -58,7 +59,13 @@ pub(super) fn check_rules(rules: &[ComplianceRule]) -> Result<(), String> {
             rules.len()
         ));
     }
-    for (index, ComplianceRule { name, .. }) in rules.iter().enumerate() {
+    for (index, ComplianceRule { name, require, .. }) in rules.iter().enumerate() {
+        let mut facts = require.requirements().iter().filter_map(|(key, _)| key.strip_prefix(FACT_PREFIX));
+        if let Some(fact) = facts.find(|fact| VOLATILE_FACTS.contains(fact)) {
+            return Err(format!(
+                "compliance[{index}].require: found fact/{fact}, which changes by itself, expected a steady fact or a label"
+            ));
+        }
         if ServiceName::new(name.as_str()).is_err() || rules[..index].iter().any(|other| other.name == *name)
         {
             return Err(format!(
@@ -173,6 +180,7 @@ mod tests {
             ("- {name: a, require: b, level: High}".to_owned(), "level: found \"High\""),
             ("- {name: a, require: b}".to_owned(), "missing field `level`"),
             ("- {name: A, require: b, level: Low}".to_owned(), "compliance[0].name"),
+            ("- {name: a, require: fact/memory, level: Low}".to_owned(), "changes by itself"),
             (good.repeat(2), "compliance[1].name"),
             (good.repeat(COMPLIANCE_RULES_MAX + 1), "at most 32"),
         ] {

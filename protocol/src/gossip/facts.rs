@@ -123,6 +123,10 @@ pub struct HostFact {
 /// Maximum number each of discovered properties, data sources and images of a host.
 pub const HOST_ITEMS_MAX: usize = 64;
 
+/// The facts that are no labels. They change by themselves, the sizes a little with each boot, and a changed label
+/// is gossiped and may end a replica.
+pub const VOLATILE_FACTS: [&str; 4] = ["boot-id", "disk", "disk-free", "memory"];
+
 /// A voter, as reported by the lead.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct VoterFact {

@@ -19,7 +19,7 @@ pub use energy::{
 };
 pub use facts::{
     BrakeFact, CertificateFact, ClusterFact, ElectorateFact, Fact, HOST_ITEMS_MAX, HostFact, MemberFact,
-    ReplicaFact, ReplicaState, UplinkFact, VoterFact,
+    ReplicaFact, ReplicaState, UplinkFact, VOLATILE_FACTS, VoterFact,
 };
 pub use forgotten::{FORGOTTEN_NODES_MAX, ForgottenNodes};
 pub use homes::{ApiTokenFact, AppFact};
