@@ -20,6 +20,7 @@ use super::changes::HomeWatch;
 use super::clusters::{WantsNodes, WantsSources};
 use super::home_events::record_home_note;
 use super::parcels::Deliveries;
+use super::source_feed::describe_for;
 use crate::acm::duplicates::DuplicateReplicas;
 
 /// The home's actor.
@@ -103,6 +104,10 @@ impl HomeEffects {
             .get::<WantsSources>()
             .0
             .store(home.wants_sources(), Ordering::Relaxed);
+        // An application that was restored or adopted has not passed the API.
+        let services =
+            updates.iter().filter_map(|(uid, _)| home.app(*uid)).flat_map(|app| &app.spec.services);
+        describe_for(&self.member.shared_state, services.map(|service| &service.spec));
         self.changes.fetch_add(1, Ordering::Relaxed);
         for (uid, fact) in &updates {
             fact.iter().for_each(|fact| self.member.learn_app(*uid, &fact.namespace, &fact.name));

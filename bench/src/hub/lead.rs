@@ -20,6 +20,7 @@ use codeco_protocol::messages::{
     BidLine, ControlMessage, Demand, DrainOutlook, HeldPhase, NodeFacts, RunPhase,
 };
 use codeco_protocol::resources::Resources;
+use codeco_protocol::sources::SOURCES_LABEL;
 use codeco_protocol::token::{Attempt, Term, Token};
 use codeco_protocol::units::{Bytes, MilliCpu};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
@@ -149,7 +150,7 @@ impl Lead {
             incarnation: Incarnation(1),
             capacity: capacity.clone(),
             free: free.clone(),
-            labels: Vec::new(),
+            labels: vec![(SOURCES_LABEL.to_owned(), "true".to_owned())],
             power: None,
             cordoned: false,
             round_trips: Vec::new(),

@@ -107,7 +107,7 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
     check_profiles(&stage.fleet, shared)?;
     measure_requests(&stage.api, apps, seed, &mut report)?;
     let published = sources::measure(&stage, options.sources as usize, &mut report)?;
-    measure_restart(&mut stage.fleet, clusters, apps, &mut report)?;
+    measure_restart(&mut stage.fleet, clusters, apps + 1, &mut report)?;
     stage.api = Api::new(&stage.fleet.access()?, Vec::new())?;
     published.measure_after_restart(&stage, &mut report)?;
     if options.console {

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use codeco_console::local::Api;
 use codeco_fabric::clock::wall_now;
 use codeco_fabric::process::Member;
-use codeco_protocol::api::{List, QueryView, codes};
+use codeco_protocol::api::{AppView, List, QueryView, codes};
 use codeco_protocol::extension::Extensions;
 use codeco_protocol::gossip::{Fact, FactKey};
 use codeco_protocol::sources::{
@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use super::stage::Stage;
 use super::{latencies, list, quantile, row, until};
 use crate::report::Report;
-use crate::testbed::Error;
+use crate::testbed::{self, Error};
 use crate::usage::usage;
 
 const CASE: &str = "sources";
@@ -113,7 +113,8 @@ pub(super) struct Published {
     count: usize,
 }
 
-/// Deals `wanted` sources out to the sites, as far as a node's limit allows, and measures the hub with them.
+/// Deals `wanted` sources out to the sites, as far as a node's limit allows, and measures the hub with them. It
+/// adds one application.
 pub(super) fn measure(stage: &Stage, wanted: usize, report: &mut Report) -> Result<Published, Error> {
     let (api, pid, sites) = (&stage.api, stage.hub_pid()?, stage.members().len());
     let count = wanted.min(sites * NODE_SOURCES_MAX);
@@ -121,6 +122,8 @@ pub(super) fn measure(stage: &Stage, wanted: usize, report: &mut Report) -> Resu
     eprintln!("hub: measuring {count} sources");
     let without = usage(pid)?.memory;
     let last = stage.members().last().ok_or("there is no site")?;
+    publish(last, &of_site(sites - 1));
+    apply_reader(api)?;
     let change_alone = time_changes(last, of_site(sites - 1), pid)?;
     for (site, member) in stage.members().enumerate() {
         publish(member, &of_site(site));
@@ -134,6 +137,21 @@ pub(super) fn measure(stage: &Stage, wanted: usize, report: &mut Report) -> Resu
     let added = (usage(pid)?.memory - without) * 1_048_576.0 / 1e6;
     report.against(&row(CASE, "memory added, after all queries", "MB", added), "allowed: 20 MB", 20.0);
     Ok(published)
+}
+
+/// Applies the classes, and an application that needs a source, so that the hub's home follows them all.
+fn apply_reader(api: &Api) -> Result<(), Error> {
+    let class = |name: &str| json!({"apiVersion": "codeco.he-codeco.eu/v1alpha1", "kind": "SourceClass", "metadata": {"name": name}, "spec": {"folder": {}}});
+    let classes = json!({"classes": [class("camera"), class("press")]});
+    api.request::<Value>("source-classes", Some(classes.to_string().as_bytes()))?;
+    let container = json!({"name": "work", "command": ["work"], "resources": {"requests": {"cpu": "1m", "memory": "1Mi"}}});
+    let manifest =
+        testbed::app("reader", &container, &json!({"replicas": 1, "needs": [{"source": "press"}]}));
+    api.request::<Value>("apps", Some(manifest.to_string().as_bytes()))?;
+    until("the reader is ready", || {
+        let found: List<AppView> = api.request("apps?namespace=default&app=reader", None)?;
+        Ok(found.items.iter().any(|app| app.replicas_ready == 1))
+    })
 }
 
 /// Changes a site's sources again and again. Returns the hub's processor time for each change, its rest included.

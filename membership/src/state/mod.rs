@@ -405,6 +405,12 @@ impl View {
         direct.map(|fact| &**fact).or_else(|| self.map.fact(key))
     }
 
+    /// Returns a signed fact with a fixed key. It is the same allocation for as long as the fact is unchanged.
+    #[must_use]
+    pub fn shared_fact(&self, key: &FactKey) -> Option<&Arc<Fact>> {
+        self.map.fixed[key.fixed_index()?].as_ref()
+    }
+
     /// Returns a number that grows with every change of the facts within one life.
     #[must_use]
     pub fn changes(&self) -> u64 {

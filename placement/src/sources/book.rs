@@ -146,12 +146,17 @@ impl SourceBook {
         self.nodes.get(&node)?.classes.get(class)
     }
 
-    /// Returns the node's report on a class and the history that holds for the node.
-    fn history(&self, node: NodeId, class: &str) -> Result<(&ClassReport, &History), Uncertainty> {
+    /// Returns the node's report on the need's class and the history that holds for the node.
+    fn history(&self, node: NodeId, need: &Need) -> Result<(&ClassReport, &History), Uncertainty> {
+        let class = need.class.as_str();
         let fact = self.nodes.get(&node).ok_or(Uncertainty::NoFact)?;
         let report = fact.classes.get(class).ok_or(Uncertainty::NotLookedFor)?;
         if report.watch() == WatchState::Blind {
             return Err(Uncertainty::Blind);
+        }
+        // The shell adds the attributes once it has seen the need. Until then no source may pass for unsuited.
+        if report.attributes_left_out && !need.attributes.is_empty() {
+            return Err(Uncertainty::NoFact);
         }
         let history = self.classes.get(class).and_then(|book| book.histories.get(&Scope::of(node, report)));
         Ok((report, history.ok_or(Uncertainty::Unlisted)?))
@@ -160,7 +165,7 @@ impl SourceBook {
     /// Judges the source `id` of the need's class, as `node` can use it. The need's own id does not count.
     #[must_use]
     pub fn judge(&self, now: Now, node: NodeId, need: &Need, id: &str) -> Verdict {
-        let (report, history) = match self.history(node, &need.class) {
+        let (report, history) = match self.history(node, need) {
             Ok(known) => known,
             Err(uncertainty) => return Verdict::Unknown(uncertainty),
         };
@@ -180,7 +185,7 @@ impl SourceBook {
         need: &'a Need,
     ) -> impl Iterator<Item = Sighting<'a>> {
         let bound = need.id.as_deref().map_or(Bound::Unbounded, Bound::Included);
-        self.history(node, &need.class).into_iter().flat_map(move |(report, history)| {
+        self.history(node, need).into_iter().flat_map(move |(report, history)| {
             history.entries.range::<str, _>((bound, bound)).filter_map(move |(_, entry)| {
                 let source = entry.source(&self.nodes, &need.class).filter(|it| has_attributes(it, need))?;
                 Some(Sighting { source, report, verdict: verdict(now, need, report, entry, Some(source)) })
@@ -191,7 +196,7 @@ impl SourceBook {
     /// Returns the reason why the node has no source for a new copy; `None` if it has one. Holders do not count.
     #[must_use]
     pub fn obstacle<'a>(&'a self, now: Now, node: NodeId, need: &'a Need) -> Option<Obstacle<'a>> {
-        let history = match self.history(node, &need.class) {
+        let history = match self.history(node, need) {
             Ok((_, history)) => history,
             Err(uncertainty) => {
                 let problem = self.report(node, &need.class).map_or("", |report| report.problem.as_str());

@@ -102,6 +102,9 @@ pub struct ClassReport {
     /// `HOST:PORT` of the node's broker; empty for other connectors. Only nodes of one broker share a subscription.
     #[prost(string, tag = "15")]
     pub broker: String,
+    /// True if the reader has dropped the attributes of the sources from its copy, to save memory.
+    #[prost(bool, tag = "16")]
+    pub attributes_left_out: bool,
 }
 
 /// The sources of a node. A class that it does not look for has no entry.

@@ -14,7 +14,7 @@ use codeco_protocol::sources::{Need, SourceState};
 use codeco_protocol::workload::WorkloadSpec;
 
 use super::fleet::{MemberFleet, error};
-use crate::acm::source_feed::sources;
+use crate::acm::source_feed::{describe_for, sources};
 
 /// Counts the sources that would get a replica of a service with `each: source`. One that several clusters reach
 /// counts in the first of `clusters`.
@@ -132,6 +132,7 @@ impl MemberFleet {
 
     /// Returns the sources if a service has needs: the home may not have tracked them so far.
     pub(super) fn sources_for(&self, spec: &AppSpec) -> Option<SourcesByCluster> {
+        describe_for(&self.member.shared_state, spec.services.iter().map(|service| &service.spec));
         spec.services.iter().any(ServiceSpec::has_needs).then(|| sources(&self.member.shared_state))
     }
 
@@ -142,6 +143,7 @@ impl MemberFleet {
         for service in &resolved.services {
             let mut own = service.workload.need_warnings(&classes);
             if service.workload.each() == Some(Each::Source) {
+                describe_for(&self.member.shared_state, [&service.workload]);
                 let known = sources(&self.member.shared_state);
                 if count_sources(&known, &service.workload, known.keys()).is_empty() {
                     own.push(

@@ -8,7 +8,8 @@ use std::sync::Arc;
 
 use codeco_api::fleet::{ApiError, Filter};
 use codeco_fabric::clock::boot_now;
-use codeco_placement::home::{AppSpec, ClusterFacts, ReportedNode, ServiceSpec, SourcesByCluster};
+use codeco_fabric::peers::SharedState;
+use codeco_placement::home::{AppSpec, ClusterFacts, ReportedNode, ServiceSpec};
 use codeco_protocol::api::{Each, FleetRules, Usage};
 use codeco_protocol::ids::{AppName, Namespace};
 use tokio::sync::{Mutex, OwnedMutexGuard};
@@ -18,7 +19,7 @@ use super::needs::count_sources;
 use super::rules::refusal;
 use super::views::AppSnapshot;
 use crate::acm::clusters::{cluster_facts, nodes};
-use crate::acm::source_feed::sources;
+use crate::acm::source_feed::{describe_for, sources};
 
 /// Held from the check of a quota until the home has the application, so that two requests cannot both take the rest.
 #[derive(Debug, Default)]
@@ -32,7 +33,8 @@ struct Places<'a> {
     rules: &'a FleetRules,
     clusters: Vec<ClusterFacts>,
     nodes: Vec<ReportedNode>,
-    sources: SourcesByCluster,
+    /// Sources are decoded only for a service that needs their number.
+    shared_state: &'a SharedState,
 }
 
 impl Places<'_> {
@@ -49,8 +51,12 @@ impl Places<'_> {
                     .is_ok()
         });
         if service.spec.each() == Some(Each::Source) {
-            let counts =
-                count_sources(&self.sources, &service.spec, clusters.clone().map(|cluster| &cluster.name));
+            describe_for(self.shared_state, [&service.spec]);
+            let counts = count_sources(
+                &sources(self.shared_state),
+                &service.spec,
+                clusters.clone().map(|cluster| &cluster.name),
+            );
             return service
                 .add_usage(usage, clusters, |cluster| counts.get(&cluster.name).copied().unwrap_or(0));
         }
@@ -84,13 +90,13 @@ fn by_namespace(apps: &[AppSnapshot]) -> BTreeMap<&Namespace, Specs<'_>> {
 }
 
 impl MemberFleet {
-    fn places<'a>(&self, rules: &'a FleetRules) -> Places<'a> {
+    fn places<'a>(&'a self, rules: &'a FleetRules) -> Places<'a> {
         let shared_state = &self.member.shared_state;
         Places {
             rules,
             clusters: cluster_facts(shared_state, boot_now()),
             nodes: nodes(shared_state),
-            sources: sources(shared_state),
+            shared_state,
         }
     }
 
