@@ -80,6 +80,8 @@ pub mod numbers {
         CLASSES_VERSION = 115;
         /// Field of `Accepted`: [`crate::sources::WithoutSource`].
         WITHOUT_SOURCE = 130;
+        /// Field of `Accepted`: [`crate::sources::ServedSource`].
+        SERVED_SOURCE = 140;
 
         // 1000 to 1999: specifications and journal records.
 

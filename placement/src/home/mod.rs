@@ -669,6 +669,7 @@ impl Home {
                     without_source: WithoutSource::find(&fields),
                 };
                 self.handle_accepted(now, cluster, mandate, &replica, report, out);
+                self.recall_if_serving_another(cluster, mandate, &replica, &fields, out);
             }
             M::Declined { term, mandate, replica, reason, .. } if term.owner == from => {
                 self.handle_handed_back(now, cluster, term, mandate, &replica, (Some(reason), None), out);

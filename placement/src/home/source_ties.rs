@@ -5,14 +5,15 @@
 //! `source_census.rs` decides who gets and loses a replica.
 
 use codeco_protocol::api::Each;
-use codeco_protocol::extension::{Extension, numbers};
-use codeco_protocol::ids::{AppUid, ServiceName};
-use codeco_protocol::sources::{SourcePin, SourceTie};
+use codeco_protocol::extension::{Extension, Extensions, numbers};
+use codeco_protocol::ids::{AppUid, ClusterName, ReplicaId, ServiceName};
+use codeco_protocol::sources::{ServedSource, SourcePin, SourceTie};
+use codeco_protocol::token::MandateId;
 use codeco_protocol::workload::WorkloadSpec;
 
 use super::data::DataCluster;
 use super::source_census::Standing;
-use super::{App, HomeRecord, HomeReplica, ServiceSpec};
+use super::{App, Home, HomeOutput, HomeRecord, HomeReplica, ServiceSpec};
 use crate::extensions::ExtensionChange;
 
 type Key = (ServiceName, u32);
@@ -132,5 +133,28 @@ impl App {
         Some(format!(
             "waits until {service}-{index}, an earlier replica that may have its source, has stopped"
         ))
+    }
+}
+
+impl Home {
+    /// Recalls a copy that its lead reports with another source than its replica's. An offer of the same generation
+    /// would not replace it. That happens after a restore or an adoption from a backup that lacked the tie.
+    pub(super) fn recall_if_serving_another(
+        &mut self,
+        cluster: &ClusterName,
+        mandate: MandateId,
+        replica: &ReplicaId,
+        fields: &Extensions,
+        out: &mut Vec<HomeOutput>,
+    ) {
+        let Ok(Some(ServedSource { id })) = fields.get() else { return };
+        let Some(app) = self.app(replica.app).filter(|app| !app.is_awaiting_keepers()) else { return };
+        let key = (replica.service.clone(), replica.index);
+        let held = app.replicas.get(&key).and_then(|entry| entry.mandate.as_ref());
+        let is_current =
+            held.is_some_and(|held| held.id == mandate && held.cluster == *cluster && !held.recalling);
+        if is_current && app.source_of(&key).is_some_and(|tie| tie.id != id) {
+            self.record(HomeRecord::Recalling { replica: replica.clone(), mandate }, out);
+        }
     }
 }

@@ -3,9 +3,11 @@
 
 use std::fmt;
 
+use codeco_protocol::api::Each;
 use codeco_protocol::extension::Extensions;
 use codeco_protocol::ids::{NodeName, ReplicaId};
 use codeco_protocol::messages::WaitsFor;
+use codeco_protocol::sources::ServedSource;
 
 use super::Lead;
 use crate::rules::attempt::Stage;
@@ -75,6 +77,12 @@ impl Lead {
         }
         if let Some(without) = m.without_source() {
             let _ = fields.set(without);
+        }
+        if m.spec.each() == Some(Each::Source) && m.stage.may_run() && !m.is_outdated() {
+            let first_need = m.spec.needs().into_iter().next().unwrap_or_default();
+            if let Some(source) = m.placed.sources.iter().find(|source| source.class == first_need.class) {
+                let _ = fields.set(&ServedSource { id: source.id.clone() });
+            }
         }
         fields
     }

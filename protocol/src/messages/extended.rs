@@ -30,6 +30,7 @@ const FIELDS: &[u16] = &[
     numbers::VOTE_SPAN,
     numbers::NEEDED_SOURCES,
     numbers::WITHOUT_SOURCE,
+    numbers::SERVED_SOURCE,
 ];
 
 /// Number of the variants of [`ControlMessage`] that 0.2.0 has. They come first, and only they take fields.

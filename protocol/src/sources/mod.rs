@@ -20,5 +20,5 @@ pub use fact::{
 };
 pub use given::{ENV_SOURCE, GivenSource, GivenSources};
 pub use needs::{BoundSource, BoundSources, NEEDS_MAX, Need, NeededSources, Needs, SOURCES_LABEL, SourcePin};
-pub use tie::{SOURCE_REPLICAS_MAX, SourceTie};
+pub use tie::{SOURCE_REPLICAS_MAX, ServedSource, SourceTie};
 pub use without::{SourceHold, WithoutSource};

@@ -30,3 +30,16 @@ impl SourceTie {
         format!("{}/{}", self.class, self.id)
     }
 }
+
+/// The field of `Accepted` with the source that the copy of a service with `each: source` has. A home whose journal was
+/// behind may have given the index to another.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct ServedSource {
+    /// Id of the source.
+    #[prost(string, tag = "1")]
+    pub id: String,
+}
+
+impl Content for ServedSource {
+    const NUMBER: u16 = numbers::SERVED_SOURCE;
+}

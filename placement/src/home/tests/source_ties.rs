@@ -194,3 +194,16 @@ fn replica_whose_source_is_unknown_holds_up_no_drain() {
     sites.run(2);
     assert_eq!(sites.places(), []);
 }
+
+#[test]
+fn home_with_an_old_journal_ends_a_copy_whose_index_it_has_given_to_another_source() {
+    let mut sites = serving(&[]);
+    let old_journal = sites.fixture.journal.clone();
+    sites.set(EAST, "b", Fresh);
+    sites.run(1);
+    sites.fixture.home = Home::recover(HomeConfig::new(HOME, 1), &old_journal);
+    sites.fixture.feed_clusters();
+    sites.set(EAST, "a", Fresh);
+    sites.run(40);
+    assert_eq!(sites.places(), [(0, EAST, "a"), (1, EAST, "b")]);
+}

@@ -3,7 +3,9 @@
 use codeco_protocol::extension::Extensions;
 use codeco_protocol::ids::Incarnation;
 use codeco_protocol::messages::NodeFacts;
-use codeco_protocol::sources::{Need, NeededSources, Needs, Reach, SourceHold, SourceState, WithoutSource};
+use codeco_protocol::sources::{
+    Need, NeededSources, Needs, Reach, ServedSource, SourceHold, SourceState, WithoutSource,
+};
 
 use super::*;
 use crate::sources::testing::{self, SETTLE, report};
@@ -176,10 +178,15 @@ impl Sites {
             number: 0,
             uplink: Default::default(),
         };
-        let without =
-            WithoutSource { class: CLASS.into(), id: source, hold: self.hold.into(), reason: "held".into() };
+        let without = WithoutSource {
+            class: CLASS.into(),
+            id: source.clone(),
+            hold: self.hold.into(),
+            reason: "held".into(),
+        };
         let is_due = lost_since.is_some_and(|since| self.fixture.now.since(since) >= SETTLE);
-        let fields = if is_due { Extensions::of(&without) } else { Extensions::NONE };
+        let mut fields = if is_due { Extensions::of(&without) } else { Extensions::NONE };
+        fields.set(&ServedSource { id: source }).unwrap();
         self.fixture.receive(lead, accepted.with_fields(fields))
     }
 
