@@ -16,7 +16,7 @@ use super::broker::Broker;
 use super::memory::Memory;
 use super::peers::Peers;
 use super::topics::Filter;
-use super::watcher::{Fault, SILENCE_MAX, Watcher};
+use super::watcher::{BUSY_BYTES, Fault, SILENCE_MAX, Watcher};
 use super::wire::Wire;
 use crate::mdm::sources::credentials::Credentials;
 use crate::mdm::sources::job::Job;
@@ -33,9 +33,7 @@ const BUFFER_BYTES: usize = 16 << 10;
 /// Limits of one round of reading. With [`BUSY_REST`] they bound the share of a core that a flood gets.
 const ROUND_BYTES_MAX: usize = 1 << 20;
 const ROUND_PACKETS_MAX: usize = 2_000;
-/// Bytes in a round from which the stream counts as busy. Its rests are then short, so that the socket's buffer suffices.
-const BUSY_BYTES: usize = 2 << 10;
-/// Time between two rounds of a busy stream.
+/// Time between two rounds of a busy stream. It is short, so that the socket's buffer suffices.
 const BUSY_REST: Micros = Micros::from_millis(100);
 /// Longest time between two rounds of any other.
 const REST_MAX: Micros = Micros::from_secs(2);

@@ -246,6 +246,17 @@ fn watcher_that_is_behind_calls_no_source_stale() {
 }
 
 #[test]
+fn answer_behind_a_busy_stream_changes_no_round_trip() {
+    let mut site = Site::plain().connected();
+    site.is_answering = false;
+    for _ in 0..5 {
+        site.pass(31);
+        site.receive([message("line/7", &[0; 4_000]), PONG.to_vec()].concat());
+    }
+    assert_eq!((site.report().round_trip_us, site.fault), (Some(0), None));
+}
+
+#[test]
 fn flood_of_topics_displaces_no_source_and_stops_being_news() {
     let mut site = Site::plain().connected();
     site.publish("line/real");

@@ -34,6 +34,9 @@ const PING_INTERVAL_MIN: Micros = Micros::from_secs(10);
 const PING_INTERVAL_MAX: Micros = Micros::from_secs(60);
 /// Least time between two pings.
 const PING_GAP_MIN: Micros = Micros::from_millis(250);
+/// Bytes at once from which a stream counts as busy. The shell then rests before it reads on, so an answer behind them
+/// tells no round trip.
+pub(super) const BUSY_BYTES: usize = 2 << 10;
 /// Bytes between a ping and its answer above which the watcher counts as behind. A broker drops the messages of such a
 /// subscriber (mosquitto.conf(5), `max_queued_messages`).
 const BACKLOG_BYTES_MAX: usize = 256 << 10;
@@ -263,7 +266,7 @@ impl Watcher {
         let Some(backlog) = connection.backlog.take() else { return };
         let (stage, pinged) = (connection.stage, connection.pinged);
         let is_behind = backlog > BACKLOG_BYTES_MAX;
-        if !is_behind {
+        if backlog < BUSY_BYTES {
             self.is_changed |= self.round_trip.record(now.boot.since(pinged));
         }
         match stage {

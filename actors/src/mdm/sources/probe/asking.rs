@@ -60,8 +60,8 @@ fn connect(authority: &str, deadline: Duration) -> Result<Outcome, Failure> {
 fn get(prober: &Prober, url: &str) -> Result<Outcome, Failure> {
     let began = boot_now();
     Ok(match prober.status(url)? {
-        200..300 => Outcome::Answered(boot_now().since(began)),
-        status @ 300..400 => {
+        200..=299 => Outcome::Answered(boot_now().since(began)),
+        status @ 300..=399 => {
             Outcome::Unclear(format!("it answers {status}, and no redirect is followed: name the final URL"))
         }
         status @ (401 | 403) => {
