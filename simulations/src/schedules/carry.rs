@@ -310,7 +310,7 @@ impl World {
                     self.log.line(self.now, format_args!("lead {own_id:?} notes {note:?}"));
                 }
                 ElectorOutput::Lead(LeadOutput::Decided(decision)) => {
-                    self.check_compliance(cluster, &decision)?
+                    self.check_compliance(cluster, &decision)?;
                 }
                 ElectorOutput::Lead(_) => {}
                 ElectorOutput::Note(note) => {
