@@ -261,7 +261,7 @@ fn every_field_of_the_views_has_a_known_shape() {
             Shape::Any => panic!("{path} would not be checked"),
             Shape::List(inner) | Shape::Map(inner) => assert_known(path, inner),
             Shape::Object(fields) => {
-                fields.iter().for_each(|(name, it)| assert_known(&format!("{path}.{name}"), it))
+                fields.iter().for_each(|(name, it)| assert_known(&format!("{path}.{name}"), it));
             }
             _ => {}
         }
