@@ -22,7 +22,7 @@ pub(crate) mod fates;
 mod fault;
 mod get;
 pub(crate) mod graph;
-mod history;
+pub(crate) mod history;
 mod login;
 mod logs;
 mod manifests;
