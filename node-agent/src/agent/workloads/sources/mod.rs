@@ -265,7 +265,7 @@ impl Workloads {
             match self.runtime.list().await {
                 Ok(listed) => break listed,
                 Err(error) => {
-                    tracing::warn!(%replica, %error, "not restarted yet; asking until there is an answer")
+                    tracing::warn!(%replica, %error, "not restarted yet; asking until there is an answer");
                 }
             }
             tokio::time::sleep(RETRY).await;
