@@ -63,6 +63,7 @@ mod runs;
 mod second_hub;
 mod sign_in;
 mod sites;
+mod source_replicas;
 mod stage;
 mod streams;
 mod summary;
@@ -156,6 +157,7 @@ fn main() -> ExitCode {
             sign_in::STORIES,
             console_server::STORIES,
             sites::STORIES,
+            source_replicas::STORIES,
             looking::STORIES,
             features::STORIES,
             summary::STORIES,

@@ -293,3 +293,18 @@ fn change_that_waits_for_its_hub_is_not_ready_by_the_status_before() {
     let waiting = AppStatus::waiting(Some(&before), 8, "not heard", "");
     assert_eq!((words(&waiting).as_str(), waiting.observed_generation), (UNKNOWN, 7));
 }
+
+#[test]
+fn ready_copy_without_its_source_is_a_warning_with_the_fleets_condition() {
+    let mut case = Case::settled();
+    let condition = json!({
+        "type": "SourcesAvailable", "status": "False", "reason": "SourceMissing", "message": "press/7 is gone",
+        "lastTransitionTime": 1,
+    });
+    case.app.conditions.push(serde_json::from_value(condition).unwrap());
+    let status = case.status(0, &[ReplicaView { sources: vec!["press/7".to_owned()], ..running(2) }]);
+    let repeated = status.conditions.last().unwrap();
+    assert_eq!((repeated.kind.as_str(), repeated.status.as_str()), ("SourcesAvailable", "False"));
+    assert_eq!((status.is_ready(), status.error_msg.as_str()), (true, "press/7 is gone"));
+    assert_eq!(status.placements[0].sources, ["press/7"]);
+}
