@@ -2069,6 +2069,12 @@ var NODE_TONE = {
   CutOff: "silent",
   Unknown: "silent"
 };
+var SOURCE_TONE = {
+  Fresh: "well",
+  Stale: "warning",
+  Gone: "failed",
+  Unknown: "unknown"
+};
 var REPLICA_TONE = {
   Pending: "warning",
   Reserving: "changing",
@@ -2311,24 +2317,24 @@ function Legend({ entries }) {
     name
   ] }, name)) });
 }
-function steps(values, top) {
-  return values.map((value, index) => `${index === 0 ? "M0 " : "V"}${(1 - value / top).toFixed(4)}h1`).join("");
+function steps(values, top2) {
+  return values.map((value, index) => `${index === 0 ? "M0 " : "V"}${(1 - value / top2).toFixed(4)}h1`).join("");
 }
-function Area({ values, top }) {
-  const line = steps(values, top);
+function Area({ values, top: top2 }) {
+  const line = steps(values, top2);
   return /* @__PURE__ */ a4("svg", { class: "area", viewBox: `0 0 ${values.length} 1`, preserveAspectRatio: "none", "aria-hidden": "true", children: [
     /* @__PURE__ */ a4("path", { class: "fill", d: `${line}V1H0z` }),
     /* @__PURE__ */ a4("path", { class: "line", d: line })
   ] });
 }
 function Sparkline({ values }) {
-  const top = highest(values, (value) => value);
-  return /* @__PURE__ */ a4("span", { class: "sparkline", children: top > 0 && /* @__PURE__ */ a4(Area, { values, top }) });
+  const top2 = highest(values, (value) => value);
+  return /* @__PURE__ */ a4("span", { class: "sparkline", children: top2 > 0 && /* @__PURE__ */ a4(Area, { values, top: top2 }) });
 }
 function Series({ title, values, format, nameOf: nameOf3, ticks, levels = [] }) {
   const [pointed, setPointed] = s2();
   const peak = highest(values, (value) => value);
-  const top = 1.12 * Math.max(
+  const top2 = 1.12 * Math.max(
     peak,
     highest(levels, ({ value }) => value)
   ) || 1;
@@ -2344,8 +2350,8 @@ function Series({ title, values, format, nameOf: nameOf3, ticks, levels = [] }) 
       /* @__PURE__ */ a4("span", { children: peak === 0 && pointed === void 0 ? "none" : `${pointed === void 0 ? "peak " : ""}${format(values[index] ?? 0)}, ${nameOf3(index)}` })
     ] }),
     /* @__PURE__ */ a4("div", { class: "canvas", onPointerMove: point, onPointerLeave: () => setPointed(void 0), children: [
-      /* @__PURE__ */ a4(Area, { values, top }),
-      levels.map(({ name, value }, number) => /* @__PURE__ */ a4("div", { class: `level level-${number}`, style: { bottom: length(value / top) }, children: /* @__PURE__ */ a4("span", { children: [
+      /* @__PURE__ */ a4(Area, { values, top: top2 }),
+      levels.map(({ name, value }, number) => /* @__PURE__ */ a4("div", { class: `level level-${number}`, style: { bottom: length(value / top2) }, children: /* @__PURE__ */ a4("span", { children: [
         name,
         " ",
         format(value)
@@ -2356,11 +2362,11 @@ function Series({ title, values, format, nameOf: nameOf3, ticks, levels = [] }) 
   ] });
 }
 function Bars({ rows }) {
-  const top = highest(rows, ({ amount }) => amount);
+  const top2 = highest(rows, ({ amount }) => amount);
   return /* @__PURE__ */ a4("dl", { class: "bars", children: rows.map(({ name, amount, text, isMain }) => /* @__PURE__ */ a4("div", { class: isMain ? "main" : void 0, children: [
     /* @__PURE__ */ a4("dt", { children: name }),
     /* @__PURE__ */ a4("dd", { children: [
-      /* @__PURE__ */ a4(Meter, { share: amount / top }),
+      /* @__PURE__ */ a4(Meter, { share: amount / top2 }),
       /* @__PURE__ */ a4("span", { children: text })
     ] })
   ] }, name)) });
@@ -2495,6 +2501,7 @@ var SECTIONS = [
   { title: "Fleet", path: [], key: "f" },
   { title: "Clusters", path: ["clusters"], key: "c" },
   { title: "Applications", path: ["apps"], key: "a" },
+  { title: "Sources", path: ["sources"], key: "s" },
   { title: "Actors", path: ["actors"], key: "t" },
   { title: "Learning", path: ["learning"], key: "l" },
   { title: "Events", path: ["events"], key: "e" }
@@ -3119,8 +3126,8 @@ var COLOURS = [
   { value: "carbon", title: "carbon" }
 ];
 var NOT_KNOWN = { name: "unknown", paint: "unknown" };
-function rampScale(amountOf, top, unit) {
-  const step = Math.max(1, Math.ceil(top / LEVELS));
+function rampScale(amountOf, top2, unit) {
+  const step = Math.max(1, Math.ceil(top2 / LEVELS));
   const legend = Array.from({ length: LEVELS }, (_5, level) => ({
     name: `to ${whole((level + 1) * step)} ${unit}`,
     paint: `level-${level}`
@@ -3832,13 +3839,13 @@ function telling(sites) {
 }
 function Progress({ rollout }) {
   const waves = Array.from({ length: Math.min(rollout.waves, 20) }, (_5, index) => index + 1);
-  const toneOf3 = (wave) => {
+  const toneOf4 = (wave) => {
     if (wave < rollout.wave || rollout.phase === "Complete") return "well";
     return wave === rollout.wave ? PHASE_TONE[rollout.phase] : "idle";
   };
   return /* @__PURE__ */ a4("p", { class: "progress", children: [
     /* @__PURE__ */ a4(Status, { tone: PHASE_TONE[rollout.phase], children: words(rollout.phase) }),
-    /* @__PURE__ */ a4("span", { class: "waves", "aria-hidden": "true", children: waves.map((wave) => /* @__PURE__ */ a4("span", { class: `paint ${toneOf3(wave)}` }, wave)) }),
+    /* @__PURE__ */ a4("span", { class: "waves", "aria-hidden": "true", children: waves.map((wave) => /* @__PURE__ */ a4("span", { class: `paint ${toneOf4(wave)}` }, wave)) }),
     /* @__PURE__ */ a4("span", { class: "muted", children: [
       rollout.wave > 0 && `wave ${rollout.wave} of ${rollout.waves}, `,
       whole(rollout.clustersUpdated),
@@ -4085,8 +4092,8 @@ function MergedLog({ replicas }) {
   const { lines, failures } = useLogs(followed, address.value.query.container?.trim());
   const text = searchText()?.toLowerCase() ?? "";
   const matching = (lines ?? []).filter((line) => line.text.toLowerCase().includes(text));
-  const left = replicas.length - followed.length;
-  const cut = left > 0 ? [`${counted(left, "more replica")} not shown: choose a service or a replica`] : [];
+  const left2 = replicas.length - followed.length;
+  const cut = left2 > 0 ? [`${counted(left2, "more replica")} not shown: choose a service or a replica`] : [];
   return /* @__PURE__ */ a4($, { children: [
     /* @__PURE__ */ a4(Partial, { warnings: [...cut, ...failures] }),
     lines === void 0 && /* @__PURE__ */ a4("p", { class: "empty loading", "aria-busy": "true", children: "Loading\u2026" }),
@@ -4325,14 +4332,14 @@ function Week({ service }) {
 function Live({ copies }) {
   const against = (resource) => {
     const format = resource === "cpu" ? cores : bytes;
-    const top = highest(
+    const top2 = highest(
       copies,
       ({ used, requested }) => Math.max(used?.[resource] ?? 0, requested[resource])
     );
     return ({ used, requested }) => /* @__PURE__ */ a4("span", { class: "room", children: [
       /* @__PURE__ */ a4("span", { class: "bullet", "aria-hidden": "true", children: [
-        /* @__PURE__ */ a4("span", { class: "requested", style: { width: length(requested[resource] / top) } }),
-        /* @__PURE__ */ a4("span", { class: "used", style: { width: length((used?.[resource] ?? 0) / top) } })
+        /* @__PURE__ */ a4("span", { class: "requested", style: { width: length(requested[resource] / top2) } }),
+        /* @__PURE__ */ a4("span", { class: "used", style: { width: length((used?.[resource] ?? 0) / top2) } })
       ] }),
       /* @__PURE__ */ a4("span", { children: [
         used == null ? "not measured" : format(used[resource]),
@@ -4577,7 +4584,7 @@ function Scores({ candidates, chosen: chosen2 }) {
   const counting = shown.flatMap(({ parts: parts2 }) => parts2 ?? []).filter(({ contribution }) => contribution !== 0);
   const parts = [...new Map(counting.map((part) => [part.name, part])).values()];
   const shadeOf = ({ name }) => parts.findIndex((part) => part.name === name);
-  const top = highest(shown, costOf);
+  const top2 = highest(shown, costOf);
   const compared = shown.slice(0, COMPARED_MAX);
   return /* @__PURE__ */ a4($, { children: [
     /* @__PURE__ */ a4("dl", { class: "scores", children: shown.map((candidate) => /* @__PURE__ */ a4("div", { class: candidate.name === chosen2 ? "main" : void 0, children: [
@@ -4586,7 +4593,7 @@ function Scores({ candidates, chosen: chosen2 }) {
         /* @__PURE__ */ a4(
           StackedBar,
           {
-            total: top,
+            total: top2,
             segments: (candidate.parts ?? []).map((part) => ({
               name: part.name,
               amount: part.contribution,
@@ -5685,6 +5692,265 @@ function Node({ cluster, name }) {
   ] });
 }
 
+// src/screens/sources/arrangement.ts
+function columnsOf({ vertices, edges }) {
+  const services = vertices.filter(({ kind }) => kind === "Service").map(({ id }) => id);
+  const channels = edges.filter(({ kind }) => kind === "Channel" || kind === "ReleasedChannel");
+  const layers = layersOf(services, channels);
+  const first = vertices.some(({ kind }) => kind === "Source" || kind === "Class") ? 1 : 0;
+  const last = first + highest([0, ...layers.values()], (layer) => layer) + 1;
+  return ({ id, kind }) => {
+    if (kind === "Service") return first + (layers.get(id) ?? 0);
+    return kind === "Place" ? last : 0;
+  };
+}
+function arrange2(graph) {
+  const cells = /* @__PURE__ */ new Map();
+  const incoming = groupBy(graph.edges, ({ to }) => to);
+  const wishedRow = ({ id, kind }) => {
+    const rows = (incoming.get(id) ?? []).flatMap(({ from }) => cells.get(from)?.row ?? []);
+    if (rows.length > 0) return sum(rows, (row) => row) / rows.length;
+    return kind === "Source" ? 0 : graph.vertices.length;
+  };
+  const columns = [...groupBy(graph.vertices, columnsOf(graph))].sort(([left2], [right]) => left2 - right);
+  for (const [column, members] of columns) {
+    const wishes = members.map((vertex) => ({ id: vertex.id, wish: wishedRow(vertex) }));
+    wishes.sort((upper, lower) => upper.wish - lower.wish);
+    for (const [row, { id }] of wishes.entries()) cells.set(id, { column, row });
+  }
+  return cells;
+}
+
+// src/screens/sources/Graph.tsx
+var BOX2 = { width: 212, height: 84 };
+var GAP2 = { x: 84, y: 22 };
+var VERTICES_MAX = 150;
+var RELATIONS = {
+  Feeds: { words: "feeds", look: "changing assured" },
+  NeededBy: { words: "is needed by", look: "warning" },
+  Channel: { words: "sends to", look: "changing" },
+  ReleasedChannel: { words: "sends, released, to", look: "silent released" },
+  RunsOn: { words: "runs on", look: "idle faint" }
+};
+function toneOf3({ kind, state, replicasMissing }) {
+  if (state != null) return SOURCE_TONE[state];
+  if (kind !== "Service") return "idle";
+  if (replicasMissing == null) return "unknown";
+  return replicasMissing > 0 ? "warning" : "well";
+}
+function linkOf({ kind, name, namespace, app, cluster, node }) {
+  if (namespace != null && app != null) return appLink(namespace, app);
+  if (kind === "Place" && cluster != null && node != null) return nodeLink(cluster, node);
+  return linkHere({ search: name, page: void 0 });
+}
+var left = ({ column }) => column * (BOX2.width + GAP2.x);
+var top = ({ row }) => row * (BOX2.height + GAP2.y);
+function pathOf(from, to) {
+  const start = { x: left(from) + BOX2.width, y: top(from) + BOX2.height / 2 };
+  const end = { x: left(to) - 4, y: top(to) + BOX2.height / 2 };
+  const bend = (fromX, fromY, toX, toY) => {
+    const middle = (fromX + toX) / 2;
+    return `C${middle} ${fromY} ${middle} ${toY} ${toX} ${toY}`;
+  };
+  if (to.column === from.column + 1) return `M${start.x} ${start.y}${bend(start.x, start.y, end.x, end.y)}`;
+  const laneY = top(from) + BOX2.height + GAP2.y / 2;
+  const laneEndX = end.x - GAP2.x / 2 - 20;
+  const intoLane = bend(start.x, start.y, start.x + GAP2.x / 2, laneY);
+  return `M${start.x} ${start.y}${intoLane}H${laneEndX}${bend(laneEndX, laneY, end.x, end.y)}`;
+}
+function Box({ vertex, relations }) {
+  const { kind, name, summary: summary2, regions = [] } = vertex;
+  return /* @__PURE__ */ a4($, { children: [
+    /* @__PURE__ */ a4("a", { href: linkOf(vertex), title: name, children: name }),
+    /* @__PURE__ */ a4(Status, { tone: toneOf3(vertex), children: summary2 }),
+    /* @__PURE__ */ a4("span", { class: "foot muted", children: [
+      /* @__PURE__ */ a4("span", { children: kind === "Place" ? "node" : kind.toLowerCase() }),
+      regions.length > 0 && `${kind === "Place" ? "in" : "stays in"} ${regions.join(" or ")}`
+    ] }),
+    /* @__PURE__ */ a4("span", { class: "unseen", children: relations.join("; ") })
+  ] });
+}
+function Legend2({ edges }) {
+  const kinds = [...new Set(edges.map(({ kind }) => kind))].sort();
+  return /* @__PURE__ */ a4("p", { class: "footnote arrows", children: kinds.map((kind) => /* @__PURE__ */ a4("span", { children: [
+    /* @__PURE__ */ a4("svg", { viewBox: "0 0 28 8", "aria-hidden": "true", class: `arrow ${RELATIONS[kind].look}`, children: /* @__PURE__ */ a4("path", { d: "M0 4H28" }) }),
+    RELATIONS[kind].words
+  ] }, kind)) });
+}
+function Graph({ graph }) {
+  const [pointed, setPointed] = s2();
+  const { vertices, edges } = graph;
+  if (vertices.length === 0) return /* @__PURE__ */ a4(Empty, { children: "There is no application and no source." });
+  if (vertices.length > VERTICES_MAX) {
+    return /* @__PURE__ */ a4(Empty, { children: [
+      "The graph has ",
+      whole(vertices.length),
+      " boxes. Choose an application or a cluster, or draw it with",
+      " ",
+      /* @__PURE__ */ a4("code", { children: "codeco graph -o dot" }),
+      "."
+    ] });
+  }
+  const cells = arrange2(graph);
+  const names = new Map(vertices.map(({ id, name }) => [id, name]));
+  const relationsOf = (id) => edges.filter(({ from }) => from === id).map(({ to, kind }) => `${RELATIONS[kind].words} ${names.get(to)}`);
+  const width = highest([...cells.values()], left) + BOX2.width;
+  const height = highest([...cells.values()], top) + BOX2.height + GAP2.y;
+  return /* @__PURE__ */ a4($, { children: [
+    /* @__PURE__ */ a4(Scroller, { label: "Sources, services, channels and nodes", children: /* @__PURE__ */ a4("div", { class: "drawing graph", style: { width: `${width}px`, height: `${height}px` }, children: [
+      /* @__PURE__ */ a4("svg", { "aria-hidden": "true", children: [
+        /* @__PURE__ */ a4(
+          "marker",
+          {
+            id: "tip",
+            viewBox: "0 0 8 8",
+            refX: "5",
+            refY: "4",
+            markerWidth: "5",
+            markerHeight: "5",
+            orient: "auto",
+            children: /* @__PURE__ */ a4("path", { d: "M0 0 8 4 0 8z" })
+          }
+        ),
+        edges.map(({ from, to, kind }) => {
+          const [start, end] = [cells.get(from), cells.get(to)];
+          if (start === void 0 || end === void 0) return null;
+          const isAside = pointed !== void 0 && pointed !== from && pointed !== to;
+          return /* @__PURE__ */ a4(
+            "g",
+            {
+              class: `arrow ${RELATIONS[kind].look} ${isAside ? "aside" : ""}`,
+              children: /* @__PURE__ */ a4("path", { d: pathOf(start, end), "marker-end": "url(#tip)" })
+            },
+            `${from} ${to} ${kind}`
+          );
+        })
+      ] }),
+      /* @__PURE__ */ a4("ul", { class: "vertices", children: vertices.map((vertex) => {
+        const cell = cells.get(vertex.id) ?? { column: 0, row: 0 };
+        const place = { left: `${left(cell)}px`, top: `${top(cell)}px` };
+        return /* @__PURE__ */ a4(
+          "li",
+          {
+            class: `box ${vertex.kind.toLowerCase()}-vertex`,
+            style: { ...place, width: `${BOX2.width}px`, height: `${BOX2.height}px` },
+            onPointerEnter: () => setPointed(vertex.id),
+            onPointerLeave: () => setPointed(void 0),
+            children: /* @__PURE__ */ a4(Box, { vertex, relations: relationsOf(vertex.id) })
+          },
+          vertex.id
+        );
+      }) })
+    ] }) }),
+    /* @__PURE__ */ a4(Legend2, { edges })
+  ] });
+}
+
+// src/screens/sources/Sources.tsx
+var ROWS_OF_A_PAGE2 = 100;
+var RENEWAL = { everyMs: 3e3, after: anyChange };
+var optionsOf = (names) => names.map((name) => ({ value: name, title: name }));
+var ANY = { value: "", title: "any" };
+function State3({ source }) {
+  const { state, message, lastDataAgeMs } = source;
+  return /* @__PURE__ */ a4($, { children: [
+    /* @__PURE__ */ a4(Status, { tone: SOURCE_TONE[state], children: state.toLowerCase() }),
+    " ",
+    /* @__PURE__ */ a4("span", { class: "muted", children: [
+      lastDataAgeMs != null && /* @__PURE__ */ a4($, { children: [
+        "last data ",
+        /* @__PURE__ */ a4(Ago, { at: now.peek() - lastDataAgeMs }),
+        " "
+      ] }),
+      /* @__PURE__ */ a4(Prose, { text: message })
+    ] })
+  ] });
+}
+function Users({ source }) {
+  const names = (source.usedBy ?? []).map((user) => ({
+    name: `${appName(user.namespace, user.app)}/${user.service}-${user.index}`,
+    href: placementLink(user)
+  }));
+  return names.length === 0 ? /* @__PURE__ */ a4(Absent, { meaning: "nobody" }) : /* @__PURE__ */ a4(Names, { names });
+}
+function Rows({ sources }) {
+  const isFiltered = searchText() !== void 0 || address.value.query.state || address.value.query.cluster;
+  const none = "No node has found a source. An admin says what to look for with a `SourceClass`.";
+  return /* @__PURE__ */ a4(
+    Table,
+    {
+      label: "Sources",
+      rows: sources,
+      keyOf: (source) => `${source.cluster}/${source.node}/${source.class}/${source.id}`,
+      empty: isFiltered ? "No source matches the filter." : /* @__PURE__ */ a4(Prose, { text: none }),
+      columns: [
+        { title: "Source", cell: (source) => `${source.class}/${source.id}` },
+        { title: "State", cell: (source) => /* @__PURE__ */ a4(State3, { source }), kind: "prose" },
+        {
+          title: "Place",
+          cell: ({ cluster, node }) => node == null ? /* @__PURE__ */ a4("a", { href: clusterLink(cluster), children: cluster }) : /* @__PURE__ */ a4("a", { href: nodeLink(cluster, node), children: `${cluster}/${node}` })
+        },
+        { title: "Used by", cell: (source) => /* @__PURE__ */ a4(Users, { source }) },
+        {
+          title: "Stays in",
+          cell: ({ residency }) => residency?.join(" or ") || /* @__PURE__ */ a4(Absent, { meaning: "any region" }),
+          rank: "minor"
+        },
+        {
+          title: "Device or address",
+          cell: (source) => source.device ?? source.address ?? /* @__PURE__ */ a4(Absent, { meaning: "none" }),
+          rank: "minor"
+        }
+      ]
+    }
+  );
+}
+function Sources() {
+  const namespaces = person.value?.namespaces ?? [];
+  const { namespace = namespaces[0], cluster, app, state, page } = address.value.query;
+  const graph = useResource(api("/graph", { namespace, cluster, app: app?.trim() || void 0 }), RENEWAL);
+  const listed = { cluster, state, search: searchText(), limit: ROWS_OF_A_PAGE2, continue: page };
+  const sources = useResource(api("/sources", listed), RENEWAL);
+  const clusters = summary.value?.clusters.map(({ name }) => name) ?? [];
+  return /* @__PURE__ */ a4($, { children: [
+    /* @__PURE__ */ a4(Heading, { title: "Sources", children: "Work runs where its devices and streams are, and follows them when they move or fall silent." }),
+    /* @__PURE__ */ a4(PresentOnly, { what: "sources" }),
+    /* @__PURE__ */ a4(
+      Panel,
+      {
+        title: "The way of the data",
+        tools: /* @__PURE__ */ a4($, { children: [
+          namespaces.length > 1 && /* @__PURE__ */ a4(Choice, { label: "Namespace", parameter: "namespace", options: optionsOf(namespaces) }),
+          /* @__PURE__ */ a4(Choice, { label: "Cluster", parameter: "cluster", options: [ANY, ...optionsOf(clusters)] }),
+          /* @__PURE__ */ a4(TextFilter, { label: "Name of an application", parameter: "app" })
+        ] }),
+        children: /* @__PURE__ */ a4(Loaded, { resource: graph, children: (data) => /* @__PURE__ */ a4(Graph, { graph: data }) })
+      }
+    ),
+    /* @__PURE__ */ a4(
+      Panel,
+      {
+        title: "Devices and streams",
+        tools: /* @__PURE__ */ a4($, { children: [
+          /* @__PURE__ */ a4(
+            Choice,
+            {
+              label: "State",
+              parameter: "state",
+              options: [ANY, ...optionsOf(["fresh", "stale", "gone", "unknown"])]
+            }
+          ),
+          /* @__PURE__ */ a4(TextFilter, { label: "Filter by name" })
+        ] }),
+        children: /* @__PURE__ */ a4(Loaded, { resource: sources, children: (data) => /* @__PURE__ */ a4($, { children: [
+          /* @__PURE__ */ a4(Rows, { sources: data.items }),
+          /* @__PURE__ */ a4(Pages, { next: data.continue })
+        ] }) })
+      }
+    )
+  ] });
+}
+
 // src/shell/Screen.tsx
 function NotFound() {
   return /* @__PURE__ */ a4(Heading, { title: "No such view", tone: "unknown", children: [
@@ -5714,6 +5980,8 @@ function Screen() {
       return /* @__PURE__ */ a4(Nodes, {});
     case "apps":
       return applicationScreen(rest);
+    case "sources":
+      return /* @__PURE__ */ a4(Sources, {});
     case "actors":
       return rest.length === 0 ? /* @__PURE__ */ a4(WorstActors, {}) : /* @__PURE__ */ a4(ActorTree, { member: rest.join("/") });
     case "learning":

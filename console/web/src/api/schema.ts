@@ -58,9 +58,9 @@ export type SiteState =
  */
 export type DataPolicy = "stay" | "leaveBehind";
 /**
- * Unit that gets one replica each: node or cluster.
+ * Unit that gets one replica each: node, cluster or source.
  */
-export type Each = "node" | "cluster";
+export type Each = "node" | "cluster" | "source";
 /**
  * The times at which a job runs.
  */
@@ -78,6 +78,10 @@ export type MilliCpu = number;
  * Memory or storage, in bytes.
  */
 export type Bytes = number;
+/**
+ * State of a source.
+ */
+export type SourceStatus = "Fresh" | "Stale" | "Gone" | "Unknown";
 /**
  * The role of an API token. Each role includes the rights of the previous one.
  */
@@ -118,6 +122,14 @@ export type DecisionLevel = "Cluster" | "Node";
  * Outcome of a check.
  */
 export type Verdict = "Ok" | "Warning" | "Failed";
+/**
+ * The relation that an edge states.
+ */
+export type EdgeKind = "Feeds" | "NeededBy" | "Channel" | "ReleasedChannel" | "RunsOn";
+/**
+ * What a vertex stands for.
+ */
+export type VertexKind = "Source" | "Class" | "Service" | "Place";
 /**
  * Source of a link's figures.
  */
@@ -216,6 +228,7 @@ export interface Routes {
       search?: string;
       selector?: string;
       since?: number;
+      source?: string;
       state?: string;
     };
     answer: ActorViewList;
@@ -236,7 +249,9 @@ export interface Routes {
     parameters: {
       app?: string;
       cluster?: string;
+      columns?: string;
       continue?: string;
+      countBy?: string;
       limit?: number;
       namespace?: string;
       node?: string;
@@ -244,9 +259,18 @@ export interface Routes {
       search?: string;
       selector?: string;
       since?: number;
+      source?: string;
       state?: string;
+      where?: string;
     };
     answer: AppViewList;
+  };
+  "/apps/{namespace}/{name}/values": {
+    parameters: {
+      namespace: string;
+      name: string;
+    };
+    answer: ValuesViewList;
   };
   "/audit": {
     parameters: {
@@ -273,6 +297,7 @@ export interface Routes {
       search?: string;
       selector?: string;
       since?: number;
+      source?: string;
       state?: string;
     };
     answer: CertViewList;
@@ -302,6 +327,7 @@ export interface Routes {
       search?: string;
       selector?: string;
       since?: number;
+      source?: string;
       state?: string;
     };
     answer: TrafficViewList;
@@ -318,6 +344,7 @@ export interface Routes {
       search?: string;
       selector?: string;
       since?: number;
+      source?: string;
       state?: string;
     };
     answer: ClusterViewList;
@@ -341,6 +368,7 @@ export interface Routes {
       search?: string;
       selector?: string;
       since?: number;
+      source?: string;
       state?: string;
     };
     answer: DecisionViewList;
@@ -364,6 +392,7 @@ export interface Routes {
       search?: string;
       selector?: string;
       since?: number;
+      source?: string;
       state?: string;
     };
     answer: DoctorView;
@@ -384,9 +413,27 @@ export interface Routes {
       search?: string;
       selector?: string;
       since?: number;
+      source?: string;
       state?: string;
     };
     answer: EventViewList;
+  };
+  "/graph": {
+    parameters: {
+      app?: string;
+      cluster?: string;
+      continue?: string;
+      limit?: number;
+      namespace?: string;
+      node?: string;
+      replica?: string;
+      search?: string;
+      selector?: string;
+      since?: number;
+      source?: string;
+      state?: string;
+    };
+    answer: GraphView;
   };
   "/history/{namespace}/{name}": {
     parameters: {
@@ -407,6 +454,7 @@ export interface Routes {
       search?: string;
       selector?: string;
       since?: number;
+      source?: string;
       state?: string;
     };
     answer: LinkViewList;
@@ -435,6 +483,7 @@ export interface Routes {
       search?: string;
       selector?: string;
       since?: number;
+      source?: string;
       state?: string;
     };
     answer: AnyValueList;
@@ -451,6 +500,7 @@ export interface Routes {
       search?: string;
       selector?: string;
       since?: number;
+      source?: string;
       state?: string;
     };
     answer: ModelViewList;
@@ -459,7 +509,9 @@ export interface Routes {
     parameters: {
       app?: string;
       cluster?: string;
+      columns?: string;
       continue?: string;
+      countBy?: string;
       limit?: number;
       namespace?: string;
       node?: string;
@@ -467,7 +519,9 @@ export interface Routes {
       search?: string;
       selector?: string;
       since?: number;
+      source?: string;
       state?: string;
+      where?: string;
     };
     answer: NodeViewList;
   };
@@ -518,6 +572,7 @@ export interface Routes {
       search?: string;
       selector?: string;
       since?: number;
+      source?: string;
       state?: string;
     };
     answer: RecommendationViewList;
@@ -526,7 +581,9 @@ export interface Routes {
     parameters: {
       app?: string;
       cluster?: string;
+      columns?: string;
       continue?: string;
+      countBy?: string;
       limit?: number;
       namespace?: string;
       node?: string;
@@ -534,7 +591,9 @@ export interface Routes {
       search?: string;
       selector?: string;
       since?: number;
+      source?: string;
       state?: string;
+      where?: string;
     };
     answer: ReplicaViewList;
   };
@@ -554,6 +613,7 @@ export interface Routes {
       search?: string;
       selector?: string;
       since?: number;
+      source?: string;
       state?: string;
     };
     answer: RunViewList;
@@ -570,6 +630,7 @@ export interface Routes {
       search?: string;
       selector?: string;
       since?: number;
+      source?: string;
       state?: string;
     };
     answer: ShadowViewList;
@@ -577,6 +638,30 @@ export interface Routes {
   "/sign-in": {
     parameters: {};
     answer: SignInView;
+  };
+  "/source-classes": {
+    parameters: {};
+    answer: ClassDocumentList;
+  };
+  "/sources": {
+    parameters: {
+      app?: string;
+      cluster?: string;
+      columns?: string;
+      continue?: string;
+      countBy?: string;
+      limit?: number;
+      namespace?: string;
+      node?: string;
+      replica?: string;
+      search?: string;
+      selector?: string;
+      since?: number;
+      source?: string;
+      state?: string;
+      where?: string;
+    };
+    answer: SourceViewList;
   };
   "/summary": {
     parameters: {
@@ -642,6 +727,7 @@ export interface Routes {
       search?: string;
       selector?: string;
       since?: number;
+      source?: string;
       state?: string;
     };
     answer: ReplicaUsageViewList;
@@ -658,6 +744,7 @@ export interface Routes {
       search?: string;
       selector?: string;
       since?: number;
+      source?: string;
       state?: string;
     };
     answer: NodeUsageViewList;
@@ -674,6 +761,7 @@ export interface Routes {
       search?: string;
       selector?: string;
       since?: number;
+      source?: string;
       state?: string;
     };
     answer: ServiceUsageViewList;
@@ -709,6 +797,10 @@ export interface ActorViewList {
    * Kind of the elements, followed by `List`.
    */
   kind: string;
+  /**
+   * The result of `where`, `columns` and `countBy`, if the request had any.
+   */
+  query?: QueryView | null;
   /**
    * Members that did not answer. If there are any, the list is incomplete.
    */
@@ -800,6 +892,65 @@ export interface ActorView {
    * 99th percentile of the time that messages waited in the mailbox, in microseconds.
    */
   waitP99Us?: number | null;
+}
+/**
+ * The result of `where`, `columns` and `countBy` for the items that one page has looked at.
+ */
+export interface QueryView {
+  /**
+   * The expressions of `columns` or `countBy`.
+   */
+  columns?: string[];
+  /**
+   * The numbers of matches by the values of `countBy`, the largest first.
+   */
+  counts?: GroupCount[];
+  /**
+   * Items for which `where` is true; all, without it.
+   */
+  matched: number;
+  /**
+   * Items for which it is false.
+   */
+  notMatched: number;
+  /**
+   * The values of `columns` for each match. An unknown one is `null`.
+   */
+  rows?: unknown[][];
+  /**
+   * The clusters that are not heard. Their items are judged as they were last reported.
+   */
+  silent?: SilentSite[];
+  /**
+   * Items that lack a field which it needs, or for which it has failed.
+   */
+  unknown: number;
+}
+/**
+ * The matches that have the same values.
+ */
+export interface GroupCount {
+  /**
+   * Number of matches.
+   */
+  count: number;
+  /**
+   * One value for each expression. An unknown one is `null`.
+   */
+  values: unknown[];
+}
+/**
+ * A cluster of which no node is heard.
+ */
+export interface SilentSite {
+  /**
+   * Time since any of its nodes was last heard.
+   */
+  ageMs: number;
+  /**
+   * Name.
+   */
+  cluster: string;
 }
 /**
  * The actors of one member.
@@ -924,6 +1075,10 @@ export interface ActorGroupViewList {
    */
   kind: string;
   /**
+   * The result of `where`, `columns` and `countBy`, if the request had any.
+   */
+  query?: QueryView | null;
+  /**
    * Members that did not answer. If there are any, the list is incomplete.
    */
   warnings?: string[];
@@ -997,6 +1152,10 @@ export interface AppViewList {
    * Kind of the elements, followed by `List`.
    */
   kind: string;
+  /**
+   * The result of `where`, `columns` and `countBy`, if the request had any.
+   */
+  query?: QueryView | null;
   /**
    * Members that did not answer. If there are any, the list is incomplete.
    */
@@ -1112,6 +1271,10 @@ export interface ChannelView {
    * Name.
    */
   name: string;
+  /**
+   * True if the fleet's rules let it lead out of the regions of sources.
+   */
+  released?: boolean;
   /**
    * Receiving service.
    */
@@ -1303,6 +1466,10 @@ export interface SiteView {
  */
 export interface ServiceView {
   /**
+   * The regions that it has inherited from sources, by its own needs or over channels.
+   */
+  boundRegions?: string[];
+  /**
    * The data that each replica keeps on its node, if any.
    */
   data?: DataView | null;
@@ -1328,6 +1495,10 @@ export interface ServiceView {
    */
   replicasWanted: number;
   resources: Resources;
+  /**
+   * The classes of which each copy needs or prefers a source.
+   */
+  sourceClasses?: string[];
 }
 /**
  * The data that a replica keeps on its node.
@@ -1359,6 +1530,147 @@ export interface Resources {
 /**
  * A list returned by the API.
  */
+export interface ValuesViewList {
+  /**
+   * Set if more elements may follow: the value of `continue` in the request for the next page.
+   */
+  continue?: string | null;
+  /**
+   * Elements.
+   */
+  items: ValuesView[];
+  /**
+   * Kind of the elements, followed by `List`.
+   */
+  kind: string;
+  /**
+   * The result of `where`, `columns` and `countBy`, if the request had any.
+   */
+  query?: QueryView | null;
+  /**
+   * Members that did not answer. If there are any, the list is incomplete.
+   */
+  warnings?: string[];
+}
+/**
+ * The three values of one service.
+ */
+export interface ValuesView {
+  compliance: ServiceCompliance;
+  /**
+   * Absent if the service needs no source.
+   */
+  freshness?: Freshness | null;
+  /**
+   * Absent if it has no replica, or was not judged.
+   */
+  portability?: Portability | null;
+  /**
+   * The service.
+   */
+  service: string;
+}
+/**
+ * The compliance of the nodes that run a service.
+ */
+export interface ServiceCompliance {
+  /**
+   * The application's `complianceClass`.
+   */
+  demanded: string;
+  /**
+   * The rules that any of them fails.
+   */
+  failedRules: string[];
+  /**
+   * The lowest level of those nodes; `None` for one that declares none. Absent if no copy is known.
+   */
+  level?: string | null;
+  /**
+   * False if one of them is below the demanded level.
+   */
+  met: boolean;
+}
+/**
+ * The state of the sources that a service's copies are bound to.
+ */
+export interface Freshness {
+  /**
+   * Number of those that are fresh.
+   */
+  fresh: number;
+  /**
+   * The first of the others: those that are gone, the stale ones from the oldest on, the unknown ones.
+   */
+  others: SourceFreshness[];
+  /**
+   * Number of sources; one that several copies share counts for each.
+   */
+  sources: number;
+}
+/**
+ * A source that is not fresh.
+ */
+export interface SourceFreshness {
+  /**
+   * The age divided by the period.
+   */
+  ageInPeriods?: number | null;
+  /**
+   * Age of its last data, if it is stale.
+   */
+  lastDataAgeMs?: number | null;
+  /**
+   * The node of the copy, as `CLUSTER/NODE`.
+   */
+  node: string;
+  /**
+   * The period of its class, if the member has the class.
+   */
+  periodMs?: number | null;
+  /**
+   * `CLASS/ID`.
+   */
+  source: string;
+  state: SourceStatus;
+}
+/**
+ * The clusters that could run a service now.
+ */
+export interface Portability {
+  /**
+   * Number of those that run it, or have a node that could.
+   */
+  able: number;
+  /**
+   * The reasons that bar the others, the most frequent first.
+   */
+  bars: Bar[];
+  /**
+   * Number of clusters that the member knows.
+   */
+  clusters: number;
+  /**
+   * Number of those whose leads were not asked, or could not tell.
+   */
+  unknown: number;
+}
+/**
+ * A reason that keeps a service out of some clusters.
+ */
+export interface Bar {
+  /**
+   * The clusters.
+   */
+  clusters: string[];
+  /**
+   * The filter that the cluster fails, or the one of its nodes that comes nearest to fitting.
+   */
+  reason: string;
+}
+/**
+ * A list returned by the API.
+ */
 export interface AuditEntryList {
   /**
    * Set if more elements may follow: the value of `continue` in the request for the next page.
@@ -1372,6 +1684,10 @@ export interface AuditEntryList {
    * Kind of the elements, followed by `List`.
    */
   kind: string;
+  /**
+   * The result of `where`, `columns` and `countBy`, if the request had any.
+   */
+  query?: QueryView | null;
   /**
    * Members that did not answer. If there are any, the list is incomplete.
    */
@@ -1469,6 +1785,10 @@ export interface CertViewList {
    * Kind of the elements, followed by `List`.
    */
   kind: string;
+  /**
+   * The result of `where`, `columns` and `countBy`, if the request had any.
+   */
+  query?: QueryView | null;
   /**
    * Members that did not answer. If there are any, the list is incomplete.
    */
@@ -1624,6 +1944,10 @@ export interface TrafficViewList {
    */
   kind: string;
   /**
+   * The result of `where`, `columns` and `countBy`, if the request had any.
+   */
+  query?: QueryView | null;
+  /**
    * Members that did not answer. If there are any, the list is incomplete.
    */
   warnings?: string[];
@@ -1649,6 +1973,10 @@ export interface TrafficView {
    */
   failed: number;
   /**
+   * The reason why residency forbids every receiver, if it does. The status is then `Down`.
+   */
+  forbidden?: string | null;
+  /**
    * The sender.
    */
   from: string;
@@ -1673,6 +2001,10 @@ export interface TrafficView {
    * The nearest receivers.
    */
   receivers: ReceiverView[];
+  /**
+   * Connections that residency has refused or ended.
+   */
+  refused: number;
   sent: Bytes;
   status: TrafficStatus;
   /**
@@ -1714,6 +2046,10 @@ export interface ClusterViewList {
    * Kind of the elements, followed by `List`.
    */
   kind: string;
+  /**
+   * The result of `where`, `columns` and `countBy`, if the request had any.
+   */
+  query?: QueryView | null;
   /**
    * Members that did not answer. If there are any, the list is incomplete.
    */
@@ -1964,6 +2300,10 @@ export interface DecisionViewList {
    * Kind of the elements, followed by `List`.
    */
   kind: string;
+  /**
+   * The result of `where`, `columns` and `countBy`, if the request had any.
+   */
+  query?: QueryView | null;
   /**
    * Members that did not answer. If there are any, the list is incomplete.
    */
@@ -2328,6 +2668,10 @@ export interface EndpointViewList {
    */
   kind: string;
   /**
+   * The result of `where`, `columns` and `countBy`, if the request had any.
+   */
+  query?: QueryView | null;
+  /**
    * Members that did not answer. If there are any, the list is incomplete.
    */
   warnings?: string[];
@@ -2365,6 +2709,10 @@ export interface EventViewList {
    * Kind of the elements, followed by `List`.
    */
   kind: string;
+  /**
+   * The result of `where`, `columns` and `countBy`, if the request had any.
+   */
+  query?: QueryView | null;
   /**
    * Members that did not answer. If there are any, the list is incomplete.
    */
@@ -2413,6 +2761,83 @@ export interface EventObject {
   namespace?: string | null;
 }
 /**
+ * Sources, the services that read them, the channels between services, and the nodes on which they run.
+ */
+export interface GraphView {
+  /**
+   * The edges. Both ends of each are among the vertices.
+   */
+  edges: Edge[];
+  /**
+   * The vertices, by ascending id.
+   */
+  vertices: Vertex[];
+  /**
+   * What the graph lacks, and why.
+   */
+  warnings?: string[];
+}
+/**
+ * A relation between two vertices.
+ */
+export interface Edge {
+  /**
+   * Id of the vertex at which it begins.
+   */
+  from: string;
+  kind: EdgeKind;
+  /**
+   * Id of the vertex at which it ends.
+   */
+  to: string;
+}
+/**
+ * A source, a class, a service or a node.
+ */
+export interface Vertex {
+  /**
+   * Application of a service.
+   */
+  app?: string | null;
+  /**
+   * Cluster of a source or a place.
+   */
+  cluster?: string | null;
+  /**
+   * Id within the graph.
+   */
+  id: string;
+  kind: VertexKind;
+  /**
+   * `CLASS/ID`, `CLASS`, `APP/SERVICE` or `CLUSTER/NODE`.
+   */
+  name: string;
+  /**
+   * Namespace of a service.
+   */
+  namespace?: string | null;
+  /**
+   * Node of a device or a place.
+   */
+  node?: string | null;
+  /**
+   * The regions that its data must not leave; of a place, the region of its cluster.
+   */
+  regions: string[];
+  /**
+   * Number of a service's replicas that are neither ready nor finished. Absent if its application is not listed.
+   */
+  replicasMissing?: number | null;
+  /**
+   * State of a source.
+   */
+  state?: SourceStatus | null;
+  /**
+   * Its state in a few words.
+   */
+  summary: string;
+}
+/**
  * A list returned by the API.
  */
 export interface RevisionViewList {
@@ -2428,6 +2853,10 @@ export interface RevisionViewList {
    * Kind of the elements, followed by `List`.
    */
   kind: string;
+  /**
+   * The result of `where`, `columns` and `countBy`, if the request had any.
+   */
+  query?: QueryView | null;
   /**
    * Members that did not answer. If there are any, the list is incomplete.
    */
@@ -2468,6 +2897,10 @@ export interface LinkViewList {
    * Kind of the elements, followed by `List`.
    */
   kind: string;
+  /**
+   * The result of `where`, `columns` and `countBy`, if the request had any.
+   */
+  query?: QueryView | null;
   /**
    * Members that did not answer. If there are any, the list is incomplete.
    */
@@ -2537,6 +2970,10 @@ export interface AnyValueList {
    */
   kind: string;
   /**
+   * The result of `where`, `columns` and `countBy`, if the request had any.
+   */
+  query?: QueryView | null;
+  /**
    * Members that did not answer. If there are any, the list is incomplete.
    */
   warnings?: string[];
@@ -2557,6 +2994,10 @@ export interface ModelViewList {
    * Kind of the elements, followed by `List`.
    */
   kind: string;
+  /**
+   * The result of `where`, `columns` and `countBy`, if the request had any.
+   */
+  query?: QueryView | null;
   /**
    * Members that did not answer. If there are any, the list is incomplete.
    */
@@ -2652,6 +3093,10 @@ export interface NodeViewList {
    */
   kind: string;
   /**
+   * The result of `where`, `columns` and `countBy`, if the request had any.
+   */
+  query?: QueryView | null;
+  /**
    * Members that did not answer. If there are any, the list is incomplete.
    */
   warnings?: string[];
@@ -2682,6 +3127,10 @@ export interface NodeView {
    * Cluster.
    */
   cluster: string;
+  /**
+   * Its compliance. Absent if the fleet's rules have none of compliance.
+   */
+  compliance?: ComplianceView | null;
   /**
    * Conditions.
    */
@@ -2727,6 +3176,44 @@ export interface NodeView {
    * Version of the agent.
    */
   version: string;
+}
+/**
+ * A node, as the fleet's rules of compliance judge it.
+ */
+export interface ComplianceView {
+  /**
+   * The level that the node declares.
+   */
+  declared?: string | null;
+  /**
+   * The rules that it fails.
+   */
+  failed: FailedRule[];
+  /**
+   * The level that placement uses. Absent if the node declares none.
+   */
+  level?: string | null;
+  /**
+   * Names of the rules that it meets.
+   */
+  passed: string[];
+}
+/**
+ * A rule of compliance that a node fails.
+ */
+export interface FailedRule {
+  /**
+   * The highest level that it leaves the node.
+   */
+  level: string;
+  /**
+   * Its name.
+   */
+  name: string;
+  /**
+   * Its selector.
+   */
+  require: string;
 }
 /**
  * A fact about a node.
@@ -2875,6 +3362,10 @@ export interface RecommendationViewList {
    */
   kind: string;
   /**
+   * The result of `where`, `columns` and `countBy`, if the request had any.
+   */
+  query?: QueryView | null;
+  /**
    * Members that did not answer. If there are any, the list is incomplete.
    */
   warnings?: string[];
@@ -2986,6 +3477,10 @@ export interface ReplicaViewList {
    */
   kind: string;
   /**
+   * The result of `where`, `columns` and `countBy`, if the request had any.
+   */
+  query?: QueryView | null;
+  /**
    * Members that did not answer. If there are any, the list is incomplete.
    */
   warnings?: string[];
@@ -3063,6 +3558,10 @@ export interface ReplicaView {
   service: string;
   since: WallTime;
   /**
+   * The sources of its copy, as `CLASS/ID`. With `each: source`, a replica without a copy names its own.
+   */
+  sources?: string[];
+  /**
    * True if this view is older than the heartbeat limit and may be out of date.
    */
   stale: boolean;
@@ -3070,6 +3569,10 @@ export interface ReplicaView {
    * Fencing token, `epoch.mandate.term.attempt`.
    */
   token?: string | null;
+  /**
+   * The reason why it runs or waits without a source that it needs. Only its home reports that.
+   */
+  withoutSource?: string | null;
 }
 /**
  * The rules of a fleet, and how far they have spread.
@@ -3098,11 +3601,19 @@ export interface RulesView {
 export interface FleetRules {
   apiVersion: string;
   clusters?: ClusterRule[];
+  /**
+   * What every node must meet to keep the level of compliance that it declares. All entries count.
+   */
+  compliance?: ComplianceRule[];
   kind: string;
   /**
    * The namespaces that may run applications. If the field is left out, all may, at `baseline`.
    */
   namespaces?: NamespaceRule[];
+  /**
+   * The channels that may lead out of the regions to which sources bind their services.
+   */
+  releasedChannels?: ReleasedChannel[];
   /**
    * The identity provider, if people sign in.
    */
@@ -3116,6 +3627,23 @@ export interface ClusterRule {
   };
   names: Patterns;
   security?: string | null;
+}
+/**
+ * A requirement on the labels and facts of every node.
+ */
+export interface ComplianceRule {
+  /**
+   * The highest level of a node that fails it: None, Low, Medium or Good.
+   */
+  level: string;
+  /**
+   * The name by which explanations know it.
+   */
+  name: string;
+  /**
+   * A selector on the node's labels, and on its facts as `fact/NAME`.
+   */
+  require: string;
 }
 export interface NamespaceRule {
   clusters: Patterns;
@@ -3150,6 +3678,27 @@ export interface Quota {
    * Number of replicas.
    */
   replicas?: number | null;
+}
+/**
+ * An admin's word that the channels from one service to another may lead out of the regions of their data.
+ */
+export interface ReleasedChannel {
+  /**
+   * The service that declares the channel, as `APP/SERVICE`.
+   */
+  from: string;
+  /**
+   * Namespace of both ends.
+   */
+  namespace: string;
+  /**
+   * Why its bytes may leave, for whoever reads the rules later.
+   */
+  reason: string;
+  /**
+   * Its `otherService`, as `APP/SERVICE`.
+   */
+  to: string;
 }
 /**
  * Sign-in by OpenID Connect.
@@ -3233,6 +3782,10 @@ export interface RunViewList {
    * Kind of the elements, followed by `List`.
    */
   kind: string;
+  /**
+   * The result of `where`, `columns` and `countBy`, if the request had any.
+   */
+  query?: QueryView | null;
   /**
    * Members that did not answer. If there are any, the list is incomplete.
    */
@@ -3331,6 +3884,10 @@ export interface ShadowViewList {
    */
   kind: string;
   /**
+   * The result of `where`, `columns` and `countBy`, if the request had any.
+   */
+  query?: QueryView | null;
+  /**
    * Members that did not answer. If there are any, the list is incomplete.
    */
   warnings?: string[];
@@ -3428,6 +3985,180 @@ export interface SignInView {
    * The scopes to ask for besides `openid`.
    */
   scopes: string[];
+}
+/**
+ * A list returned by the API.
+ */
+export interface ClassDocumentList {
+  /**
+   * Set if more elements may follow: the value of `continue` in the request for the next page.
+   */
+  continue?: string | null;
+  /**
+   * Elements.
+   */
+  items: ClassDocument[];
+  /**
+   * Kind of the elements, followed by `List`.
+   */
+  kind: string;
+  /**
+   * The result of `where`, `columns` and `countBy`, if the request had any.
+   */
+  query?: QueryView | null;
+  /**
+   * Members that did not answer. If there are any, the list is incomplete.
+   */
+  warnings?: string[];
+}
+/**
+ * A class of sources as it was written. It is valid.
+ */
+export interface ClassDocument {
+  apiVersion: string;
+  kind: string;
+  metadata: ClassMetadata;
+  /**
+   * One of `usb`, `pci`, `serial`, `video`, `folder`, `resource`, `labels`, `mqtt` and `probe`, and the settings.
+   */
+  spec: {
+    [k: string]: unknown;
+  };
+}
+/**
+ * The name of a class in the fleet, with its labels and annotations.
+ */
+export interface ClassMetadata {
+  annotations?: {
+    [k: string]: string;
+  };
+  labels?: {
+    [k: string]: string;
+  };
+  name: string;
+}
+/**
+ * A list returned by the API.
+ */
+export interface SourceViewList {
+  /**
+   * Set if more elements may follow: the value of `continue` in the request for the next page.
+   */
+  continue?: string | null;
+  /**
+   * Elements.
+   */
+  items: SourceView[];
+  /**
+   * Kind of the elements, followed by `List`.
+   */
+  kind: string;
+  /**
+   * The result of `where`, `columns` and `countBy`, if the request had any.
+   */
+  query?: QueryView | null;
+  /**
+   * Members that did not answer. If there are any, the list is incomplete.
+   */
+  warnings?: string[];
+}
+/**
+ * A device of one node, or a stream as one cluster sees it.
+ */
+export interface SourceView {
+  /**
+   * Where a copy reaches it over the network.
+   */
+  address?: string | null;
+  /**
+   * Age of this view.
+   */
+  ageMs: number;
+  /**
+   * Its properties, such as `vendor`.
+   */
+  attributes: {
+    [k: string]: string;
+  };
+  /**
+   * Name of its class.
+   */
+  class: string;
+  /**
+   * Cluster.
+   */
+  cluster: string;
+  /**
+   * Its device file on the node.
+   */
+  device?: string | null;
+  /**
+   * True if it serves one copy at a time.
+   */
+  exclusive: boolean;
+  /**
+   * Id within its class.
+   */
+  id: string;
+  /**
+   * Age of the last data of a stale source. That of a fresh one is not reported, and is below `staleAfterMs`.
+   */
+  lastDataAgeMs?: number | null;
+  /**
+   * The last state that was reported, if its watcher is no longer heard.
+   */
+  lastState?: SourceStatus | null;
+  /**
+   * Why the state is `Unknown`.
+   */
+  message?: string | null;
+  /**
+   * The node that has it. Absent for a stream that the nodes of a cluster share.
+   */
+  node?: string | null;
+  /**
+   * The nodes that can use it.
+   */
+  nodes: string[];
+  /**
+   * The regions that its data must not leave; empty means any. Absent if the member lacks the class.
+   */
+  residency?: string[] | null;
+  since: WallTime;
+  /**
+   * The silence after which it is stale.
+   */
+  staleAfterMs: number;
+  state: SourceStatus;
+  /**
+   * The copies that are bound to it. A confined token gets those of its namespaces.
+   */
+  usedBy: SourceUser[];
+}
+/**
+ * A copy that is bound to a source.
+ */
+export interface SourceUser {
+  /**
+   * Its application.
+   */
+  app: string;
+  /**
+   * Index of its replica.
+   */
+  index: number;
+  /**
+   * Namespace of its application.
+   */
+  namespace: string;
+  /**
+   * The node that runs it.
+   */
+  node: string;
+  /**
+   * Its service.
+   */
+  service: string;
 }
 /**
  * A fleet at a glance.
@@ -3640,6 +4371,10 @@ export interface AppRowList {
    */
   kind: string;
   /**
+   * The result of `where`, `columns` and `countBy`, if the request had any.
+   */
+  query?: QueryView | null;
+  /**
    * Members that did not answer. If there are any, the list is incomplete.
    */
   warnings?: string[];
@@ -3695,6 +4430,10 @@ export interface NodeRowList {
    */
   kind: string;
   /**
+   * The result of `where`, `columns` and `countBy`, if the request had any.
+   */
+  query?: QueryView | null;
+  /**
    * Members that did not answer. If there are any, the list is incomplete.
    */
   warnings?: string[];
@@ -3737,6 +4476,10 @@ export interface ReplicaRowList {
    * Kind of the elements, followed by `List`.
    */
   kind: string;
+  /**
+   * The result of `where`, `columns` and `countBy`, if the request had any.
+   */
+  query?: QueryView | null;
   /**
    * Members that did not answer. If there are any, the list is incomplete.
    */
@@ -3793,6 +4536,10 @@ export interface TokenViewList {
    */
   kind: string;
   /**
+   * The result of `where`, `columns` and `countBy`, if the request had any.
+   */
+  query?: QueryView | null;
+  /**
    * Members that did not answer. If there are any, the list is incomplete.
    */
   warnings?: string[];
@@ -3848,6 +4595,10 @@ export interface ReplicaUsageViewList {
    * Kind of the elements, followed by `List`.
    */
   kind: string;
+  /**
+   * The result of `where`, `columns` and `countBy`, if the request had any.
+   */
+  query?: QueryView | null;
   /**
    * Members that did not answer. If there are any, the list is incomplete.
    */
@@ -3925,6 +4676,10 @@ export interface NodeUsageViewList {
    */
   kind: string;
   /**
+   * The result of `where`, `columns` and `countBy`, if the request had any.
+   */
+  query?: QueryView | null;
+  /**
    * Members that did not answer. If there are any, the list is incomplete.
    */
   warnings?: string[];
@@ -3993,6 +4748,10 @@ export interface ServiceUsageViewList {
    * Kind of the elements, followed by `List`.
    */
   kind: string;
+  /**
+   * The result of `where`, `columns` and `countBy`, if the request had any.
+   */
+  query?: QueryView | null;
   /**
    * Members that did not answer. If there are any, the list is incomplete.
    */

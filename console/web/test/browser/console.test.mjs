@@ -224,9 +224,9 @@ describe("the console", () => {
     await fleet.apply(porch, "--wait");
     await show(viewer, "sources?app=porch");
     const graph = panel(viewer, "The way of the data");
-    await sees(graph, /runs on edge-1\/node-1[^]*fresh on edge-1\/node-1[^]*feeds porch\/watcher/);
+    await sees(graph, /runs on edge-1\/node-1[\s\S]*fresh on edge-1\/node-1[\s\S]*feeds porch\/watcher/);
     await fleet.codeco(["dev", "plug", "camera/front", "--node", "edge-1/node-3"]);
-    await sees(graph, /runs on edge-1\/node-3[^]*fresh on edge-1\/node-3[^]*feeds porch\/watcher/);
+    await sees(graph, /runs on edge-1\/node-3[\s\S]*fresh on edge-1\/node-3[\s\S]*feeds porch\/watcher/);
     await sees(panel(viewer, "Devices and streams"), /camera\/front\s+fresh\s+edge-1\/node-3\s+porch/);
     await show(viewer, "");
   });

@@ -7,7 +7,7 @@ import { Fleet, show, until, visit } from "./fleet.mjs";
 import { applyHealthy, causeTrouble, loseMachines, SCREENS } from "./scenery.mjs";
 
 const DOCS = fileURLToPath(new URL("../../../../docs/images", import.meta.url));
-const IN_DOCS = { fleet: "light", application: "light", decision: "light", actor: "dark" };
+const IN_DOCS = { fleet: "light", application: "light", sources: "light", decision: "light", actor: "dark" };
 const LOOKS = {
   light: { colorScheme: "light", viewport: DESKTOP },
   dark: { colorScheme: "dark", viewport: DESKTOP },

@@ -32,5 +32,8 @@ it("leaves no empty column in a fleet without sources, and ends on a cycle of ch
     ["a", "Channel", "b"],
     ["b", "Channel", "a"],
   ]);
-  assert.deepEqual(Object.fromEntries(arrange(graph)), { a: { column: 0, row: 0 }, b: { column: 1, row: 0 } });
+  assert.deepEqual(Object.fromEntries(arrange(graph)), {
+    a: { column: 0, row: 0 },
+    b: { column: 1, row: 0 },
+  });
 });

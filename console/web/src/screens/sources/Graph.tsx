@@ -102,7 +102,9 @@ export function Graph({ graph }: { graph: GraphView }) {
   const cells = arrange(graph);
   const names = new Map(vertices.map(({ id, name }) => [id, name]));
   const relationsOf = (id: string) =>
-    edges.filter(({ from }) => from === id).map(({ to, kind }) => `${RELATIONS[kind].words} ${names.get(to)}`);
+    edges
+      .filter(({ from }) => from === id)
+      .map(({ to, kind }) => `${RELATIONS[kind].words} ${names.get(to)}`);
   const width = highest([...cells.values()], left) + BOX.width;
   const height = highest([...cells.values()], top) + BOX.height + GAP.y;
   return (
@@ -110,7 +112,15 @@ export function Graph({ graph }: { graph: GraphView }) {
       <Scroller label="Sources, services, channels and nodes">
         <div class="drawing graph" style={{ width: `${width}px`, height: `${height}px` }}>
           <svg aria-hidden="true">
-            <marker id="tip" viewBox="0 0 8 8" refX="5" refY="4" markerWidth="5" markerHeight="5" orient="auto">
+            <marker
+              id="tip"
+              viewBox="0 0 8 8"
+              refX="5"
+              refY="4"
+              markerWidth="5"
+              markerHeight="5"
+              orient="auto"
+            >
               <path d="M0 0 8 4 0 8z" />
             </marker>
             {edges.map(({ from, to, kind }) => {
@@ -118,7 +128,10 @@ export function Graph({ graph }: { graph: GraphView }) {
               if (start === undefined || end === undefined) return null;
               const isAside = pointed !== undefined && pointed !== from && pointed !== to;
               return (
-                <g key={`${from} ${to} ${kind}`} class={`arrow ${RELATIONS[kind].look} ${isAside ? "aside" : ""}`}>
+                <g
+                  key={`${from} ${to} ${kind}`}
+                  class={`arrow ${RELATIONS[kind].look} ${isAside ? "aside" : ""}`}
+                >
                   <path d={pathOf(start, end)} marker-end="url(#tip)" />
                 </g>
               );
