@@ -5710,7 +5710,8 @@ function arrange2(graph) {
   const wishedRow = ({ id, kind }) => {
     const rows = (incoming.get(id) ?? []).flatMap(({ from }) => cells.get(from)?.row ?? []);
     if (rows.length > 0) return sum(rows, (row) => row) / rows.length;
-    return kind === "Source" ? 0 : graph.vertices.length;
+    const fed = kind === "Source" ? graph.edges.find(({ from }) => from === id)?.to : void 0;
+    return fed === void 0 ? graph.vertices.length : graph.vertices.findIndex((it) => it.id === fed);
   };
   const columns = [...groupBy(graph.vertices, columnsOf(graph))].sort(([left2], [right]) => left2 - right);
   for (const [column, members] of columns) {
@@ -5722,8 +5723,8 @@ function arrange2(graph) {
 }
 
 // src/screens/sources/Graph.tsx
-var BOX2 = { width: 212, height: 84 };
-var GAP2 = { x: 84, y: 22 };
+var BOX2 = { width: 204, height: 98 };
+var GAP2 = { x: 58, y: 20 };
 var VERTICES_MAX = 150;
 var RELATIONS = {
   Feeds: { words: "feeds", look: "changing assured" },
@@ -5754,19 +5755,23 @@ function pathOf(from, to) {
   };
   if (to.column === from.column + 1) return `M${start.x} ${start.y}${bend(start.x, start.y, end.x, end.y)}`;
   const laneY = top(from) + BOX2.height + GAP2.y / 2;
-  const laneEndX = end.x - GAP2.x / 2 - 20;
-  const intoLane = bend(start.x, start.y, start.x + GAP2.x / 2, laneY);
+  const laneStartX = start.x + GAP2.x / 2;
+  const laneEndX = end.x - GAP2.x / 2;
+  if (to.column <= from.column) {
+    return `M${start.x} ${start.y}H${laneStartX}V${laneY}H${laneEndX}V${end.y}H${end.x}`;
+  }
+  const intoLane = bend(start.x, start.y, laneStartX, laneY);
   return `M${start.x} ${start.y}${intoLane}H${laneEndX}${bend(laneEndX, laneY, end.x, end.y)}`;
 }
 function Box({ vertex, relations }) {
-  const { kind, name, summary: summary2, regions = [] } = vertex;
+  const { kind, name, summary: summary2, app, regions = [] } = vertex;
+  const noun = kind === "Place" ? "node" : kind.toLowerCase();
+  const border = `${kind === "Place" ? "in" : "stays in"} ${regions.join(" or ")}`;
   return /* @__PURE__ */ a4($, { children: [
-    /* @__PURE__ */ a4("a", { href: linkOf(vertex), title: name, children: name }),
+    /* @__PURE__ */ a4("a", { href: linkOf(vertex), title: name, children: app == null ? name : name.slice(app.length + 1) }),
+    /* @__PURE__ */ a4("span", { class: "line muted", children: app == null ? noun : `${noun} of ${app}` }),
     /* @__PURE__ */ a4(Status, { tone: toneOf3(vertex), children: summary2 }),
-    /* @__PURE__ */ a4("span", { class: "foot muted", children: [
-      /* @__PURE__ */ a4("span", { children: kind === "Place" ? "node" : kind.toLowerCase() }),
-      regions.length > 0 && `${kind === "Place" ? "in" : "stays in"} ${regions.join(" or ")}`
-    ] }),
+    regions.length > 0 && /* @__PURE__ */ a4("span", { class: "line muted", title: border, children: border }),
     /* @__PURE__ */ a4("span", { class: "unseen", children: relations.join("; ") })
   ] });
 }
@@ -5899,6 +5904,7 @@ function Rows({ sources }) {
         {
           title: "Device or address",
           cell: (source) => source.device ?? source.address ?? /* @__PURE__ */ a4(Absent, { meaning: "none" }),
+          kind: "prose",
           rank: "minor"
         }
       ]

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { DESKTOP, launch, openPage, PHONE } from "./browser.mjs";
 import { Fleet, show, until, visit } from "./fleet.mjs";
-import { applyHealthy, causeTrouble, loseMachines, SCREENS } from "./scenery.mjs";
+import { applyHealthy, causeTrouble, loseMachines, porch, SCREENS } from "./scenery.mjs";
 
 const DOCS = fileURLToPath(new URL("../../../../docs/images", import.meta.url));
 const IN_DOCS = { fleet: "light", application: "light", sources: "light", decision: "light", actor: "dark" };
@@ -38,6 +38,7 @@ const browser = await launch();
 const fleet = await Fleet.start(["--clusters", "4"]);
 try {
   await applyHealthy(fleet);
+  await fleet.apply(porch, "--wait");
   await causeTrouble(fleet);
   const page = await visit(browser, fleet.link);
   await loseMachines(fleet);

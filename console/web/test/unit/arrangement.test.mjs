@@ -9,10 +9,10 @@ const graphOf = (kinds, edges) => ({
 
 it("leads from sources over services to nodes, each beside what leads to it", () => {
   const graph = graphOf(
-    { node: "Place", a: "Service", b: "Service", report: "Service", upper: "Source", lower: "Source" },
+    { node: "Place", a: "Service", b: "Service", report: "Service", lower: "Source", upper: "Source" },
     [
-      ["upper", "Feeds", "b"],
-      ["lower", "Feeds", "a"],
+      ["upper", "Feeds", "a"],
+      ["lower", "Feeds", "b"],
       ["a", "ReleasedChannel", "report"],
       ["report", "RunsOn", "node"],
     ],
@@ -20,8 +20,8 @@ it("leads from sources over services to nodes, each beside what leads to it", ()
   assert.deepEqual(Object.fromEntries(arrange(graph)), {
     upper: { column: 0, row: 0 },
     lower: { column: 0, row: 1 },
-    b: { column: 1, row: 0 },
-    a: { column: 1, row: 1 },
+    a: { column: 1, row: 0 },
+    b: { column: 1, row: 1 },
     report: { column: 2, row: 0 },
     node: { column: 3, row: 0 },
   });

@@ -10,8 +10,8 @@ import { Status } from "../../ui/Status";
 import { SOURCE_TONE, type Tone } from "../../ui/tone";
 import { arrange, type Cell } from "./arrangement";
 
-const BOX = { width: 212, height: 84 };
-const GAP = { x: 84, y: 22 };
+const BOX = { width: 204, height: 98 };
+const GAP = { x: 58, y: 20 };
 /** Maximum number of boxes. Nobody can follow the arrows of more. */
 const VERTICES_MAX = 150;
 
@@ -49,23 +49,31 @@ function pathOf(from: Cell, to: Cell): string {
   };
   if (to.column === from.column + 1) return `M${start.x} ${start.y}${bend(start.x, start.y, end.x, end.y)}`;
   const laneY = top(from) + BOX.height + GAP.y / 2;
-  const laneEndX = end.x - GAP.x / 2 - 20;
-  const intoLane = bend(start.x, start.y, start.x + GAP.x / 2, laneY);
+  const laneStartX = start.x + GAP.x / 2;
+  const laneEndX = end.x - GAP.x / 2;
+  if (to.column <= from.column) {
+    return `M${start.x} ${start.y}H${laneStartX}V${laneY}H${laneEndX}V${end.y}H${end.x}`;
+  }
+  const intoLane = bend(start.x, start.y, laneStartX, laneY);
   return `M${start.x} ${start.y}${intoLane}H${laneEndX}${bend(laneEndX, laneY, end.x, end.y)}`;
 }
 
 function Box({ vertex, relations }: { vertex: Vertex; relations: string[] }) {
-  const { kind, name, summary, regions = [] } = vertex;
+  const { kind, name, summary, app, regions = [] } = vertex;
+  const noun = kind === "Place" ? "node" : kind.toLowerCase();
+  const border = `${kind === "Place" ? "in" : "stays in"} ${regions.join(" or ")}`;
   return (
     <>
       <a href={linkOf(vertex)} title={name}>
-        {name}
+        {app == null ? name : name.slice(app.length + 1)}
       </a>
+      <span class="line muted">{app == null ? noun : `${noun} of ${app}`}</span>
       <Status tone={toneOf(vertex)}>{summary}</Status>
-      <span class="foot muted">
-        <span>{kind === "Place" ? "node" : kind.toLowerCase()}</span>
-        {regions.length > 0 && `${kind === "Place" ? "in" : "stays in"} ${regions.join(" or ")}`}
-      </span>
+      {regions.length > 0 && (
+        <span class="line muted" title={border}>
+          {border}
+        </span>
+      )}
       <span class="unseen">{relations.join("; ")}</span>
     </>
   );

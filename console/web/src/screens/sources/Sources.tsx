@@ -79,6 +79,7 @@ function Rows({ sources }: { sources: SourceView[] }) {
         {
           title: "Device or address",
           cell: (source) => source.device ?? source.address ?? <Absent meaning="none" />,
+          kind: "prose",
           rank: "minor",
         },
       ]}

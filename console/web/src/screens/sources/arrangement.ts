@@ -20,14 +20,15 @@ function columnsOf({ vertices, edges }: GraphView): (vertex: Vertex) => number {
   };
 }
 
-/** Each vertex goes near the mean row of those that lead to it, so that few arrows cross. */
+/** Each vertex goes near the mean row of those that lead to it, so that few arrows cross. Sources are grouped by their service. */
 export function arrange(graph: GraphView): Map<string, Cell> {
   const cells = new Map<string, Cell>();
   const incoming = groupBy(graph.edges, ({ to }) => to);
   const wishedRow = ({ id, kind }: Vertex) => {
     const rows = (incoming.get(id) ?? []).flatMap(({ from }) => cells.get(from)?.row ?? []);
     if (rows.length > 0) return sum(rows, (row) => row) / rows.length;
-    return kind === "Source" ? 0 : graph.vertices.length;
+    const fed = kind === "Source" ? graph.edges.find(({ from }) => from === id)?.to : undefined;
+    return fed === undefined ? graph.vertices.length : graph.vertices.findIndex((it) => it.id === fed);
   };
   const columns = [...groupBy(graph.vertices, columnsOf(graph))].sort(([left], [right]) => left - right);
   for (const [column, members] of columns) {
