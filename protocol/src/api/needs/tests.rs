@@ -45,7 +45,7 @@ fn classes(list: impl IntoIterator<Item = SourceClass>) -> SourceClasses {
 #[test]
 fn needs_reach_the_workload_and_select_nodes_that_know_sources() {
     let app = resolved(
-        "needs: [{source: press, id: '7', attributes: {line: a}, maxAge: 1m}, {source: clock, preferred: true}]\n\
+        "needs: [{source: press, id: '7', attributes: {line: a}, maxAge: 1min}, {source: clock, preferred: true}]\n\
          each: source\nservices: {web: {needs: [], replicas: 2}}",
     );
     let (reader, web) = (&app.services[0], &app.services[1]);
