@@ -1,7 +1,7 @@
 //! What the sources of all sites cost the hub, and how fast it answers queries over them.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use codeco_console::local::Api;
 use codeco_fabric::clock::wall_now;
