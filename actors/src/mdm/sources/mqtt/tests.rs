@@ -241,6 +241,8 @@ fn watcher_that_is_behind_calls_no_source_stale() {
 
     site.is_answering = true;
     site.pass(30);
+    assert!(!site.has_reported(Stale), "the flood may have ended a moment ago");
+    site.pass(30);
     assert_eq!(site.states(), [("7", Stale), ("8", Stale)]);
     assert_eq!(site.report().problem, "");
 }

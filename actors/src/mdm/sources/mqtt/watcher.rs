@@ -94,6 +94,8 @@ struct Connection {
     pinged: BootTime,
     /// The bytes that have come since that ping, while it is unanswered.
     backlog: Option<usize>,
+    /// True if the last answer came behind too many bytes. The flood may have lasted until just before the next.
+    was_behind: bool,
 }
 
 impl Connection {
@@ -198,7 +200,14 @@ impl Watcher {
     ) -> Result<(), Fault> {
         self.reader = reader(self.book.filter());
         let (asked, heard, pinged) = (now.boot, now.boot, now.boot);
-        self.connection = Some(Connection { stage: Stage::Greeting, asked, heard, pinged, backlog: None });
+        self.connection = Some(Connection {
+            stage: Stage::Greeting,
+            asked,
+            heard,
+            pinged,
+            backlog: None,
+            was_behind: false,
+        });
         let connect = Connect { keep_alive: KEEP_ALIVE_SECONDS, login, ..Connect::new(client_id) };
         send(&Packet::Connect(connect), output)
     }
@@ -266,12 +275,13 @@ impl Watcher {
         let Some(backlog) = connection.backlog.take() else { return };
         let (stage, pinged) = (connection.stage, connection.pinged);
         let is_behind = backlog > BACKLOG_BYTES_MAX;
+        let was_behind = std::mem::replace(&mut connection.was_behind, is_behind);
         if backlog < BUSY_BYTES {
             self.is_changed |= self.round_trip.record(now.boot.since(pinged));
         }
         match stage {
             Stage::Connected => self.set(WatchState::Reaching, String::new()),
-            Stage::Subscribed if is_behind => {
+            Stage::Subscribed if is_behind || was_behind => {
                 self.book.handle_gaps(now);
                 let problem =
                     "the broker sends more than a node reads, so silence proves nothing: narrow the topic";
