@@ -75,7 +75,7 @@ fn labels_place_a_replica_and_outlast_a_restart(stage: &mut Stage, root: &Path) 
     stage.run_with(&["apply", "-f", "-"], &pinned.to_string()).ok();
     write(root, "features/gpu", "gpu\ntopology.kubernetes.io/region=us\n");
     write(root, "agent.toml", "labels = ['line=b']");
-    stage.event("node-2", "LabelsRefused", "gpu:2: ", 1);
+    stage.event(NODE, "LabelsRefused", "gpu:2: ", 1);
     let tokens = until("the replica to run", || {
         Some(stage.replicas_ready()).filter(|tokens| tokens.len() == 1).ok_or_else(String::new)
     });
@@ -120,7 +120,7 @@ fn sources_come_and_go_and_a_hanging_connector_harms_no_other(stage: &Stage, roo
     await_sources(stage, &with("Fresh", "Fresh"));
 
     write(root, "features/plc.json", "[\n{\"class\": \"p");
-    stage.event("node-2", "ConnectorProblem", "plc.json:2: ", 1);
+    stage.event(NODE, "ConnectorProblem", "plc.json:2: ", 1);
     stage.await_output(&["doctor"], "1 of 1 fresh; plc.json:2: ");
 
     // Opening a pipe blocks, as reading the attribute of a device that is stuck does.
@@ -129,7 +129,7 @@ fn sources_come_and_go_and_a_hanging_connector_harms_no_other(stage: &Stage, roo
     write(root, "features/plc.json", r#"{"class": "plc", "id": "7", "state": "stale"}"#);
     await_sources(stage, &with("Unknown", "Stale"));
     assert_eq!(stage.metric(NODE, r#"codeco_source_connector_blind{class="camera"}"#), 1.0);
-    stage.event("node-2", "ConnectorFailed", "hangs", 1);
+    stage.event(NODE, "ConnectorFailed", "hangs", 1);
     stage.nodes_ready();
     let writer = std::fs::File::create(&stuck).unwrap();
     std::fs::remove_file(&stuck).unwrap();
@@ -138,7 +138,7 @@ fn sources_come_and_go_and_a_hanging_connector_harms_no_other(stage: &Stage, roo
 
     std::fs::remove_file(&link).unwrap();
     await_sources(stage, &with("Gone", "Stale"));
-    stage.event("node-2", "SourceGone", "camera/C1", 1);
+    stage.event(NODE, "SourceGone", "camera/C1", 1);
     write(root, "agent.toml", "");
     await_sources(stage, &format!("gpu/{NODE}/0:Fresh plc/7:Stale"));
 }
