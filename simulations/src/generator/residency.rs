@@ -31,14 +31,20 @@ impl Charter {
     /// Returns the charter of a seed. Every eleventh has one, so that it meets each focus.
     pub(crate) fn for_seed(seed: u64) -> Option<Self> {
         let mut rng = fastrand::Rng::with_seed(seed.rotate_left(32));
-        let classes = BTreeMap::from([(CLASSES[0], RESIDENCIES[0]), (CLASSES[1], rng.pick(&RESIDENCIES))]);
+        // A class that gains its residency later finds free copies running.
+        let first: &[&str] = if rng.chance(40) { &[] } else { RESIDENCIES[0] };
+        let classes = BTreeMap::from([(CLASSES[0], first), (CLASSES[1], rng.pick(&RESIDENCIES))]);
         let is_drawn = seed.is_multiple_of(11) && Sourcing::for_seed(seed) == Sourcing::None;
         is_drawn.then_some(Self { rng, classes, released: BTreeSet::new() })
     }
 
-    /// Gives a class another residency.
+    /// Gives a class another residency. The first, which most runs read, does not stay without one.
     pub(crate) fn change_a_class(&mut self) {
-        let (class, residency) = (self.rng.pick(&CLASSES), self.rng.pick(&RESIDENCIES));
+        let (class, residency) = if self.classes[CLASSES[0]].is_empty() {
+            (CLASSES[0], RESIDENCIES[0])
+        } else {
+            (self.rng.pick(&CLASSES), self.rng.pick(&RESIDENCIES))
+        };
         self.classes.insert(class, residency);
     }
 

@@ -308,3 +308,63 @@ impl Channels {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use codeco_protocol::api::API_VERSION;
+    use codeco_protocol::channels::{Agent, Serving};
+    use codeco_protocol::ids::Role;
+
+    use super::*;
+
+    fn host(cluster: &str, id: u128) -> Host {
+        let identity = Identity { role: Role::Node(cluster.parse().unwrap()), id: MemberId(id) };
+        Host {
+            agent: Agent { identity, name: String::new(), address: None, is_public: true },
+            serving: Serving::Ready,
+        }
+    }
+
+    /// Returns the law of a node in `eu`, under rules with these clusters.
+    fn law(clusters: Option<&str>) -> Arc<Law> {
+        let parse = |list: &str| {
+            FleetRules::parse(&format!("apiVersion: {API_VERSION}\nkind: FleetRules\nclusters: {list}"))
+        };
+        let rules = clusters.map(|list| Arc::new(parse(list).unwrap()));
+        Arc::new(Law { borders: Borders::default(), rules, region: Some("eu".to_owned()) })
+    }
+
+    fn bars(law: &Arc<Law>, refusals: &Refusals) -> Bars {
+        let key = |service: &str| ServiceKey {
+            namespace: "plant".parse().unwrap(),
+            app: "line".parse().unwrap(),
+            service: service.parse().unwrap(),
+        };
+        let bound = CopyBound {
+            classes: vec!["press".to_owned()],
+            regions: vec!["eu".to_owned()],
+            needed: Vec::new(),
+        };
+        Bars::new(Arc::clone(law), key("a"), key("b"), &bound, refusals)
+    }
+
+    #[test]
+    fn rules_overrule_a_claim_and_exclude_receivers_unasked() {
+        let law = law(Some(&format!("[{{names: [paris], labels: {{{REGION_LABEL}: eu}}}}]")));
+        let hosts = [host("paris", 1), host("ohio", 2)];
+        assert_eq!(law.region_of(&hosts[1].agent.identity, Some("eu")), Some(NO_REGION));
+        let bars = bars(&law, &Refusals::default());
+        assert_eq!(hosts.each_ref().map(|host| bars.exclusion(host).is_some()), [false, true]);
+        assert_eq!(bars.reason_against_all(&hosts), None);
+    }
+
+    #[test]
+    fn refusal_of_a_node_counts_until_the_law_changes() {
+        let (before, after) = (law(None), law(None));
+        let (hosts, refusals) = ([host("ohio", 2)], Refusals::default());
+        assert_eq!(bars(&before, &refusals).reason_against_all(&hosts), None);
+        refusals.note(MemberId(2), "in us".to_owned(), Arc::clone(&before));
+        assert_eq!(bars(&before, &refusals).reason_against_all(&hosts).as_deref(), Some("in us"));
+        assert_eq!(bars(&after, &refusals).reason_against_all(&hosts), None);
+    }
+}

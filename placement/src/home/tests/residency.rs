@@ -54,7 +54,13 @@ fn fleet() -> Fixture {
     let site = |(lead, region): (MemberId, &str)| {
         let labels =
             [(REGION_LABEL, region), ("site", region)].map(|(key, it)| (key.to_owned(), it.to_owned()));
-        ClusterFacts { labels: labels.into(), ..facts(cluster(lead), term(1, lead), true) }
+        let free = Resources::new(MilliCpu(1_000), Bytes(1 << 30));
+        ClusterFacts {
+            labels: labels.into(),
+            capacity: free.clone(),
+            free,
+            ..facts(cluster(lead), term(1, lead), true)
+        }
     };
     fixture.feed(HomeInput::Clusters([(EAST, "eu"), (WEST, "us")].map(site).into()));
     fixture.home.set_borders(Arc::new(borders(&[("press", "eu"), ("badge", "us"), ("clock", "")])));
@@ -161,6 +167,11 @@ fn application_that_runs_outside_or_has_another_home_is_not_bound_unasked() {
     );
     let (_, asked) = fixture.apply_bound(office, &complete());
     fixture.answer_bids(&asked, WEST);
+    assert!(
+        fixture.journal.iter().any(|it| matches!(it, HomeRecord::Mandated { .. })),
+        "{:?}",
+        fixture.notes
+    );
     let error = fixture.home.bind(line.clone(), &complete()).unwrap_err();
     assert!(error.to_string().starts_with("press → line/reader → office/report, in us"), "{error}");
     assert!(error.remedy().contains(NEED), "{}", error.remedy());
