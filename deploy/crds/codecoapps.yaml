@@ -405,10 +405,11 @@ spec:
                         type: integer
                     type: object
                   each:
-                    description: One replica for each matching node or cluster, in place of `replicas`.
+                    description: One replica for each matching node, cluster or source, in place of `replicas`.
                     enum:
                     - node
                     - cluster
+                    - source
                     - ''
                     nullable: true
                     type: string
@@ -424,6 +425,36 @@ spec:
                     description: Time for which a copy must be healthy to count as ready. Defaults to a short delay without a probe, and to zero with one.
                     nullable: true
                     type: string
+                  needs:
+                    description: Devices and streams that each copy must reach, at most 8. A service's own list replaces that for all.
+                    items:
+                      description: A service's need of one source, which is a device or a stream.
+                      properties:
+                        attributes:
+                          additionalProperties:
+                            type: string
+                          description: Attributes that the source must have.
+                          type: object
+                        id:
+                          description: Id of the one source that will do. Defaults to any of the class.
+                          nullable: true
+                          type: string
+                        maxAge:
+                          description: Longest silence of the source that the service accepts. Defaults to the class's `staleAfter`.
+                          nullable: true
+                          type: string
+                        preferred:
+                          description: True if a copy may run without the source. Nodes with a short delay to one are then preferred.
+                          nullable: true
+                          type: boolean
+                        source:
+                          description: Name of the `SourceClass`. A service needs a class at most once.
+                          type: string
+                      required:
+                      - source
+                      type: object
+                    nullable: true
+                    type: array
                   nodeSelector:
                     additionalProperties:
                       type: string
@@ -621,10 +652,11 @@ spec:
                               type: integer
                           type: object
                         each:
-                          description: One replica for each matching node or cluster, in place of `replicas`.
+                          description: One replica for each matching node, cluster or source, in place of `replicas`.
                           enum:
                           - node
                           - cluster
+                          - source
                           - ''
                           nullable: true
                           type: string
@@ -640,6 +672,36 @@ spec:
                           description: Time for which a copy must be healthy to count as ready. Defaults to a short delay without a probe, and to zero with one.
                           nullable: true
                           type: string
+                        needs:
+                          description: Devices and streams that each copy must reach, at most 8. A service's own list replaces that for all.
+                          items:
+                            description: A service's need of one source, which is a device or a stream.
+                            properties:
+                              attributes:
+                                additionalProperties:
+                                  type: string
+                                description: Attributes that the source must have.
+                                type: object
+                              id:
+                                description: Id of the one source that will do. Defaults to any of the class.
+                                nullable: true
+                                type: string
+                              maxAge:
+                                description: Longest silence of the source that the service accepts. Defaults to the class's `staleAfter`.
+                                nullable: true
+                                type: string
+                              preferred:
+                                description: True if a copy may run without the source. Nodes with a short delay to one are then preferred.
+                                nullable: true
+                                type: boolean
+                              source:
+                                description: Name of the `SourceClass`. A service needs a class at most once.
+                                type: string
+                            required:
+                            - source
+                            type: object
+                          nullable: true
+                          type: array
                         nodeSelector:
                           additionalProperties:
                             type: string
@@ -869,7 +931,7 @@ spec:
                 type: string
               conditions:
                 default: []
-                description: '`Accepted` and `Ready`, and those of `Reconciling`, `Stalled`, `Complete`, `Failed`, `RolledBack` and `Bypassed` that hold.'
+                description: '`Accepted` and `Ready`, and those of `Reconciling`, `Stalled`, `Complete`, `Failed`, `RolledBack` and `Bypassed` that hold. An application with needs also has `SourcesAvailable`.'
                 items:
                   description: A status condition of a Kubernetes object.
                   properties:
@@ -938,6 +1000,11 @@ spec:
                     serviceName:
                       description: Name of the service.
                       type: string
+                    sources:
+                      description: The sources of the replica, as `CLASS/ID`.
+                      items:
+                        type: string
+                      type: array
                   required:
                   - clusterName
                   - index

@@ -5,7 +5,7 @@ use codeco_protocol::ids::AppUid;
 
 use super::{Seat, Weather};
 use crate::engine::invariant::{Invariant, Violation, check};
-use crate::places::{Judged, Room, Scene};
+use crate::places::{Judged, Room, Scene, Spot};
 use crate::schedules::world::World;
 
 fn unconverged(detail: String) -> Violation {
@@ -74,10 +74,21 @@ impl World {
         if !(is_change_stopped && app.wanted(service).any(is_behind)) {
             self.check_ordered_runs(uid, &service.name)?;
         }
+        // A source that is lost keeps its replica, which no node can run.
+        let spots = self.wanted_spots(service);
+        let lacks_its_source = |index: u32| {
+            let tie = app.source_of(&(service.name.clone(), index));
+            tie.is_some_and(|tie| {
+                !spots.iter().any(
+                    |spot| matches!(spot, Spot::Source(class, id) if *class == tie.class && *id == tie.id),
+                )
+            })
+        };
         let missed = self.history.owed.iter().find(|(replica, owed)| {
             replica.app == uid
                 && replica.service == service.name
                 && app.wants(&replica.service, replica.index)
+                && !lacks_its_source(replica.index)
                 && Some(owed.due) <= self.setting.ended_at
                 // The demands of a version that has no place hold for the copies of earlier ones too.
                 && !(is_behind(replica.index) && self.wanted_spots(service).is_empty())
