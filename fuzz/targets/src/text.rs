@@ -39,7 +39,7 @@ pub(crate) mod manifest {
         let specs = [
             "usb: {vendor: '0x046D', class: 0e}, nodes: 'a in (b)', period: 1s, namespaces: [a*]",
             "mqtt: {broker: '[::1]:1883', topic: 'a/+/#', credentials: c}, attributes: {a: b}",
-            "probe: {prometheus: {url: 'https://p:9090/a', query: up}}, staleAfter: 1m, residency: [eu]",
+            "probe: {prometheus: {url: 'https://p:9090/a', query: up}}, staleAfter: 1min, residency: [eu]",
         ];
         [samples::manifests(), specs.map(|spec| class(spec).into_bytes()).into()].concat()
     }
