@@ -216,15 +216,15 @@ codes! {
     SOURCE_CLASS_IN_USE = "source-class-in-use", exit 1: "An application needs the class of sources that was to be deleted";
         aftermath: "nothing was changed";
         remedy: "delete the applications named, or take the class out of their needs".
+    SOURCE_CLASS_MISSING = "source-class-missing", exit 6: "An application needs a class of sources that the fleet does not have";
+        aftermath: "nothing was changed";
+        remedy: "correct the name, or have an admin apply the SourceClass; `codeco get sourceclasses` lists them".
     SOURCE_CLASS_NOT_FOUND = "source-class-not-found", exit 3: "The fleet has no such class of sources";
         aftermath: "nothing was changed";
         remedy: "`codeco get sourceclasses` lists the classes".
     SOURCE_CLASSES_FULL = "source-classes-full", exit 1: "The classes of sources would pass their limit in number or size";
         aftermath: "nothing was changed";
         remedy: "delete classes that no application needs".
-    SOURCE_CLASS_MISSING = "source-class-missing", exit 6: "An application needs a class of sources that the fleet does not have";
-        aftermath: "nothing was changed";
-        remedy: "correct the name, or have an admin apply the SourceClass; `codeco get sourceclasses` lists them".
     STRANGE_ANSWER = "strange-answer", exit 1: "The hub sent a response that this version does not understand";
         aftermath: "it is not known whether the request took effect";
         remedy: "compare the versions of client and hub: `codeco version`".
