@@ -38,7 +38,7 @@ fn classes_hold_without_the_hub_and_values_are_computed() {
     let rules = "clusters: [{names: ['*'], compliance: High}]\n\
                  compliance: [{name: patched, require: 'patched!=no,fact/cores>0', level: Low}]";
     apply_rules(&stage, rules);
-    stage.event("node-1", "NotCompliant", "patched", 1);
+    stage.event("edge-1/node-1", "NotCompliant", "patched", 1);
     let node = stage.run(&["describe", "node/edge-1/node-1"]).ok();
     assert!(node.contains("Compliance: Low, lowered from High\n  fails patched"), "{node}");
     assert_eq!(stage.metric("edge-1/node-1", r#"codeco_compliance_rule_failed{rule="patched"}"#), 1.0);
