@@ -71,6 +71,8 @@ pub struct Plan {
     pub silent: Vec<ClusterName>,
     /// Warnings about data that a service would not find.
     pub data_warnings: Vec<String>,
+    /// The source of each replica of a service with `each: source`, as `CLASS/ID`.
+    pub sources: BTreeMap<ReplicaId, String>,
 }
 
 /// A plan that is waiting for bids.
@@ -224,14 +226,21 @@ impl Home {
         let PendingPlan { before, mut app, mut bidding, .. } = planning;
         let uid = app.spec.context.uid;
         let data_warnings = before.as_ref().map(|before| before.data_warnings(&app.spec)).unwrap_or_default();
-        let mut plan =
-            Plan { generation: app.generation, replicas: Vec::new(), silent: Vec::new(), data_warnings };
+        let mut plan = Plan {
+            generation: app.generation,
+            replicas: Vec::new(),
+            silent: Vec::new(),
+            data_warnings,
+            sources: BTreeMap::new(),
+        };
         plan.silent.extend(bidding.asked.iter().filter(|name| !bidding.answers.contains_key(*name)).cloned());
         let mut keys: Vec<(ServiceName, u32)> = app.replicas.keys().cloned().collect();
         // Followers are placed after the services that they follow, as in a real apply.
         keys.sort_by_key(|key| (app.is_follower(&key.0), key.clone()));
         for key in keys {
             let replica = ReplicaId { app: uid, service: key.0.clone(), index: key.1 };
+            let tie = app.source_of(&key).or_else(|| before.as_ref()?.source_of(&key));
+            plan.sources.extend(tie.map(|tie| (replica.clone(), tie.name())));
             let mut planned = self.plan_replica(now, &mut app, before.as_ref(), &key, replica, &bidding);
             let present = before.as_ref().and_then(|before| before.service(&key.0));
             if let Some((planned, present)) = planned.as_mut().zip(present) {

@@ -1,5 +1,6 @@
 //! Plans (dry runs that show what an apply would do), and taking nodes out of use.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use codeco_api::fleet::ApiError;
@@ -11,7 +12,7 @@ use codeco_placement::ledger::Maintenance;
 use codeco_placement::ranking::feasibility::names_full_link;
 use codeco_placement::spec::app_spec;
 use codeco_protocol::api::{CodecoApp, PlanView, PlannedAction, PlannedReplica, codes, differences};
-use codeco_protocol::ids::{AppUid, ClusterName, NodeName};
+use codeco_protocol::ids::{AppUid, ClusterName, NodeName, ReplicaId};
 
 use super::applying::{apply_error, poll_pause};
 use super::fleet::{MemberFleet, error};
@@ -83,7 +84,7 @@ impl MemberFleet {
                 None => tokio::time::sleep(poll_pause(began.elapsed())).await,
             }
         };
-        let Plan { generation, mut replicas, silent, data_warnings } = plan;
+        let Plan { generation, mut replicas, silent, data_warnings, sources } = plan;
         if replicas.iter().any(|entry| entry.action == PlanAction::Change) {
             let manifest = app.clone();
             let correct = move |home: &Home| {
@@ -95,7 +96,7 @@ impl MemberFleet {
         warnings.extend(data_warnings);
         warnings.extend(silent.iter().map(|cluster| format!("cluster {cluster} did not bid in time")));
         let has_changes = existing.map(|(old_generation, _)| old_generation) != Some(generation);
-        let replicas = replicas.into_iter().map(planned_view).collect();
+        let replicas = replicas.into_iter().map(|planned| planned_view(planned, &sources)).collect();
         let before = old_manifest.and_then(|text| serde_json::from_str(&text).ok());
         let differences = before.map(|before| differences(&before, &new_manifest)).unwrap_or_default();
         Ok(PlanView {
@@ -152,7 +153,7 @@ impl MemberFleet {
     }
 }
 
-fn planned_view(planned: PlanEntry) -> PlannedReplica {
+fn planned_view(planned: PlanEntry, sources: &BTreeMap<ReplicaId, String>) -> PlannedReplica {
     // A place is a cluster and, if known, a node in it.
     let (cluster, node) = planned.to.map_or((None, None), |(cluster, node)| (Some(cluster), node));
     let (from_cluster, from_node) =
@@ -162,6 +163,11 @@ fn planned_view(planned: PlanEntry) -> PlannedReplica {
     let reason = match (&view, planned.action) {
         (Some(view), PlanAction::Create) => view.reason.clone(),
         _ => planned.why,
+    };
+    let reason = match sources.get(&planned.replica) {
+        Some(source) if reason.is_empty() => format!("for the source {source}"),
+        Some(source) => format!("for the source {source}; {reason}"),
+        None => reason,
     };
     PlannedReplica {
         service: planned.replica.service,

@@ -147,6 +147,7 @@ fn narrower_need_takes_replicas_away_only_if_one_is_left() {
         Vec::from_iter(plan.replicas.iter().map(|it| it.action)),
         [PlanAction::Remove, PlanAction::Change]
     );
+    assert_eq!(Vec::from_iter(plan.sources.values()), ["press/a", "press/b"]);
     sites.apply(only("slip"));
     sites.run(30);
     assert_eq!(sites.recalls, 0);
