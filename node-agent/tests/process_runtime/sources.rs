@@ -1,4 +1,4 @@
-//! What a process gets of its sources: variables that stay text, and access to its own device alone.
+//! The sources of a process: variables that stay text, and access to its own device alone.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
@@ -82,5 +82,20 @@ async fn confined_copy_opens_its_own_device_and_no_other() {
         assert_eq!((on_node.uid(), on_node.mode() & 0o777), (0, 0o600), "the node's file");
         runtime.stop(&replica(service), token(1)).await.unwrap();
     }
+
+    // Another device takes the path of one that was unplugged.
+    let source =
+        GivenSource { device: own.display().to_string(), inode: Some(inode), ..GivenSource::default() };
+    let later = format!("{script}; echo WAITS; until [ -e \"$1.go\" ]; do sleep 0.05; done; {script}");
+    let mut copy = copy_with("unplugged", source, &later, &["$(CODECO_SOURCE_DEVICE)"]);
+    runtime.confine(&mut copy);
+    runtime.start(copy).await.unwrap();
+    wait_for_log(&runtime, "unplugged", "WAITS\n").await;
+    fs::remove_file(&own).unwrap();
+    make_device(&own);
+    fs::write(own.with_extension("go"), "").unwrap();
+    wait_for_log(&runtime, "unplugged", "END\n").await;
+    assert_eq!(log_of(&runtime, "unplugged").await, "open\nWAITS\nclosed\nEND\n");
+    runtime.stop(&replica("unplugged"), token(1)).await.unwrap();
     assert_eq!(fs::read_dir(state.path().join("devices")).unwrap().count(), 0, "no grant is left");
 }

@@ -1,4 +1,4 @@
-//! What a node tells a copy of its sources.
+//! The sources of a copy, as its node tells them to it.
 
 use std::collections::BTreeMap;
 

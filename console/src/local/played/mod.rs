@@ -24,7 +24,7 @@ const DEV: &str = "dev";
 const FEATURES: &str = "features";
 const RECORD: &str = "plugged.json";
 
-/// Whether the data of a played stream arrive.
+/// The state of the data of a played stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Flow {
     /// They arrive.
@@ -33,7 +33,7 @@ pub enum Flow {
     Paused,
 }
 
-/// What is plugged in at a node.
+/// The sources that are plugged in at a node.
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct Record {
     /// The number of sources that were ever plugged in.

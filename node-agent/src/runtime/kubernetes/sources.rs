@@ -1,4 +1,4 @@
-//! What a pod gets of its sources. Uses no client and no clock.
+//! The variables and resources that a pod gets for its sources. Uses no client and no clock.
 //!
 //! It gets no volume for a device. The container's device cgroup would still forbid to open it
 //! (kubernetes/kubernetes#79090), and Pod Security's `baseline` refuses a `hostPath`. A privileged container has

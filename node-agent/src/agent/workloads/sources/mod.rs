@@ -48,7 +48,7 @@ pub(super) struct Followed {
 #[derive(Debug, Clone)]
 struct FollowedCopy {
     token: Token,
-    /// What the copy was told. It is empty from the beginning of a restart until the next start.
+    /// Its sources as it was told them; none from the beginning of a restart until the next start.
     given: GivenSources,
     access: DeviceAccess,
     /// The time of its last restart for a source.
