@@ -4,7 +4,9 @@
 
 use std::collections::BTreeMap;
 
-use codeco_protocol::sources::{ClassReport, Need, NodeSources, Reach, Source, SourceState, WatchState};
+use codeco_protocol::sources::{
+    BoundSource, ClassReport, Need, NodeSources, Reach, Source, SourceState, WatchState,
+};
 use codeco_protocol::units::WallTime;
 
 use crate::generator::Dice;
@@ -90,15 +92,33 @@ impl Sources {
         Self { rng, clusters, all, blind_until: BTreeMap::new() }
     }
 
-    /// Plays one round of troubles. Returns a line for the log if a new one begins.
-    pub(crate) fn disturb(&mut self, now: u64, wall: WallTime) -> Option<String> {
+    /// Plays one round of troubles. Many hit the sources `in_use`, each given with the node of its copy. Returns a line
+    /// for the log if a new one begins.
+    pub(crate) fn disturb(
+        &mut self,
+        now: u64,
+        wall: WallTime,
+        in_use: &[(usize, BoundSource)],
+    ) -> Option<String> {
         self.blind_until.retain(|_, until| now < *until);
         self.all.iter_mut().filter(|source| now < source.flaps_until).for_each(|source| source.toggle(wall));
         if !self.rng.chance(60) {
             return None;
         }
-        let chosen = self.rng.usize(..self.all.len());
-        let TrueSource { class, id, host, .. } = self.all[chosen];
+        let used = self.rng.choice(in_use).filter(|_| self.rng.chance(40));
+        let used = used.and_then(|(host, bound)| {
+            let is_same = |source: &TrueSource| {
+                source.class.name == bound.class
+                    && source.id == bound.id
+                    && self.is_within_reach(source, *host)
+            };
+            Some((self.all.iter().position(is_same)?, *host))
+        });
+        let (chosen, host) = used.unwrap_or_else(|| {
+            let any = self.rng.usize(..self.all.len());
+            (any, self.all[any].host)
+        });
+        let TrueSource { class, id, .. } = self.all[chosen];
         let cluster = self.clusters[host];
         let span = self.rng.u64(1_000_000..8_000_000);
         let trouble = match self.rng.u8(..16) {

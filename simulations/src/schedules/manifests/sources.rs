@@ -91,11 +91,18 @@ impl World {
 
     /// Changes the sources while faults last, and tells each elector those of its cluster.
     pub(super) fn play_sources(&mut self) -> Result<(), Violation> {
+        if self.setting.sources.is_none() {
+            return Ok(());
+        }
         let wall = self.true_wall();
+        let in_use = self.copies().flat_map(|(node, process)| {
+            process.workload.spec.bound_sources().into_iter().map(move |source| (node, source))
+        });
+        let in_use: Vec<_> = in_use.collect();
         let Some(sources) = &mut self.setting.sources else { return Ok(()) };
         if !self.faults_active {
             sources.calm_down();
-        } else if let Some(line) = sources.disturb(self.now, wall) {
+        } else if let Some(line) = sources.disturb(self.now, wall, &in_use) {
             self.log.line(self.now, format_args!("{line}"));
         }
         self.history.sources.observe(self.now, self.nodes.len(), sources);
