@@ -96,7 +96,7 @@ impl Mandate {
     pub(super) fn set_sources(&mut self, sources: Vec<BoundSource>) {
         self.placed.sources = sources;
         self.placed.without_source = None;
-        self.placed.is_loss_announced = false;
+        self.placed.loss_announced_at = None;
         self.search.has_released_sources = false;
         self.search.source_plan = None;
     }

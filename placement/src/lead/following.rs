@@ -25,6 +25,9 @@ use crate::rules::Rule;
 use crate::rules::attempt::{Placement, Stage};
 use crate::sources::Verdict;
 
+/// The least time between two events about one copy without its source, which may come and go each second.
+const ANNOUNCEMENT_PAUSE: Micros = Micros::from_secs(60);
+
 /// The lead's state of following.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub(super) struct Following {
@@ -392,15 +395,11 @@ impl Lead {
         }
         let Some(m) = self.mandates.get_mut(replica) else { return };
         m.placed.without_source.clone_from(&without);
-        match without {
-            // A move is about to follow, and has its own event.
-            Some(without) if without.hold() == SourceHold::Settling => {}
-            Some(without) if !m.placed.is_loss_announced => {
-                m.placed.is_loss_announced = true;
-                out.push(LeadOutput::Note(LeadNote::WithoutSource(replica.clone(), without)));
-            }
-            Some(_) => {}
-            None => m.placed.is_loss_announced = false,
+        let is_announced = m.placed.loss_announced_at.is_some_and(|at| now.since(at) < ANNOUNCEMENT_PAUSE);
+        // After `Settling` a move is about to follow, and has its own event.
+        if let Some(without) = without.filter(|it| !is_announced && it.hold() != SourceHold::Settling) {
+            m.placed.loss_announced_at = Some(now);
+            out.push(LeadOutput::Note(LeadNote::WithoutSource(replica.clone(), without)));
         }
         self.report_to_home(now, replica, out);
     }

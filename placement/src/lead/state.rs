@@ -144,8 +144,8 @@ pub struct PlacedCopy {
     pub(super) sources: Vec<BoundSource>,
     /// The reason why it stays without one of them.
     pub(super) without_source: Option<WithoutSource>,
-    /// True once an event has reported that.
-    pub(super) is_loss_announced: bool,
+    /// The time of the last event about that.
+    pub(super) loss_announced_at: Option<BootTime>,
     /// The time at which an unanswered order is next resent.
     pub(super) next_send: BootTime,
 }

@@ -265,6 +265,20 @@ fn device_that_flaps_each_second_for_ten_minutes_causes_at_most_two_moves() {
 }
 
 #[test]
+fn copy_whose_only_source_flaps_has_one_event_in_a_minute() {
+    let mut site = Site::with_cameras(Micros(0), &[(2, "A1")]);
+    site.run_reader(1, PartitionPolicy::Autonomous);
+    for _ in 0..25 {
+        site.plug(&[]);
+        site.cluster.run(SECOND);
+        site.plug(&[(2, "A1")]);
+        site.cluster.run(SECOND);
+    }
+    let events = site.cluster.notes.iter().filter(|note| matches!(note, LeadNote::WithoutSource(..)));
+    assert_eq!(events.count(), 1);
+}
+
+#[test]
 fn pause_between_changes_to_another_source_doubles() {
     let mut site = Site::with_cameras(SECOND, &[(2, "A1")]);
     site.run_reader(1, PartitionPolicy::Autonomous);

@@ -67,6 +67,10 @@ impl World {
             }
             HomeNote::FollowsSource(replica, from, to, _) => {
                 self.drawn.count_sight(Sight::SourceFollowedToCluster);
+                let copies = self.copies().filter(|(_, process)| process.workload.replica == *replica);
+                let left: Vec<_> =
+                    copies.map(|(_, process)| (replica.clone(), process.workload.token)).collect();
+                self.oracle.left_sources.extend(left);
                 let is_in = |host: usize, name| self.cluster_name(self.nodes[host].cluster) == name;
                 let own = self.copies().filter(|(_, process)| process.workload.replica == *replica);
                 let own: Vec<_> = own.filter(|(host, _)| is_in(*host, from)).collect();
