@@ -143,6 +143,9 @@ fn problem_of(error: &ParseError) -> String {
     if [&error.msg, &cause].iter().any(|text| text.contains("Recursion limit")) {
         return format!("the expression is nested more than {NESTING_MAX} deep");
     }
+    if error.msg.contains("error recovery") {
+        return "the expression cannot be read from here on".to_owned();
+    }
     if error.msg.contains("has() macro") {
         return "has() takes a path, such as has(self.node) or has(labels.zone)".to_owned();
     }

@@ -166,6 +166,7 @@ async fn mistake_is_refused_with_its_line_and_column() {
         (condition("id"), "found text, expected true or false"),
         (condition("state = 'Stale'"), "line 1, column 7: "),
         (condition("state =="), "line 1, column 9: the expression ends too early"),
+        (condition("(a.(a.(a."), "line 1, column 3: the expression cannot be read from here on"),
         (condition("has(node)"), "has(self.node)"),
         (condition(" "), "an expression is missing"),
         (condition("id.matches('(')"), "the pattern is wrong: unclosed group"),
