@@ -6,7 +6,7 @@ use codeco_protocol::demands::REGION_LABEL;
 use codeco_tests::{CHANNELS, Fleet, Story, story};
 use serde_json::{Value, json};
 
-use super::{Pair, await_channel, lab, now, number};
+use super::{Pair, await_channel, lab, number};
 use crate::stage::{codeco, until};
 
 pub(crate) const STORIES: &[Story] =
@@ -70,14 +70,15 @@ fn bytes_of_a_bound_source_leave_their_region_only_on_a_release() {
         let shown = fleet.codeco(&[command, "app/pair"]).unwrap();
         assert!(shown.contains("stay in these regions: press → server\n"), "{shown}");
     }
-    let (stream, datagrams) = (pair.begin(&json!(["websocket", 0.05])), pair.begin(&json!(["echoes"])));
-    stream.answered_after(now());
+    let (stream, datagrams) = (pair.begin(&json!(["file", 100_000, 0.1])), pair.begin(&json!(["echoes"])));
+    stream.until("a block arrives", |found| number(&found["blocks"]) > 0.0);
     datagrams.until("a datagram comes back", |found| number(&found["echoed"]) > 0.0);
 
     // Open connections end with the release.
     let warnings = apply_rules(fleet, &json!([]));
     assert!(warnings.contains("this cuts channel data of app default/pair"), "{warnings}");
-    assert!(stream.error().contains("ConnectionResetError"));
+    let error = stream.error();
+    assert!(error.contains("ConnectionResetError"), "{error}");
     let view = await_channel(fleet, "pair", |view| view.forbidden.is_some() && view.refused > 0);
     assert_eq!(view.forbidden.unwrap(), "residency: pair/client is in us, and the data must stay in eu");
     assert!(fleet.codeco(&["get", "channels"]).unwrap().contains("forbidden"));
