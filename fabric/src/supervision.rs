@@ -21,5 +21,5 @@ pub use supervisor::{
 };
 pub use task::{
     OwnedTask, ScopedTask, TaskGroup, consumer_child, loop_child, server_child, spawn_after, spawn_bounded,
-    task_child,
+    spawn_bounded_thread, task_child,
 };

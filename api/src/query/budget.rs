@@ -42,7 +42,7 @@ pub(super) enum Excess {
     Time,
 }
 
-/// What one request has used. Its threads run one after another.
+/// The time and memory that one request has used. Its threads run one after another.
 #[derive(Debug, Default)]
 pub(super) struct Budget {
     built_bytes: AtomicUsize,

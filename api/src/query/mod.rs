@@ -29,6 +29,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::{StatusCode, Uri};
+use codeco_fabric::supervision::spawn_bounded_thread;
 use codeco_protocol::api::{GroupCount, List, QueryView, codes};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -82,13 +83,13 @@ impl Question {
     /// The refusal that a request would get.
     ///
     /// # Panics
-    /// If the evaluation does, or gets no thread.
-    pub fn count_matches<T: Serialize + JsonSchema + Sync>(&self, items: &[T]) -> Result<usize, ApiError> {
-        let work = || Program::compile(self, &Shape::of::<T>())?.judge(items, usize::MAX);
-        let judged = std::thread::scope(|scope| {
-            let thread = thread().spawn_scoped(scope, work).expect("a thread can be started");
-            thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
-        })?;
+    /// If the evaluation does.
+    pub fn count_matches<T>(self, items: Vec<T>) -> Result<usize, ApiError>
+    where
+        T: Serialize + JsonSchema + Send + 'static,
+    {
+        let work = move || Program::compile(&self, &Shape::of::<T>())?.judge(&items, usize::MAX);
+        let judged = start(work)?.blocking_recv().expect("the evaluation does not panic")?;
         Ok(judged.verdicts.iter().filter(|verdict| matches!(verdict, Verdict::Matched(_))).count())
     }
 }
@@ -196,15 +197,11 @@ impl Worker {
     /// Runs `work` on a new thread: it blocks no task, its stack has a known size, its clock of processor time
     /// starts at zero, and a panic of the library ends nothing else.
     async fn run<R: Send + 'static>(&self, work: impl FnOnce() -> Reply<R> + Send + 'static) -> Reply<R> {
-        let (sender, receiver) = oneshot::channel();
         let turn = Arc::clone(&self.0);
-        let started = thread().spawn(move || {
-            let result = work();
-            drop(turn);
-            // The client may have left.
-            drop(sender.send(result));
-        });
-        started.map_err(|e| ApiError::internal(format!("the query got no thread: {e}")))?;
+        let receiver = start(move || {
+            let _turn = turn;
+            work()
+        })?;
         receiver.await.unwrap_or_else(|_| Err(invalid("the interpreter of CEL has failed on this query")))
     }
 
@@ -217,8 +214,9 @@ impl Worker {
     }
 }
 
-fn thread() -> std::thread::Builder {
-    std::thread::Builder::new().name("query".to_owned()).stack_size(STACK_BYTES)
+fn start<R: Send + 'static>(work: impl FnOnce() -> R + Send + 'static) -> Reply<oneshot::Receiver<R>> {
+    spawn_bounded_thread("query", STACK_BYTES, work)
+        .map_err(|e| ApiError::internal(format!("the query got no thread: {e}")))
 }
 
 /// Returns the refusal of a wrong expression.

@@ -9,10 +9,10 @@ use serde_json::Value;
 /// Depth of a schema beyond which nothing is checked, so that a recursive one ends.
 const DEPTH_MAX: usize = 16;
 
-/// What is known of a value before any item is seen.
+/// The type of a value, as far as it is known before any item is seen.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Shape {
-    /// Nothing.
+    /// It is not known.
     Any,
     Bool,
     Int,

@@ -1,4 +1,4 @@
-//! What the sources of all sites cost the hub, and how fast it answers queries over them.
+//! The hub's cost for the sources of all sites, and the speed of its queries over them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef};
-use tokio::sync::{Mutex, Notify, mpsc};
+use tokio::sync::{Mutex, Notify, mpsc, oneshot};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
@@ -276,6 +276,23 @@ impl Actor for TaskActor {
         let _ = (&mut state.task.0).await;
         Ok(())
     }
+}
+
+/// Runs blocking `work` on a new thread with a stack of this size. Nothing can abort a thread, so `work` MUST keep a
+/// deadline of its own. The receiver fails if it panics.
+///
+/// # Errors
+/// If the system starts no thread.
+pub fn spawn_bounded_thread<R: Send + 'static>(
+    name: &str,
+    stack_bytes: usize,
+    work: impl FnOnce() -> R + Send + 'static,
+) -> std::io::Result<oneshot::Receiver<R>> {
+    let (sender, receiver) = oneshot::channel();
+    let thread = std::thread::Builder::new().name(name.to_owned()).stack_size(stack_bytes);
+    // The caller may have stopped waiting.
+    thread.spawn(move || drop(sender.send(work())))?;
+    Ok(receiver)
 }
 
 #[cfg(test)]

@@ -161,7 +161,7 @@ pub(crate) mod queries {
             "class": "press", "id": "7", "cluster": "a", "nodes": ["n"], "state": "Fresh", "since": 0,
             "staleAfterMs": 1, "exclusive": false, "ageMs": 0, "attributes": {"line": "ä"},
         }));
-        let _ = question.count_matches(&Vec::from_iter(source));
+        let _ = question.count_matches(Vec::from_iter(source));
     }
 
     pub(crate) fn seeds() -> Vec<Vec<u8>> {

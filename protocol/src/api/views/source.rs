@@ -51,7 +51,7 @@ pub struct SourceView {
     pub nodes: Vec<NodeName>,
     /// Current state.
     pub state: SourceStatus,
-    /// Why the state is `Unknown`.
+    /// The reason why the state is `Unknown`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
     /// The last state that was reported, if its watcher is no longer heard.
@@ -64,7 +64,7 @@ pub struct SourceView {
     pub last_data_age_ms: Option<u64>,
     /// The silence after which it is stale.
     pub stale_after_ms: u64,
-    /// Where a copy reaches it over the network.
+    /// The address at which a copy reaches it over the network.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub address: Option<String>,
     /// Its device file on the node.
