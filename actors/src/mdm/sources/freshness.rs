@@ -7,7 +7,9 @@ use codeco_protocol::units::{BootTime, Micros, WallTime};
 use super::moment::Moment;
 
 /// Least difference for which a round trip is renewed. A busy node adds as much by itself.
-const ROUND_TRIP_STEP_MIN: Micros = Micros::from_millis(5);
+const ROUND_TRIP_STEP_MIN: Micros = Micros::from_millis(10);
+/// Number of samples of which the least counts.
+pub(super) const ROUND_TRIP_SAMPLES: usize = 3;
 
 /// The state of one source. Each method that changes it returns whether readers must hear of that.
 #[derive(Debug, Clone, Copy)]
@@ -68,7 +70,7 @@ impl Freshness {
 /// The published round trip: the least of the last three, renewed when it has doubled or halved.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct RoundTrip {
-    recent: [Option<Micros>; 3],
+    recent: [Option<Micros>; ROUND_TRIP_SAMPLES],
     published: Option<Micros>,
 }
 

@@ -43,8 +43,8 @@ pub fn broker_stream(bytes: &[u8]) {
 /// Returns a valid input of [`broker_stream`].
 #[must_use]
 pub fn broker_samples() -> Vec<Vec<u8>> {
-    // Two answers and a message fill the first pieces, so the subscription is asked for before its answer.
-    let mut stream = BytesMut::from(&b"\x20\x02\0\0\xd0\0\x30\x03\0\x01a\x90\x03\0\x01\0"[..]);
+    // The answers to CONNECT and to three pings, a message that fills their piece, and the answer to SUBSCRIBE.
+    let mut stream = BytesMut::from(&b"\x20\x02\0\0\xd0\0\xd0\0\xd0\0\x30\x06\0\x04line\x90\x03\0\x01\0"[..]);
     for topic in ["line/7", "spBv1.0/g/NBIRTH/n", "spBv1.0/g/DDATA/n/d", "spBv1.0/g/NDEATH/n"] {
         let message = Publish::new(topic, QoS::AtMostOnce, b"\x12\x09\x0a\x05bdSeq\x58\x01".to_vec());
         // It fails only for a missing identifier, which QoS 0 does not need.

@@ -20,7 +20,7 @@ use super::choice::{Peer, Rivals};
 use super::packets::{Incoming, Malformed, Reader};
 use super::topics::Filter;
 use crate::mdm::sources::endpoint::is_own_host;
-use crate::mdm::sources::freshness::RoundTrip;
+use crate::mdm::sources::freshness::{ROUND_TRIP_SAMPLES, RoundTrip};
 use crate::mdm::sources::moment::Moment;
 
 /// Longest silence of a broker that owes an answer.
@@ -76,6 +76,8 @@ impl From<Malformed> for Fault {
 enum Stage {
     /// CONNECT is unanswered.
     Greeting,
+    /// So many pings are still to be answered. A round trip that is corrected later would send all sources again.
+    Measuring(usize),
     /// The node only checks that it reaches the broker.
     Connected,
     /// SUBSCRIBE is unanswered. Messages may come already (section 3.8.4).
@@ -244,7 +246,7 @@ impl Watcher {
             packets += 1;
             match (connection.stage, packet) {
                 (Stage::Greeting, Incoming::Connected(0)) => {
-                    connection.stage = Stage::Connected;
+                    connection.stage = Stage::Measuring(ROUND_TRIP_SAMPLES);
                     connection.ping(now.boot, output)?;
                 }
                 // Section 3.2.2.3. Mosquitto answers a wrong password with 5, «not authorized».
@@ -262,7 +264,7 @@ impl Watcher {
                 (Stage::Subscribing | Stage::Subscribed, Incoming::Message(message)) => {
                     self.book.handle_message(now, message);
                 }
-                (_, Incoming::Pong) => self.handle_pong(now),
+                (_, Incoming::Pong) => self.handle_pong(now, output)?,
                 // Messages that were under way when the node gave way.
                 (_, Incoming::Message(_) | Incoming::Subscribed(_) | Incoming::Unsubscribed) => {}
             }
@@ -270,9 +272,9 @@ impl Watcher {
         Ok(packets)
     }
 
-    fn handle_pong(&mut self, now: Moment) {
-        let Some(connection) = &mut self.connection else { return };
-        let Some(backlog) = connection.backlog.take() else { return };
+    fn handle_pong(&mut self, now: Moment, output: &mut BytesMut) -> Result<(), Fault> {
+        let Some(connection) = &mut self.connection else { return Ok(()) };
+        let Some(backlog) = connection.backlog.take() else { return Ok(()) };
         let (stage, pinged) = (connection.stage, connection.pinged);
         let is_behind = backlog > BACKLOG_BYTES_MAX;
         let was_behind = std::mem::replace(&mut connection.was_behind, is_behind);
@@ -280,7 +282,11 @@ impl Watcher {
             self.is_changed |= self.round_trip.record(now.boot.since(pinged));
         }
         match stage {
-            Stage::Connected => self.set(WatchState::Reaching, String::new()),
+            Stage::Measuring(left @ 2..) => {
+                connection.stage = Stage::Measuring(left - 1);
+                connection.ping(now.boot, output)?;
+            }
+            Stage::Measuring(_) => connection.stage = Stage::Connected,
             Stage::Subscribed if is_behind || was_behind => {
                 self.book.handle_gaps(now);
                 let problem =
@@ -291,8 +297,9 @@ impl Watcher {
                 self.book.handle_complete(pinged);
                 self.set(WatchState::Watching, String::new());
             }
-            Stage::Greeting | Stage::Subscribing => {}
+            Stage::Greeting | Stage::Connected | Stage::Subscribing => {}
         }
+        Ok(())
     }
 
     /// Does what is due.
@@ -321,6 +328,10 @@ impl Watcher {
                 self.set(WatchState::Reaching, String::new());
                 let topics = vec![self.book.filter().subscription()];
                 send(&Packet::Unsubscribe(Unsubscribe { pkid: PACKET_ID, topics }), output)
+            }
+            Stage::Connected => {
+                self.set(WatchState::Reaching, String::new());
+                Ok(())
             }
             _ => Ok(()),
         }
