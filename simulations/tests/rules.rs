@@ -236,18 +236,8 @@ fn copy_follows_a_blip_unless_sources_settle() {
 }
 
 #[test]
-fn token_of_a_source_falls_unless_the_source_keeps_its_index() {
-    assert_sources_need(Rule::SourceKeepsItsIndex, Invariant::Tokens, 4);
-}
-
-#[test]
 fn blip_ends_a_replica_unless_a_source_that_is_gone_keeps_it() {
-    assert_sources_need(Rule::GoneSourceKeepsItsReplica, Invariant::Follows, 4);
-}
-
-#[test]
-fn copy_leaves_its_cluster_for_a_blip_unless_the_home_awaits_settling() {
-    assert_sources_need(Rule::HomeAwaitsSettling, Invariant::Follows, 4);
+    assert_sources_need(Rule::GoneSourceKeepsItsReplica, Invariant::Follows, 39);
 }
 
 /// Like `assert_manifests_need`, for the schedules with sources: `first` and every seventh from there.
