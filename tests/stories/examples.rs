@@ -267,7 +267,8 @@ fn highest_step(folder: &Path, index: usize) -> u64 {
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(&folder).into_iter().flatten().flatten() {
             let path = entry.path();
-            if path.is_dir() {
+            // The links of a played sysfs lead in circles, as those of a real one do.
+            if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
                 folders.push(path);
             } else if let Ok(text) = fs::read_to_string(&path) {
                 let prefix = format!("automation {index}: step ");
