@@ -206,7 +206,7 @@ fn node_that_watches_nothing_gets_a_trimmed_copy_unless_only_watchful_nodes_trim
 #[test]
 fn bytes_leave_through_a_free_copy_unless_both_ends_share_their_bound() {
     // Every eleventh seed has classes with a residency.
-    let first = 0;
+    let first = 99;
     let mut seeds = (first..2_200).step_by(11).chain((0..first).step_by(11));
     let weakened = |seed| Rule::EndsShareTheirBound.with_disabled(|| Draw::Manifests.search(seed)).err();
     let failure = seeds.find_map(weakened).expect("a violation without the rule");
