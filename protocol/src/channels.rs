@@ -179,7 +179,7 @@ pub struct FlowRequest {
 /// nothing, as one of 0.2.0.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Encode, Decode)]
 pub struct Standing {
-    /// What binds the copy.
+    /// The bound of the copy.
     pub bound: CopyBound,
     /// The region of the agent's node.
     pub region: Option<String>,

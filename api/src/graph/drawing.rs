@@ -10,7 +10,7 @@ use codeco_protocol::ids::{AppName, Namespace, ServiceName};
 
 use super::view::{Edge, EdgeKind, GraphView, Vertex, VertexKind};
 
-/// What a graph is drawn from.
+/// The lists from which a graph is drawn.
 pub(super) struct Lists {
     pub(super) apps: Vec<AppView>,
     pub(super) replicas: Vec<ReplicaView>,

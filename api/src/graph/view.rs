@@ -13,12 +13,12 @@ pub struct GraphView {
     pub vertices: Vec<Vertex>,
     /// The edges. Both ends of each are among the vertices.
     pub edges: Vec<Edge>,
-    /// What the graph lacks, and why.
+    /// Reasons why the graph is incomplete.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
 
-/// What a vertex stands for.
+/// The kind of thing that a vertex stands for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub enum VertexKind {
@@ -39,7 +39,7 @@ pub enum VertexKind {
 pub struct Vertex {
     /// Id within the graph.
     pub id: String,
-    /// What it stands for.
+    /// The kind of thing that it stands for.
     pub kind: VertexKind,
     /// `CLASS/ID`, `CLASS`, `APP/SERVICE` or `CLUSTER/NODE`.
     pub name: String,

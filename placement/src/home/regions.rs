@@ -15,7 +15,7 @@ const PATHS_NAMED_MAX: usize = 4;
 /// The region of a cluster that the fleet's rules put in none, although they do for others.
 pub const NO_REGION: &str = "no region";
 
-/// What keeps a service from taking its bound.
+/// The reason why a service cannot take its bound.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Hindrance {
     /// Its classes share no region.

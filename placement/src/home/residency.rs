@@ -34,7 +34,7 @@ pub enum Knowledge {
 pub struct Elsewhere {
     /// Each with the name of its home.
     pub apps: Vec<(AppSpec, String)>,
-    /// Whether those are all.
+    /// The completeness of that list.
     pub knowledge: Knowledge,
 }
 

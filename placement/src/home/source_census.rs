@@ -67,7 +67,7 @@ pub(super) enum SourceClaim {
     GoneSince(BootTime),
 }
 
-/// What this life of the home has seen of a tied source.
+/// The sightings of a tied source since the home has started.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Standing {
     pub(super) claim: SourceClaim,

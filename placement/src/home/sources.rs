@@ -1,4 +1,4 @@
-//! What a home knows of sources: a book for each cluster whose nodes it sees.
+//! A home's knowledge of sources: a book for each cluster whose nodes it sees.
 //!
 //! A hub sees all clusters, and an agent only its own. The books choose the clusters to ask and the time to ask them.
 //! Only a lead's bid says that a replica can have a source, because only the lead knows who else has it.

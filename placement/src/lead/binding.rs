@@ -19,7 +19,7 @@ use crate::ranking::score::Ranking;
 use crate::rules::Rule;
 use crate::sources::{Now, Sighting, SourceBook, Verdict};
 
-/// What a replica asks of the sources of its next copy.
+/// A replica's demands on the sources of its next copy.
 #[derive(Clone, Copy, Default)]
 pub(super) struct SourceRequest<'a> {
     pub(super) needs: &'a [Need],

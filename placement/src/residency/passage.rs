@@ -17,7 +17,7 @@ use crate::rules::Rule;
 pub struct End<'a> {
     /// Its service.
     pub service: &'a ServiceKey,
-    /// What binds it.
+    /// Its bound.
     pub bound: &'a CopyBound,
     /// The region of its node, if that is known.
     pub region: Option<&'a str>,

@@ -1,4 +1,4 @@
-//! What a reader of facts knows about the sources of one cluster. Leads, homes and views judge by the same book.
+//! The sources of one cluster, as a reader of facts knows them. Leads, homes and views judge by the same book.
 //!
 //! A fact has states and no ages. So the reader gives every change to a [`SourceBook`], which notes on the reader's
 //! own boot clock since when it has seen each state, and gives a [`Verdict`] on a source for a need.

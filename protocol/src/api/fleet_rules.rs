@@ -36,7 +36,7 @@ pub struct FleetRules {
     namespaces: Vec<NamespaceRule>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     clusters: Vec<ClusterRule>,
-    /// What every node must meet to keep the level of compliance that it declares. All entries count.
+    /// Conditions that every node must meet to keep the level of compliance that it declares. All entries count.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub compliance: Vec<ComplianceRule>,
     /// The channels that may lead out of the regions to which sources bind their services.

@@ -16,7 +16,7 @@ pub struct ReleasedChannel {
     pub from: String,
     /// Its `otherService`, as `APP/SERVICE`.
     pub to: String,
-    /// Why its bytes may leave, for whoever reads the rules later.
+    /// The reason why its bytes may leave, for whoever reads the rules later.
     pub reason: String,
 }
 

@@ -78,7 +78,7 @@ pub enum Subsystem {
 /// A match on devices. Codes are hexadecimal, in lower case and without `0x`; a missing one matches all.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Sysfs {
-    /// Where to search.
+    /// The part of sysfs to search.
     pub subsystem: Subsystem,
     /// Id of the vendor.
     pub vendor: Option<String>,
@@ -109,13 +109,13 @@ pub struct Mqtt {
 /// A probe of one source.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Probe {
-    /// What is asked.
+    /// The thing that is asked.
     pub target: ProbeTarget,
     /// As [`Mqtt::credentials`]; the folder may hold a `token` instead.
     pub credentials: Option<String>,
 }
 
-/// What a probe asks.
+/// The target of a probe.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ProbeTarget {
     /// `HOST:PORT` accepts a connection.

@@ -11,7 +11,7 @@ pub const ATTRIBUTES_MAX: usize = 16;
 /// Longest id, address, path, or attribute's name or value, in bytes.
 pub const SOURCE_TEXT_MAX: usize = 253;
 
-/// What a watcher knows of a source.
+/// The state of a source, as its watcher knows it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, prost::Enumeration)]
 pub enum SourceState {
     /// The watcher cannot tell. A state of a later version reads as this one.
@@ -24,7 +24,7 @@ pub enum SourceState {
     Gone = 3,
 }
 
-/// What a node does about a class.
+/// A node's part in watching a class.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, prost::Enumeration)]
 pub enum WatchState {
     /// Its connector has no result yet, or has failed. All its sources are unknown.
@@ -60,7 +60,7 @@ pub struct Source {
     /// Its properties, such as `vendor`.
     #[prost(btree_map = "string, string", tag = "4")]
     pub attributes: BTreeMap<String, String>,
-    /// Where a copy reaches it over the network, without a password; may be empty.
+    /// Its address in the network, without a password; may be empty.
     #[prost(string, tag = "5")]
     pub address: String,
     /// Its device file on the node; may be empty.
@@ -83,7 +83,7 @@ pub struct ClassReport {
     /// Number of sources beyond [`NODE_SOURCES_MAX`] or unreadable. If there are any, one that is not listed is unknown.
     #[prost(uint32, tag = "4")]
     pub left_out: u32,
-    /// Why the connector is blind, or what it could not read; may be empty.
+    /// The reason why the connector is blind, or what it could not read; may be empty.
     #[prost(string, tag = "5")]
     pub problem: String,
     /// Round trip from the node to the broker or the probed address, in microseconds. It is renewed only after a

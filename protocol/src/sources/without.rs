@@ -5,7 +5,7 @@ use crate::extension::{Content, Extensions, numbers};
 /// Maximum number of characters that a receiver keeps of each text.
 const TEXT_CHARS_MAX: usize = 512;
 
-/// What keeps a copy at a source that is gone or stale.
+/// The reason why a copy stays at a source that is gone or stale.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, prost::Enumeration)]
 pub enum SourceHold {
     /// A reason of a later version.

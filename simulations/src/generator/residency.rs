@@ -17,7 +17,7 @@ const RESIDENCIES: [&[&str]; 6] = [&["eu"], &["eu"], &["eu"], &["eu", "us"], &["
 /// The beginning of the names of the channels that are drawn here.
 const CHANNEL: &str = "bound-";
 
-/// What the admins of one run have signed.
+/// The classes and releases that the admins of one run have signed.
 #[derive(Debug, Clone)]
 pub(crate) struct Charter {
     /// A stream of its own, which leaves the other draws of a seed as they are.

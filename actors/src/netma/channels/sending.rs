@@ -44,7 +44,7 @@ pub struct Route {
     pub from: ServiceKey,
     /// The channel.
     pub outlet: Outlet,
-    /// What binds the sender's copies. Copies that differ in it, as in a rollout, have a route each.
+    /// The bound of the sender's copies. Copies that differ in it, as in a rollout, have a route each.
     pub bound: CopyBound,
     /// The nodes of the receiver.
     hosts: Hosts,
