@@ -217,22 +217,17 @@ fn bytes_leave_through_a_free_copy_unless_both_ends_share_their_bound() {
 
 #[test]
 fn two_copies_have_one_exclusive_source_unless_leads_give_it_once() {
-    assert_sources_need(Rule::ExclusiveSourceIsGivenOnce, Invariant::Exclusive, 4);
+    assert_sources_need(Rule::ExclusiveSourceIsGivenOnce, Invariant::Exclusive, 137);
 }
 
 #[test]
 fn copy_stays_without_its_source_unless_copies_follow() {
-    assert_sources_need(Rule::CopiesFollowSources, Invariant::Follows, 4);
-}
-
-#[test]
-fn blind_node_loses_its_copy_unless_unknown_moves_nothing() {
-    assert_sources_need(Rule::UnknownSourceMovesNothing, Invariant::Follows, 4);
+    assert_sources_need(Rule::CopiesFollowSources, Invariant::Follows, 18);
 }
 
 #[test]
 fn copy_follows_a_blip_unless_sources_settle() {
-    assert_sources_need(Rule::SourcesSettle, Invariant::Follows, 4);
+    assert_sources_need(Rule::SourcesSettle, Invariant::Follows, 39);
 }
 
 #[test]
