@@ -104,11 +104,17 @@ fn source_vertex(source: &SourceView) -> Vertex {
     }
 }
 
-/// Returns one vertex for these sources of a class, which no service of the graph uses.
+/// Returns one vertex for these sources of a class, which no service of the graph uses. A source that several nodes
+/// list counts once, in its best state.
 fn others_vertex(class: &str, others: &[&SourceView]) -> Vertex {
-    let mut counts: BTreeMap<SourceStatus, usize> = BTreeMap::new();
+    let mut states: BTreeMap<&str, SourceStatus> = BTreeMap::new();
     for source in others {
-        *counts.entry(source.state).or_default() += 1;
+        let best = states.entry(&source.id).or_insert(source.state);
+        *best = source.state.min(*best);
+    }
+    let mut counts: BTreeMap<SourceStatus, usize> = BTreeMap::new();
+    for state in states.into_values() {
+        *counts.entry(state).or_default() += 1;
     }
     let counts: Vec<String> =
         counts.into_iter().map(|(state, count)| format!("{count} {}", word(state))).collect();
@@ -169,19 +175,21 @@ impl Drawing {
 
     /// Adds each source that a service of the graph uses. The others are only counted, or they would hide those.
     fn add_sources(&mut self, sources: &[SourceView]) {
-        let mut others: BTreeMap<&str, Vec<&SourceView>> = BTreeMap::new();
+        let mut drawn = BTreeSet::new();
         for source in sources {
             let users =
                 source.used_by.iter().map(|user| service_id(&user.namespace, &user.app, &user.service));
             let users: Vec<String> = users.filter(|id| self.vertices.contains_key(id)).collect();
-            if users.is_empty() {
-                others.entry(&source.class).or_default().push(source);
-            }
             for to in users {
+                drawn.insert((&source.class, &source.id));
                 let from = self.add(source_vertex(source));
                 self.fed.insert((to.clone(), source.class.clone()));
                 self.edges.insert(Edge { from, to, kind: EdgeKind::Feeds });
             }
+        }
+        let mut others: BTreeMap<&str, Vec<&SourceView>> = BTreeMap::new();
+        for source in sources.iter().filter(|source| !drawn.contains(&(&source.class, &source.id))) {
+            others.entry(&source.class).or_default().push(source);
         }
         for (class, sources) in others {
             self.add(others_vertex(class, &sources));

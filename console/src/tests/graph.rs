@@ -18,7 +18,9 @@ fn fixture(used_id: &str) -> Fixture {
     let user = |app: &str| json!([{"namespace": "default", "app": app, "service": "origin", "index": 0, "node": "edge-1-b"}]);
     let sources = json!([
         camera(used_id, "Fresh", &user("media")),
+        camera(used_id, "Gone", &json!([])),
         camera("spare", "Gone", &json!([])),
+        camera("taken", "Gone", &json!([])),
         camera("taken", "Fresh", &user("unlisted")),
     ]);
     let fixture = Fixture::new();
