@@ -8,6 +8,7 @@ use codeco_placement::lead::SERVICE_NAME_TAKEN;
 use codeco_protocol::api::{NAMESPACE_DEFAULT, NodeStatus};
 use codeco_protocol::units::WallTime;
 
+use super::health::LACKS_A_SOURCE;
 use super::reading::Scene;
 use super::states::{AppKey, AppState, AppTrouble, ClusterState, ClusterTrouble, NodeState, Tense};
 use super::table::{Row, State};
@@ -59,7 +60,11 @@ pub(super) fn attention(scene: &Scene<'_>) -> Vec<Attention> {
     all.extend(singly(&apps_with(AppTrouble::Stopped)).filter_map(|rows| stopped_rollouts(rows, tense)));
     all.extend(singly(&apps_with(AppTrouble::RunFailed)).filter_map(|rows| failed_runs(rows, tense)));
     all.extend(rolled_back(scene));
-    all.extend(lacking_apps(&apps_with(AppTrouble::Lacking), tense));
+    let (sourceless, lacking): (Vec<_>, Vec<_>) = apps_with(AppTrouble::Lacking)
+        .into_iter()
+        .partition(|row| row.state.explanation.as_ref().is_some_and(|it| it.message == LACKS_A_SOURCE));
+    all.extend(lacking_apps(&lacking, tense));
+    all.extend(apps_without_sources(&sourceless, tense));
     let (nameless, waiting): (Vec<_>, Vec<_>) = apps_with(AppTrouble::Waiting)
         .into_iter()
         .partition(|row| why(row, tense).contains(SERVICE_NAME_TAKEN));
@@ -164,14 +169,36 @@ fn lacking_apps(rows: &[&Row<'_, AppState>], tense: Tense) -> Option<Attention> 
     Some(app_entry(AttentionCause::AppsShort, rows, Words::new(message, next, look_command(first))))
 }
 
+fn apps_without_sources(rows: &[&Row<'_, AppState>], tense: Tense) -> Option<Attention> {
+    let first = rows.first()?;
+    let detail = first.state.explanation.as_ref().and_then(|it| it.detail.as_ref());
+    let message = match (rows.len(), detail.filter(|_| tense == Tense::Present)) {
+        (1, Some(detail)) => format!("app {} is short of sources: {detail}", app_name(first.key)),
+        (1, None) => format!("app {} is short of sources", app_name(first.key)),
+        (count, _) => format!("{count} apps are short of sources"),
+    };
+    let next = "look at the device or the stream; `codeco get sources` shows its state, and the problems of the nodes \
+                that look for it";
+    let words = Words::new(message, next, app_command("explain", first.key));
+    Some(app_entry(AttentionCause::AppsShort, rows, words))
+}
+
 fn waiting_apps(rows: &[&Row<'_, AppState>], tense: Tense) -> Option<Attention> {
     let first = rows.first()?;
     let message = match rows.len() {
         1 => format!("app {} waits for a place{}", app_name(first.key), why(first, tense)),
         count => format!("{count} apps have replicas that find no place"),
     };
-    let next =
-        "see why each place refuses the replica; then lower its requests, relax its selectors, or add a node";
+    // The refusals of leads reach the home only as words.
+    let names_a_source = |row: &&Row<'_, AppState>| {
+        let why = why(row, tense);
+        why.contains(" source") || why.contains(" is held by ")
+    };
+    let next = if rows.iter().all(names_a_source) {
+        "see why each place refuses the replica; `codeco get sources` shows which sources are fresh, and who uses them"
+    } else {
+        "see why each place refuses the replica; then lower its requests, relax its selectors, or add a node"
+    };
     Some(app_entry(
         AttentionCause::AppsWaiting,
         rows,

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use codeco_api::feed::AppHealth;
 use codeco_placement::home::{App, HomeReplica};
 use codeco_protocol::api::{
-    AppPhase, AppView, ConditionStatus, ReplicaPhase, ReplicaView, RolloutPhase, SiteState,
+    AppPhase, AppView, ConditionStatus, ReplicaPhase, ReplicaView, RolloutPhase, SOURCES_AVAILABLE, SiteState,
 };
 use codeco_protocol::ids::{ClusterName, ServiceName};
 use codeco_protocol::units::{Micros, WallTime};
@@ -18,6 +18,8 @@ use super::states::{AppState, AppTrouble, Dated, Explanation, FailedRun, Rollbac
 use super::wording::counted;
 use crate::acm::answers::ASKING_FOR_BIDS;
 
+/// The explanation of an application whose replicas are all ready, but without the sources that they need.
+pub(super) const LACKS_A_SOURCE: &str = "it lacks a source";
 /// Patience with a replica that has been refused: a cluster that gives one back is followed by the next at once.
 pub(in crate::acm) const REFUSED: Micros = Micros::from_secs(2);
 /// Patience with a report that is missing, as during an election.
@@ -178,6 +180,9 @@ pub(in crate::acm) fn judge_app(
     let is_rolling = circumstances.source != Source::OwnHome
         && rows.iter().any(|row| row.ready && circumstances.lineage.is_outdated(row));
     let broken_copy = rows.iter().find(|row| is_rolling && is_broken_new_copy(row, circumstances.lineage));
+    // A replica that is not ready has its own reason and patience.
+    let sourceless = explain_sources(view).filter(|_| worst.is_none());
+    let search = sourceless.as_ref().and_then(|_| search_for_sources(view, circumstances));
     let (health, trouble, explanation) = match worst {
         _ if is_deleting => (AppHealth::Changing, None, Some(plain("it is being deleted".to_owned()))),
         // A stopped rollout is known trouble, whatever a silent site may hide.
@@ -195,6 +200,8 @@ pub(in crate::acm) fn judge_app(
         _ if broken_copy.is_some() => {
             (AppHealth::Short, Some(AppTrouble::Lacking), broken_copy.map(explain_new_copy))
         }
+        _ if search.is_some() => (AppHealth::Changing, None, Some(plain("it looks for sources".to_owned()))),
+        _ if sourceless.is_some() => (AppHealth::Short, Some(AppTrouble::Lacking), sourceless),
         Some((Lack::Unheard, row)) => (AppHealth::Unknown, None, Some(explain_silence(row, circumstances))),
         _ if is_rolling && circumstances.source == Source::Backup => (
             AppHealth::Unknown,
@@ -232,7 +239,23 @@ pub(in crate::acm) fn judge_app(
         failed_run,
         home: None,
     };
-    (state, patience)
+    (state, patience.or(search))
+}
+
+fn explain_sources(view: &AppView) -> Option<Explanation> {
+    let condition = view
+        .conditions
+        .iter()
+        .find(|it| it.kind == SOURCES_AVAILABLE && it.status == ConditionStatus::False)?;
+    Some(Explanation { detail: detail(&condition.message), ..plain(LACKS_A_SOURCE.to_owned()) })
+}
+
+/// Returns the rest of the time in which a new service with `each: source` may still find its first source.
+fn search_for_sources(view: &AppView, circumstances: &Circumstances<'_>) -> Option<Micros> {
+    let has_none = view.conditions.iter().any(|it| it.kind == SOURCES_AVAILABLE && it.reason == "NoSource");
+    let was_short = circumstances.before.is_some_and(|before| before.health == AppHealth::Short);
+    (has_none && !was_short && circumstances.waited < UNREPORTED)
+        .then(|| UNREPORTED.saturating_sub(circumstances.waited))
 }
 
 fn holds(view: &AppView, kind: &str) -> bool {

@@ -9,6 +9,7 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use codeco_placement::home::{App, ChangeMark, Home};
 use codeco_protocol::api::CodecoApp;
 use codeco_protocol::ids::{AppName, AppUid, ClusterName};
+use codeco_protocol::units::BootTime;
 use parking_lot::Mutex;
 
 use super::states::AppKey;
@@ -62,7 +63,7 @@ impl HomeWatch {
                 has_changed |= apps.remove(&uid).is_some_and(|(.., key)| news.gone.insert(key));
                 continue;
             };
-            let digest = digest(app);
+            let digest = digest(home, app);
             if apps.get(&uid).is_none_or(|(known, ..)| *known != digest) {
                 let context = &app.spec.context;
                 let key = AppKey { namespace: context.namespace.clone(), name: context.name.clone() };
@@ -127,9 +128,9 @@ pub(super) fn repeated_generation(versions: &[(u64, &[u8])]) -> Option<u64> {
 }
 
 /// Returns a hash of all that the home adds to the views of an application.
-fn digest(app: &App) -> u64 {
+fn digest(home: &Home, app: &App) -> u64 {
     let mut hasher = DefaultHasher::new();
-    (app.generation, app.deleting).hash(&mut hasher);
+    (app.generation, app.deleting, app.sources_left_out()).hash(&mut hasher);
     for service in &app.spec.services {
         (app.count_wanted(service), app.stalled(&service.name)).hash(&mut hasher);
     }
@@ -139,6 +140,8 @@ fn digest(app: &App) -> u64 {
             (&held.cluster, held.recalling, &held.accepted, held.phase, held.rolling.is_some())
                 .hash(&mut hasher);
             held.waits_for.as_ref().map(|wait| &wait.reason).hash(&mut hasher);
+            // The reason has an age, which a fixed time keeps from counting as a change.
+            home.without_source(BootTime(0), app, key).hash(&mut hasher);
         }
     }
     hasher.finish()

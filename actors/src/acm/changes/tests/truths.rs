@@ -226,3 +226,31 @@ fn return_to_a_version_is_recognised_with_another_number_of_replicas() {
     let repeated = [2, 3, 4, 5].map(|count| repeated_generation(&versions[..count]));
     assert_eq!(repeated, [None, None, Some(1), Some(3)]);
 }
+
+#[test]
+fn lack_of_a_source_needs_attention_although_every_replica_is_ready() {
+    let mut case = Case::new();
+    let judge = |reason: &str, seconds| {
+        let condition = json!({
+            "type": "SourcesAvailable", "status": "False", "reason": reason, "message": "press/2 is stale",
+            "lastTransitionTime": 1,
+        });
+        let view =
+            AppView { conditions: vec![serde_json::from_value(condition).unwrap()], ..view(P::Running) };
+        let circumstances = Circumstances {
+            now: WallTime(2),
+            lineage: &Lineage::default(),
+            source: Source::OwnHome,
+            hearing: &|_| Hearing::Led,
+            waited: Micros::from_secs(seconds),
+            before: None,
+        };
+        judge_app(&view, &[replica(P::Running)], &circumstances)
+    };
+    let (searching, patience) = judge("NoSource", 4);
+    assert_eq!((searching.health, patience), (AppHealth::Changing, Some(Micros::from_secs(6))));
+    assert_eq!(judge("NoSource", 10).0.health, AppHealth::Short);
+    let state = judge("SourceMissing", 0).0;
+    case.member.log.set_app(WallTime(2), &app_key("a", 0), Some(state), Voice::Told, None);
+    assert_eq!(case.trouble(None).message, "app a/app-0 is short of sources: press/2 is stale");
+}
