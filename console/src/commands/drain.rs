@@ -20,6 +20,8 @@ use crate::session::{Output, Session};
 
 /// Interval between polls for the remaining replicas.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// Time without progress after which a drain names the sources that may hold it up.
+const HELD_AFTER: Duration = Duration::from_secs(10);
 /// Maximum number of applications that are fetched one by one. Beyond it, the list of all is quicker.
 const SINGLE_APPS_MAX: usize = 32;
 
@@ -121,12 +123,18 @@ impl DrainArgs {
             return self.output.yaml().map_or(Ok(()), |as_yaml| session.write_value(&outcome, as_yaml));
         }
         let (began, mut last_count) = (Instant::now(), initial.len());
+        let mut changed_at = Some(began);
         loop {
             let mut remaining = replicas_in(&client, &target)?.items;
             remaining.retain(|row| !of_predecessors.iter().any(|old| is_same_copy(old, row)));
             if prints_progress && remaining.len() != last_count && !remaining.is_empty() {
                 writeln!(session.stdout, "{target} {} left: {}", remaining.len(), names(&remaining))?;
                 session.stdout.flush()?;
+            }
+            if remaining.len() != last_count {
+                changed_at = Some(Instant::now());
+            } else if changed_at.take_if(|at| at.elapsed() > HELD_AFTER).is_some() {
+                session.warn(&source_warnings(&remaining, &apps, &target))?;
             }
             last_count = remaining.len();
             if remaining.is_empty() {
@@ -210,6 +218,23 @@ pub(crate) fn data_warnings(
     replicas.iter().filter_map(warning).collect()
 }
 
+/// Returns a warning for each of `replicas` that should move, and has sources.
+fn source_warnings(replicas: &[ReplicaView], apps: &[AppView], target: &MaintenanceTarget) -> Vec<String> {
+    let is_held = |row: &&ReplicaView| {
+        !row.sources.is_empty()
+            && row.phase == ReplicaPhase::Running
+            && matches!(Fate::of(row, apps, target), Some(Fate::Moves | Fate::StopsAndMoves))
+    };
+    let warning = |row: &ReplicaView| {
+        let (name, sources) = (names(std::slice::from_ref(row)), row.sources.join(", "));
+        format!(
+            "{name} uses {sources}, and runs on until another place has the sources that it needs; \
+             plug them in elsewhere, or scale it to 0"
+        )
+    };
+    replicas.iter().filter(is_held).map(warning).collect()
+}
+
 fn names(rows: &[ReplicaView]) -> String {
     let names: Vec<String> = rows.iter().map(|r| format!("{}/{}-{}", r.app, r.service, r.index)).collect();
     names.join(", ")
@@ -282,6 +307,17 @@ pub(crate) fn find(client: &Client, name: &str) -> Result<MaintenanceTarget, Fai
 mod tests {
     use super::*;
     use crate::tests::fleet::{app, replicas};
+
+    #[test]
+    fn replica_that_stays_for_its_source_is_named_with_it() {
+        let node = MaintenanceTarget::Node("edge-1".parse().unwrap(), "a".parse().unwrap());
+        let warnings = |sources: Vec<String>| {
+            let row = ReplicaView { phase: ReplicaPhase::Running, sources, ..replicas().remove(0) };
+            source_warnings(&[row], &[app()], &node).concat()
+        };
+        assert_eq!(warnings(Vec::new()), "");
+        assert!(warnings(vec!["scale/S1".to_owned()]).starts_with("media/origin-0 uses scale/S1, and"));
+    }
 
     #[test]
     fn warning_gives_the_fate_of_each_replica_with_data() {

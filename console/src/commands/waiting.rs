@@ -216,10 +216,15 @@ fn rollback_of<'a>(applied: &'a Applied, app: &'a AppView) -> Option<&'a RolledB
 fn readiness(app: &AppView, replicas: &[ReplicaView], generation: u64, awaited: &[JobKind]) -> State {
     match app.readiness(replicas, generation, awaited) {
         Readiness::Done => State::Done,
-        Readiness::Changing(why) => State::Pending(format!(
-            "has {} of {} replicas ready; {why}",
-            app.replicas_ready, app.replicas_wanted
-        )),
+        Readiness::Changing(why) => {
+            // Such a wait may last for hours, and no replica that is not ready tells of it.
+            let awaited_source = app.progressing().filter(|it| it.reason == "AwaitsSource");
+            let why = awaited_source.map_or(why, |it| it.message.clone());
+            State::Pending(format!(
+                "has {} of {} replicas ready; {why}",
+                app.replicas_ready, app.replicas_wanted
+            ))
+        }
         Readiness::JobRuns(job) => State::Pending(format!("waits for the end of {job}")),
         Readiness::Stopped(why) => State::Stuck(why),
         Readiness::CopyFailed(why) => State::Stuck(format!("does not get ready: {why}")),
@@ -273,6 +278,16 @@ mod tests {
         };
         assert!(matches!(state("MoveBlocked"), State::Done));
         assert!(matches!(state("Replacing"), State::Pending(_)));
+    }
+
+    #[test]
+    fn wait_for_a_source_names_it() {
+        let mut app = fleet::app();
+        app.conditions[0].kind = "Progressing".to_owned();
+        app.conditions[0].reason = "AwaitsSource".to_owned();
+        app.conditions[0].message = "web-1 uses press/2".to_owned();
+        let state = readiness(&app, &[], app.generation, &[]);
+        assert!(matches!(state, State::Pending(why) if why.ends_with("; web-1 uses press/2")));
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! The conditions of an application, from the rows of its replicas.
 
 use codeco_fabric::clock::wall_now;
-use codeco_placement::home::{App, Progress};
+use codeco_placement::home::{App, Progress, RolloutWait};
 use codeco_protocol::api::{Condition, ConditionStatus, ReplicaPhase, ReplicaView, RolledBack, RolloutPhase};
 use codeco_protocol::ids::ServiceName;
 
@@ -45,6 +45,9 @@ pub(super) fn progressing_condition(
             for wait in progress.describe_waits(service) {
                 text += &format!("; {wait}");
             }
+            if let Some(clause) = awaited_source(service, progress, rows) {
+                text += &format!("; {clause}");
+            }
             if let Some(row) = stalled_row(service) {
                 text += &format!(
                     "; stalled because {service}-{} does not get ready: {}",
@@ -62,6 +65,8 @@ pub(super) fn progressing_condition(
             "Stalled"
         } else if changes.iter().all(|(_, it)| !it.is_under_way() || it.has_only_blocked_moves) {
             "MoveBlocked"
+        } else if changes.iter().all(|(_, it)| !it.is_under_way() || awaits_only_sources(it)) {
+            "AwaitsSource"
         } else {
             "Replacing"
         }
@@ -69,6 +74,21 @@ pub(super) fn progressing_condition(
         message: messages.join("; "),
         last_transition_time: rows.iter().map(|row| row.since).max().unwrap_or_else(wall_now),
     })
+}
+
+/// Names the sources of the first replica whose replacement they may hold up.
+fn awaited_source(service: &ServiceName, progress: &Progress, rows: &[ReplicaView]) -> Option<String> {
+    let row = rows.iter().find(|row| {
+        row.service == *service
+            && !row.sources.is_empty()
+            && matches!(progress.waits.get(&row.index), Some(RolloutWait::Source | RolloutWait::Room))
+    })?;
+    Some(format!("{service}-{} uses {}", row.index, row.sources.join(", ")))
+}
+
+fn awaits_only_sources(progress: &Progress) -> bool {
+    let mut unsettled = progress.moving.iter().chain(&progress.waiting);
+    unsettled.all(|index| progress.waits.get(index) == Some(&RolloutWait::Source))
 }
 
 /// Returns the clauses about jobs at rest. `scheduled` of the `finished` wait for their time, and may never have run.
