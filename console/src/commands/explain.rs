@@ -9,8 +9,8 @@ use clap::Args;
 use codeco_api::reasons::is_placed_by;
 use codeco_hub::fleet::Filter;
 use codeco_protocol::api::{
-    AppView, DecisionLevel, DecisionView, IntentView, Profile, RESIDENCY_INHERITED, RecommendationView,
-    ReplicaPhase, ReplicaView, RunView,
+    AppPhase, AppView, DecisionLevel, DecisionView, Each, IntentView, Profile, RESIDENCY_INHERITED,
+    RecommendationView, ReplicaPhase, ReplicaView, RunView, ServiceView,
 };
 use codeco_protocol::ids::ServiceName;
 
@@ -73,6 +73,15 @@ impl ExplainArgs {
         }
         let replicas = replicas.unwrap_or_default();
         if list.items.is_empty() && replicas.is_empty() {
+            let apps = client.list::<AppView>("apps", &filter).map(|it| it.items).unwrap_or_default();
+            let text: String =
+                apps.iter().map(|app| without_replicas(app, self.service.as_deref())).collect();
+            if !text.is_empty() {
+                return match self.output.yaml() {
+                    Some(as_yaml) => session.write_value(&list, as_yaml),
+                    None => Ok(session.stdout.write_all(text.as_bytes())?),
+                };
+            }
             return Err(Failure::not_found(format!("app/{name}")).next(
                 "no decision about it is known: see `codeco get apps`, and `codeco get events` if it is there",
             ));
@@ -151,6 +160,31 @@ fn write_state(
     let runs = client.list::<RunView>(RunView::PATH, of_app).map(|it| it.items).unwrap_or_default();
     text += &render_last_runs(runs, replicas, session);
     Ok(session.stdout.write_all(text.as_bytes())?)
+}
+
+/// Renders a line for each service that wants no replica, or for `only` that one.
+fn without_replicas(app: &AppView, only: Option<&str>) -> String {
+    let line = |service: &ServiceView| {
+        let why = match service.each {
+            Some(Each::Source) => format!(
+                "no node that may run it has a fresh source of the class {} that meets its need; \
+                 see `codeco get sources`",
+                service.source_classes.first().map_or("", String::as_str)
+            ),
+            Some(Each::Node) => {
+                "no node that takes work matches its selectors; see `codeco get nodes -l SELECTOR`".to_owned()
+            }
+            Some(Each::Cluster) => {
+                "no cluster that takes work matches its selectors; see `codeco get clusters`".to_owned()
+            }
+            None => "it is scaled to 0".to_owned(),
+        };
+        format!("{}/{} has no replica: {}\n", app.name, service.name, clean(&why))
+    };
+    let is_shown = |service: &&ServiceView| {
+        service.replicas_wanted == 0 && only.is_none_or(|name| name == service.name.as_str())
+    };
+    app.services.iter().filter(|_| app.phase != AppPhase::Deleting).filter(is_shown).map(line).collect()
 }
 
 /// Renders the regions that services inherit from their sources, with the paths.
@@ -264,5 +298,16 @@ mod tests {
             let (current, later) = effective_decisions(decisions.clone(), &unplaced);
             assert_eq!((&current[1], later), (&failed, vec![]), "of what runs nowhere, the newest");
         }
+    }
+
+    #[test]
+    fn service_without_a_replica_says_why() {
+        let mut app = crate::tests::fleet::app();
+        assert_eq!(without_replicas(&app, Some("origin")), "");
+        app.services[0].replicas_wanted = 0;
+        app.services[0].each = Some(Each::Source);
+        app.services[0].source_classes = vec!["plc".to_owned()];
+        assert!(without_replicas(&app, None).contains("a fresh source of the class plc"));
+        assert_eq!(without_replicas(&app, Some("other")), "");
     }
 }
