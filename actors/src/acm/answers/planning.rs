@@ -117,8 +117,11 @@ impl MemberFleet {
         let Ok(plan) = self.dry_run(app).await else { return Ok(Vec::new()) };
         let mut warnings: Vec<String> = Vec::new();
         for replica in plan.replicas.iter().filter(|r| r.action == PlannedAction::Wait) {
-            let sentence =
-                format!("service {}: no node can take it now: {}", replica.service, replica.reason);
+            // A cluster whose bid is late may well have a node.
+            let is_open = replica.reason.contains("did not bid in time");
+            let verdict =
+                if is_open { "no node is known yet that can take it" } else { "no node can take it now" };
+            let sentence = format!("service {}: {verdict}: {}", replica.service, replica.reason);
             if plan.changes && names_full_link(&replica.reason) {
                 let next = "lower the channel's bandwidth, make it BESTEFFORT, or free the link; nothing was changed";
                 return Err(error(409, codes::LINK_FULL, Some(format!("app/{}", plan.app)), sentence, next));

@@ -57,7 +57,7 @@ impl Ages {
         files: &SourceFiles,
     ) -> (ClassReport, Option<BootTime>) {
         let mut report = ClassReport { watch: WatchState::Watching.into(), ..ClassReport::default() };
-        let mut problem = None;
+        let mut problems = Vec::new();
         let mut records: BTreeMap<&str, &Record> = BTreeMap::new();
         for (name, file) in files {
             // A file that has never been readable may list any source, so none that is missing is known to be gone.
@@ -65,17 +65,20 @@ impl Ages {
             let all = file.content.iter().flat_map(|records| records.iter());
             let own: Vec<&Record> = all.filter(|record| record.class == class.name).collect();
             if file.content.is_none() || !own.is_empty() {
-                problem = problem.or(file.problem.clone());
+                problems.extend(file.problem.clone());
             }
             for record in own.into_iter().filter(|record| record.expires.is_none_or(|at| now.wall < at)) {
                 let id = record.source.id.as_str();
                 if records.insert(id, record).is_some() {
-                    problem =
-                        problem.or(Some(format!("{name}: the id {id:?} is listed twice; the last counts")));
+                    problems.push(format!("{name}: the id {id:?} is listed twice; the last counts"));
                 }
             }
         }
-        report.problem = problem.unwrap_or_default();
+        report.problem = match problems.as_slice() {
+            [] => String::new(),
+            [only] => only.clone(),
+            [first, ..] => format!("the first of {} mistakes is {first}", problems.len()),
+        };
         self.0.retain(|id, _| records.contains_key(id.as_str()));
         let mut dues = Vec::new();
         for record in records.into_values() {

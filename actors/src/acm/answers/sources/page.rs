@@ -203,7 +203,11 @@ impl<'a> Page<'a> {
             } else if !report.problem.is_empty() {
                 problems.push(format!("the class {class} has a problem: {}", report.problem));
             }
-            if report.left_out > 0 {
+            // The count includes what a connector could not read, which it then names as its problem.
+            if report.left_out > 0 && !report.problem.is_empty() {
+                problems
+                    .push(format!("the list of the class {class} may lack sources, which count as unknown"));
+            } else if report.left_out > 0 {
                 problems.push(format!(
                     "{} sources of the class {class} are left out: a node lists at most {NODE_SOURCES_MAX}",
                     report.left_out

@@ -256,6 +256,15 @@ fn blind_connectors_sources_left_out_and_old_agents_are_said() {
 }
 
 #[test]
+fn unreadable_file_is_not_blamed_on_the_limit() {
+    let mut fleet = Fleet::default();
+    let broken = ClassReport { left_out: 2, problem: "c.json:1: broken".to_owned(), ..devices(&[]) };
+    fleet.node("a/n1", &[("plc", broken)]);
+    let warnings = fleet.all().warnings.concat();
+    assert!(warnings.contains("c.json:1") && !warnings.contains("at most"), "{warnings}");
+}
+
+#[test]
 fn confined_caller_sees_only_its_classes_and_its_copies() {
     let mut fleet = plant();
     fleet.class("press", "plant-*");
