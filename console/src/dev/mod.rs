@@ -171,7 +171,9 @@ impl DevCommand {
             if self.time_lapse && !self.no_example {
                 time_lapse::print_guide(&own_command_line()?, session)?;
             } else {
-                print_hints(&fleet, &client, kubernetes.as_ref(), session)?;
+                let example = if kubernetes.is_some() { "smart-buildings" } else { "media-streaming" };
+                let app = if self.no_example { "NAME" } else { example };
+                print_hints(&fleet, &client, kubernetes.as_ref(), app, session)?;
             }
             self.watch(&mut fleet, &client, console, &stop, session)?;
         }
@@ -374,6 +376,7 @@ fn print_hints(
     fleet: &LocalFleet,
     client: &Client,
     kubernetes: Option<&Kubernetes>,
+    app: &str,
     session: &mut Session<'_>,
 ) -> Result<(), Failure> {
     let codeco = own_command_line()?;
@@ -390,7 +393,6 @@ fn print_hints(
     let victim = victim.and_then(|agent| Some((agent.full_name(), agent.pid()?)));
     writeln!(session.stdout, "\ntry, in another terminal:")?;
     writeln!(session.stdout, "  {codeco} get replicas -o wide          # what runs where")?;
-    let app = if kubernetes.is_some() { "smart-buildings" } else { "media-streaming" };
     writeln!(session.stdout, "  {codeco} explain app/{app}   # why it runs there")?;
     if let Some((name, pid)) = victim {
         let effect =
