@@ -1,14 +1,20 @@
 //! `codeco status`: the fleet at a glance.
 
 use clap::Args;
+use codeco_api::Question;
 use codeco_api::feed::SummaryQuery;
-use codeco_protocol::api::parse_rfc3339;
+use codeco_api::fleet::Filter;
+use codeco_protocol::api::{SourceView, parse_rfc3339};
 
 use super::now;
+use crate::client::Client;
 use crate::failure::Failure;
-use crate::render;
 use crate::render::numbers::seconds;
+use crate::render::{self, Row as _};
 use crate::session::{Output, Session};
+
+/// Number of sources whose nodes are looked at for problems. All of a large fleet would take too long for a glance.
+const SOURCES_READ_MAX: u32 = 500;
 
 /// Arguments of `status`.
 #[derive(Debug, Args)]
@@ -32,9 +38,26 @@ fn past_time(text: &str) -> Result<u64, String> {
     }
 }
 
+/// Returns the problems of connectors. They move no work, so no application tells of them.
+fn source_warnings(client: &Client) -> Vec<String> {
+    // A member of an earlier release has no classes.
+    if !client.source_classes().is_ok_and(|classes| !classes.items.is_empty()) {
+        return Vec::new();
+    }
+    let filter = Filter { limit: Some(SOURCES_READ_MAX), ..Filter::default() };
+    match client.select::<SourceView>(SourceView::PATH, &filter, &Question::default()) {
+        Ok(list) => list.warnings,
+        Err(failure) => vec![format!("the sources are not known: {}", failure.body.message)],
+    }
+}
+
 impl StatusArgs {
     pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
-        let summary = session.client()?.summary(&SummaryQuery { at: self.at })?;
+        let client = session.client()?;
+        let mut summary = client.summary(&SummaryQuery { at: self.at })?;
+        if self.at.is_none() {
+            summary.warnings.extend(source_warnings(&client));
+        }
         session.warn(&summary.warnings)?;
         match self.output.yaml() {
             Some(as_yaml) => session.write_value(&summary, as_yaml),
