@@ -156,9 +156,10 @@ fn read_url(node: &Node<'_>) -> Option<String> {
 }
 
 /// Returns `true` for a topic filter of MQTT 3.1.1, section 4.7.1: a wildcard is a whole level, and `#` the last.
+/// A level `*` is legal there, but is no wildcard, and is surely meant as one.
 fn is_topic_filter(filter: &str) -> bool {
     let before_last = filter.strip_suffix("/#").unwrap_or(filter);
-    let is_level = |level: &str| level == "+" || !level.contains(['+', '#']);
+    let is_level = |level: &str| level == "+" || (level != "*" && !level.contains(['+', '#']));
     filter == "#" || (!filter.is_empty() && before_last.split('/').all(is_level))
 }
 

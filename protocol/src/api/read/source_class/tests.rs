@@ -17,7 +17,8 @@ fn class_gets_its_defaults_and_stale_after_follows_the_period() {
     let plain = load(&text("folder: {}")).unwrap().class().clone();
     assert_eq!([plain.period, plain.stale_after, plain.settle], [10, 30, 10].map(Micros::from_secs));
     assert!(!plain.exclusive && plain.nodes.matches(|_| None) && plain.allows(&"any".parse().unwrap()));
-    let slow = load(&text("folder: {}\n  period: 1min\n  namespaces: [plant-*, lab]")).unwrap().class().clone();
+    let slow =
+        load(&text("folder: {}\n  period: 1min\n  namespaces: [plant-*, lab]")).unwrap().class().clone();
     assert_eq!(slow.stale_after, Micros::from_secs(180));
     let allowed = ["plant-1", "lab", "lab-2"].map(|name| slow.allows(&name.parse().unwrap()));
     assert_eq!(allowed, [true, true, false]);
@@ -69,6 +70,7 @@ fn mistake_names_its_file_field_and_line() {
         ("usb: {vendor: 0x046d}".to_owned(), 5, "write it in quotes: \"0x046d\""),
         ("usb: {vendor: 1e10}".to_owned(), 5, "write it in quotes: \"1e10\""),
         (mqtt("a/#/b"), 5, "spec.mqtt.topic"),
+        (mqtt("a/*/b"), 5, "such as line/+/press"),
         (mqtt("a+/b"), 5, "spec.mqtt.topic"),
         (mqtt("#/#"), 5, "spec.mqtt.topic"),
         (mqtt(""), 5, "spec.mqtt.topic"),
