@@ -179,7 +179,8 @@ impl Uevents {
 
     pub(super) fn open(subsystem: &'static str) -> io::Result<Self> {
         let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
-        let socket = rustix::net::socket_with(AddressFamily::NETLINK, SocketType::DGRAM, flags, Some(KOBJECT_UEVENT))?;
+        let socket =
+            rustix::net::socket_with(AddressFamily::NETLINK, SocketType::DGRAM, flags, Some(KOBJECT_UEVENT))?;
         rustix::net::bind(&socket, &SocketAddrNetlink::new(0, Self::KERNEL_GROUP))?;
         Ok(Self { socket: pipe::Receiver::from_owned_fd_unchecked(socket)?, subsystem })
     }
@@ -209,7 +210,9 @@ impl Uevents {
 
 /// A message is `ACTION@PATH` and then pairs `KEY=VALUE`, each of which ends with a zero byte.
 fn is_of_subsystem(message: &[u8], subsystem: &str) -> bool {
-    message.split(|byte| *byte == 0).any(|pair| pair.strip_prefix(b"SUBSYSTEM=") == Some(subsystem.as_bytes()))
+    message
+        .split(|byte| *byte == 0)
+        .any(|pair| pair.strip_prefix(b"SUBSYSTEM=") == Some(subsystem.as_bytes()))
 }
 
 #[cfg(test)]

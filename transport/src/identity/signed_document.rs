@@ -79,7 +79,8 @@ mod tests {
 
     #[test]
     fn signature_of_one_kind_does_not_pass_for_the_other() {
-        let ca = Ca::create(&TrustDomain::new("fleet.example").unwrap(), WallTime(1_800_000_000_000)).unwrap();
+        let ca =
+            Ca::create(&TrustDomain::new("fleet.example").unwrap(), WallTime(1_800_000_000_000)).unwrap();
         let kinds = [DocumentKind::Rules, DocumentKind::Classes];
         for signed_as in kinds {
             let signed = SignedDocument::sign(signed_as, 7, "{}".to_owned(), &ca).unwrap();

@@ -77,7 +77,8 @@ fn names_in(folder: &Path) -> io::Result<Vec<String>> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         entries => entries?,
     };
-    let names = entries.take(ENTRIES_MAX + 1).map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
+    let names =
+        entries.take(ENTRIES_MAX + 1).map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
     let mut names: Vec<String> = names.collect::<io::Result<_>>()?;
     if names.len() > ENTRIES_MAX {
         return Err(io::Error::other(format!("it has more than {ENTRIES_MAX} entries")));
@@ -143,6 +144,9 @@ mod tests {
         std::fs::write(dev.join("video0"), "").unwrap();
         std::os::unix::fs::symlink("video0", dev.join("camera")).unwrap();
         std::os::unix::fs::symlink("..", dev.join("up")).unwrap();
-        assert_eq!(["camera", "absent", "up"].map(|name| leads_out(&dev.join(name), &dev)), [false, false, true]);
+        assert_eq!(
+            ["camera", "absent", "up"].map(|name| leads_out(&dev.join(name), &dev)),
+            [false, false, true]
+        );
     }
 }

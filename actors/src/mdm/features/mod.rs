@@ -30,9 +30,9 @@ use tokio::sync::{Notify, watch};
 use super::labels::{Origin, OwnLabels};
 use super::sources::SourceFolders;
 use super::watching::{FAST_SCAN, FileWatch, GATHER, SLOW_SCAN, scan_patiently};
-pub(super) use folder::SourceFiles;
 #[cfg(test)]
 pub(super) use folder::FileState;
+pub(super) use folder::SourceFiles;
 pub use nfd::FeatureFile;
 pub use reader::{ConfiguredLabels, LabelFile};
 use reader::{Reader, Reading};
@@ -107,7 +107,11 @@ impl Features {
 }
 
 /// Reads the files once, so that the node never shows without their labels, and returns the actor `features`.
-pub(super) fn open(member: &Arc<Member>, folders: &Arc<SourceFolders>, configured: ConfiguredLabels) -> ChildSpec {
+pub(super) fn open(
+    member: &Arc<Member>,
+    folders: &Arc<SourceFolders>,
+    configured: ConfiguredLabels,
+) -> ChildSpec {
     let actor = Arc::new(Actor {
         has_label_file: configured.file.is_some(),
         reader: Arc::new(Mutex::new(Reader::open(&member.state, Arc::clone(folders), configured))),

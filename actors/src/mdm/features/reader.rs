@@ -69,7 +69,8 @@ impl Reader {
     /// Starts with the labels that the folder had in the agent's last run.
     pub(super) fn open(state: &Path, folders: Arc<SourceFolders>, configured: ConfiguredLabels) -> Self {
         let remembered_at = state.join(REMEMBERED);
-        let remembered = std::fs::read(&remembered_at).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
+        let remembered =
+            std::fs::read(&remembered_at).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
         Self {
             folders,
             label_file: configured.file,
@@ -123,7 +124,10 @@ impl Reader {
             return labels;
         }
         let left_out = labels.len() - FOLDER_LABELS_MAX;
-        problems.insert(0, format!("the files give more than {FOLDER_LABELS_MAX} labels; {left_out} are left out"));
+        problems.insert(
+            0,
+            format!("the files give more than {FOLDER_LABELS_MAX} labels; {left_out} are left out"),
+        );
         // Replicas may rely on the present ones.
         let (old, new): (Vec<_>, Vec<_>) = labels.into_iter().partition(|(key, _)| present.contains_key(key));
         old.into_iter().chain(new).take(FOLDER_LABELS_MAX).collect()
@@ -138,7 +142,9 @@ impl Reader {
         }
         let bytes = serde_json::to_vec(after).unwrap_or_default();
         // The file only bridges a folder that is incomplete at a start, so it is not worth a sync.
-        if let Err(error) = atomic_file::replace(&self.remembered_at, &bytes, atomic_file::ORDINARY, Durability::Unsynced) {
+        if let Err(error) =
+            atomic_file::replace(&self.remembered_at, &bytes, atomic_file::ORDINARY, Durability::Unsynced)
+        {
             tracing::debug!(%error, "the labels of the feature files are not saved");
         }
     }

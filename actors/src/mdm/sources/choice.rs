@@ -26,7 +26,11 @@ pub(super) fn choose(classes: &SourceClasses, node: &Labels, cluster: Option<&La
     let label = |key: &str| node.get(key).or_else(|| cluster?.get(key)).map(String::as_str);
     let is_known = |key: &str| cluster.is_some() || node.contains_key(key);
     let may_select = |class: &&SourceClass| {
-        class.nodes.requirements().iter().all(|(key, condition)| !is_known(key) || condition.holds(label(key)))
+        class
+            .nodes
+            .requirements()
+            .iter()
+            .all(|(key, condition)| !is_known(key) || condition.holds(label(key)))
     };
     let choice = |written: &SourceClass| {
         let mut class = written.clone();
@@ -83,7 +87,8 @@ mod tests {
                 credentials: None,
             })
         };
-        let classes = [("press".to_owned(), SourceClass { connector: mqtt("far:1"), ..class("press") })].into();
+        let classes =
+            [("press".to_owned(), SourceClass { connector: mqtt("far:1"), ..class("press") })].into();
         let chosen = |cluster: Option<&Labels>| choose(&classes, &Labels::new(), cluster).remove(0);
         assert!(reads_labels(&classes) && chosen(None).awaits_cluster);
         assert_eq!(chosen(Some(&Labels::new())).class.connector, mqtt("far:1"));

@@ -20,7 +20,9 @@ pub fn metrics(member: &Member) -> Vec<Metric> {
     let own = OwnSources::of(member);
     let fact = own.get();
     let by_class = |read: fn(&ClassReport) -> u32| {
-        let sample = |(name, report): (&String, &ClassReport)| (vec![("class", name.clone())], f64::from(read(report)));
+        let sample = |(name, report): (&String, &ClassReport)| {
+            (vec![("class", name.clone())], f64::from(read(report)))
+        };
         fact.classes.iter().map(sample).collect()
     };
     let mut sources = Vec::new();
@@ -31,11 +33,17 @@ pub fn metrics(member: &Member) -> Vec<Metric> {
             sources.push((labels, count as f64));
         }
     }
-    let failures = own.book.lock().failures().map(|(name, count)| (vec![("class", name.clone())], count as f64)).collect();
+    let failures = own
+        .book
+        .lock()
+        .failures()
+        .map(|(name, count)| (vec![("class", name.clone())], count as f64))
+        .collect();
     vec![
         catalog::SOURCES.with(sources),
         catalog::SOURCES_LEFT_OUT.with(by_class(|report| report.left_out)),
-        catalog::SOURCE_CONNECTOR_BLIND.with(by_class(|report| u32::from(report.watch() == WatchState::Blind))),
+        catalog::SOURCE_CONNECTOR_BLIND
+            .with(by_class(|report| u32::from(report.watch() == WatchState::Blind))),
         catalog::SOURCE_CONNECTOR_FAILURES.with(failures),
     ]
 }

@@ -36,7 +36,9 @@ fn units(node: &str, resource: &str, all: &BTreeMap<String, u64>) -> ClassReport
         None => watching([]),
         // A kubelet keeps the resource of a plugin that is away, with no allocatable unit (`GetCapacity` in its
         // pkg/kubelet/cm/devicemanager/manager.go). The devices are still there then.
-        Some(0) => blind(format!("the node has no unit of {resource} now, as while its device plugin restarts")),
+        Some(0) => {
+            blind(format!("the node has no unit of {resource} now, as while its device plugin restarts"))
+        }
         Some(count) => {
             let report = watching((0..*count).take(NODE_SOURCES_MAX).map(|unit| format!("{node}/{unit}")));
             let left_out = u32::try_from(count - report.sources.len() as u64).unwrap_or(u32::MAX);

@@ -32,7 +32,11 @@ struct Candidate<'a> {
     source: &'a Source,
 }
 
-pub(super) fn fact_of(entries: &BTreeMap<String, Entry>, in_use: &InUse, published: &NodeSources) -> NodeSources {
+pub(super) fn fact_of(
+    entries: &BTreeMap<String, Entry>,
+    in_use: &InUse,
+    published: &NodeSources,
+) -> NodeSources {
     let classes = entries.iter().map(|(name, entry)| (name.clone(), entry.head.clone())).collect();
     let mut fact = NodeSources { classes };
     let mut candidates: Vec<Candidate<'_>> =
@@ -57,7 +61,12 @@ pub(super) fn fact_of(entries: &BTreeMap<String, Entry>, in_use: &InUse, publish
     fact
 }
 
-fn candidates_of<'a>(class: &'a str, entry: &'a Entry, in_use: &InUse, published: &NodeSources) -> Vec<Candidate<'a>> {
+fn candidates_of<'a>(
+    class: &'a str,
+    entry: &'a Entry,
+    in_use: &InUse,
+    published: &NodeSources,
+) -> Vec<Candidate<'a>> {
     let tier = |source: &Source| match source.state() {
         _ if in_use.get(class).is_some_and(|ids| ids.contains(&source.id)) => Tier::InUse,
         SourceState::Gone => Tier::Gone,
@@ -77,6 +86,7 @@ fn candidates_of<'a>(class: &'a str, entry: &'a Entry, in_use: &InUse, published
 }
 
 fn bytes_of(source: &Source) -> usize {
-    let attributes = source.attributes.iter().map(|(name, value)| ATTRIBUTE_OVERHEAD + name.len() + value.len());
+    let attributes =
+        source.attributes.iter().map(|(name, value)| ATTRIBUTE_OVERHEAD + name.len() + value.len());
     SOURCE_OVERHEAD + source.id.len() + source.address.len() + source.device.len() + attributes.sum::<usize>()
 }

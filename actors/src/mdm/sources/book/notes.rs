@@ -72,14 +72,23 @@ impl Notes {
     pub(super) fn add_change(&mut self, now: BootTime, source: &Source) {
         let (kind, reason, message) = match source.state() {
             SourceState::Fresh => (EventType::Normal, "SourceAppeared", "is fresh"),
-            SourceState::Stale => (EventType::Warning, "SourceStale", "is silent for longer than its class allows"),
+            SourceState::Stale => {
+                (EventType::Warning, "SourceStale", "is silent for longer than its class allows")
+            }
             SourceState::Gone => (EventType::Warning, "SourceGone", "is gone"),
             SourceState::Unknown => return,
         };
         self.add(now, Subject::Source(&source.id), kind, reason, message.to_owned());
     }
 
-    fn add(&mut self, now: BootTime, subject: Subject<'_>, kind: EventType, reason: &'static str, message: String) {
+    fn add(
+        &mut self,
+        now: BootTime,
+        subject: Subject<'_>,
+        kind: EventType,
+        reason: &'static str,
+        message: String,
+    ) {
         let (allowance, object_kind, object) = match subject {
             Subject::Connector => (&mut self.of_connector, "SourceClass", self.class.clone()),
             Subject::Source(id) => (&mut self.of_sources, "Source", format!("{}/{id}", self.class)),

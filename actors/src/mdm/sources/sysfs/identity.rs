@@ -113,8 +113,13 @@ impl Identities {
         Source {
             id,
             state: SourceState::Fresh.into(),
-            attributes: attributes.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect(),
-            device: file.map(|file| self.dev_root.join(file).to_string_lossy().into_owned()).unwrap_or_default(),
+            attributes: attributes
+                .into_iter()
+                .filter_map(|(name, value)| Some((name.to_owned(), value?)))
+                .collect(),
+            device: file
+                .map(|file| self.dev_root.join(file).to_string_lossy().into_owned())
+                .unwrap_or_default(),
             ..Source::default()
         }
     }

@@ -23,7 +23,12 @@ use crate::mdm::watching::{FAST_SCAN, FileWatch, GATHER, SLOW_SCAN, Uevents, sca
 use identity::Identities;
 
 /// Scans after each notice of a change. `node` is the full name of this node.
-pub(super) async fn watch(rule: Sysfs, node: String, folders: &SourceFolders, reporter: &Reporter) -> Result<(), String> {
+pub(super) async fn watch(
+    rule: Sysfs,
+    node: String,
+    folders: &SourceFolders,
+    reporter: &Reporter,
+) -> Result<(), String> {
     let subsystem = rule.subsystem;
     let mut identities = Identities::new(rule, node, folders.dev.clone());
     // The kernel's sysfs tells inotify nothing, and a tree in a folder sends no uevents.

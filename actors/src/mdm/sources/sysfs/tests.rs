@@ -47,7 +47,8 @@ impl Tree {
         let folder = format!("{CONTROLLER}/usb{bus}/{name}");
         self.add("bus/usb/devices", &folder, &format!("bDeviceClass=00 busnum={bus} devnum=7 {attributes}"));
         for (number, class) in classes.iter().enumerate() {
-            let attributes = format!("bInterfaceNumber=0{number} bInterfaceClass={class} bInterfaceSubClass=01");
+            let attributes =
+                format!("bInterfaceNumber=0{number} bInterfaceClass={class} bInterfaceSubClass=01");
             self.add("bus/usb/devices", &format!("{folder}/{name}:1.{number}"), &attributes);
         }
         folder
@@ -59,7 +60,8 @@ impl Tree {
 
     /// Returns the sources as `ID DEVICE`.
     fn found(&self, identities: &mut Identities, subsystem: Subsystem) -> Vec<String> {
-        let sources = identities.sources(scan::devices(&self.root(), subsystem, &FileWatch::default()).unwrap());
+        let sources =
+            identities.sources(scan::devices(&self.root(), subsystem, &FileWatch::default()).unwrap());
         sources.iter().map(|source| format!("{} {}", source.id, source.device)).collect()
     }
 
@@ -83,7 +85,8 @@ fn devices_match_by_vendor_product_and_the_class_of_an_interface() {
     tree.plug("1-2", "idVendor=046d idProduct=c077 serial=MOUSE uevent=DEVNAME=bus/usb/001/009", &["03"]);
     let matching = |subsystem, vendor: &str, product: Option<&str>, class: Option<&str>| {
         let vendor = Some(vendor.to_owned());
-        let rule = Sysfs { subsystem, vendor, product: product.map(Into::into), class: class.map(Into::into) };
+        let rule =
+            Sysfs { subsystem, vendor, product: product.map(Into::into), class: class.map(Into::into) };
         tree.found(&mut identities(rule), subsystem)
     };
     assert_eq!(tree.all(Subsystem::Usb), ["CAM /dev/bus/usb/001/007", "MOUSE /dev/bus/usb/001/009"]);
@@ -110,7 +113,11 @@ fn each_tty_is_a_source_and_a_camera_is_one() {
     tree.add("class/tty", "devices/pnp0/00:00/tty/ttyS0", "type=4 line=0");
     tree.add("class/tty", "devices/platform/serial8250/tty/ttyS1", "type=0 line=1");
     for (node, index) in [("video2", 0), ("video3", 1), ("v4l-subdev0", 0)] {
-        tree.add("class/video4linux", &format!("{camera}/1-2:1.0/video4linux/{node}"), &format!("index={index}"));
+        tree.add(
+            "class/video4linux",
+            &format!("{camera}/1-2:1.0/video4linux/{node}"),
+            &format!("index={index}"),
+        );
     }
     let ttys = [
         "CAM-if01 /dev/ttyACM0",
