@@ -295,7 +295,8 @@ impl Lead {
             // A new node is of no use to a replica whose data is on another.
             if self.tie(m) != Some(Tie::Node) {
                 let context = m.context.clone();
-                self.await_room(now, &context, &demand, super::growth::RETRY_VALID_FOR);
+                let needs_source = m.needs.iter().any(|need| !need.preferred);
+                self.await_room(now, &context, &demand, needs_source, super::growth::RETRY_VALID_FOR);
             }
         }
     }

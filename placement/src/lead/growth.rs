@@ -8,6 +8,7 @@ use codeco_protocol::messages::{AppContext, BidLine, Demand};
 use codeco_protocol::units::{BootTime, Micros};
 
 use super::Lead;
+use super::binding::needs_in_bid;
 use super::offers::BidRequest;
 
 /// Time for which a replica that waits at this lead counts after a failed try.
@@ -24,6 +25,8 @@ pub struct AwaitedRoom {
     pub app: AppName,
     /// Its needs of a node.
     pub demand: Demand,
+    /// Whether it cannot run without a source, which a new node may lack.
+    pub needs_source: bool,
     until: BootTime,
 }
 
@@ -39,6 +42,7 @@ impl Lead {
         now: BootTime,
         context: &AppContext,
         demand: &Demand,
+        needs_source: bool,
         valid_for: Micros,
     ) {
         self.awaited_room.retain(|_, room| now < room.until);
@@ -49,6 +53,7 @@ impl Lead {
                 namespace: context.namespace.clone(),
                 app: context.name.clone(),
                 demand: demand.clone(),
+                needs_source,
                 until: now + valid_for.min(VALID_FOR_MAX),
             };
             self.awaited_room.insert(demand.replica.clone(), room);
@@ -64,7 +69,10 @@ impl Lead {
             if line.answer.is_ok() {
                 self.awaited_room.remove(&demand.replica);
             } else if asked.grow_for.names(&demand.replica) {
-                self.await_room(now, &asked.context, demand, Micros(asked.grow_for.valid_for_us));
+                let needs = needs_in_bid(&asked.sources, &demand.replica);
+                let needs_source = needs.iter().any(|need| !need.preferred);
+                let valid_for = Micros(asked.grow_for.valid_for_us);
+                self.await_room(now, &asked.context, demand, needs_source, valid_for);
             }
         }
         if lines.iter().any(|line| line.answer.is_err()) {

@@ -15,6 +15,7 @@ use codeco_protocol::demands::HOSTNAME_LABEL;
 use codeco_protocol::ids::{AppName, Namespace};
 use codeco_protocol::messages::Demand;
 use codeco_protocol::resources::PODS;
+use codeco_protocol::sources::SOURCES_LABEL;
 use codeco_protocol::taints::{TaintEffect, Toleration};
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
@@ -56,7 +57,7 @@ pub(super) type Placeholders = BTreeMap<String, Placeholder>;
 pub(super) fn wanted_by(lead: &Lead, settings: Option<&PlaceholderSettings>) -> Placeholders {
     let Some(settings) = settings else { return Placeholders::new() };
     let mut wanted = Placeholders::new();
-    for room in lead.awaited_room(boot_now()) {
+    for room in lead.awaited_room(boot_now()).filter(|room| !room.needs_source) {
         let mut pod = pod_of(&room.namespace, &room.app, &room.demand, settings);
         // A pod cannot change, so other demands make another name.
         let name = format!(
@@ -83,8 +84,10 @@ fn pod_of(namespace: &Namespace, app: &AppName, demand: &Demand, settings: &Plac
         .collect();
     let requests =
         json!({ "cpu": format!("{}m", resources.cpu.0), "memory": resources.memory.0.to_string() });
-    let (terms, required): (Vec<_>, Vec<_>) =
+    let (terms, required): (Vec<_>, Vec<&(String, String)>) =
         demand.node_selector.iter().partition(|(key, _)| key == NODE_AFFINITY);
+    // Agents give themselves this label, so an autoscaler knows no group of nodes that has it.
+    let required = required.into_iter().filter(|(key, _)| key != SOURCES_LABEL);
     let selector: BTreeMap<_, _> = settings.node_labels.iter().chain(required).cloned().collect();
     let mut affinity = json!({});
     if let Some((_, terms)) = terms.first() {
@@ -242,7 +245,11 @@ mod tests {
         let demand = Demand {
             replica: ReplicaId { app: AppUid(1), service: ServiceName::new("web").unwrap(), index: 3 },
             resources: resources.clone(),
-            node_selector: vec![pair("disk", "ssd"), pair(NODE_AFFINITY, "zone in (a,b),!old or cores>3")],
+            node_selector: vec![
+                pair("disk", "ssd"),
+                pair(SOURCES_LABEL, "true"),
+                pair(NODE_AFFINITY, "zone in (a,b),!old or cores>3"),
+            ],
             rules: PlaceRules {
                 tolerations: vec![Toleration { key: Some("gpu".into()), value: None, effect: None }],
                 spread: SpreadLimits { per_node: Some(1), ..SpreadLimits::default() },
