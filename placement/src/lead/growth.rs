@@ -25,7 +25,7 @@ pub struct AwaitedRoom {
     pub app: AppName,
     /// Its needs of a node.
     pub demand: Demand,
-    /// Whether it cannot run without a source, which a new node may lack.
+    /// True if it cannot run without a source, which a new node may lack.
     pub needs_source: bool,
     until: BootTime,
 }
