@@ -192,7 +192,7 @@ fn waiting_apps(rows: &[&Row<'_, AppState>], tense: Tense) -> Option<Attention> 
     // The refusals of leads reach the home only as words.
     let names_a_source = |row: &&Row<'_, AppState>| {
         let why = why(row, tense);
-        why.contains(" source") || why.contains(" is held by ")
+        why.contains(" source") || why.contains(" is held by ") || why.contains(": last data ")
     };
     let next = if rows.iter().all(names_a_source) {
         "see why each place refuses the replica; `codeco get sources` shows which sources are fresh, and who uses them"
