@@ -525,11 +525,12 @@ spec:
                         type: integer
                     type: object
                   each:
-                    description: One replica for each matching node or cluster, in
-                      place of `replicas`.
+                    description: One replica for each matching node, cluster or source,
+                      in place of `replicas`.
                     enum:
                     - node
                     - cluster
+                    - source
                     - ""
                     nullable: true
                     type: string
@@ -550,6 +551,42 @@ spec:
                       with one.
                     nullable: true
                     type: string
+                  needs:
+                    description: Devices and streams that each copy must reach, at
+                      most 8. A service's own list replaces that for all.
+                    items:
+                      description: A service's need of one source, which is a device
+                        or a stream.
+                      properties:
+                        attributes:
+                          additionalProperties:
+                            type: string
+                          description: Attributes that the source must have.
+                          type: object
+                        id:
+                          description: Id of the one source that will do. Defaults
+                            to any of the class.
+                          nullable: true
+                          type: string
+                        maxAge:
+                          description: Longest silence of the source that the service
+                            accepts. Defaults to the class's `staleAfter`.
+                          nullable: true
+                          type: string
+                        preferred:
+                          description: True if a copy may run without the source.
+                            Nodes with a short delay to one are then preferred.
+                          nullable: true
+                          type: boolean
+                        source:
+                          description: Name of the `SourceClass`. A service needs
+                            a class at most once.
+                          type: string
+                      required:
+                      - source
+                      type: object
+                    nullable: true
+                    type: array
                   nodeSelector:
                     additionalProperties:
                       type: string
@@ -783,11 +820,12 @@ spec:
                               type: integer
                           type: object
                         each:
-                          description: One replica for each matching node or cluster,
-                            in place of `replicas`.
+                          description: One replica for each matching node, cluster
+                            or source, in place of `replicas`.
                           enum:
                           - node
                           - cluster
+                          - source
                           - ""
                           nullable: true
                           type: string
@@ -808,6 +846,42 @@ spec:
                             to zero with one.
                           nullable: true
                           type: string
+                        needs:
+                          description: Devices and streams that each copy must reach,
+                            at most 8. A service's own list replaces that for all.
+                          items:
+                            description: A service's need of one source, which is
+                              a device or a stream.
+                            properties:
+                              attributes:
+                                additionalProperties:
+                                  type: string
+                                description: Attributes that the source must have.
+                                type: object
+                              id:
+                                description: Id of the one source that will do. Defaults
+                                  to any of the class.
+                                nullable: true
+                                type: string
+                              maxAge:
+                                description: Longest silence of the source that the
+                                  service accepts. Defaults to the class's `staleAfter`.
+                                nullable: true
+                                type: string
+                              preferred:
+                                description: True if a copy may run without the source.
+                                  Nodes with a short delay to one are then preferred.
+                                nullable: true
+                                type: boolean
+                              source:
+                                description: Name of the `SourceClass`. A service
+                                  needs a class at most once.
+                                type: string
+                            required:
+                            - source
+                            type: object
+                          nullable: true
+                          type: array
                         nodeSelector:
                           additionalProperties:
                             type: string
@@ -1069,7 +1143,7 @@ spec:
                 default: []
                 description: '`Accepted` and `Ready`, and those of `Reconciling`,
                   `Stalled`, `Complete`, `Failed`, `RolledBack` and `Bypassed` that
-                  hold.'
+                  hold. An application with needs also has `SourcesAvailable`.'
                 items:
                   description: A status condition of a Kubernetes object.
                   properties:
@@ -1143,6 +1217,11 @@ spec:
                     serviceName:
                       description: Name of the service.
                       type: string
+                    sources:
+                      description: The sources of the replica, as `CLASS/ID`.
+                      items:
+                        type: string
+                      type: array
                   required:
                   - clusterName
                   - index

@@ -59,6 +59,12 @@ spec:
     - ports:
         - port: 10250
           protocol: TCP
+    # Brokers, and the servers that probes ask.
+    - ports:
+        - port: 1883
+          protocol: TCP
+        - port: 8883
+          protocol: TCP
     # Hubs and other members, at whatever port they are seen, and DNS. A range would need `endPort`, which some plugins ignore.
     - ports:
         - protocol: UDP

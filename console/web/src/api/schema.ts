@@ -127,7 +127,7 @@ export type Verdict = "Ok" | "Warning" | "Failed";
  */
 export type EdgeKind = "Feeds" | "NeededBy" | "Channel" | "ReleasedChannel" | "RunsOn";
 /**
- * What a vertex stands for.
+ * The kind of thing that a vertex stands for.
  */
 export type VertexKind = "Source" | "Class" | "Service" | "Place";
 /**
@@ -2773,7 +2773,7 @@ export interface GraphView {
    */
   vertices: Vertex[];
   /**
-   * What the graph lacks, and why.
+   * Reasons why the graph is incomplete.
    */
   warnings?: string[];
 }
@@ -3602,7 +3602,7 @@ export interface FleetRules {
   apiVersion: string;
   clusters?: ClusterRule[];
   /**
-   * What every node must meet to keep the level of compliance that it declares. All entries count.
+   * Conditions that every node must meet to keep the level of compliance that it declares. All entries count.
    */
   compliance?: ComplianceRule[];
   kind: string;
@@ -3692,7 +3692,7 @@ export interface ReleasedChannel {
    */
   namespace: string;
   /**
-   * Why its bytes may leave, for whoever reads the rules later.
+   * The reason why its bytes may leave, for whoever reads the rules later.
    */
   reason: string;
   /**
@@ -4067,7 +4067,7 @@ export interface SourceViewList {
  */
 export interface SourceView {
   /**
-   * Where a copy reaches it over the network.
+   * The address at which a copy reaches it over the network.
    */
   address?: string | null;
   /**
@@ -4109,7 +4109,7 @@ export interface SourceView {
    */
   lastState?: SourceStatus | null;
   /**
-   * Why the state is `Unknown`.
+   * The reason why the state is `Unknown`.
    */
   message?: string | null;
   /**
