@@ -8,6 +8,7 @@ use codeco_protocol::api::RolloutPhase;
 use codeco_protocol::workload::{Workload, WorkloadSpec};
 
 use super::room::has_unjudged_demands;
+use super::sources::has_further_sources;
 use super::{Place, Room, Scene, Spot, has_data};
 use crate::engine::invariant::{Invariant, Violation, check};
 use crate::engine::runtime::Process;
@@ -221,8 +222,11 @@ impl<S: Scene> Judged<'_, S> {
             return Ok(if copies.len() == wanted { Standing::Settled } else { Standing::Unsettled });
         }
         // `can_run` does not count the copies of the place itself, so only a node without one is sure to have room.
-        let is_spare =
-            |host| copies.iter().all(|(own, _)| *own != host) && scene.can_run(host, app, service, place);
+        let is_spare = |host| {
+            copies.iter().all(|(own, _)| *own != host)
+                && scene.can_run(host, app, service, place)
+                && (copies.len() >= wanted || has_further_sources(scene, host, &service.spec, place))
+        };
         let has_room = service.spread.per_cluster.is_none()
             && service.max_unavailable > 0
             && !self.has_changed_home

@@ -35,10 +35,29 @@ pub(super) fn has_sources(
     spec: &WorkloadSpec,
     place: &Place,
 ) -> bool {
+    has_sources_beside(scene, host, spec, place.spot, |other, copy| scene.place_of(other, copy) != *place)
+}
+
+/// Like [`has_sources`], for a further copy of a place: those that it has already keep their sources.
+pub(super) fn has_further_sources(
+    scene: &(impl Scene + ?Sized),
+    host: usize,
+    spec: &WorkloadSpec,
+    place: &Place,
+) -> bool {
+    has_sources_beside(scene, host, spec, place.spot, |_, _| true)
+}
+
+fn has_sources_beside(
+    scene: &(impl Scene + ?Sized),
+    host: usize,
+    spec: &WorkloadSpec,
+    spot: Spot,
+    is_rival: impl Fn(usize, &Workload) -> bool,
+) -> bool {
     let Some(sources) = scene.sources() else { return true };
     let rivals = scene.copies().filter(|(other, process)| {
-        scene.cluster_of(*other) == scene.cluster_of(host)
-            && scene.place_of(*other, &process.workload) != *place
+        scene.cluster_of(*other) == scene.cluster_of(host) && is_rival(*other, &process.workload)
     });
     let held: Vec<BoundSource> =
         rivals.flat_map(|(_, process)| process.workload.spec.bound_sources()).collect();
@@ -52,7 +71,7 @@ pub(super) fn has_sources(
         })
     };
     let mut needs = spec.needs();
-    if let (Some(first), Spot::Source(_, id)) = (needs.first_mut(), place.spot) {
+    if let (Some(first), Spot::Source(_, id)) = (needs.first_mut(), spot) {
         first.id = Some(id.to_owned());
     }
     needs.iter().all(|need| need.preferred || is_met(need))
