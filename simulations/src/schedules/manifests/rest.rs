@@ -70,10 +70,6 @@ impl World {
                 app.replicas.get(&(service.name.clone(), index)).and_then(|entry| entry.mandate.as_ref());
             held.and_then(|held| held.accepted.as_ref()).is_some_and(|(it, ..)| *it < service.spec.generation)
         };
-        let is_change_stopped = self.has_failed_run(uid, service) || self.wanted_spots(service).is_empty();
-        if !(is_change_stopped && app.wanted(service).any(is_behind)) {
-            self.check_ordered_runs(uid, &service.name)?;
-        }
         // A source that is lost keeps its replica, which no node can run.
         let spots = self.wanted_spots(service);
         let lacks_its_source = |index: u32| {
@@ -84,6 +80,10 @@ impl World {
                 )
             })
         };
+        let is_change_stopped = self.has_failed_run(uid, service) || self.wanted_spots(service).is_empty();
+        if !(is_change_stopped && app.wanted(service).any(is_behind)) {
+            self.check_ordered_runs(uid, &service.name, lacks_its_source)?;
+        }
         let missed = self.history.owed.iter().find(|(replica, owed)| {
             replica.app == uid
                 && replica.service == service.name

@@ -99,12 +99,18 @@ impl World {
     }
 
     /// Checks that each replica of a scheduled job has served its orders. A home that restarts may lose one.
-    pub(super) fn check_ordered_runs(&self, uid: AppUid, service: &ServiceName) -> Result<(), Violation> {
+    pub(super) fn check_ordered_runs(
+        &self,
+        uid: AppUid,
+        service: &ServiceName,
+        lacks_its_source: impl Fn(u32) -> bool,
+    ) -> Result<(), Violation> {
         let mut unserved = self.history.run_lists.unserved.iter();
         let missed = unserved.find(|(replica, _)| {
             replica.app == uid
                 && replica.service == *service
                 && self.app(uid).is_some_and(|app| app.wants(service, replica.index))
+                && !lacks_its_source(replica.index)
         });
         let is_excused = self.setting.weather != Weather::Calm || self.oracle.excused.contains(&uid);
         check(missed.is_none() || is_excused, Invariant::Ordered, || format!("{missed:?} has not run"))
