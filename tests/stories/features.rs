@@ -76,9 +76,15 @@ fn labels_place_a_replica_and_outlast_a_restart(stage: &mut Stage, root: &Path) 
     write(root, "features/gpu", "gpu\ntopology.kubernetes.io/region=us\n");
     write(root, "agent.toml", "labels = ['line=b']");
     stage.event(NODE, "LabelsRefused", "gpu:2: ", 1);
-    let tokens = until("the replica to run", || {
-        Some(stage.replicas_ready()).filter(|tokens| tokens.len() == 1).ok_or_else(String::new)
-    });
+    // An application without a replica counts as ready, so the replica must exist before its readiness is awaited.
+    until(
+        "the node to get its replica",
+        || {
+            if stage.tokens().len() == 1 { Ok(()) } else { Err(String::new()) }
+        },
+    );
+    let tokens = stage.replicas_ready();
+    assert_eq!(tokens.len(), 1, "{tokens:?}");
     assert!(tokens.values().all(|place| place.starts_with(NODE)), "{tokens:?}");
 
     // The file's writer starts later than the agent.
