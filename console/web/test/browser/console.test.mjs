@@ -228,6 +228,10 @@ describe("the console", () => {
     await fleet.codeco(["dev", "plug", "camera/front", "--node", "edge-1/node-3"]);
     await sees(graph, /runs on edge-1\/node-3[\s\S]*fresh on edge-1\/node-3[\s\S]*feeds porch\/watcher/);
     await sees(panel(viewer, "Devices and streams"), /camera\/front\s+fresh\s+edge-1\/node-3\s+porch/);
+    await fleet.codeco(["delete", "app/porch"]);
+    await until("the reader is gone", async () =>
+      (await fleet.list("apps")).every(({ name }) => name !== "porch"),
+    );
     await show(viewer, "");
   });
 
