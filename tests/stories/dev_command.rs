@@ -75,6 +75,13 @@ impl Dev {
         }
     }
 
+    /// Waits for a line that may have come before the last one that was awaited.
+    fn await_line_unless_seen(&mut self, text: &str) {
+        if !self.seen.iter().any(|line| line.contains(text)) {
+            self.await_line(text);
+        }
+    }
+
     fn items(&self, kind: &str) -> Vec<Value> {
         let list = codeco(&self.contexts, &["get", kind, "-o", "json"], "").ok();
         serde_json::from_str::<Value>(&list).unwrap()["items"].as_array().unwrap().clone()
@@ -303,9 +310,9 @@ fn time_lapse_parts_two_peaks_and_makes_room_for_waiting_replicas() {
         let all_run = replicas.len() == 10 && replicas.iter().all(|replica| replica["ready"] == true);
         if all_run && node_of("web") != node_of("db") { Ok(()) } else { Err(format!("{replicas:#?}")) }
     });
-    dev.await_line(" has found room on ");
+    dev.await_line_unless_seen(" has found room on ");
     prints(&dev, "explain", "and asks for 1500m");
-    prints(&dev, "get", "corner-shop/scanner-7");
+    prints(&dev, "get", "corner-shop/worker-7");
     prints(&dev, "describe", "of 168 hours measured");
     prints(&dev, "recommend", "1500m -> ");
     dev.signal(Signal::INT);

@@ -58,7 +58,7 @@ pub(super) fn print_guide(codeco: &str, session: &mut Session<'_>) -> Result<(),
         "
 time-lapse: a day takes {day_s} s, and a week {week_s} s. Watch the table below:
   1. web and db share a node, and both are busy in the afternoon. Within days, one of them moves.
-  2. Each scanner asks for 1500m and mostly sleeps, so two find no room. Once a week has shown that, all run.
+  2. Each worker asks for 1500m and mostly sleeps, so two find no room. Once a week has shown that, all run.
 
 try, in another terminal:
   {codeco} get usage                  # what each replica uses now, beside its request
