@@ -21,6 +21,7 @@ mod constraints;
 mod contact;
 mod data;
 mod deselection;
+mod dispatch;
 mod failed_filters;
 mod fleet_rules;
 mod following;
@@ -30,6 +31,7 @@ mod index;
 mod inquiry;
 #[cfg(debug_assertions)]
 mod invariants;
+mod io;
 mod jobs;
 mod keepers;
 mod kept_names;
@@ -77,23 +79,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use codeco_protocol::checkpoint::Checkpoint;
-use codeco_protocol::coordinate::Coordinate;
-use codeco_protocol::demands::ClusterTraits;
 use codeco_protocol::ids::{AppUid, ClusterName, MemberId, NodeName, ReplicaId, ServiceName};
-use codeco_protocol::messages::{ControlMessage, DrainOutlook, Refusal, Rollback, RunPhase, WaitsFor};
-use codeco_protocol::resources::Resources;
+use codeco_protocol::messages::{DrainOutlook, Refusal, Rollback, RunPhase, WaitsFor};
 use codeco_protocol::run::RunProgress;
-use codeco_protocol::sources::WithoutSource;
 use codeco_protocol::token::{Epoch, MandateId, Term, Token};
 use codeco_protocol::units::{BootTime, Micros, WallTime};
 
 use crate::extensions::JournalledExtensions;
-use crate::ranking::decision::Decision;
-use crate::rules::contact::{ContactMargins, HomeContact};
+use crate::rules::contact::HomeContact;
 use crate::rules::mandate::MandateRule;
 use crate::small_map::{SmallMap, SmallSet};
-use mandates::AcceptedReport;
-use unknown_mandates::ReportedMandate;
 
 pub use adoption::AdoptionPolicy;
 pub use app_spec::{AppSpec, ServiceSpec};
@@ -103,6 +98,7 @@ pub use constraints::{UplinkShare, leaders_of};
 pub use failed_filters::ClusterLimits;
 pub use index::ChangeMark;
 pub use inquiry::INQUIRY_MAX;
+pub use io::{ClusterFacts, HomeConfig, HomeInput, HomeOutput};
 pub use marks::{Mark, SchedulePoint};
 pub use name_conflicts::Claim;
 pub use note::HomeNote;
@@ -125,134 +121,6 @@ pub use waves::{RollbackObstacle, WaveNote};
 
 /// Maximum number of applications per home.
 pub const APPS_MAX: usize = 20_000;
-
-/// Configuration of a home, fixed for the life of the process.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub struct HomeConfig {
-    /// The home's member id.
-    pub id: MemberId,
-    /// Time between repeats of unanswered offers and recalls.
-    pub resend: Micros,
-    /// Time to wait for bids.
-    pub bid_wait: Micros,
-    /// Maximum number of clusters sampled for a round of bids.
-    pub bidders_max: usize,
-    /// Time before a cluster that declined a replica is asked about it again.
-    pub decline_pause: Micros,
-    /// Seed for sampling bidders.
-    pub seed: u64,
-    /// First backup revision of this life. It exceeds those of earlier lives, provided the clock is right.
-    pub first_revision: u64,
-    /// Safety margins added to the time that a cluster may be silent.
-    pub contact_margins: ContactMargins,
-    /// True if the home journals the clusters that are founded, that is, have had a lead. Hubs need this
-    /// because they issue the tokens that found a cluster.
-    pub remembers_clusters: bool,
-}
-
-impl HomeConfig {
-    /// Returns the default configuration.
-    #[must_use]
-    pub fn new(id: MemberId, seed: u64) -> Self {
-        Self {
-            id,
-            resend: Micros::from_millis(300),
-            bid_wait: Micros::from_millis(250),
-            bidders_max: 4,
-            decline_pause: Micros::from_secs(5),
-            seed,
-            first_revision: 0,
-            remembers_clusters: false,
-            contact_margins: ContactMargins { drift_ppm: 10_000, margin: Micros::from_secs(1) },
-        }
-    }
-}
-
-/// A cluster as described by the summary that its lead gossips.
-#[derive(Debug, Clone, PartialEq)]
-pub struct ClusterFacts {
-    /// Name.
-    pub name: ClusterName,
-    /// Its lead.
-    pub lead: MemberId,
-    /// The lead's term.
-    pub term: Term,
-    /// Total capacity of its nodes.
-    pub capacity: Resources,
-    /// Total free resources of its nodes.
-    pub free: Resources,
-    /// Labels of the cluster.
-    pub labels: BTreeMap<String, String>,
-    /// Round-trip time to its lead, if measured.
-    pub round_trip: Option<Micros>,
-    /// Network coordinate of its lead.
-    pub coordinate: Option<Coordinate>,
-    /// Age of the summary.
-    pub age: Micros,
-    /// True if the lead is reachable now.
-    pub reachable: bool,
-    /// Traits of the cluster, as declared by its lead.
-    pub traits: ClusterTraits,
-    /// The carbon intensity that its lead expects.
-    pub carbon: Option<std::sync::Arc<codeco_protocol::carbon::CarbonForecast>>,
-    /// A taint of Open Cluster Management that keeps new replicas out.
-    pub taint: Option<String>,
-}
-
-/// An input to the home core.
-#[derive(Debug, Clone, PartialEq)]
-pub enum HomeInput {
-    /// The current view of the clusters.
-    Clusters(Vec<ClusterFacts>),
-    /// The current view of the nodes; needed only while [`Home::wants_nodes`] is true.
-    Nodes(Vec<ReportedNode>),
-    /// The current view of the sources; needed only while [`Home::wants_sources`] is true.
-    Sources(SourcesByCluster),
-    /// A control message from a lead.
-    Message {
-        /// The sender, authenticated by its certificate.
-        from: MemberId,
-        /// The sender's cluster, from its certificate.
-        cluster: ClusterName,
-        /// The message.
-        message: ControlMessage,
-    },
-    /// Members that are available as keepers, in order of preference.
-    Keepers(Vec<MemberId>),
-    /// The current view of the other members.
-    Peers(PeerOverview),
-    /// The changes to that view. A shell uses either this input or `Peers`.
-    PeerChanges(PeerChanges),
-    /// A message from another home, which may be any member, about a backup or a name.
-    Backup {
-        /// The sender, authenticated by its certificate.
-        from: MemberId,
-        /// The message.
-        message: ControlMessage,
-    },
-    /// The wall-clock time, which maintenance windows need.
-    Wall(WallTime),
-    /// Time has passed.
-    Tick,
-}
-
-/// An output of the home core. The shell carries out outputs in order.
-#[derive(Debug, Clone, PartialEq)]
-pub enum HomeOutput {
-    /// A record to persist before any later output is carried out.
-    Journal(HomeRecord),
-    /// A message to send to a lead or another home.
-    Send {
-        /// The recipient.
-        to: MemberId,
-        /// The message.
-        message: ControlMessage,
-    },
-    /// A placement decision for the decision log.
-    Decided(Box<Decision>),
-    /// An event for operators.
-    Note(HomeNote),
-}
 
 /// The home's state of a mandate that a cluster holds.
 #[derive(Debug, Clone, PartialEq)]
@@ -595,114 +463,6 @@ impl Home {
         }
         home.index.begin_changes();
         home
-    }
-
-    /// Feeds one input. Outputs are appended to `out`.
-    pub fn handle(&mut self, now: BootTime, input: HomeInput, out: &mut Vec<HomeOutput>) {
-        self.handle_all(now, vec![input], out);
-    }
-
-    fn handle_input(&mut self, now: BootTime, input: HomeInput, out: &mut Vec<HomeOutput>) {
-        match input {
-            HomeInput::Clusters(list) => {
-                self.handle_clusters(now, list);
-                self.note_founded(out);
-            }
-            HomeInput::Message { from, cluster, message } => {
-                self.handle_message(now, from, &cluster, message, out);
-            }
-            HomeInput::Nodes(nodes) => self.set_nodes(nodes),
-            HomeInput::Sources(sources) => self.set_sources(now, sources),
-            HomeInput::Keepers(members) => self.handle_keepers(now, members),
-            HomeInput::Peers(others) => {
-                self.handle_peers(now, others, out);
-                self.resolve_name_conflicts(now, out);
-            }
-            HomeInput::PeerChanges(changes) => {
-                self.handle_peer_changes(now, changes, out);
-                self.resolve_name_conflicts(now, out);
-            }
-            HomeInput::Backup { from, message } => self.handle_backup_message(now, from, message, out),
-            HomeInput::Wall(wall) => self.wall.set(now, wall),
-            HomeInput::Tick => {}
-        }
-    }
-
-    fn handle_message(
-        &mut self,
-        now: BootTime,
-        from: MemberId,
-        cluster: &ClusterName,
-        message: ControlMessage,
-        out: &mut Vec<HomeOutput>,
-    ) {
-        use ControlMessage as M;
-        if let Some(contact) = self.contacts.get_mut(cluster) {
-            contact.on_message(now);
-        }
-        let (message, fields) = message.into_parts();
-        self.note_returned_run(cluster, &message, &fields, out);
-        // Each message counts only if its sender is the lead of the term that it names.
-        match message {
-            M::Bid { request, term, lines, .. } if term.owner == from => {
-                self.handle_bid(request, cluster, lines, &fields);
-            }
-            M::Accepted { term, mandate, replica, generation, node, token, run, leaving, number, uplink }
-                if term.owner == from =>
-            {
-                self.learn_mandate(
-                    &ReportedMandate { cluster, term, epoch: token.epoch, mandate, replica: &replica },
-                    out,
-                );
-                let accepted = (generation, node, token);
-                // A confirmation that cannot be read is none, so the home keeps asking for it.
-                let rollback = fields.get().unwrap_or_default();
-                let waits_for = WaitsFor::find(&fields);
-                let report = AcceptedReport {
-                    accepted,
-                    run,
-                    leaving,
-                    order: (term, number),
-                    uplink,
-                    rollback,
-                    waits_for,
-                    without_source: WithoutSource::find(&fields),
-                };
-                self.handle_accepted(now, cluster, mandate, &replica, report, out);
-                self.recall_if_serving_another(cluster, mandate, &replica, &fields, out);
-            }
-            M::Declined { term, mandate, replica, reason, .. } if term.owner == from => {
-                self.handle_handed_back(now, cluster, term, mandate, &replica, (Some(reason), None), out);
-            }
-            M::Returned { term, mandate, replica, .. } if term.owner == from => {
-                self.handle_handed_back(now, cluster, term, mandate, &replica, (None, None), out);
-            }
-            M::HandedBack { term, mandate, replica, declined, checkpoint, .. } if term.owner == from => {
-                let details = (declined, Some(checkpoint));
-                self.handle_handed_back(now, cluster, term, mandate, &replica, details, out);
-            }
-            M::Holds { term, epoch, mandate, replica } if term.owner == from => {
-                let holding = ReportedMandate { cluster, term, epoch, mandate, replica: &replica };
-                self.learn_mandate(&holding, out);
-                self.recall_if_void(&holding, out);
-                self.name_successor(&holding, out);
-                self.poll_if_unheard(now, &holding);
-            }
-            M::Watch { nonce, term, allowance } if term.owner == from => {
-                self.handle_watch(now, from, cluster, (nonce, term, allowance), out);
-            }
-            M::LeadIs { term, .. } if term.owner == from => {
-                if let Some(facts) = self.clusters.get_mut(cluster)
-                    && facts.term < term
-                {
-                    facts.term = term;
-                    facts.lead = from;
-                    self.poll_cluster(now, cluster);
-                    self.wake_unkept();
-                }
-            }
-            _ => {}
-        }
     }
 
     /// Returns the applications.

@@ -8,6 +8,7 @@ use codeco_protocol::ids::{AppName, Namespace, NodeId};
 use codeco_protocol::messages::{
     AppContext, BidLine, ControlMessage as M, Demand, DrainOutlook, Profile, ReplacePolicy, RunPhase,
 };
+use codeco_protocol::resources::Resources;
 use codeco_protocol::token::Attempt;
 use codeco_protocol::units::{Bytes, MilliCpu};
 use codeco_protocol::workload::{PartitionPolicy, RestartPolicy, WorkloadSpec};
