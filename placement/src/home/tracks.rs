@@ -5,6 +5,9 @@
 //! replaces only the copies that it changes, and so does the rollback of that change. The tracks are a field of the
 //! specification, and reach journal, keepers and adopters with it.
 //!
+//! A service that a class binds to regions has tracks too, from its first change on. The history of manifests does
+//! not tell the bounds of earlier generations, so only the hashes show which copies a rollback may leave alone.
+//!
 //! When the labels of a cluster with a mandate select other overrides, the home makes a new generation by itself. A
 //! cluster without a mandate has no copy to confuse, so its track changes within the generation.
 
@@ -137,7 +140,10 @@ impl Home {
         let mut next = Version::of(spec, service);
         let noted = app.and_then(|app| app.overrides.get(&service.name));
         let has_tracks = app.is_some_and(|app| app.has_tracks(service));
-        if next.entries.is_empty() && (succession == Succession::Fresh || !has_tracks) {
+        let stored = app.and_then(|app| app.service(&service.name));
+        let is_or_was_bound = stored.into_iter().chain([service]).any(|it| it.spec.bound().is_some());
+        let remembers_past = succession != Succession::Fresh && (has_tracks || is_or_was_bound);
+        if next.entries.is_empty() && !remembers_past {
             return Vec::new();
         }
         let mut present =

@@ -1,13 +1,15 @@
 //! Tests of services with one replica for each source.
 
-use codeco_protocol::api::Each;
+use codeco_protocol::api::{API_VERSION, Each, load_manifests};
 use codeco_protocol::sources::SourceState::{Fresh, Gone, Stale, Unknown};
+use codeco_protocol::sources::residency::Bound;
 use codeco_protocol::sources::{Need, SOURCE_REPLICAS_MAX};
 
 use super::sourced_sites::{CLASS, Sites, reader, with_need};
 use super::*;
 use crate::rules::Rule;
 use crate::sources::testing::need;
+use crate::spec::app_spec;
 use crate::testing::assert_needs;
 
 fn per_source() -> AppSpec {
@@ -134,6 +136,66 @@ fn rollout_passes_over_a_replica_without_its_source_and_reaches_it_later() {
         sites.run(5);
         has_passed && generations(&sites) == [2, 2, 2]
     });
+}
+
+/// Returns the specification of a manifest with `each: source`, which a class binds to `region`, if there is one.
+fn from_manifest(image: &str, rollout: &str, region: Option<&str>) -> AppSpec {
+    let container =
+        format!("{{name: c, image: {image}, resources: {{requests: {{cpu: 10m, memory: '0'}}}}}}");
+    let text = format!(
+        "apiVersion: {API_VERSION}\nkind: CodecoApp\nmetadata: {{name: a}}\nspec:\n  \
+         codecoapp-msspec: [{{serviceName: s, podspec: {{containers: [{container}]}}}}]\n  \
+         placement: {{{rollout}each: source, needs: [{{source: {CLASS}}}]}}\n"
+    );
+    let manifest = load_manifests("test.yaml", &text).unwrap().remove(0);
+    let mut spec = app_spec(manifest.resolve(0).unwrap(), &manifest, AppUid(1));
+    let bound = region.map(|region| Bound {
+        classes: vec![CLASS.to_owned()],
+        regions: vec![region.to_owned()],
+        declared: Vec::new(),
+    });
+    spec.services[0].spec.set_bound(bound.as_ref()).unwrap();
+    spec
+}
+
+/// Rolls a version back that has passed over the first replica. `regions` are those of the three versions. Returns
+/// the generations of the copies once the source of that replica is back.
+fn generations_after_rollback(rollout: &str, regions: [Option<&str>; 3]) -> Vec<u64> {
+    let generations = |sites: &Sites| Vec::from_iter(sites.copies.values().map(|copy| copy.generation));
+    let mut sites = Sites::with(&[(EAST, "a"), (EAST, "b"), (WEST, "c")]);
+    sites.apply(from_manifest("good", rollout, regions[0]));
+    sites.run(5);
+    sites.set(EAST, "a", Stale);
+    sites.run(15);
+    sites.apply(from_manifest("bad", rollout, regions[1]));
+    sites.run(10);
+    assert_eq!(generations(&sites), [1, 2, 2], "{rollout} {regions:?}");
+    sites.restart();
+    sites.run(30);
+    sites.apply(from_manifest("good", rollout, regions[2]));
+    sites.run(10);
+    sites.set(EAST, "a", Fresh);
+    sites.run(10);
+    assert_eq!(sites.recalls, 0);
+    generations(&sites)
+}
+
+#[test]
+fn rollback_leaves_a_copy_alone_that_has_the_restored_workload_and_bound() {
+    let (eu, us) = (Some("eu"), Some("us"));
+    for rollout in ["", "rollout: {waves: ['100%']}, "] {
+        for regions in [[None; 3], [eu; 3], [eu, us, eu], [eu, None, eu], [None, eu, None]] {
+            assert_eq!(generations_after_rollback(rollout, regions), [1, 3, 3], "{rollout} {regions:?}");
+        }
+    }
+}
+
+#[test]
+fn rollback_replaces_a_copy_of_the_restored_manifest_whose_bound_is_outdated() {
+    let (eu, us) = (Some("eu"), Some("us"));
+    for regions in [[eu, eu, us], [eu, None, None], [None, None, eu]] {
+        assert_eq!(generations_after_rollback("", regions), [3, 3, 3], "{regions:?}");
+    }
 }
 
 #[test]

@@ -4,7 +4,7 @@ use codeco_protocol::extension::Extensions;
 use codeco_protocol::ids::Incarnation;
 use codeco_protocol::messages::NodeFacts;
 use codeco_protocol::sources::{
-    Need, NeededSources, Needs, Reach, ServedSource, SourceHold, SourceState, WithoutSource,
+    Need, NeededSources, Needs, Reach, SOURCES_LABEL, ServedSource, SourceHold, SourceState, WithoutSource,
 };
 
 use super::*;
@@ -91,7 +91,7 @@ impl Sites {
                 incarnation: Incarnation(1),
                 capacity: Resources::new(MilliCpu(1_000), Bytes(0)),
                 free: Resources::new(MilliCpu(1_000), Bytes(0)),
-                labels: Vec::new(),
+                labels: vec![(SOURCES_LABEL.to_owned(), "true".to_owned())],
                 power: None,
                 cordoned: false,
                 round_trips: Vec::new(),

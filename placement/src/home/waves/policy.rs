@@ -109,8 +109,7 @@ fn unmarked_rollbacks(uid: AppUid, app: &App, earlier: &[Earlier]) -> Vec<Mark> 
         earlier.iter().filter_map(|(range, manifest)| Some((range, resolve(manifest.as_ref()?)?))).collect();
     let mut marks = Vec::new();
     // A job runs again after any change, and a follower moves with the services that it follows. A manifest does
-    // not tell the labels that overrides went by, so a service with tracks has its rollbacks in those. Nor does it
-    // tell a bound, so a bound service equals no earlier version, and its copies are replaced.
+    // not tell the labels that overrides went by, or a bound, so such a service has its rollbacks in its tracks.
     let is_judged = |s: &&ServiceSpec| !s.spec.is_job() && !app.is_follower(&s.name) && !app.has_tracks(s);
     for service in app.spec.services.iter().filter(is_judged) {
         let workload = WorkloadSpec { generation: 0, ..service.spec.clone() };
