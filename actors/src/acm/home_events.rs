@@ -5,7 +5,6 @@ use codeco_fabric::process::Member;
 use codeco_placement::home::HomeNote;
 use codeco_protocol::api::EventType;
 use codeco_protocol::ids::{AppName, AppUid, MemberId, Namespace};
-use codeco_protocol::sources::SOURCE_REPLICAS_MAX;
 
 /// Records the event of a note. Steps that another event tells of go to the debug log.
 pub(super) fn record_home_note(member: &Member, note: HomeNote) {
@@ -160,11 +159,8 @@ pub(super) fn record_home_note(member: &Member, note: HomeNote) {
             let message = format!("it ends, because its source {source} {loss}; it returns with that source");
             member.record_about(&id, Normal, "ReplicaRetired", message);
         }
-        HomeNote::SourcesLeftOut(uid, name, count) => {
-            let message = format!(
-                "{count} sources get no replica, because a service has at most {SOURCE_REPLICAS_MAX}; divide them \
-                 among applications by attributes or clusterSelector"
-            );
+        HomeNote::SourcesLeftOut(uid, name, limit, count) => {
+            let message = format!("{count} sources get no replica, because {limit}; {}", limit.remedy());
             app(Warning, "SourcesLeftOut", uid, &name, message);
         }
         HomeNote::FollowsSource(id, from, to, lack) => {

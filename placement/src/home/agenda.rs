@@ -31,6 +31,8 @@ pub(super) struct Agenda {
     pub(super) waiting: BTreeSet<AppUid>,
     /// Applications whose round of bids waits for one of a higher priority.
     pub(super) held_back: BTreeSet<AppUid>,
+    /// Applications that have left sources out for their quota, as of their last pass.
+    pub(super) short_of_quota: BTreeSet<AppUid>,
     /// Number of visits to applications, by all passes.
     pub(super) visits: u64,
     /// The applications of the latest visits, oldest first.
@@ -88,7 +90,13 @@ impl Agenda {
     /// Drops an application that is gone.
     pub(super) fn forget(&mut self, app: AppUid) {
         self.wake(app);
-        for set in [&mut self.awake, &mut self.woken, &mut self.waiting, &mut self.held_back] {
+        for set in [
+            &mut self.awake,
+            &mut self.woken,
+            &mut self.waiting,
+            &mut self.held_back,
+            &mut self.short_of_quota,
+        ] {
             set.remove(&app);
         }
     }

@@ -223,6 +223,7 @@ impl Home {
         #[cfg(debug_assertions)]
         self.check_record(&record);
         self.replay(&record);
+        self.wake_short_of_quota(&record);
         out.push(HomeOutput::Journal(record));
     }
 

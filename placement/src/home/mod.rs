@@ -61,6 +61,7 @@ mod shifting;
 mod sites;
 mod source_bids;
 mod source_census;
+mod source_limits;
 mod source_ties;
 mod sources;
 mod successors;
@@ -112,6 +113,7 @@ pub use regions::{BindError, Hindrance, NO_REGION};
 pub use residency::{Binding, Elsewhere, Knowledge, Rebinding};
 pub use rollout::Pick;
 pub use source_census::SourceLoss;
+pub use source_limits::{LeftOut, SourceLimit};
 pub use sources::SourcesByCluster;
 pub use take_over::TakeOverError;
 pub use undated::ClockState;
@@ -342,7 +344,7 @@ pub struct App {
     /// The last generation that was complete; known only while the manifest asks for automatic rollbacks.
     last_complete: Option<u64>,
     waves: waves::Waves,
-    sources_left_out: usize,
+    left_out: Option<LeftOut>,
     extensions: JournalledExtensions,
 }
 

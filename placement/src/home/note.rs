@@ -42,8 +42,8 @@ pub enum HomeNote {
     SourceGotReplica(ReplicaId, String),
     /// The source with this name has lost its replica.
     SourceLostReplica(ReplicaId, String, SourceLoss),
-    /// This many sources get no replica, because their services have the most that they may.
-    SourcesLeftOut(AppUid, AppName, usize),
+    /// This many sources get no replica, because of the limit.
+    SourcesLeftOut(AppUid, AppName, super::SourceLimit, usize),
     /// A replica leaves the first cluster for the second, which has a source for it. The text describes the lost one.
     FollowsSource(ReplicaId, ClusterName, ClusterName, String),
     /// A copy stays without its source, because most copies have lost theirs of this class.

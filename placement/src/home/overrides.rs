@@ -63,6 +63,11 @@ impl Overrides {
         self.containers.iter().filter(move |it| labels.is_some_and(|labels| it.matches(cluster, labels)))
     }
 
+    /// Returns the requests of the workload of each track.
+    pub(super) fn requests(&self) -> impl Iterator<Item = &Resources> {
+        self.tracks.iter().map(|(_, requests)| requests)
+    }
+
     /// Returns the clusters that have a track of their own.
     pub(super) fn tracked_clusters(&self) -> impl Iterator<Item = &str> {
         self.positions.keys().map(String::as_str)

@@ -599,7 +599,7 @@ impl App {
             outranked: std::collections::BTreeSet::new(),
             last_complete: None,
             waves: super::waves::Waves::default(),
-            sources_left_out: 0,
+            left_out: None,
             extensions: Default::default(),
             backup: super::backups::BackupProgress { revision, ..Default::default() },
         }

@@ -17,6 +17,8 @@ use codeco_protocol::sources::{Need, SOURCE_REPLICAS_MAX, SourceTie};
 use codeco_protocol::units::{BootTime, Micros};
 
 use super::deselection::LabelOwner;
+use super::index::include;
+use super::source_limits::{LeftOut, SourceLimit};
 use super::source_ties::tie_change;
 use super::{App, Home, HomeNote, HomeOutput, HomeRecord, HomeReplica, ReportedNode, ServiceSpec};
 use crate::lead::is_eligible_for_demand;
@@ -123,12 +125,6 @@ impl App {
         }
     }
 
-    /// Returns the number of sources that have no replica, because their services have the most that they may.
-    #[must_use]
-    pub fn sources_left_out(&self) -> usize {
-        self.sources_left_out
-    }
-
     /// Returns an index for each of `ties`: the one that the source had before, or else one that was never used.
     fn indices_for(&self, service: &ServiceName, ties: Vec<SourceTie>) -> Vec<(u32, SourceTie)> {
         let idle = || self.entries(service).filter_map(|(index, entry)| Some((index, entry, entry.tie()?)));
@@ -160,13 +156,21 @@ impl Home {
                 && !app.is_awaiting_keepers()
                 && (app.spec.services.iter().any(ServiceSpec::is_per_source) || app.has_source_ties())
         };
-        let Some(app) = self.app(uid).filter(is_concerned) else { return };
+        let Some(app) = self.app(uid).filter(is_concerned) else {
+            // A service may have lost `each: source` before any source had a replica.
+            if let Some(app) = self.apps.get_mut(&uid) {
+                app.left_out = None;
+            }
+            return;
+        };
         let Census { standings, unserved } = self.take_census(app);
         if let Some(app) = self.apps.get_mut(&uid) {
             app.note_standings(standings);
         }
         let Some(app) = self.app(uid) else { return };
         let (changes, left_out) = self.tie_changes(app, unserved);
+        // A lost replica frees its share of the quota only for the next pass.
+        let frees_quota = changes.iter().any(|change| change.loss.is_some());
         for TieChange { key, tie, loss } in changes {
             self.record(HomeRecord::Extended { app: Some(uid), change: tie_change(&key, tie.as_ref()) }, out);
             let replica = ReplicaId { app: uid, service: key.0, index: key.1 };
@@ -177,12 +181,15 @@ impl Home {
             out.extend(note.map(HomeOutput::Note));
         }
         let Some(app) = self.apps.get_mut(&uid) else { return };
-        if std::mem::replace(&mut app.sources_left_out, left_out) == 0 && left_out > 0 {
-            out.push(HomeOutput::Note(HomeNote::SourcesLeftOut(
-                uid,
-                app.spec.context.name.clone(),
-                left_out,
-            )));
+        let before = std::mem::replace(&mut app.left_out, left_out).map(|it| it.limit);
+        if let Some(LeftOut { count, limit }) = left_out.filter(|it| Some(it.limit) != before) {
+            let name = app.spec.context.name.clone();
+            out.push(HomeOutput::Note(HomeNote::SourcesLeftOut(uid, name, limit, count)));
+        }
+        let is_short = left_out.is_some_and(|it| it.limit == SourceLimit::Quota);
+        include(&mut self.agenda.short_of_quota, uid, is_short);
+        if is_short && frees_quota {
+            self.agenda.wake(uid);
         }
     }
 
@@ -195,12 +202,12 @@ impl Home {
         }
     }
 
-    /// Returns the changes of the ties, and the number of sources that are left without a replica.
+    /// Returns the changes of the ties, and the sources that are left without a replica.
     fn tie_changes(
         &self,
         app: &App,
         unserved: BTreeMap<ServiceName, Vec<SourceTie>>,
-    ) -> (Vec<TieChange>, usize) {
+    ) -> (Vec<TieChange>, Option<LeftOut>) {
         let mut changes = Vec::new();
         for (key, entry) in &app.replicas {
             let Some(tie) = entry.tie() else { continue };
@@ -218,17 +225,26 @@ impl Home {
                 None => changes.extend((!tie.is_idle).then(|| idle(None))),
             }
         }
-        let mut left_out = 0;
+        let has_unserved = unserved.values().any(|ties| !ties.is_empty());
+        let mut allowance = has_unserved.then(|| self.allowance_of(app)).flatten();
+        let mut left_out = LeftOut { count: 0, limit: SourceLimit::Service };
         for (service, mut ties) in unserved {
             let present = app.entries(&service).filter(|(_, entry)| entry.active_tie().is_some()).count();
-            let room = SOURCE_REPLICAS_MAX.saturating_sub(present);
-            left_out += ties.len().saturating_sub(room);
-            ties.truncate(room);
+            let wanted = ties.len().min(SOURCE_REPLICAS_MAX.saturating_sub(present));
+            let granted = match allowance.as_mut().zip(app.service(&service)) {
+                Some((allowance, spec)) => allowance.take(app, spec, wanted),
+                None => wanted,
+            };
+            if granted < wanted {
+                left_out.limit = SourceLimit::Quota;
+            }
+            left_out.count += ties.len() - granted;
+            ties.truncate(granted);
             for (index, tie) in app.indices_for(&service, ties) {
                 changes.push(TieChange { key: (service.clone(), index), tie: Some(tie), loss: None });
             }
         }
-        (changes, left_out)
+        (changes, (left_out.count > 0).then_some(left_out))
     }
 
     /// Returns the reason why a source loses its replica now, and not in a rollout.

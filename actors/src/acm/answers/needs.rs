@@ -74,6 +74,9 @@ pub(super) fn sources_condition(app: &App, rows: &[ReplicaView]) -> Option<Condi
             "SourceMissing",
             format!("{}-{}{others} lacks a source: {why}", row.service, row.index),
         )
+    } else if let Some(left_out) = app.left_out() {
+        let message = format!("{} sources have no replica, because {}", left_out.count, left_out.limit);
+        (ConditionStatus::False, "TooManySources", message)
     } else if let Some((service, need)) = without_replica {
         let message = format!(
             "{} has no replica, because no node that may run it has a fresh source of {}",
@@ -81,9 +84,6 @@ pub(super) fn sources_condition(app: &App, rows: &[ReplicaView]) -> Option<Condi
             need_in_words(&need).0
         );
         (ConditionStatus::False, "NoSource", message)
-    } else if app.sources_left_out() > 0 {
-        let message = format!("{} sources have no replica, because of the limit", app.sources_left_out());
-        (ConditionStatus::False, "TooManySources", message)
     } else if let Some(row) = rows.iter().find(|row| row.cluster.is_none() && needs_a_source(app, row)) {
         let message =
             format!("{}-{} has no place, and so no source yet: {}", row.service, row.index, row.message);

@@ -1,6 +1,6 @@
 //! Tests of services with one replica for each source.
 
-use codeco_protocol::api::{API_VERSION, Each, load_manifests};
+use codeco_protocol::api::{API_VERSION, Each, FleetRules, load_manifests};
 use codeco_protocol::sources::SourceState::{Fresh, Gone, Stale, Unknown};
 use codeco_protocol::sources::residency::Bound;
 use codeco_protocol::sources::{Need, SOURCE_REPLICAS_MAX};
@@ -245,6 +245,75 @@ fn sources_beyond_the_limit_get_no_replica_and_one_event() {
     assert_eq!(sites.app().replicas.len(), SOURCE_REPLICAS_MAX);
     let is_the_event = |note: &&HomeNote| matches!(note, HomeNote::SourcesLeftOut(.., 2));
     assert_eq!(sites.fixture.notes.iter().filter(is_the_event).count(), 1);
+}
+
+fn set_quota(sites: &mut Sites, quota: &str) {
+    let text = format!(
+        "apiVersion: {API_VERSION}\nkind: FleetRules\nnamespaces: [{{names: [default], quota: {quota}}}]"
+    );
+    sites.fixture.home.set_fleet_rules(Some(FleetRules::parse(&text).unwrap().into()));
+}
+
+fn served(sites: &Sites) -> Vec<&str> {
+    let ties = sites.app().replicas.values().filter_map(|entry| entry.active_tie());
+    ties.map(|tie| tie.id.as_str()).collect()
+}
+
+#[test]
+fn new_sources_get_replicas_only_within_the_quota() {
+    let mut sites = serving(&[(EAST, "c")]);
+    set_quota(&mut sites, "{cpu: 20m}");
+    for id in ["a", "b"] {
+        sites.set(WEST, id, Fresh);
+    }
+    sites.run(5);
+    assert_eq!(served(&sites), ["c", "a"]);
+    assert_eq!(sites.app().left_out(), Some(LeftOut { count: 1, limit: SourceLimit::Quota }));
+    set_quota(&mut sites, "{replicas: 1}");
+    sites.run(5);
+    assert_eq!(served(&sites), ["c", "a"], "a lower quota stops nothing");
+    set_quota(&mut sites, "{replicas: 2}");
+    sites.set(EAST, "c", Gone);
+    sites.run(605);
+    assert_eq!(served(&sites), ["a", "b"]);
+    assert_eq!(sites.app().left_out(), None);
+    let is_the_event = |note: &&HomeNote| matches!(note, HomeNote::SourcesLeftOut(.., SourceLimit::Quota, 1));
+    assert_eq!(sites.fixture.notes.iter().filter(is_the_event).count(), 1);
+}
+
+#[test]
+fn source_gets_its_replica_once_another_application_frees_the_quota() {
+    let neighbour = |replicas| {
+        let mut spec = app(replicas, 10);
+        spec.context.uid = AppUid(2);
+        spec.context.name = AppName::new("b").unwrap();
+        // No cluster is asked for it.
+        spec.services[0].cluster_selector = vec![("tier".into(), "none".into())];
+        spec
+    };
+    let mut sites = Sites::with(&[(EAST, "a")]);
+    sites.mute = vec![EAST, WEST, NORTH];
+    set_quota(&mut sites, "{replicas: 2}");
+    sites.apply(neighbour(2));
+    sites.apply(per_source());
+    sites.run(5);
+    assert!(served(&sites).is_empty());
+    assert!(!sites.fixture.home.agenda.is_awake(AppUid(1)), "the wait for a quota costs nothing");
+    sites.apply(neighbour(1));
+    sites.run(1);
+    assert_eq!(served(&sites), ["a"]);
+}
+
+#[test]
+fn full_quota_does_not_hold_up_a_change_to_other_sources() {
+    let only = |id: &str| with_need(per_source(), Need { id: Some(id.to_owned()), ..need(CLASS) });
+    let mut sites = Sites::with(&[(EAST, "a"), (WEST, "b")]);
+    set_quota(&mut sites, "{replicas: 1}");
+    sites.apply(only("a"));
+    sites.run(5);
+    sites.apply(only("b"));
+    sites.run(10);
+    assert_eq!(sites.places(), [(1, WEST, "b")]);
 }
 
 #[test]
