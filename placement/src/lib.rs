@@ -11,6 +11,7 @@
 //! | [`run_list`] | a node's record of the runs of jobs |
 //! | [`sources`] | the devices and streams of a cluster, with their ages |
 //! | [`ranking`] | filters and scores |
+//! | [`agent_labels`] | the labels of nodes that Kubernetes does not know |
 //! | [`rebalance`] | better places for all replicas of a cluster together |
 //! | [`residency`] | the channels that may carry the data of a source |
 //! | [`pods`] | nodes for foreign pods |
@@ -23,6 +24,7 @@
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+pub mod agent_labels;
 pub mod clusters;
 mod compat;
 pub mod cores;

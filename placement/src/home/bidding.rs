@@ -337,6 +337,8 @@ impl Home {
             if chosen.is_none() { filter_reasons(&ranking, &demand.replica, bidding) } else { Vec::new() };
         let requests = app.service(&key.0).map(|it| app.requests_of(it, key.1).clone()).unwrap_or_default();
         let growth = chosen.is_none().then(|| self.next_growth(now, app, &demand, bidding)).flatten();
+        let could_grow = chosen.is_none() && !bidding.may_grow.is_empty();
+        let growth_obstacle = could_grow.then(|| app.growth_obstacle(&demand)).flatten();
         let retry_max = self.stretched(RETRY_MAX);
         let starts_successor_first = self.may_start_successor_first(app, key);
         // Only the kinds of reasons are compared, so that changing ages and amounts cause no new event.
@@ -379,6 +381,8 @@ impl Home {
                 reason = format!(
                     "{reason}; cluster {cluster} keeps a placeholder pod, for which an autoscaler adds a node"
                 );
+            } else if let Some(obstacle) = growth_obstacle {
+                reason = format!("{reason}; no autoscaler is asked for a node, because {obstacle}");
             }
             entry.retry_delay = Backoff { first: RETRY_FIRST, max: retry_max }.after(entry.retry_delay);
             if is_sourceless {

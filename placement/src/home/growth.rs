@@ -1,6 +1,8 @@
 //! Chooses the one cluster that is to add a node for a replica that fits nowhere. The choice is not journalled: a
 //! lead forgets it unless the home repeats it.
 
+use std::fmt;
+
 use codeco_protocol::demands::HOSTNAME_LABEL;
 use codeco_protocol::extension::Extensions;
 use codeco_protocol::growth::{GrowFor, PLACEHOLDERS_MAX, WaitingReplica};
@@ -10,6 +12,7 @@ use codeco_protocol::units::{BootTime, Micros};
 
 use super::bidding::{Bidding, RETRY_MAX};
 use super::{App, Home, HomeReplica};
+use crate::agent_labels::label_against_growth;
 
 /// Time for which a replica waits before a cluster grows for it. Room often comes by itself, as in a rollout.
 const PATIENCE: Micros = Micros::from_secs(5);
@@ -25,6 +28,33 @@ const VALID_SLACK: Micros = Micros::from_secs(6);
 pub(super) struct Growth {
     cluster: ClusterName,
     since: BootTime,
+}
+
+/// The reason why no cluster grows for a replica, whatever its nodes lack.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum GrowthObstacle {
+    /// It cannot run without a source of this class.
+    Source(String),
+    /// Its selectors depend on this label, which only agents know.
+    AgentLabel(String),
+}
+
+impl fmt::Display for GrowthObstacle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Source(class) => write!(f, "a new node brings no source of the class {class}"),
+            Self::AgentLabel(key) => write!(f, "only agents know the label {key}"),
+        }
+    }
+}
+
+impl App {
+    pub(super) fn growth_obstacle(&self, demand: &Demand) -> Option<GrowthObstacle> {
+        let key = (demand.replica.service.clone(), demand.replica.index);
+        let source =
+            self.required_needs_of(&key).into_iter().next().map(|need| GrowthObstacle::Source(need.class));
+        source.or_else(|| label_against_growth(&demand.node_selector).map(GrowthObstacle::AgentLabel))
+    }
 }
 
 impl HomeReplica {
@@ -65,6 +95,7 @@ impl Home {
         let present = entry.growth.as_deref();
         if (bidding.may_grow.is_empty() && present.is_none())
             || demand.node_selector.iter().any(|(key, _)| key == HOSTNAME_LABEL)
+            || app.growth_obstacle(demand).is_some()
             || self.veto(now, app, replica, bidding).is_some()
         {
             return None;

@@ -9,13 +9,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use codeco_fabric::clock::boot_now;
-use codeco_placement::lead::Lead;
+use codeco_placement::agent_labels::{agent_label_in, comes_with_agent, label_against_growth};
+use codeco_placement::lead::{AwaitedRoom, Lead};
 use codeco_protocol::api::{LabelCondition, NODE_AFFINITY, affinity_terms};
 use codeco_protocol::demands::HOSTNAME_LABEL;
 use codeco_protocol::ids::{AppName, Namespace};
 use codeco_protocol::messages::Demand;
 use codeco_protocol::resources::PODS;
-use codeco_protocol::sources::SOURCES_LABEL;
 use codeco_protocol::taints::{TaintEffect, Toleration};
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
@@ -57,7 +57,11 @@ pub(super) type Placeholders = BTreeMap<String, Placeholder>;
 pub(super) fn wanted_by(lead: &Lead, settings: Option<&PlaceholderSettings>) -> Placeholders {
     let Some(settings) = settings else { return Placeholders::new() };
     let mut wanted = Placeholders::new();
-    for room in lead.awaited_room(boot_now()).filter(|room| !room.needs_source) {
+    // The home names no such replica, but the lead also asks for room by itself.
+    let is_helped = |room: &&AwaitedRoom| {
+        !room.needs_source && label_against_growth(&room.demand.node_selector).is_none()
+    };
+    for room in lead.awaited_room(boot_now()).filter(is_helped) {
         let mut pod = pod_of(&room.namespace, &room.app, &room.demand, settings);
         // A pod cannot change, so other demands make another name.
         let name = format!(
@@ -87,11 +91,12 @@ fn pod_of(namespace: &Namespace, app: &AppName, demand: &Demand, settings: &Plac
     let (terms, required): (Vec<_>, Vec<&(String, String)>) =
         demand.node_selector.iter().partition(|(key, _)| key == NODE_AFFINITY);
     // Agents give themselves this label, so an autoscaler knows no group of nodes that has it.
-    let required = required.into_iter().filter(|(key, _)| key != SOURCES_LABEL);
+    let required = required.into_iter().filter(|label| !comes_with_agent(label));
     let selector: BTreeMap<_, _> = settings.node_labels.iter().chain(required).cloned().collect();
     let mut affinity = json!({});
     if let Some((_, terms)) = terms.first() {
-        let terms = affinity_terms(terms).map(|term| {
+        // An autoscaler would take a term such as `fact/os notin (…)` to be met by any node.
+        let terms = affinity_terms(terms).filter(|term| agent_label_in(term).is_none()).map(|term| {
             json!({ "matchExpressions": term.requirements().iter().map(expression_of).collect::<Vec<_>>() })
         });
         let terms = json!({ "nodeSelectorTerms": terms.collect::<Vec<_>>() });
@@ -233,6 +238,7 @@ mod tests {
     use codeco_protocol::demands::{PlaceRules, SpreadLimits};
     use codeco_protocol::ids::{AppUid, ReplicaId, ServiceName};
     use codeco_protocol::resources::Resources;
+    use codeco_protocol::sources::SOURCES_LABEL;
     use codeco_protocol::units::{Bytes, MilliCpu};
 
     use super::*;
@@ -248,7 +254,7 @@ mod tests {
             node_selector: vec![
                 pair("disk", "ssd"),
                 pair(SOURCES_LABEL, "true"),
-                pair(NODE_AFFINITY, "zone in (a,b),!old or cores>3"),
+                pair(NODE_AFFINITY, "zone in (a,b),!old or fact/os notin (a) or cores>3"),
             ],
             rules: PlaceRules {
                 tolerations: vec![Toleration { key: Some("gpu".into()), value: None, effect: None }],

@@ -3,14 +3,27 @@
 use codeco_protocol::extension::Extensions;
 use codeco_protocol::growth::{GrowFor, MayGrow};
 use codeco_protocol::messages::FilterReason;
+use codeco_protocol::sources::Need;
 
+use super::sourced_sites::{CLASS, reader, with_need};
 use super::*;
+use crate::sources::testing::need;
 
 /// Lets every cluster refuse the replica for `reason` for `seconds`; the leads in `able` can ask for nodes. Returns
 /// the leads that were told to, in the order of their turns.
 fn turns(seconds: u64, able: &[MemberId], reason: &FilterReason) -> Vec<MemberId> {
+    turns_for(app(1, 100), seconds, able, reason).0
+}
+
+/// Like [`turns`], for the first replica of `spec`. Also returns the reason why it waits.
+fn turns_for(
+    spec: AppSpec,
+    seconds: u64,
+    able: &[MemberId],
+    reason: &FilterReason,
+) -> (Vec<MemberId>, String) {
     let mut fixture = Fixture::new();
-    let mut sent = fixture.apply(app(1, 100));
+    let mut sent = fixture.apply(spec);
     let mut turns = Vec::new();
     for _ in 0..seconds {
         let mut next = Vec::new();
@@ -32,7 +45,8 @@ fn turns(seconds: u64, able: &[MemberId], reason: &FilterReason) -> Vec<MemberId
         sent = next;
     }
     turns.dedup();
-    turns
+    let entry = fixture.home.app(AppUid(1)).unwrap().replica(&replica(0).service, 0).unwrap();
+    (turns, entry.waiting.clone().unwrap_or_default())
 }
 
 #[test]
@@ -43,4 +57,21 @@ fn one_cluster_at_a_time_grows_for_a_replica_that_a_node_would_help() {
     assert_eq!(turns(700, &[EAST, WEST], &full), [EAST, WEST]);
     assert_eq!(turns(700, &[WEST], &full), [WEST]);
     assert_eq!(turns(20, &[EAST, WEST], &FilterReason::Unfenced), []);
+}
+
+#[test]
+fn no_cluster_grows_for_a_replica_that_needs_a_source_or_a_label_of_agents() {
+    let full = FilterReason::Insufficient(vec![]);
+    let mut selective = app(1, 100);
+    selective.services[0].node_selector = vec![("fact/cores".into(), "64".into())];
+    for (spec, why) in [
+        (reader(1), "a new node brings no source of the class press"),
+        (selective, "only agents know the label fact/cores"),
+    ] {
+        let (turns, reason) = turns_for(spec, 20, &[EAST, WEST], &full);
+        assert_eq!(turns, []);
+        assert!(reason.ends_with(why) && !reason.contains("placeholder"), "{reason}");
+    }
+    let preferring = with_need(app(1, 100), Need { preferred: true, ..need(CLASS) });
+    assert_eq!(turns_for(preferring, 20, &[EAST, WEST], &full).0, [EAST]);
 }
