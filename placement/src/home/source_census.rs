@@ -169,8 +169,6 @@ impl Home {
         }
         let Some(app) = self.app(uid) else { return };
         let (changes, left_out) = self.tie_changes(app, unserved);
-        // A lost replica frees its share of the quota only for the next pass.
-        let frees_quota = changes.iter().any(|change| change.loss.is_some());
         for TieChange { key, tie, loss } in changes {
             self.record(HomeRecord::Extended { app: Some(uid), change: tie_change(&key, tie.as_ref()) }, out);
             let replica = ReplicaId { app: uid, service: key.0, index: key.1 };
@@ -188,9 +186,6 @@ impl Home {
         }
         let is_short = left_out.is_some_and(|it| it.limit == SourceLimit::Quota);
         include(&mut self.agenda.short_of_quota, uid, is_short);
-        if is_short && frees_quota {
-            self.agenda.wake(uid);
-        }
     }
 
     /// Gives the application of a dry run the ties that an apply would give it.

@@ -8,6 +8,7 @@ use codeco_protocol::resources::Resources;
 use codeco_protocol::sources::SOURCE_REPLICAS_MAX;
 use codeco_protocol::usage::Use;
 
+use super::overrides::Overrides;
 use super::source_census::SourceClaim;
 use super::{App, Home, HomeRecord, ServiceSpec};
 
@@ -86,7 +87,8 @@ impl App {
 
     /// Returns the largest requests that a replica can get, for one whose cluster is not known yet.
     fn largest_requests(&self, service: &ServiceSpec) -> Resources {
-        let amounts = self.overrides.get(&service.name).into_iter().flat_map(|it| it.requests()).map(Use::of);
+        let amounts =
+            self.overrides.get(&service.name).into_iter().flat_map(Overrides::requests).map(Use::of);
         let base = &service.spec.resources;
         amounts.reduce(Use::max_each).unwrap_or_else(|| Use::of(base)).within(base)
     }

@@ -7,6 +7,7 @@ use codeco_protocol::wire;
 
 use super::*;
 use crate::facts::{PublishedApps, app_facts};
+use crate::ranking::decision::Decision;
 
 /// A home, and sites that answer every message at once. Site `n` has the lead `FIRST_LEAD + n`.
 struct Fleet {
