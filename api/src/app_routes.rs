@@ -114,12 +114,7 @@ pub(crate) async fn apply(call: &Call, bypass: BypassQuery, manifests: Manifests
 
 pub(crate) async fn plan(call: &Call, manifests: Manifests) -> Reply<Vec<PlanView>> {
     let Submission { apps, classes, objects, mut warnings } = manifests.admit(call)?;
-    for class in class_routes::differing(call, classes).await? {
-        warnings.push(format!(
-            "sourceclass/{} would be applied first; this plan is made without that",
-            class.name()
-        ));
-    }
+    warnings.extend(class_routes::plan_with_apps(call, classes).await?);
     let mut plans = call.fleet().plan(apps, objects).await?;
     if let Some(first) = plans.first_mut() {
         first.warnings.extend(warnings);

@@ -17,6 +17,9 @@ use crate::reply::Reply;
 pub struct ClassesRequest {
     /// The classes. Those of other names stay.
     pub classes: Vec<ClassDocument>,
+    /// True to get the outcomes and the warnings, and change nothing.
+    #[serde(default)]
+    pub dry_run: bool,
 }
 
 /// The result of a change to the classes.
@@ -53,13 +56,17 @@ pub(crate) async fn list(call: &Call) -> Reply<List<ClassDocument>> {
 }
 
 pub(crate) async fn apply(call: &Call, request: ClassesRequest) -> Reply<ClassesChanged> {
-    let ClassesRequest { classes } = request;
+    let ClassesRequest { classes, dry_run } = request;
     for (index, class) in classes.iter().enumerate() {
         if classes[..index].iter().any(|earlier| earlier.name() == class.name()) {
             return Err(ApiError::invalid(format!("sourceclass/{} is given twice", class.name())));
         }
     }
     note(call, &classes);
+    if dry_run {
+        call.concerns("dry run");
+        return call.fleet().plan_classes(classes).await;
+    }
     call.fleet().apply_classes(classes).await
 }
 
@@ -79,7 +86,7 @@ fn note(call: &Call, classes: &[ClassDocument]) {
 }
 
 /// Returns those of `classes` that the caller does not find in the fleet as they are.
-pub(crate) async fn differing(call: &Call, mut classes: Vec<ClassDocument>) -> Reply<Vec<ClassDocument>> {
+async fn differing(call: &Call, mut classes: Vec<ClassDocument>) -> Reply<Vec<ClassDocument>> {
     if !classes.is_empty() {
         let present = list(call).await?.items;
         classes.retain(|class| !present.contains(class));
@@ -101,4 +108,20 @@ pub(crate) async fn apply_with_apps(call: &Call, classes: Vec<ClassDocument>) ->
         return Err(caller.refuse(RefusalReason::WrongRole, &problem, next));
     }
     Ok(call.fleet().apply_classes(classes).await?.warnings)
+}
+
+/// Returns the warnings for the classes that came in one body with applications to plan. Those of an apply name
+/// applications of all namespaces, so only an admin gets them.
+pub(crate) async fn plan_with_apps(call: &Call, classes: Vec<ClassDocument>) -> Reply<Vec<String>> {
+    let classes = differing(call, classes).await?;
+    let notice = |class: &ClassDocument| {
+        format!("sourceclass/{} would be applied first; this plan is made without that", class.name())
+    };
+    let mut warnings: Vec<String> = classes.iter().map(notice).collect();
+    let bearer = &call.caller()?.bearer;
+    let sees_all = bearer.role >= ApiRole::Admin && bearer.scope.namespaces.is_empty();
+    if sees_all && !classes.is_empty() {
+        warnings.extend(call.fleet().plan_classes(classes).await?.warnings);
+    }
+    Ok(warnings)
 }

@@ -281,6 +281,8 @@ pub trait Fleet: crate::feed::Feed {
     fn source_classes(&self) -> crate::KnownClasses;
     /// Signs and spreads new or changed classes of sources.
     async fn apply_classes(&self, classes: Vec<ClassDocument>) -> Result<crate::ClassesChanged, ApiError>;
+    /// Returns what `apply_classes` would, and changes nothing.
+    async fn plan_classes(&self, classes: Vec<ClassDocument>) -> Result<crate::ClassesChanged, ApiError>;
     /// Deletes a class of sources; refused while an application needs it.
     async fn delete_class(&self, name: String) -> Result<crate::ClassesChanged, ApiError>;
     /// Computes the freshness, compliance and portability of an application's services.

@@ -192,7 +192,7 @@ table! {
             class_routes::list() -> List<ClassDocument>;
 
         /// Creates or replaces classes of sources.
-        APPLY_CLASSES = POST "/source-classes", Token(Admin), Changes, WholeFleet, ["apply"],
+        APPLY_CLASSES = POST "/source-classes", Token(Admin), Changes, WholeFleet, ["apply", "plan"],
             class_routes::apply(body: ClassesRequest) -> ClassesChanged;
 
         /// Deletes a class of sources that no application needs.

@@ -121,6 +121,7 @@ pub(super) fn restore_elector(
             let inputs = vec![
                 ElectorInput::Presence(presence.current()),
                 ElectorInput::Rules(member.rules().get()),
+                super::sources::borders_input(&member),
                 ElectorInput::Sources(SourceFeed::new(&member).current()),
                 ElectorInput::Tick,
             ];

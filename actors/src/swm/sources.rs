@@ -13,9 +13,15 @@ use codeco_protocol::extension::Extensions;
 use codeco_protocol::gossip::{Fact, FactKey};
 use codeco_protocol::ids::NodeId;
 use codeco_protocol::sources::NodeSources;
+use codeco_protocol::sources::residency::Borders;
 use parking_lot::Mutex;
 
 use super::ElectorRef;
+
+/// Returns the regions of the member's classes. A lead has no use for the released channels.
+pub(super) fn borders_input(member: &Member) -> ElectorInput {
+    ElectorInput::Borders(Arc::new(Borders::new(&member.classes().get(), None)))
+}
 
 /// The source of the elector's knowledge of sources.
 #[derive(Clone)]

@@ -24,7 +24,7 @@ use parking_lot::Mutex;
 
 use super::compliance::ComplianceWatch;
 use super::presence::PresenceFeed;
-use super::sources::SourceFeed;
+use super::sources::{SourceFeed, borders_input};
 use super::{ElectorRef, LedgerRef, SwmConfig};
 
 /// Maximum number of remembered peer addresses.
@@ -203,7 +203,7 @@ impl LinksObserver for AgentWatcher {
 }
 
 /// Builds the actor that passes each change of lead to the ledger and the router, and the published
-/// electorate, the fleet's rules and the cluster's sources to the elector.
+/// electorate, the fleet's rules and classes, and the cluster's sources to the elector.
 pub(super) fn follow_lead(
     watcher: &Arc<AgentWatcher>,
     presence: PresenceFeed,
@@ -219,6 +219,7 @@ pub(super) fn follow_lead(
         presence,
         sources: SourceFeed::new(&watcher.member),
         sent_rules: 0,
+        sent_classes: 0,
         compliance: ComplianceWatch::default(),
         sent_electorate: None,
     };
@@ -234,6 +235,7 @@ struct LeadFollower {
     presence: PresenceFeed,
     sources: SourceFeed,
     sent_rules: u64,
+    sent_classes: u64,
     compliance: ComplianceWatch,
     sent_electorate: Option<(Term, Electorate)>,
 }
@@ -247,6 +249,10 @@ impl Routine for LeadFollower {
         let version = member.rules().version();
         if self.sent_rules != version && tell_elector(ElectorInput::Rules(member.rules().get())) {
             self.sent_rules = version;
+        }
+        let version = member.classes().version();
+        if self.sent_classes != version && tell_elector(borders_input(member)) {
+            self.sent_classes = version;
         }
         self.compliance.update(member);
         self.presence.update(&self.ledger, &self.elector);

@@ -223,7 +223,11 @@ impl Client {
     }
 
     pub(crate) fn apply_classes(&self, classes: &[ClassDocument]) -> Result<ClassesChanged, Failure> {
-        self.send(&routes::APPLY_CLASSES, &[], &ClassesRequest { classes: classes.to_vec() })
+        self.send(&routes::APPLY_CLASSES, &[], &ClassesRequest { classes: classes.to_vec(), dry_run: false })
+    }
+
+    pub(crate) fn plan_classes(&self, classes: &[ClassDocument]) -> Result<ClassesChanged, Failure> {
+        self.send(&routes::APPLY_CLASSES, &[], &ClassesRequest { classes: classes.to_vec(), dry_run: true })
     }
 
     pub(crate) fn delete_class(&self, name: &str) -> Result<ClassesChanged, Failure> {

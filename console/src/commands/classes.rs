@@ -24,6 +24,17 @@ pub(super) fn plan(client: &Client, classes: &[ClassDocument]) -> Result<Vec<Cla
     Ok(classes.iter().map(outcome).collect())
 }
 
+/// Returns the warnings that applying the classes would give.
+pub(super) fn planned_warnings(client: &Client, classes: &[ClassDocument]) -> Result<Vec<String>, Failure> {
+    match client.plan_classes(classes) {
+        Ok(planned) => Ok(planned.warnings),
+        Err(refusal) if refusal.body.code == codes::FORBIDDEN.as_str() => {
+            Ok(vec!["only an admin can apply a class, or see what that would do to applications".to_owned()])
+        }
+        Err(failure) => Err(failure),
+    }
+}
+
 /// Applies the classes. Only a change needs an admin and a hub, so a team can apply a file that repeats its classes.
 /// Returns the result of printing apart, because a closed output must not leave a file half applied.
 pub(super) fn apply(session: &mut Session<'_>, classes: &[ClassDocument]) -> Result<Printed, Failure> {
@@ -31,7 +42,8 @@ pub(super) fn apply(session: &mut Session<'_>, classes: &[ClassDocument]) -> Res
         return Ok(Ok(()));
     }
     let client = session.client()?;
-    let (mut outcomes, mut warnings) = (plan(&client, classes)?, Vec::new());
+    let mut outcomes = plan(&client, classes)?;
+    let mut warnings = Vec::new();
     if let Some((first, _)) = classes.iter().zip(&outcomes).find(|(_, it)| **it != ClassOutcome::Unchanged) {
         let changed = client.apply_classes(classes).map_err(|refusal| {
             if refusal.body.code != codes::FORBIDDEN.as_str() {
@@ -42,17 +54,15 @@ pub(super) fn apply(session: &mut Session<'_>, classes: &[ClassDocument]) -> Res
                 first.name()
             ))
         })?;
-        (outcomes, warnings) = (changed.outcomes, changed.warnings);
+        outcomes = changed.outcomes;
+        warnings = changed.warnings;
     }
     let line = |(class, outcome): (&ClassDocument, &ClassOutcome)| {
         format!("sourceclass/{} {}\n", class.name(), word(*outcome))
     };
     let lines: String = classes.iter().zip(&outcomes).map(line).collect();
-    Ok(session
-        .stdout
-        .write_all(lines.as_bytes())
-        .map_err(Failure::from)
-        .and_then(|()| session.warn(&warnings)))
+    let printed = session.stdout.write_all(lines.as_bytes()).map_err(Failure::from);
+    Ok(printed.and_then(|()| session.warn(&warnings)))
 }
 
 /// The result of writing to the output.

@@ -8,7 +8,8 @@ use codeco_protocol::api::{
 };
 use codeco_protocol::sources::ClassOutcome;
 
-use super::manifests::{explain_refused_objects, read_all, request_body};
+use super::manifests::{explain_refused_objects, read_all, request_body, to_yaml};
+use crate::client::Client;
 use crate::failure::{ExitClass, Failure};
 use crate::render::{clean, differences, weeks};
 use crate::session::{Output, Session};
@@ -35,9 +36,13 @@ impl PlanArgs {
         let outcomes = super::classes::plan(&client, &classes)?;
         self.print_classes(session, &classes, &outcomes)?;
         let changes_classes = outcomes.iter().any(|outcome| *outcome != ClassOutcome::Unchanged);
+        if changes_classes {
+            session.warn(&super::classes::planned_warnings(&client, &classes)?)?;
+        }
         let created = classes.iter().zip(&outcomes).filter(|(_, outcome)| **outcome == ClassOutcome::Created);
         let created: Vec<&str> = created.map(|(class, _)| class.name()).collect();
         let mut plans = Vec::new();
+        let mut planned_apps = Vec::new();
         for app in &apps {
             if let Some(class) = needed_among(app, &created) {
                 let name = &app.metadata.name;
@@ -46,7 +51,9 @@ impl PlanArgs {
             }
             let planned = client.plan(&format!("app/{}", app.metadata.name), &request_body(app, &objects)?);
             plans.extend(planned.map_err(explain_refused_objects)?);
+            planned_apps.push(app);
         }
+        check_together(session, &client, &planned_apps)?;
         match self.output.yaml() {
             Some(as_yaml) => session.write_value(&plans, as_yaml)?,
             None => {
@@ -88,6 +95,30 @@ impl PlanArgs {
     }
 }
 
+/// Refuses applications whose channels would take data out of its regions once all are applied. The plan of one knows
+/// only the others that exist.
+fn check_together(session: &mut Session<'_>, client: &Client, apps: &[&CodecoApp]) -> Result<(), Failure> {
+    let services = apps.iter().flat_map(|app| &app.spec.services);
+    let mut channels = services.flat_map(|service| &service.service_channels);
+    if apps.len() < 2 || channels.all(|channel| channel.other_service.app_name.is_none()) {
+        return Ok(());
+    }
+    // A member of 0.2.0 has no classes.
+    let classes = client.source_classes().map(|list| list.items).unwrap_or_default();
+    if classes.iter().all(|class| class["spec"]["residency"].is_null()) {
+        return Ok(());
+    }
+    let documents: Vec<String> = apps.iter().map(to_yaml).collect::<Result<_, _>>()?;
+    match client.plan("the applications", &documents.join("\n---\n")) {
+        Ok(_) => Ok(()),
+        Err(refusal) if refusal.body.code == codes::RESIDENCY_CONFLICT.as_str() => Err(refusal),
+        Err(failure) => {
+            let why = failure.body.message;
+            session.warn(&[format!("the residency of the applications together is not judged: {why}")])
+        }
+    }
+}
+
 /// Returns the first of these classes that an application needs.
 fn needed_among(app: &CodecoApp, classes: &[&str]) -> Option<String> {
     let services = app.resolve(1).ok()?.services;
@@ -96,7 +127,7 @@ fn needed_among(app: &CodecoApp, classes: &[&str]) -> Option<String> {
 }
 
 fn print(session: &mut Session<'_>, plan: &PlanView, wide: bool) -> Result<(), Failure> {
-    let (app, generation) = (&plan.app, plan.generation);
+    let PlanView { app, generation, .. } = plan;
     let status = if plan.changes { "would be created" } else { "exists already" };
     writeln!(session.stdout, "app/{app}: generation {generation} {status}")?;
     session.stdout.write_all(differences::lines(&plan.differences).as_bytes())?;

@@ -87,3 +87,31 @@ fn confined_token_lists_only_the_classes_of_its_namespaces() {
     let table = fixture.run(&["get", "sourceclasses"]).stdout;
     assert!(table.contains("own") && !table.contains("other"), "{table}");
 }
+
+#[test]
+fn plan_of_a_changed_class_has_the_warnings_of_its_apply_and_changes_nothing() {
+    let fixture = Fixture::new();
+    fixture.run_with(&["apply", "-f", "-"], class("camera", "{usb: {}}"));
+    let calls = fixture.fleet.calls();
+    let plan = |spec: &str| fixture.run_with(&["plan", "-f", "-"], class("camera", spec));
+    assert_eq!(plan("{usb: {}}").stderr, "");
+    assert_eq!(plan("{pci: {}}").stderr, "warning: 1 classes are in use\n");
+    assert_eq!(fixture.fleet.calls(), calls);
+
+    fixture.add_context("operator", &fixture.token_of(ApiRole::Operator));
+    let planned = plan("{pci: {}}");
+    assert!(planned.stderr.starts_with("warning: only an admin can apply a class"), "{}", planned.stderr);
+}
+
+#[test]
+fn applications_that_channels_join_are_planned_together_once_a_class_has_a_residency() {
+    let fixture = Fixture::new();
+    let channel = "serviceChannels: [{otherService: {appName: web, serviceName: s, port: 80}}], podspec";
+    let text = format!("{APP}\n---\n{}", APP.replace("name: web", "name: shop").replace("podspec", channel));
+    for (spec, expected) in [("{folder: {}}", false), ("{folder: {}, residency: [eu]}", true)] {
+        fixture.run_with(&["apply", "-f", "-"], class("camera", spec));
+        let planned = fixture.run_with(&["plan", "-f", "-"], &text);
+        let is_judged = fixture.fleet.calls().iter().any(|call| call == "plan 2 apps together");
+        assert_eq!(is_judged, expected, "{}", planned.stderr);
+    }
+}

@@ -75,6 +75,11 @@ impl Fleet for FakeFleet {
         Ok(ClassesChanged { outcomes, warnings: Vec::new() })
     }
 
+    async fn plan_classes(&self, classes: Vec<ClassDocument>) -> Result<ClassesChanged, ApiError> {
+        let warnings = vec![format!("{} classes are in use", classes.len())];
+        Ok(ClassesChanged { outcomes: Vec::new(), warnings })
+    }
+
     async fn delete_class(&self, name: String) -> Result<ClassesChanged, ApiError> {
         self.record(format!("delete class {name}"));
         self.classes.lock().unwrap().delete(&name, 1);
@@ -256,6 +261,9 @@ impl Fleet for FakeFleet {
     }
 
     async fn plan(&self, apps: Vec<CodecoApp>, _: Vec<GivenObject>) -> Result<Vec<PlanView>, ApiError> {
+        if apps.len() > 1 {
+            self.record(format!("plan {} apps together", apps.len()));
+        }
         let plan_view = |app: CodecoApp| PlanView {
             differences: Vec::new(),
             namespace: app.metadata.namespace.parse().unwrap(),

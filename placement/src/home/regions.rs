@@ -6,9 +6,12 @@ use std::fmt;
 use codeco_protocol::channels::ServiceKey;
 use codeco_protocol::demands::REGION_LABEL;
 use codeco_protocol::ids::ClusterName;
-use codeco_protocol::sources::residency::{BOUND_CLASSES_MAX, BindingPath, Closure, regions_in_words};
+use codeco_protocol::sources::residency::{
+    BOUND_CLASSES_MAX, BindingPath, Closure, Regions, regions_in_words,
+};
 
 use super::{App, AppSpec, Home, ServiceSpec};
+use crate::residency::Regime;
 
 /// Maximum number of paths in a message.
 const PATHS_NAMED_MAX: usize = 4;
@@ -48,7 +51,7 @@ pub struct BindError {
 }
 
 impl BindError {
-    pub(super) fn of(closure: &Closure, service: &ServiceKey, hindrance: Hindrance) -> Box<Self> {
+    pub(crate) fn of(closure: &Closure, service: &ServiceKey, hindrance: Hindrance) -> Box<Self> {
         let mut paths = closure.paths_to(service);
         let places = match &hindrance {
             Hindrance::Selects(regions) => regions.as_slice(),
@@ -119,6 +122,39 @@ impl ServiceSpec {
     fn selected_region(&self) -> Option<&String> {
         let mut labels = self.node_selector.iter().chain(&self.cluster_selector);
         labels.find(|(key, _)| key == REGION_LABEL).map(|(_, region)| region)
+    }
+
+    /// Returns what would keep it from the regions `due`, as far as can be told without its home. `running` has the
+    /// clusters of its copies.
+    pub(crate) fn hindrance_under(
+        &self,
+        regime: &Regime,
+        due: &Regions,
+        running: &BTreeSet<&ClusterName>,
+    ) -> Option<Hindrance> {
+        if due.is_empty() {
+            return Some(Hindrance::NoCommonRegion);
+        }
+        let declared = self.declared_regions();
+        if !declared.is_empty() && !declared.iter().any(|region| due.contains(region)) {
+            return Some(Hindrance::Selects(declared));
+        }
+        if let Some(region) = self.selected_region().filter(|region| !due.contains(*region)) {
+            return Some(Hindrance::Selects(vec![region.clone()]));
+        }
+        let region_outside =
+            |cluster: &ClusterName| regime.regions.get(cluster).filter(|it| !due.contains(*it)).cloned();
+        let selected = regime.labels.iter().filter(|(_, labels)| {
+            !self.cluster_selector.is_empty()
+                && self.cluster_selector.iter().all(|(key, value)| labels.get(key) == Some(value))
+        });
+        let outside: Option<BTreeSet<String>> =
+            selected.map(|(cluster, _)| region_outside(cluster)).collect();
+        if let Some(regions) = outside.filter(|regions| !regions.is_empty()) {
+            return Some(Hindrance::Selects(regions.into_iter().collect()));
+        }
+        let region = running.iter().copied().find_map(region_outside)?;
+        self.stays_with_data().then_some(Hindrance::Data(region))
     }
 }
 

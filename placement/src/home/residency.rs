@@ -118,7 +118,7 @@ fn narrows(before: Option<&Regions>, after: Option<&Regions>) -> bool {
 }
 
 impl Home {
-    /// Sets the regions of the classes and the released channels. They count from the next change of an application.
+    /// Sets the regions of the classes and the released channels. Bounds follow at the next change of an application.
     pub fn set_borders(&mut self, borders: Arc<Borders>) {
         self.borders = borders;
     }
@@ -206,7 +206,9 @@ impl Home {
             }
         };
         note(spec);
-        present.into_iter().for_each(|app| note(&app.spec));
+        if let Some(app) = present {
+            note(&app.spec);
+        }
         for neighbour in &neighbours {
             note(neighbour.spec());
         }
@@ -231,8 +233,8 @@ impl Home {
         let mut kept = BTreeSet::new();
         if knowledge == Knowledge::Partial {
             let explained = before.closure(&self.borders);
-            for (app, service) in stored.iter().flat_map(|app| app.services.iter().map(move |it| (*app, it)))
-            {
+            let services = stored.iter().flat_map(|app| app.services.iter().map(move |it| (*app, it)));
+            for (app, service) in services {
                 let key = app.key_of(&service.name);
                 let mut classes = service.spec.bound().unwrap_or_default().classes;
                 classes.retain(|class| {
@@ -249,13 +251,9 @@ impl Home {
             }
         }
         let is_changed = |service: &ServiceKey| service.app == spec.context.name;
-        Outlook {
-            joined: &before.joined_to(&self.borders, is_changed)
-                | &after.joined_to(&self.borders, is_changed),
-            before: before.closure(&self.borders),
-            after: after.closure(&self.borders),
-            kept,
-        }
+        let mut joined = before.joined_to(&self.borders, is_changed);
+        joined.extend(after.joined_to(&self.borders, is_changed));
+        Outlook { joined, before: before.closure(&self.borders), after: after.closure(&self.borders), kept }
     }
 
     /// Returns a service with the bound that it is due. `present` is its application as it runs.
@@ -352,7 +350,8 @@ impl Home {
         for changes in others.chunk_by(|a, b| a.app == b.app) {
             let Some(app) = changes.first().and_then(|change| self.app(change.app)) else { continue };
             // Only the creation of an application and a restart read the wall time.
-            let (mut spec, wall) = (app.spec.clone(), app.created);
+            let wall = app.created;
+            let mut spec = app.spec.clone();
             for service in &mut spec.services {
                 let change = changes.iter().find(|change| change.service == service.name);
                 if let Some(bound) = change.and_then(|change| service.bound_to(change.bound.as_ref())) {

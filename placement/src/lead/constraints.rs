@@ -405,6 +405,7 @@ impl Lead {
     ) -> Option<FilterReason> {
         let facts = member.facts.as_ref()?;
         node_property_filter(request, facts)
+            .or_else(|| self.class_region_filter(request, facts))
             .or_else(|| self.compliance_filters(request.context, facts).next())
             .or_else(|| self.claim_filter(request, node))
             .or_else(|| spread_filters(request, node, facts, occupants).next())
@@ -629,12 +630,17 @@ pub(super) fn taint_filter(taints: &[Taint], rules: &PlaceRules) -> Option<Filte
     })
 }
 
+/// Returns the region that a node declares, or else that of its cluster.
+pub(super) fn region_of<'a>(facts: &'a NodeFacts, rules: &'a PlaceRules) -> Option<&'a str> {
+    label(facts, REGION_LABEL).or(rules.cluster_region.as_deref())
+}
+
 pub(super) fn region_filter(facts: &NodeFacts, rules: &PlaceRules) -> Option<FilterReason> {
     let allowed = &rules.regions;
     if allowed.is_empty() {
         return None;
     }
-    let region = label(facts, REGION_LABEL).or(rules.cluster_region.as_deref());
+    let region = region_of(facts, rules);
     if region.is_some_and(|region| allowed.iter().any(|one| one == region)) {
         return None;
     }

@@ -122,6 +122,7 @@ impl Lead {
         failed.extend((occupants.replaced == Some(node)).then_some(FilterReason::Replaced));
         let Some(facts) = &member.facts else { return failed };
         failed.extend(property_filters(request, facts));
+        failed.extend(self.class_region_filter(request, facts));
         failed.extend(self.compliance_filters(request.context, facts));
         let of_claim =
             |claim| self.claim_filter(&NodeRequest { claims: slice::from_ref(claim), ..*request }, node);

@@ -51,6 +51,7 @@ mod ports;
 mod preempt;
 mod record;
 mod replace;
+mod residency;
 mod rest;
 mod retries;
 mod returned;
@@ -186,6 +187,7 @@ pub struct Lead {
     learned: learned::Learned,
     outgrown: outgrown::Outgrown,
     fleet_rules: Option<std::sync::Arc<codeco_protocol::api::FleetRules>>,
+    borders: std::sync::Arc<codeco_protocol::sources::residency::Borders>,
     /// The time at which a lost node last came back.
     last_return: Option<BootTime>,
     departures: departures::Departures,
@@ -238,6 +240,7 @@ impl Lead {
             learned: learned::Learned::default(),
             outgrown: outgrown::Outgrown::default(),
             fleet_rules: None,
+            borders: std::sync::Arc::default(),
             last_return: None,
             departures: departures::Departures::default(),
             extensions: JournalledExtensions::default(),

@@ -311,6 +311,7 @@ impl World {
                 }
                 ElectorOutput::Lead(LeadOutput::Decided(decision)) => {
                     self.check_compliance(cluster, &decision)?;
+                    self.check_region_of_reader(node, &decision)?;
                 }
                 ElectorOutput::Lead(_) => {}
                 ElectorOutput::Note(note) => {

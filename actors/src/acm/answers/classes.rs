@@ -35,7 +35,8 @@ impl MemberFleet {
                 }
             }
         }
-        let (shared_state, version) = (&self.member.shared_state, self.member.classes().version());
+        let shared_state = &self.member.shared_state;
+        let version = self.member.classes().version();
         let lagging: BTreeSet<String> = shared_state.with_views(|views| {
             let known =
                 views.iter().filter(|view| view.member().is_some() && view.classes_version() < version);
@@ -54,15 +55,37 @@ impl MemberFleet {
         documents: Vec<ClassDocument>,
     ) -> Result<ClassesChanged, ApiError> {
         self.require_authority()?;
-        let mut warnings = self.excluded_apps(&documents).await?;
-        let mut classes = self.member.classes().get().as_ref().clone();
-        classes.extend(documents.iter().map(ClassDocument::class).map(|it| (it.name.clone(), it.clone())));
-        let rules = self.member.rules().get();
-        warnings.extend(self.residency_warnings(&classes, rules.as_deref()).await);
+        let warnings = self.class_warnings(&documents).await?;
         let put_all = move |set: &mut ClassSet, version| -> Vec<ClassOutcome> {
             documents.iter().map(|document| set.put(document, version)).collect()
         };
         let outcomes = self.change_classes(put_all).await?;
+        Ok(ClassesChanged { outcomes, warnings })
+    }
+
+    /// Returns the answer that applying these classes would have.
+    pub(super) async fn preview_classes(
+        &self,
+        documents: &[ClassDocument],
+    ) -> Result<ClassesChanged, ApiError> {
+        let warnings = self.class_warnings(documents).await?;
+        let mut set = self.member.classes().written();
+        let version = self.member.classes().version();
+        let outcomes = documents.iter().map(|document| set.put(document, version)).collect();
+        Ok(ClassesChanged { outcomes, warnings })
+    }
+
+    /// Returns the warnings for applying these classes.
+    async fn class_warnings(&self, documents: &[ClassDocument]) -> Result<Vec<String>, ApiError> {
+        let mut classes = self.member.classes().get().as_ref().clone();
+        for class in documents.iter().map(ClassDocument::class) {
+            classes.insert(class.name.clone(), class.clone());
+        }
+        let rules = self.member.rules().get();
+        let mut warnings = cut(self.unmatched_in_classes(documents));
+        warnings.extend(self.excluded_apps(documents).await?);
+        warnings.extend(self.finding_warnings(&classes));
+        warnings.extend(self.residency_warnings(&classes, rules.as_deref()).await);
         let links = self.member.shared_state.links();
         let older = links.values().filter(|linked| linked.connection.protocol() < PROTOCOL_CONSOLE).count();
         if older > 0 {
@@ -70,14 +93,15 @@ impl MemberFleet {
                 "{older} members of an earlier version look for no sources until they are upgraded"
             ));
         }
-        Ok(ClassesChanged { outcomes, warnings })
+        Ok(warnings)
     }
 
     pub(super) async fn remove_class(&self, name: String) -> Result<ClassesChanged, ApiError> {
         self.require_authority()?;
         let object = format!("sourceclass/{name}");
         let not_found = || {
-            let (message, next) = (format!("{object} is not known"), "`codeco get sourceclasses` lists them");
+            let message = format!("{object} is not known");
+            let next = "`codeco get sourceclasses` lists them";
             error(404, codes::SOURCE_CLASS_NOT_FOUND, Some(object.clone()), message, next)
         };
         if self.member.classes().written().documents().all(|(own, _)| own != name) {
@@ -106,13 +130,13 @@ impl MemberFleet {
         let mut warnings = Vec::new();
         for class in documents.iter().map(ClassDocument::class) {
             let users = apps.iter().map(|found| &found.app).filter(|app| needs(app, &class.name));
-            warnings.extend(users.filter(|app| !class.allows(&app.spec.context.namespace)).map(|app| {
-                format!(
-                    "app {} needs sourceclass/{}, which is not for its namespace",
-                    name_of(app),
+            for app in users.filter(|app| !class.allows(&app.spec.context.namespace)) {
+                let name = name_of(app);
+                warnings.push(format!(
+                    "app {name} needs sourceclass/{}, which is not for its namespace",
                     class.name
-                )
-            }));
+                ));
+            }
         }
         Ok([cut(warnings), unlisted].concat())
     }
@@ -124,7 +148,8 @@ impl MemberFleet {
     ) -> Result<T, ApiError> {
         let member = std::sync::Arc::clone(&self.member);
         let changed = tokio::task::spawn_blocking(move || classes::change(&member, edit)).await;
-        changed.map_err(|why| self.unavailable(why.to_string()))?.map_err(|failure| match failure {
+        let changed = changed.map_err(|why| self.unavailable(why.to_string()))?;
+        changed.map_err(|failure| match failure {
             ChangeError::Limit(limit) => {
                 let next = "delete classes that no application needs; nothing was changed";
                 error(422, codes::SOURCE_CLASSES_FULL, None, limit, next)

@@ -243,6 +243,7 @@ impl Fleet for MemberFleet {
             plan.warnings.extend(pinned.warnings);
             plans.push(plan);
         }
+        self.ensure_no_conflict_among(&apps).await?;
         Ok(plans)
     }
 
@@ -545,6 +546,10 @@ impl Fleet for MemberFleet {
 
     async fn apply_classes(&self, classes: Vec<ClassDocument>) -> Result<ClassesChanged, ApiError> {
         self.sign_classes(classes).await
+    }
+
+    async fn plan_classes(&self, classes: Vec<ClassDocument>) -> Result<ClassesChanged, ApiError> {
+        self.preview_classes(&classes).await
     }
 
     async fn delete_class(&self, name: String) -> Result<ClassesChanged, ApiError> {

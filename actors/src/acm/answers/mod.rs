@@ -35,6 +35,8 @@
 //! | `certs` | certificates, revocation, the authority |
 //! | `rules` | the fleet's rules |
 //! | `classes` | the classes of sources |
+//! | `source_users` | warnings about the copies that use sources: a changed class, a job that must wait for them |
+//! | `unmatched` | warnings about regions, releases and selectors that match nothing |
 //! | `values` | the freshness, compliance and portability of services |
 //! | `residency` | the regions that services inherit from their sources |
 //! | `confinement` | warnings about the users of `baseline` namespaces |
@@ -81,9 +83,11 @@ mod rules;
 mod runs;
 mod silence;
 mod site_report;
+mod source_users;
 mod sources;
 mod stuck;
 mod survey;
+mod unmatched;
 mod usage;
 mod values;
 mod versions;

@@ -26,6 +26,21 @@ pub(super) fn count_sources<'a>(
     let Some(need) = spec.needs().into_iter().next() else { return BTreeMap::new() };
     let mut seen = BTreeSet::new();
     let mut counts = BTreeMap::new();
+    for (cluster, id) in sources_meeting(known, &need, clusters) {
+        if seen.insert(id) {
+            *counts.entry(cluster.clone()).or_default() += 1;
+        }
+    }
+    counts
+}
+
+/// Returns the cluster and the id of each source in `clusters` that meets a need, and is not gone.
+pub(super) fn sources_meeting<'k, 'c>(
+    known: &'k SourcesByCluster,
+    need: &Need,
+    clusters: impl Iterator<Item = &'c ClusterName>,
+) -> Vec<(&'k ClusterName, &'k str)> {
+    let mut found = Vec::new();
     for (cluster, nodes) in clusters.filter_map(|cluster| known.get_key_value(cluster)) {
         for listing in listings(nodes) {
             let source = listing.source;
@@ -33,12 +48,12 @@ pub(super) fn count_sources<'a>(
                 && listing.state() != SourceState::Gone
                 && need.id.as_ref().is_none_or(|id| *id == source.id)
                 && need.attributes.iter().all(|(name, value)| source.attributes.get(name) == Some(value));
-            if fits && seen.insert(&source.id) {
-                *counts.entry(cluster.clone()).or_default() += 1;
+            if fits {
+                found.push((cluster, source.id.as_str()));
             }
         }
     }
-    counts
+    found
 }
 
 /// Returns the value and the effect of a need, for the list of intents.

@@ -25,10 +25,22 @@ const PLAN_DEADLINE: Duration = Duration::from_secs(3);
 
 impl MemberFleet {
     pub(super) async fn plan_one(&self, app: &CodecoApp) -> Result<PlanView, ApiError> {
-        let Some((stand_in, rollback)) = self.stand_in_for(app).await else { return self.dry_run(app).await };
-        let mut plan = self.dry_run(&stand_in).await?;
-        plan.warnings.push(withdrawn_warning(&rollback));
+        let stand_in = self.stand_in_for(app).await;
+        let app = stand_in.as_ref().map_or(app, |(manifest, _)| manifest);
+        let mut plan = self.dry_run(app).await?;
+        let idle = self.idle_warnings(app, &plan).await?;
+        plan.warnings.extend(idle);
+        plan.warnings.extend(stand_in.as_ref().map(|(_, rollback)| withdrawn_warning(rollback)));
         Ok(plan)
+    }
+
+    /// Returns warnings about the services that would do nothing, although no replica of theirs may wait in the plan.
+    async fn idle_warnings(&self, app: &CodecoApp, plan: &PlanView) -> Result<Vec<String>, ApiError> {
+        let resolved = self.resolved(app)?;
+        let mut warnings = self.placeless_warnings(&resolved, &plan.replicas);
+        let spec = app_spec(resolved, app, AppUid::random());
+        warnings.extend(self.held_source_warnings(&spec).await);
+        Ok(warnings)
     }
 
     async fn dry_run(&self, app: &CodecoApp) -> Result<PlanView, ApiError> {
@@ -115,7 +127,7 @@ impl MemberFleet {
     /// Refuses a new or changed application whose ASSURED channels a link has no room for.
     pub(super) async fn check_feasibility(&self, app: &CodecoApp) -> Result<Vec<String>, ApiError> {
         let Ok(plan) = self.dry_run(app).await else { return Ok(Vec::new()) };
-        let mut warnings: Vec<String> = Vec::new();
+        let mut warnings = self.idle_warnings(app, &plan).await?;
         for replica in plan.replicas.iter().filter(|r| r.action == PlannedAction::Wait) {
             // A cluster whose bid is late may well have a node.
             let is_open = replica.reason.contains("did not bid in time");

@@ -5,11 +5,14 @@ use std::sync::Arc;
 use codeco_api::fleet::{ApiError, Filter};
 use codeco_fabric::clock::boot_now;
 use codeco_fabric::cores::shell::ask;
-use codeco_placement::home::{App, AppSpec, BindError, Binding, Elsewhere, Knowledge, NO_REGION};
+use codeco_placement::home::{
+    App, AppSpec, BindError, Binding, Elsewhere, Knowledge, NO_REGION, ServiceSpec,
+};
 use codeco_placement::residency::{Regime, consequences, wiring_of};
-use codeco_protocol::api::{FleetRules, IntentView, RESIDENCY_INHERITED, codes};
+use codeco_placement::spec::app_spec;
+use codeco_protocol::api::{CodecoApp, FleetRules, IntentView, RESIDENCY_INHERITED, codes};
 use codeco_protocol::demands::REGION_LABEL;
-use codeco_protocol::ids::AppName;
+use codeco_protocol::ids::{AppName, AppUid};
 use codeco_protocol::sources::SourceClasses;
 use codeco_protocol::sources::residency::{Borders, Closure};
 
@@ -48,6 +51,14 @@ pub(super) fn residency_intents(spec: &AppSpec, closure: &Closure) -> Vec<Intent
     intents
 }
 
+/// Returns `true` if a service may run where a class that it needs allows no new copy.
+pub(super) fn may_read_outside(service: &ServiceSpec, borders: &Borders) -> bool {
+    let needs = service.spec.needs();
+    let mut of_classes = needs.iter().filter_map(|need| borders.regions_of(&need.class));
+    of_classes
+        .any(|allowed| service.regions.is_empty() || service.regions.iter().any(|it| !allowed.contains(it)))
+}
+
 fn standing(apps: &[AppSnapshot]) -> impl Iterator<Item = &AppSnapshot> {
     apps.iter().filter(|found| !found.app.deleting)
 }
@@ -56,7 +67,8 @@ impl MemberFleet {
     /// Gives the home the present classes and releases, and returns the applications of other homes that may bind
     /// `spec`. A fleet without bound classes asks nobody.
     pub(super) async fn apps_elsewhere(&self, spec: &AppSpec) -> Result<Elsewhere, ApiError> {
-        let (borders, own) = (Arc::new(borders_of(&self.member)), spec.clone());
+        let borders = Arc::new(borders_of(&self.member));
+        let own = spec.clone();
         let may_bind = ask(&self.home, move |home, _, _| {
             home.set_borders(borders);
             home.may_bind(&own)
@@ -96,15 +108,42 @@ impl MemberFleet {
         wiring_of(standing(apps).map(|found| &found.app.spec)).closure(&borders)
     }
 
+    /// Refuses applications that could each be applied, but not all.
+    pub(super) async fn ensure_no_conflict_among(&self, apps: &[CodecoApp]) -> Result<(), ApiError> {
+        if apps.len() < 2 || !borders_of(&self.member).binds_anything() {
+            return Ok(());
+        }
+        let mut specs: Vec<AppSpec> = Vec::new();
+        for app in apps {
+            specs.push(app_spec(self.resolved(app)?, app, AppUid::random()));
+        }
+        let (stored, _) = self.all_apps(&Filter::default()).await?;
+        let is_replaced = |other: &AppSpec| {
+            let mut contexts = specs.iter().map(|spec| &spec.context);
+            contexts.any(|it| it.namespace == other.context.namespace && it.name == other.context.name)
+        };
+        let others: Vec<&AppSpec> =
+            standing(&stored).map(|found| &found.app.spec).filter(|spec| !is_replaced(spec)).collect();
+        let applied: Vec<&AppSpec> = specs.iter().collect();
+        let regime = self.regime(&self.member.classes().get(), self.member.rules().get().as_deref());
+        match regime.conflict_among(&applied, &others) {
+            Some(why) => Err(residency_error(&why.service.app, &why)),
+            None => Ok(()),
+        }
+    }
+
     fn regime(&self, classes: &SourceClasses, rules: Option<&FleetRules>) -> Regime {
         let is_ruled = rules.is_some_and(|rules| rules.sets_label(REGION_LABEL));
         let clusters = cluster_facts_under(&self.member.shared_state, rules, boot_now());
-        let regions = clusters.into_iter().filter_map(|mut facts| {
-            let region =
-                facts.labels.remove(REGION_LABEL).or_else(|| is_ruled.then(|| NO_REGION.to_owned()))?;
-            Some((facts.name, region))
-        });
-        Regime { borders: Borders::new(classes, rules), regions: regions.collect() }
+        let mut regime = Regime { borders: Borders::new(classes, rules), ..Regime::default() };
+        for facts in clusters {
+            let declared = facts.labels.get(REGION_LABEL).map(String::as_str);
+            if let Some(region) = declared.or(is_ruled.then_some(NO_REGION)) {
+                regime.regions.insert(facts.name.clone(), region.to_owned());
+            }
+            regime.labels.insert(facts.name, facts.labels);
+        }
+        regime
     }
 
     /// Returns warnings about the channels that would be cut, and the bounds that would be outdated, if these were
@@ -127,5 +166,32 @@ impl MemberFleet {
         };
         let apps: Vec<&App> = standing(&apps).map(|found| &found.app).collect();
         cut(consequences(&apps, &before, &after))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use codeco_protocol::api::{API_VERSION, load_manifests};
+
+    use super::*;
+
+    #[test]
+    fn only_a_reader_whose_class_has_lost_one_of_its_regions_may_read_outside() {
+        let mut borders = Borders::default();
+        borders.set_class("press", &["us".to_owned()]);
+        for (rules, expected) in [
+            ("needs: [{source: press}], residency: [eu]", true),
+            ("needs: [{source: press}]", true),
+            ("needs: [{source: press}], residency: [us]", false),
+            ("residency: [eu]", false),
+        ] {
+            let text = format!(
+                "{{apiVersion: {API_VERSION}, kind: CodecoApp, metadata: {{name: a}}, spec: {{placement: {{{rules}}}, \
+                 codecoapp-msspec: [{{serviceName: s, podspec: {{containers: [{{name: c, image: i}}]}}}}]}}}}"
+            );
+            let manifest = load_manifests("a.yaml", &text).unwrap().remove(0);
+            let spec = app_spec(manifest.resolve(1).unwrap(), &manifest, AppUid(1));
+            assert_eq!(may_read_outside(&spec.services[0], &borders), expected, "{rules}");
+        }
     }
 }

@@ -14,6 +14,7 @@ use codeco_transport::PROTOCOL_EXTENSIONS;
 
 use super::fleet::{MemberFleet, error};
 use super::naming::display_name;
+use super::unmatched::release_warnings;
 
 /// Maximum number of applications, and of members, that an answer names.
 const NAMED_MAX: usize = 100;
@@ -85,7 +86,8 @@ impl MemberFleet {
     }
 
     pub(super) fn rules_now(&self) -> RulesView {
-        let (shared_state, version) = (&self.member.shared_state, self.member.rules().version());
+        let shared_state = &self.member.shared_state;
+        let version = self.member.rules().version();
         let lagging: BTreeSet<String> = shared_state.with_views(|views| {
             // A node sees the version only of its own cluster and of its peers.
             let known = views.iter().filter(|view| view.member().is_some() && view.rules_version() < version);
@@ -110,6 +112,9 @@ impl MemberFleet {
                 apps.iter().filter_map(|found| self.unconfined_copies_warning(rules, &found.app));
             warnings.extend(cut(unconfined.collect()));
             warnings.extend(cut(self.exceeded_quotas(rules, &apps)));
+            let standing = apps.iter().filter(|found| !found.app.deleting);
+            let specs: Vec<&AppSpec> = standing.map(|found| &found.app.spec).collect();
+            warnings.extend(cut(release_warnings(&rules.released_channels, &specs)));
             warnings.extend(unlisted);
             warnings.extend(cut(rules.warnings()));
             warnings.extend(self.warning_about_versions(rules));

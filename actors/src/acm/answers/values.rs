@@ -54,14 +54,10 @@ impl MemberFleet {
         let filter = Filter { namespace: Some(namespace), app: Some(name.clone()), ..Filter::default() };
         let (apps, mut warnings) = self.all_apps(&filter).await?;
         let Some(app) = apps.into_iter().map(|snapshot| snapshot.app).find(|app| !app.retired) else {
-            let (object, next) = (format!("app/{name}"), "`codeco get apps -A` lists all applications");
-            return Err(error(
-                404,
-                codes::APP_NOT_FOUND,
-                Some(object.clone()),
-                format!("{object} is not known"),
-                next,
-            ));
+            let object = format!("app/{name}");
+            let message = format!("{object} is not known");
+            let next = "`codeco get apps -A` lists all applications";
+            return Err(error(404, codes::APP_NOT_FOUND, Some(object), message, next));
         };
         let services = &app.spec.services;
         if services.len() > SURVEYED_SERVICES_MAX {
@@ -72,7 +68,8 @@ impl MemberFleet {
         let now = Now { boot: boot_now(), wall: wall_now() };
         let reports = self.reports_on(&app, now);
         warnings.extend(unreported(&app, &reports));
-        let (rules, classes) = (self.member.rules().get(), self.member.classes().get());
+        let classes = self.member.classes().get();
+        let rules = self.member.rules().get();
         let rules = rules.as_ref().map_or(&[][..], |rules| &rules.compliance);
         let mut items = Vec::new();
         for service in services {
@@ -158,7 +155,8 @@ fn unreported(app: &App, reports: &Reports) -> Option<String> {
     let reported: BTreeSet<&ClusterName> = reports.copies.iter().map(|copy| &copy.cluster).collect();
     let mandates = app.replicas.iter().filter_map(|(_, replica)| replica.mandate.as_ref());
     let running = mandates.filter(|held| held.accepted.is_some()).map(|held| &held.cluster);
-    let count = running.filter(|cluster| !reported.contains(cluster)).collect::<BTreeSet<_>>().len();
+    let missing: BTreeSet<&ClusterName> = running.filter(|cluster| !reported.contains(cluster)).collect();
+    let count = missing.len();
     (count > 0).then(|| {
         format!(
             "freshness and compliance leave out {count} clusters, whose copies this member has no report of"
@@ -227,11 +225,12 @@ fn compliance<'a>(
     demanded: Level,
     nodes: impl Iterator<Item = &'a NodeFacts>,
 ) -> ServiceCompliance {
-    let (mut levels, mut failed) = (BTreeSet::new(), BTreeSet::new());
+    let mut levels = BTreeSet::new();
+    let mut failed = BTreeSet::new();
     for node in nodes {
         levels.insert(compliance_level(rules, node).unwrap_or_default());
-        failed
-            .extend(rules.iter().filter(|rule| !rule.is_met_by(&node.labels)).map(|rule| rule.name.clone()));
+        let unmet = rules.iter().filter(|rule| !rule.is_met_by(&node.labels));
+        failed.extend(unmet.map(|rule| rule.name.clone()));
     }
     let lowest = levels.first();
     ServiceCompliance {
@@ -252,7 +251,9 @@ mod tests {
 
     #[test]
     fn freshness_is_age_against_period_and_unknown_is_not_fresh() {
-        let (since, due_at, period) = (BootTime(0), BootTime(0), Micros::from_secs(10));
+        let since = BootTime(0);
+        let due_at = BootTime(0);
+        let period = Micros::from_secs(10);
         let stale =
             |seconds| Verdict::Stale { age: Micros::from_secs(seconds), allowed: period, since, due_at };
         let verdicts = [

@@ -9,6 +9,8 @@ use codeco_protocol::ids::{AppName, Namespace, ServiceName};
 
 use super::applying::apply_error;
 use super::fleet::{MemberFleet, error};
+use super::residency::{may_read_outside, residency_error};
+use crate::acm::clusters::borders_of;
 
 pub(super) fn not_found(name: &AppName, subject: &str) -> ApiError {
     let next = "`codeco get apps -A` lists what is known, `codeco describe app/NAME` its services";
@@ -77,6 +79,7 @@ impl MemberFleet {
             Some(spec) => self.apps_elsewhere(spec).await?,
             None => Elsewhere::default(),
         };
+        let borders = borders_of(&self.member);
         let applied = ask(&self.home, move |home, now, out| {
             let (namespace, name) = key;
             let (_, app) = home
@@ -93,12 +96,18 @@ impl MemberFleet {
             };
             // The same specification is applied again; "renewing" a service has its copies replaced all the
             // same.
-            let Binding { spec, others, warnings } =
-                home.bind(app.spec.clone(), &elsewhere).unwrap_or_else(|why| {
-                    // A restart must stay possible under a class that has changed since.
-                    let warnings = vec![format!("its bound stays outdated: {why}")];
+            let mut restarted = app.spec.services.iter().filter(|it| to_restart.contains(&it.name));
+            let may_strand_reader = restarted.any(|service| may_read_outside(service, &borders));
+            let Binding { spec, others, warnings } = match home.bind(app.spec.clone(), &elsewhere) {
+                Ok(binding) => binding,
+                // The copy would stop, and no lead would start the next.
+                Err(why) if may_strand_reader => return Err(residency_error(&name, &why)),
+                // Any other restart must stay possible under a class that has changed since.
+                Err(why) => {
+                    let warnings = vec![format!("its bound stays outdated: {why}; {}", why.remedy())];
                     Binding { spec: app.spec.clone(), others: Vec::new(), warnings }
-                });
+                }
+            };
             let applied = home
                 .apply_renewing(now, wall_now(), spec, &to_restart, out)
                 .map_err(|why| apply_error(&name, &why))?;

@@ -134,6 +134,8 @@ pub enum ElectorInput {
     Presence(Presence),
     /// The fleet's rules, for the lead.
     Rules(Option<std::sync::Arc<codeco_protocol::api::FleetRules>>),
+    /// The regions of the classes of sources, for the lead.
+    Borders(std::sync::Arc<codeco_protocol::sources::residency::Borders>),
     /// The claims that the nodes report, for the lead.
     Claims(crate::lead::ClaimsByNode),
     /// The sources that the cluster's live nodes report. Every member is told them, so that a new lead knows their ages.
@@ -232,6 +234,7 @@ pub struct Elector {
     warm: bool,
     presence: Presence,
     fleet_rules: Option<std::sync::Arc<codeco_protocol::api::FleetRules>>,
+    borders: std::sync::Arc<codeco_protocol::sources::residency::Borders>,
     claims: crate::lead::ClaimsByNode,
     sources: std::sync::Arc<crate::sources::SourceBook>,
     weeks: Option<crate::lead::Weeks>,
@@ -282,6 +285,7 @@ impl Elector {
             warm: false,
             presence: Presence::default(),
             fleet_rules: None,
+            borders: std::sync::Arc::default(),
             claims: Default::default(),
             sources: Default::default(),
             weeks: None,
@@ -335,6 +339,7 @@ impl Elector {
             ElectorInput::Impose { version, term } => self.impose(now, version, term, out),
             ElectorInput::Presence(presence) => self.set_presence(now, presence),
             ElectorInput::Rules(rules) => self.fleet_rules = rules,
+            ElectorInput::Borders(borders) => self.borders = borders,
             ElectorInput::Claims(claims) => self.claims = claims,
             ElectorInput::Sources(nodes) => {
                 if *self.sources.nodes() != nodes {

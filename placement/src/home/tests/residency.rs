@@ -45,6 +45,12 @@ fn borders(classes: &[(&str, &str)]) -> Borders {
     borders
 }
 
+fn regime() -> Regime {
+    let sites = [(cluster(EAST), "eu".to_owned()), (cluster(WEST), "us".to_owned())];
+    let labels = sites.clone().map(|(name, site)| (name, [("site".to_owned(), site)].into()));
+    Regime { borders: borders(&[("press", "eu")]), regions: sites.into(), labels: labels.into() }
+}
+
 fn complete() -> Elsewhere {
     Elsewhere { apps: Vec::new(), knowledge: Knowledge::Complete }
 }
@@ -222,8 +228,7 @@ fn plain_residency_only_warns_of_a_channel_that_leads_out() {
 #[test]
 fn class_that_gains_a_residency_names_the_channel_that_it_cuts() {
     let mut fixture = fleet();
-    let before =
-        Regime { borders: borders(&[("press", "")]), regions: [(cluster(EAST), "eu".to_owned())].into() };
+    let before = Regime { borders: borders(&[("press", "")]), ..regime() };
     fixture.home.set_borders(Arc::new(before.borders.clone()));
     let (_, asked) =
         fixture.apply_bound(spec("line", &[("reader", "line/sink", NEED), ("sink", "", "")]), &complete());
@@ -238,4 +243,41 @@ fn class_that_gains_a_residency_names_the_channel_that_it_cuts() {
     );
     assert!(warnings[2].starts_with("line/sink belongs in eu now (press → reader → sink)"), "{warnings:?}");
     assert_eq!(consequences(&apps, &after, &after), [""; 0]);
+}
+
+#[test]
+fn withdrawn_release_advises_a_restart_only_if_that_updates_the_bound() {
+    for rules in ["", "residency: [eu, us]", "residency: [us]", "clusterSelector: {site: us}"] {
+        let mut fixture = fleet();
+        let office = spec("office", &[("dash", "line/reader", rules)]);
+        let mut before = regime();
+        let (from, to) = office.ends_of(&office.context.channels[0]);
+        before.borders.release(from, to);
+        fixture.home.set_borders(Arc::new(before.borders.clone()));
+        fixture.apply_bound(spec("line", &[("reader", "", NEED)]), &complete());
+        fixture.apply_bound(office.clone(), &complete());
+        fixture.home.set_borders(Arc::new(regime().borders));
+        let apps: Vec<&App> = fixture.home.apps().map(|(_, app)| app).collect();
+        let warning = consequences(&apps, &before, &regime()).pop().unwrap();
+        match fixture.home.bind(office, &complete()) {
+            Ok(_) => assert!(warning.contains("`codeco restart app/office -n default`"), "{warning}"),
+            Err(why) => {
+                assert!(warning.ends_with(&why.remedy()) && !warning.contains("restart"), "{warning}")
+            }
+        }
+    }
+}
+
+#[test]
+fn conflict_between_two_new_applications_is_found_before_either_is_stored() {
+    let line = spec("line", &[("reader", "office/report", NEED)]);
+    let conflict = |rules| {
+        let office = spec("office", &[("report", "", rules)]);
+        regime().conflict_among(&[&line, &office], &[]).map(|why| why.to_string())
+    };
+    assert_eq!(conflict("residency: [eu, us]"), None);
+    assert_eq!(
+        conflict("residency: [us]").as_deref(),
+        Some("press → line/reader → office/report, in us: the data of class press must stay in eu")
+    );
 }

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use codeco_protocol::demands::Priority;
+use codeco_protocol::demands::{Priority, REGION_LABEL};
 use codeco_protocol::extension::Extensions;
 use codeco_protocol::messages::{BidLine, Demand};
+use codeco_protocol::sources::residency::Borders;
 use codeco_protocol::sources::{
     BoundSource, BoundSources, ClassReport, NeededSources, Needs, Reach, SourceHold, SourceState,
     WithoutSource,
@@ -154,4 +155,47 @@ fn copy_with_data_stays_when_its_device_moves_and_its_home_is_told() {
     assert!(!any_sent(&sent, |message| matches!(message, M::Close { .. } | M::Reserve { .. })));
     let told = sent.into_iter().filter_map(|(_, message)| WithoutSource::find(&message.into_parts().1));
     assert_eq!(told.map(|it| it.hold()).collect::<Vec<_>>(), [SourceHold::Data]);
+}
+
+/// Puts both nodes in `eu`, and gives the class of cameras this residency.
+fn bind_cameras_to(harness: &mut Harness, region: &str) {
+    for facts in harness.lead.members.values_mut().filter_map(|member| member.facts.as_mut()) {
+        facts.labels.push((REGION_LABEL.to_owned(), "eu".to_owned()));
+    }
+    let mut borders = Borders::default();
+    borders.set_class("camera", &[region.to_owned()]);
+    harness.lead.set_borders(Arc::new(borders));
+}
+
+#[test]
+fn new_reader_gets_no_node_outside_the_present_regions_of_its_class() {
+    let mut harness = Harness::with_nodes();
+    plug(&mut harness, &report(Reach::Node, &[]), &["A1"], &["B2"]);
+    bind_cameras_to(&mut harness, "eu");
+    assert!(bid(&mut harness, "default", Priority::BestEffort, 1)[0].answer.is_ok());
+    bind_cameras_to(&mut harness, "us");
+    let lines = bid(&mut harness, "default", Priority::BestEffort, 1);
+    let reason =
+        "residency: the data of class camera must stay in us now; apply app b again to place it there";
+    assert_eq!(reasons(&lines[0]), [reason; 2]);
+}
+
+#[test]
+fn reader_outside_the_present_regions_runs_on_and_is_not_replaced_there() {
+    for (region, is_replaced) in [("eu", true), ("us", false)] {
+        let mut harness = Harness::with_nodes();
+        plug(&mut harness, &report(Reach::Node, &[]), &["A1"], &["B2"]);
+        let (node, held) = place_reader(&mut harness, "");
+        bind_cameras_to(&mut harness, region);
+        let sent = harness.advance(Micros::from_secs(2), node, &[held.brief]);
+        assert!(!any_sent(&sent, |message| matches!(message, M::Close { .. })), "{sent:?}");
+
+        let mut harness = Harness::with_nodes();
+        plug(&mut harness, &report(Reach::Node, &[]), &["A1"], &["B2"]);
+        let (node, _) = place_reader(&mut harness, "");
+        bind_cameras_to(&mut harness, region);
+        let other = if node == N1 { N2 } else { N1 };
+        let sent = harness.advance(Micros::from_secs(6), other, &[]);
+        assert_eq!(find_reserve(&sent).is_some(), is_replaced, "{region}: {sent:?}");
+    }
 }

@@ -8,7 +8,7 @@ use crate::generator::sites::COMPLIANT_ZONE;
 use crate::schedules::world::World;
 
 /// Time for which an elector may hold back a decision that its lead has made under earlier rules, in microseconds.
-const HELD_BACK_US: u64 = 2_000_000;
+pub(super) const HELD_BACK_US: u64 = 2_000_000;
 
 impl World {
     pub(crate) fn check_compliance(&self, cluster: usize, decision: &Decision) -> Result<(), Violation> {

@@ -7,7 +7,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use codeco_placement::election::elector::ElectorInput;
 use codeco_placement::home::{AppSpec, Binding, Elsewhere, Knowledge};
+use codeco_placement::ranking::decision::Decision;
 use codeco_placement::residency::{End, check_passage};
 use codeco_protocol::api::CodecoApp;
 use codeco_protocol::channels::ServiceKey;
@@ -18,6 +20,7 @@ use codeco_protocol::sources::residency::{Borders, Bound, CopyBound};
 use codeco_protocol::token::Token;
 
 use super::Seat;
+use super::compliance::HELD_BACK_US;
 use super::orders::NAMES;
 use crate::engine::invariant::{Invariant, Violation, check};
 use crate::generator::{Charter, Dice, Order, Sight};
@@ -35,6 +38,8 @@ type ProcessKey = (usize, ReplicaId, Token, u64);
 pub(crate) struct Residency {
     charter: Charter,
     borders: Arc<Borders>,
+    /// The time at which the electors were told the present classes, in microseconds.
+    leads_told_at: Option<u64>,
     /// The classes whose bytes each process has, with the number of channels that they have crossed.
     marks: BTreeMap<ProcessKey, BTreeMap<&'static str, u32>>,
     /// The node on which each replica has first received such bytes.
@@ -108,8 +113,13 @@ impl World {
             .orders
             .extend([Order::Create, Order::Create, Order::Change, Order::Reapply].repeat(more));
         let borders = Arc::new(charter.borders());
-        self.setting.residency =
-            Some(Residency { charter, borders, marks: BTreeMap::new(), first_nodes: BTreeMap::new() });
+        self.setting.residency = Some(Residency {
+            charter,
+            borders,
+            leads_told_at: None,
+            marks: BTreeMap::new(),
+            first_nodes: BTreeMap::new(),
+        });
     }
 
     /// Gives a new manifest two services, and wires it.
@@ -188,6 +198,40 @@ impl World {
         Ok(())
     }
 
+    /// Gives an elector the regions of the classes. They keep readers waiting for an apply that no later order brings,
+    /// so leads lose them with the rules when the faults end. Homes and agents keep them.
+    pub(super) fn tell_borders(&mut self, node: usize) -> Result<(), Violation> {
+        let Some(residency) = &self.setting.residency else { return Ok(()) };
+        let has_ended = self.setting.ended_at.is_some();
+        let borders = if has_ended { Arc::default() } else { Arc::clone(&residency.borders) };
+        self.feed_elector(node, ElectorInput::Borders(borders))
+    }
+
+    /// Checks that a lead gives a reader no node outside the regions that its classes have now.
+    pub(crate) fn check_region_of_reader(&self, node: usize, decision: &Decision) -> Result<(), Violation> {
+        let residency = self.setting.residency.as_ref().filter(|residency| {
+            self.setting.ended_at.is_none()
+                && residency.leads_told_at.is_some_and(|at| self.now > at + HELD_BACK_US)
+        });
+        let Some((residency, elector)) = residency.zip(self.electors[node].elector.as_ref()) else {
+            return Ok(());
+        };
+        let placed = elector.lead().mandates().find(|(replica, mandate)| {
+            **replica == decision.replica
+                && mandate.stage.placement().is_some_and(|copy| Some(copy.token) == decision.token)
+        });
+        let Some((replica, mandate)) = placed else { return Ok(()) };
+        let region = self.labels_of(self.nodes[node].cluster).remove(REGION_LABEL);
+        for need in mandate.spec.needs() {
+            let regions = residency.charter.classes.get(need.class.as_str()).copied().unwrap_or_default();
+            let is_inside = regions.is_empty() || region.as_deref().is_some_and(|it| regions.contains(&it));
+            check(is_inside, Invariant::Residency, || {
+                format!("{replica} gets a node in {region:?}, and reads {}, of {regions:?}", need.class)
+            })?;
+        }
+        Ok(())
+    }
+
     fn parties(&self) -> Vec<Party> {
         let running = self.copies().filter(|(_, process)| process.runs());
         let parties = running.map(|(node, process)| {
@@ -220,8 +264,13 @@ impl World {
         }
         residency.read_sources(&parties);
         let carried = self.carry_bytes(&mut residency, &parties);
+        let is_news = residency.leads_told_at.is_none();
+        residency.leads_told_at.get_or_insert(self.now);
         self.setting.residency = Some(residency);
         carried?;
+        if is_news {
+            (0..self.nodes.len()).try_for_each(|node| self.tell_borders(node))?;
+        }
         self.tell_homes_borders()
     }
 
@@ -231,6 +280,7 @@ impl World {
             charter.change_a_class();
             // A class's regions count for the bytes that are read from then on.
             residency.marks.clear();
+            residency.leads_told_at = None;
         } else if charter.rng.chance(5) {
             let channels = parties.iter().flat_map(|party| {
                 party.receivers.iter().map(move |to| (party.service.to_string(), to.to_string()))

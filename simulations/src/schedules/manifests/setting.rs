@@ -186,8 +186,9 @@ impl World {
             WallTime(self.wall_of(node).0 - self.read_clock(node).0 / 1_000);
     }
 
-    /// Gives an elector that has just started the fleet's rules.
+    /// Gives an elector that has just started the fleet's rules and classes.
     pub(crate) fn tell_rules(&mut self, node: usize) -> Result<(), Violation> {
+        self.tell_borders(node)?;
         self.feed_elector(node, ElectorInput::Rules(self.setting.rules.clone()))
     }
 

@@ -42,8 +42,8 @@ pub(super) trait Facts {
 type Position<'a> = [&'a str; 5];
 
 fn position_of(source: &SourceView) -> Position<'_> {
-    let [node, first_user] =
-        [source.node.as_ref(), source.nodes.first()].map(|it| it.map_or("", NodeName::as_str));
+    let node = source.node.as_ref().map_or("", NodeName::as_str);
+    let first_user = source.nodes.first().map_or("", NodeName::as_str);
     [source.cluster.as_str(), node, &source.class, &source.id, first_user]
 }
 
@@ -154,8 +154,9 @@ impl<'a> Page<'a> {
         }
         let streams = self.streams(cluster, &nodes, [&heard, &silent], facts);
         self.items.extend(streams.into_iter().chain(devices).take(room));
-        self.warnings
-            .extend(problems.iter().map(|(problem, nodes)| format!("{}: {problem}", named(cluster, nodes))));
+        for (problem, nodes) in &problems {
+            self.warnings.push(format!("{}: {problem}", named(cluster, nodes)));
+        }
     }
 
     pub(super) fn finish(mut self) -> List<SourceView> {
@@ -271,7 +272,8 @@ impl<'a> Page<'a> {
         let mut listed = BTreeSet::new();
         for reports in [heard, silent] {
             for listing in listings(reports) {
-                let (class, id) = (listing.class, listing.source.id.as_str());
+                let class = listing.class;
+                let id = listing.source.id.as_str();
                 let broker = listing.report.broker.as_str();
                 if !listed.insert((class, id, broker)) {
                     continue;
