@@ -5,7 +5,7 @@ use codeco_placement::home::{App, Progress, RolloutWait};
 use codeco_protocol::api::{Condition, ConditionStatus, ReplicaPhase, ReplicaView, RolledBack, RolloutPhase};
 use codeco_protocol::ids::ServiceName;
 
-use super::views::{is_extra_copy, reason_of};
+use super::replica_views::{is_extra_copy, reason_of};
 
 pub(super) fn rolled_back_condition(rollback: &RolledBack, rows: &[ReplicaView]) -> Condition {
     Condition {

@@ -11,10 +11,12 @@ use codeco_fabric::clock::boot_now;
 use codeco_protocol::api::{AppView, List, ReplicaView};
 use codeco_protocol::ids::{AppUid, ClusterName, NodeName};
 
+use super::copies::Copies;
 use super::fleet::MemberFleet;
 use super::intents::effective_intents;
+use super::replica_views::replica_views;
 use super::residency::residency_intents;
-use super::views::{AppSnapshot, Copies, app_view, replica_views};
+use super::views::{AppSnapshot, app_view};
 use crate::acm::apps::Window;
 use crate::acm::clusters::borders_of;
 use crate::acm::directory::Directory;

@@ -19,7 +19,8 @@
 //! | `usage` | the live use of copies, services and nodes |
 //! | `recommending` | learned weeks, and the requests that they suggest |
 //! | `homes` | the home of a name, and taking an application over |
-//! | `views` | conversion of the member's state to API views |
+//! | `copies` | the copies that nodes report |
+//! | `views`, `replica_views` | the API views of applications, and of their replicas |
 //! | `conditions` | the conditions of an application |
 //! | `reasons` | the decisions about one replica, and the filters that nodes fail now |
 //! | `planning` | dry runs, and taking nodes out of use |
@@ -51,6 +52,7 @@ mod certs;
 mod classes;
 mod conditions;
 mod confinement;
+mod copies;
 mod devices;
 mod diagnostics;
 mod electorates;
@@ -76,6 +78,7 @@ mod rebalancing;
 mod recommending;
 mod referrals;
 mod removal;
+mod replica_views;
 mod replicas;
 mod residency;
 mod restoring;
@@ -94,11 +97,11 @@ mod versions;
 mod views;
 
 pub use certs::{CertAuthority, CertifiedMember, Handover, TrustStatus, trust_statuses};
+pub(super) use copies::tracking_failure;
 pub(super) use feed::{answer_changes, recorder_child};
 pub use fleet::MemberFleet;
 pub(super) use fleet::error;
 pub use lost_nodes::answer_lost_nodes;
 pub(super) use naming::display_name;
+pub use replica_views::{ASKING_FOR_BIDS, NODE_NOT_HEARD};
 pub(super) use site_report::site_page;
-pub(super) use views::tracking_failure;
-pub use views::{ASKING_FOR_BIDS, NODE_NOT_HEARD};

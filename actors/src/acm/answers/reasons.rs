@@ -16,7 +16,7 @@ use futures::future::join_all;
 use super::fan_out::items_of;
 use super::fleet::{MemberFleet, error};
 use super::listing::ASK_ALL_MAX;
-use super::views::ASKING_FOR_BIDS;
+use super::replica_views::ASKING_FOR_BIDS;
 use crate::swm::reasons::{decisions_known_to, find_decision};
 
 /// Maximum number of leads that one survey asks.

@@ -7,10 +7,10 @@ use codeco_membership::View;
 use codeco_protocol::api::{ErrorCode, codes};
 use codeco_protocol::ids::{AppUid, ReplicaId};
 
+use super::copies::Copies;
 use super::fleet::{MemberFleet, error, matches};
 use super::referrals::TakenFrom;
 use super::survey::Survey;
-use super::views::Copies;
 
 impl MemberFleet {
     /// Returns the uid of the filter's application, if an agent knows a copy of it.

@@ -13,8 +13,8 @@ use codeco_protocol::ids::{ClusterName, MemberId};
 use codeco_protocol::wire::{self, WireMessage};
 use serde::{Deserialize, Serialize};
 
+use super::copies::{source_names, tracking_failure};
 use super::node_views::{cluster_views, node_view};
-use super::views::{source_names, tracking_failure};
 use crate::acm::access::api_address;
 use crate::acm::passing::ask_along;
 

@@ -11,9 +11,11 @@ use codeco_protocol::api::{ReplicaPhase, ReplicaView};
 use codeco_protocol::ids::{AppName, AppUid, ClusterName, MemberId};
 use codeco_protocol::units::{BootTime, Micros, WallTime};
 
+use super::super::copies::Copies;
 use super::super::fleet::MemberFleet;
 use super::super::node_views::liveness;
-use super::super::views::{AppSnapshot, Copies, app_view, replica_views, snapshot_of};
+use super::super::replica_views::replica_views;
+use super::super::views::{AppSnapshot, app_view, snapshot_of};
 use super::look::{AppsSeen, Lookout};
 use super::other_homes::{HomeAnswer, OtherHomes};
 use super::places::UNHEARD_FOR_MS;

@@ -21,8 +21,9 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
+use super::super::copies::Copies;
 use super::super::fleet::MemberFleet;
-use super::super::views::{AppSnapshot, Copies};
+use super::super::views::AppSnapshot;
 use super::apps::hearing_of;
 use super::recorder::{Heard, Inbox};
 use crate::acm::changes::{ChangeLog, Changes, ClusterQuery, ClusterReport, Hearing, Voice};

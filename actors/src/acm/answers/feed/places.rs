@@ -14,7 +14,8 @@ use codeco_protocol::ids::{AppUid, ClusterName, MemberId, NodeName};
 use codeco_protocol::units::{BootTime, Micros, WallTime};
 
 use super::super::node_views::{aged_for, is_full, is_too_old, liveness, node_status};
-use super::super::views::{count, phases_on};
+use super::super::replica_views::phases_on;
+use super::super::views::count;
 use super::apps::hearing_of;
 use crate::acm::changes::{
     AppKey, ChangeLog, ClusterState, ClusterTrouble, Figures, HomeWatch, HubState, NodeKey, NodeState,

@@ -1,0 +1,162 @@
+//! The copies of applications as their nodes report them, by gossip or in a survey.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use codeco_fabric::peers::SharedState;
+use codeco_membership::{Liveness, View};
+use codeco_protocol::api::{EnergyView, NodeStatus, UsedEnergy};
+use codeco_protocol::carbon::Consumption;
+use codeco_protocol::gossip::{APPS_METERED_MAX, EnergySource, ReplicaFact, SERVICES_ACCOUNTED_MAX};
+use codeco_protocol::ids::{AppUid, ClusterName, NodeName, ReplicaId};
+use codeco_protocol::units::{BootTime, MicroJoules};
+
+use super::node_views::liveness;
+use super::survey::Survey;
+use crate::acm::directory::{Directory, own_node_view};
+
+/// A copy of a replica, as its node reports it.
+#[derive(Debug, Clone)]
+pub(super) struct Copy {
+    pub(super) fact: ReplicaFact,
+    /// Its sources, as `CLASS/ID`.
+    pub(super) sources: Vec<String>,
+    pub(super) cluster: ClusterName,
+    pub(super) node: Option<NodeName>,
+    pub(super) liveness: Liveness,
+    /// Set if the node is reachable but cannot track the state of its copies: the reason.
+    pub(super) tracking_failure: Option<String>,
+    pub(super) age_ms: u64,
+}
+
+/// Returns the sources of a node's copy of `replica`, as `CLASS/ID`.
+pub(super) fn source_names(view: &View, replica: &ReplicaId) -> Vec<String> {
+    view.bound_sources(replica).iter().map(|source| format!("{}/{}", source.class, source.id)).collect()
+}
+
+/// The known copies of some applications, newest token first, and their energy use as nodes report it.
+pub(super) struct Copies {
+    pub(super) by_replica: BTreeMap<ReplicaId, Vec<Copy>>,
+    energy: BTreeMap<AppUid, BTreeMap<EnergySource, MicroJoules>>,
+    services: BTreeMap<AppUid, BTreeMap<String, Consumption>>,
+    /// Nodes that run copies of an application but report no energy use for it.
+    unmetered: BTreeMap<AppUid, BTreeSet<String>>,
+    /// The clusters whose copies may be missing, because an agent answers and has no report from them.
+    pub(super) unknown_clusters: BTreeSet<ClusterName>,
+}
+
+impl Copies {
+    pub(super) fn of(shared_state: &SharedState, now: BootTime, apps: &BTreeSet<AppUid>) -> Self {
+        let mut copies: BTreeMap<ReplicaId, Vec<Copy>> = BTreeMap::new();
+        let mut energy: BTreeMap<AppUid, BTreeMap<EnergySource, MicroJoules>> = BTreeMap::new();
+        let mut services: BTreeMap<AppUid, BTreeMap<String, Consumption>> = BTreeMap::new();
+        let mut unmetered: BTreeMap<AppUid, BTreeSet<String>> = BTreeMap::new();
+        let own_view = own_node_view(shared_state, now);
+        Directory::read(shared_state, |entries, views| {
+            let reporters: BTreeSet<_> = apps.iter().flat_map(|app| entries.reporters(*app)).collect();
+            for view in reporters.into_iter().filter_map(|member| views.get(member)).chain([&own_view]) {
+                let Some(cluster) = view.identity.cluster() else { continue };
+                let metered = view.energy().map_or(&[][..], |fact| fact.apps.as_slice());
+                for app in metered.iter().take(APPS_METERED_MAX).filter(|app| apps.contains(&app.app)) {
+                    *energy.entry(app.app).or_default().entry(app.source).or_default() += app.energy;
+                }
+                let accounted = view.accounts().into_iter().flat_map(|accounts| &accounts.services);
+                for (app, service, used) in
+                    accounted.take(SERVICES_ACCOUNTED_MAX).filter(|(app, ..)| apps.contains(app))
+                {
+                    *services.entry(*app).or_default().entry(service.clone()).or_default() += *used;
+                }
+                let node =
+                    || format!("{cluster}/{}", view.member().map_or("?", |member| member.name.as_str()));
+                let liveness = liveness(shared_state, view).unwrap_or(Liveness::Dead);
+                let failure = view.member().and_then(|member| tracking_failure(member.not_ready.as_deref()?));
+                for fact in view.replicas().filter(|fact| apps.contains(&fact.replica.app)) {
+                    if metered.iter().all(|app| app.app != fact.replica.app) {
+                        unmetered.entry(fact.replica.app).or_default().insert(node());
+                    }
+                    copies.entry(fact.replica.clone()).or_default().push(Copy {
+                        fact: fact.clone(),
+                        sources: source_names(view, &fact.replica),
+                        cluster: cluster.clone(),
+                        node: view.member().and_then(|member| NodeName::new(member.name.clone()).ok()),
+                        liveness,
+                        tracking_failure: failure.clone(),
+                        age_ms: view.age(now).0 / 1_000,
+                    });
+                }
+            }
+        });
+        for list in copies.values_mut() {
+            list.sort_by_key(|copy| std::cmp::Reverse(copy.fact.token));
+        }
+        Self { by_replica: copies, energy, services, unmetered, unknown_clusters: BTreeSet::new() }
+    }
+
+    /// Takes the copies in other clusters from their reports, which cover all their nodes.
+    pub(super) fn add_survey(&mut self, survey: &Survey, apps: &BTreeSet<AppUid>) {
+        if survey.sites.is_empty() {
+            return;
+        }
+        // The nodes whose use of energy has come by gossip.
+        let mut gossiped = BTreeSet::new();
+        for list in self.by_replica.values_mut() {
+            let replaced = list.extract_if(.., |copy| survey.sites.contains_key(&copy.cluster));
+            gossiped.extend(replaced.map(|copy| (copy.cluster, copy.node)));
+        }
+        for node in survey.nodes() {
+            let view = &node.view;
+            let is_gossiped = gossiped.contains(&(view.cluster.clone(), Some(view.name.clone())));
+            for fact in node.copies.iter().filter(|fact| apps.contains(&fact.replica.app)) {
+                if !is_gossiped {
+                    self.unmetered
+                        .entry(fact.replica.app)
+                        .or_default()
+                        .insert(format!("{}/{}", view.cluster, view.name));
+                }
+                self.by_replica.entry(fact.replica.clone()).or_default().push(Copy {
+                    fact: fact.clone(),
+                    sources: node.sources.get(&fact.replica.to_string()).cloned().unwrap_or_default(),
+                    cluster: view.cluster.clone(),
+                    node: Some(view.name.clone()),
+                    liveness: if view.status == NodeStatus::Unknown {
+                        Liveness::Dead
+                    } else {
+                        Liveness::Alive
+                    },
+                    tracking_failure: node.tracking_failure.clone(),
+                    age_ms: view.age_ms,
+                });
+            }
+        }
+        for list in self.by_replica.values_mut() {
+            list.sort_by_key(|copy| std::cmp::Reverse(copy.fact.token));
+        }
+    }
+
+    /// Returns the energy that an application has used.
+    pub(super) fn energy_of(&self, app: AppUid) -> EnergyView {
+        let used = self.energy.get(&app).into_iter().flatten();
+        EnergyView {
+            used: used.map(|(source, energy)| UsedEnergy { source: *source, microjoules: *energy }).collect(),
+            unknown_on: self.unmetered.get(&app).into_iter().flatten().cloned().collect(),
+            services: self.services.get(&app).cloned().unwrap_or_default(),
+            last_day: None,
+        }
+    }
+
+    /// Returns the node to ask for a replica's logs, preferring a node that is alive.
+    pub(super) fn node_of(&self, replica: &ReplicaId) -> Option<(ClusterName, NodeName)> {
+        let list = self.by_replica.get(replica)?;
+        let alive = |copy: &&Copy| copy.liveness == Liveness::Alive;
+        let copy = list.iter().find(alive).or_else(|| list.first())?;
+        Some((copy.cluster.clone(), copy.node.clone()?))
+    }
+}
+
+/// Returns the reason in `not_ready` (a list separated by "; "), if any, that shows that the node's
+/// supervisor no longer restarts its ledger or workloads actor. The node's last report on its copies is then
+/// stale, however fresh its heartbeat.
+pub(in crate::acm) fn tracking_failure(not_ready: &str) -> Option<String> {
+    let suffixes = ["/ledger is given up on", "/workloads is given up on"];
+    let is_tracking_failure = |reason: &&str| suffixes.iter().any(|end| reason.ends_with(end));
+    not_ready.split("; ").find(is_tracking_failure).map(ToOwned::to_owned)
+}

@@ -1,0 +1,355 @@
+//! API views of replicas.
+//!
+//! A replica has a main row, and one more row for each further copy. A token is a fencing token.
+
+use codeco_fabric::clock::wall_now;
+use codeco_fabric::peers::SharedState;
+use codeco_membership::{Liveness, View};
+use codeco_placement::home::{App, HomeReplica};
+use codeco_protocol::api::{ReplicaPhase, ReplicaView, rfc3339};
+use codeco_protocol::gossip::ReplicaFact;
+use codeco_protocol::ids::{ClusterName, ReplicaId, ServiceName};
+use codeco_protocol::messages::{HeldPhase, RunPhase};
+use codeco_protocol::resources::Resources;
+use codeco_protocol::sources::SourceTie;
+use codeco_protocol::units::{BootTime, WallTime};
+
+use super::copies::{Copies, Copy, tracking_failure};
+use super::node_views::liveness;
+use super::views::AppSnapshot;
+
+/// Status message of a replica for which no cluster has bid yet.
+pub const ASKING_FOR_BIDS: &str = "asking clusters for bids";
+/// End of the message in a row that rests on the lead's report alone.
+pub const NODE_NOT_HEARD: &str = "its node has not been heard on it";
+/// Start of the message in the row of a further copy; `is_extra_copy` recognises the row by it.
+const FURTHER_COPY: &str = "a further copy of this replica";
+/// A view older than this is stale: its owner's heartbeat is late.
+const STALE_MS: u64 = 3_500;
+
+/// Returns the rows of an application's replicas: one for each replica that is wanted or still has a mandate,
+/// and one for every further copy.
+pub(super) fn replica_views(snapshot: &AppSnapshot, copies: &Copies) -> Vec<ReplicaView> {
+    let mut rows = Vec::new();
+    for ((service, index), replica) in &snapshot.app.replicas {
+        if replica.mandate.is_none() && !snapshot.app.wants(service, *index) {
+            continue;
+        }
+        let id = ReplicaId { app: snapshot.uid, service: service.clone(), index: *index };
+        let no_copies = Vec::new();
+        let replica_copies = copies.by_replica.get(&id).unwrap_or(&no_copies);
+        // A mandate is accepted once a node has promised to run it; the tuple is the generation, node and
+        // token.
+        let accepted = replica.mandate.as_ref().and_then(|mandate| mandate.accepted.as_ref());
+        // The main row shows the copy that the home has accepted, or else the newest one.
+        let main = replica_copies
+            .iter()
+            .find(|copy| accepted.is_some_and(|(.., token)| copy.fact.token == *token))
+            .or_else(|| replica_copies.first());
+        let mut row = main_row(snapshot, service, *index, replica, main);
+        mark_finished(&snapshot.app, replica, main.is_some(), &mut row);
+        mark_next_run_after_failure(&snapshot.app, &mut row);
+        if main.is_none() {
+            mark_failed_without_copy(&snapshot.app, replica, &mut row);
+        }
+        let progress = snapshot.changes.iter().find(|(name, _)| name == service);
+        let rollout_wait = progress.and_then(|(_, progress)| progress.waits.get(index));
+        if let Some(reason) = rollout_wait {
+            let wait = format!("its replacement waits {reason}");
+            row.message = if row.message.is_empty() { wait } else { join(&row.message, &wait) };
+        }
+        // For a serving copy that the home holds back, the lead would only repeat that.
+        if rollout_wait.is_none() || !row.ready {
+            mark_waiting(replica, &mut row);
+        }
+        if main.is_none() {
+            mark_unknown_cluster(copies, &mut row);
+        }
+        mark_sources(snapshot, replica, &mut row);
+        rows.push(row);
+        for copy in
+            replica_copies.iter().filter(|copy| main.is_none_or(|main| main.fact.token != copy.fact.token))
+        {
+            let mut row = copy_row(snapshot, service, *index, copy);
+            if copy.liveness != Liveness::Alive && row.ready {
+                // The copy was running when its node last reported. It has been replaced and must not look
+                // like a second running copy.
+                row.ready = false;
+                row.phase = ReplicaPhase::Unknown;
+            }
+            row.message = join(FURTHER_COPY, &row.message);
+            rows.push(row);
+        }
+    }
+    rows
+}
+
+/// Marks a row without a copy if its cluster could not be asked. An ended job stays as its home has it.
+fn mark_unknown_cluster(copies: &Copies, row: &mut ReplicaView) {
+    let Some(cluster) = row.cluster.as_ref().filter(|cluster| copies.unknown_clusters.contains(*cluster))
+    else {
+        return;
+    };
+    if !matches!(row.phase, ReplicaPhase::Finished | ReplicaPhase::Failed) {
+        row.message = format!("cluster {cluster} could not be asked without a hub; it may well run there");
+        row.phase = ReplicaPhase::Unknown;
+        row.ready = false;
+        row.stale = true;
+    }
+}
+
+/// Adds the source that a replica is for, and the reason why it lacks one.
+fn mark_sources(snapshot: &AppSnapshot, replica: &HomeReplica, row: &mut ReplicaView) {
+    let key = (row.service.clone(), row.index);
+    if row.sources.is_empty() {
+        row.sources.extend(snapshot.app.source_of(&key).map(SourceTie::name));
+    }
+    if let Some(reason) = snapshot.without_source.get(&key) {
+        if !row.message.contains(reason) {
+            row.message = join(reason, &row.message);
+        }
+        row.without_source = Some(reason.clone());
+    } else if replica.waits_for_a_source() {
+        row.without_source = Some(row.message.clone());
+    }
+}
+
+/// Adds the lead's reason for neither starting nor replacing the replica's copy.
+fn mark_waiting(replica: &HomeReplica, row: &mut ReplicaView) {
+    let held = replica.mandate.as_ref().filter(|held| !held.recalling);
+    let Some(reason) = held.and_then(|held| held.waits_for.as_ref()).map(|wait| &wait.reason) else { return };
+    if row.token.is_some() {
+        row.message = join(reason, &row.message);
+    } else {
+        row.phase = ReplicaPhase::Pending;
+        row.message.clone_from(reason);
+    }
+}
+
+/// Marks the row of a finished job, which stays finished whatever happens to its node. A scheduled job shows
+/// its next run.
+fn mark_finished(app: &App, replica: &HomeReplica, has_copy: bool, row: &mut ReplicaView) {
+    // `recalling` means that the home has asked the cluster to give the mandate back.
+    let is_finished = replica
+        .mandate
+        .as_ref()
+        .is_some_and(|held| held.phase == Some(RunPhase::Finished) && !held.recalling);
+    // Only a finished job can have a next run to show.
+    let service =
+        app.spec.services.iter().find(|service| service.name == row.service).filter(|_| is_finished);
+    let next_run = service.and_then(|service| service.spec.schedule()?.next_after(wall_now()));
+    let may_wait = service.is_some_and(|service| service.spec.start_within().is_some());
+    let delay = if may_wait { "; a run that is due may wait for cleaner electricity" } else { "" };
+    if !app.deleting && !row.ready && (next_run.is_some() || app.has_finished(&row.service, row.index)) {
+        (row.phase, row.stale) = (ReplicaPhase::Finished, false);
+        // A drained node no longer holds the finished copy.
+        row.node = row.node.take().filter(|_| has_copy);
+        row.next_run_at = next_run;
+        row.message = next_run.map_or_else(
+            || "it has finished its work".to_owned(),
+            |next_run| format!("its next run is at {}{delay}", rfc3339(next_run)),
+        );
+    }
+}
+
+/// Adds the next time to the row of a scheduled job whose last run has failed.
+fn mark_next_run_after_failure(app: &App, row: &mut ReplicaView) {
+    let service = app.spec.services.iter().find(|service| service.name == row.service);
+    let service = service.filter(|_| row.phase == ReplicaPhase::Failed && !app.deleting);
+    if let Some(next_run) = service.and_then(|service| service.spec.schedule()?.next_after(wall_now())) {
+        row.next_run_at = Some(next_run);
+        row.message = join(&format!("its next run is at {}", rfc3339(next_run)), &row.message);
+    }
+}
+
+/// Marks the row of a failed job whose copy is gone, as after a drain of its node.
+fn mark_failed_without_copy(app: &App, replica: &HomeReplica, row: &mut ReplicaView) {
+    let service = app.spec.services.iter().find(|service| service.name == row.service);
+    let held = replica.mandate.as_ref().filter(|held| !held.recalling);
+    if service.zip(held).is_some_and(|(service, held)| service.has_failed(held)) {
+        row.node = None;
+        row.message = "it has failed, and runs again only after a change or `codeco run`".to_owned();
+    }
+}
+
+/// Returns the reason why a replica is not ready. Its node reports none unless something has failed.
+pub(super) fn reason_of(row: &ReplicaView) -> &str {
+    if row.message.is_empty() {
+        "it has not started yet, or its probes have not passed"
+    } else {
+        &row.message
+    }
+}
+
+/// Joins two messages; the second may be empty.
+fn join(first: &str, second: &str) -> String {
+    if second.is_empty() { first.to_owned() } else { format!("{first}; {second}") }
+}
+
+/// Builds a replica's first row from its copy, or from the home's mandate if no node reports a copy.
+fn main_row(
+    snapshot: &AppSnapshot,
+    service: &ServiceName,
+    index: u32,
+    replica: &HomeReplica,
+    copy: Option<&Copy>,
+) -> ReplicaView {
+    if let Some(copy) = copy {
+        let mut row = copy_row(snapshot, service, index, copy);
+        row.mandate = replica.mandate.as_ref().map(|mandate| mandate.id.0);
+        return row;
+    }
+    let mut row = empty_row(snapshot, service, index);
+    let Some(mandate) = &replica.mandate else {
+        row.message = replica.waiting.clone().unwrap_or_else(|| ASKING_FOR_BIDS.into());
+        return row;
+    };
+    row.mandate = Some(mandate.id.0);
+    row.cluster = Some(mandate.cluster.clone());
+    if mandate.recalling {
+        row.phase = ReplicaPhase::Stopping;
+        row.message =
+            format!("waiting for cluster {} to give mandate {} back", mandate.cluster, mandate.id.0);
+    } else if let Some((generation, node, token)) = &mandate.accepted {
+        row.generation = mandate.node().map(|_| *generation);
+        row.resources = row
+            .generation
+            .and_then(|generation| promise_of(&snapshot.app, service, &mandate.cluster, generation));
+        row.node = mandate.node().cloned();
+        row.token = mandate.node().map(|_| token.to_string());
+        match mandate.phase {
+            Some(run) => {
+                row.phase = phase_of_run(run);
+                row.ready = row.phase == ReplicaPhase::Running;
+                row.message = format!("as the lead of {} says; {NODE_NOT_HEARD}", mandate.cluster);
+            }
+            None => {
+                row.phase = ReplicaPhase::Unknown;
+                row.message = format!("node {node} has promised to run it, but does not report it");
+            }
+        }
+    } else {
+        row.phase = ReplicaPhase::Reserving;
+        row.message =
+            format!("cluster {} has mandate {} and looks for a node", mandate.cluster, mandate.id.0);
+    }
+    row
+}
+
+fn phase_of_run(run: RunPhase) -> ReplicaPhase {
+    match run {
+        RunPhase::Waiting | RunPhase::Starting => ReplicaPhase::Starting,
+        RunPhase::Ready => ReplicaPhase::Running,
+        RunPhase::Finished => ReplicaPhase::Finished,
+        RunPhase::Failed => ReplicaPhase::Failed,
+        RunPhase::Leaving => ReplicaPhase::Stopping,
+    }
+}
+
+fn empty_row(snapshot: &AppSnapshot, service: &ServiceName, index: u32) -> ReplicaView {
+    let context = &snapshot.app.spec.context;
+    ReplicaView {
+        app: context.name.clone(),
+        namespace: context.namespace.clone(),
+        service: service.clone(),
+        index,
+        cluster: None,
+        node: None,
+        phase: ReplicaPhase::Pending,
+        ready: false,
+        token: None,
+        decision: None,
+        since: snapshot.app.created,
+        restarts: 0,
+        message: String::new(),
+        pid: None,
+        next_run_at: None,
+        mandate: None,
+        generation: None,
+        resources: None,
+        sources: Vec::new(),
+        without_source: None,
+        stale: false,
+        age_ms: 0,
+    }
+}
+
+/// Returns the promise of a copy of `generation`, if it is known to be the present request.
+fn promise_of(app: &App, service: &ServiceName, cluster: &ClusterName, generation: u64) -> Option<Resources> {
+    let service = app.spec.services.iter().find(|it| it.name == *service)?;
+    let is_request =
+        app.is_up_to_date_in(service, cluster, generation) && !service.spec.admission().allows_trimming();
+    is_request.then(|| app.requests_in(service, cluster.as_str()).clone())
+}
+
+fn is_silent(liveness: Liveness, age_ms: u64) -> bool {
+    matches!(liveness, Liveness::Dead | Liveness::Left) || age_ms > STALE_MS
+}
+
+/// Returns the phase of all copies on a node whose reports do not count.
+fn phase_by_node(liveness: Liveness, age_ms: u64, tracking_failure: Option<&str>) -> Option<ReplicaPhase> {
+    if is_silent(liveness, age_ms) {
+        Some(ReplicaPhase::Lost)
+    } else {
+        tracking_failure.map(|_| ReplicaPhase::Unknown)
+    }
+}
+
+fn reported_phase(fact: &ReplicaFact) -> ReplicaPhase {
+    // `held` is the state of the node's promise, and `run` is the state of the copy itself.
+    match fact.state.held {
+        HeldPhase::Stopping => ReplicaPhase::Stopping,
+        HeldPhase::Reserved => ReplicaPhase::Reserving,
+        HeldPhase::Committed => phase_of_run(fact.state.run),
+    }
+}
+
+/// Returns the copies on one node, each with the phase of its row.
+pub(super) fn phases_on<'a>(
+    shared_state: &SharedState,
+    view: &'a View,
+    now: BootTime,
+) -> Vec<(&'a ReplicaFact, ReplicaPhase)> {
+    let liveness = liveness(shared_state, view).unwrap_or(Liveness::Dead);
+    let failure = view.member().and_then(|member| tracking_failure(member.not_ready.as_deref()?));
+    let of_all = phase_by_node(liveness, view.age(now).0 / 1_000, failure.as_deref());
+    view.replicas().map(|fact| (fact, of_all.unwrap_or_else(|| reported_phase(fact)))).collect()
+}
+
+fn copy_row(snapshot: &AppSnapshot, service: &ServiceName, index: u32, copy: &Copy) -> ReplicaView {
+    let mut row = empty_row(snapshot, service, index);
+    let state = &copy.fact.state;
+    row.cluster = Some(copy.cluster.clone());
+    row.node.clone_from(&copy.node);
+    row.token = Some(copy.fact.token.to_string());
+    row.generation = Some(copy.fact.generation);
+    row.resources = promise_of(&snapshot.app, service, &copy.cluster, copy.fact.generation);
+    row.sources.clone_from(&copy.sources);
+    row.restarts = state.restarts;
+    row.pid = state.pid;
+    row.age_ms = copy.age_ms;
+    row.stale = copy.age_ms > STALE_MS || copy.tracking_failure.is_some();
+    // Zero means that the node reported no time.
+    if copy.fact.since != WallTime(0) {
+        row.since = copy.fact.since;
+    }
+    row.message = state.message.clone().unwrap_or_default();
+    let silent = is_silent(copy.liveness, copy.age_ms);
+    row.phase = phase_by_node(copy.liveness, copy.age_ms, copy.tracking_failure.as_deref())
+        .unwrap_or_else(|| reported_phase(&copy.fact));
+    row.ready = row.phase == ReplicaPhase::Running;
+    if let (false, Some(why)) = (silent, &copy.tracking_failure) {
+        row.message = join(&format!("its node cannot track its state: {why}"), &row.message);
+    }
+    if silent {
+        let node = copy.node.as_ref().map_or_else(|| "its node".to_owned(), |node| format!("node {node}"));
+        row.message = join(&format!("{node} has not been heard for {} s", copy.age_ms / 1_000), &row.message);
+    }
+    row
+}
+
+/// Returns `true` if the row shows a copy other than the replica's main one, or has no mandate and has not
+/// finished.
+pub(super) fn is_extra_copy(row: &ReplicaView) -> bool {
+    row.message.starts_with(FURTHER_COPY) || (row.mandate.is_none() && row.phase != ReplicaPhase::Finished)
+}
