@@ -23,7 +23,7 @@ use k8s_openapi::api::core::v1::Pod;
 use tokio::sync::{Notify, mpsc, watch};
 
 use super::pod_watch::State;
-use super::{Shared, pods};
+use super::{Shared, pod_status, pods};
 use crate::replica::supervisor::BackOff;
 use crate::replica::{
     KillCause, ReplicaPhase, RunningReplica, RuntimeEvent, RuntimeEventKind, StartError, StopError,
@@ -169,7 +169,7 @@ impl State {
             ReplicaPhase::Stopping => reported,
             // The guard is killing the pod or has killed it, regardless of the kubelet's reports.
             _ if !may_run => ReplicaPhase::LeaseExpired,
-            _ if pods::container_to_retry(pod, workload).is_some() => ReplicaPhase::BackingOff,
+            _ if pod_status::container_to_retry(pod, workload).is_some() => ReplicaPhase::BackingOff,
             _ => reported,
         }
     }
@@ -270,7 +270,7 @@ impl Shared {
     /// Schedules the restart of an exited container: after a back-off, deletes its pod so that a new one is
     /// created.
     pub(super) fn schedule_restart(self: &Arc<Self>, workload: &Workload, pod: &Pod) {
-        let Some((container, exit)) = pods::container_to_retry(pod, workload) else { return };
+        let Some((container, exit)) = pod_status::container_to_retry(pod, workload) else { return };
         let (replica, token) = (workload.replica.clone(), workload.token);
         let (delay, run_length) = {
             let mut state = self.state();

@@ -13,7 +13,8 @@
 //! | `pod_watch` | watches the node and its pods, and emits runtime events |
 //! | `outbox` | keeps those events while their queue is full |
 //! | `node` | reads capacity and taints from a Node object |
-//! | `pods` | builds pods and interprets their status |
+//! | `pods` | builds pods |
+//! | `pod_status`, `pod_resources` | the state that a pod shows, and the resources that it takes |
 //! | `requests`, `resize` | the requests of a pod that is admitted by use, and their change in place |
 //! | `kubelet`, `pod_meter` | the kubelet's metrics, and the readings that are made of them |
 //! | `create` | creates the pod of a run, and its namespace |
@@ -42,6 +43,8 @@ mod objects;
 mod outbox;
 mod placeholders;
 mod pod_meter;
+mod pod_resources;
+mod pod_status;
 mod pod_watch;
 mod pods;
 mod ports;
@@ -92,7 +95,7 @@ use pod_watch::{PodRun, State};
 
 pub use kubelet::KubeletSettings;
 pub use placeholders::PlaceholderSettings;
-pub use pods::PodIdentity;
+pub use pod_status::PodIdentity;
 pub use slices::{ChannelSlice, ChannelSlices};
 
 pub use fenced::GuardSettings;

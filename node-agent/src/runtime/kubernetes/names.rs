@@ -14,6 +14,7 @@ use kube::api::{Api, DeleteParams, ListParams, Patch, PatchParams, PostParams, P
 use serde_json::{Value, json};
 
 use super::desired::{Progress, Warnings};
+use super::pod_status;
 use super::pods::{self, APP, MANAGED_BY, MANAGER, SERVICE};
 use super::ports::{self, Version};
 use super::slices::channel_ports;
@@ -175,7 +176,9 @@ async fn carry_out(shared: &Shared, step: &Step) -> Result<(), CallError> {
 /// Returns the plan of a service's own Service, with the ports of those `pods` that may still serve.
 fn plan_of(app: &AppName, service: &ServiceName, spec: &WorkloadSpec, pods: &[Pod]) -> Value {
     let mut running = Vec::new();
-    for pod in pods.iter().filter(|pod| pod.metadata.deletion_timestamp.is_none() && !pods::has_ended(pod)) {
+    for pod in
+        pods.iter().filter(|pod| pod.metadata.deletion_timestamp.is_none() && !pod_status::has_ended(pod))
+    {
         let Some(made_of) = pods::workload_of(pod).map(|workload| workload.spec) else { continue };
         let version = (made_of.generation, Version::running(&made_of, &json!(pod.spec)));
         if !running.contains(&version) {

@@ -6,12 +6,12 @@ use codeco_protocol::resources::Resources;
 use codeco_protocol::taints::{DELETED, TAINTS_MAX, Taint, TaintEffect, UNSCHEDULABLE};
 use k8s_openapi::api::core::v1::Node;
 
-use super::pods;
+use super::pod_resources;
 
 /// Returns the node's allocatable resources.
 pub(super) fn capacity_of(node: &Node) -> Resources {
     let allocatable = node.status.as_ref().and_then(|status| status.allocatable.as_ref());
-    pods::resources(allocatable.into_iter().flatten())
+    pod_resources::resources(allocatable.into_iter().flatten())
 }
 
 /// Returns the node's first internal address, which its pods see as `status.hostIP`.

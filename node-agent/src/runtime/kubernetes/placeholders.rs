@@ -24,7 +24,7 @@ use serde_json::{Value, json};
 use tokio::sync::watch;
 
 use super::desired::{Pace, Progress, Warnings};
-use super::{Shared, pods};
+use super::{Shared, pod_resources, pod_status, pods};
 use crate::kubernetes::call::{CallError, call};
 
 /// Label of placeholders. Its value is the same for those of one service.
@@ -182,7 +182,8 @@ impl Shared {
         let namespace = self.client.default_namespace();
         let api: Api<Pod> = Api::namespaced(self.client.clone(), namespace);
         let existing = call(api.list(&ListParams::default().labels(LABEL))).await?.items;
-        for pod in existing.iter().filter(|pod| !wanted.contains_key(&pod.name_any()) || pods::has_ended(pod))
+        for pod in
+            existing.iter().filter(|pod| !wanted.contains_key(&pod.name_any()) || pod_status::has_ended(pod))
         {
             match self.delete(namespace, &pod.name_any(), pod.uid(), None).await {
                 Err(error) if !error.is_missing() => return Err(error),
@@ -267,7 +268,7 @@ mod tests {
         let made =
             pod_of(&Namespace::new("shop").unwrap(), &AppName::new("cart").unwrap(), &demand, &settings);
         let pod: Pod = serde_json::from_value(made).unwrap();
-        let requests = pods::requests_of(&pod);
+        let requests = pod_resources::requests_of(&pod);
         assert_eq!((requests.cpu, requests.memory), (resources.cpu, resources.memory));
         let spec = json!(pod.spec);
         assert_eq!(spec["containers"][0]["resources"]["limits"], json!({ "example.com/gpu": "2" }));

@@ -26,7 +26,7 @@ use parking_lot::MutexGuard;
 
 use super::fenced::{GuardedReplicas, guarded_pod_name, is_fenced};
 use super::pod_meter::PodMeter;
-use super::{Shared, node, pods, requests};
+use super::{Shared, node, pod_resources, pod_status, pods, requests};
 use crate::kubernetes::binding::VolumeBinding;
 use crate::kubernetes::read;
 use crate::replica::{REPLICA_COUNT_MAX, ReplicaPhase, RunningReplica, RuntimeEvent, RuntimeEventKind};
@@ -73,7 +73,7 @@ pub(super) struct PodRun {
     /// Uid of the pod, once it is known.
     pub(super) uid: Option<String>,
     /// The pod as channels know it.
-    pub(super) identity: Option<pods::PodIdentity>,
+    pub(super) identity: Option<pod_status::PodIdentity>,
     /// True if the API server has confirmed that the pod exists. A stop must also search for a pod whose
     /// creation was not confirmed.
     pub(super) pod_confirmed: bool,
@@ -121,7 +121,8 @@ impl State {
     fn save_checkpoint(&mut self, workload: &Workload, pod: &Pod) {
         let (replica, token) = (&workload.replica, workload.token);
         let is_superseded = self.checkpoints.get(replica).is_some_and(|(known, _)| *known > token);
-        if let Some(message) = pods::checkpoint_message(pod).filter(|_| is_fenced(workload) && !is_superseded)
+        if let Some(message) =
+            pod_status::checkpoint_message(pod).filter(|_| is_fenced(workload) && !is_superseded)
         {
             if self.checkpoints.len() >= REPLICA_COUNT_MAX {
                 self.checkpoints.pop_first();
@@ -311,11 +312,11 @@ impl Shared {
             return;
         }
         let Some(workload) = pods::workload_of(pod) else {
-            match pods::kepler_address(pod) {
+            match pod_status::kepler_address(pod) {
                 Some(address) => state.kepler_pods.insert(uid.clone(), address),
                 None => state.kepler_pods.remove(&uid),
             };
-            state.foreign.insert(uid, pods::foreign_usage_of(pod));
+            state.foreign.insert(uid, pod_resources::foreign_usage_of(pod));
             return;
         };
         // Admission controllers may have added resources beyond the reservation.
@@ -323,15 +324,16 @@ impl Shared {
         let promised = state.run_mut(&workload).map_or(&workload, |run| &run.replica.workload);
         let excess = held.minus(&promised.spec.resources);
         state.foreign.insert(uid.clone(), excess);
-        let (mut phase, restarts) = pods::phase_of(pod);
+        let (mut phase, restarts) = pod_status::phase_of(pod);
         if is_fenced(&workload) {
             phase = state.fenced_phase(&workload, pod, phase);
             state.save_checkpoint(&workload, pod);
-        } else if phase != ReplicaPhase::Stopping && pods::container_to_retry(pod, &workload).is_some() {
+        } else if phase != ReplicaPhase::Stopping && pod_status::container_to_retry(pod, &workload).is_some()
+        {
             phase = ReplicaPhase::BackingOff;
         }
         if let ReplicaPhase::Failed { message } = &mut phase
-            && let Some(cause) = pods::failure_of(pod, &workload)
+            && let Some(cause) = pod_status::failure_of(pod, &workload)
         {
             *message = cause;
         }
@@ -364,11 +366,11 @@ impl Shared {
         if phase == ReplicaPhase::Stopping && run.is_over() {
             return;
         }
-        run.identity = pods::identity_of(pod, &run.replica.workload).or(run.identity.take());
+        run.identity = pod_status::identity_of(pod, &run.replica.workload).or(run.identity.take());
         let (previous_phase, has_restarted) = (run.replica.phase.clone(), restarts > run.replica.restarts);
         (run.replica.phase, run.replica.restarts) = (phase.clone(), restarts);
         // The kubelet has rejected the pod. It is deleted once, and `remove_run` then reports the rejection.
-        if let Some(why) = pods::rejection_of(pod).filter(|_| !run.stopping) {
+        if let Some(why) = pod_status::rejection_of(pod).filter(|_| !run.stopping) {
             let is_new = run.rejected.replace(why).is_none();
             drop(state);
             if is_new {
@@ -394,7 +396,7 @@ impl Shared {
         }
         if phase != previous_phase
             && matches!(phase, ReplicaPhase::Failed { .. })
-            && let Some((container, exit)) = pods::container_to_restart(pod, RestartPolicy::OnFailure)
+            && let Some((container, exit)) = pod_status::container_to_restart(pod, RestartPolicy::OnFailure)
         {
             self.emit(&replica, token, RuntimeEventKind::Exited { container, exit });
         }

@@ -13,7 +13,7 @@ use codeco_protocol::workload::WorkloadSpec;
 use k8s_openapi::api::core::v1::Pod;
 use serde_json::{Value, json};
 
-use super::pods;
+use super::pod_resources;
 use crate::runtime::shares::shares_of;
 
 /// The requests of an init container that is no sidecar. They cannot be resized, and would keep those of the pod up
@@ -193,8 +193,9 @@ pub(super) fn held_by(pod: &Pod) -> Resources {
         .flatten();
     let running =
         statuses.filter(|status| status.state.as_ref().is_some_and(|state| state.running.is_some()));
-    let allocated = running.map(|status| pods::resources(status.allocated_resources.iter().flatten()));
-    pods::requests_of(pod).max_each(&allocated.fold(Resources::default(), |sum, own| sum.plus(&own)))
+    let allocated =
+        running.map(|status| pod_resources::resources(status.allocated_resources.iter().flatten()));
+    pod_resources::requests_of(pod).max_each(&allocated.fold(Resources::default(), |sum, own| sum.plus(&own)))
 }
 
 #[cfg(test)]
