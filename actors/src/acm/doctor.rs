@@ -1,5 +1,6 @@
 //! A member's health checks for `codeco doctor`. Each check reports its method, its result and a remedy.
 
+use std::collections::BTreeSet;
 use std::fs::OpenOptions;
 use std::io::Write as _;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -10,7 +11,7 @@ use std::time::{Duration, Instant};
 use codeco_fabric::clock::wall_now;
 use codeco_fabric::mailbox::{ActorReport, ActorState};
 use codeco_fabric::process::{Member, RelayStatus};
-use codeco_protocol::api::{CheckUp, CheckView, LinkStatus, Verdict};
+use codeco_protocol::api::{CheckUp, CheckView, LinkStatus, TrafficView, Verdict};
 use codeco_protocol::units::{Bytes, Micros, WallTime};
 use codeco_transport::{ReachError, probe_udp};
 use futures::future::{BoxFuture, OptionFuture, join_all};
@@ -35,6 +36,8 @@ const MTU_MIN: u16 = 1_200;
 const DISK_LOW: (u64, u64) = (1 << 30, 64 << 20);
 /// Remaining lifetime below which a certificate should already have been renewed.
 pub(super) const CERTIFICATE_LOW_MS: u64 = 4 * 3_600_000;
+/// Maximum number of forbidden channels that a check names.
+const CHANNELS_NAMED_MAX: usize = 8;
 
 /// Runs a check of a member's API server.
 type ApiServerCheckFn = dyn Fn() -> BoxFuture<'static, CheckView> + Send + Sync;
@@ -72,6 +75,7 @@ pub async fn check_up(member: &Arc<Member>) -> CheckUp {
     checks.extend(RelayStatus::of(member).check());
     checks.extend(member.components.get::<GuardCheck>().0.get().map(|check| check()));
     checks.extend(crate::mdm::sources::checks(member));
+    checks.extend(member.components.get::<OwnChannels>().0.get().and_then(|list| check_channels(&list())));
     checks.push(check_certificate(member.fact().certificate_expires, wall_now()));
     // The task is cancelled only when the process is ending.
     checks.extend(disk.unwrap_or_default());
@@ -84,6 +88,38 @@ struct GuardCheck(std::sync::OnceLock<Box<dyn Fn() -> CheckView + Send + Sync>>)
 /// Gives an agent whose guard runs apart from it the check of that guard. Only the first call counts.
 pub fn set_guard_check(member: &Member, check: impl Fn() -> CheckView + Send + Sync + 'static) {
     let _ = member.components.get::<GuardCheck>().0.set(Box::new(check));
+}
+
+#[derive(Default)]
+struct OwnChannels(OnceLock<Box<dyn Fn() -> Vec<TrafficView> + Send + Sync>>);
+
+/// Gives an agent the list of the channels that begin on its node. Only the first call counts.
+pub fn set_channels(member: &Member, list: impl Fn() -> Vec<TrafficView> + Send + Sync + 'static) {
+    let _ = member.components.get::<OwnChannels>().0.set(Box::new(list));
+}
+
+/// Returns a warning if residency forbids any of these channels.
+fn check_channels(channels: &[TrafficView]) -> Option<CheckView> {
+    let reasons = channels.iter().filter_map(|it| {
+        Some(format!(
+            "{} of app {}/{} is forbidden: {}",
+            it.name,
+            it.namespace,
+            it.app,
+            it.forbidden.as_ref()?
+        ))
+    });
+    let reasons: BTreeSet<String> = reasons.collect();
+    let unnamed = reasons.len().saturating_sub(CHANNELS_NAMED_MAX);
+    let mut found: Vec<String> = reasons.into_iter().take(CHANNELS_NAMED_MAX).collect();
+    found.extend((unnamed > 0).then(|| format!("and {unnamed} more")));
+    let method = "looked at the channels that begin on this node";
+    (!found.is_empty()).then(|| {
+        CheckView::new("channels", Verdict::Warning, method, found.join("; ")).with_fix(
+            "apply the apps at both ends again; or have an admin take the change of the class back, or release the \
+             channel",
+        )
+    })
 }
 
 /// Returns a failed check for each actor that its supervisor has given up.
@@ -322,6 +358,25 @@ mod tests {
         let expired = check_certificate(WallTime(1), WallTime(2));
         assert_eq!(expired.verdict, Verdict::Failed);
         assert!(expired.next.unwrap().contains("renew"));
+    }
+
+    #[test]
+    fn channel_check_names_each_forbidden_channel_once_up_to_its_limit() {
+        let channel = |number: usize, forbidden: Option<&str>| -> TrafficView {
+            let view = serde_json::json!({
+                "namespace": "plant", "app": "line", "name": format!("c{number}"), "from": "a", "node": "eu/n",
+                "to": "line/b:80", "status": "Down", "receivers": [], "connections": 0, "failed": 0, "sent": 0,
+                "received": 0, "forbidden": forbidden,
+            });
+            serde_json::from_value(view).unwrap()
+        };
+        assert_eq!(check_channels(&[channel(0, None)]), None);
+        let cut = channel(1, Some("in us"));
+        let check = check_channels(&[channel(0, None), cut.clone(), cut]).unwrap();
+        assert_eq!(check.verdict, Verdict::Warning);
+        assert_eq!(check.found, "c1 of app plant/line is forbidden: in us");
+        let many: Vec<_> = (0..CHANNELS_NAMED_MAX + 2).map(|number| channel(number, Some("in us"))).collect();
+        assert!(check_channels(&many).unwrap().found.ends_with("in us; and 2 more"));
     }
 
     #[test]

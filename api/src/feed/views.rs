@@ -243,6 +243,8 @@ pub enum AttentionCause {
     AppsWaiting,
     /// Replicas wait for the nodes that have their data.
     AppsAwaitData,
+    /// Residency forbids channels. Only `codeco status` adds this cause, from the list of channels.
+    ChannelsForbidden,
     /// Clusters are not heard.
     ClustersSilent,
     /// Clusters have no lead.

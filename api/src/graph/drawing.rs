@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use codeco_protocol::api::{
-    AppView, ClusterView, ReplicaPhase, ReplicaView, ServiceView, SourceStatus, SourceView,
+    AppView, ClusterView, ReplicaPhase, ReplicaView, ServiceView, SourceStatus, SourceView, TrafficView,
 };
 use codeco_protocol::demands::REGION_LABEL;
 use codeco_protocol::ids::{AppName, Namespace, ServiceName};
@@ -16,6 +16,7 @@ pub(super) struct Lists {
     pub(super) replicas: Vec<ReplicaView>,
     pub(super) sources: Vec<SourceView>,
     pub(super) clusters: Vec<ClusterView>,
+    pub(super) traffic: Vec<TrafficView>,
 }
 
 #[derive(Default)]
@@ -31,12 +32,28 @@ pub(super) fn draw(lists: &Lists) -> GraphView {
     drawing.add_services(lists);
     drawing.add_places(lists);
     drawing.add_sources(&lists.sources);
+    let forbidden = forbidden_ends(&lists.traffic);
     for app in &lists.apps {
         drawing.add_unmet_needs(app);
-        drawing.add_channels(app);
+        drawing.add_channels(app, &forbidden);
     }
     let vertices = drawing.vertices.into_values().collect();
     GraphView { vertices, edges: drawing.edges.into_iter().collect(), warnings: Vec::new() }
+}
+
+/// The reasons of forbidden channels, by the ids of sender and receiver.
+type ForbiddenEnds<'a> = BTreeMap<(String, String), &'a String>;
+
+fn forbidden_ends(traffic: &[TrafficView]) -> ForbiddenEnds<'_> {
+    let entries = traffic.iter().filter_map(|channel| {
+        let reason = channel.forbidden.as_ref()?;
+        let (receiver, _port) = channel.to.rsplit_once(':')?;
+        let (app, service) = receiver.split_once('/')?;
+        let from = service_id(&channel.namespace, &channel.app, &channel.from);
+        let to = service_id(&channel.namespace, &app.parse().ok()?, &service.parse().ok()?);
+        Some(((from, to), reason))
+    });
+    entries.collect()
 }
 
 fn vertex(kind: VertexKind, id: String, name: String, summary: String) -> Vertex {
@@ -158,6 +175,7 @@ impl Drawing {
                     from,
                     to: format!("place:{cluster}/{node}"),
                     kind: EdgeKind::RunsOn,
+                    forbidden: None,
                 });
             }
         }
@@ -184,7 +202,7 @@ impl Drawing {
                 drawn.insert((&source.class, &source.id));
                 let from = self.add(source_vertex(source));
                 self.fed.insert((to.clone(), source.class.clone()));
-                self.edges.insert(Edge { from, to, kind: EdgeKind::Feeds });
+                self.edges.insert(Edge { from, to, kind: EdgeKind::Feeds, forbidden: None });
             }
         }
         let mut others: BTreeMap<&str, Vec<&SourceView>> = BTreeMap::new();
@@ -202,19 +220,25 @@ impl Drawing {
             for class in &service.source_classes {
                 if !self.fed.contains(&(to.clone(), class.clone())) {
                     let from = self.add(class_vertex(class, "no free source".to_owned()));
-                    self.edges.insert(Edge { from, to: to.clone(), kind: EdgeKind::NeededBy });
+                    self.edges.insert(Edge {
+                        from,
+                        to: to.clone(),
+                        kind: EdgeKind::NeededBy,
+                        forbidden: None,
+                    });
                 }
             }
         }
     }
 
-    fn add_channels(&mut self, app: &AppView) {
+    fn add_channels(&mut self, app: &AppView, forbidden: &ForbiddenEnds<'_>) {
         for channel in &app.channels {
             let receiver = channel.to_app.as_ref().unwrap_or(&app.name);
             let to = self.add(service_vertex(&app.namespace, receiver, &channel.to, "not listed".to_owned()));
             let from = service_id(&app.namespace, &app.name, &channel.from);
             let kind = if channel.released { EdgeKind::ReleasedChannel } else { EdgeKind::Channel };
-            self.edges.insert(Edge { from, to, kind });
+            let reason = forbidden.get(&(from.clone(), to.clone())).map(|reason| (*reason).clone());
+            self.edges.insert(Edge { from, to, kind, forbidden: reason });
         }
     }
 }

@@ -95,4 +95,7 @@ pub struct Edge {
     pub to: String,
     /// The relation.
     pub kind: EdgeKind,
+    /// Of a channel: the reason why residency lets a sender reach no receiver, as that sender's agent gives it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub forbidden: Option<String>,
 }

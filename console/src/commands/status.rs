@@ -1,8 +1,10 @@
 //! `codeco status`: the fleet at a glance.
 
+mod channels;
+
 use clap::Args;
 use codeco_api::Question;
-use codeco_api::feed::SummaryQuery;
+use codeco_api::feed::{SummaryQuery, SummaryView};
 use codeco_api::fleet::Filter;
 use codeco_protocol::api::{SourceView, parse_rfc3339};
 
@@ -38,12 +40,20 @@ fn past_time(text: &str) -> Result<u64, String> {
     }
 }
 
-/// Returns the problems of connectors. They move no work, so no application tells of them.
-fn source_warnings(client: &Client) -> Vec<String> {
+/// Adds the troubles of sources and channels. They move no work, so the log of changes lacks them.
+fn add_troubles_of_data(client: &Client, summary: &mut SummaryView) {
     // A member of an earlier release has no classes.
-    if !client.source_classes().is_ok_and(|classes| !classes.items.is_empty()) {
-        return Vec::new();
+    let classes = client.source_classes().map(|classes| classes.items).unwrap_or_default();
+    if !classes.is_empty() {
+        summary.warnings.extend(source_warnings(client));
     }
+    if classes.iter().any(|class| !class["spec"]["residency"].is_null()) {
+        channels::add_forbidden(client, summary);
+    }
+}
+
+/// Returns the problems of connectors.
+fn source_warnings(client: &Client) -> Vec<String> {
     let filter = Filter { limit: Some(SOURCES_READ_MAX), ..Filter::default() };
     match client.select::<SourceView>(SourceView::PATH, &filter, &Question::default()) {
         Ok(list) => list.warnings,
@@ -56,7 +66,7 @@ impl StatusArgs {
         let client = session.client()?;
         let mut summary = client.summary(&SummaryQuery { at: self.at })?;
         if self.at.is_none() {
-            summary.warnings.extend(source_warnings(&client));
+            add_troubles_of_data(&client, &mut summary);
         }
         session.warn(&summary.warnings)?;
         match self.output.yaml() {

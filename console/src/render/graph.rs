@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use codeco_api::graph::{EdgeKind, GraphView, Vertex, VertexKind};
+use codeco_api::graph::{Edge, EdgeKind, GraphView, Vertex, VertexKind};
 
 use super::{Cell, Column, Table, clean};
 
-fn relation(kind: EdgeKind) -> &'static str {
-    match kind {
+fn relation(edge: &Edge) -> &'static str {
+    match edge.kind {
+        _ if edge.forbidden.is_some() => "is forbidden to send to",
         EdgeKind::Feeds => "feeds",
         EdgeKind::NeededBy => "is needed by",
         EdgeKind::Channel => "sends to",
@@ -22,7 +23,7 @@ fn regions(vertex: &Vertex) -> Option<String> {
     (!vertex.regions.is_empty()).then(|| format!("{word} {}", vertex.regions.join(" or ")))
 }
 
-/// Returns a row for each edge, and one for each vertex that has none.
+/// Returns a row for each edge, and one for each vertex that has none. The last column exists only if it has a value.
 pub(crate) fn table(graph: &GraphView) -> Table {
     const COLUMNS: &[Column] = &[
         Column::namespace(),
@@ -31,16 +32,19 @@ pub(crate) fn table(graph: &GraphView) -> Table {
         Column::new("REGIONS"),
         Column::new("RELATION"),
         Column::new("OTHER"),
+        Column::new("PROBLEM"),
     ];
     let by_id: BTreeMap<&str, &Vertex> = graph.vertices.iter().map(|it| (it.id.as_str(), it)).collect();
-    let row = |from: &Vertex, relation: &str, to: Option<&Vertex>| {
+    let row = |from: &Vertex, edge: Option<&Edge>| {
+        let to = edge.and_then(|edge| by_id.get(edge.to.as_str()).copied());
         vec![
             Cell::maybe(from.namespace.as_ref().or(to.and_then(|to| to.namespace.as_ref()))),
             Cell::new(&from.name),
             Cell::new(&from.summary),
             Cell::new(from.regions.join(",")),
-            Cell::new(relation),
+            Cell::new(edge.map_or("", relation)),
             Cell::maybe(to.map(|to| &to.name)),
+            Cell::maybe(edge.and_then(|edge| edge.forbidden.as_ref())),
         ]
     };
     let mut rows = Vec::new();
@@ -48,14 +52,19 @@ pub(crate) fn table(graph: &GraphView) -> Table {
         for from in graph.vertices.iter().filter(|vertex| vertex.kind == kind) {
             let before = rows.len();
             for edge in graph.edges.iter().filter(|edge| edge.from == from.id) {
-                rows.push(row(from, relation(edge.kind), by_id.get(edge.to.as_str()).copied()));
+                rows.push(row(from, Some(edge)));
             }
             if rows.len() == before {
-                rows.push(row(from, "", None));
+                rows.push(row(from, None));
             }
         }
     }
-    Table { columns: COLUMNS, rows }
+    let has_problem = graph.edges.iter().any(|edge| edge.forbidden.is_some());
+    let columns = if has_problem { COLUMNS } else { &COLUMNS[..COLUMNS.len() - 1] };
+    for row in &mut rows {
+        row.truncate(columns.len());
+    }
+    Table { columns, rows }
 }
 
 /// Escapes a line of a label. Graphviz reads `\N` and the like as names, and `&…;` as a character, also in a
@@ -93,7 +102,11 @@ pub(crate) fn dot(graph: &GraphView) -> String {
             EdgeKind::NeededBy | EdgeKind::ReleasedChannel => "dashed",
             EdgeKind::RunsOn => "dotted",
         };
-        let _ = writeln!(text, "  v{from} -> v{to} [label=\"{}\", style={style}];", relation(edge.kind));
+        let (words, colour) = match &edge.forbidden {
+            Some(reason) => (format!("{}\\n{}", relation(edge), escaped(reason)), ", color=red"),
+            None => (relation(edge).to_owned(), ""),
+        };
+        let _ = writeln!(text, "  v{from} -> v{to} [label=\"{words}\", style={style}{colour}];");
     }
     text + "}\n"
 }

@@ -40,6 +40,8 @@ pub(super) struct FakeFleet {
     pub(super) more_nodes: Mutex<Vec<NodeView>>,
     /// The sources.
     pub(super) sources: Mutex<Vec<SourceView>>,
+    /// The channels.
+    pub(super) channels: Mutex<Vec<TrafficView>>,
     /// The classes of sources.
     classes: Mutex<ClassSet>,
     /// The stored manifests.
@@ -490,8 +492,10 @@ impl Fleet for FakeFleet {
         Ok(())
     }
 
-    async fn channels(&self, _: Filter) -> Result<List<TrafficView>, ApiError> {
-        Ok(List::new("Channel", Vec::new()))
+    async fn channels(&self, filter: Filter) -> Result<List<TrafficView>, ApiError> {
+        let mut channels = self.channels.lock().unwrap().clone();
+        channels.retain(|channel| filter.includes_app(&channel.namespace, &channel.app));
+        Ok(List::new("Channel", channels))
     }
 
     async fn measure(&self, from: String, to: String) -> Result<BandwidthView, ApiError> {

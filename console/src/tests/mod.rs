@@ -17,6 +17,7 @@ mod hostile;
 mod openapi;
 mod queries;
 mod released;
+mod residency;
 mod roles;
 mod tables;
 mod usage;

@@ -67,6 +67,11 @@ pub(super) async fn build(
     let capacities = Capacities { link: config.traits.link, uplink: config.uplink };
     let region = config.cluster_labels.iter().find(|(key, _)| key == REGION_LABEL).map(|(_, it)| it.clone());
     let carrier = Carrier::new(member, runtime.ground(config, &workloads), capacities, region);
+    // The carrier holds the member, which must not hold it in turn.
+    let carried = Arc::downgrade(&carrier);
+    codeco_actors::acm::doctor::set_channels(member, move || {
+        carried.upgrade().map(|carrier| carrier.views()).unwrap_or_default()
+    });
 
     let (node, mut node_actors) =
         Node::new(&workloads, events, &carrier, config.capacity.clone(), kubernetes);

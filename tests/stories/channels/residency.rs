@@ -82,6 +82,10 @@ fn bytes_of_a_bound_source_leave_their_region_only_on_a_release() {
     let view = await_channel(fleet, "pair", |view| view.forbidden.is_some() && view.refused > 0);
     assert_eq!(view.forbidden.unwrap(), "residency: pair/client is in us, and the data must stay in eu");
     assert!(fleet.codeco(&["get", "channels"]).unwrap().contains("forbidden"));
+    for command in ["status", "graph"] {
+        let shown = fleet.codeco(&[command]).unwrap();
+        assert!(shown.contains("forbidden") && shown.contains("pair/client is in us"), "{shown}");
+    }
     await_event(fleet, "refused pair/client");
     let metrics = get(fleet.local.agents()[1].http(), "/metrics").unwrap().1;
     let count =

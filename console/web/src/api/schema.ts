@@ -194,6 +194,7 @@ export type AttentionCause =
   | "AppsShort"
   | "AppsWaiting"
   | "AppsAwaitData"
+  | "ChannelsForbidden"
   | "ClustersSilent"
   | "NoLead"
   | "Braked"
@@ -2781,6 +2782,10 @@ export interface GraphView {
  * A relation between two vertices.
  */
 export interface Edge {
+  /**
+   * Of a channel: the reason why residency lets a sender reach no receiver, as that sender's agent gives it.
+   */
+  forbidden?: string | null;
   /**
    * Id of the vertex at which it begins.
    */

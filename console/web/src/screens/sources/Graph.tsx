@@ -23,6 +23,10 @@ const RELATIONS: Record<EdgeKind, { words: string; look: string }> = {
   RunsOn: { words: "runs on", look: "idle faint" },
 };
 
+const FORBIDDEN = { words: "is forbidden to send to", look: "failed" };
+
+const relationOf = ({ kind, forbidden }: Edge) => (forbidden == null ? RELATIONS[kind] : FORBIDDEN);
+
 function toneOf({ kind, state, replicasMissing }: Vertex): Tone {
   if (state != null) return SOURCE_TONE[state];
   if (kind !== "Service") return "idle";
@@ -80,15 +84,15 @@ function Box({ vertex, relations }: { vertex: Vertex; relations: string[] }) {
 }
 
 function Legend({ edges }: { edges: Edge[] }) {
-  const kinds = [...new Set(edges.map(({ kind }) => kind))].sort();
+  const relations = [...new Set([...edges].sort((a, b) => a.kind.localeCompare(b.kind)).map(relationOf))];
   return (
     <p class="footnote arrows">
-      {kinds.map((kind) => (
-        <span key={kind}>
-          <svg viewBox="0 0 28 8" aria-hidden="true" class={`arrow ${RELATIONS[kind].look}`}>
+      {relations.map(({ words, look }) => (
+        <span key={words}>
+          <svg viewBox="0 0 28 8" aria-hidden="true" class={`arrow ${look}`}>
             <path d="M0 4H28" />
           </svg>
-          {RELATIONS[kind].words}
+          {words}
         </span>
       ))}
     </p>
@@ -110,9 +114,7 @@ export function Graph({ graph }: { graph: GraphView }) {
   const cells = arrange(graph);
   const names = new Map(vertices.map(({ id, name }) => [id, name]));
   const relationsOf = (id: string) =>
-    edges
-      .filter(({ from }) => from === id)
-      .map(({ to, kind }) => `${RELATIONS[kind].words} ${names.get(to)}`);
+    edges.filter(({ from }) => from === id).map((edge) => `${relationOf(edge).words} ${names.get(edge.to)}`);
   const width = highest([...cells.values()], left) + BOX.width;
   const height = highest([...cells.values()], top) + BOX.height + GAP.y;
   return (
@@ -131,14 +133,15 @@ export function Graph({ graph }: { graph: GraphView }) {
             >
               <path d="M0 0 8 4 0 8z" />
             </marker>
-            {edges.map(({ from, to, kind }) => {
+            {edges.map((edge) => {
+              const { from, to, kind } = edge;
               const [start, end] = [cells.get(from), cells.get(to)];
               if (start === undefined || end === undefined) return null;
               const isAside = pointed !== undefined && pointed !== from && pointed !== to;
               return (
                 <g
                   key={`${from} ${to} ${kind}`}
-                  class={`arrow ${RELATIONS[kind].look} ${isAside ? "aside" : ""}`}
+                  class={`arrow ${relationOf(edge).look} ${isAside ? "aside" : ""}`}
                 >
                   <path d={pathOf(start, end)} marker-end="url(#tip)" />
                 </g>
@@ -165,6 +168,13 @@ export function Graph({ graph }: { graph: GraphView }) {
         </div>
       </Scroller>
       <Legend edges={edges} />
+      {edges
+        .filter(({ forbidden }) => forbidden != null)
+        .map(({ from, to, forbidden }) => (
+          <p class="footnote" key={`${from} ${to}`}>
+            {names.get(from)} {FORBIDDEN.words} {names.get(to)}: {forbidden}
+          </p>
+        ))}
     </>
   );
 }
