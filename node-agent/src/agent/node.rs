@@ -128,7 +128,12 @@ impl LocalNode for Node {
 
     fn run_details(&self, replica: &ReplicaId, token: Token) -> Option<RunDetails> {
         let run = self.workloads.run_of(replica, token)?;
-        Some(RunDetails { message: run.message, pid: run.pid, restarts: run.restarts, since: run.since })
+        Some(RunDetails {
+            message: run.shown_message(),
+            pid: run.pid,
+            restarts: run.restarts,
+            since: run.since,
+        })
     }
 
     fn on_copies_changed(&self, ledger: &Ledger) {

@@ -6,6 +6,7 @@ mod contents;
 mod events;
 mod eviction;
 mod hosts;
+mod lease_stops;
 mod listing;
 mod probation;
 mod promises;
@@ -41,6 +42,7 @@ use crate::replica::{
 };
 use crate::runtime::Runtime;
 use eviction::Evictions;
+use lease_stops::LeaseStops;
 use probation::Probation;
 use promises::Promises;
 pub(super) use run_log::RunLog;
@@ -89,7 +91,9 @@ pub(super) struct RunStatus {
     pub(super) token: Token,
     pub(super) pid: Option<u32>,
     pub(super) restarts: u32,
-    pub(super) message: Option<String>,
+    /// Its present problem.
+    message: Option<String>,
+    lease_stops: LeaseStops,
     pub(super) since: WallTime,
     /// The time of its first start in this life of the agent.
     first_start: BootTime,
@@ -102,6 +106,11 @@ pub(super) struct RunStatus {
 }
 
 impl RunStatus {
+    /// Returns the message that users see.
+    pub(super) fn shown_message(&self) -> Option<String> {
+        self.lease_stops.added_to(self.message.as_deref())
+    }
+
     /// Returns the time that counts against a job's deadline.
     fn age(&self) -> Micros {
         Micros(self.earlier_age.0.saturating_add(boot_now().since(self.first_start).0))
@@ -176,6 +185,7 @@ impl Workloads {
             pid: None,
             restarts: 0,
             message: None,
+            lease_stops: LeaseStops::default(),
             since: wall_now(),
             first_start: boot_now(),
             earlier_age: self.run_log.age_of(wall_now(), replica, token),

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use codeco_fabric::clock::boot_now;
+use codeco_fabric::clock::{boot_now, wall_now};
 use codeco_fabric::evidence::NewEvent;
 use codeco_fabric::supervision::{ChildSpec, loop_child};
 use codeco_placement::ledger::RuntimeFact;
@@ -162,6 +162,9 @@ impl Workloads {
             }
             RuntimeEventKind::LeaseExpired => {
                 self.record_event(&replica, EventType::Warning, "LeaseExpired", LEASE_EXPIRED.into());
+                if let Some(run) = self.runs().get_mut(&replica).filter(|run| run.token == token) {
+                    run.lease_stops.note(wall_now());
+                }
                 RuntimeFact::Fenced
             }
             // The copy is confirmed not to run. The ledger restarts it if it is still wanted.

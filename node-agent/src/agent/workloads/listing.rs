@@ -70,6 +70,9 @@ impl Workloads {
                 "LeaseExpired",
                 message,
             );
+            if committed_spec(ledger, &replica, token).is_some() {
+                self.update_run(&replica, token, |run| run.lease_stops.note_listed());
+            }
             inputs.push(LedgerInput::Runtime { replica, token, fact: RuntimeFact::Fenced });
         }
         // A `fence` copy that the runtime no longer lists may have stopped gracefully and left a checkpoint.
