@@ -1,6 +1,6 @@
-//! The part of `apply`, `plan` and `delete` that concerns classes of sources.
+//! The part of `apply`, `plan`, `get` and `delete` that concerns classes of sources.
 
-use codeco_protocol::api::{ClassDocument, codes};
+use codeco_protocol::api::{ClassDocument, codes, nearest};
 use codeco_protocol::sources::ClassOutcome;
 
 use crate::client::Client;
@@ -78,6 +78,21 @@ pub(super) fn delete(session: &mut Session<'_>, client: &Client, names: &[String
             .and_then(|()| session.warn(&changed.warnings));
     }
     printed
+}
+
+/// Fails if the token sees no class of this name.
+pub(super) fn ensure_exists(session: &mut Session<'_>, client: &Client, name: &str) -> Result<(), Failure> {
+    let classes = client.source_classes().map_err(explain_missing_route)?;
+    let names: Vec<&str> =
+        classes.items.iter().filter_map(|class| class["metadata"]["name"].as_str()).collect();
+    if names.contains(&name) {
+        return Ok(());
+    }
+    // The warnings name the classes that the member cannot read.
+    session.warn(&classes.warnings)?;
+    let mut failure = Failure::not_found(format!("sourceclass/{name}")).next("codeco get sourceclasses");
+    failure.body.message.extend(nearest(name, &names).map(|meant| format!("; did you mean {meant:?}?")));
+    Err(failure)
 }
 
 /// Returns the word for an outcome, as `kubectl apply` has it.

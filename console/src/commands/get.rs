@@ -327,6 +327,11 @@ impl GetArgs {
         }
         let list = self.narrowed(self.fetch::<R>(&client, filter)?, name);
         session.warn(&list.warnings)?;
+        let is_empty = list.items.is_empty() && list.query.as_ref().is_none_or(|query| query.matched == 0);
+        if let Some(source) = filter.source.as_deref().filter(|_| is_empty) {
+            let class = source.split_once('/').map_or(source, |(class, _)| class);
+            super::classes::ensure_exists(session, &client, class)?;
+        }
         if let (Some(name), true) = (name, list.items.is_empty()) {
             return Err(
                 Failure::not_found(format!("{kind}/{name}")).next(format!("codeco get {}", kind.plural()))

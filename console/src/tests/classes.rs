@@ -115,3 +115,18 @@ fn applications_that_channels_join_are_planned_together_once_a_class_has_a_resid
         assert_eq!(is_judged, expected, "{}", planned.stderr);
     }
 }
+
+#[test]
+fn sources_of_a_class_that_does_not_exist_are_no_empty_list() {
+    let fixture = Fixture::new();
+    fixture.run_with(&["apply", "-f", "-"], class("press", "{folder: {}}"));
+    for words in [&["pres"][..], &["pres/7"], &["pres", "-o", "json"], &["pres", "--count-by", "state"]] {
+        let output = fixture.run(&[&["get", "sources"], words].concat());
+        assert_eq!(output.class, ExitClass::NotFound, "{words:?}");
+        let said = output.stdout + &output.stderr;
+        assert!(said.contains("sourceclass/pres was not found; did you mean"), "{said}");
+    }
+    let unlike = fixture.run(&["get", "sources", "camera"]).stderr;
+    assert!(unlike.contains("sourceclass/camera was not found") && !unlike.contains("mean"), "{unlike}");
+    assert_eq!(fixture.run(&["get", "sources", "press"]).class, ExitClass::Done);
+}
