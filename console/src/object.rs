@@ -89,6 +89,29 @@ pub(crate) fn parse(words: &[String]) -> Result<(Kind, Option<String>), Failure>
     }
 }
 
+/// Parses the names of any number of objects: `KIND/NAME…` or `KIND NAME…`. A repeated one is returned once.
+pub(crate) fn parse_several(words: &[String]) -> Result<Vec<(Kind, String)>, Failure> {
+    let (common_kind, names) = match words {
+        [kind, names @ ..] if !kind.contains('/') && !names.is_empty() => (Some(Kind::parse(kind)?), names),
+        _ => (None, words),
+    };
+    let mut objects = Vec::new();
+    for word in names {
+        let object = match (common_kind, word.split_once('/')) {
+            (Some(kind), None) => (kind, word.clone()),
+            (None, Some((kind, name))) if !name.is_empty() => (Kind::parse(kind)?, name.to_owned()),
+            _ => {
+                return Err(Failure::usage(format!("{word:?} is not an object name"))
+                    .next("write KIND/NAME for each object, or KIND and then the names"));
+            }
+        };
+        if !objects.contains(&object) {
+            objects.push(object);
+        }
+    }
+    Ok(objects)
+}
+
 /// Parses the name of an object that must be of `kind`.
 pub(crate) fn name_of(words: &[String], kind: Kind) -> Result<String, Failure> {
     match parse(words)? {

@@ -11,14 +11,14 @@ use super::bypass::BypassArg;
 use super::manifests::read_all;
 use super::waiting::{WaitArgs, Waiter};
 use crate::failure::Failure;
-use crate::object::{self, Kind, name_of, parse_arg};
+use crate::object::{self, Kind, parse_arg};
 use crate::session::Session;
 
 /// Arguments of `delete`.
 #[derive(Debug, Args)]
 pub(crate) struct DeleteArgs {
-    /// Application to delete: app/NAME or app NAME. A class of sources is sourceclass/NAME.
-    #[arg(num_args = 0..=2, required_unless_present = "files", conflicts_with = "files", value_name = "app/NAME")]
+    /// Applications to delete: app/A app/B, or app A B. A class of sources is sourceclass/NAME.
+    #[arg(num_args = 0.., required_unless_present = "files", conflicts_with = "files", value_name = "app/NAME")]
     object: Vec<String>,
     /// Delete the applications defined in these files instead, and then their classes of sources.
     #[arg(short, long = "filename", value_name = "FILE|-|DIR")]
@@ -34,16 +34,19 @@ pub(crate) struct DeleteArgs {
 impl DeleteArgs {
     pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
         let mut targets: Vec<(Namespace, AppName)> = Vec::new();
-        // Exactly one of the name and `--filename` is given.
+        // Exactly one of the names and `--filename` is given.
         let submission = read_all(&self.files, session)?;
         let mut classes: Vec<String> =
             submission.classes.iter().map(|class| class.name().to_owned()).collect();
-        if self.files.is_empty() && object::parse(&self.object)?.0 == Kind::SourceClass {
-            // Classes are named as services are.
-            classes.push(parse_arg::<ServiceName>(&name_of(&self.object, Kind::SourceClass)?)?.to_string());
-        } else if self.files.is_empty() {
-            let name = name_of(&self.object, Kind::App)?;
-            targets.push((parse_arg(&self.namespace.namespace)?, parse_arg(&name)?));
+        for (kind, name) in object::parse_several(&self.object)? {
+            match kind {
+                Kind::App => targets.push((parse_arg(&self.namespace.namespace)?, parse_arg(&name)?)),
+                // Classes are named as services are.
+                Kind::SourceClass => classes.push(parse_arg::<ServiceName>(&name)?.to_string()),
+                other => {
+                    return Err(Failure::usage(format!("{other} was found where app/NAME was expected")));
+                }
+            }
         }
         for app in submission.apps {
             targets.push((parse_arg(&app.metadata.namespace)?, parse_arg(&app.metadata.name)?));

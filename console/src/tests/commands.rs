@@ -36,6 +36,25 @@ fn converted_workload_can_be_applied_and_a_file_without_one_is_refused() {
 }
 
 #[test]
+fn delete_takes_several_names_and_deletes_nothing_if_one_is_wrong() {
+    let fixture = Fixture::new();
+    for wrong in
+        [&["app/a", "b"][..], &["app", "a", "app/b"], &["app/a", "node/n"], &["app/a", "app/B!"], &["app"]]
+    {
+        assert_eq!(fixture.run(&[&["delete"], wrong].concat()).class, ExitClass::Usage, "{wrong:?}");
+    }
+    assert_eq!(fixture.fleet.calls(), [""; 0]);
+    for names in [&["app/a", "app/b", "app/a", "app/c"][..], &["apps", "a", "b", "c"]] {
+        let output = run_ok(&fixture, &[&["delete"], names].concat());
+        assert_eq!(output.stdout, "app/a deleting\napp/b deleting\napp/c deleting\n");
+    }
+    let mixed = run_ok(&fixture, &["delete", "sourceclass/press", "app/a"]);
+    assert_eq!(mixed.stdout, "app/a deleting\nsourceclass/press deleted\n");
+    let partial = fixture.run(&["delete", "app/a", "app/gone", "app/c"]).stderr;
+    assert!(partial.contains("only the first 1 of 3 applications were deleted"), "{partial}");
+}
+
+#[test]
 fn apply_and_delete_process_manifests_in_order() {
     let fixture = Fixture::new();
     let folder = fixture.folder.path().join("manifests");
