@@ -163,7 +163,7 @@ impl Part<'_> {
         self.cluster.kubectl(&["create", "namespace", self.namespace], "").ok();
         self.kubectl(&["create", "configmap", "tuning"]);
         self.await_description("needy", "serviceaccount \"robot\" not found");
-        assert!(!self.codeco(&["describe", "app/needy"]).contains("API server cannot be reached"));
+        assert!(!self.codeco(&["describe", "app/needy"]).contains("request to the API server has failed"));
         assert_eq!(self.kubectl(&["get", "pods", "-o=name"]), "");
         self.kubectl(&["create", "serviceaccount", "robot"]);
         self.await_pods("needy");

@@ -108,15 +108,19 @@ pub(super) fn wait_ready(
     }
 }
 
+fn text_of(log: &Path) -> String {
+    String::from_utf8_lossy(&std::fs::read(log).unwrap_or_default()).into_owned()
+}
+
 /// Returns the latest line of a log about an actor that was given up, which has the cause; else `otherwise`.
 fn last_given_up(log: &Path, otherwise: String) -> String {
-    let text = std::fs::read_to_string(log).unwrap_or_default();
+    let text = text_of(log);
     text.lines().rfind(|line| line.contains(GIVEN_UP)).map_or(otherwise, str::to_owned)
 }
 
 /// Returns the last eight lines of a log.
 fn tail(log: &Path) -> String {
-    let text = std::fs::read_to_string(log).unwrap_or_default();
+    let text = text_of(log);
     let lines: Vec<&str> = text.lines().rev().take(8).collect();
     lines.into_iter().rev().collect::<Vec<_>>().join("\n")
 }

@@ -75,7 +75,9 @@ fn enter_environment(process: &Path, command: &mut Command) -> io::Result<()> {
         Some((OsStr::from_bytes(&entry[..separator]), OsStr::from_bytes(&entry[separator + 1..])))
     });
     command.env_clear().envs(variables);
-    let status = fs::read_to_string(process.join("status"))?;
+    // The program's name in it may hold any byte, or be cut within a character.
+    let status = fs::read(process.join("status"))?;
+    let status = String::from_utf8_lossy(&status);
     let number = |key: &str| -> Option<u32> {
         status.lines().find_map(|line| line.strip_prefix(key)?.split_whitespace().next()?.parse().ok())
     };

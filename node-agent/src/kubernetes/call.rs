@@ -17,8 +17,8 @@ pub(crate) enum CallError {
     /// The request had no effect: the HTTP status code, and the API server's message.
     #[error("{1}")]
     Refused(u16, String),
-    /// The request may or may not have been executed.
-    #[error("the API server cannot be reached: {0}")]
+    /// The request may or may not have been executed: there was no answer, an unreadable one, or a server error.
+    #[error("a request to the API server has failed: {0}")]
     Inconclusive(String),
 }
 

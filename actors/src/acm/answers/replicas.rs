@@ -5,12 +5,17 @@ use codeco_fabric::clock::boot_now;
 use codeco_fabric::peers::{InspectError, InspectRequest};
 use codeco_membership::View;
 use codeco_protocol::api::{ErrorCode, codes};
-use codeco_protocol::ids::{AppUid, ReplicaId};
+use codeco_protocol::ids::{AppName, AppUid, ReplicaId};
 
 use super::copies::Copies;
 use super::fleet::{MemberFleet, error, matches};
 use super::referrals::TakenFrom;
 use super::survey::Survey;
+
+/// Returns a node's words with the name of the replica's application. Its runtime knows only the uid.
+fn with_name(words: &str, replica: &ReplicaId, app: &AppName) -> String {
+    words.replace(&replica.to_string(), &format!("{app}/{}-{}", replica.service, replica.index))
+}
 
 impl MemberFleet {
     /// Returns the uid of the filter's application, if an agent knows a copy of it.
@@ -36,7 +41,7 @@ impl MemberFleet {
         refused: (u16, ErrorCode),
     ) -> Result<Vec<u8>, ApiError> {
         let object = format!("replica/{app}/{service}-{index}");
-        let filter = Filter { namespace: Some(namespace), app: Some(app), ..Filter::default() };
+        let filter = Filter { namespace: Some(namespace), app: Some(app.clone()), ..Filter::default() };
         let (apps, _) = self.all_apps(&filter).await?;
         let failed = |(status, code), message| {
             error(status, code, Some(object.clone()), message, "`codeco get replicas` lists what runs where")
@@ -59,7 +64,7 @@ impl MemberFleet {
             }
             return Err(not_found(format!("{object} is on no node now")));
         };
-        let request = request(replica);
+        let request = request(replica.clone());
         let taken_from = if matches!(request, InspectRequest::Exec(..)) {
             TakenFrom::Itself
         } else {
@@ -67,11 +72,23 @@ impl MemberFleet {
         };
         let (id, name) = self.find_node_for(&format!("{cluster}/{node}"), taken_from).await?;
         self.inspect_node(id, request).await.map_err(|failure| match failure {
-            InspectError::Refused(why) => failed(refused, why),
+            InspectError::Refused(why) => failed(refused, with_name(&why, &replica, &app)),
             InspectError::Unreachable(_) => {
                 let next = "only that node can answer; ask again when `codeco get nodes` shows it Ready and at this version";
                 error(503, codes::NODE_UNREACHABLE, Some(object.clone()), format!("node {name}: {failure}"), next)
             }
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn refusal_of_a_node_names_the_application_and_not_its_uid() {
+        let replica = ReplicaId { app: AppUid(7), service: "reader".parse().unwrap(), index: 0 };
+        let words = with_name(&format!("no log of {replica}"), &replica, &"line".parse().unwrap());
+        assert_eq!(words, "no log of line/reader-0");
     }
 }

@@ -23,6 +23,7 @@
 //! | `references` | the ConfigMaps and Secrets that a pod spec names |
 //! | `revisions` | the owners of those objects, which the lead removes |
 //! | `sources` | what a pod gets of its devices and streams |
+//! | `output` | reads the logs and the termination messages of containers |
 //! | `unready` | the reason why a pod is not ready |
 //! | `desired` | the services of the cluster, whose objects the lead maintains |
 //! | `names`, `ports` | their Kubernetes Services, and the ports of those |
@@ -41,6 +42,7 @@ mod node;
 mod object_watch;
 mod objects;
 mod outbox;
+mod output;
 mod placeholders;
 mod pod_meter;
 mod pod_resources;
@@ -79,7 +81,7 @@ use codeco_protocol::usage::{Reading, Use};
 use codeco_protocol::workload::Workload;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::Client;
-use kube::api::{Api, DeleteParams, ListParams, LogParams, Preconditions};
+use kube::api::{Api, DeleteParams, ListParams, Preconditions};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, mpsc, watch};
 
@@ -87,7 +89,7 @@ use crate::kubernetes::call::{CallError, call};
 use crate::replica::{
     LogsError, ResizeError, RunningReplica, RuntimeEvent, StartError, StopError, Unavailable,
 };
-use crate::runtime::{EVENT_QUEUE_LEN, LOG_TAIL_BYTES_MAX, Runtime};
+use crate::runtime::{EVENT_QUEUE_LEN, Runtime};
 use desired::{DesiredService, DesiredServices};
 use kubelet::Kubelet;
 use outbox::Outbox;
@@ -515,7 +517,7 @@ impl Runtime for KubernetesRuntime {
         let saved =
             self.shared.state().checkpoints.get(replica).filter(|(known, _)| *known == token).cloned();
         let Some((_, (container, message))) = saved else { return Ok(None) };
-        let read = Reference::read(message.as_bytes()).map(Some);
+        let read = output::reference_in(&message).map(Some);
         read.map_err(|error| format!("termination message of container {container}: {error}"))
     }
 
@@ -533,29 +535,13 @@ impl Runtime for KubernetesRuntime {
         let run =
             self.shared.state().runs.get(replica).map(|run| (run.replica.workload.clone(), run.pod.clone()));
         let (workload, pod) = run.ok_or_else(missing)?;
-        let limit = tail_bytes.min(LOG_TAIL_BYTES_MAX);
-        let parameters = LogParams {
-            container: Some(container.to_owned()),
-            // The API can only tail by lines, not by bytes. Assume 80 bytes per line.
-            tail_lines: Some(i64::try_from(limit / 80 + 1).unwrap_or(1)),
-            // The lines may be much longer, so the response is capped too.
-            limit_bytes: Some(i64::try_from(8 * LOG_TAIL_BYTES_MAX).unwrap_or(i64::MAX)),
-            ..LogParams::default()
-        };
-        let text = match call(self.shared.pods(&workload).logs(&pod, &parameters)).await {
-            Ok(text) => text,
-            Err(error) if error.is_missing() => return Err(missing()),
-            Err(error) => {
-                let source = std::io::Error::other(error.to_string());
-                return Err(LogsError::Read {
-                    replica: replica.clone(),
-                    container: container.to_owned(),
-                    source,
-                });
+        output::log_tail(&self.shared.pods(&workload), &pod, container, tail_bytes).await.map_err(|error| {
+            if error.is_missing() {
+                return missing();
             }
-        };
-        let bytes = text.into_bytes();
-        Ok(bytes[bytes.len().saturating_sub(limit)..].to_vec())
+            let source = std::io::Error::other(error.to_string());
+            LogsError::Read { replica: replica.clone(), container: container.to_owned(), source }
+        })
     }
 
     async fn extend_lease(&self, until: BootTime) -> Result<(), Unavailable> {

@@ -1,0 +1,93 @@
+//! The output of a pod's containers: their logs and their termination messages. A program may write any bytes.
+
+use codeco_protocol::checkpoint::{Reference, ReferenceError};
+use futures::AsyncReadExt as _;
+use k8s_openapi::api::core::v1::Pod;
+use kube::api::{Api, LogParams};
+
+use crate::kubernetes::call::{CallError, call};
+use crate::runtime::LOG_TAIL_BYTES_MAX;
+
+/// Maximum size of the lines that are fetched for one tail.
+const FETCHED_BYTES_MAX: u32 = 4 << 20;
+
+/// Returns the last `tail_bytes` of a container's log, as it has written them.
+pub(super) async fn log_tail(
+    pods: &Api<Pod>,
+    pod: &str,
+    container: &str,
+    tail_bytes: usize,
+) -> Result<Vec<u8>, CallError> {
+    let limit = tail_bytes.min(LOG_TAIL_BYTES_MAX);
+    let parameters = LogParams {
+        container: Some(container.to_owned()),
+        // The API can only tail by lines, not by bytes. Assume 80 bytes per line.
+        tail_lines: Some(i64::try_from(limit / 80 + 1).unwrap_or(1)),
+        // The lines may be much longer, so the response is capped too.
+        limit_bytes: Some(FETCHED_BYTES_MAX.into()),
+        ..LogParams::default()
+    };
+    let read = async {
+        // `Api::logs` fails on a single byte that is not UTF-8.
+        let stream = pods.log_stream(pod, &parameters).await?;
+        let mut stream = std::pin::pin!(stream.take(FETCHED_BYTES_MAX.into()));
+        let mut log = Vec::new();
+        stream.read_to_end(&mut log).await.map_err(|error| kube::Error::Service(error.into()))?;
+        Ok(log)
+    };
+    let log = call(read).await?;
+    Ok(log[log.len().saturating_sub(limit)..].to_vec())
+}
+
+/// Reads a termination message as the reference to a checkpoint.
+pub(super) fn reference_in(message: &str) -> Result<Reference, ReferenceError> {
+    // Go's JSON has U+FFFD for each byte that is not UTF-8 (`Marshal` in encoding/json). The next copy would get
+    // another reference than its predecessor has written.
+    match message.find(char::REPLACEMENT_CHARACTER) {
+        Some(offset) => Err(ReferenceError::NotUtf8(offset)),
+        None => Reference::read(message.as_bytes()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{BufRead as _, BufReader, Write as _};
+    use std::net::TcpListener;
+
+    use super::*;
+
+    /// Reads a tail from an API server that gives this answer.
+    async fn tail_of(status: &str, body: &[u8], tail_bytes: usize) -> Result<Vec<u8>, CallError> {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        let head = format!("HTTP/1.1 {status}\r\ncontent-length: {}\r\n\r\n", body.len());
+        let answer = [head.as_bytes(), body].concat();
+        std::thread::spawn(move || {
+            let (mut stream, _) = listener.accept().unwrap();
+            BufReader::new(&stream).lines().find(|line| line.as_ref().unwrap().is_empty());
+            stream.write_all(&answer).unwrap();
+        });
+        let client = kube::Client::try_from(kube::Config::new(url.parse().unwrap())).unwrap();
+        log_tail(&Api::namespaced(client, "plant"), "reader-0", "main", tail_bytes).await
+    }
+
+    #[tokio::test]
+    async fn log_keeps_bytes_that_are_not_utf8() {
+        let log = b"Gr\xfcn\n\x00\xff\n";
+        assert_eq!(tail_of("200 OK", log, 100).await.unwrap(), log);
+        assert_eq!(tail_of("200 OK", log, 2).await.unwrap(), b"\xff\n");
+    }
+
+    #[tokio::test]
+    async fn api_server_that_answers_with_an_error_is_not_called_unreachable() {
+        let status = br#"{"kind": "Status", "status": "Failure", "message": "no kubelet", "code": 500}"#;
+        let error = tail_of("500 Internal Server Error", status, 100).await.unwrap_err();
+        assert_eq!(error.to_string(), "a request to the API server has failed: no kubelet");
+    }
+
+    #[test]
+    fn reference_that_the_api_server_has_altered_is_refused() {
+        assert_eq!(reference_in("Grün\n").unwrap().as_str(), "Grün");
+        assert_eq!(reference_in("Gr\u{fffd}n").unwrap_err(), ReferenceError::NotUtf8(2));
+    }
+}
