@@ -359,7 +359,8 @@ impl GetArgs {
         if list.items.is_empty() {
             let place = filter.namespace.as_ref().map(|n| format!(" in namespace {n}")).unwrap_or_default();
             writeln!(session.stderr, "No {} found{place}.", kind.plural())?;
-            if kind == Kind::Source {
+            // A warning gives another reason why the list is empty.
+            if kind == Kind::Source && list.warnings.is_empty() {
                 writeln!(session.stderr, "{NO_SOURCES_ADVICE}")?;
             }
         }

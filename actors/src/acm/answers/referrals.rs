@@ -7,6 +7,7 @@ use codeco_protocol::api::{NodeStatus, NodeView, Referral, ReferredAgent, codes}
 use codeco_protocol::ids::{ClusterName, MemberId};
 
 use super::fleet::{MemberFleet, error, pick_node};
+use super::survey::Survey;
 use crate::acm::access::api_address;
 
 /// The agents from which a node takes a request. It takes every request from a hub.
@@ -23,6 +24,17 @@ fn referral(object: String, message: String, next: &str, to: Referral) -> ApiErr
     let mut refusal = error(503, codes::NODE_UNREACHABLE, Some(object), message, next);
     refusal.body.ask_at = Some(Box::new(to));
     refusal
+}
+
+/// Builds the refusal of a request about a cluster of which this agent has no report. The client may know an agent
+/// there.
+pub(super) fn unreported(cluster: &ClusterName, message: String) -> ApiError {
+    let next = "ask again when `codeco get clusters` shows it, or when a hub answers";
+    referral(format!("cluster/{cluster}"), message, next, Referral { cluster: cluster.clone(), agent: None })
+}
+
+fn refer_if_unknown(survey: &Survey, cluster: &ClusterName) -> Result<(), ApiError> {
+    survey.warnings(Some(cluster)).pop().map_or(Ok(()), |message| Err(unreported(cluster, message)))
 }
 
 impl MemberFleet {
@@ -94,11 +106,12 @@ impl MemberFleet {
         Ok(Some(found).filter(|(id, _)| *id != own.id))
     }
 
-    /// Fails with a referral if the filter names another cluster with an agent that serves the API. For views that
-    /// nodes give only to hubs and to their own cluster.
+    /// Fails with a referral if the filter names another cluster with an agent that serves the API, or one that this
+    /// agent does not reach. For views that nodes give only to hubs and to their own cluster.
     pub(super) async fn refer_to_cluster(&self, filter: &Filter) -> Result<(), ApiError> {
         let Some(cluster) = &filter.cluster else { return Ok(()) };
         let survey = self.survey_of(Some(cluster)).await;
+        refer_if_unknown(&survey, cluster)?;
         let nodes = survey.sites.get(cluster).into_iter().flat_map(|site| &site.report.nodes);
         let serving = nodes.filter(|node| node.view.status != NodeStatus::Unknown && node.api.is_some());
         let Some(node) = serving.min_by_key(|node| !node.view.lead) else { return Ok(()) };
@@ -116,15 +129,7 @@ impl MemberFleet {
 
     /// Fails if this member is an agent without a report on `cluster`. The client may know an agent there.
     pub(super) async fn ensure_reported(&self, cluster: &ClusterName) -> Result<(), ApiError> {
-        let survey = self.survey_of(Some(cluster)).await;
-        let Some(message) = survey.warnings(Some(cluster)).pop() else { return Ok(()) };
-        let next = "ask again when `codeco get clusters` shows it, or when a hub answers";
-        Err(referral(
-            format!("cluster/{cluster}"),
-            message,
-            next,
-            Referral { cluster: cluster.clone(), agent: None },
-        ))
+        refer_if_unknown(&*self.survey_of(Some(cluster)).await, cluster)
     }
 
     /// Adds the node's own API to the refusal of a request that has not reached it.
@@ -166,4 +171,20 @@ impl MemberFleet {
 
 fn referred(id: MemberId, api: SocketAddr) -> ReferredAgent {
     ReferredAgent { id, server: format!("https://{api}") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::survey::NoReport;
+    use super::*;
+
+    #[test]
+    fn client_is_sent_to_a_cluster_that_the_agent_does_not_reach() {
+        let cluster: ClusterName = "edge-1".parse().unwrap();
+        let survey = Survey { unknown: [(cluster.clone(), NoReport::NoRoute)].into(), ..Survey::default() };
+        let body = refer_if_unknown(&survey, &cluster).unwrap_err().body;
+        assert!(body.message.ends_with("no agent that could be asked has a connection there"), "{body:?}");
+        assert!(body.ask_at.is_some_and(|to| to.cluster == cluster && to.agent.is_none()));
+        assert!(refer_if_unknown(&survey, &"edge-2".parse().unwrap()).is_ok());
+    }
 }

@@ -7,19 +7,20 @@ mod page;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use codeco_api::fleet::{ApiError, Filter};
 use codeco_fabric::clock::{boot_now, wall_now};
 use codeco_fabric::peers::SharedState;
 use codeco_membership::{Liveness, View};
-use codeco_protocol::api::{List, SilentSite, SourceUser, SourceView};
+use codeco_protocol::api::{List, NodeStatus, SilentSite, SourceUser, SourceView};
 use codeco_protocol::ids::{ClusterName, MemberId, Namespace, NodeName};
 use codeco_protocol::sources::{BoundSource, NodeSources};
 
 use self::page::{Facts, Page, Reporter};
 use super::fleet::MemberFleet;
 use super::node_views::liveness;
+use super::referrals::unreported;
 use super::survey::clusters_are;
 use crate::acm::directory::own_node_view;
 
@@ -98,6 +99,12 @@ impl MemberFleet {
         confined_to: &[Namespace],
     ) -> Result<List<SourceView>, ApiError> {
         self.refer_to_cluster(filter).await?;
+        if let Some(wanted) = &filter.cluster
+            && self.is_unreported(&*self.survey_of(Some(wanted)).await, wanted)
+        {
+            let message = format!("cluster {wanted} is unknown without a hub: no agent has heard of it");
+            return Err(unreported(wanted, message));
+        }
         let warning = self.warn_of_other_clusters(filter).await;
         let shared_state = &*self.member.shared_state;
         let classes = self.member.classes().get();
@@ -105,6 +112,13 @@ impl MemberFleet {
         let gossip = Gossip { shared_state, own: own_node_view(shared_state, boot_now()) };
         // An agent hears only a few nodes of other clusters, and a part would pass for the whole.
         let is_known = |cluster: &ClusterName| shared_state.own.cluster().is_none_or(|own| own == cluster);
+        if page.is_first() {
+            for (cluster, nodes) in
+                self.unseen_nodes(&gossip.own).iter().filter(|(cluster, _)| is_known(cluster))
+            {
+                page.add_unseen(cluster, nodes);
+            }
+        }
         let nodes = gossip.nodes(|cluster| is_known(cluster) && page.covers(cluster));
         for of_cluster in nodes.chunk_by(|(one, _), (other, _)| one == other) {
             let reporters = of_cluster.iter().filter_map(|(_, id)| gossip.reporter(*id)).collect();
@@ -116,6 +130,30 @@ impl MemberFleet {
         let mut list = page.finish();
         list.warnings.extend(warning);
         Ok(list)
+    }
+
+    /// Returns the nodes that fell silent before this member started, so that it has no facts of them. Their leads
+    /// name them, and the log of changes has those of a site that is silent as a whole.
+    fn unseen_nodes(&self, own: &View) -> BTreeMap<ClusterName, BTreeSet<NodeName>> {
+        let mut unseen: BTreeMap<ClusterName, BTreeSet<NodeName>> = BTreeMap::new();
+        let changes = self.change_log();
+        for row in changes.log().nodes.iter().filter(|row| row.state.status == NodeStatus::Unknown) {
+            unseen.entry(row.key.cluster.clone()).or_default().insert(row.key.name.clone());
+        }
+        let shared_state = &*self.member.shared_state;
+        shared_state.with_views(|views| {
+            let leads = views.cluster_publishers().filter(|view| is_heard(shared_state, view)).chain([own]);
+            for (cluster, fact) in leads.filter_map(|view| view.identity.cluster().zip(view.cluster())) {
+                unseen.entry(cluster.clone()).or_default().extend(fact.nodes_lost.iter().cloned());
+            }
+            for view in views.iter().chain([own]) {
+                let Some((cluster, member)) = view.identity.cluster().zip(view.member()) else { continue };
+                if let Some(nodes) = unseen.get_mut(cluster) {
+                    nodes.retain(|name| name.as_str() != member.name);
+                }
+            }
+        });
+        unseen
     }
 
     /// Returns the warning about the wanted clusters whose sources this member lacks, because it is an agent.

@@ -115,6 +115,24 @@ impl<'a> Page<'a> {
         self.items.len() > self.limit
     }
 
+    pub(super) fn is_first(&self) -> bool {
+        self.first[0].is_empty()
+    }
+
+    /// Warns of silent nodes of which this member has no facts.
+    pub(super) fn add_unseen(&mut self, cluster: &ClusterName, nodes: &BTreeSet<NodeName>) {
+        let nodes: Vec<&NodeName> = nodes.iter().filter(|name| self.shows_node(name)).collect();
+        if !nodes.is_empty()
+            && self.covers(cluster)
+            && self.classes.keys().any(|class| self.shows_class(class))
+        {
+            self.warnings.push(format!(
+                "{}: not heard since the answering member started, so the sources there are unknown, and not listed",
+                named(cluster, &nodes)
+            ));
+        }
+    }
+
     /// Adds the sources of a cluster. Clusters MUST come in the order of their names.
     pub(super) fn add_cluster(&mut self, cluster: &ClusterName, mut nodes: Vec<Reporter>, facts: &dyn Facts) {
         // Of a reinstalled machine and its predecessor, the one that lives counts.

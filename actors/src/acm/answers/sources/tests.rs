@@ -232,6 +232,26 @@ fn sources_of_a_silent_node_are_unknown_unless_another_lists_them() {
 }
 
 #[test]
+fn node_that_fell_silent_before_the_member_started_is_named_where_it_could_have_sources() {
+    let warnings = |fleet: &Fleet, filter: Filter| {
+        let mut page = Page::new(&filter, &fleet.classes, &[], NOW).unwrap();
+        page.add_unseen(&"a".parse().unwrap(), &["off".parse().unwrap()].into());
+        page.finish().warnings
+    };
+    let mut fleet = Fleet::default();
+    assert_eq!(warnings(&fleet, Filter::default()), [""; 0], "there is no class");
+    fleet.class("press", "*");
+    assert_eq!(
+        warnings(&fleet, Filter::default()),
+        [
+            "node a/off: not heard since the answering member started, so the sources there are unknown, and not listed"
+        ]
+    );
+    assert_eq!(warnings(&fleet, Filter { node: "on".parse().ok(), ..Filter::default() }), [""; 0]);
+    assert_eq!(warnings(&fleet, Filter { cluster: "b".parse().ok(), ..Filter::default() }), [""; 0]);
+}
+
+#[test]
 fn blind_connectors_sources_left_out_and_old_agents_are_said() {
     let mut fleet = Fleet::default();
     fleet.class("press", "*");
