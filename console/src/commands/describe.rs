@@ -13,6 +13,7 @@ use codeco_protocol::units::WallTime;
 use std::fmt::Write as _;
 
 use super::explain::awaited_weeks;
+use super::forbidden::forbidden_channels;
 use super::{NamespaceArg, exactly_one, now};
 use crate::client::Client;
 use crate::failure::Failure;
@@ -183,6 +184,7 @@ impl Describer {
                 channel.to
             );
         }
+        text.push_str(&forbidden_channels(&self.client, &filter, &app));
         // An intent is a field of the manifest, shown with its value and its effect.
         if !app.intents.is_empty() {
             text.push_str("\nIntents:\n");

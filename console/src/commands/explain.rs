@@ -15,6 +15,7 @@ use codeco_protocol::api::{
 use codeco_protocol::ids::ServiceName;
 
 use self::questions::Question;
+use super::forbidden::forbidden_channels;
 use super::{NamespaceArg, now};
 use crate::client::Client;
 use crate::failure::Failure;
@@ -153,6 +154,7 @@ fn write_state(
     let name = of_app.app.as_ref().map_or("", |app| app.as_str());
     text += &present::render(name, replicas, decisions, session.paint);
     text += &inherited_regions(&apps);
+    text.extend(apps.iter().map(|app| forbidden_channels(client, of_app, app)));
     text += &present_weeks(client, of_app, decisions);
     text += &awaited_weeks(client, of_app, replicas);
     text += &questions::present_refusals(client, replicas, session)?;

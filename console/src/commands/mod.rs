@@ -20,6 +20,7 @@ mod exec;
 mod explain;
 pub(crate) mod fates;
 mod fault;
+mod forbidden;
 mod get;
 pub(crate) mod graph;
 pub(crate) mod history;

@@ -87,6 +87,13 @@ fn bytes_of_a_bound_source_leave_their_region_only_on_a_release() {
         assert!(shown.contains("forbidden") && shown.contains("pair/client is in us"), "{shown}");
     }
     await_event(fleet, "refused pair/client");
+    await_event(fleet, "service client: channel data: residency: pair/client is in us");
+    for command in ["describe", "explain"] {
+        until(&format!("{command} names the channel"), || {
+            let shown = fleet.codeco(&[command, "app/pair"]).map_err(|error| error.to_string())?;
+            if shown.contains("Forbidden channels:\n  data of client") { Ok(()) } else { Err(shown) }
+        });
+    }
     let metrics = get(fleet.local.agents()[1].http(), "/metrics").unwrap().1;
     let count =
         metrics.lines().find(|line| line.starts_with("codeco_channel_connections_forbidden_total{")).unwrap();

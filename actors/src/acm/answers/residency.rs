@@ -41,11 +41,22 @@ pub(super) fn residency_intents(spec: &AppSpec, closure: &Closure) -> Vec<Intent
         }
         let due: Vec<String> =
             closure.regions_of(&spec.key_of(&service.name)).into_iter().flatten().collect();
-        let note = if due == written.regions { "" } else { "; apply it again to bring its bound up to date" };
+        let paths = causes.join("; ");
+        let effect = if due == written.regions {
+            format!("its copies and channels stay in these regions: {paths}")
+        } else if written.regions.is_empty() {
+            format!(
+                "it is not bound to these regions yet: {paths}; apply it again to bring its bound up to date"
+            )
+        } else {
+            format!(
+                "its copies and channels stay in these regions: {paths}; apply it again to bring its bound up to date"
+            )
+        };
         intents.push(IntentView {
             field: format!("placement.services.{}.{RESIDENCY_INHERITED}", service.name),
             value: if written.regions.is_empty() { due.join(",") } else { written.regions.join(",") },
-            effect: format!("its copies and channels stay in these regions: {}{note}", causes.join("; ")),
+            effect,
         });
     }
     intents
@@ -99,8 +110,11 @@ impl MemberFleet {
         if !is_bound && !borders.binds_anything() {
             return Closure::default();
         }
+        // A free sender is due to be bound once the release of its channel is withdrawn.
+        let mut channels = listed.iter().flat_map(|found| &found.app.spec.context.channels);
+        let sends_to_others = channels.any(|channel| channel.to_app.is_some());
         let mut around = None;
-        if is_bound && filter.app.is_some() {
+        if (is_bound || sends_to_others) && filter.app.is_some() {
             let namespace = Filter { namespace: filter.namespace.clone(), ..Filter::default() };
             around = self.all_apps(&namespace).await.ok();
         }
@@ -174,6 +188,30 @@ mod tests {
     use codeco_protocol::api::{API_VERSION, load_manifests};
 
     use super::*;
+
+    #[test]
+    fn free_sender_to_a_bound_service_is_told_that_its_bound_is_outdated() {
+        let spec = |name: &str, channels: &str, placement: &str| {
+            let text = format!(
+                "{{apiVersion: {API_VERSION}, kind: CodecoApp, metadata: {{name: {name}}}, spec: {{placement: \
+                 {{{placement}}}, codecoapp-msspec: [{{serviceName: s, serviceChannels: [{channels}], podspec: \
+                 {{containers: [{{name: c, image: i}}]}}}}]}}}}"
+            );
+            let manifest = load_manifests("a.yaml", &text).unwrap().remove(0);
+            app_spec(manifest.resolve(1).unwrap(), &manifest, AppUid(1))
+        };
+        let office =
+            spec("office", "{channelName: c, otherService: {appName: plc, serviceName: s, port: 80}}", "");
+        let plc = spec("plc", "", "needs: [{source: press}]");
+        let mut borders = Borders::default();
+        borders.set_class("press", &["eu".to_owned()]);
+        let intents = residency_intents(&office, &wiring_of([&office, &plc]).closure(&borders));
+        assert_eq!(intents[0].value, "eu");
+        assert!(
+            intents[0].effect.starts_with("it is not bound to these regions yet: press → "),
+            "{intents:?}"
+        );
+    }
 
     #[test]
     fn only_a_reader_whose_class_has_lost_one_of_its_regions_may_read_outside() {

@@ -198,7 +198,11 @@ impl Channels {
         sender: Side,
     ) -> Result<(Receiver, Passage), Refused> {
         let bounds = self.permitted_bounds(request, &sender).map_err(|why| {
-            self.report(FORBIDDEN, &request.to, &format!("refused {}: {why}", request.from));
+            self.report(
+                FORBIDDEN,
+                &request.to,
+                &format!("refused {}, whose agent tries each connection many times: {why}", request.from),
+            );
             Refused::Forbidden(why.to_string())
         })?;
         let receiver = self.connect_to_copy(request, &bounds).await?;

@@ -175,29 +175,40 @@ impl Channels {
         Bars::new(self.law(), route.from.clone(), receiver, &route.bound, &route.refusals)
     }
 
+    /// Returns `true` if residency bars every receiver of a channel.
+    fn is_forbidden(&self, route: &Route) -> bool {
+        let bars = self.bars(route);
+        bars.reason_against_all(&self.candidates(route, &bars)).is_some()
+    }
+
     async fn reach(self: &Arc<Self>, route: &Route, kind: FlowKind) -> Option<(Reached, Passage)> {
         let mut why = format!("no node with a copy of {} answers", route.from.receiver(&route.outlet));
-        let reached = tokio::time::timeout(OPEN_DEADLINE, self.try_receivers(route, kind, &mut why)).await;
+        let mut is_reported = false;
+        let tries = self.try_receivers(route, kind, &mut why, &mut is_reported);
+        let reached = tokio::time::timeout(OPEN_DEADLINE, tries).await;
         let reached = reached.ok().flatten();
         let problem = reached.is_none().then_some(why);
         if let Some(why) = &problem {
-            let bars = self.bars(route);
-            let is_forbidden = bars.reason_against_all(&self.candidates(route, &bars)).is_some();
+            let is_forbidden = self.is_forbidden(route);
             route.failed.fetch_add(1, Relaxed);
             route.refused.fetch_add(is_forbidden.into(), Relaxed);
             let reason = if is_forbidden { FORBIDDEN } else { "ChannelFailed" };
-            self.report(reason, &route.from, &format!("channel {}: {why}", route.outlet.name));
+            if !(is_forbidden && is_reported) {
+                self.report(reason, &route.from, &format!("channel {}: {why}", route.outlet.name));
+            }
         }
         *route.problem.lock() = problem;
         reached
     }
 
-    /// Tries the receivers in turn. `why` gets the latest reason for a failure.
+    /// Tries the receivers in turn. `why` gets the latest reason for a failure. `is_reported` is set once an event
+    /// says that the flow is forbidden.
     async fn try_receivers(
         self: &Arc<Self>,
         route: &Route,
         kind: FlowKind,
         why: &mut String,
+        is_reported: &mut bool,
     ) -> Option<(Reached, Passage)> {
         let (request, began) = (route.request(kind), Instant::now());
         let (mut hosts, mut dialled) = (route.hosts.clone(), self.dialled.subscribe());
@@ -230,6 +241,15 @@ impl Channels {
                 }
                 Err(Refused::Forbidden(reason)) => {
                     route.refusals.note(node, reason.clone(), self.law());
+                    // The flow waits on for a permitted receiver, but its owner learns at once why it hangs.
+                    if !*is_reported && self.is_forbidden(route) {
+                        self.report(
+                            FORBIDDEN,
+                            &route.from,
+                            &format!("channel {}: {reason}", route.outlet.name),
+                        );
+                        *is_reported = true;
+                    }
                     *why = reason;
                 }
                 Err(Refused::Otherwise(reason)) => *why = reason,
