@@ -16,7 +16,7 @@ use async_trait::async_trait;
 use codeco_protocol::checkpoint::Reference;
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::token::Token;
-use codeco_protocol::units::{BootTime, Micros};
+use codeco_protocol::units::{BootTime, Micros, WallTime};
 use codeco_protocol::usage::{Reading, Use};
 use codeco_protocol::workload::{Workload, WorkloadSpec};
 
@@ -113,6 +113,12 @@ pub trait Runtime: Send + Sync {
         let list = self.list().await?;
         let found = list.into_iter().find(|r| r.workload.replica == *replica && r.workload.token == token);
         Ok(found.map(|replica| replica.phase))
+    }
+
+    /// Returns the time at which a listed run was created, if [`RunningReplica::started_at`] does not outlast a
+    /// restart of the agent.
+    fn created_at(&self, _replica: &ReplicaId) -> Option<WallTime> {
+        None
     }
 
     /// Returns the last `tail_bytes` (at most [`LOG_TAIL_BYTES_MAX`]) of a container's output.

@@ -368,7 +368,8 @@ fn plain(message: String) -> Explanation {
 }
 
 fn detail(reason: &str) -> Option<String> {
-    (!reason.is_empty()).then(|| shortened(reason.to_owned()))
+    // The log keeps the words while nothing changes, but the age of a stale source grows.
+    (!reason.is_empty()).then(|| shortened(reason.replace(": last data ", ": last data at least ")))
 }
 
 fn name_of(row: &ReplicaView) -> String {
@@ -454,4 +455,15 @@ fn rollback_of(view: &AppView, circumstances: &Circumstances<'_>) -> Option<Roll
         at,
     });
     automatic.or_else(|| Some(Rollback { restored: circumstances.lineage.restored?, failure: None, at }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn kept_age_of_a_stale_source_is_a_lower_bound() {
+        let kept = detail("press/7 on n: last data 10 s ago, 6 s allowed").unwrap();
+        assert_eq!(kept, "press/7 on n: last data at least 10 s ago, 6 s allowed");
+    }
 }

@@ -3,14 +3,14 @@
 
 use std::sync::Arc;
 
-use codeco_fabric::clock::boot_now;
+use codeco_fabric::clock::{boot_now, wall_now};
 use codeco_placement::ledger::{Entry, Ledger, LedgerInput, RuntimeFact};
 use codeco_protocol::api::EventType;
 use codeco_protocol::checkpoint::Reference;
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::messages::{HeldPhase, RunPhase};
 use codeco_protocol::token::Token;
-use codeco_protocol::units::{BootTime, Micros};
+use codeco_protocol::units::{BootTime, Micros, WallTime};
 use codeco_protocol::workload::{PartitionPolicy, WorkloadSpec};
 
 use super::Workloads;
@@ -38,7 +38,10 @@ impl Workloads {
                 self.resize(&id, token, spec);
             }
             let mut is_on_probation = false;
+            let since =
+                beginning(self.runtime.created_at(&id), boot_now().since(replica.started_at), wall_now());
             self.update_run(&id, token, |run| {
+                run.since = run.since.min(since);
                 if replica.phase == ReplicaPhase::Running && run.probation.until.is_none() {
                     run.probation.until =
                         probation_end(replica, run.probation.span, self.runtime.default_min_ready());
@@ -104,6 +107,12 @@ impl Workloads {
     }
 }
 
+/// Returns the time at which a copy began that an earlier agent has started. Another machine's clock may be ahead.
+fn beginning(created_at: Option<WallTime>, listed_for: Micros, now: WallTime) -> WallTime {
+    let listed_at = WallTime(now.0.saturating_sub(listed_for.0 / 1_000));
+    created_at.map_or(listed_at, |created_at| created_at.min(listed_at))
+}
+
 /// Returns the end of probation for a copy that an earlier agent started, or `None` if it has none left. A
 /// copy with restarts may be between two crashes, so it gets a short new probation. Any other process
 /// finishes its original probation. A pod has no `pid` and an unknown age, so it gets none.
@@ -132,4 +141,17 @@ fn waiting_fenced_copies(ledger: &Ledger) -> Vec<(ReplicaId, Token)> {
     let held = waiting.filter_map(|(replica, entry)| Some((replica, entry.slot.held?)));
     let committed = held.filter(|(_, (_, phase))| *phase == HeldPhase::Committed);
     committed.map(|(replica, (token, _))| (replica.clone(), token)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn copy_keeps_its_age_through_a_restart_of_the_agent() {
+        let now = WallTime(500_000);
+        assert_eq!(beginning(None, Micros::from_secs(120), now), WallTime(380_000));
+        assert_eq!(beginning(Some(WallTime(380_000)), Micros::ZERO, now), WallTime(380_000));
+        assert_eq!(beginning(Some(WallTime(900_000)), Micros::ZERO, now), now);
+    }
 }

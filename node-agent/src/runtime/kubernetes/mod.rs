@@ -76,7 +76,7 @@ use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::resources::Resources;
 use codeco_protocol::taints::Taint;
 use codeco_protocol::token::Token;
-use codeco_protocol::units::{BootTime, Micros};
+use codeco_protocol::units::{BootTime, Micros, WallTime};
 use codeco_protocol::usage::{Reading, Use};
 use codeco_protocol::workload::Workload;
 use k8s_openapi::api::core::v1::{Node, Pod};
@@ -523,6 +523,10 @@ impl Runtime for KubernetesRuntime {
 
     async fn list(&self) -> Result<Vec<RunningReplica>, Unavailable> {
         Ok(self.shared.state().runs.values().map(|run| run.replica.clone()).collect())
+    }
+
+    fn created_at(&self, replica: &ReplicaId) -> Option<WallTime> {
+        self.shared.state().runs.get(replica)?.created_at
     }
 
     async fn logs(

@@ -14,7 +14,7 @@ use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::resources::Resources;
 use codeco_protocol::taints::{Taint, TaintEffect, Toleration, untolerated};
 use codeco_protocol::token::Token;
-use codeco_protocol::units::{BootTime, Micros};
+use codeco_protocol::units::{BootTime, Micros, WallTime};
 use codeco_protocol::workload::{RestartPolicy, Workload};
 use futures::StreamExt as _;
 use k8s_openapi::api::core::v1::{Node, Pod};
@@ -95,6 +95,8 @@ pub(super) struct PodRun {
     leaving: bool,
     /// True once the pod has ended and the agent itself is to delete it, for another try.
     pub(super) is_retried: bool,
+    /// The creation of a pod that an earlier agent has made, by the API server's clock.
+    pub(super) created_at: Option<WallTime>,
     /// The reason why the kubelet has rejected the pod.
     rejected: Option<String>,
     /// The last reported reason why the pod is not ready.
@@ -154,6 +156,7 @@ impl PodRun {
             tolerations,
             leaving: false,
             is_retried: false,
+            created_at: None,
             rejected: None,
             unready_reason: None,
         }
@@ -351,6 +354,8 @@ impl Shared {
         let fresh = || {
             let mut run = PodRun::new(workload.clone(), pod.name_any());
             run.replica.restarts = restarts;
+            let created = pod.metadata.creation_timestamp.as_ref();
+            run.created_at = created.and_then(|time| time.0.as_millisecond().try_into().ok()).map(WallTime);
             // An earlier agent may have resized the pod, and each resize raises its generation.
             run.may_be_resized = pod.metadata.generation.is_some_and(|generation| generation > 1);
             run
