@@ -1,4 +1,4 @@
-//! Channels that residency forbids, in `status` and `graph`.
+//! Channels that residency forbids, in `status`, `graph`, `describe` and `explain`.
 
 use serde_json::{Value, json};
 
@@ -73,6 +73,21 @@ fn graph_marks_a_forbidden_channel_with_its_reason_in_every_format() {
         forbidden_lines(&fixture, &["graph", "-o", "json"]),
         [format!("\"forbidden\": {}", json!(REASON))]
     );
+}
+
+#[test]
+fn describe_and_explain_of_the_sender_name_its_forbidden_channel() {
+    let channels = vec![
+        channel("default", "source", "edge-1/b", Some(REASON)),
+        channel("own", "sums", "edge-1/a", Some("why")),
+    ];
+    let fixture = fixture(", residency: [us]", channels);
+    let expected =
+        format!("Forbidden channels:\n  source of origin to media/cache:80, on edge-1/b: {REASON}\n");
+    for command in ["describe", "explain"] {
+        let shown = fixture.run(&[command, "app/media"]).stdout;
+        assert!(shown.contains(&expected) && !shown.contains("sums"), "{shown}");
+    }
 }
 
 #[test]
