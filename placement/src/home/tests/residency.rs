@@ -262,7 +262,7 @@ fn withdrawn_release_advises_a_restart_only_if_that_updates_the_bound() {
         match fixture.home.bind(office, &complete()) {
             Ok(_) => assert!(warning.contains("`codeco restart app/office -n default`"), "{warning}"),
             Err(why) => {
-                assert!(warning.ends_with(&why.remedy()) && !warning.contains("restart"), "{warning}")
+                assert!(warning.ends_with(&why.remedy()) && !warning.contains("restart"), "{warning}");
             }
         }
     }
