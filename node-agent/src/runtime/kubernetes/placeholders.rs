@@ -24,7 +24,7 @@ use serde_json::{Value, json};
 use tokio::sync::watch;
 
 use super::desired::{Pace, Progress, Warnings};
-use super::{Shared, pod_resources, pod_status, pods};
+use super::{Shared, pod_status, pods};
 use crate::kubernetes::call::{CallError, call};
 
 /// Label of placeholders. Its value is the same for those of one service.
@@ -268,7 +268,7 @@ mod tests {
         let made =
             pod_of(&Namespace::new("shop").unwrap(), &AppName::new("cart").unwrap(), &demand, &settings);
         let pod: Pod = serde_json::from_value(made).unwrap();
-        let requests = pod_resources::requests_of(&pod);
+        let requests = super::super::pod_resources::requests_of(&pod);
         assert_eq!((requests.cpu, requests.memory), (resources.cpu, resources.memory));
         let spec = json!(pod.spec);
         assert_eq!(spec["containers"][0]["resources"]["limits"], json!({ "example.com/gpu": "2" }));
