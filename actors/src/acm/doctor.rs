@@ -75,6 +75,7 @@ pub async fn check_up(member: &Arc<Member>) -> CheckUp {
     checks.extend(RelayStatus::of(member).check());
     checks.extend(member.components.get::<GuardCheck>().0.get().map(|check| check()));
     checks.extend(crate::mdm::sources::checks(member));
+    checks.extend(check_classes(member));
     checks.extend(member.components.get::<OwnChannels>().0.get().and_then(|list| check_channels(&list())));
     checks.push(check_certificate(member.fact().certificate_expires, wall_now()));
     // The task is cancelled only when the process is ending.
@@ -88,6 +89,25 @@ struct GuardCheck(std::sync::OnceLock<Box<dyn Fn() -> CheckView + Send + Sync>>)
 /// Gives an agent whose guard runs apart from it the check of that guard. Only the first call counts.
 pub fn set_guard_check(member: &Member, check: impl Fn() -> CheckView + Send + Sync + 'static) {
     let _ = member.components.get::<GuardCheck>().0.set(Box::new(check));
+}
+
+#[derive(Default)]
+struct RefusedClasses(OnceLock<String>);
+
+/// Notes why a hub has applied no class of its file, which it reads only at its start.
+pub fn note_refused_classes(member: &Member, why: String) {
+    let _ = member.components.get::<RefusedClasses>().0.set(why);
+}
+
+/// Returns the reason given to [`note_refused_classes`].
+pub(super) fn refused_classes(member: &Member) -> Option<String> {
+    member.components.get::<RefusedClasses>().0.get().cloned()
+}
+
+fn check_classes(member: &Member) -> Option<CheckView> {
+    let check =
+        CheckView::new("source classes", Verdict::Warning, "read their file", refused_classes(member)?);
+    Some(check.with_fix("correct the file, or the chart's value sourceClasses, and restart the hub"))
 }
 
 #[derive(Default)]

@@ -6,7 +6,7 @@ use clap::Args;
 use codeco_api::Question;
 use codeco_api::feed::{SummaryQuery, SummaryView};
 use codeco_api::fleet::Filter;
-use codeco_protocol::api::{SourceView, parse_rfc3339};
+use codeco_protocol::api::{List, SourceView, parse_rfc3339};
 
 use super::now;
 use crate::client::Client;
@@ -43,7 +43,8 @@ fn past_time(text: &str) -> Result<u64, String> {
 /// Adds the troubles of sources and channels. They move no work, so the log of changes lacks them.
 fn add_troubles_of_data(client: &Client, summary: &mut SummaryView) {
     // A member of an earlier release has no classes.
-    let classes = client.source_classes().map(|classes| classes.items).unwrap_or_default();
+    let Ok(List { items: classes, warnings, .. }) = client.source_classes() else { return };
+    summary.warnings.extend(warnings);
     if !classes.is_empty() {
         summary.warnings.extend(source_warnings(client));
     }

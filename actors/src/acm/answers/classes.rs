@@ -13,6 +13,7 @@ use codeco_transport::PROTOCOL_CONSOLE;
 use super::fleet::{MemberFleet, error};
 use super::naming::display_name;
 use super::rules::cut;
+use crate::acm::doctor::refused_classes;
 
 /// Returns `true` if an application that is meant to run needs the class.
 fn needs(app: &App, class: &str) -> bool {
@@ -27,6 +28,7 @@ fn name_of(app: &App) -> String {
 impl MemberFleet {
     pub(super) fn classes_now(&self) -> KnownClasses {
         let mut known = KnownClasses::default();
+        known.warnings.extend(refused_classes(&self.member).map(|why| format!("the hub {why}")));
         for (name, read) in self.member.classes().written().documents() {
             match read {
                 Ok(document) => known.documents.push(document),
