@@ -20,6 +20,13 @@ fn replica_name(user: &SourceUser) -> String {
     format!("{}/{}-{}", user.app, user.service, user.index)
 }
 
+/// Names each replica once. A silent node's last report still has the copy that another has replaced.
+fn replicas(users: &[SourceUser]) -> String {
+    let mut names: Vec<_> = users.iter().map(|user| (&user.namespace, replica_name(user))).collect();
+    names.dedup();
+    abridged(names.into_iter().map(|(_, name)| name))
+}
+
 fn attributes(source: &SourceView) -> Vec<String> {
     source.attributes.iter().map(|(name, value)| format!("{name}={value}")).collect()
 }
@@ -71,7 +78,7 @@ impl Row for SourceView {
             Cell::new(abridged(self.nodes.iter().map(ToString::to_string))),
             Cell::toned(format!("{:?}", self.state), tone),
             Cell::maybe(last_data(self).as_ref()),
-            Cell::new(abridged(self.used_by.iter().map(replica_name))),
+            Cell::new(replicas(&self.used_by)),
             Cell::new(age(self.age_ms)),
             Cell::maybe(self.address.as_ref()),
             Cell::maybe(self.device.as_ref()),
@@ -111,4 +118,24 @@ pub(crate) fn source_fields(source: &SourceView, now: WallTime) -> Fields {
         .with("Residency", residency(source))
         .with("Used by", source.used_by.iter().map(user).collect::<Vec<_>>().join(", "))
         .with("Seen", format!("{} ago", age(source.age_ms)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn replica_with_a_lost_copy_and_its_successor_is_named_once() {
+        let user = |index, node: &str| SourceUser {
+            namespace: "plant".parse().unwrap(),
+            app: "line".parse().unwrap(),
+            service: "reader".parse().unwrap(),
+            index,
+            node: node.parse().unwrap(),
+        };
+        assert_eq!(
+            replicas(&[user(0, "lost"), user(0, "next"), user(1, "next")]),
+            "line/reader-0,line/reader-1"
+        );
+    }
 }

@@ -102,7 +102,7 @@ pub(crate) fn summary(view: &SummaryView) -> String {
     let heading = match (view.attention.is_empty(), view.warnings.is_empty()) {
         (false, _) => "Needs attention",
         (true, true) => "Nothing needs attention.",
-        (true, false) => "Nothing that is known needs attention.",
+        (true, false) => "See the warnings. Nothing else that is known needs attention.",
     };
     lines.push(heading.to_owned());
     lines.extend(view.attention.iter().flat_map(|entry| attention_lines(entry, view.at)));
