@@ -161,6 +161,17 @@ fn minority_elects_no_lead_and_runs_no_fenced_replicas() {
     })
     .unwrap();
 
+    until("the stopped copies say why, and count no restart", || {
+        let mut rows = fleet.replicas().map_err(|e| e.to_string())?;
+        rows.retain(|row| {
+            row.service.as_str() == FENCED && row.node.as_ref().is_some_and(|it| it.as_str() == survivor)
+        });
+        let is_told =
+            rows.iter().all(|row| row.restarts == 0 && row.message.contains("lease was not renewed"));
+        if is_told { Ok(()) } else { Err(format!("{rows:?}")) }
+    })
+    .unwrap();
+
     // With a second voter back, there is a majority again.
     let index = agent_index(&fleet, &dead);
     fleet.local.start_agent(index).unwrap();
