@@ -23,6 +23,7 @@ mod broker;
 mod choice;
 mod hostile;
 mod memory;
+mod pace;
 mod packets;
 mod peers;
 mod shell;

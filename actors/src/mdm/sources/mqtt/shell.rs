@@ -14,9 +14,10 @@ use tokio::sync::watch;
 
 use super::broker::Broker;
 use super::memory::Memory;
+use super::pace::{BUSY_REST, Round, quiet_rest};
 use super::peers::Peers;
 use super::topics::Filter;
-use super::watcher::{BUSY_BYTES, Fault, SILENCE_MAX, Watcher};
+use super::watcher::{Fault, SILENCE_MAX, Watcher};
 use super::wire::Wire;
 use crate::mdm::sources::credentials::Credentials;
 use crate::mdm::sources::job::Job;
@@ -30,13 +31,6 @@ const STEADY_AFTER: Micros = Micros::from_secs(30);
 const NEWS_GAP_MIN: Micros = Micros::from_millis(500);
 /// Size of the buffer for reading, in bytes.
 const BUFFER_BYTES: usize = 16 << 10;
-/// Limits of one round of reading. With [`BUSY_REST`] they bound the share of a core that a flood gets.
-const ROUND_BYTES_MAX: usize = 1 << 20;
-const ROUND_PACKETS_MAX: usize = 2_000;
-/// Time between two rounds of a busy stream. It is short, so that the socket's buffer suffices.
-const BUSY_REST: Micros = Micros::from_millis(100);
-/// Longest time between two rounds of any other.
-const REST_MAX: Micros = Micros::from_secs(2);
 /// Time after a request in which its answer is read at once, so that the round trip is true.
 const ALERT_FOR: Micros = Micros::from_secs(1);
 
@@ -163,6 +157,7 @@ impl Shell {
         self.has_fleet_changed |= self.fleet_changes.has_changed().unwrap_or(false);
         let mut buffer = vec![0; BUFFER_BYTES];
         let mut rest_until = None;
+        let mut last_round = boot_now();
         loop {
             self.exchange_news();
             self.watcher.handle_tick(Moment::now(), &mut output)?;
@@ -180,45 +175,45 @@ impl Shell {
                 count = wire.read(&mut buffer) => count?,
                 () = self.wait(None) => continue,
             };
-            let bytes = self.read_round(&mut wire, &mut buffer, count, &mut output)?;
-            rest_until = self.rest_after(bytes);
+            let round = self.read_round(&mut wire, &mut buffer, count, &mut output)?;
+            rest_until = self.rest_after(round, boot_now().since(last_round));
+            last_round = boot_now();
             if rest_until.is_some() {
                 wire.rest()?;
             }
         }
     }
 
-    /// Handles the `count` bytes in `buffer`, and those that have arrived behind them. Returns their number.
+    /// Handles the `count` bytes in `buffer`, and those that have arrived behind them.
     fn read_round(
         &mut self,
         wire: &mut Wire,
         buffer: &mut [u8],
         mut count: usize,
         output: &mut BytesMut,
-    ) -> Result<usize, Loss> {
+    ) -> Result<Round, Loss> {
         let now = Moment::now();
-        let (mut bytes, mut packets) = (0, 0);
+        let mut round = Round::default();
         loop {
-            bytes += count;
-            packets += self.watcher.handle_bytes(now, &buffer[..count], output)?;
-            if bytes >= ROUND_BYTES_MAX || packets >= ROUND_PACKETS_MAX {
-                return Ok(bytes);
+            round.bytes += count;
+            round.packets += self.watcher.handle_bytes(now, &buffer[..count], output)?;
+            if round.is_full() {
+                return Ok(round);
             }
             // The runtime's own budget would end a round of TLS early.
             match tokio::task::coop::unconstrained(wire.read(buffer)).now_or_never() {
                 Some(read) => count = read?,
-                None => return Ok(bytes),
+                None => return Ok(round),
             }
         }
     }
 
-    /// Returns the end of the rest after a round of so many bytes. It lies on the grid that shares wake-ups.
-    fn rest_after(&self, bytes: usize) -> Option<BootTime> {
-        if bytes >= BUSY_BYTES {
+    /// Returns the end of the rest after a round. It lies on the grid that shares wake-ups.
+    fn rest_after(&self, round: Round, gathered_for: Micros) -> Option<BootTime> {
+        if round.is_busy(gathered_for) {
             return Some(boot_now() + BUSY_REST);
         }
         let is_alert = self.watcher.waiting_since().is_some_and(|since| boot_now().since(since) < ALERT_FOR);
-        let rest = Micros(self.job.class.stale_after.0 / 10).clamp(BUSY_REST, REST_MAX);
-        (!is_alert).then(|| GridTimer::next(rest))
+        (!is_alert).then(|| GridTimer::next(quiet_rest(self.job.class.stale_after)))
     }
 }

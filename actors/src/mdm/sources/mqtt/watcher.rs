@@ -34,8 +34,8 @@ const PING_INTERVAL_MIN: Micros = Micros::from_secs(10);
 const PING_INTERVAL_MAX: Micros = Micros::from_secs(60);
 /// Least time between two pings.
 const PING_GAP_MIN: Micros = Micros::from_millis(250);
-/// Bytes at once from which a stream counts as busy. The shell then rests before it reads on, so an answer behind them
-/// tells no round trip.
+/// Bytes at once from which a stream may count as busy. The shell then rests before it reads on, so an answer behind
+/// them tells no round trip.
 pub(super) const BUSY_BYTES: usize = 2 << 10;
 /// Bytes between a ping and its answer above which the watcher counts as behind. A broker drops the messages of such a
 /// subscriber (mosquitto.conf(5), `max_queued_messages`).
