@@ -10,7 +10,7 @@ use codeco_protocol::api::{
 };
 use codeco_protocol::channels::ServiceKey;
 use codeco_protocol::demands::REGION_LABEL;
-use codeco_protocol::sources::{Connector, SourceClass};
+use codeco_protocol::sources::SourceClass;
 
 use super::fleet::MemberFleet;
 use super::needs::count_sources;
@@ -47,19 +47,12 @@ fn unknown_regions(wanted: &[String], labels: &KnownLabels) -> Vec<String> {
 }
 
 fn class_warnings(class: &SourceClass, labels: &KnownLabels) -> Vec<String> {
-    let mut warnings = Vec::new();
     // A fleet usually gets its classes before its first cluster.
-    if !labels.of_nodes.is_empty() {
-        warnings = unknown_regions(&class.residency, labels);
+    if labels.of_nodes.is_empty() {
+        return Vec::new();
     }
-    if let Connector::Mqtt(mqtt) = &class.connector
-        && mqtt.topic.split('/').any(|level| level == "*")
-    {
-        // MQTT 3.1.1, section 4.7.1, has only the wildcards `+` and `#`.
-        let meant = mqtt.topic.replace('*', "+");
-        warnings.push(format!("* is no wildcard in a topic; did you mean {meant:?}?"));
-    }
-    warnings.iter().map(|warning| format!("sourceclass/{}: {warning}", class.name)).collect()
+    let unknown = unknown_regions(&class.residency, labels);
+    unknown.iter().map(|warning| format!("sourceclass/{}: {warning}", class.name)).collect()
 }
 
 /// Returns the reason why none of `apps` has this service.
@@ -132,7 +125,7 @@ impl MemberFleet {
         known
     }
 
-    /// Returns warnings about the regions and topics of these classes.
+    /// Returns warnings about the regions of these classes.
     pub(super) fn unmatched_in_classes(&self, documents: &[ClassDocument]) -> Vec<String> {
         let labels = self.known_labels();
         documents.iter().flat_map(|document| class_warnings(document.class(), &labels)).collect()
@@ -189,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn class_is_warned_of_an_unknown_region_and_a_wildcard_of_the_shell() {
+    fn class_is_warned_of_an_unknown_region() {
         let warnings = |spec: Value, labels: &KnownLabels| {
             let metadata = json!({"name": "a"});
             let document =
@@ -203,10 +196,6 @@ mod tests {
         );
         assert_eq!(warnings(in_region("eu"), &labels()), [""; 0]);
         assert_eq!(warnings(in_region("eu"), &KnownLabels::default()), [""; 0]);
-        assert_eq!(
-            warnings(json!({"mqtt": {"broker": "b:1883", "topic": "line/*/press"}}), &labels()),
-            [r#"sourceclass/a: * is no wildcard in a topic; did you mean "line/+/press"?"#]
-        );
     }
 
     #[test]

@@ -162,6 +162,10 @@ fn bind_cameras_to(harness: &mut Harness, region: &str) {
     for facts in harness.lead.members.values_mut().filter_map(|member| member.facts.as_mut()) {
         facts.labels.push((REGION_LABEL.to_owned(), "eu".to_owned()));
     }
+    // The next request for a lease replaces a node's labels.
+    if let Some(mandate) = harness.lead.mandates.get_mut(&replica()) {
+        mandate.rules.cluster_region = Some("eu".to_owned());
+    }
     let mut borders = Borders::default();
     borders.set_class("camera", &[region.to_owned()]);
     harness.lead.set_borders(Arc::new(borders));
