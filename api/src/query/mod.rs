@@ -1,7 +1,7 @@
 //! The parameters `where`, `columns` and `countBy` of lists: expressions in CEL over the JSON of each item.
 //!
 //! They are evaluated on the pages of the plain list, one page at a time. So the result equals a filter over that
-//! list, shows nothing that the caller could not list, and needs memory for one page.
+//! list, shows nothing that the caller could not list, and needs memory for two pages.
 //!
 //! | file | concept |
 //! |---|---|
@@ -31,6 +31,7 @@ use std::time::Duration;
 use axum::http::{StatusCode, Uri};
 use codeco_fabric::supervision::spawn_bounded_thread;
 use codeco_protocol::api::{GroupCount, List, QueryView, codes};
+use futures::future::{OptionFuture, join};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -160,22 +161,26 @@ where
     let limit = filter.limit.map_or(PAGE_ITEMS_MAX, |limit| limit.min(PAGE_ITEMS_MAX)) as usize;
     filter.limit = Some(PAGE_ITEMS_MAX);
     let mut found = Findings::new(form, program.titles().to_vec());
+    let mut whole = sifting::page(filter.clone(), fetch).await?;
     loop {
         let room = if form == Form::Counts { usize::MAX } else { limit.saturating_sub(found.listed()) };
-        let whole = sifting::page(filter.clone(), fetch).await?;
-        let (mut page, mut judged) = worker.judge(&program, whole, room).await?;
-        let is_full = judged.verdicts.len() < page.items.len();
-        if is_full {
+        let following = Filter { continue_from: whole.continue_from.clone(), ..filter.clone() };
+        // The next page is read while the worker's thread judges this one.
+        let read_next = following.continue_from.is_some().then(|| sifting::page(following.clone(), fetch));
+        let (judging, next) = join(worker.judge(&program, whole, room), OptionFuture::from(read_next)).await;
+        let (page, judged) = judging?;
+        if judged.verdicts.len() < page.items.len() {
             // Only the fleet can make the token that points at the first match for which there is no room.
             filter.limit = u32::try_from(judged.verdicts.len()).ok();
             let shorter = sifting::page(filter.clone(), fetch).await?;
-            (page, judged) = worker.judge(&program, shorter, usize::MAX).await?;
-        }
-        filter.continue_from = page.continue_from.clone();
-        found.add(page, judged);
-        if is_full || filter.continue_from.is_none() {
+            let (page, judged) = worker.judge(&program, shorter, usize::MAX).await?;
+            found.add(page, judged);
             return Ok(found.finish());
         }
+        found.add(page, judged);
+        let Some(next) = next else { return Ok(found.finish()) };
+        whole = next?;
+        filter = following;
     }
 }
 

@@ -14,8 +14,9 @@ use codeco_fabric::clock::{boot_now, wall_now};
 use codeco_fabric::peers::SharedState;
 use codeco_membership::{Liveness, View};
 use codeco_protocol::api::{List, NodeStatus, SilentSite, SourceUser, SourceView};
+use codeco_protocol::gossip::Fact;
 use codeco_protocol::ids::{ClusterName, MemberId, Namespace, NodeName};
-use codeco_protocol::sources::{BoundSource, NodeSources};
+use codeco_protocol::sources::{BoundSource, BoundSources, NodeSources};
 
 use self::page::{Facts, Page, Reporter};
 use super::fleet::MemberFleet;
@@ -26,6 +27,10 @@ use crate::acm::directory::own_node_view;
 
 fn is_heard(shared_state: &SharedState, view: &View) -> bool {
     matches!(liveness(shared_state, view), Some(Liveness::Alive | Liveness::Suspect))
+}
+
+fn names_bound_sources(fact: &Fact) -> bool {
+    matches!(fact, Fact::Extensions(fields) if matches!(fields.get::<BoundSources>(), Ok(Some(_))))
 }
 
 /// The views that a member holds. Each reading takes the lock anew, so that gossip never waits for a page.
@@ -76,6 +81,8 @@ impl Facts for Gossip<'_> {
     fn users(&self, node: &Reporter) -> Vec<(BoundSource, SourceUser)> {
         let mut users = Vec::new();
         self.read(node.id, |view| {
+            // Most nodes have no such copy, and the lookup for each of theirs would be a tenth of a query's time.
+            view.facts().find(|(_, fact)| names_bound_sources(fact))?;
             for copy in view.replicas() {
                 let user = || SourceUser {
                     namespace: copy.namespace.clone(),
