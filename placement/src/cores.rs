@@ -48,6 +48,8 @@ pub trait Core: Sized + Send + 'static {
     fn has_long_work(&self, _now: BootTime) -> bool {
         false
     }
+    /// Tells the core when its long work has ended, which it cannot see without a clock.
+    fn end_long_work(&mut self, _began: BootTime, _ended: BootTime) {}
     /// Converts a control message to an input. Returns `None` if it is not for this core.
     fn message(from: &Identity, message: ControlMessage) -> Option<Self::Input>;
     /// Returns the input for a timer tick.
@@ -169,6 +171,10 @@ impl Core for Home {
 
     fn has_long_work(&self, now: BootTime) -> bool {
         self.is_long_pass_due(now)
+    }
+
+    fn end_long_work(&mut self, began: BootTime, ended: BootTime) {
+        self.rest_after_long_pass(began, ended);
     }
 
     fn message(from: &Identity, message: ControlMessage) -> Option<HomeInput> {

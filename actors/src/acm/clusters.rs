@@ -1,8 +1,8 @@
 //! The home's inputs about clusters, nodes and other members, derived from gossip views.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
 
 use codeco_fabric::clock::{boot_now, wall_now};
 use codeco_fabric::cores::shell::{CoreMessage, Job};
@@ -40,21 +40,35 @@ pub(super) struct WantsNodes(pub(super) std::sync::atomic::AtomicBool);
 #[derive(Debug, Default)]
 pub(super) struct WantsSources(pub(super) std::sync::atomic::AtomicBool);
 
-/// The time of the last update of the home, and the counts of changes to the fleet and to sessions by then.
+/// The last update of the home.
 #[derive(Debug, Default)]
-struct HomeFeed(Mutex<Option<(BootTime, [u64; 2])>>);
+struct HomeFeed(Mutex<Option<Update>>);
+
+#[derive(Debug)]
+struct Update {
+    at: BootTime,
+    /// The counts of changes to the fleet and to sessions by then.
+    changes: [u64; 2],
+    /// Lives while the update is in the home's mailbox.
+    ticket: Weak<()>,
+}
 
 impl HomeFeed {
-    /// Returns `true` if an update is due, and notes it.
-    fn try_update(&self, now: BootTime, members: usize, changes: [u64; 2]) -> bool {
+    /// Returns a ticket if an update is due, and notes it. A large fleet has one update at a time: each is a copy of
+    /// all clusters, and a busy home would work through outdated ones.
+    fn try_update(&self, now: BootTime, members: usize, changes: [u64; 2]) -> Option<Arc<()>> {
         let pause = Micros(PAUSE_PER_MEMBER.0 * members as u64).min(PAUSE_MAX);
         let mut last = self.0.lock();
-        let is_due = pause < PAUSE_MIN
-            || last.is_none_or(|(at, seen)| now.since(at) >= if seen == changes { REFRESH } else { pause });
-        if is_due {
-            *last = Some((now, changes));
+        let is_over = |update: &Update| {
+            let wait = if update.changes == changes { REFRESH } else { pause };
+            update.ticket.strong_count() == 0 && now.since(update.at) >= wait
+        };
+        if pause >= PAUSE_MIN && !last.as_ref().is_none_or(is_over) {
+            return None;
         }
-        is_due
+        let ticket = Arc::new(());
+        *last = Some(Update { at: now, changes, ticket: Arc::downgrade(&ticket) });
+        Some(ticket)
     }
 }
 
@@ -63,10 +77,11 @@ impl HomeFeed {
 pub fn update_home(member: &Member, home: &HomeRef) {
     let shared_state = &member.shared_state;
     let changes = [shared_state.fleet_change_count(), *shared_state.sessions.subscribe_changes().borrow()];
-    if !shared_state.components.get::<HomeFeed>().try_update(boot_now(), shared_state.links().len(), changes)
-    {
+    let members = shared_state.links().len();
+    let Some(ticket) = shared_state.components.get::<HomeFeed>().try_update(boot_now(), members, changes)
+    else {
         return;
-    }
+    };
     // The home must get the same rules that the labels were corrected by, to tell who has changed a label.
     let rules = shared_state.router.rules.get();
     let inputs = [
@@ -91,6 +106,7 @@ pub fn update_home(member: &Member, home: &HomeRef) {
     let shared_state = Arc::clone(shared_state);
     // The changes are read inside the actor, against what the home has, so a lost update loses none.
     let job: Job<Home> = Box::new(move |home, now, out| {
+        drop(ticket);
         let (own, forgotten) = (&shared_state.own, shared_state.forgotten());
         let peers =
             shared_state.with_views(|views| peer_changes_of(home, own, views, forgotten, &*shared_state));
@@ -181,11 +197,23 @@ mod tests {
         let updates = |members, changes: fn(u64) -> u64| {
             let feed = HomeFeed::default();
             (0..200)
-                .filter(|call| feed.try_update(BootTime(call * 50_000), members, [changes(*call), 0]))
+                .filter(|call| {
+                    feed.try_update(BootTime(call * 50_000), members, [changes(*call), 0]).is_some()
+                })
                 .count()
         };
         assert_eq!(updates(10, |_| 0), 200);
         assert_eq!(updates(1_000, |_| 0), 2);
         assert_eq!(updates(1_000, |call| call), 50);
+    }
+
+    #[test]
+    fn large_fleet_is_not_read_while_an_update_waits() {
+        let feed = HomeFeed::default();
+        let later = BootTime(REFRESH.0);
+        let waiting = feed.try_update(BootTime(0), 1_000, [0, 0]).unwrap();
+        assert!(feed.try_update(later, 1_000, [1, 0]).is_none());
+        drop(waiting);
+        assert!(feed.try_update(later, 1_000, [1, 0]).is_some());
     }
 }

@@ -317,9 +317,12 @@ impl<C: Core> Actor for CoreActor<C> {
         (state, _): &mut Self::State,
     ) -> Result<(), ActorProcessingErr> {
         let message = message.open();
-        if state.core.has_long_work(boot_now()) {
+        let began = boot_now();
+        if state.core.has_long_work(began) {
             // Probes are answered meanwhile, or a busy member would lose the connections that it works for.
-            return tokio::task::block_in_place(|| self.handle_message(state, message));
+            tokio::task::block_in_place(|| self.handle_message(state, message))?;
+            state.core.end_long_work(began, boot_now());
+            return Ok(());
         }
         self.handle_message(state, message)
     }

@@ -19,6 +19,10 @@ const REPLICAS_PER_MESSAGE_MAX: usize = 256;
 const TICK_BUSY: Micros = Micros::from_secs(1);
 /// Maximum time between ticks.
 const TICK_MAX: Micros = Micros::from_secs(30);
+/// Length of the rest after a long pass, in lengths of that pass.
+const RESTS_PER_LONG_PASS: u64 = 3;
+/// Maximum rest after a long pass. Its time may include a suspend of the machine.
+const LONG_PASS_REST_MAX: Micros = Micros::from_secs(5);
 /// Minimum time until the next tick.
 const TICK_MIN: Micros = Micros::from_millis(5);
 
@@ -151,6 +155,13 @@ impl Home {
     #[must_use]
     pub fn is_long_pass_due(&self, now: BootTime) -> bool {
         now >= self.next_full_pass && !self.agenda.is_pass_cheap()
+    }
+
+    /// Puts off the next pass by the time that a long one has really taken. On a starved processor passes outlast the
+    /// usual pause, and would leave none for the reports that let the applications rest.
+    pub fn rest_after_long_pass(&mut self, began: BootTime, ended: BootTime) {
+        let rest = Micros(ended.since(began).0.saturating_mul(RESTS_PER_LONG_PASS)).min(LONG_PASS_REST_MAX);
+        self.next_full_pass = self.next_full_pass.max(ended + rest);
     }
 
     /// Returns the time at which the next [`HomeInput::Tick`] is due.

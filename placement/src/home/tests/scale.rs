@@ -222,6 +222,18 @@ fn pass_over_sleeping_applications_yields_nothing() {
 }
 
 #[test]
+fn pass_that_outlasts_its_pause_is_followed_by_a_rest() {
+    let Fleet { mut home, now, .. } = Fleet::with_apps(2, 300);
+    home.run_full_pass(now, &mut Vec::new());
+    home.agenda.wake_all((1..=300).map(AppUid));
+    let ended = home.next_full_pass + Micros(1);
+    assert!(home.is_long_pass_due(ended));
+    home.rest_after_long_pass(now, ended);
+    assert!(!home.is_long_pass_due(ended + ended.since(now)));
+    assert!(home.is_long_pass_due(ended + Micros::from_secs(5)));
+}
+
+#[test]
 fn cluster_that_returns_is_polled_at_once_for_all_its_copies() {
     let mut fleet = Fleet::with_apps(40, 400);
     let (lead, name) = (fleet.clusters[3].lead, fleet.clusters[3].name.clone());
