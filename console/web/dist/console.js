@@ -4954,6 +4954,7 @@ var CAUSES = {
   RolledBack: { tone: "warning" },
   AppsShort: { tone: "warning", list: "apps", state: "short" },
   AppsWaiting: { tone: "warning", list: "apps", state: "short" },
+  ChannelsForbidden: { tone: "failed" },
   ClustersSilent: { tone: "silent", list: "clusters" },
   NoLead: { tone: "failed", list: "clusters", state: "degraded" },
   Braked: { tone: "failed", list: "clusters", state: "degraded" },
@@ -5733,6 +5734,8 @@ var RELATIONS = {
   ReleasedChannel: { words: "sends, released, to", look: "silent released" },
   RunsOn: { words: "runs on", look: "idle faint" }
 };
+var FORBIDDEN = { words: "is forbidden to send to", look: "failed" };
+var relationOf = ({ kind, forbidden }) => forbidden == null ? RELATIONS[kind] : FORBIDDEN;
 function toneOf3({ kind, state, replicasMissing }) {
   if (state != null) return SOURCE_TONE[state];
   if (kind !== "Service") return "idle";
@@ -5776,11 +5779,11 @@ function Box({ vertex, relations }) {
   ] });
 }
 function Legend2({ edges }) {
-  const kinds = [...new Set(edges.map(({ kind }) => kind))].sort();
-  return /* @__PURE__ */ a4("p", { class: "footnote arrows", children: kinds.map((kind) => /* @__PURE__ */ a4("span", { children: [
-    /* @__PURE__ */ a4("svg", { viewBox: "0 0 28 8", "aria-hidden": "true", class: `arrow ${RELATIONS[kind].look}`, children: /* @__PURE__ */ a4("path", { d: "M0 4H28" }) }),
-    RELATIONS[kind].words
-  ] }, kind)) });
+  const relations = [...new Set([...edges].sort((a5, b4) => a5.kind.localeCompare(b4.kind)).map(relationOf))];
+  return /* @__PURE__ */ a4("p", { class: "footnote arrows", children: relations.map(({ words: words2, look }) => /* @__PURE__ */ a4("span", { children: [
+    /* @__PURE__ */ a4("svg", { viewBox: "0 0 28 8", "aria-hidden": "true", class: `arrow ${look}`, children: /* @__PURE__ */ a4("path", { d: "M0 4H28" }) }),
+    words2
+  ] }, words2)) });
 }
 function Graph({ graph }) {
   const [pointed, setPointed] = s2();
@@ -5798,7 +5801,7 @@ function Graph({ graph }) {
   }
   const cells = arrange2(graph);
   const names = new Map(vertices.map(({ id, name }) => [id, name]));
-  const relationsOf = (id) => edges.filter(({ from }) => from === id).map(({ to, kind }) => `${RELATIONS[kind].words} ${names.get(to)}`);
+  const relationsOf = (id) => edges.filter(({ from }) => from === id).map((edge) => `${relationOf(edge).words} ${names.get(edge.to)}`);
   const width = highest([...cells.values()], left) + BOX2.width;
   const height = highest([...cells.values()], top) + BOX2.height + GAP2.y;
   return /* @__PURE__ */ a4($, { children: [
@@ -5817,14 +5820,15 @@ function Graph({ graph }) {
             children: /* @__PURE__ */ a4("path", { d: "M0 0 8 4 0 8z" })
           }
         ),
-        edges.map(({ from, to, kind }) => {
+        edges.map((edge) => {
+          const { from, to, kind } = edge;
           const [start, end] = [cells.get(from), cells.get(to)];
           if (start === void 0 || end === void 0) return null;
           const isAside = pointed !== void 0 && pointed !== from && pointed !== to;
           return /* @__PURE__ */ a4(
             "g",
             {
-              class: `arrow ${RELATIONS[kind].look} ${isAside ? "aside" : ""}`,
+              class: `arrow ${relationOf(edge).look} ${isAside ? "aside" : ""}`,
               children: /* @__PURE__ */ a4("path", { d: pathOf(start, end), "marker-end": "url(#tip)" })
             },
             `${from} ${to} ${kind}`
@@ -5847,7 +5851,16 @@ function Graph({ graph }) {
         );
       }) })
     ] }) }),
-    /* @__PURE__ */ a4(Legend2, { edges })
+    /* @__PURE__ */ a4(Legend2, { edges }),
+    edges.filter(({ forbidden }) => forbidden != null).map(({ from, to, forbidden }) => /* @__PURE__ */ a4("p", { class: "footnote", children: [
+      names.get(from),
+      " ",
+      FORBIDDEN.words,
+      " ",
+      names.get(to),
+      ": ",
+      forbidden
+    ] }, `${from} ${to}`))
   ] });
 }
 
