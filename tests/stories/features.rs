@@ -1,6 +1,7 @@
 //! The things that a node finds by itself: labels that change while it runs, and its devices and files.
 
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use codeco_console::local::RuntimeKind;
 use codeco_tests::{Story, story};
@@ -15,6 +16,8 @@ pub(crate) const STORIES: &[Story] =
 /// The node with the folders. The other one leads.
 const NODE: &str = "edge-1/node-2";
 const GPU_LABEL: &str = "feature.node.kubernetes.io/gpu";
+/// Time for which a starting agent keeps the labels of its last run.
+const LABELS_KEPT_FOR: Duration = Duration::from_secs(10);
 
 fn write(root: &Path, file: &str, text: &str) {
     let path = root.join(file);
@@ -88,14 +91,21 @@ fn labels_place_a_replica_and_outlast_a_restart(stage: &mut Stage, root: &Path) 
     assert!(tokens.values().all(|place| place.starts_with(NODE)), "{tokens:?}");
 
     // The file's writer starts later than the agent.
-    stage.fleet.kill_agent(1);
-    write(root, "features/gpu", "");
-    stage.fleet.start_agent(1).unwrap();
-    stage.fleet.wait_agent(1).unwrap();
-    let own = stage.run_at(1, &["get", "nodes", "-l", GPU_LABEL]).ok();
-    write(root, "features/gpu", "gpu\nwritten\n");
+    let mut starts = 0;
+    let own = until("a start that is answered while the labels are kept", || {
+        starts += 1;
+        stage.fleet.kill_agent(1);
+        write(root, "features/gpu", "");
+        let began = Instant::now();
+        stage.fleet.start_agent(1).unwrap();
+        stage.fleet.wait_agent(1).unwrap();
+        let own = stage.run_at(1, &["get", "nodes", "-l", GPU_LABEL]).ok();
+        let took = began.elapsed();
+        write(root, "features/gpu", &format!("gpu\nwritten={starts}\n"));
+        await_selected(stage, &format!("feature.node.kubernetes.io/written={starts}"), 1);
+        if took < LABELS_KEPT_FOR { Ok(own) } else { Err(format!("it took {took:?}")) }
+    });
     assert!(own.contains("node-2"), "{own}");
-    await_selected(stage, "feature.node.kubernetes.io/written", 1);
 
     std::fs::remove_file(root.join("features/gpu")).unwrap();
     until("the replica to end with its label", || {
