@@ -259,6 +259,13 @@ fn revoked_node_is_refused_by_all_members_even_after_restarts() {
     stage.run(&["context", "use", "admin"]).ok();
     let printed = stage.run(&["cert", "revoke", "edge-1/node-9"]).failed_with_exit_code(3);
     assert!(printed.contains("edge-1/node-9") && printed.contains("get certs"), "{printed}");
+    // Voters are added one at a time, and of two neither can do without the other.
+    until("all three nodes to vote", || {
+        let clusters = stage.list(&["get", "clusters"]);
+        let electorate = &clusters.first().ok_or("no cluster is listed")?["electorate"];
+        let voters = electorate["voters"].as_array().map_or(0, Vec::len);
+        if voters == 3 { Ok(()) } else { Err(format!("{electorate:#}")) }
+    });
 
     let output = stage.run(&["cert", "revoke", "edge-1/node-3"]).ok();
     assert!(output.contains("edge-1/node-3") && output.contains("revoked"), "{output}");
