@@ -226,7 +226,8 @@ fn source_warnings(replicas: &[ReplicaView], apps: &[AppView], target: &Maintena
             && matches!(Fate::of(row, apps, target), Some(Fate::Moves | Fate::StopsAndMoves))
     };
     let warning = |row: &ReplicaView| {
-        let (name, sources) = (names(std::slice::from_ref(row)), row.sources.join(", "));
+        let name = names(std::slice::from_ref(row));
+        let sources = row.sources.join(", ");
         format!(
             "{name} uses {sources}, and runs on until another place has the sources that it needs; \
              plug them in elsewhere, or scale it to 0"

@@ -141,7 +141,8 @@ fn mark_finished(app: &App, replica: &HomeReplica, has_copy: bool, row: &mut Rep
     let may_wait = service.is_some_and(|service| service.spec.start_within().is_some());
     let delay = if may_wait { "; a run that is due may wait for cleaner electricity" } else { "" };
     if !app.deleting && !row.ready && (next_run.is_some() || app.has_finished(&row.service, row.index)) {
-        (row.phase, row.stale) = (ReplicaPhase::Finished, false);
+        row.phase = ReplicaPhase::Finished;
+        row.stale = false;
         // A drained node no longer holds the finished copy.
         row.node = row.node.take().filter(|_| has_copy);
         row.next_run_at = next_run;

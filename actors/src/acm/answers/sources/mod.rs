@@ -81,7 +81,7 @@ impl Facts for Gossip<'_> {
     fn users(&self, node: &Reporter) -> Vec<(BoundSource, SourceUser)> {
         let mut users = Vec::new();
         self.read(node.id, |view| {
-            // Most nodes have no such copy, and the lookup for each of theirs would be a tenth of a query's time.
+            // Most nodes have no such copy, and a lookup for each of theirs would format its key.
             view.facts().find(|(_, fact)| names_bound_sources(fact))?;
             for copy in view.replicas() {
                 let user = || SourceUser {
