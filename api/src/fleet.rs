@@ -16,6 +16,7 @@ use codeco_transport::identity::{Invitation, TokenId};
 use serde::{Deserialize, Serialize};
 
 use crate::reasons::{Choices, Place, Survey};
+use crate::scan::Scan;
 use crate::{BrakeView, EndpointView, FaultSpec, LostView, MaintenanceView, RebalanceView};
 
 /// Maximum number of sources in one page.
@@ -209,13 +210,13 @@ pub trait Fleet: crate::feed::Feed {
     async fn recommendations(&self, filter: Filter) -> Result<List<RecommendationView>, ApiError>;
     /// Lists nodes.
     async fn nodes(&self, filter: Filter) -> Result<List<NodeView>, ApiError>;
-    /// Lists sources, cluster by cluster. The list has pages even without a `limit`: at most [`SOURCES_PAGE_MAX`] in
-    /// each. Unless `confined_to` is empty, it holds only the classes that those namespaces may use, and their copies.
+    /// Prepares a scan of sources, cluster by cluster, which ignores the filter's `limit`. Unless `confined_to` is
+    /// empty, it has only the classes that those namespaces may use, and their copies.
     async fn sources(
         &self,
         filter: Filter,
         confined_to: Vec<Namespace>,
-    ) -> Result<List<SourceView>, ApiError>;
+    ) -> Result<Scan<SourceView>, ApiError>;
     /// Returns the clusters of which no node is heard.
     fn silent_sites(&self) -> Vec<SilentSite>;
     /// Lists clusters.

@@ -16,6 +16,7 @@
 //! | `*_routes`, `sign_in` | the handlers, most of which call the [`Fleet`](crate::fleet::Fleet) |
 //! | `reasons` | the reasons for a replica's place, for the routes and for `codeco explain` |
 //! | `feed` | the summary, its past and its stream: views, queries, and the interface to the log of changes |
+//! | `scan` | a list that hands out its items one by one |
 //! | `sifting` | the filters by state and text |
 //! | `query` | expressions in CEL over lists |
 //! | `reference` | tests that write `docs/api.md` and `docs/openapi.json` from the table |
@@ -61,6 +62,7 @@ mod route;
 mod router;
 pub mod routes;
 mod rules_routes;
+pub mod scan;
 mod server;
 mod sifting;
 mod sign_in;

@@ -3,12 +3,15 @@
 //! They are applied to the pages of the unfiltered list, so they need no support from the fleet, and `limit` and
 //! `continue` keep their meaning.
 
+use std::ops::ControlFlow;
+
 use codeco_protocol::api::{AppView, ClusterView, EventView, List, NodeView, ReplicaView, SourceView};
 use futures::future::BoxFuture;
 
 use crate::feed::{NodeStates, Search, state_named};
 use crate::fleet::Filter;
 use crate::reply::Reply;
+use crate::scan::Scan;
 
 /// Number of items that are read at once for a page of the filtered list.
 const PAGE_ITEMS: u32 = 500;
@@ -103,6 +106,24 @@ fn take_test<T: Siftable>(filter: &mut Filter) -> Reply<Option<IsWanted<T>>> {
     Ok(Some(Box::new(move |item| {
         has_state.as_ref().is_none_or(|has_state| has_state(item)) && search.finds(|| item.text())
     })))
+}
+
+/// The filters, for a list that is scanned.
+pub(crate) struct Sieve<T>(Option<IsWanted<T>>);
+
+impl<T: Siftable> Sieve<T> {
+    /// Takes the filters out of `filter`.
+    pub(crate) fn take(filter: &mut Filter) -> Reply<Self> {
+        take_test(filter).map(Self)
+    }
+
+    /// Returns a scan of the items that pass.
+    pub(crate) fn wrap(self, scan: Scan<T>) -> Scan<T> {
+        let Some(is_wanted) = self.0 else { return scan };
+        Box::new(move |visit| {
+            scan(&mut |item| if is_wanted(&item) { visit(item) } else { ControlFlow::Continue(()) })
+        })
+    }
 }
 
 /// Reads a part of an unfiltered list.

@@ -59,7 +59,12 @@ pub(crate) async fn show(call: &Call, filter: Filter) -> Reply<GraphView> {
     let (apps, replicas, sources, clusters) = futures::try_join!(
         fleet.apps(up_to(APPS_MAX)),
         fleet.replicas(up_to(REPLICAS_MAX)),
-        fleet.sources(up_to(SOURCES_PAGE_MAX), confined_to),
+        async {
+            crate::scan::first_page(
+                fleet.sources(up_to(SOURCES_PAGE_MAX), confined_to).await?,
+                SOURCES_PAGE_MAX,
+            )
+        },
         fleet.clusters(Filter { cluster: selected.cluster.clone(), ..Filter::default() }),
     )?;
 

@@ -57,6 +57,7 @@ pub(super) struct Budget {
 impl Budget {
     pub(super) fn begin_item(&self) {
         self.built_bytes.store(0, Relaxed);
+        self.read_clock();
     }
 
     pub(super) fn end_thread(&self) {
@@ -79,8 +80,12 @@ impl Budget {
         }
     }
 
-    /// Returns the first limit that was passed.
-    fn excess(&self) -> Option<Excess> {
+    pub(super) fn release_answer(&self, bytes: usize) {
+        self.answer_bytes.fetch_sub(bytes, Relaxed);
+    }
+
+    /// Notes if the time is used up.
+    pub(super) fn read_clock(&self) {
         let now = boot_now().0;
         if now >= self.next_reading_us.load(Relaxed) {
             self.next_reading_us.store(now + READING_PAUSE_US, Relaxed);
@@ -88,12 +93,11 @@ impl Budget {
                 self.exceed(Excess::Time);
             }
         }
-        self.excess.get().copied()
     }
 
     /// Refuses the query if it has passed a limit.
     pub(super) fn ensure_left(&self) -> Reply<()> {
-        let Some(excess) = self.excess() else { return Ok(()) };
+        let Some(excess) = self.excess.get() else { return Ok(()) };
         let message = format!("the query was stopped: {excess}");
         Err(ApiError::new(StatusCode::UNPROCESSABLE_ENTITY, codes::QUERY_TOO_COSTLY, message)
             .next("simplify the expression, or ask about less, as with --cluster"))
@@ -102,6 +106,7 @@ impl Budget {
 
 impl Interrupt for Budget {
     fn is_interrupted(&self) -> bool {
-        self.excess().is_some()
+        self.read_clock();
+        self.excess.get().is_some()
     }
 }

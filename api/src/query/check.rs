@@ -16,6 +16,8 @@ use super::syntax::{RESERVED_FIELD, RESERVED_FIELD_RESPELT};
 /// so the variable of a macro hides neither.
 pub(super) const VALUE_OF: char = '$';
 pub(super) const PRESENCE_OF: char = '?';
+/// Stands between a field and a key, in the variable that holds one entry of a map.
+pub(super) const ENTRY: char = '/';
 /// The function that charges a value to the budget, and returns it.
 pub(super) const METER: &str = "@meter";
 /// The function that matches a text against the pattern with a number.
@@ -73,8 +75,21 @@ impl<'a> Checker<'a> {
                 shape
             }
             Expr::Select(select) => {
-                let shape = member(&self.check(&mut select.operand)?, &select.field).map_err(here)?;
-                if select.test { Shape::Bool } else { shape }
+                let whole = self.check(&mut select.operand)?;
+                let shape = member(&whole, &select.field).map_err(here)?;
+                match &select.operand.expr {
+                    _ if select.test => Shape::Bool,
+                    // An entry of a map is a variable of its own, so that the others are not converted.
+                    Expr::Ident(name)
+                        if name.starts_with(VALUE_OF)
+                            && matches!(whole, Shape::Map(_))
+                            && !name.contains(ENTRY) =>
+                    {
+                        node.expr = Expr::Ident(format!("{name}{ENTRY}{}", select.field));
+                        shape
+                    }
+                    _ => shape,
+                }
             }
             Expr::List(list) => {
                 let parts = list.elements.iter_mut().map(|element| self.part(element));

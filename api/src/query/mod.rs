@@ -1,7 +1,7 @@
 //! The parameters `where`, `columns` and `countBy` of lists: expressions in CEL over the JSON of each item.
 //!
-//! They are evaluated on the pages of the plain list, one page at a time. So the result equals a filter over that
-//! list, shows nothing that the caller could not list, and needs memory for two pages.
+//! They are evaluated on the plain list, one page at a time, or one item where the list can be scanned. So the result
+//! equals a filter over that list, shows nothing that the caller could not list, and needs memory for one page.
 //!
 //! | file | concept |
 //! |---|---|
@@ -10,12 +10,14 @@
 //! | `check` | names and types of an expression; the calls that meter it |
 //! | `pattern` | regular expressions |
 //! | `program` | the evaluation |
+//! | `findings` | the answer |
 //! | `fields`, `values` | the fields that an expression reads, as values of CEL |
 //! | `budget` | the limits on time and memory |
 
 mod budget;
 mod check;
 mod fields;
+mod findings;
 mod pattern;
 mod program;
 mod shape;
@@ -24,25 +26,24 @@ mod syntax;
 mod tests;
 mod values;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::{StatusCode, Uri};
 use codeco_fabric::supervision::spawn_bounded_thread;
-use codeco_protocol::api::{GroupCount, List, QueryView, codes};
-use futures::future::{OptionFuture, join};
+use codeco_protocol::api::{List, codes};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::timeout;
 
+use self::findings::{Findings, Form};
 use self::program::{Judged, Program, Verdict};
 use self::shape::Shape;
 use crate::call::{Call, RequestQuery};
 use crate::fleet::{ApiError, Filter};
 use crate::reply::Reply;
+use crate::scan::Scan;
 use crate::sifting::{self, Fetch, Siftable};
 
 /// Maximum number of queries that a member works on at once.
@@ -140,11 +141,49 @@ where
         return sifting::page(filter, fetch).await;
     }
     let worker = Worker::wait_for_turn(&call.shared.query_turns).await?;
+    let list = answer(&worker, filter.clone(), question, fetch).await?;
+    Ok(with_silent_sites(list, call, &filter))
+}
+
+/// Returns the answer to a question about a list that can be scanned.
+pub(crate) async fn scan<T>(
+    call: &Call,
+    filter: &Filter,
+    question: Question,
+    items: Scan<T>,
+) -> Reply<List<T>>
+where
+    T: Serialize + JsonSchema + Send + 'static,
+{
+    let worker = Worker::wait_for_turn(&call.shared.query_turns).await?;
+    let list = answer_by_scan(&worker, filter, question, items).await?;
+    Ok(with_silent_sites(list, call, filter))
+}
+
+fn with_silent_sites<T>(mut list: List<T>, call: &Call, filter: &Filter) -> List<T> {
     let mut silent = call.fleet().silent_sites();
     silent.retain(|site| filter.cluster.as_ref().is_none_or(|wanted| *wanted == site.cluster));
-    let mut list = answer(&worker, filter, question, fetch).await?;
     list.query.get_or_insert_default().silent = silent;
-    Ok(list)
+    list
+}
+
+fn limit_of(filter: &Filter) -> usize {
+    filter.limit.map_or(PAGE_ITEMS_MAX, |limit| limit.min(PAGE_ITEMS_MAX)) as usize
+}
+
+async fn answer_by_scan<T>(
+    worker: &Worker,
+    filter: &Filter,
+    question: Question,
+    items: Scan<T>,
+) -> Reply<List<T>>
+where
+    T: Serialize + JsonSchema + Send + 'static,
+{
+    let form = Form::of(&question)?;
+    let program = Arc::new(worker.run(move || Program::compile(&question, &Shape::of::<T>())).await?);
+    let mut found = Findings::new(program, form, limit_of(filter));
+    worker.run(move || found.add_scan(items).map(|()| found.finish())).await
 }
 
 async fn answer<T>(
@@ -158,29 +197,23 @@ where
 {
     let form = Form::of(&question)?;
     let program = Arc::new(worker.run(move || Program::compile(&question, &Shape::of::<T>())).await?);
-    let limit = filter.limit.map_or(PAGE_ITEMS_MAX, |limit| limit.min(PAGE_ITEMS_MAX)) as usize;
+    let mut found = Findings::new(Arc::clone(&program), form, limit_of(&filter));
     filter.limit = Some(PAGE_ITEMS_MAX);
-    let mut found = Findings::new(form, program.titles().to_vec());
-    let mut whole = sifting::page(filter.clone(), fetch).await?;
     loop {
-        let room = if form == Form::Counts { usize::MAX } else { limit.saturating_sub(found.listed()) };
-        let following = Filter { continue_from: whole.continue_from.clone(), ..filter.clone() };
-        // The next page is read while the worker's thread judges this one.
-        let read_next = following.continue_from.is_some().then(|| sifting::page(following.clone(), fetch));
-        let (judging, next) = join(worker.judge(&program, whole, room), OptionFuture::from(read_next)).await;
-        let (page, judged) = judging?;
-        if judged.verdicts.len() < page.items.len() {
+        let whole = sifting::page(filter.clone(), fetch).await?;
+        let (mut page, mut judged) = worker.judge(&program, whole, found.room()).await?;
+        let is_full = judged.verdicts.len() < page.items.len();
+        if is_full {
             // Only the fleet can make the token that points at the first match for which there is no room.
             filter.limit = u32::try_from(judged.verdicts.len()).ok();
             let shorter = sifting::page(filter.clone(), fetch).await?;
-            let (page, judged) = worker.judge(&program, shorter, usize::MAX).await?;
-            found.add(page, judged);
+            (page, judged) = worker.judge(&program, shorter, usize::MAX).await?;
+        }
+        filter.continue_from = page.continue_from.clone();
+        found.add_page(page, judged);
+        if is_full || filter.continue_from.is_none() {
             return Ok(found.finish());
         }
-        found.add(page, judged);
-        let Some(next) = next else { return Ok(found.finish()) };
-        whole = next?;
-        filter = following;
     }
 }
 
@@ -229,82 +262,4 @@ fn invalid(message: impl Into<String>) -> ApiError {
     ApiError::new(StatusCode::BAD_REQUEST, codes::INVALID_QUERY, message).next(
         "the fields are those of `-o json`; compare with ==, join with && and ||, and put text in quotes",
     )
-}
-
-/// The form in which matches are returned.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Form {
-    Items,
-    Rows,
-    Counts,
-}
-
-impl Form {
-    fn of(question: &Question) -> Reply<Self> {
-        match (&question.columns, &question.count_by) {
-            (None, None) => Ok(Self::Items),
-            (Some(_), None) => Ok(Self::Rows),
-            (None, Some(_)) => Ok(Self::Counts),
-            (Some(_), Some(_)) => {
-                Err(invalid("a query has columns or countBy, not both").next("leave one out"))
-            }
-        }
-    }
-}
-
-/// An answer under way.
-struct Findings<T> {
-    form: Form,
-    list: List<T>,
-    view: QueryView,
-    /// The counts, by the JSON of their values.
-    groups: BTreeMap<String, GroupCount>,
-    failure: Option<String>,
-}
-
-impl<T> Findings<T> {
-    fn new(form: Form, columns: Vec<String>) -> Self {
-        let view = QueryView { columns, ..QueryView::default() };
-        Self { form, list: List::new("", Vec::new()), view, groups: BTreeMap::new(), failure: None }
-    }
-
-    fn listed(&self) -> usize {
-        self.list.items.len() + self.view.rows.len()
-    }
-
-    fn add(&mut self, mut page: List<T>, judged: Judged) {
-        page.warnings.retain(|warning| !self.list.warnings.contains(warning));
-        self.list.warnings.append(&mut page.warnings);
-        self.list.kind = page.kind;
-        self.list.continue_from = page.continue_from;
-        self.failure = self.failure.take().or(judged.failure);
-        for (item, verdict) in page.items.into_iter().zip(judged.verdicts) {
-            match verdict {
-                Verdict::Matched(values) => self.add_match(item, values),
-                Verdict::NotMatched => self.view.not_matched += 1,
-                Verdict::Unknown => self.view.unknown += 1,
-            }
-        }
-    }
-
-    fn add_match(&mut self, item: T, values: Vec<Value>) {
-        self.view.matched += 1;
-        match self.form {
-            Form::Items => self.list.items.push(item),
-            Form::Rows => self.view.rows.push(values),
-            Form::Counts => {
-                let key = serde_json::to_string(&values).unwrap_or_default();
-                self.groups.entry(key).or_insert(GroupCount { values, count: 0 }).count += 1;
-            }
-        }
-    }
-
-    fn finish(mut self) -> List<T> {
-        self.view.counts = self.groups.into_values().collect();
-        self.view.counts.sort_by_key(|group| std::cmp::Reverse(group.count));
-        let warning =
-            self.failure.map(|why| format!("an expression has failed, which counts as unknown: {why}"));
-        self.list.warnings.extend(warning);
-        List { query: Some(Box::new(self.view)), ..self.list }
-    }
 }

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use cel::common::ast::Expr;
 use cel::common::types::{CelBool, CelInt, CelString, DYN_TYPE, INT_TYPE, STRING_TYPE};
 use cel::common::value::CowVal;
 use cel::context::VariableResolver;
@@ -12,7 +13,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::budget::{Budget, Excess, ITERATIONS_MAX};
-use super::check::{Checker, MATCHES, METER, Mistake, PRESENCE_OF, VALUE_OF, expect};
+use super::check::{Checker, ENTRY, MATCHES, METER, Mistake, PRESENCE_OF, VALUE_OF, expect};
 use super::pattern::SUBJECT_BYTES_MAX;
 use super::shape::Shape;
 use super::syntax::{Parameter, Piece};
@@ -55,6 +56,7 @@ impl Program {
         let budget = Arc::new(Budget::default());
         let mut checker = Checker::new(item);
         let mut compile = |piece: &Piece<'_>, wanted: &Shape| -> Reply<IdedExpr> {
+            budget.read_clock();
             budget.ensure_left()?;
             let (mut expression, source) = piece.parse()?;
             let shape = checker.check(&mut expression).map_err(|Mistake { id, problem }| {
@@ -88,8 +90,7 @@ impl Program {
     pub(super) fn judge<T: Serialize>(&self, items: &[T], mut room: usize) -> Reply<Judged> {
         let mut judged = Judged::default();
         for item in items {
-            let values = fields::pick(item, &self.fields).map_err(|e| ApiError::internal(e.to_string()))?;
-            let verdict = self.judge_one(&Item { names: &self.fields, values }, &mut judged.failure)?;
+            let verdict = self.judge_item(item, &mut judged.failure)?;
             if matches!(verdict, Verdict::Matched(_)) {
                 let Some(left) = room.checked_sub(1) else { break };
                 room = left;
@@ -100,8 +101,20 @@ impl Program {
         Ok(judged)
     }
 
-    fn judge_one(&self, item: &Item<'_>, failure: &mut Option<String>) -> Reply<Verdict> {
+    /// Judges one item. `failure` gets the first failure of an expression other than a missing field.
+    pub(super) fn judge_item(&self, item: &impl Serialize, failure: &mut Option<String>) -> Reply<Verdict> {
+        let values = fields::pick(item, &self.fields).map_err(|e| ApiError::internal(e.to_string()))?;
+        self.evaluate(&Item { names: &self.fields, values }, failure)
+    }
+
+    /// Gives back the room that the values of a match have in the answer, which does not keep them.
+    pub(super) fn release(&self, values: &[Value]) {
+        self.budget.release_answer(values.iter().map(size_of_json).sum());
+    }
+
+    fn evaluate(&self, item: &Item<'_>, failure: &mut Option<String>) -> Reply<Verdict> {
         self.budget.begin_item();
+        self.budget.ensure_left()?;
         let mut context = Context::with_env(Arc::clone(&self.env));
         context.set_variable_resolver(item);
         context.set_interrupt(&*self.budget);
@@ -120,7 +133,12 @@ impl Program {
         }
         let mut values = Vec::with_capacity(self.columns.len());
         for column in &self.columns {
-            let value = self.known(context.resolve(column), failure)?.as_ref().map_or(Value::Null, to_json);
+            let value = match &column.expr {
+                // Most columns are a field, which needs no interpreter.
+                Expr::Ident(variable) if variable.starts_with(VALUE_OF) => item.value(variable).cloned(),
+                _ => self.known(context.resolve(column), failure)?.as_ref().map(to_json),
+            };
+            let value = value.unwrap_or_default();
             self.budget.charge_answer(size_of_json(&value));
             self.budget.ensure_left()?;
             values.push(value);
@@ -159,6 +177,14 @@ impl Item<'_> {
     fn field(&self, wanted: &str) -> Option<&Value> {
         self.values[self.names.iter().position(|name| name == wanted)?].as_ref()
     }
+
+    fn value(&self, variable: &str) -> Option<&Value> {
+        let name = variable.strip_prefix(VALUE_OF)?;
+        match name.split_once(ENTRY) {
+            Some((field, key)) => self.field(field)?.get(key),
+            None => self.field(name),
+        }
+    }
 }
 
 impl VariableResolver for Item<'_> {
@@ -166,7 +192,7 @@ impl VariableResolver for Item<'_> {
         if let Some(name) = variable.strip_prefix(PRESENCE_OF) {
             return Some(CowVal::owned(CelBool::from(self.field(name).is_some())));
         }
-        Some(CowVal::Owned(to_cel(self.field(variable.strip_prefix(VALUE_OF)?)?)))
+        Some(CowVal::Owned(to_cel(self.value(variable)?)))
     }
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use codeco_protocol::api::{AppView, NodeView, ReplicaView, SourceView};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::*;
 
@@ -38,7 +38,25 @@ async fn ask_about(sources: &[SourceView], filter: Filter, question: Question) -
         std::future::ready(Ok(List { continue_from, ..List::new("Source", sources[first..end].to_vec()) }))
             .boxed()
     };
-    answer(&worker(), filter, question, &fetch).await
+    let paged = answer(&worker(), filter.clone(), question.clone(), &fetch).await;
+    let scanned = answer_by_scan(&worker(), &filter, question, scan_of(sources.to_vec(), &filter)).await;
+    match (&paged, &scanned) {
+        (Ok(paged), Ok(scanned)) => assert!(json!(paged) == json!(scanned), "pages and a scan differ"),
+        (Err(paged), Err(scanned)) => assert_eq!(paged.body.code, scanned.body.code),
+        _ => panic!("only one of pages and a scan has an answer"),
+    }
+    scanned
+}
+
+fn scan_of(sources: Vec<SourceView>, filter: &Filter) -> Scan<SourceView> {
+    let first: usize = filter.continue_from.as_ref().map_or(0, |token| token.parse().unwrap());
+    Box::new(move |visit| {
+        let end = sources.into_iter().skip(first).position(|source| visit(source).is_break());
+        Ok(List {
+            continue_from: end.map(|end| (first + end).to_string()),
+            ..List::new("Source", Vec::new())
+        })
+    })
 }
 
 /// Asks about the sources 0 to 29.
@@ -142,6 +160,14 @@ async fn columns_and_counts_take_the_place_of_the_items() {
         json!(counts),
         json!([[["Fresh", "edge-1"], 15], [["Fresh", "edge-0"], 12], [["Stale", "edge-0"], 3]])
     );
+}
+
+#[tokio::test]
+async fn counts_take_room_for_each_group_and_not_for_each_item() {
+    let long = SourceView { address: Some("a".repeat(4_000)), ..source(1) };
+    let counted = Question { count_by: Some("address".to_owned()), ..Question::default() };
+    let list = ask_about(&vec![long; 2_200], Filter::default(), counted).await.unwrap();
+    assert_eq!(list.query.unwrap().counts[0].count, 2_200);
 }
 
 #[tokio::test]

@@ -362,7 +362,7 @@ impl Fleet for FakeFleet {
         &self,
         filter: Filter,
         confined_to: Vec<Namespace>,
-    ) -> Result<List<SourceView>, ApiError> {
+    ) -> Result<codeco_api::scan::Scan<SourceView>, ApiError> {
         let mut sources = self.sources.lock().unwrap().clone();
         let is_named = |source: &SourceView, name: &String| source.class == *name || source.name() == *name;
         sources.retain(|source| filter.source.as_ref().is_none_or(|name| is_named(source, name)));
@@ -371,9 +371,13 @@ impl Fleet for FakeFleet {
             source.used_by.retain(|user| confined_to.contains(&user.namespace));
         }
         let first: usize = filter.continue_from.and_then(|token| token.parse().ok()).unwrap_or(0);
-        let end = filter.limit.map_or(usize::MAX, |limit| first + limit as usize).min(sources.len());
-        let continue_from = (end < sources.len()).then(|| end.to_string());
-        Ok(List { continue_from, ..List::new("Source", sources[first..end].to_vec()) })
+        Ok(Box::new(move |visit| {
+            let end = sources.into_iter().skip(first).position(|source| visit(source).is_break());
+            Ok(List {
+                continue_from: end.map(|end| (first + end).to_string()),
+                ..List::new("Source", Vec::new())
+            })
+        }))
     }
 
     fn silent_sites(&self) -> Vec<SilentSite> {

@@ -356,8 +356,8 @@ impl Fleet for MemberFleet {
         &self,
         filter: Filter,
         confined_to: Vec<Namespace>,
-    ) -> Result<List<SourceView>, ApiError> {
-        self.list_sources(&filter, &confined_to).await
+    ) -> Result<codeco_api::scan::Scan<SourceView>, ApiError> {
+        self.scan_sources(filter, confined_to).await
     }
 
     fn silent_sites(&self) -> Vec<SilentSite> {

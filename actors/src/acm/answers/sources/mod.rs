@@ -8,12 +8,14 @@ mod page;
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use codeco_api::fleet::{ApiError, Filter};
+use codeco_api::scan::Scan;
 use codeco_fabric::clock::{boot_now, wall_now};
 use codeco_fabric::peers::SharedState;
 use codeco_membership::{Liveness, View};
-use codeco_protocol::api::{List, NodeStatus, SilentSite, SourceUser, SourceView};
+use codeco_protocol::api::{NodeStatus, SilentSite, SourceUser, SourceView};
 use codeco_protocol::gossip::Fact;
 use codeco_protocol::ids::{ClusterName, MemberId, Namespace, NodeName};
 use codeco_protocol::sources::{BoundSource, BoundSources, NodeSources};
@@ -100,43 +102,42 @@ impl Facts for Gossip<'_> {
 }
 
 impl MemberFleet {
-    pub(super) async fn list_sources(
+    pub(super) async fn scan_sources(
         &self,
-        filter: &Filter,
-        confined_to: &[Namespace],
-    ) -> Result<List<SourceView>, ApiError> {
-        self.refer_to_cluster(filter).await?;
+        filter: Filter,
+        confined_to: Vec<Namespace>,
+    ) -> Result<Scan<SourceView>, ApiError> {
+        self.refer_to_cluster(&filter).await?;
         if let Some(wanted) = &filter.cluster
             && self.is_unreported(&*self.survey_of(Some(wanted)).await, wanted)
         {
             let message = format!("cluster {wanted} is unknown without a hub: no agent has heard of it");
             return Err(unreported(wanted, message));
         }
-        let warning = self.warn_of_other_clusters(filter).await;
-        let shared_state = &*self.member.shared_state;
+        let warning = self.warn_of_other_clusters(&filter).await;
+        let shared_state = Arc::clone(&self.member.shared_state);
         let classes = self.member.classes().get();
-        let mut page = Page::new(filter, &classes, confined_to, wall_now())?;
-        let gossip = Gossip { shared_state, own: own_node_view(shared_state, boot_now()) };
-        // An agent hears only a few nodes of other clusters, and a part would pass for the whole.
-        let is_known = |cluster: &ClusterName| shared_state.own.cluster().is_none_or(|own| own == cluster);
-        if page.is_first() {
-            for (cluster, nodes) in
-                self.unseen_nodes(&gossip.own).iter().filter(|(cluster, _)| is_known(cluster))
-            {
+        let own = own_node_view(&shared_state, boot_now());
+        let is_first = filter.continue_from.as_ref().is_none_or(String::is_empty);
+        let unseen = if is_first { self.unseen_nodes(&own) } else { BTreeMap::new() };
+        Ok(Box::new(move |visit| {
+            let mut page = Page::new(&filter, &classes, &confined_to, wall_now())?;
+            let gossip = Gossip { shared_state: &shared_state, own };
+            // An agent hears only a few nodes of other clusters, and a part would pass for the whole.
+            let is_known =
+                |cluster: &ClusterName| shared_state.own.cluster().is_none_or(|own| own == cluster);
+            for (cluster, nodes) in unseen.iter().filter(|(cluster, _)| is_known(cluster)) {
                 page.add_unseen(cluster, nodes);
             }
-        }
-        let nodes = gossip.nodes(|cluster| is_known(cluster) && page.covers(cluster));
-        for of_cluster in nodes.chunk_by(|(one, _), (other, _)| one == other) {
-            let reporters = of_cluster.iter().filter_map(|(_, id)| gossip.reporter(*id)).collect();
-            page.add_cluster(&of_cluster[0].0, reporters, &gossip);
-            if page.is_full() {
-                break;
-            }
-        }
-        let mut list = page.finish();
-        list.warnings.extend(warning);
-        Ok(list)
+            let nodes = gossip.nodes(|cluster| is_known(cluster) && page.covers(cluster));
+            let end = nodes.chunk_by(|(one, _), (other, _)| one == other).try_for_each(|of_cluster| {
+                let reporters = of_cluster.iter().filter_map(|(_, id)| gossip.reporter(*id)).collect();
+                page.visit_cluster(&of_cluster[0].0, reporters, &gossip, visit)
+            });
+            let mut list = page.finish(end.break_value().as_ref());
+            list.warnings.extend(warning);
+            Ok(list)
+        }))
     }
 
     /// Returns the nodes that fell silent before this member started, so that it has no facts of them. Their leads

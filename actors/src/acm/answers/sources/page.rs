@@ -4,10 +4,12 @@
 //! that begins within a cluster's nodes decodes none of those before it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use codeco_api::fleet::{ApiError, Filter, SOURCES_PAGE_MAX};
-use codeco_placement::sources::{SourcesByNode, listings, span_in_words};
+use codeco_api::fleet::{ApiError, Filter};
+use codeco_api::scan::Visit;
+use codeco_placement::sources::{Listing, SourcesByNode, listings, span_in_words};
 use codeco_protocol::api::{List, SourceStatus, SourceUser, SourceView};
 use codeco_protocol::ids::{ClusterName, MemberId, Namespace, NodeName};
 use codeco_protocol::sources::{
@@ -18,6 +20,8 @@ use codeco_protocol::units::{Micros, WallTime};
 /// Maximum number of warnings of a page, and of the nodes that one of them names.
 const WARNINGS_MAX: usize = 20;
 const NAMED_MAX: usize = 5;
+/// Number of devices that wait in memory for the streams of their cluster. Later ones are decoded a second time.
+const DEVICES_KEPT_MAX: usize = 1_000;
 
 /// A node whose sources are listed.
 #[derive(Debug, Clone)]
@@ -61,7 +65,16 @@ struct Found<'a> {
     report: &'a ClassReport,
 }
 
-/// A page under way.
+/// The decoded facts of a cluster.
+#[derive(Default)]
+struct Read {
+    /// The streams that the cluster shares, as the nodes that are heard and the silent ones list them.
+    heard: SourcesByNode,
+    silent: SourcesByNode,
+    devices: BTreeMap<MemberId, NodeSources>,
+}
+
+/// A page under way. Its visitor decides where it ends.
 pub(super) struct Page<'a> {
     filter: &'a Filter,
     classes: &'a SourceClasses,
@@ -70,9 +83,6 @@ pub(super) struct Page<'a> {
     wanted_class: Option<&'a str>,
     wanted_id: Option<&'a str>,
     first: Position<'a>,
-    limit: usize,
-    /// One more than the limit at most. That one becomes the token.
-    items: Vec<SourceView>,
     warnings: Vec<String>,
 }
 
@@ -99,8 +109,6 @@ impl<'a> Page<'a> {
             wanted_class: name.next(),
             wanted_id: name.next(),
             first: [cluster, node, class, id, first_user],
-            limit: filter.limit.map_or(SOURCES_PAGE_MAX, |limit| limit.min(SOURCES_PAGE_MAX)) as usize,
-            items: Vec::new(),
             warnings: Vec::new(),
         })
     }
@@ -109,14 +117,6 @@ impl<'a> Page<'a> {
     pub(super) fn covers(&self, cluster: &ClusterName) -> bool {
         cluster.as_str() >= self.first[0]
             && self.filter.cluster.as_ref().is_none_or(|wanted| wanted == cluster)
-    }
-
-    pub(super) fn is_full(&self) -> bool {
-        self.items.len() > self.limit
-    }
-
-    pub(super) fn is_first(&self) -> bool {
-        self.first[0].is_empty()
     }
 
     /// Warns of silent nodes of which this member has no facts.
@@ -133,27 +133,48 @@ impl<'a> Page<'a> {
         }
     }
 
-    /// Adds the sources of a cluster. Clusters MUST come in the order of their names.
-    pub(super) fn add_cluster(&mut self, cluster: &ClusterName, mut nodes: Vec<Reporter>, facts: &dyn Facts) {
+    /// Shows the sources of a cluster to `visit`. Clusters MUST come in the order of their names.
+    pub(super) fn visit_cluster(
+        &mut self,
+        cluster: &ClusterName,
+        mut nodes: Vec<Reporter>,
+        facts: &dyn Facts,
+        visit: Visit<'_, SourceView>,
+    ) -> ControlFlow<SourceView> {
         // Of a reinstalled machine and its predecessor, the one that lives counts.
         nodes.sort_by(|a, b| (&a.name, !a.is_heard, a.age_ms).cmp(&(&b.name, !b.is_heard, b.age_ms)));
         nodes.dedup_by(|later, earlier| later.name == earlier.name);
+        let first_node = if cluster.as_str() == self.first[0] { self.first[1] } else { "" };
+        let mut read =
+            if first_node.is_empty() { self.read(cluster, &nodes, facts) } else { Read::default() };
+        self.streams(cluster, &nodes, [read.heard, read.silent], facts)
+            .into_iter()
+            .try_for_each(&mut *visit)?;
+        for node in
+            nodes.iter().filter(|node| node.name.as_str() >= first_node && self.shows_node(&node.name))
+        {
+            let Some(fact) = read.devices.remove(&node.id).or_else(|| self.shown_sources(node, facts)) else {
+                continue;
+            };
+            self.visit_devices(cluster, node, fact, facts, visit)?;
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn shown_sources(&self, node: &Reporter, facts: &dyn Facts) -> Option<NodeSources> {
+        let mut fact = facts.sources(node)?;
+        fact.classes.retain(|class, _| self.shows_class(class));
+        Some(fact)
+    }
+
+    /// Decodes the facts of all nodes of a cluster, and warns of their problems unless an earlier page has.
+    fn read(&mut self, cluster: &ClusterName, nodes: &[Reporter], facts: &dyn Facts) -> Read {
         let is_continued = cluster.as_str() == self.first[0];
-        let first_node = if is_continued { self.first[1] } else { "" };
-        let needs_streams = first_node.is_empty();
-        let room = self.limit + 1 - self.items.len();
-        let mut devices = Vec::new();
-        let mut heard = SourcesByNode::new();
-        let mut silent = SourcesByNode::new();
+        let mut read = Read::default();
+        let mut devices_kept = 0;
         let mut problems = Problems::new();
-        for node in nodes.iter().filter(|node| node.name.as_str() >= first_node) {
-            if !needs_streams && devices.len() >= room {
-                break;
-            }
-            let mut fact = facts.sources(node);
-            if let Some(fact) = &mut fact {
-                fact.classes.retain(|class, _| self.shows_class(class));
-            }
+        for node in nodes {
+            let fact = self.shown_sources(node, facts);
             if !is_continued && node.is_heard && self.shows_node(&node.name) {
                 for problem in self.problems_of(node, fact.as_ref()) {
                     problems.entry(problem).or_default().push(&node.name);
@@ -162,32 +183,32 @@ impl<'a> Page<'a> {
             let Some(mut fact) = fact else { continue };
             let shared = fact.classes.extract_if(.., |_, report| report.reach() == Reach::Cluster);
             let streams = NodeSources { classes: shared.collect() };
-            if needs_streams && !streams.classes.is_empty() {
-                let of_its_kind = if node.is_heard { &mut heard } else { &mut silent };
+            if !streams.classes.is_empty() {
+                let of_its_kind = if node.is_heard { &mut read.heard } else { &mut read.silent };
                 of_its_kind.insert(node.id, Arc::new(streams));
             }
-            if devices.len() < room && self.shows_node(&node.name) {
-                self.add_devices(cluster, node, fact, facts, &mut devices);
+            if devices_kept < DEVICES_KEPT_MAX {
+                devices_kept += fact.classes.values().map(|report| report.sources.len()).sum::<usize>();
+                read.devices.insert(node.id, fact);
             }
         }
-        let streams = self.streams(cluster, &nodes, [&heard, &silent], facts);
-        self.items.extend(streams.into_iter().chain(devices).take(room));
         for (problem, nodes) in &problems {
             self.warnings.push(format!("{}: {problem}", named(cluster, nodes)));
         }
+        read
     }
 
-    pub(super) fn finish(mut self) -> List<SourceView> {
-        let next = if self.is_full() { self.items.pop() } else { None };
+    /// Returns the list without its items. `next` is the source with which the next page begins.
+    pub(super) fn finish(mut self, next: Option<&SourceView>) -> List<SourceView> {
         let continue_from = next.map(|next| {
-            let [cluster, node, class, id, first_user] = position_of(&next);
+            let [cluster, node, class, id, first_user] = position_of(next);
             [cluster, node, class, first_user, id].join("/")
         });
         if self.warnings.len() > WARNINGS_MAX {
             let more = self.warnings.split_off(WARNINGS_MAX).len();
             self.warnings.push(format!("{more} more warnings about sources are left out; name a --cluster"));
         }
-        List { warnings: self.warnings, continue_from, ..List::new("Source", self.items) }
+        List { warnings: self.warnings, continue_from, ..List::new("Source", Vec::new()) }
     }
 
     /// Returns `true` if the class is wanted, and the caller may see it. A class that this member lacks allows no
@@ -247,16 +268,17 @@ impl<'a> Page<'a> {
         users
     }
 
-    fn add_devices(
+    fn visit_devices(
         &self,
         cluster: &ClusterName,
         node: &Reporter,
-        fact: NodeSources,
+        mut fact: NodeSources,
         facts: &dyn Facts,
-        views: &mut Vec<SourceView>,
-    ) {
+        visit: Visit<'_, SourceView>,
+    ) -> ControlFlow<SourceView> {
+        fact.classes.retain(|_, report| report.reach() != Reach::Cluster);
         if fact.classes.is_empty() {
-            return;
+            return ControlFlow::Continue(());
         }
         let users = self.users([node], facts);
         let name = node.name.as_str();
@@ -269,9 +291,10 @@ impl<'a> Page<'a> {
                 let Some(mut view) = self.view(&found, source, &users) else { continue };
                 view.node = Some(node.name.clone());
                 view.nodes = vec![node.name.clone()];
-                views.push(view);
+                visit(view)?;
             }
         }
+        ControlFlow::Continue(())
     }
 
     /// Returns the streams that a cluster shares. A silent node's word counts only where no other lists the stream.
@@ -279,36 +302,54 @@ impl<'a> Page<'a> {
         &self,
         cluster: &ClusterName,
         nodes: &[Reporter],
-        [heard, silent]: [&SourcesByNode; 2],
+        mut reports: [SourcesByNode; 2],
         facts: &dyn Facts,
     ) -> Vec<SourceView> {
-        if heard.is_empty() && silent.is_empty() {
+        if reports.iter().all(SourcesByNode::is_empty) {
             return Vec::new();
         }
         let users = self.users(nodes, facts);
-        let mut views = Vec::new();
-        let mut listed = BTreeSet::new();
-        for reports in [heard, silent] {
-            for listing in listings(reports) {
-                let class = listing.class;
-                let id = listing.source.id.as_str();
-                let broker = listing.report.broker.as_str();
-                if !listed.insert((class, id, broker)) {
-                    continue;
-                }
-                let Some(watcher) = nodes.iter().find(|node| node.id == listing.watcher) else { continue };
-                let found = Found { cluster, watcher, class, report: listing.report };
-                let Some(mut view) = self.view(&found, listing.source.clone(), &users) else { continue };
-                let reaches = |node: &&Reporter| {
-                    let report = reports.get(&node.id).and_then(|fact| fact.classes.get(class));
-                    report.is_some_and(|it| it.watch() != WatchState::Blind && it.broker == broker)
-                };
-                view.nodes = nodes.iter().filter(reaches).map(|node| node.name.clone()).collect();
-                let is_in_reach = self.filter.node.as_ref().is_none_or(|wanted| view.nodes.contains(wanted));
-                if is_in_reach && self.shows_source(position_of(&view)) {
-                    views.push(view);
-                }
+        let [heard, silent] = reports.each_ref().map(listings);
+        let mut unheard: BTreeMap<_, _> =
+            silent.iter().map(|listing| (stream_of(listing), listing)).collect();
+        for listing in &heard {
+            unheard.remove(&stream_of(listing));
+        }
+        let mut views = Vec::with_capacity(heard.len());
+        let mut origins = Vec::with_capacity(heard.len());
+        for listing in heard.iter().chain(unheard.into_values()) {
+            let Listing { class, report, source, .. } = *listing;
+            let Some(watcher) = nodes.iter().find(|node| node.id == listing.watcher) else { continue };
+            let found = Found { cluster, watcher, class, report };
+            let outline = Source {
+                id: source.id.clone(),
+                state: source.state,
+                since_ms: source.since_ms,
+                ..Source::default()
+            };
+            let Some(mut view) = self.view(&found, outline, &users) else { continue };
+            let reaches = |node: &&Reporter| {
+                let theirs = reports[usize::from(!watcher.is_heard)]
+                    .get(&node.id)
+                    .and_then(|fact| fact.classes.get(class));
+                theirs.is_some_and(|it| it.watch() != WatchState::Blind && it.broker == report.broker)
+            };
+            view.nodes = nodes.iter().filter(reaches).map(|node| node.name.clone()).collect();
+            let is_in_reach = self.filter.node.as_ref().is_none_or(|wanted| view.nodes.contains(wanted));
+            if is_in_reach && self.shows_source(position_of(&view)) {
+                views.push(view);
+                origins
+                    .push((listing.watcher, report.sources.iter().position(|it| std::ptr::eq(it, source))));
             }
+        }
+        // The details are most of a view. They are moved, which has to wait until no listing borrows them.
+        for (view, (watcher, index)) in views.iter_mut().zip(origins) {
+            let fact = reports.iter_mut().find_map(|by_node| by_node.get_mut(&watcher)).map(Arc::make_mut);
+            let source = fact.and_then(|fact| fact.classes.get_mut(&view.class)?.sources.get_mut(index?));
+            let Source { address, device, attributes, .. } = source.map(std::mem::take).unwrap_or_default();
+            view.address = unless_empty(address);
+            view.device = unless_empty(device);
+            view.attributes = attributes;
         }
         views.sort_by(|a, b| position_of(a).cmp(&position_of(b)));
         views
@@ -342,8 +383,8 @@ impl<'a> Page<'a> {
             since: WallTime(source.since_ms),
             last_data_age_ms: (state == SourceStatus::Stale).then_some(silence_ms),
             stale_after_ms,
-            address: Some(source.address).filter(|address| !address.is_empty()),
-            device: Some(source.device).filter(|device| !device.is_empty()),
+            address: unless_empty(source.address),
+            device: unless_empty(source.device),
             attributes: source.attributes,
             exclusive: report.exclusive,
             residency: self.classes.get(class).map(|class| class.residency.clone()),
@@ -351,6 +392,15 @@ impl<'a> Page<'a> {
             age_ms: watcher.age_ms,
         })
     }
+}
+
+/// Returns the class, the id and the broker of a stream.
+fn stream_of<'a>(listing: &Listing<'a>) -> [&'a str; 3] {
+    [listing.class, &listing.source.id, &listing.report.broker]
+}
+
+fn unless_empty(text: String) -> Option<String> {
+    Some(text).filter(|text| !text.is_empty())
 }
 
 fn blindness(report: &ClassReport) -> &str {

@@ -4,6 +4,7 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use codeco_api::fleet::{Filter, SOURCES_PAGE_MAX};
+use codeco_api::scan::{Visit, first_page};
 use codeco_protocol::api::{List, Selector, SourceStatus, SourceUser, SourceView};
 use codeco_protocol::ids::{ClusterName, MemberId, Namespace, NodeName};
 use codeco_protocol::sources::{
@@ -86,12 +87,14 @@ impl Fleet {
 
     fn page(&self, filter: &Filter, confined_to: &[Namespace]) -> List<SourceView> {
         let mut page = Page::new(filter, &self.classes, confined_to, NOW).unwrap();
-        for (cluster, nodes) in &self.clusters {
-            if page.covers(cluster) && !page.is_full() {
-                page.add_cluster(cluster, nodes.clone(), self);
-            }
-        }
-        page.finish()
+        let covered: Vec<_> = self.clusters.iter().filter(|(cluster, _)| page.covers(cluster)).collect();
+        let scan = |visit: Visit<'_, SourceView>| {
+            let end = covered
+                .iter()
+                .try_for_each(|(cluster, nodes)| page.visit_cluster(cluster, (*nodes).clone(), self, visit));
+            Ok(page.finish(end.break_value().as_ref()))
+        };
+        first_page(scan, filter.limit.unwrap_or(SOURCES_PAGE_MAX)).unwrap()
     }
 
     fn all(&self) -> List<SourceView> {
@@ -236,7 +239,7 @@ fn node_that_fell_silent_before_the_member_started_is_named_where_it_could_have_
     let warnings = |fleet: &Fleet, filter: Filter| {
         let mut page = Page::new(&filter, &fleet.classes, &[], NOW).unwrap();
         page.add_unseen(&"a".parse().unwrap(), &["off".parse().unwrap()].into());
-        page.finish().warnings
+        page.finish(None).warnings
     };
     let mut fleet = Fleet::default();
     assert_eq!(warnings(&fleet, Filter::default()), [""; 0], "there is no class");
