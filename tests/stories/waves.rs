@@ -41,6 +41,8 @@ fn bad_version_stops_at_one_cluster_and_good_one_waits_for_a_window() {
     );
 
     let good = shop("exec sleep 2000").to_string();
+    let plan = stage.run_with(&["plan", "-f", "-"], &good);
+    assert!(plan.stderr.contains("would wait in cluster edge-3: its window never opens"), "{plan:?}");
     stage.run_with(&["apply", "-f", "-"], &good).ok();
     let waiting = stage.await_output(&status, "generation 4 is in 2 of 3 clusters");
     assert!(waiting.contains("its window never opens"), "{waiting}");

@@ -71,6 +71,8 @@ pub struct Plan {
     pub silent: Vec<ClusterName>,
     /// Warnings about data that a service would not find.
     pub data_warnings: Vec<String>,
+    /// The clusters in which a change would wait for a maintenance window.
+    pub closed: Vec<codeco_protocol::api::SiteView>,
     /// The source of each replica of a service with `each: source`, as `CLASS/ID`.
     pub sources: BTreeMap<ReplicaId, String>,
 }
@@ -231,6 +233,7 @@ impl Home {
             replicas: Vec::new(),
             silent: Vec::new(),
             data_warnings,
+            closed: Vec::new(),
             sources: BTreeMap::new(),
         };
         plan.silent.extend(bidding.asked.iter().filter(|name| !bidding.answers.contains_key(*name)).cloned());
@@ -254,6 +257,7 @@ impl Home {
             plan.replicas.extend(planned);
         }
         plan.replicas.sort_by(|a, b| a.replica.cmp(&b.replica));
+        plan.closed = self.closed_sites(&app, &plan.replicas);
         plan
     }
 

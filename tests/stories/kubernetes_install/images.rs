@@ -25,7 +25,9 @@ fn import_image(stage: &Stage, node: &RealNode, name: &str) {
     let (link, archive) = (stage.folder.path().join(name), stage.folder.path().join("image.tar"));
     std::os::unix::fs::symlink(program(), &link).unwrap();
     let tag = format!("{name}:{}", env!("CARGO_PKG_VERSION"));
-    assert!(Command::new(deploy("images/pack")).arg(link).arg(tag).arg(&archive).status().unwrap().success());
+    let mut pack = Command::new("sh");
+    pack.args(["-c", r#"umask 077 && exec "$@""#, "sh"]).arg(deploy("images/pack"));
+    assert!(pack.arg(link).arg(tag).arg(&archive).status().unwrap().success());
     node.containers().import(&archive).unwrap();
 }
 

@@ -11,7 +11,9 @@ use codeco_placement::home::{ApplyError, Binding, Home, Plan, PlanAction, PlanEn
 use codeco_placement::ledger::Maintenance;
 use codeco_placement::ranking::feasibility::names_full_link;
 use codeco_placement::spec::app_spec;
-use codeco_protocol::api::{CodecoApp, PlanView, PlannedAction, PlannedReplica, codes, differences};
+use codeco_protocol::api::{
+    CodecoApp, PlanView, PlannedAction, PlannedReplica, SiteView, codes, differences,
+};
 use codeco_protocol::ids::{AppUid, ClusterName, NodeName, ReplicaId};
 
 use super::applying::{apply_error, poll_pause};
@@ -96,7 +98,7 @@ impl MemberFleet {
                 None => tokio::time::sleep(poll_pause(began.elapsed())).await,
             }
         };
-        let Plan { generation, mut replicas, silent, data_warnings, sources } = plan;
+        let Plan { generation, mut replicas, silent, data_warnings, closed, sources } = plan;
         if replicas.iter().any(|entry| entry.action == PlanAction::Change) {
             let manifest = app.clone();
             let correct = move |home: &Home| {
@@ -106,6 +108,7 @@ impl MemberFleet {
             replicas = self.read_home(correct).await?;
         }
         warnings.extend(data_warnings);
+        warnings.extend(window_warning(&closed));
         warnings.extend(silent.iter().map(|cluster| format!("cluster {cluster} did not bid in time")));
         let has_changes = existing.map(|(old_generation, _)| old_generation) != Some(generation);
         let replicas = replicas.into_iter().map(|planned| planned_view(planned, &sources)).collect();
@@ -166,6 +169,17 @@ impl MemberFleet {
         let answer = self.inspect_node(id, InspectRequest::Maintenance(maintenance)).await;
         answer.map(|_| ()).map_err(|e| unreachable(e.to_string()))
     }
+}
+
+/// Returns one warning for all clusters in which a change would wait.
+fn window_warning(closed: &[SiteView]) -> Option<String> {
+    let (first, others) = closed.split_first()?;
+    let warning = format!("the change would wait in cluster {}: {}", first.cluster, first.message);
+    Some(match others.len() {
+        0 => warning,
+        1 => format!("{warning}; another cluster has a closed window too"),
+        more => format!("{warning}; {more} other clusters have closed windows too"),
+    })
 }
 
 fn planned_view(planned: PlanEntry, sources: &BTreeMap<ReplicaId, String>) -> PlannedReplica {

@@ -1,10 +1,12 @@
 //! The wall clock of a home, and the state of a cluster's maintenance window.
 
+use std::collections::BTreeSet;
+
 use codeco_protocol::api::{SiteState, SiteView, WINDOW_LABEL, Window, rfc3339};
 use codeco_protocol::ids::ClusterName;
 use codeco_protocol::units::{BootTime, WallTime};
 
-use crate::home::{App, Home, ServiceSpec};
+use crate::home::{App, Home, PlanAction, PlanEntry, ServiceSpec};
 
 /// A reading that differs by no more than this from the expected time is ignored. Readings arrive with
 /// varying delay, and an announced time must not change with each.
@@ -48,6 +50,21 @@ impl Home {
         let is_open = |window: Window| self.wall.now().is_some_and(|now| window.is_open(now));
         app.policy().is_none_or(|policy| policy.emergency(service).is_none())
             && self.window_of(cluster).is_some_and(|window| !window.is_ok_and(is_open))
+    }
+
+    /// Describes the clusters whose windows would hold back the changes of a plan for `app`.
+    pub(in crate::home) fn closed_sites(&self, app: &App, planned: &[PlanEntry]) -> Vec<SiteView> {
+        let mut closed = BTreeSet::new();
+        for entry in planned.iter().filter(|entry| entry.action == PlanAction::Change) {
+            let Some((service, (cluster, _))) = app.service(&entry.replica.service).zip(entry.from.as_ref())
+            else {
+                continue;
+            };
+            if !service.spec.is_job() && self.is_window_closed(app, service, cluster) {
+                closed.insert(cluster);
+            }
+        }
+        closed.into_iter().map(|cluster| self.closed_site(cluster)).collect()
     }
 
     /// Describes a cluster whose window is closed.
