@@ -8,17 +8,20 @@
 //! | `border` | the flows that residency forbids |
 //! | `tcp`, `udp` | the bytes of a flow |
 //! | `line`, `upkeep` | lines, and the periodic work on them |
+//! | `losses`, `tally` | the counts of a channel, and of all that it refuses or drops |
 //! | `shares` | the division of a link |
 //! | `measuring` | bandwidth |
 
 mod border;
 mod finder;
 mod line;
+mod losses;
 mod measuring;
 mod receiving;
 mod sending;
 mod shares;
 mod subscription;
+mod tally;
 mod tcp;
 mod udp;
 mod upkeep;
@@ -42,6 +45,7 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, watch};
 
 pub(super) use finder::finder_child;
 use line::{Line, Reservation};
+pub use losses::Loss;
 pub use receiving::Receivers;
 pub use sending::Route;
 pub use udp::{UdpEnd, receive_datagram};
@@ -89,6 +93,7 @@ pub struct Channels {
     /// Marked when a dial has ended.
     dialled: watch::Sender<()>,
     flows: Arc<Semaphore>,
+    tallies: tally::Tallies,
     /// The trunks that other agents have dialled. They wait here during a restart.
     trunks: tokio::sync::Mutex<mpsc::Receiver<Trunk>>,
     /// The tasks of lines and of the flows that arrive on them.
@@ -129,6 +134,7 @@ impl Channels {
             lines: Mutex::default(),
             dialled: watch::Sender::new(()),
             flows: Arc::new(Semaphore::new(usize::try_from(flows).unwrap_or(0))),
+            tallies: tally::Tallies::default(),
             trunks: tokio::sync::Mutex::new(trunks),
             tasks: TaskGroup::default(),
             line_opened: Notify::new(),

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-use codeco_protocol::api::{ReceiverView, TrafficStatus, TrafficView};
+use codeco_protocol::api::{LossReason, ReceiverView, TrafficStatus, TrafficView};
 use codeco_protocol::channels::{
     Answer, FlowKind, FlowRequest, Host, Opening, Outlet, ServiceKey, Serving, Standing,
 };
@@ -20,9 +20,10 @@ use tokio::net::TcpStream;
 
 use super::border::{Bars, FORBIDDEN, Passage, Refusals, Side, unless};
 use super::finder::{Hosts, Reach, watch_hosts};
-use super::line::{Flow, Line, Reservation, Volume};
+use super::line::{Flow, Line, Reservation};
 use super::receiving::{Receiver, Refused};
-use super::{Channels, Dial, UdpEnd, tcp, udp};
+use super::tally::Tally;
+use super::{Channels, Dial, Loss, UdpEnd, tcp, udp};
 
 /// The longest wait for a receiver. A `fence` receiver that moves has no copy for a moment.
 const OPEN_DEADLINE: Duration = Duration::from_secs(15);
@@ -48,15 +49,12 @@ pub struct Route {
     pub bound: CopyBound,
     /// The nodes of the receiver.
     hosts: Hosts,
-    volume: Arc<Volume>,
-    failed: AtomicU64,
-    /// The flows that residency has refused or ended.
-    refused: AtomicU64,
+    pub(super) tally: Arc<Tally>,
     refusals: Refusals,
     turn: AtomicUsize,
     /// The nodes that have refused lately.
     shunned: Mutex<BTreeMap<MemberId, Instant>>,
-    problem: Mutex<Option<String>>,
+    pub(super) problem: Mutex<Option<String>>,
     /// Each open flow holds a clone.
     open: Arc<()>,
 }
@@ -112,12 +110,10 @@ impl Channels {
     pub fn route(&self, from: ServiceKey, outlet: Outlet, bound: CopyBound) -> Route {
         Route {
             hosts: watch_hosts(self.shared_state(), from.receiver(&outlet), Reach::Fleet),
+            tally: self.tallies.of(&from, &outlet.name),
             from,
             outlet,
             bound,
-            volume: Arc::default(),
-            failed: 0.into(),
-            refused: 0.into(),
             refusals: Refusals::default(),
             turn: 0.into(),
             shunned: Mutex::default(),
@@ -130,11 +126,11 @@ impl Channels {
     pub async fn carry_tcp(self: &Arc<Self>, route: &Route, connection: TcpStream) {
         tcp::prepare(&connection);
         let _open = Arc::clone(&route.open);
-        let Some((reached, passage)) = self.reach(route, FlowKind::Tcp).await else { return };
+        let Ok((reached, passage)) = self.reach(route, FlowKind::Tcp).await else { return };
         let cut = self.cut(route, &passage);
         match reached {
             Reached::Here(Receiver::Tcp(receiver)) => {
-                unless(cut, tcp::join(connection, receiver, &route.volume)).await;
+                unless(cut, tcp::join(connection, receiver, &route.tally.volume)).await;
             }
             Reached::There(flow, send, receive) => tcp::carry(connection, flow, send, receive, cut).await,
             Reached::Here(Receiver::Udp(_)) => {}
@@ -144,10 +140,10 @@ impl Channels {
     /// Carries the datagrams of a sender's socket until they pause or their receiver is gone.
     pub async fn carry_udp(self: &Arc<Self>, route: &Route, end: UdpEnd) {
         let _open = Arc::clone(&route.open);
-        let Some((reached, passage)) = self.reach(route, FlowKind::Udp).await else { return };
+        let Ok((reached, passage)) = self.reach(route, FlowKind::Udp).await else { return };
         let carry = async {
             match reached {
-                Reached::Here(Receiver::Udp(receiver)) => udp::join(end, receiver, &route.volume).await,
+                Reached::Here(Receiver::Udp(receiver)) => udp::join(end, receiver, &route.tally.volume).await,
                 Reached::There(mut flow, send, receive) => {
                     let parts = flow.receive_datagrams(udp::index_of(&send));
                     udp::carry(end, flow, parts, (send, receive)).await;
@@ -161,13 +157,7 @@ impl Channels {
     /// Waits until residency forbids an open flow, and reports that.
     async fn cut(&self, route: &Route, passage: &Passage) {
         let why = self.until_forbidden(passage).await;
-        route.refused.fetch_add(1, Relaxed);
-        self.report(
-            FORBIDDEN,
-            &route.from,
-            &format!("channel {}: ended a connection: {why}", route.outlet.name),
-        );
-        *route.problem.lock() = Some(why.to_string());
+        self.count_loss(route, Loss::connection(LossReason::Forbidden, format!("ended a connection: {why}")));
     }
 
     fn bars(&self, route: &Route) -> Bars {
@@ -181,24 +171,26 @@ impl Channels {
         bars.reason_against_all(&self.candidates(route, &bars)).is_some()
     }
 
-    async fn reach(self: &Arc<Self>, route: &Route, kind: FlowKind) -> Option<(Reached, Passage)> {
-        let mut why = format!("no node with a copy of {} answers", route.from.receiver(&route.outlet));
+    /// Opens a flow to a receiver. A failure is counted already.
+    async fn reach(self: &Arc<Self>, route: &Route, kind: FlowKind) -> Result<(Reached, Passage), Loss> {
+        let detail = format!("no node with a copy of {} answers", route.from.receiver(&route.outlet));
+        let mut why = Loss::connection(LossReason::Unreachable, detail);
         let mut is_reported = false;
         let tries = self.try_receivers(route, kind, &mut why, &mut is_reported);
-        let reached = tokio::time::timeout(OPEN_DEADLINE, tries).await;
-        let reached = reached.ok().flatten();
-        let problem = reached.is_none().then_some(why);
-        if let Some(why) = &problem {
-            let is_forbidden = self.is_forbidden(route);
-            route.failed.fetch_add(1, Relaxed);
-            route.refused.fetch_add(is_forbidden.into(), Relaxed);
-            let reason = if is_forbidden { FORBIDDEN } else { "ChannelFailed" };
-            if !(is_forbidden && is_reported) {
-                self.report(reason, &route.from, &format!("channel {}: {why}", route.outlet.name));
-            }
+        if let Ok(Some(reached)) = tokio::time::timeout(OPEN_DEADLINE, tries).await {
+            *route.problem.lock() = None;
+            return Ok(reached);
         }
-        *route.problem.lock() = problem;
-        reached
+        let is_forbidden = self.is_forbidden(route);
+        if is_forbidden {
+            why.reason = LossReason::Forbidden;
+        }
+        route.tally.add(&why);
+        if !(is_forbidden && is_reported) {
+            self.report_loss(route, &why);
+        }
+        *route.problem.lock() = Some(why.detail.clone());
+        Err(why)
     }
 
     /// Tries the receivers in turn. `why` gets the latest reason for a failure. `is_reported` is set once an event
@@ -207,7 +199,7 @@ impl Channels {
         self: &Arc<Self>,
         route: &Route,
         kind: FlowKind,
-        why: &mut String,
+        why: &mut Loss,
         is_reported: &mut bool,
     ) -> Option<(Reached, Passage)> {
         let (request, began) = (route.request(kind), Instant::now());
@@ -221,7 +213,7 @@ impl Channels {
                 }
                 Choice::There(line) => (line.trunk.peer().id, self.open(&line, route, &request).await),
                 Choice::None(reason) => {
-                    *why = reason;
+                    *why = Loss::connection(LossReason::Unreachable, reason);
                     return None;
                 }
                 Choice::Wait => {
@@ -250,9 +242,9 @@ impl Channels {
                         );
                         *is_reported = true;
                     }
-                    *why = reason;
+                    *why = Loss::connection(LossReason::Refused, reason);
                 }
-                Err(Refused::Otherwise(reason)) => *why = reason,
+                Err(Refused::Otherwise(reason)) => *why = Loss::connection(LossReason::Refused, reason),
             }
             tried.insert(node);
             route.shunned().insert(node, Instant::now());
@@ -282,12 +274,13 @@ impl Channels {
         route: &Route,
         tried: &BTreeSet<MemberId>,
         waited: Duration,
-        why: &mut String,
+        why: &mut Loss,
     ) -> Choice {
         let bars = self.bars(route);
         let (candidates, shunned) = (self.candidates(route, &bars), route.shunned().clone());
         if candidates.is_empty() {
-            *why = format!("no copy of {} is known", route.from.receiver(&route.outlet));
+            let detail = format!("no copy of {} is known", route.from.receiver(&route.outlet));
+            *why = Loss::connection(LossReason::NoReceiver, detail);
             return Choice::Wait;
         }
         // Each usable node with its rank and its line; this node has none.
@@ -348,6 +341,8 @@ impl Channels {
         };
         let receivers: Vec<_> = candidates.iter().map(receiver).collect();
         let ServiceKey { namespace, app, service } = route.from.clone();
+        let losses = route.tally.losses();
+        let forbidden = losses.iter().filter(|it| it.reason == LossReason::Forbidden);
         TrafficView {
             namespace,
             app,
@@ -359,10 +354,12 @@ impl Channels {
             status: receivers.iter().map(|it| it.status).min().unwrap_or(TrafficStatus::NoReceiver),
             receivers,
             connections: Arc::strong_count(&route.open) as u64 - 1,
-            failed: route.failed.load(Relaxed),
-            refused: route.refused.load(Relaxed),
-            sent: Bytes(route.volume.sent.load(Relaxed)),
-            received: Bytes(route.volume.received.load(Relaxed)),
+            failed: losses.iter().map(|it| it.connections).sum(),
+            refused: forbidden.map(|it| it.connections).sum(),
+            dropped: losses.iter().map(|it| it.datagrams).sum(),
+            losses,
+            sent: Bytes(route.tally.volume.sent.load(Relaxed)),
+            received: Bytes(route.tally.volume.received.load(Relaxed)),
             problem: route.problem.lock().clone(),
             forbidden: bars.reason_against_all(&candidates),
         }
@@ -376,7 +373,7 @@ impl Channels {
         route: &Route,
         request: &FlowRequest,
     ) -> Result<(Reached, Passage), Refused> {
-        let flow = line.enter(Some(Arc::clone(&route.volume)));
+        let flow = line.enter(Some(Arc::clone(&route.tally.volume)));
         line.state().reserved = route.reservation().zip(request.rate);
         let admit = |standing: Standing| {
             let receiver = Side::There(line.trunk.peer().clone(), standing);

@@ -6,8 +6,9 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use codeco_actors::netma::channels::{UdpEnd, receive_datagram};
+use codeco_actors::netma::channels::{Loss, UdpEnd, receive_datagram};
 use codeco_fabric::supervision::ScopedTask;
+use codeco_protocol::api::LossReason;
 use codeco_protocol::channels::FlowKind;
 use tokio::net::{TcpListener, TcpSocket, UdpSocket};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
@@ -77,16 +78,22 @@ impl Carrier {
     ) -> Option<(Sender, OwnedSemaphorePermit)> {
         let senders = || self.state().senders.get(door).cloned().unwrap_or_default();
         let admitted = async {
-            let permit = self.channels.permit()?;
-            Ok((self.ground.identify(senders, kind, ends).await?, permit))
+            let permit = self.channels.permit().map_err(|why| (LossReason::TooManyFlows, why))?;
+            let sender = self.ground.identify(senders, kind, ends).await;
+            Ok((sender.map_err(|why| (LossReason::Stranger, why))?, permit))
         };
-        let report = |why: &String| {
-            for Sender { route, .. } in senders().iter().take(1) {
-                let message = format!("channel {}: refused {}: {why}", route.outlet.name, ends.0.ip());
-                self.channels.report("ChannelRefused", &route.from, &message);
-            }
+        let count = |(reason, why): &(LossReason, String)| {
+            self.count_at(door, Loss::connection(*reason, format!("refused {}: {why}", ends.0.ip())));
         };
-        admitted.await.inspect_err(report).ok()
+        admitted.await.inspect_err(count).ok()
+    }
+
+    /// Counts a loss at a door, whose caller is not known, for the channel of its first sender.
+    pub(super) fn count_at(&self, door: &Door, loss: Loss) {
+        let sender = self.state().senders.get(door).and_then(|senders| senders.first().cloned());
+        if let Some(sender) = sender {
+            self.channels.count_loss(&sender.route, loss);
+        }
     }
 }
 

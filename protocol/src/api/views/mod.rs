@@ -11,6 +11,7 @@ mod fleet;
 mod line;
 mod links;
 mod list;
+mod loss;
 mod model;
 mod namesakes;
 mod output;
@@ -44,6 +45,7 @@ pub use fleet::{
 pub use line::JsonLine;
 pub use links::{LinkSource, LinkStatus, LinkView};
 pub use list::{ErrorBody, List, Referral, ReferredAgent};
+pub use loss::{ChannelLossView, LossReason};
 pub use model::{LossView, ModelState, ModelView};
 pub use output::{ExecStep, ExecView, LogMark};
 pub use plan::{PlanView, PlannedAction, PlannedReplica};

@@ -3,6 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::ChannelLossView;
 use crate::ids::{AppName, Namespace, ServiceName};
 use crate::units::{BitsPerSecond, Bytes};
 
@@ -60,16 +61,22 @@ pub struct TrafficView {
     pub receivers: Vec<ReceiverView>,
     /// Open connections and UDP flows.
     pub connections: u64,
-    /// Connections that reached no receiver.
+    /// Connections and UDP flows that were refused, reached no receiver or were broken off.
     pub failed: u64,
     /// Connections that residency has refused or ended.
     #[serde(default)]
     pub refused: u64,
+    /// Datagrams that were dropped.
+    #[serde(default)]
+    pub dropped: u64,
+    /// The failed connections and the dropped datagrams, by reason.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub losses: Vec<ChannelLossView>,
     /// Bytes towards the receivers.
     pub sent: Bytes,
     /// Bytes back from them.
     pub received: Bytes,
-    /// The reason why the latest connection failed, if it did.
+    /// The reason for the latest loss, unless a connection has been opened since.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
     /// The reason why residency forbids every receiver, if it does. The status is then `Down`.

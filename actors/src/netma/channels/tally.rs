@@ -1,0 +1,85 @@
+//! The counts of the channels that begin on this node. They outlast a change of a channel's definition or of its
+//! sender's bound, so that no counter falls.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use codeco_fabric::clock::{boot_now, wall_now};
+use codeco_protocol::api::ChannelLossView;
+use codeco_protocol::channels::ServiceKey;
+use parking_lot::Mutex;
+
+use super::line::Volume;
+use super::losses::Losses;
+use super::{Channels, Loss, Route};
+
+/// Number of tallies from which those of channels that no longer begin here are forgotten.
+const TALLIES_MAX: usize = 1_024;
+
+/// The counts of one channel.
+#[derive(Debug, Default)]
+pub(super) struct Tally {
+    pub(super) volume: Arc<Volume>,
+    losses: Mutex<Losses>,
+}
+
+impl Tally {
+    /// Counts a loss. Returns `true` if it is due for an event.
+    pub(super) fn add(&self, loss: &Loss) -> bool {
+        self.losses.lock().add(boot_now(), wall_now(), loss)
+    }
+
+    pub(super) fn losses(&self) -> Vec<ChannelLossView> {
+        self.losses.lock().views(boot_now())
+    }
+}
+
+/// The tallies, by sender and channel.
+#[derive(Debug, Default)]
+pub(super) struct Tallies(Mutex<BTreeMap<(ServiceKey, String), Arc<Tally>>>);
+
+impl Tallies {
+    pub(super) fn of(&self, sender: &ServiceKey, channel: &str) -> Arc<Tally> {
+        let mut all = self.0.lock();
+        if all.len() >= TALLIES_MAX {
+            all.retain(|_, tally| Arc::strong_count(tally) > 1);
+        }
+        Arc::clone(all.entry((sender.clone(), channel.to_owned())).or_default())
+    }
+}
+
+impl Channels {
+    /// Counts a loss of a channel, makes it the channel's latest problem, and records its event.
+    pub fn count_loss(&self, route: &Route, loss: Loss) {
+        if route.tally.add(&loss) {
+            self.report_loss(route, &loss);
+        }
+        *route.problem.lock() = Some(loss.detail);
+    }
+
+    pub(super) fn report_loss(&self, route: &Route, loss: &Loss) {
+        let dropped = if loss.datagrams > 0 { "dropped datagrams: " } else { "" };
+        let message = format!("channel {}: {dropped}{}", route.outlet.name, loss.detail);
+        self.report(loss.event_reason(), &route.from, &message);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use codeco_protocol::api::LossReason;
+
+    use super::*;
+
+    #[test]
+    fn counts_outlast_the_route_that_made_them() {
+        let sender = ServiceKey {
+            namespace: "plant".parse().unwrap(),
+            app: "line".parse().unwrap(),
+            service: "camera".parse().unwrap(),
+        };
+        let tallies = Tallies::default();
+        tallies.of(&sender, "data").add(&Loss::connection(LossReason::Forbidden, "in us"));
+        assert_eq!(tallies.of(&sender, "data").losses()[0].connections, 1);
+        assert_eq!(tallies.of(&sender, "control").losses(), []);
+    }
+}
