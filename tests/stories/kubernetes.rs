@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use codeco_console::kubernetes::{Cluster, KubernetesComponent, KwokNode};
+use codeco_console::local::Api;
 use codeco_protocol::api::UsedEnergy;
 use codeco_protocol::gossip::EnergySource;
 use codeco_protocol::units::MicroJoules;
@@ -229,6 +230,28 @@ fn add_kepler_pod(cluster: &Cluster, node: &str) {
         .unwrap();
 }
 
+fn alto_has_the_addresses_of_a_node_and_its_pods(fleet: &Fleet, cluster: &Cluster) {
+    // The agents run on loopback, and the range of pods counts only if it holds them.
+    let expected = ["127.0.0.0/8", "192.0.2.7/32"];
+    let range = json!({ "spec": { "podCIDR": expected[0], "podCIDRs": [expected[0]] } });
+    let address = json!({ "status": { "addresses": [{ "type": "ExternalIP", "address": "192.0.2.7" }] } });
+    cluster.kubectl(&["patch", "node", "node-1", "-p", &range.to_string()], "").unwrap();
+    cluster
+        .kubectl(&["patch", "node", "node-1", "--subresource=status", "-p", &address.to_string()], "")
+        .unwrap();
+    let hub = Api::new(&fleet.local.access().unwrap(), Vec::new()).unwrap();
+    let listed = fleet.until("the cluster's PID has the node's addresses", |_| {
+        let map: serde_json::Value = hub.request("alto/network-map", None)?;
+        let listed = map["network-map"]["edge-1"]["ipv4"].as_array().cloned().unwrap_or_default();
+        if expected.iter().all(|prefix| listed.contains(&json!(prefix))) {
+            Ok(())
+        } else {
+            Err(map.to_string())
+        }
+    });
+    listed.unwrap();
+}
+
 fn replicas_run_as_pods_beside_foreign_pods_and_survive_agent_restarts() {
     let (_folder, cluster) = cluster();
     // The nodes are simulated by the tool kwok.
@@ -284,6 +307,8 @@ fn replicas_run_as_pods_beside_foreign_pods_and_survive_agent_restarts() {
         if energy_text == "4.90 J" { Ok(()) } else { Err(energy_text) }
     });
     reported.unwrap();
+
+    alto_has_the_addresses_of_a_node_and_its_pods(&fleet, &cluster);
 
     // An agent is killed and restarted: no pod is started or stopped.
     fleet.local.kill_agent(1);

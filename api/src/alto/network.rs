@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use codeco_protocol::coordinate::Coordinate;
+use codeco_protocol::gossip::Prefix;
 use codeco_protocol::ids::MemberId;
 use codeco_protocol::units::{Micros, WallTime};
 
@@ -35,8 +36,10 @@ pub struct Node {
     pub id: MemberId,
     /// Its cluster.
     pub pid: String,
-    /// Its address.
+    /// Its agent's address.
     pub address: Option<IpAddr>,
+    /// Further addresses that lie on it: on Kubernetes its own, and those of its pods.
+    pub prefixes: Vec<Prefix>,
     /// Its network coordinate.
     pub point: Option<Coordinate>,
 }
@@ -47,8 +50,8 @@ pub struct Network {
     pub(super) now: WallTime,
     /// The node that stands for each PID.
     pub(super) pids: BTreeMap<String, Node>,
-    /// The nodes by address. One that several clusters use is left out, because it names no node.
-    pub(super) endpoints: BTreeMap<IpAddr, Node>,
+    /// The node of each range. One that several clusters use names no node.
+    owners: BTreeMap<Prefix, Option<Arc<Node>>>,
     measured: BTreeMap<(MemberId, MemberId), Option<Micros>>,
     history: History,
 }
@@ -62,16 +65,35 @@ impl Network {
         measured: BTreeMap<(MemberId, MemberId), Option<Micros>>,
         history: History,
     ) -> Self {
-        let (mut pids, mut claims) = (BTreeMap::new(), BTreeMap::new());
+        let mut pids = BTreeMap::new();
+        let mut owners = BTreeMap::<Prefix, Option<Arc<Node>>>::new();
         for node in nodes {
             pids.entry(node.pid.clone()).or_insert_with(|| node.clone());
-            let Some(address) = node.address else { continue };
-            let claim = claims.entry(address.to_canonical()).or_insert(Some(node));
-            *claim = claim.filter(|first| first.pid == node.pid);
+            let shared = Arc::new(node.clone());
+            let of_agent = node.address.map(|address| Prefix::of(address.to_canonical()));
+            for prefix in node.prefixes.iter().copied().chain(of_agent) {
+                let owner = owners.entry(prefix).or_insert_with(|| Some(Arc::clone(&shared)));
+                owner.take_if(|first| first.pid != node.pid);
+            }
         }
-        let endpoints =
-            claims.into_iter().filter_map(|(address, node)| Some((address, node?.clone()))).collect();
-        Self { now, pids, endpoints, measured, history }
+        Self { now, pids, owners, measured, history }
+    }
+
+    /// Returns the node of `address`: that of the longest prefix that matches (RFC 7285 §11.2.2).
+    pub(super) fn node_at(&self, address: IpAddr) -> Option<&Node> {
+        Prefix::of(address).with_wider().find_map(|prefix| self.owners.get(&prefix))?.as_deref()
+    }
+
+    /// Returns each range with its PID. One that several clusters use is listed only if a wider one would match
+    /// its addresses.
+    pub(super) fn prefixes(&self) -> impl Iterator<Item = (Prefix, &str)> {
+        self.owners.iter().filter_map(move |(prefix, owner)| match owner {
+            Some(node) => Some((*prefix, node.pid.as_str())),
+            None => {
+                let is_covered = prefix.with_wider().skip(1).any(|wider| self.owners.contains_key(&wider));
+                is_covered.then_some((*prefix, OTHER_PID))
+            }
+        })
     }
 
     /// Returns the measured round trip, or else the estimated one.

@@ -33,6 +33,10 @@ impl<'a> Field<'a> {
         AltoError(json!({ "meta": { "code": code, "field": self.path } }))
     }
 
+    pub(super) fn missing(&self) -> AltoError {
+        self.error("E_MISSING_FIELD")
+    }
+
     pub(super) fn invalid(&self) -> AltoError {
         let mut error = self.error("E_INVALID_FIELD_VALUE");
         let text = self.value.as_str().map_or_else(|| self.value.to_string(), str::to_owned);

@@ -137,8 +137,8 @@ impl Resource {
     }
 }
 
-fn family(address: IpAddr) -> (&'static str, u8) {
-    if address.is_ipv4() { ("ipv4", 32) } else { ("ipv6", 128) }
+fn family(address: IpAddr) -> &'static str {
+    if address.is_ipv4() { "ipv4" } else { "ipv6" }
 }
 
 /// Returns the prefixes by PID and address type.
@@ -146,9 +146,8 @@ fn groups(network: &Network) -> BTreeMap<&str, BTreeMap<&'static str, Vec<String
     let mut groups: BTreeMap<_, BTreeMap<_, Vec<_>>> =
         network.pids.keys().map(|pid| (&**pid, [].into())).collect();
     groups.insert(OTHER_PID, [("ipv4", vec!["0.0.0.0/0".into()]), ("ipv6", vec!["::/0".into()])].into());
-    for (address, node) in &network.endpoints {
-        let (kind, bits) = family(*address);
-        groups.entry(&node.pid).or_default().entry(kind).or_default().push(format!("{address}/{bits}"));
+    for (prefix, pid) in network.prefixes() {
+        groups.entry(pid).or_default().entry(family(prefix.first())).or_default().push(prefix.to_string());
     }
     groups
 }
@@ -177,7 +176,8 @@ fn cost_map(network: &Network, input: &Field<'_>) -> Result<Value, AltoError> {
         let known = network.pids.iter().filter(|(pid, _)| wanted.is_empty() || wanted.contains(pid.as_str()));
         Ok(known.map(|(pid, node)| (pid.clone(), node)).collect())
     };
-    let (mut meta, costs) = costs(network, input, &pids, [&side("srcs")?, &side("dsts")?])?;
+    let (mut meta, costs) =
+        costs(network, input, BesideCalendar::Refused, &pids, [&side("srcs")?, &side("dsts")?])?;
     meta["dependent-vtags"] = json!([vtag(network)]);
     Ok(json!({ "meta": meta, "cost-map": costs }))
 }
@@ -187,7 +187,7 @@ fn endpoint_properties(network: &Network, input: &Field<'_>) -> Result<Value, Al
         input.get("properties")?.required()?.texts(|it| (it == PID_PROPERTY).then_some(it))?;
     let endpoints: Vec<_> = input.get("endpoints")?.required()?.texts(endpoint)?;
     let values = endpoints.into_iter().map(|(text, address)| {
-        let pid = network.endpoints.get(&address).map_or(OTHER_PID, |node| &node.pid);
+        let pid = network.node_at(address).map_or(OTHER_PID, |node| &node.pid);
         (text, if properties.is_empty() { json!({}) } else { json!({ PID_PROPERTY: pid }) })
     });
     Ok(
@@ -204,18 +204,28 @@ fn endpoint_costs(network: &Network, input: &Field<'_>, client: IpAddr) -> Resul
     }
     // An empty side stands for the client (§11.5.1.3).
     let [from, to] = sides.map(|side| {
-        let client = side.is_empty().then(|| (format!("{}:{client}", family(client).0), client));
-        let known = |(text, address)| Some((text, network.endpoints.get(&address)?));
+        let client = side.is_empty().then(|| (format!("{}:{client}", family(client)), client));
+        let known = |(text, address)| Some((text, network.node_at(address)?));
         side.into_iter().chain(client).filter_map(known).collect::<Vec<_>>()
     });
-    let (meta, costs) = costs(network, input, &endpoints, [&from, &to])?;
+    let (meta, costs) = costs(network, input, BesideCalendar::Ignored, &endpoints, [&from, &to])?;
     Ok(json!({ "meta": meta, "endpoint-cost-map": costs }))
+}
+
+/// The fate of constraints in a request for a calendar. They have no meaning for an array of costs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum BesideCalendar {
+    /// For a filtered cost map (RFC 8896 §3.3).
+    Refused,
+    /// For endpoint costs (RFC 8896 §5.2.1).
+    Ignored,
 }
 
 /// Returns the `meta` of an answer, and the costs between the `sides`, which the field `filter` has chosen.
 fn costs(
     network: &Network,
     input: &Field<'_>,
+    beside_calendar: BesideCalendar,
     filter: &Field<'_>,
     [sources, destinations]: [&[(String, &Node)]; 2],
 ) -> Result<(Value, Value), AltoError> {
@@ -226,13 +236,13 @@ fn costs(
         .text(|it| COST_TYPES.iter().find(|known| (known.1, known.2) == (it, metric)))?
         .1;
     let (constraints_field, calendared) = (input.get("constraints")?, input.get("calendared")?);
-    let constraints: Vec<_> = constraints_field.texts(Constraint::read)?;
     let is_calendar = match calendared.value.as_array().map(Vec::as_slice) {
         Some([Value::Bool(wanted)]) => *wanted && mode == "numerical",
         None if calendared.value.is_null() => false,
         _ => return Err(calendared.invalid()),
     };
-    // A constraint has no meaning for an array of costs (RFC 8896 §3.3).
+    let are_ignored = is_calendar && beside_calendar == BesideCalendar::Ignored;
+    let constraints = if are_ignored { Vec::new() } else { constraints_field.texts(Constraint::read)? };
     if constraints.len() > if is_calendar { 0 } else { CONSTRAINTS_MAX } {
         return Err(constraints_field.invalid());
     }

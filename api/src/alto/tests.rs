@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use codeco_protocol::coordinate::Coordinate;
+use codeco_protocol::gossip::Prefix;
 use codeco_protocol::ids::MemberId;
 use codeco_protocol::units::{Micros, WallTime};
 use serde_json::{Value, json};
@@ -20,7 +21,13 @@ fn point(millis: i32) -> Coordinate {
 }
 
 fn node(id: u128, pid: &str, address: &str, millis: i32) -> Node {
-    Node { id: MemberId(id), pid: pid.into(), address: address.parse().ok(), point: Some(point(millis)) }
+    Node {
+        id: MemberId(id),
+        pid: pid.into(),
+        address: address.parse().ok(),
+        prefixes: Vec::new(),
+        point: Some(point(millis)),
+    }
 }
 
 fn network_with(a_to_b: Option<u64>) -> Network {
@@ -141,4 +148,57 @@ fn stream_sends_the_map_first_and_then_only_changes() {
     );
     let injected = json!({ "add": { "a\ndata: b": { "resource-id": "cost-map" } } });
     assert!(UpdateStream::open(&network_with(None), &injected, CLIENT).is_err());
+}
+
+#[test]
+fn constraints_beside_a_calendar_are_ignored_for_endpoints() {
+    let mut input =
+        costs("numerical", json!({ "calendared": [true], "endpoints": { "dsts": ["ipv4:10.0.0.2"] } }));
+    let without = ask("endpoint-costs", &input);
+    assert_eq!(without["endpoint-cost-map"]["ipv4:10.0.0.1"]["ipv4:10.0.0.2"][0], 12.0);
+    input["constraints"] = json!(["le 1"]);
+    assert_eq!(ask("endpoint-costs", &input), without);
+}
+
+#[test]
+fn stream_without_a_resource_is_a_missing_field() {
+    for request in [json!({}), json!({ "add": {} })] {
+        let error = UpdateStream::open(&network_with(None), &request, CLIENT).unwrap_err();
+        assert_eq!(error.0, json!({ "meta": { "code": "E_MISSING_FIELD", "field": "add" } }));
+    }
+}
+
+#[test]
+fn tag_of_the_map_holds_back_the_whole_map_and_no_filtered_one() {
+    let map = ask("network-map", &Value::Null);
+    let tag = &map["meta"]["vtag"]["tag"];
+    let request = json!({ "add": {
+        "whole": { "resource-id": "network-map", "tag": tag },
+        "part": { "resource-id": "filtered-network-map", "tag": tag, "input": { "pids": ["a"] } },
+    } });
+    let (_, first) = UpdateStream::open(&network_with(None), &request, CLIENT).unwrap();
+    let kinds: Vec<&str> = first[1..].iter().map(|update| update.kind.as_str()).collect();
+    assert_eq!(kinds, ["application/alto-networkmap+json,part"]);
+}
+
+#[test]
+fn nodes_and_pods_of_kubernetes_have_the_pid_and_the_costs_of_their_agent() {
+    let with = |prefixes: &[&str], node: Node| Node {
+        prefixes: prefixes.iter().map(|text| Prefix::parse(text).unwrap()).collect(),
+        ..node
+    };
+    // The last two clusters use one range, which lies within that of the first.
+    let nodes = [
+        with(&["192.168.0.1/32", "10.42.0.0/16"], node(1, "a", "10.42.0.5", 0)),
+        with(&["192.168.0.2/32", "10.42.7.0/24"], node(2, "b", "10.42.7.5", 10)),
+        with(&["10.42.7.0/24"], node(3, "c", "10.42.7.6", 30)),
+    ];
+    let network = Network::new(NOW, &nodes, BTreeMap::new(), History::default());
+    let answer = |resource: Resource, input: Value| resource.answer(&network, &input, CLIENT).unwrap();
+    let map = answer(Resource::NetworkMap, Value::Null);
+    assert_eq!(map["network-map"]["a"]["ipv4"], json!(["10.42.0.0/16", "10.42.0.5/32", "192.168.0.1/32"]));
+    assert_eq!(map["network-map"]["_other"]["ipv4"], json!(["0.0.0.0/0", "10.42.7.0/24"]));
+    let endpoints = json!({ "srcs": ["ipv4:10.42.3.3"], "dsts": ["ipv4:192.168.0.2", "ipv4:10.42.7.9"] });
+    let found = answer(Resource::EndpointCosts, costs("numerical", json!({ "endpoints": endpoints })));
+    assert_eq!(found["endpoint-cost-map"], json!({ "ipv4:10.42.3.3": { "ipv4:192.168.0.2": 10.0 } }));
 }

@@ -43,7 +43,7 @@ fn control(data: Value) -> Update {
     Update { kind: CONTROL.to_owned(), data }
 }
 
-/// Returns the merge patch (RFC 7386) from one document without nulls to another.
+/// Returns the merge patch (RFC 7396) from one document without nulls to another.
 fn difference(before: &Value, after: &Value) -> Value {
     let (Some(before), Some(after)) = (before.as_object(), after.as_object()) else { return after.clone() };
     let removed = before.keys().filter(|key| !after.contains_key(*key)).map(|key| (key.clone(), Value::Null));
@@ -65,22 +65,29 @@ impl UpdateStream {
     ) -> Result<(Self, Vec<Update>), AltoError> {
         let (add, mut substreams) = (Field::root(request).get("add")?, Vec::new());
         let ids = add.typed(Value::as_object)?;
+        // An empty object counts as none (§6.6).
+        if ids.is_empty() {
+            return Err(add.missing());
+        }
         // An id becomes part of an event's name.
         let is_id = |id: &String| {
             (1..=64).contains(&id.len())
                 && id.chars().all(|c| c.is_ascii_alphanumeric() || "-:@_".contains(c))
         };
-        if !(1..=SUBSTREAMS_MAX).contains(&ids.len()) || !ids.keys().all(is_id) {
+        if ids.len() > SUBSTREAMS_MAX || !ids.keys().all(is_id) {
             return Err(add.invalid());
         }
         for id in ids.keys() {
             let fields = add.get(id)?;
+            let resource = fields.get("resource-id")?.text(Resource::named)?;
+            // A tag must stand for the input too (§6.7.1), and a filtered map has that of the whole one.
+            let tag = if resource.takes_input() { Value::Null } else { fields.get("tag")?.value.clone() };
             substreams.push(Substream {
                 id: id.clone(),
-                resource: fields.get("resource-id")?.text(Resource::named)?,
+                resource,
                 input: fields.get("input")?.value.clone(),
                 is_incremental: *fields.get("incremental-changes")?.value != false,
-                tag: fields.get("tag")?.value.clone(),
+                tag,
                 sent: None,
             });
         }

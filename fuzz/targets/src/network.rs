@@ -52,7 +52,13 @@ pub(crate) mod alto_requests {
 
     pub(crate) fn run(data: &[u8]) {
         let client = [10, 0, 0, 1].into();
-        let node = Node { id: MemberId(1), pid: "a".to_owned(), address: Some(client), point: None };
+        let node = Node {
+            id: MemberId(1),
+            pid: "a".to_owned(),
+            address: Some(client),
+            prefixes: Vec::new(),
+            point: None,
+        };
         let network = Network::new(WallTime(0), &[node], [].into(), History::default());
         let _ = parse(data).and_then(|request| UpdateStream::open(&network, &request, client));
     }

@@ -160,6 +160,12 @@ impl View {
         }
     }
 
+    /// Returns the addresses of the member's Kubernetes node; `None` if they are unknown.
+    #[must_use]
+    pub fn node_addresses(&self) -> Option<gossip::NodeAddresses> {
+        self.fields(&FactKey::Host)?.get().ok()?
+    }
+
     /// Returns the claims that the node has; `None` if they are unknown.
     #[must_use]
     pub fn claims(&self) -> Option<BTreeSet<String>> {

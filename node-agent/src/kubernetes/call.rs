@@ -53,7 +53,7 @@ pub(crate) async fn call<T>(request: impl Future<Output = Result<T, kube::Error>
     }
 }
 
-/// Merges `object` into the one of this name (RFC 7386), or creates it if there is none.
+/// Merges `object` into the one of this name (RFC 7396), or creates it if there is none.
 pub(crate) async fn patch_or_create<K>(api: &Api<K>, name: &str, object: Value) -> Result<(), CallError>
 where
     K: Clone + std::fmt::Debug + Serialize + DeserializeOwned,

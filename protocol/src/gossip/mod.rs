@@ -2,6 +2,7 @@
 //!
 //! The protocols that exchange these messages are in `codeco-membership`.
 
+mod addresses;
 mod delta;
 mod drains;
 mod energy;
@@ -12,6 +13,7 @@ mod key;
 mod learning;
 mod message;
 
+pub use addresses::{NODE_ADDRESSES_MAX, NodeAddresses, Prefix};
 pub use delta::{Delta, DirectDelta, MapVersion, Seal, SealedDelta};
 pub use drains::{DRAINS_MAX, DrainOrder, Drains};
 pub use energy::{

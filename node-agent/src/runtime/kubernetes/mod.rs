@@ -150,7 +150,7 @@ struct Shared {
     /// The contents of travelling objects. The agent has fetched those of a copy before it starts it.
     parcels: ParcelStore,
     events: Outbox,
-    /// The member whose log gets the events about the lead's objects.
+    /// The member whose log gets the events about the lead's objects, and whose facts get the node's addresses.
     member: OnceLock<Arc<Member>>,
     /// The warnings about travelling objects that this node has given.
     shadowed: Mutex<desired::Warnings>,
@@ -305,9 +305,11 @@ impl KubernetesRuntime {
         });
     }
 
-    /// Names the member that records what the API server refuses to the lead.
+    /// Names the member that records what the API server refuses to the lead, and publishes the node's
+    /// addresses.
     pub fn record_events_at(&self, member: Arc<Member>) {
         self.shared.member.get_or_init(|| member);
+        self.shared.publish_addresses();
     }
 
     /// Returns the `EndpointSlice`s that this node is to have.

@@ -297,7 +297,7 @@ fn steps(
 }
 
 /// Returns the merge patch from the plan `before` to `service`. Such a patch replaces lists whole, and removes a
-/// field that is null (RFC 7386).
+/// field that is null (RFC 7396).
 fn patch_of(before: &Value, mut service: Value) -> Value {
     for field in ["selector", "internalTrafficPolicy", "ports"] {
         service["spec"][field] = service["spec"][field].clone();

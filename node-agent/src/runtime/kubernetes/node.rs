@@ -1,7 +1,8 @@
-//! Reads capacity and taints from a Node object. Uses no client and no clock.
+//! Reads capacity, addresses and taints from a Node object. Uses no client and no clock.
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
+use codeco_protocol::gossip::{NODE_ADDRESSES_MAX, NodeAddresses};
 use codeco_protocol::resources::Resources;
 use codeco_protocol::taints::{DELETED, TAINTS_MAX, Taint, TaintEffect, UNSCHEDULABLE};
 use k8s_openapi::api::core::v1::Node;
@@ -18,6 +19,17 @@ pub(super) fn capacity_of(node: &Node) -> Resources {
 pub(super) fn address_of(node: &Node) -> Option<std::net::IpAddr> {
     let addresses = node.status.as_ref()?.addresses.as_ref()?;
     addresses.iter().find(|address| address.type_ == "InternalIP")?.address.parse().ok()
+}
+
+/// Returns the addresses of the node, and the ranges of its pods.
+pub(super) fn addresses_of(node: &Node) -> NodeAddresses {
+    let listed = node.status.iter().flat_map(|status| status.addresses.iter().flatten());
+    let own = listed.filter(|address| matches!(address.type_.as_str(), "InternalIP" | "ExternalIP"));
+    let pod_ranges = node.spec.iter().flat_map(|spec| spec.pod_cidrs.iter().flatten());
+    NodeAddresses {
+        own: own.take(NODE_ADDRESSES_MAX).map(|address| address.address.clone()).collect(),
+        pod_ranges: pod_ranges.take(NODE_ADDRESSES_MAX).cloned().collect(),
+    }
 }
 
 /// Returns the address of the node's kubelet.

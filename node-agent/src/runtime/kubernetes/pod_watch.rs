@@ -10,6 +10,8 @@ use std::time::Duration;
 use codeco_fabric::clock::boot_now;
 use codeco_fabric::kubernetes::WatchBackoff;
 use codeco_placement::pods::NodeSpec;
+use codeco_protocol::extension::Extensions;
+use codeco_protocol::gossip::{FactKey, NodeAddresses};
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::resources::Resources;
 use codeco_protocol::taints::{Taint, TaintEffect, Toleration, untolerated};
@@ -52,6 +54,8 @@ pub(super) struct State {
     /// The node's name and labels, against which volumes are matched.
     pub(super) node: NodeSpec,
     pub(super) node_address: Option<IpAddr>,
+    /// All addresses of the node and its pods, for ALTO.
+    addresses: Option<NodeAddresses>,
     pub(super) kubelet_address: Option<SocketAddr>,
     /// Addresses of Kepler's pods on this node, by pod uid.
     pub(super) kepler_pods: BTreeMap<String, IpAddr>,
@@ -286,6 +290,7 @@ impl Shared {
             let mut state = self.state();
             state.node = node_object.map(read::node).unwrap_or_default();
             state.node_address = node_object.and_then(node::address_of);
+            state.addresses = node_object.map(node::addresses_of);
             state.kubelet_address = node_object.and_then(node::kubelet_of);
             state.capacity = node_object.map(node::capacity_of).unwrap_or_default();
             state.taints = node_object.map_or_else(node::deleted_node_taints, node::taints_of);
@@ -295,7 +300,17 @@ impl Shared {
             self.labels.send_if_modified(|known| std::mem::replace(known, labels.clone()) != *labels);
         }
         self.publish_capacity();
+        self.publish_addresses();
         self.emit_leaving();
+    }
+
+    /// Publishes the node's addresses, once the runtime knows its member.
+    pub(super) fn publish_addresses(&self) {
+        let Some(member) = self.member.get() else { return };
+        let fields = self.state().addresses.as_ref().map(Extensions::of).unwrap_or_default();
+        member.shared_state.publish(|facts| {
+            facts.set_fields(&FactKey::Host, fields);
+        });
     }
 
     /// Returns a taint that prevents `workload` from starting on this node.
