@@ -206,3 +206,42 @@ tests:
         runbook: docs/runbooks.md#codecosamplesrefused
         summary: Samples of a were refused, and are lost.
         description: The agent's log has the receiver's answer. Its out-of-order window must cover the longest cut.
+# Requests that fail raise an alert only if none gets through.
+- interval: 1m
+  input_series:
+  - series: codeco_remote_write_failures_total{instance="refused"}
+    values: 0+1x40
+  - series: codeco_remote_write_samples_total{result="sent", instance="refused"}
+    values: 0x40
+  - series: codeco_remote_write_failures_total{instance="shaky"}
+    values: 0+1x40
+  - series: codeco_remote_write_samples_total{result="sent", instance="shaky"}
+    values: 0+8x40
+  alert_rule_test:
+  - eval_time: 10m
+    alertname: CodecoSamplesUnsent
+  - eval_time: 20m
+    alertname: CodecoSamplesUnsent
+    exp_alerts:
+    - exp_labels: {severity: warning, instance: refused}
+      exp_annotations:
+        runbook: docs/runbooks.md#codecosamplesunsent
+        summary: Remote write of refused fails.
+        description: codeco doctor says why. Samples that wait are dropped after seven days.
+# The query of docs/metrics.md leaves out a lead that has died without ending its series.
+- interval: 1m
+  input_series:
+  - series: codeco_cluster_nodes{cluster="edge-1", member="dead"}
+    values: 3 3
+  - series: codeco_cluster_nodes_ready{cluster="edge-1", member="dead"}
+    values: 3 3
+  - series: codeco_cluster_nodes{cluster="edge-1", member="next"}
+    values: _ _ 3 3
+  - series: codeco_cluster_nodes_ready{cluster="edge-1", member="next"}
+    values: _ _ 2 2
+  promql_expr_test:
+  - expr: codeco_cluster_nodes_ready and on (fleet, cluster, member) topk by (fleet, cluster) (1, timestamp(codeco_cluster_nodes))
+    eval_time: 3m
+    exp_samples:
+    - labels: codeco_cluster_nodes_ready{cluster="edge-1", member="next"}
+      value: 2

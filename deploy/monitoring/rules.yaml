@@ -126,6 +126,18 @@ groups:
       summary: The energy of {{ $labels.instance }} cannot be read.
       description: >-
         codeco describe node/NAME says why. Counts of Kepler go on meanwhile, and are made up for.
+  - alert: CodecoSamplesUnsent
+    expr: >-
+      increase(codeco_remote_write_failures_total[15m]) > 0
+      unless ignoring (result) increase(codeco_remote_write_samples_total{result="sent"}[15m]) > 0
+    for: 15m
+    labels:
+      severity: warning
+    annotations:
+      runbook: docs/runbooks.md#codecosamplesunsent
+      summary: Remote write of {{ $labels.instance }} fails.
+      description: >-
+        codeco doctor says why. Samples that wait are dropped after seven days.
   - alert: CodecoSamplesRefused
     expr: increase(codeco_remote_write_samples_total{result!="sent"}[1h]) > 0
     labels:

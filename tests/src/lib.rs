@@ -50,7 +50,7 @@ pub use needs::{
     ASYNCUA, BED, BED_AND_REGISTRY, CHANNELS, CONTAINERS, DATABASES, FAKETIME, KEPLER, KUBERNETES,
     KUBERNETES_AND_RELEASE_0_2_0, KUBERNETES_IN_NETWORKS, LUA, MEASURED_PROCESSES, MOSQUITTO, NETWORKS, OCM,
     OCM_DEFINITIONS, OTLP_RECEIVER, POD_NETWORKS, PROMETHEUS, PROMETHEUS_AND_FAKETIME, RELEASE_0_1_0,
-    RELEASE_0_2_0, ROOT, THANOS, postgresql_programs,
+    RELEASE_0_2_0, ROOT, THANOS, VICTORIA_METRICS, postgresql_programs,
 };
 pub use outside::{Daemon, kepler, ocm_definitions, ocm_program, otlp_receiver, thanos};
 pub use pods::{PodEvent, PodLog};

@@ -89,7 +89,12 @@ pub static PROMETHEUS: Need = Need::without_preparation(|| {
 pub static PROMETHEUS_AND_FAKETIME: Need =
     Need::without_preparation(|| (PROMETHEUS.missing)().or_else(missing_faketime));
 
-/// Those, and Thanos.
+/// Those, and VictoriaMetrics.
+pub static VICTORIA_METRICS: Need = Need::without_preparation(|| {
+    (PROMETHEUS_AND_FAKETIME.missing)().or_else(|| missing_program("victoria-metrics"))
+});
+
+/// Prometheus, libfaketime and Thanos.
 pub static THANOS: Need = Need {
     missing: || (PROMETHEUS_AND_FAKETIME.missing)().or_else(outside::missing_go),
     prepare: outside::build_thanos,

@@ -1,7 +1,8 @@
-//! Real Prometheus and Thanos: dashboards and history of two Prometheus servers, and remote write after a cut.
+//! Real Prometheus, Thanos and VictoriaMetrics: dashboards and history of two Prometheus servers, remote write after
+//! a cut, and a receiver that demands a password.
 //!
-//! Each story runs twice: with one more Prometheus as the central store, and in the long tier with Thanos, which takes
-//! minutes to build.
+//! One more Prometheus is the central store. The long tier repeats the stories with Thanos, which takes minutes to
+//! build, and with VictoriaMetrics, which shows a sample only after half a minute.
 //!
 //! `CODECO_FIGURES=1` runs the cut with fifty series at the default interval, which takes a quarter of an hour.
 
@@ -15,13 +16,13 @@ use std::time::{Duration, Instant};
 use codeco_console::local::{self, free_address};
 use codeco_fabric::clock::wall_now;
 use codeco_fabric::monitoring::{Access, Series, Server};
-use codeco_protocol::api::{ClusterView, EventView};
+use codeco_protocol::api::{ClusterView, DoctorView, EventView, Verdict};
 use codeco_protocol::atomic_file::{self, Durability};
 use codeco_protocol::units::WallTime;
 use codeco_tests::netlab::faketime_prefix;
 use codeco_tests::{
-    Daemon, Fleet, FleetShape, Lease, PROMETHEUS, PROMETHEUS_AND_FAKETIME, Story, THANOS, host, story,
-    thanos, until,
+    Daemon, Fleet, FleetShape, Lease, PROMETHEUS, PROMETHEUS_AND_FAKETIME, Story, THANOS, VICTORIA_METRICS,
+    host, story, thanos, until,
 };
 use serde_json::Value;
 
@@ -31,6 +32,11 @@ pub(crate) const STORIES: &[Story] = &[
     story!(dashboards_and_hub_read_two_prometheus_servers_through_a_third, members: 8).needs(&PROMETHEUS),
     story!(long_dashboards_and_hub_read_two_prometheus_servers_through_thanos_query, members: 8)
         .needs(&THANOS),
+    story!(long_site_cut_off_for_a_day_loses_no_sample_in_victoria_metrics, members: 6)
+        .needs(&VICTORIA_METRICS),
+    story!(long_dashboards_and_hub_read_victoria_metrics, members: 8).needs(&VICTORIA_METRICS),
+    story!(long_wrong_password_is_reported_and_a_node_that_returns_ends_its_series, members: 5)
+        .needs(&PROMETHEUS),
 ];
 
 fn site_cut_off_for_a_day_and_restarted_loses_no_sample() {
@@ -49,11 +55,20 @@ fn long_dashboards_and_hub_read_two_prometheus_servers_through_thanos_query() {
     read_two_prometheus_servers(Centre::Thanos);
 }
 
+fn long_site_cut_off_for_a_day_loses_no_sample_in_victoria_metrics() {
+    cut_site_off_for_a_day(Centre::VictoriaMetrics);
+}
+
+fn long_dashboards_and_hub_read_victoria_metrics() {
+    read_two_prometheus_servers(Centre::VictoriaMetrics);
+}
+
 /// The product that holds or reaches the samples of all sites.
 #[derive(Clone, Copy)]
 enum Centre {
     Prometheus,
     Thanos,
+    VictoriaMetrics,
 }
 
 /// A running centre that takes samples by remote write.
@@ -112,6 +127,22 @@ fn prometheus_receiver(folder: &Path) -> Receiver {
     Receiver { writes: address, path: "write", queries: address, _daemons: vec![daemon] }
 }
 
+fn victoria_metrics(folder: &Path, address: SocketAddr) -> Daemon {
+    let arguments =
+        format!("-storageDataPath={} -httpListenAddr={address}", folder.join("victoria").display());
+    Daemon::start("victoria-metrics", &arguments, &folder.join("victoria.log"))
+}
+
+fn victoria_metrics_receiver(folder: &Path) -> Receiver {
+    let [address] = addresses();
+    Receiver {
+        writes: address,
+        path: "write",
+        queries: address,
+        _daemons: vec![victoria_metrics(folder, address)],
+    }
+}
+
 fn thanos_receiver(folder: &Path) -> Receiver {
     let [writes, http, capnp, queries] = addresses();
     let options = format!(
@@ -151,7 +182,7 @@ fn query(
 }
 
 fn query_now(address: SocketAddr, text: &str) -> Result<Vec<Series>, String> {
-    query(address, text, (wall_now(), wall_now()), 1_000)
+    Server::new("test", &format!("http://{address}"), &Access::default()).unwrap().query(text, wall_now())
 }
 
 fn metrics(address: SocketAddr) -> String {
@@ -181,6 +212,7 @@ fn read_two_prometheus_servers(centre: Centre) {
     let (_centre, more) = match centre {
         Centre::Prometheus => (vec![prometheus(folder, front, &[], "")], remote_write(front, "write")),
         Centre::Thanos => (thanos_over(folder, front, [first, second]), String::new()),
+        Centre::VictoriaMetrics => (vec![victoria_metrics(folder, front)], remote_write(front, "write")),
     };
     until("the centre answers", || query_now(front, "vector(1)")).unwrap();
     let common = ["--fleet", "shops", "--load-step-ms", "120", "--prometheus", &url];
@@ -297,6 +329,7 @@ fn cut_site_off_for_a_day(centre: Centre) {
     let central = match centre {
         Centre::Prometheus => prometheus_receiver(folder),
         Centre::Thanos => thanos_receiver(folder),
+        Centre::VictoriaMetrics => victoria_metrics_receiver(folder),
     };
     // Both receivers have present samples, so the site's are a day late for them.
     let more = format!("{LATE_SAMPLES}{}", remote_write(central.writes, central.path));
@@ -367,6 +400,12 @@ fn cut_site_off_for_a_day(centre: Centre) {
         }
     }
 
+    until("the cut is an event", || {
+        let events = fleet.codeco_at(0, &["get", "events"]).map_err(|error| error.to_string())?;
+        if events.contains("SamplesUnsent") { Ok(()) } else { Err(events) }
+    })
+    .unwrap();
+
     let reconnected = Instant::now();
     uplinks.iter().for_each(|((uplink, _), _)| uplink.is_up.store(true, Ordering::Relaxed));
     let mut left = backlog(0) + backlog(1);
@@ -394,5 +433,79 @@ fn cut_site_off_for_a_day(centre: Centre) {
         });
         is_complete.unwrap();
         println!("{series} series of {} samples: {bytes} bytes in {seconds:.0} s", steps - 1);
+    }
+}
+
+/// The password `open-sesame` as Prometheus stores it, hashed with bcrypt.
+const HASHED_PASSWORD: &str = "$2b$04$HY5Noz1FqsWi7puUZ84TqOYiL75tZaid.287Xx9LVWLE5LXn72Meu";
+
+/// Waits for the event `reason`, and for the `verdict` on both the lead's writes and the hub's queries.
+fn await_report(fleet: &Fleet, reason: &str, verdict: Verdict) {
+    let reported = fleet.until(reason, |fleet| {
+        let events = fleet.get::<EventView>("events").unwrap();
+        assert!(events.iter().any(|event| event.reason == reason), "{events:?}");
+        let doctor: DoctorView =
+            serde_json::from_str(&fleet.output_of(&["doctor", "-o", "json"]).unwrap()).unwrap();
+        for name in ["remote write", "history"] {
+            let worst =
+                doctor.checks.iter().filter(|check| check.check == name).max_by_key(|check| check.verdict);
+            let is_explained = |found: &str| verdict == Verdict::Ok || found.contains("401");
+            assert!(
+                worst.is_some_and(|check| check.verdict == verdict && is_explained(&check.found)),
+                "{worst:?}"
+            );
+        }
+        Ok(())
+    });
+    reported.unwrap();
+}
+
+fn long_wrong_password_is_reported_and_a_node_that_returns_ends_its_series() {
+    let (folder, [address]) = (codeco_tests::folder("codeco-thanos-").unwrap(), addresses());
+    let file = |name: &str, text: &str| {
+        let path = folder.path().join(name);
+        atomic_file::replace(&path, text.as_bytes(), atomic_file::ORDINARY, Durability::Unsynced).unwrap();
+        path.display().to_string()
+    };
+    let arguments = format!(
+        "--config.file={} --web.config.file={} --storage.tsdb.path={} --web.listen-address={address} \
+         --web.enable-remote-write-receiver",
+        file("prometheus.yml", LATE_SAMPLES),
+        file("web.yml", &format!("basic_auth_users: {{shops: '{HASHED_PASSWORD}'}}")),
+        folder.path().join("data").display()
+    );
+    let _prometheus = Daemon::start("prometheus", &arguments, &folder.path().join("prometheus.log"));
+    let (url, password) = (format!("http://{address}"), file("basic", "shops:hunter2\n"));
+    let writes = format!("--remote-write={url}/api/v1/write");
+    let common = ["--prometheus", &url, "--prometheus-basic-auth-file", &password, "--load-step-ms", "1000"];
+    let often = [writes.as_str(), "--remote-write-seconds=10", "--remote-write-rate=100000"];
+    let mut fleet = Fleet::start_placed(FleetShape { clusters: 1, nodes: 3, ..SHAPE }, false, |local| {
+        common.iter().for_each(|argument| local.add_hub_arg(argument.into()));
+        (0..3).for_each(|agent| local.add_agent_args(agent, common.into_iter().chain(often)));
+    })
+    .unwrap();
+    await_report(&fleet, "SamplesUnsent", Verdict::Warning);
+    file("basic", "shops:open-sesame\n");
+    await_report(&fleet, "SamplesSent", Verdict::Ok);
+
+    let access = Access { basic: Some(password.into()), ..Access::default() };
+    let server = Server::new("test", &url, &access).unwrap();
+    // A wait ends before the five minutes in which Prometheus would forget a series by itself.
+    let await_lost = |count: usize| {
+        let lost = || server.query("codeco_cluster_node_lost", wall_now());
+        let has_count =
+            || lost().and_then(|all| if all.len() == count { Ok(()) } else { Err(format!("{all:?}")) });
+        until(&format!("Prometheus shows {count} lost nodes"), has_count).unwrap();
+    };
+    let leads =
+        |agent: &usize| metrics(fleet.local.agents()[*agent].http()).contains("\ncodeco_cluster_nodes{");
+    let follower = (0..3).find(|agent| !leads(agent)).unwrap();
+    fleet.local.kill_agent(follower);
+    await_lost(1);
+    fleet.local.start_agent(follower).unwrap();
+    await_lost(0);
+    for log in std::fs::read_dir(fleet.state().join("logs")).unwrap() {
+        let log = std::fs::read_to_string(log.unwrap().path()).unwrap();
+        assert!(!log.contains("hunter2") && !log.contains("open-sesame"), "{log}");
     }
 }

@@ -76,6 +76,8 @@ pub async fn check_up(member: &Arc<Member>) -> CheckUp {
     checks.extend(member.components.get::<GuardCheck>().0.get().map(|check| check()));
     checks.extend(crate::mdm::sources::checks(member));
     checks.extend(check_classes(member));
+    checks.extend(codeco_fabric::monitoring::RemoteWrite::check_of(member));
+    checks.extend(member.components.get::<super::history::HistoryCheck>().latest());
     checks.extend(member.components.get::<OwnChannels>().0.get().and_then(|list| check_channels(&list())));
     checks.push(check_certificate(member.fact().certificate_expires, wall_now()));
     // The task is cancelled only when the process is ending.

@@ -1,6 +1,7 @@
 //! Limits that every HTTP server of a member keeps, and the settings of HTTP clients.
 
 pub mod client;
+pub mod headers;
 mod limits;
 mod peers;
 pub mod probe;

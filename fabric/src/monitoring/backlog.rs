@@ -3,6 +3,9 @@
 //! A *row* holds the values of all series at one time. Rows are appended to numbered *segments*, files of JSON
 //! lines in which a list of series precedes its rows. The file `sent` says how far the receiver has confirmed.
 //! Each process begins a segment of its own, so a torn line is always the last one of its file.
+//!
+//! JSON cannot hold the NaN that marks the end of a series. So the list before a row also names the series that end
+//! with that row, in a field that 0.2.0 skips.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::File;
@@ -30,13 +33,19 @@ pub(super) struct Row {
     pub(super) at: WallTime,
     pub(super) series: Arc<Vec<Labels>>,
     pub(super) values: Vec<f64>,
+    /// The series that the row before had, and this one lacks.
+    pub(super) ended: Vec<Labels>,
 }
 
 #[derive(Serialize, Deserialize)]
 #[serde(untagged)]
 enum Line {
     Values(WallTime, Vec<f64>),
-    Series { series: Vec<Labels> },
+    Series {
+        series: Vec<Labels>,
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        ended: Vec<Labels>,
+    },
 }
 
 /// The segment that is being written, and its latest list of series.
@@ -53,7 +62,7 @@ pub(super) struct Backlog {
     /// Number of confirmed rows in the first segment.
     sent: usize,
     writer: Option<Writer>,
-    newest: Option<WallTime>,
+    newest: Option<Row>,
 }
 
 /// Reads a segment up to its first line that cannot be read, which may have been a new list of series.
@@ -63,11 +72,22 @@ fn read_rows(path: &Path) -> Vec<Row> {
         String::new()
     });
     let (mut rows, mut current) = (Vec::new(), Arc::default());
+    let mut ending = Vec::new();
     let mut lines = text.lines();
     for line in lines.by_ref().map_while(|line| serde_json::from_str(line).ok()) {
         match line {
-            Line::Series { series } => current = Arc::new(series),
-            Line::Values(at, values) => rows.push(Row { at, series: Arc::clone(&current), values }),
+            Line::Series { series, ended } => {
+                current = Arc::new(series);
+                ending = ended;
+            }
+            Line::Values(at, values) => {
+                rows.push(Row {
+                    at,
+                    series: Arc::clone(&current),
+                    values,
+                    ended: std::mem::take(&mut ending),
+                });
+            }
         }
     }
     if lines.next().is_some() {
@@ -87,7 +107,7 @@ impl Backlog {
         let mut backlog = Self { folder, rows_max, segments, sent: 0, writer: None, newest: None };
         for number in numbers {
             let rows = read_rows(&backlog.path_of(number));
-            backlog.newest = rows.last().map(|row| row.at).or(backlog.newest);
+            backlog.newest = rows.last().cloned().or(backlog.newest.take());
             backlog.segments.push_back((number, rows.len()));
         }
         // Without this file some rows are sent again, which receivers ignore.
@@ -103,9 +123,9 @@ impl Backlog {
         self.folder.join(format!("{segment:010}"))
     }
 
-    /// Returns the time of the newest row, sent or not.
-    pub(super) fn newest(&self) -> Option<WallTime> {
-        self.newest
+    /// Returns the newest row, sent or not.
+    pub(super) fn newest(&self) -> Option<&Row> {
+        self.newest.as_ref()
     }
 
     /// Returns the number of rows that wait.
@@ -121,7 +141,9 @@ impl Backlog {
             Some(writer) => writer,
             None => self.begin_segment()?,
         };
-        let header = (series != row.series).then(|| Line::Series { series: row.series.to_vec() });
+        let needs_header = series != row.series || !row.ended.is_empty();
+        let header =
+            needs_header.then(|| Line::Series { series: row.series.to_vec(), ended: row.ended.clone() });
         let mut bytes = Vec::new();
         for line in header.into_iter().chain([Line::Values(row.at, row.values.clone())]) {
             serde_json::to_writer(&mut bytes, &line)?;
@@ -129,7 +151,8 @@ impl Backlog {
         }
         file.write_all(&bytes)?;
         file.sync_data()?;
-        (self.writer, self.newest) = (Some(Writer(file, Arc::clone(&row.series))), Some(row.at));
+        self.writer = Some(Writer(file, Arc::clone(&row.series)));
+        self.newest = Some(row.clone());
         self.segments.back_mut().into_iter().for_each(|(_, rows)| *rows += 1);
         let mut dropped = 0;
         while self.len() > self.rows_max + ROWS_PER_SEGMENT || self.segments.len() > SEGMENTS_MAX {
@@ -163,7 +186,7 @@ impl Backlog {
             .unwrap_or(Ok(()))
     }
 
-    /// Returns the oldest rows that wait, all from one segment. The last segment stays, for its newest time.
+    /// Returns the oldest rows that wait, all from one segment. The last segment stays, for its newest row.
     pub(super) fn next_rows(&mut self) -> io::Result<Vec<Row>> {
         while self.len() > 0 || self.segments.len() > 1 {
             let rows = self.unsent_of_first();
@@ -189,8 +212,10 @@ mod tests {
 
     /// Returns a row whose series change every hundred rows.
     fn row(at: u64) -> Row {
-        let labels = Labels::from([("__name__".to_owned(), format!("m{}", at / 100))]);
-        Row { at: WallTime(at), series: Arc::new(vec![labels]), values: vec![0.5] }
+        let labels = |at: u64| Labels::from([("__name__".to_owned(), format!("m{}", at / 100))]);
+        let before = labels(at.saturating_sub(1));
+        let ended = if before == labels(at) { Vec::new() } else { vec![before] };
+        Row { at: WallTime(at), series: Arc::new(vec![labels(at)]), values: vec![0.5], ended }
     }
 
     fn drain(backlog: &mut Backlog) -> Vec<Row> {
@@ -213,7 +238,7 @@ mod tests {
             if random.u8(..70) == 0 {
                 backlog.writer.take().unwrap().0.write_all(b"[99,[0.").unwrap();
                 backlog = open();
-                assert_eq!(backlog.newest(), Some(WallTime(at)));
+                assert_eq!(backlog.newest(), Some(&row(at)));
             }
             if random.u8(..20) == 0 {
                 let rows = backlog.next_rows().unwrap();
@@ -225,6 +250,31 @@ mod tests {
         sent.extend(drain(&mut open()));
         assert_eq!(sent, (0..400).map(row).collect::<Vec<_>>());
         assert_eq!((open().len(), std::fs::read_dir(folder.path()).unwrap().count()), (0, 2));
+    }
+
+    /// A line as 0.2.0 reads and writes it.
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    #[serde(untagged)]
+    enum ReleasedLine {
+        Values(WallTime, Vec<f64>),
+        Series { series: Vec<Labels> },
+    }
+
+    #[test]
+    fn segments_of_0_2_0_open_and_it_reads_those_with_ended_series() {
+        let released = |row: Row| {
+            [ReleasedLine::Series { series: row.series.to_vec() }, ReleasedLine::Values(row.at, row.values)]
+        };
+        let folder = tempfile::tempdir().unwrap();
+        let lines = released(row(99)).map(|line| serde_json::to_string(&line).unwrap() + "\n");
+        std::fs::write(folder.path().join("0000000000"), lines.concat()).unwrap();
+        let mut backlog = Backlog::open(folder.path(), 100).unwrap();
+        backlog.push(&row(100)).unwrap();
+        let written = std::fs::read_to_string(backlog.path_of(1)).unwrap();
+        let read: Vec<ReleasedLine> =
+            written.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+        assert_eq!(read, released(row(100)));
+        assert_eq!(drain(&mut backlog), [row(99), row(100)]);
     }
 
     #[test]

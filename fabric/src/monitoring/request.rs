@@ -3,9 +3,29 @@
 
 use std::collections::BTreeMap;
 
+use codeco_protocol::units::WallTime;
 use prost::Message as _;
 
-use super::backlog::Row;
+use super::backlog::{Labels, Row};
+
+/// The NaN that ends a series («Stale Markers»). Without it, queries see the last value for five more minutes.
+const STALE_MARKER: f64 = f64::from_bits(0x7ff0_0000_0000_0002);
+
+/// One value of one series, or its end.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Point<'a> {
+    labels: &'a Labels,
+    at: WallTime,
+    /// `None` ends the series.
+    pub(super) value: Option<f64>,
+}
+
+/// Returns the points of a row, always in the same order.
+pub(super) fn points_of(row: &Row) -> impl Iterator<Item = Point<'_>> {
+    let values = row.series.iter().zip(row.values.iter().copied().map(Some));
+    let ends = row.ended.iter().map(|labels| (labels, None));
+    values.chain(ends).map(|(labels, value)| Point { labels, at: row.at, value })
+}
 
 #[derive(prost::Message)]
 struct WriteRequest {
@@ -37,14 +57,13 @@ struct Sample {
     timestamp: i64,
 }
 
-/// Encodes the rows. The specification demands labels in order of name, and no empty ones.
-pub(super) fn encode(rows: &[Row]) -> Result<Vec<u8>, snap::Error> {
+/// Encodes the points. The specification demands labels in order of name, and no empty ones.
+pub(super) fn encode(points: &[Point<'_>]) -> Result<Vec<u8>, snap::Error> {
     let mut by_labels = BTreeMap::<_, Vec<Sample>>::new();
-    for row in rows {
-        let timestamp = i64::try_from(row.at.0).unwrap_or(i64::MAX);
-        for (labels, value) in row.series.iter().zip(&row.values) {
-            by_labels.entry(labels).or_default().push(Sample { value: *value, timestamp });
-        }
+    for point in points {
+        let timestamp = i64::try_from(point.at.0).unwrap_or(i64::MAX);
+        let value = point.value.unwrap_or(STALE_MARKER);
+        by_labels.entry(point.labels).or_default().push(Sample { value, timestamp });
     }
     let timeseries = by_labels.into_iter().map(|(labels, mut samples)| {
         samples.sort_by_key(|sample| sample.timestamp);
@@ -53,4 +72,16 @@ pub(super) fn encode(rows: &[Row]) -> Result<Vec<u8>, snap::Error> {
         TimeSeries { labels, samples }
     });
     snap::raw::Encoder::new().compress_vec(&WriteRequest { timeseries: timeseries.collect() }.encode_to_vec())
+}
+
+/// Returns the labels, the time and the value of each sample in a body.
+#[cfg(test)]
+pub(super) fn decode(body: &[u8]) -> Vec<(Labels, u64, f64)> {
+    let bytes = snap::raw::Decoder::new().decompress_vec(body).unwrap();
+    let mut all = Vec::new();
+    for series in WriteRequest::decode(&bytes[..]).unwrap().timeseries {
+        let labels: Labels = series.labels.into_iter().map(|label| (label.name, label.value)).collect();
+        all.extend(series.samples.iter().map(|it| (labels.clone(), it.timestamp.unsigned_abs(), it.value)));
+    }
+    all
 }

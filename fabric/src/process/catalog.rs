@@ -205,7 +205,7 @@ catalog! {
     REMOTE_WRITE_SAMPLES: Counter "remote_write_samples" ["result"], "agents",
         "Samples that were sent, refused by the receiver, or dropped from a full backlog.";
     REMOTE_WRITE_FAILURES: Counter "remote_write_failures" [], "agents",
-        "Failed attempts to store or send samples; the log has the reason.";
+        "Failed attempts to store or send samples; an event has the reason.";
     REMOTE_WRITE_BACKLOG_SECONDS: Gauge "remote_write_backlog_seconds" [], "agents",
         "Time covered by the samples that wait on disk.";
     REMOTE_WRITE_SERIES_LEFT_OUT: Gauge "remote_write_series_left_out" [], "agents",

@@ -81,6 +81,8 @@ type Work<'a> = Box<dyn FnOnce(BoxFuture<'static, ()>) -> LocalBoxFuture<'a, Res
 fn run_boxed(options: &DaemonOptions, work: Work<'_>) -> Result<(), String> {
     let log = options.log.as_deref().unwrap_or(LOG_DEFAULT);
     let filter = EnvFilter::try_new(log).map_err(|e| format!("--log {log:?}: {e}"))?;
+    // The HTTP client traces the bytes of its requests, and so their credentials.
+    let filter = filter.add_directive("ureq_proto::util=off".parse().map_err(|e| format!("--log: {e}"))?);
     // A full disk or a closed pipe must cost only the line. The subscriber would report it with `eprintln!`, which
     // panics when standard error cannot be written.
     let builder = tracing_subscriber::fmt()

@@ -49,6 +49,7 @@ pub(crate) mod manifest {
 pub(crate) mod texts {
     use codeco_protocol::api::{Quantity, Selector, parse_count, parse_rfc3339, rfc3339};
     use codeco_protocol::demands::Level;
+    use codeco_protocol::gossip::Prefix;
     use codeco_protocol::units::{BitsPerSecond, Bytes, Micros, MilliCpu};
 
     pub(crate) fn run(data: &[u8]) {
@@ -56,6 +57,10 @@ pub(crate) mod texts {
         let _ = (MilliCpu::parse_quantity(&text), Bytes::parse_quantity(&text), parse_count(&text));
         let _ = (BitsPerSecond::parse_quantity(&text), Micros::parse_quantity(&text));
         let _ = text.parse::<Level>();
+        if let Some(prefix) = Prefix::parse(&text) {
+            assert_eq!(Prefix::parse(&prefix.to_string()), Some(prefix));
+        }
+        let _ = codeco_fabric::http::headers::parse(&text);
         if let Some(at) = parse_rfc3339(&text) {
             let _ = rfc3339(at);
         }
@@ -80,6 +85,9 @@ pub(crate) mod texts {
             "0.1",
             "5M",
             "Good",
+            "10.42.1.0/24",
+            "fd00::/64",
+            "# a tenant\nX-Scope-OrgID: a|b\n",
             "-1",
             "1e-18",
             "99999999999999999999",

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use codeco_actors::acm::history::LastDay;
+use codeco_actors::acm::history::{HistoryCheck, LastDay};
 use codeco_fabric::clock::wall_now;
 use codeco_fabric::evidence::NewEvent;
 use codeco_fabric::monitoring::Server;
@@ -50,15 +50,14 @@ async fn keep_reading(
     };
     let mut is_failing = false;
     loop {
-        let (server, selector, reader) = (server.clone(), selector.clone(), Arc::clone(&member));
+        let (asked, selector, reader) = (server.clone(), selector.clone(), Arc::clone(&member));
         let wants_past = learner.is_some();
         let read = tokio::task::spawn_blocking(move || {
-            reader.components.get::<LastDay>().read(&server, &selector, wall_now())?;
-            wants_past
-                .then(|| read_past_load(&server, &selector, config.load_step_ms, wall_now()))
-                .transpose()
+            reader.components.get::<LastDay>().read(&asked, &selector, wall_now())?;
+            wants_past.then(|| read_past_load(&asked, &selector, config.load_step_ms, wall_now())).transpose()
         });
         let read = read.await.unwrap_or_else(|error| Err(error.to_string()));
+        member.components.get::<HistoryCheck>().note(&server, read.as_ref().err().map(String::as_str));
         let was_failing = std::mem::replace(&mut is_failing, read.is_err());
         match read {
             Ok(Some(past)) => {

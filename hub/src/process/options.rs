@@ -134,6 +134,13 @@ pub struct HubOptions {
     /// File with a bearer token for --prometheus [default: none].
     #[arg(long, env = "CODECO_PROMETHEUS_TOKEN_FILE", value_name = "FILE")]
     pub prometheus_token_file: Option<PathBuf>,
+    /// File with `USER:PASSWORD` for --prometheus, in place of a token [default: none].
+    #[arg(long, env = "CODECO_PROMETHEUS_BASIC_AUTH_FILE", value_name = "FILE")]
+    pub prometheus_basic_auth_file: Option<PathBuf>,
+    /// File with headers for --prometheus, one `NAME: VALUE` a line, such as that of a
+    /// tenant [default: none].
+    #[arg(long, env = "CODECO_PROMETHEUS_HEADERS_FILE", value_name = "FILE")]
+    pub prometheus_headers_file: Option<PathBuf>,
     /// Query for the cores that a service's busiest replica used at most in the last `$hour`. It may also name
     /// `$namespace`, `$app`, `$service` and `$step` [default: from cAdvisor's metrics].
     #[arg(long, env = "CODECO_PROMETHEUS_CPU_QUERY", value_name = "PROMQL")]
@@ -281,6 +288,8 @@ impl HubOptions {
         let access = Access {
             ca: self.prometheus_ca.clone(),
             token: self.prometheus_token_file.clone(),
+            basic: self.prometheus_basic_auth_file.clone(),
+            headers: self.prometheus_headers_file.clone(),
             proxy_ca: None,
         };
         let prometheus =

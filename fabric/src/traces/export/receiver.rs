@@ -1,15 +1,15 @@
 //! A client for a receiver of OTLP/HTTP (opentelemetry.io/docs/specs/otlp, «OTLP/HTTP»). Its calls block.
 
 use std::io::ErrorKind;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
-use codeco_protocol::text;
 use prost::Message as _;
-use ureq::http::{HeaderName, HeaderValue, Response, Uri};
+use ureq::http::{Response, Uri};
 
 use super::otlp::{ExportTraceServiceResponse, RpcStatus};
 use crate::http::client::{self, Proxy};
+use crate::http::headers;
 use crate::monitoring::authorities;
 use crate::process::ConfigError;
 
@@ -18,7 +18,7 @@ const PATH: &str = "/v1/traces";
 const PROTOBUF: &str = "application/x-protobuf";
 /// The statuses after which a request is repeated. The specification forbids it after all others.
 const RETRYABLE: [u16; 4] = [429, 502, 503, 504];
-/// Maximum size of an answer, and of the file with headers.
+/// Maximum size of an answer.
 const BYTES_MAX: u16 = u16::MAX;
 /// Maximum length of a receiver's complaint, in characters.
 const COMPLAINT_MAX: usize = 200;
@@ -98,7 +98,7 @@ impl Receiver {
 
     fn post(&self, body: &[u8], deadline: Duration) -> Result<Response<ureq::Body>, String> {
         let mut request = self.agent(deadline)?.post(&self.url).header("content-type", PROTOBUF);
-        for (name, value) in self.files.headers.as_deref().map(read_headers).transpose()?.unwrap_or_default()
+        for (name, value) in self.files.headers.as_deref().map(headers::read).transpose()?.unwrap_or_default()
         {
             request = request.header(name, value);
         }
@@ -121,25 +121,6 @@ impl Receiver {
         let config = client::config(deadline, Proxy::FromEnvironment).tls_config(client::trusting(&roots));
         Ok(config.user_agent(concat!("codeco/", env!("CARGO_PKG_VERSION"))).build().new_agent())
     }
-}
-
-/// Reads a file of headers. Its errors quote nothing of it, because it holds secrets.
-fn read_headers(path: &Path) -> Result<Vec<(HeaderName, HeaderValue)>, String> {
-    let text =
-        text::read_file(path, BYTES_MAX.into()).map_err(|error| format!("{}: {error}", path.display()))?;
-    let header = |line: &str| {
-        let (name, value) = line.split_once(':')?;
-        let mut value = HeaderValue::from_str(value.trim()).ok()?;
-        value.set_sensitive(true);
-        Some((name.trim().parse::<HeaderName>().ok()?, value))
-    };
-    let lines = text.lines().map(str::trim).zip(1_u32..);
-    lines
-        .filter(|(line, _)| !line.is_empty() && !line.starts_with('#'))
-        .map(|(line, number)| {
-            header(line).ok_or_else(|| format!("{}, line {number}: expected NAME: VALUE", path.display()))
-        })
-        .collect()
 }
 
 /// Describes a request that got no answer. A server of gRPC greets with a frame of HTTP/2 and hangs up, so the
@@ -220,17 +201,6 @@ mod tests {
         for endpoint in ["https://me:hunter2@c", "https://c/?key=hunter2"] {
             assert!(!url(endpoint).unwrap_err().contains("hunter2"));
         }
-    }
-
-    #[test]
-    fn wrong_line_of_headers_is_named_and_not_quoted() {
-        let file = tempfile::NamedTempFile::new().unwrap();
-        std::fs::write(&file, "# for the collector\nAuthorization: Basic a:b\n\n").unwrap();
-        let headers = read_headers(file.path()).unwrap();
-        assert_eq!(headers, [(ureq::http::header::AUTHORIZATION, HeaderValue::from_static("Basic a:b"))]);
-        std::fs::write(&file, "a: b\nkey=hunter2\n").unwrap();
-        let error = read_headers(file.path()).unwrap_err();
-        assert!(error.ends_with("line 2: expected NAME: VALUE") && !error.contains("hunter2"), "{error}");
     }
 
     fn answered(status: u16, body: Vec<u8>) -> Delivery {

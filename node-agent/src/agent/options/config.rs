@@ -317,6 +317,8 @@ impl AgentOptions {
         let access = Access {
             ca: self.prometheus_ca.clone(),
             token: self.prometheus_token_file.clone(),
+            basic: self.prometheus_basic_auth_file.clone(),
+            headers: self.prometheus_headers_file.clone(),
             proxy_ca: self.proxy_ca.clone(),
         };
         url.map(|url| Server::new(field, url, &access)).transpose()

@@ -224,6 +224,13 @@ pub struct AgentOptions {
     /// File with a bearer token for --prometheus and --remote-write [default: none].
     #[arg(long, env = "CODECO_PROMETHEUS_TOKEN_FILE", value_name = "FILE")]
     pub prometheus_token_file: Option<PathBuf>,
+    /// File with `USER:PASSWORD` for --prometheus and --remote-write, in place of a token [default: none].
+    #[arg(long, env = "CODECO_PROMETHEUS_BASIC_AUTH_FILE", value_name = "FILE")]
+    pub prometheus_basic_auth_file: Option<PathBuf>,
+    /// File with headers for --prometheus and --remote-write, one `NAME: VALUE` a line, such as that of a
+    /// tenant [default: none].
+    #[arg(long, env = "CODECO_PROMETHEUS_HEADERS_FILE", value_name = "FILE")]
+    pub prometheus_headers_file: Option<PathBuf>,
     /// PEM file with the authorities of the proxy in `HTTPS_PROXY`, for --prometheus, --remote-write,
     /// --otlp-endpoint and --ocm-kubeconfig [default: none].
     // The variable is the one that OCM sets for a `caBundle` (pkg/addon/templateagent/decorator.go).
@@ -246,7 +253,8 @@ pub struct AgentOptions {
     )]
     #[serde(alias = "remote-write-metric")]
     pub remote_write_metrics: Vec<String>,
-    /// Seconds between two samples [default: 60].
+    /// Seconds between two samples. Above 300, graphs have holes unless their queries look back further
+    /// [default: 60].
     #[arg(long, env = "CODECO_REMOTE_WRITE_SECONDS", value_name = "SECONDS")]
     pub remote_write_seconds: Option<u64>,
     /// Bytes a second that the whole cluster may send [default: 1000].
