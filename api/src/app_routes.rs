@@ -15,14 +15,11 @@ use crate::bypass::BypassQuery;
 use crate::call::{Call, RequestBody};
 use crate::class_routes;
 use crate::fleet::{ApiError, Applied, Filter, LogQuery, ReplicaName};
+use crate::log_tail::{LogFraming, LogTail, TailReader};
 use crate::query::{self, Selection};
 use crate::reply::{Accepted, Answer, Done, Reply};
 use crate::requests::{FILE_NAME_HEADER, RestartRequest, RunRequest, TailQuery};
 
-/// Default number of log bytes in a response.
-const TAIL_BYTES_DEFAULT: u32 = 64 << 10;
-/// Maximum number of log bytes in a response.
-const TAIL_BYTES_MAX: u32 = 4 << 20;
 /// Maximum number of applications in one request: each needs a round of bids, and a request has a deadline.
 const APPS_PER_REQUEST_MAX: usize = 64;
 /// Maximum size of a command for a replica: it must fit into one request to its node.
@@ -183,21 +180,41 @@ pub(crate) async fn decisions(call: &Call, filter: Filter) -> Reply<List<Decisio
 }
 
 pub(crate) async fn logs(call: &Call, replica: ReplicaName, tail: TailQuery) -> Reply<LogBytes> {
+    let part = match (tail.tail_bytes, tail.tail_lines) {
+        (None, None) => LogTail::Default,
+        (Some(bytes), None) => LogTail::Bytes(bytes),
+        (None, Some(lines)) => LogTail::Lines(lines),
+        (Some(_), Some(_)) => return Err(ApiError::invalid("give tailBytes or tailLines, not both")),
+    };
     let (namespace, app, service, index) = replica;
-    let tail_bytes = tail.tail_bytes.unwrap_or(TAIL_BYTES_DEFAULT).min(TAIL_BYTES_MAX);
+    let tail_bytes = part.first_request_bytes();
     let query = LogQuery { namespace, app, service, index, container: tail.container, tail_bytes };
-    let Some(mark) = tail.after else { return call.fleet().logs(query).await.map(LogBytes) };
+    let Some(mark) = tail.after else { return read_tail(call, query, part, LogFraming::Plain).await };
     // A mark is a position in the log, taken from the previous response. An empty one begins following.
-    let after = (!mark.is_empty()).then(|| mark.parse()).transpose();
-    let after = after.map_err(|_| ApiError::invalid("after is not a mark from an earlier response"))?;
-    let is_first = after.is_none();
-    let answer = call.fleet().follow_logs(query, after).await;
-    if is_first {
+    if mark.is_empty() {
+        let answer = read_tail(call, query, part, LogFraming::Marked).await;
         call.note_poll(&answer);
-    } else {
-        call.continues_earlier_request(&answer);
+        return answer;
     }
+    let after =
+        mark.parse().map_err(|_| ApiError::invalid("after is not a mark from an earlier response"))?;
+    let answer = call.fleet().follow_logs(query, Some(after)).await;
+    call.continues_earlier_request(&answer);
     answer.map(LogBytes)
+}
+
+async fn read_tail(call: &Call, query: LogQuery, part: LogTail, framing: LogFraming) -> Reply<LogBytes> {
+    let mut reader = TailReader::new(part, framing);
+    loop {
+        let query = LogQuery { tail_bytes: reader.tail_bytes(), ..query.clone() };
+        let answer = match framing {
+            LogFraming::Plain => call.fleet().logs(query).await?,
+            LogFraming::Marked => call.fleet().follow_logs(query, None).await?,
+        };
+        if let Some(tail) = reader.handle_answer(answer) {
+            return Ok(LogBytes(tail));
+        }
+    }
 }
 
 pub(crate) async fn exec(call: &Call, replica: ReplicaName, step: ExecStep) -> Reply<ExecView> {

@@ -112,7 +112,7 @@ impl RequestQuery for Filter {
 }
 
 impl RequestQuery for TailQuery {
-    const HINT: &str = "container, tailBytes and after are understood";
+    const HINT: &str = "container, tailBytes, tailLines and after are understood";
 }
 
 impl RequestQuery for RebalanceQuery {

@@ -137,6 +137,8 @@ pub struct TailQuery {
     pub container: Option<String>,
     /// Maximum number of bytes from the end of the log.
     pub tail_bytes: Option<u32>,
+    /// Maximum number of lines from the end of the log, in place of `tailBytes`.
+    pub tail_lines: Option<u32>,
     /// Follows the log from a mark, which is a position in it: the one from the previous response, or empty
     /// for the first request. The response then begins with a line that holds the next mark.
     pub after: Option<String>,

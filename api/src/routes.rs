@@ -151,7 +151,7 @@ table! {
             ["explain --if-profile", "explain --without"],
             placement_routes::what_if(path: ReplicaName, query: WhatIfQuery) -> WhatIfView;
 
-        /// Returns the end of a replica's log, by default 64 KiB.
+        /// Returns the end of a replica's log, by default the whole lines in its last 64 KiB.
         READ_LOG = GET "/logs/{namespace}/{app}/{service}/{index}", Token(Viewer), Reveals, NamespaceInPath, ["logs"],
             app_routes::logs(path: ReplicaName, query: TailQuery) -> LogBytes;
 

@@ -482,7 +482,7 @@ mod tests {
         assert_eq!(query(&Filter::default()), "");
         let filter = Filter { app: Some("web".parse().unwrap()), limit: Some(5), ..Filter::default() };
         assert_eq!(query(&filter), "?app=web&limit=5");
-        let tail = TailQuery { container: Some("a b&c=ä".to_owned()), tail_bytes: None, after: None };
+        let tail = TailQuery { container: Some("a b&c=ä".to_owned()), ..TailQuery::default() };
         assert_eq!(query(&tail), "?container=a%20b%26c%3D%C3%A4");
     }
 }

@@ -9,10 +9,10 @@ use codeco_api::graph::GraphView;
 use codeco_api::reasons::{Place, PlacementView, WhyNotQuery, WhyNotView};
 use codeco_api::{
     ActorTreeQuery, ActorTreeView, ApiTokenRequest, AuditEntry, AuditQuery, BrakeView, ClassesChanged,
-    ClassesRequest, ElectorateRequest, FaultRequest, ForgetRequest, ForgetResponse, LostView,
-    MaintenanceRequest, MaintenanceView, MeasureRequest, NewApiToken, PanicRequest, RebalanceQuery,
+    ClassesRequest, ElectorateRequest, FaultRequest, ForgetRequest, ForgetResponse, LogFraming, LogTail,
+    LostView, MaintenanceRequest, MaintenanceView, MeasureRequest, NewApiToken, PanicRequest, RebalanceQuery,
     RebalanceView, RestartActorRequest, RestartRequest, RevokeRequest, Route, RulesRequest, RulesView,
-    RunRequest, SignInView, TailQuery, TokenRequest, VersionView, routes,
+    RunRequest, SignInView, TailQuery, TailReader, TokenRequest, VersionView, routes,
 };
 use codeco_protocol::api::{
     BandwidthView, CaView, ClassDocument, DoctorView, Documents, ExecStep, ExecView, List, PlanView,
@@ -122,9 +122,40 @@ impl Client {
     }
 
     pub(crate) fn logs(&self, log: &LogQuery, after: Option<String>) -> Result<Vec<u8>, Failure> {
-        let tail = TailQuery { container: log.container.clone(), tail_bytes: Some(log.tail_bytes), after };
+        let tail = TailQuery {
+            container: log.container.clone(),
+            tail_bytes: Some(log.tail_bytes),
+            tail_lines: None,
+            after,
+        };
         let path = routes::READ_LOG.path(&[&log.namespace, &log.app, &log.service, &log.index]);
         self.call(&routes::READ_LOG.method, &(path + &query(&tail)), &[], None)
+    }
+
+    /// Reads the end of a log. Lines are counted here, because the API of 0.2.0 refuses `tailLines`.
+    pub(crate) fn log_tail(
+        &self,
+        log: &LogQuery,
+        tail: LogTail,
+        framing: LogFraming,
+    ) -> Result<Vec<u8>, Failure> {
+        let mut reader = TailReader::new(tail, framing);
+        loop {
+            let log = LogQuery { tail_bytes: reader.tail_bytes(), ..log.clone() };
+            let after = (framing == LogFraming::Marked).then(String::new);
+            if let Some(tail) = reader.handle_answer(self.logs(&log, after)?) {
+                return Ok(tail);
+            }
+        }
+    }
+
+    /// Reads the log after `mark`, or its `tail` if the mark is empty. The answer begins with the next mark.
+    pub(crate) fn follow_log(&self, log: &LogQuery, tail: LogTail, mark: &str) -> Result<Vec<u8>, Failure> {
+        if mark.is_empty() {
+            self.log_tail(log, tail, LogFraming::Marked)
+        } else {
+            self.logs(log, Some(mark.to_owned()))
+        }
     }
 
     pub(crate) fn exec(&self, replica: &ReplicaName, step: &ExecStep) -> Result<ExecView, Failure> {

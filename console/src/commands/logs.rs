@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
+use codeco_api::{LogFraming, LogTail};
 use codeco_hub::fleet::{Filter, LogQuery};
 use codeco_protocol::api::{AppView, JobKind, ReplicaPhase, ReplicaView, codes};
 
@@ -22,9 +23,12 @@ pub(crate) struct LogsArgs {
     /// Name of the container [default: the first container].
     #[arg(short, long)]
     container: Option<String>,
-    /// Maximum number of bytes to show from the end of the log.
-    #[arg(long, value_name = "BYTES", default_value_t = 64 << 10)]
-    tail: u32,
+    /// Number of lines to show from the end of the log [default: those in its last 64 KiB].
+    #[arg(long, value_name = "COUNT", conflicts_with = "tail")]
+    lines: Option<u32>,
+    /// Maximum number of bytes to show from the end of the log. For lines, use --lines.
+    #[arg(long, value_name = "BYTES")]
+    tail: Option<u32>,
     /// Stream the log, even when the replica moves, until Ctrl-C, the end of a job without a schedule, or the deletion of the application.
     #[arg(short, long)]
     follow: bool,
@@ -34,19 +38,35 @@ impl LogsArgs {
     pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
         let client = session.client()?;
         let (namespace, app, service, index) = self.replica.find(&client)?;
-        let query =
-            LogQuery { namespace, app, service, index, container: self.container, tail_bytes: self.tail };
+        let tail = match (self.lines, self.tail) {
+            (Some(lines), _) => LogTail::Lines(lines),
+            (None, Some(bytes)) => {
+                writeln!(
+                    session.stderr,
+                    "note: --tail counts bytes; --lines {bytes} shows the last {bytes} lines"
+                )?;
+                LogTail::Bytes(bytes)
+            }
+            (None, None) => LogTail::Default,
+        };
+        let tail_bytes = tail.first_request_bytes();
+        let query = LogQuery { namespace, app, service, index, container: self.container, tail_bytes };
         if self.follow {
-            return follow(&client, &query, session);
+            return follow(&client, &query, tail, session);
         }
-        let log = session.workload_output(&client.logs(&query, None)?);
+        let log = session.workload_output(&client.log_tail(&query, tail, LogFraming::Plain)?);
         session.stdout.write_all(&log)?;
         Ok(session.stdout.flush()?)
     }
 }
 
 /// Polls the log and prints new output, until a job has ended for good or the application is deleted.
-fn follow(client: &Client, query: &LogQuery, session: &mut Session<'_>) -> Result<(), Failure> {
+fn follow(
+    client: &Client,
+    query: &LogQuery,
+    tail: LogTail,
+    session: &mut Session<'_>,
+) -> Result<(), Failure> {
     // The cursor is the server's mark of how far the log has been read.
     let (mut cursor, mut has_warned) = (String::new(), false);
     let runs_once =
@@ -54,7 +74,7 @@ fn follow(client: &Client, query: &LogQuery, session: &mut Session<'_>) -> Resul
     loop {
         // The end is looked for before the log is read, so that the last lines are not missed.
         let has_ended = runs_once && has_ended(client, query);
-        match client.logs(query, Some(cursor.clone())) {
+        match client.follow_log(query, tail, &cursor) {
             Ok(answer) => {
                 // The first line of the response is the cursor for the next request. The rest is log output.
                 let mut parts = answer.splitn(2, |byte| *byte == b'\n');

@@ -272,6 +272,28 @@ fn simple_commands_pass_their_arguments_to_the_hub() {
 }
 
 #[test]
+fn log_is_cut_to_lines_and_the_option_for_bytes_points_there() {
+    let fixture = Fixture::new();
+    let lines = run_ok(&fixture, &["logs", "app/media", "origin-0", "--lines", "1"]);
+    assert_eq!([lines.stdout, lines.stderr], ["two\u{fffd}\n", ""]);
+    let bytes = run_ok(&fixture, &["logs", "app/media", "origin-0", "--tail", "10"]);
+    assert!(bytes.stderr.contains("--tail counts bytes; --lines 10"), "{}", bytes.stderr);
+    assert_eq!(fixture.run(&["logs", "app/media", "--tail", "1", "--lines", "1"]).class, ExitClass::Usage);
+
+    let token = fixture.token_of(codeco_api::ApiRole::Viewer);
+    let get = |query: &str| {
+        let path = format!("{}/logs/default/media/origin/0?{query}", codeco_api::PATH_PREFIX);
+        let request = format!(
+            "GET {path} HTTP/1.1\r\nhost: hub\r\nauthorization: Bearer {token}\r\nconnection: close\r\n\r\n"
+        );
+        fixture.raw(request.as_bytes())
+    };
+    let answer = get("tailLines=1");
+    assert!(answer.ends_with("\r\n\r\ntwo\u{fffd}\n"), "{answer}");
+    assert!(get("tailLines=1&tailBytes=1").contains("not both"));
+}
+
+#[test]
 fn contexts_are_listed_and_chosen_and_never_show_their_token() {
     let fixture = Fixture::new();
     let list = run_ok(&fixture, &["context", "list"]).stdout;

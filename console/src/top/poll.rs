@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::mpsc::SyncSender;
 use std::time::Duration;
 
-use codeco_api::ActorTreeView;
 use codeco_api::fleet::{Filter, LogQuery};
+use codeco_api::{ActorTreeView, LogTail};
 use codeco_protocol::api::{CertState, CertView, LinkView};
 use parking_lot::{Condvar, Mutex};
 use serde::de::DeserializeOwned;
@@ -19,8 +19,6 @@ use crate::failure::Failure;
 const RECORDS_MAX: u32 = 200;
 /// Maximum number of hubs that are asked for their actors one by one.
 const HUBS_MAX: usize = 4;
-/// Bytes from the end of a log with which following it begins.
-const TAIL_BYTES: u32 = 64 << 10;
 /// Longest pause between the reads of a log.
 const LOG_PAUSE_MAX: Duration = Duration::from_millis(500);
 
@@ -97,8 +95,9 @@ fn message(failure: Failure) -> String {
 
 fn read_on(client: &Client, log: &mut Log) {
     let (namespace, app, service, index) = log.replica.clone();
-    let query = LogQuery { namespace, app, service, index, container: None, tail_bytes: TAIL_BYTES };
-    match client.logs(&query, Some(log.mark.clone())) {
+    let tail_bytes = LogTail::Default.first_request_bytes();
+    let query = LogQuery { namespace, app, service, index, container: None, tail_bytes };
+    match client.follow_log(&query, LogTail::Default, &log.mark) {
         Ok(answer) => log.extend(&answer),
         Err(failure) => log.problem = Some(message(failure)),
     }
