@@ -172,7 +172,7 @@ impl AppStatus {
                 index: replica.index,
                 cluster_name: cluster.to_string(),
                 node_name: replica.node.as_ref().map(ToString::to_string),
-                phase: if is_unknown { "Unknown".to_owned() } else { replica.status() },
+                phase: if is_unknown { "Unknown".to_owned() } else { replica.phase_name() },
                 sources: replica.sources.clone(),
                 decision: replica.decision.map(|decision| decision.to_string()),
             })

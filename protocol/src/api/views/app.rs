@@ -428,9 +428,37 @@ impl ReplicaView {
         self.phase == ReplicaPhase::Finished && self.next_run_at.is_some()
     }
 
-    /// Returns the state in one word: the phase, or `Scheduled`.
+    /// Returns the state in one word for people: the [phase's name](Self::phase_name), or `Restarting` for a copy
+    /// that has ended and is not ready again.
     #[must_use]
     pub fn status(&self) -> String {
+        let is_restarting = self.phase == ReplicaPhase::Starting && self.restarts > 0;
+        if is_restarting { "Restarting".to_owned() } else { self.phase_name() }
+    }
+
+    /// Returns the phase as custom resources show it: its name, or `Scheduled`.
+    #[must_use]
+    pub fn phase_name(&self) -> String {
         if self.is_scheduled() { "Scheduled".to_owned() } else { format!("{:?}", self.phase) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn crash_loop_is_shown_as_restarting_and_keeps_its_phase() {
+        let shown = |phase: &str, restarts: u32| {
+            let row = serde_json::json!({
+                "app": "shop", "namespace": "default", "service": "web", "index": 0, "phase": phase,
+                "ready": false, "since": 10, "restarts": restarts, "stale": false, "ageMs": 0,
+            });
+            let row: ReplicaView = serde_json::from_value(row).unwrap();
+            [row.status(), row.phase_name()]
+        };
+        assert_eq!(shown("Starting", 0), ["Starting", "Starting"]);
+        assert_eq!(shown("Starting", 3), ["Restarting", "Starting"]);
+        assert_eq!(shown("Running", 3), ["Running", "Running"]);
     }
 }
