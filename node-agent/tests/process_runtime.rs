@@ -6,6 +6,8 @@
 mod pod_spec;
 #[path = "process_runtime/probes.rs"]
 mod probes;
+#[path = "process_runtime/schema.rs"]
+mod schema;
 #[path = "process_runtime/sources.rs"]
 mod sources;
 #[path = "process_runtime/stops.rs"]
@@ -65,7 +67,8 @@ async fn replica_runs_with_its_environment_logs_and_stops() {
     ] {
         assert!(log.contains(expected), "{expected} in {log}");
     }
-    assert!(!names.contains(&"HOME") && !names.contains(&"CARGO"), "nothing of the agent's own: {names:?}");
+    assert!(!names.contains(&"CARGO"), "nothing of the agent's own: {names:?}");
+    assert!(names.contains(&"HOME"), "{names:?}");
 
     let listed = runtime.list().await.unwrap();
     assert_eq!(listed.len(), 1);

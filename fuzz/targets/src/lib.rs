@@ -77,6 +77,7 @@ targets! {
     pulses in crate::session, 100_000;
     session_frames in crate::session, 200_000;
     guard_messages in crate::guard, 50_000;
+    probe_redirects in crate::guard, 20_000;
     mqtt_broker in crate::streams, 20_000;
     manifest in crate::text, 400;
     parcels in crate::objects, 20_000;

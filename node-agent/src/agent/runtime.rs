@@ -15,6 +15,7 @@ use tokio::sync::{mpsc, watch};
 use super::channels::{Ground, Listening};
 use super::workloads::Workloads;
 use super::{AgentConfig, AgentError, Helpers, RuntimeKind};
+use crate::guard::note_address;
 use crate::replica::RuntimeEvent;
 use crate::runtime::{
     GuardOrigin, GuardSettings, KubernetesRuntime, ProcessOptions, ProcessRuntime, Runtime, SimulatedOptions,
@@ -66,6 +67,10 @@ impl RuntimeHandle {
             RuntimeKind::Process => {
                 std::fs::create_dir_all(&folder).map_err(|e| AgentError::State {
                     path: folder.display().to_string(),
+                    detail: e.to_string(),
+                })?;
+                note_address(&config.state, config.listen.ip()).map_err(|e| AgentError::State {
+                    path: config.state.display().to_string(),
                     detail: e.to_string(),
                 })?;
                 let options = ProcessOptions::new(folder, config.name.clone(), helpers.guard, helpers.shim);

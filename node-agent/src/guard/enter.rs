@@ -17,7 +17,7 @@ use rustix::process::{Pid, PidfdFlags, Signal, fchdir, kill_process_group, pidfd
 use rustix::thread::{move_into_link_name_space, set_no_new_privs};
 
 use super::setup::User;
-use super::shim;
+use super::{shim, start_variables};
 
 /// The argument that selects this mode of the shim, the guard's helper program. It is followed by the pid of
 /// the container's program and the command.
@@ -41,7 +41,7 @@ fn enter(mut args: impl Iterator<Item = OsString>) -> io::Result<u8> {
     let mut command = Command::new(&program);
     // The file is opened before the change of namespaces: the container may have mounted something else there.
     command.args(args).stdin(File::open("/dev/null")?).process_group(0);
-    enter_environment(&PathBuf::from(format!("/proc/{}", pid.as_raw_nonzero())), &mut command)?;
+    enter_environment(pid, &mut command)?;
     let mut child =
         command.spawn().map_err(|error| io::Error::other(shim::not_runnable(&program, &error)))?;
     let waited = wait_for_exit(&child, &container);
@@ -66,10 +66,11 @@ fn wait_for_exit(child: &Child, container: &impl std::os::fd::AsFd) -> io::Resul
     Ok(())
 }
 
-/// Adopts the environment of the process whose /proc folder is `process`. Reads everything before switching
+/// Adopts the environment of a container's program. Reads everything before switching
 /// namespaces, because the other mount namespace has a different /proc.
-fn enter_environment(process: &Path, command: &mut Command) -> io::Result<()> {
-    let environ = fs::read(process.join("environ"))?;
+fn enter_environment(program: Pid, command: &mut Command) -> io::Result<()> {
+    let process = PathBuf::from(format!("/proc/{program}"));
+    let environ = start_variables::read(program)?;
     let variables = environ.split(|byte| *byte == 0).filter_map(|entry| {
         let separator = entry.iter().position(|byte| *byte == b'=')?;
         Some((OsStr::from_bytes(&entry[..separator]), OsStr::from_bytes(&entry[separator + 1..])))

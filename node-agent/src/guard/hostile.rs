@@ -1,4 +1,5 @@
-//! Fuzzing entry points for the messages between agent and guard. Only `codeco-fuzz` uses them.
+//! Fuzzing entry points for the messages between agent and guard, and for the answers to probes.
+//! Only `codeco-fuzz` uses them.
 
 use bincode::{Decode, Encode};
 use codeco_protocol::ids::ReplicaId;
@@ -8,6 +9,7 @@ use codeco_protocol::workload::Workload;
 
 use super::codec::{decode, encode};
 use super::messages::{Answer, FromGuard, Request, RequestBody, VERSION};
+use super::probes::location::{Location, Scheme};
 use crate::replica::{ReplicaPhase, RunningReplica, RuntimeEvent, RuntimeEventKind};
 
 /// Decodes `bytes` as a stream from an agent and as a stream from a guard, until it ends or is malformed.
@@ -17,6 +19,23 @@ use crate::replica::{ReplicaPhase, RunningReplica, RuntimeEvent, RuntimeEventKin
 pub fn guard_stream(bytes: &[u8]) {
     read::<Request>(bytes);
     read::<FromGuard>(bytes);
+}
+
+/// Follows each line of `text` as the header `Location` of an answer to a probe.
+///
+/// # Panics
+/// If a redirect leads to another host.
+pub fn probe_redirects(text: &str) {
+    let mut location = Location::new(Scheme::Http, "own".to_owned(), 80, "/a/b?c");
+    // A probe follows no more.
+    for header in text.lines().take(10) {
+        let Ok(Some(next)) = location.follow(header) else { continue };
+        location = next;
+        // A URL may be too long to be sent.
+        if let Ok(url) = location.to_string().parse::<ureq::http::Uri>() {
+            assert_eq!(url.host(), Some("own"));
+        }
+    }
 }
 
 fn read<T: Decode<()> + Encode + PartialEq + std::fmt::Debug>(bytes: &[u8]) {

@@ -33,7 +33,7 @@ use super::probes::{OwnPorts, ProbeVerdict, Probes};
 use super::setup::{self, PreparedContainer, Setup};
 use super::stopping::Stopping;
 use super::timer::Timer;
-use super::{decode, namespace, procfs, shim};
+use super::{decode, namespace, procfs, shim, start_variables};
 use crate::replica::{Exit, Lease};
 
 /// The shim argument that selects init mode.
@@ -102,12 +102,13 @@ fn serve() -> io::Result<()> {
     let mut guard = InitSocket::new(io::stdin().as_fd().try_clone_to_owned()?.into())?;
     // Open /proc before a private one is mounted over it. It translates pids to the guard's namespace.
     let ((launch, setup), timer, outer_proc) = (read_launch()?, Timer::new()?, File::open("/proc")?);
+    let memory_volumes = setup::mount_memory_volumes(&setup);
     // As pid 1, this process is the first of a new PID namespace.
     if getpid().is_init() {
         namespace::set_up()?;
     }
     let mut lease = launch.lease.map(|until| Lease::new(boot_now(), until));
-    let prepared = setup::prepare(launch, &setup);
+    let prepared = memory_volumes.and_then(|()| setup::prepare(launch, &setup));
     if !may_start(&mut guard, &mut lease) {
         guard.send(&Report::Exited(Exit::Signal(Signal::TERM.as_raw())));
         return Ok(());
@@ -133,7 +134,10 @@ fn serve() -> io::Result<()> {
     };
     let process = pidfd_open(main, PidfdFlags::empty())?;
     let pid = procfs::pid_in_namespace(&outer_proc, &process);
-    let probes = Probes::new(boot_now(), prepared.probes, prepared.environment, OwnPorts::new(outer_proc))?;
+    let _variables = start_variables::keep(prepared.environment.variables(), prepared.checkpoint.as_deref())
+        .inspect_err(|error| log_aside(format!("its variables cannot be kept for `codeco exec`: {error}")));
+    let own_ports = OwnPorts::new(outer_proc, prepared.address);
+    let probes = Probes::new(boot_now(), prepared.probes, prepared.environment, own_ports)?;
     guard.send(&if probes.is_ready() { Report::Running(pid) } else { Report::Started(pid) });
     let lifecycle = lifecycle_of(&setup);
     let mut init = Init {

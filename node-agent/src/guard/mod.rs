@@ -23,6 +23,7 @@
 //! | `spawn`, `container`, `init_socket` | a container, from the guard's side |
 //! | `init`, `namespace`, `shim` | a container, from the inside |
 //! | `setup`, `probes` | pod spec features that the init implements: variables, volumes, user, probes |
+//! | `enter`, `start_variables` | an operator's command in a container |
 //! | `groups` | control groups: their places and names, and the limits that an init sets |
 //! | `stopping` | the steps by which an init asks its program to stop |
 //! | `ports` | the copy that a connection to a port of the node would reach |
@@ -70,6 +71,7 @@ mod shim;
 pub(crate) mod socket;
 mod sources;
 mod spawn;
+mod start_variables;
 mod stopping;
 mod timer;
 mod user;
@@ -80,7 +82,9 @@ use std::process::ExitCode;
 pub(crate) use codec::{FRAME_LEN_MAX, decode, encode};
 pub use namespace::probe as probe_namespaces;
 pub use options::{GuardOptions, OptionsError};
-pub(crate) use setup::{HOSTS_FOLDER, grant_devices, name_contents, proposed_user, revoke_devices};
+pub(crate) use setup::{
+    HOSTS_FOLDER, grant_devices, name_contents, note_address, proposed_user, revoke_devices,
+};
 pub use shim::shim;
 pub(crate) use spawn::ENV_REPLICA;
 pub use spawn::replica_label;

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::PathBuf;
+use std::process::Stdio;
 
 use codeco_fabric::clock::boot_now;
 use codeco_fabric::parcels::ParcelStore;
@@ -183,7 +184,7 @@ async fn container_waits_for_its_secret() {
     runtime.start(of_pod("web", &pod)).await.unwrap();
     let message = wait_for_unready(&mut events, &replica("web")).await;
     let file = site.path("secrets/default/db/a");
-    assert_eq!(message, format!("container \"main\": env[0].valueFrom: this node has no {}", file.display()));
+    assert_eq!(message, format!("container \"main\": variable A: this node has no {}", file.display()));
     site.write("secrets/default/db/a", "it");
     wait_for_log(&runtime, "web", "has it\n").await;
     assert_eq!(log_of(&runtime, "web").await.matches("\nhas").count(), 1);
@@ -250,10 +251,91 @@ async fn volumes_are_private_and_only_claims_persist() {
 }
 
 #[tokio::test]
+async fn memory_volume_is_shared_limited_kept_through_restarts_and_freed() {
+    let (site, runtime, mut events) = Site::new().await;
+    let mounts = json!({"volumeMounts": [{"name": "frames", "mountPath": site.path("frames")}], "workingDir": site.path("frames")});
+    // The first run leaves a file and fails. The second waits for the file of the other container.
+    let script = "[ -e first ] || { touch first; exit 1; }; until [ -e other ]; do sleep 0.02; done; stat -f -c %T .; \
+                  head -c 2000000 /dev/zero >large 2>/dev/null; stat -c %s large; echo done; exec sleep 1000";
+    let mut other = shell("touch other; exec sleep 1000", mounts.clone());
+    other["name"] = "other".into();
+    let pod = json!({
+        "containers": [shell(script, mounts), other],
+        "volumes": [{"name": "frames", "emptyDir": {"medium": "Memory", "sizeLimit": "1Mi"}}],
+    });
+    runtime.start(of_pod("web", &pod)).await.unwrap();
+    if probe_namespaces().is_err() {
+        return assert!(wait_for_unready(&mut events, &replica("web")).await.contains("CAP_SYS_ADMIN"));
+    }
+    wait_for_log(&runtime, "web", "done\n").await;
+    let log = log_of(&runtime, "web").await;
+    runtime.stop(&replica("web"), token(1)).await.unwrap();
+    // A mount point cannot be removed, so an empty folder shows that the memory is free.
+    let scratch = site.node.folder.path().join("scratch");
+    until("the volume is removed", || fs::read_dir(&scratch).unwrap().count() == 0).await;
+    assert_eq!(log, "tmpfs\n1048576\ndone\n");
+}
+
+#[tokio::test]
+async fn host_path_is_made_or_checked_by_its_type() {
+    let (site, runtime, _events) = Site::new().await;
+    site.write("plain", "");
+    let volume =
+        |name: &str, kind: &str| json!({"name": name, "hostPath": {"path": site.path(name), "type": kind}});
+    let mounts = ["new", "plain"].map(|name| json!({"name": name, "mountPath": site.path(name)}));
+    let pod = json!({
+        "containers": [shell("echo done; exec sleep 1000", json!({"volumeMounts": mounts}))],
+        "volumes": [volume("new", "FileOrCreate"), volume("plain", "Socket")],
+    });
+    runtime.start(of_pod("web", &pod)).await.unwrap();
+    wait_for_log(&runtime, "web", "done\n").await;
+    assert!(site.path("new").is_file());
+    let complaint = format!("hostPath {} is not of the type Socket", site.path("plain").display());
+    assert_eq!(
+        log_of(&runtime, "web").await,
+        format!("codeco: {complaint}; it is mounted all the same\ndone\n")
+    );
+}
+
+#[tokio::test]
+async fn command_of_an_operator_has_the_variables_of_the_start() {
+    let (_site, runtime, mut events) = Site::new().await;
+    // The program loses its variables, as one does that sets its process title.
+    let script = "exec env -i sh -c 'echo bare; exec sleep 1000'";
+    let env = json!([{"name": "GREETING", "value": "hello\nall"}, {"name": "HOME", "value": "/own"}]);
+    runtime.start(of_pod("web", &json!({"containers": [shell(script, json!({"env": env}))]}))).await.unwrap();
+    wait_for_kind(&mut events, &replica("web"), &RuntimeEventKind::Ready).await;
+    wait_for_log(&runtime, "web", "bare\n").await;
+    let prefix = runtime.exec_prefix(&runtime.list().await.unwrap()[0]).unwrap();
+    let mut command = tokio::process::Command::new(&prefix[0]);
+    command.args(&prefix[1..]).args(["/bin/sh", "-c", r#"echo "$GREETING $HOME $CODECO_NODE""#]);
+    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    // The command is ended when its input closes.
+    let _input = child.stdin.take();
+    let output = within(child.wait_with_output()).await.unwrap();
+    runtime.stop(&replica("web"), token(1)).await.unwrap();
+    assert_eq!(String::from_utf8_lossy(&output.stdout), "hello\nall /own edge-1\n");
+}
+
+#[tokio::test]
+async fn program_that_listens_only_on_its_pod_address_passes_its_probe() {
+    let (site, runtime, mut events) = Site::new().await;
+    site.write("address", "127.0.0.2");
+    let (port, _reserved) = super::probes::reserve_port();
+    let mut container = super::probes::relay(port, port);
+    let address = json!({"name": "POD_IP", "valueFrom": {"fieldRef": {"fieldPath": "status.podIP"}}});
+    container["env"].as_array_mut().unwrap().push(address);
+    runtime.start(of_pod("web", &json!({"containers": [container]}))).await.unwrap();
+    wait_for_kind(&mut events, &replica("web"), &RuntimeEventKind::Ready).await;
+    assert!(std::net::TcpStream::connect(("127.0.0.2", port)).is_ok());
+    assert!(std::net::TcpStream::connect(("127.0.0.1", port)).is_err());
+}
+
+#[tokio::test]
 async fn run_as_user_applies_to_program_probe_and_checkpoint() {
     let (_site, runtime, mut events) = Site::new().await;
-    let script = r#"trap 'echo 8 > "$CODECO_CHECKPOINT_FILE"; exit 0' TERM; echo "is `id -u`:`id -G`"; while :; do sleep 0.02; done"#;
-    let container = json!({"workingDir": "/", "readinessProbe": {"exec": {"command": ["sh", "-c", "test `id -u` = 4321"]}}});
+    let script = r#"trap 'echo 8 > "$CODECO_CHECKPOINT_FILE"; exit 0' TERM; echo "is `id -u`:`id -G`" >/dev/stdout; echo "at $HOME" >/dev/stderr; while :; do sleep 0.02; done"#;
+    let container = json!({"workingDir": "/", "readinessProbe": {"exec": {"command": ["sh", "-c", "test `id -u` = 4321 >/dev/stdout"]}}});
     let pod = json!({"securityContext": {"runAsUser": 4321, "runAsGroup": 77}, "containers": [shell(script, container)]});
     let mut workload = of_pod("web", &pod);
     workload.spec.partition = codeco_protocol::workload::PartitionPolicy::Fence;
@@ -267,7 +349,7 @@ async fn run_as_user_applies_to_program_probe_and_checkpoint() {
     }
     runtime.start(workload).await.unwrap();
     wait_for_kind(&mut events, &replica("web"), &RuntimeEventKind::Ready).await;
-    wait_for_log(&runtime, "web", "is 4321:77\n").await;
+    wait_for_log(&runtime, "web", "is 4321:77\nat /\n").await;
     runtime.stop(&replica("web"), token(1)).await.unwrap();
     assert_eq!(runtime.checkpoint(&replica("web"), token(1)).await, Ok(Some(Reference::read(b"8").unwrap())));
 }

@@ -22,9 +22,13 @@ const RELAY: &str = "TEST_RELAY";
 
 /// Returns a socket that may share its port, bound to loopback.
 fn bound(port: u16) -> TcpSocket {
+    bound_to(Ipv4Addr::LOCALHOST, port)
+}
+
+fn bound_to(address: Ipv4Addr, port: u16) -> TcpSocket {
     let socket = TcpSocket::new_v4().unwrap();
     socket.set_reuseport(true).unwrap();
-    socket.bind((Ipv4Addr::LOCALHOST, port).into()).unwrap();
+    socket.bind((address, port).into()).unwrap();
     socket
 }
 
@@ -34,7 +38,8 @@ async fn relay_part() {
     let Ok(ports) = std::env::var(RELAY) else { return };
     let (own, server) = ports.split_once(' ').unwrap();
     let server = (Ipv4Addr::LOCALHOST, server.parse::<u16>().unwrap());
-    let listener = bound(own.parse().unwrap()).listen(128).unwrap();
+    let address = std::env::var("POD_IP").map_or(Ipv4Addr::LOCALHOST, |address| address.parse().unwrap());
+    let listener = bound_to(address, own.parse().unwrap()).listen(128).unwrap();
     while let Ok((mut caller, _)) = listener.accept().await {
         tokio::spawn(async move {
             // A `tcpSocket` probe sends nothing.
@@ -132,6 +137,49 @@ async fn readiness_follows_a_command() {
         set,
     )
     .await;
+}
+
+#[tokio::test]
+async fn failed_command_is_quoted_and_much_output_does_not_block_it() {
+    let node = Node::new();
+    let (runtime, mut events) = node.connect().await;
+    let script = r"echo 'no  route'; printf 'to db\033\n' >&2; yes | head -c 1000000; exit 3";
+    let probe = json!({"exec": {"command": ["sh", "-c", script]}});
+    runtime.start(probed("readinessProbe", probe, FOREVER)).await.unwrap();
+    let message = wait_for_unready(&mut events, &replica("web")).await;
+    assert!(message.contains("sh ended with exit status: 3: no route to db"), "{message}");
+    assert!(message.len() < 400 && !message.contains(char::is_control), "{message:?}");
+}
+
+#[tokio::test]
+async fn probe_follows_a_redirect_but_not_to_another_program() {
+    let node = Node::new();
+    let (runtime, mut events) = node.connect().await;
+    let (listener, server, _) = listen();
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            let lines = BufReader::new(&stream).lines().map_while(Result::ok);
+            let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
+            let answer = match head.first().and_then(|line| line.split(' ').nth(1)) {
+                Some("/inside") => "302 -\r\nlocation: /app".to_owned(),
+                Some("/outside") => format!("302 -\r\nlocation: http://127.0.0.1:{server}/app"),
+                _ => "503 -".to_owned(),
+            };
+            let _ = write!(stream, "HTTP/1.1 {answer}\r\ncontent-length: 0\r\n\r\n");
+        }
+    });
+    for (service, failure) in
+        [("inside", "/app: status 503"), ("outside", "another program of the node holds the port")]
+    {
+        let (port, _reserved) = reserve_port();
+        let mut container = relay(port, server);
+        container["ports"] = json!([{"name": "web", "containerPort": port}]);
+        container["readinessProbe"] =
+            json!({"httpGet": {"port": "web", "path": service}, "failureThreshold": 1, "timeoutSeconds": 60});
+        runtime.start(of_pod(service, &json!({"containers": [container]}))).await.unwrap();
+        let message = wait_for_unready(&mut events, &replica(service)).await;
+        assert!(message.contains(failure), "{message}");
+    }
 }
 
 #[tokio::test]

@@ -25,6 +25,7 @@ mod placement;
 mod pod;
 mod pod_security;
 mod probe;
+mod process_fields;
 mod process_support;
 mod quantity;
 mod quota;
@@ -82,7 +83,7 @@ pub use pod::{
 };
 pub use pod_security::beyond_baseline;
 pub use probe::{Probe, ProbeAction, ProbeKind};
-pub use process_support::{ignored_by_processes, items, needs_kubernetes};
+pub use process_support::{ADDRESS_FIELDS, ignored_by_processes, items, needs_kubernetes};
 pub use quantity::{
     QUANTITY_LEN_MAX, Quantity, QuantityError, QuantityProblem, milli_bandwidth_warning, parse_count,
 };
@@ -102,4 +103,5 @@ pub use times::{http_date, parse_rfc3339, rfc3339};
 pub use token_scope::{TOKEN_NAMESPACES_MAX, TokenScope};
 pub use tree::{DOCUMENT_BYTES_MAX, DOCUMENT_DEPTH_MAX, DOCUMENT_TEXT_MAX, DOCUMENT_VALUES_MAX};
 pub use views::*;
+pub use volume_support::{HostPathType, MemoryVolume};
 pub use window::{WINDOW_LABEL, Window};

@@ -4,27 +4,16 @@
 use serde_json::Value;
 
 use super::lifecycle::Lifecycle;
-use super::volume_support::ignored_volume_options;
+use super::process_fields::{ignored_fields, item_path};
 use super::warnings::is_filled;
 
 /// Variable sources and pod fields that are available without Kubernetes.
 const SOURCES: [&str; 3] = ["secretKeyRef", "configMapKeyRef", "fieldRef"];
 const POD_FIELDS: [&str; 3] = ["metadata.name", "metadata.namespace", "spec.nodeName"];
+/// Pod fields that hold the node's address, because a process has no other.
+pub const ADDRESS_FIELDS: [&str; 4] = ["status.podIP", "status.podIPs", "status.hostIP", "status.hostIPs"];
 /// Volume types that the `process` runtime provides as directories.
 const VOLUMES: [&str; 5] = ["emptyDir", "hostPath", "persistentVolumeClaim", "secret", "configMap"];
-/// Security context fields that the `process` runtime supports.
-const USER_FIELDS: [&str; 4] = ["runAsUser", "runAsGroup", "runAsNonRoot", "allowPrivilegeEscalation"];
-const IGNORED_POD_FIELDS: [&str; 9] = [
-    "activeDeadlineSeconds",
-    "dnsConfig",
-    "hostAliases",
-    "hostname",
-    "readinessGates",
-    "runtimeClassName",
-    "serviceAccountName",
-    "shareProcessNamespace",
-    "subdomain",
-];
 
 /// Iterates over the list at `key`, with indices. Yields nothing if the value is not a list.
 pub fn items<'a>(object: &'a Value, key: &str) -> impl Iterator<Item = (usize, &'a Value)> + use<'a> {
@@ -42,9 +31,9 @@ pub fn needs_kubernetes(pod: &Value) -> Vec<String> {
     for (container_index, container) in items(pod, "containers") {
         let unsupported =
             items(container, "env").filter(|(_, variable)| !is_supported_source(&variable["valueFrom"]));
-        needs.extend(
-            unsupported.map(|(index, _)| format!("containers[{container_index}].env[{index}].valueFrom")),
-        );
+        needs.extend(unsupported.map(|(index, variable)| {
+            format!("containers[{container_index}].{}.valueFrom", item_path("env", index, variable))
+        }));
         let unsupported =
             items(container, "volumeMounts").filter(|(_, mount)| !is_supported_mount(pod, mount));
         needs.extend(
@@ -60,7 +49,7 @@ pub fn needs_kubernetes(pod: &Value) -> Vec<String> {
 
 fn is_supported_source(value_from: &Value) -> bool {
     match value_from["fieldRef"]["fieldPath"].as_str() {
-        Some(field) => POD_FIELDS.contains(&field),
+        Some(field) => POD_FIELDS.contains(&field) || ADDRESS_FIELDS.contains(&field),
         None => value_from.is_null() || SOURCES.iter().any(|source| value_from[source].is_object()),
     }
 }
@@ -81,22 +70,14 @@ fn is_supported_mount(pod: &Value, mount: &Value) -> bool {
 /// can enforce CPU and memory limits.
 #[must_use]
 pub fn ignored_by_processes(pod: &Value, enforces_limits: bool) -> Vec<String> {
-    let ignored_security_fields = |spec: &Value, prefix: &str| {
-        let fields = spec["securityContext"].as_object().into_iter().flatten();
-        let ignored = fields.filter(|(key, _)| !USER_FIELDS.contains(&key.as_str()));
-        ignored.map(|(key, _)| format!("{prefix}securityContext.{key:.64}")).collect::<Vec<_>>()
-    };
-    let mut ignored: Vec<String> =
-        IGNORED_POD_FIELDS.into_iter().filter(|key| is_filled(&pod[key])).map(str::to_owned).collect();
-    // The deadline of a job is enforced.
-    if matches!(pod["restartPolicy"].as_str(), Some("OnFailure" | "Never")) {
-        ignored.retain(|field| field != "activeDeadlineSeconds");
-    }
-    ignored.extend(ignored_security_fields(pod, ""));
-    ignored.extend(ignored_volume_options(pod));
+    let mut ignored = ignored_fields(pod);
     for (index, container) in items(pod, "containers") {
         let prefix = format!("containers[{index}].");
-        ignored.extend(ignored_security_fields(container, &prefix));
+        let request_names =
+            container["resources"]["requests"].as_object().into_iter().flat_map(|all| all.keys());
+        let uncounted =
+            request_names.filter(|name| !(name.contains('/') || matches!(name.as_str(), "cpu" | "memory")));
+        ignored.extend(uncounted.map(|name| format!("{prefix}resources.requests.{name:.64}")));
         let limit_names = container["resources"]["limits"].as_object().into_iter().flat_map(|all| all.keys());
         // Two kinds of limit are not reported: extended resources (with a `/`), which every runtime only
         // counts, and CPU and memory if they are enforced.

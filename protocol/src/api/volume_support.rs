@@ -1,45 +1,62 @@
-//! The options of volumes and their mounts that the runtime `process` ignores.
+//! The options of volumes that the runtime `process` honours with some values. Warnings and nodes read them alike.
 
 use serde_json::Value;
 
-use super::items;
-use super::warnings::is_filled;
+use super::quantity::Quantity as _;
+use crate::units::Bytes;
 
-/// The kinds of volume that the runtime provides, each with the options that it honours.
-const VOLUME_OPTIONS: [(&str, &[&str]); 6] = [
-    ("emptyDir", &[]),
-    ("hostPath", &["path", "type"]),
-    ("persistentVolumeClaim", &["claimName", "readOnly"]),
-    ("secret", &["secretName", "optional", "defaultMode", "items"]),
-    ("configMap", &["name", "optional", "defaultMode", "items"]),
-    ("projected", &["sources", "defaultMode"]),
-];
-const MOUNT_OPTIONS: [&str; 4] = ["name", "mountPath", "subPath", "readOnly"];
-/// Values with which `mountPropagation` and `recursiveReadOnly` ask for nothing.
-const UNSET: [&str; 2] = ["None", "Disabled"];
+/// An `emptyDir` with `medium: Memory`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct MemoryVolume {
+    /// The `sizeLimit`, if it is a quantity above zero.
+    pub size_limit: Option<Bytes>,
+}
 
-/// Returns the paths of the options that are set and have no effect.
-pub(super) fn ignored_volume_options(pod: &Value) -> Vec<String> {
-    let mut ignored = Vec::new();
-    let mut note = |prefix: String, options: &Value, honoured: &[&str]| {
-        for (key, value) in options.as_object().into_iter().flatten() {
-            let is_set = is_filled(value) && !UNSET.iter().any(|unset| value == unset);
-            if is_set && !honoured.contains(&key.as_str()) {
-                ignored.push(format!("{prefix}.{key:.64}"));
-            }
-        }
-    };
-    for (index, volume) in items(pod, "volumes") {
-        for (kind, honoured) in VOLUME_OPTIONS {
-            note(format!("volumes[{index}].{kind}"), &volume[kind], honoured);
-        }
+impl MemoryVolume {
+    /// Reads the `emptyDir` of a volume. Returns `None` for another medium.
+    #[must_use]
+    pub fn of(empty_dir: &Value) -> Option<Self> {
+        let limit = &empty_dir["sizeLimit"];
+        let text = limit.as_str().map_or_else(|| limit.to_string(), str::to_owned);
+        let size_limit = Bytes::parse_quantity(&text).ok().filter(|size| size.0 > 0);
+        (empty_dir["medium"] == "Memory").then_some(Self { size_limit })
     }
-    for (container_index, container) in items(pod, "containers") {
-        for (index, mount) in items(container, "volumeMounts") {
-            note(format!("containers[{container_index}].volumeMounts[{index}]"), mount, &MOUNT_OPTIONS);
-        }
+}
+
+/// The `type` of a `hostPath`, as in Kubernetes' core/v1 `HostPathType`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum HostPathType {
+    /// A folder, which is made if it is missing.
+    DirectoryOrCreate,
+    /// A folder.
+    Directory,
+    /// A file, which is made if it is missing.
+    FileOrCreate,
+    /// A file.
+    File,
+    /// A Unix socket.
+    Socket,
+    /// A character device.
+    CharDevice,
+    /// A block device.
+    BlockDevice,
+}
+
+impl HostPathType {
+    /// Reads the `hostPath` of a volume. Returns `None` if it has no known type.
+    #[must_use]
+    pub fn of(host_path: &Value) -> Option<Self> {
+        Some(match host_path["type"].as_str()? {
+            "DirectoryOrCreate" => Self::DirectoryOrCreate,
+            "Directory" => Self::Directory,
+            "FileOrCreate" => Self::FileOrCreate,
+            "File" => Self::File,
+            "Socket" => Self::Socket,
+            "CharDevice" => Self::CharDevice,
+            "BlockDevice" => Self::BlockDevice,
+            _ => return None,
+        })
     }
-    ignored
 }
 
 #[cfg(test)]
@@ -61,30 +78,5 @@ mod tests {
         });
         assert_eq!(needs_kubernetes(&pod), ["containers[0].volumeMounts[2]"]);
         assert_eq!(ignored_by_processes(&pod, true), [""; 0]);
-    }
-
-    #[test]
-    fn options_without_effect_are_named() {
-        let pod = json!({
-            "shareProcessNamespace": true,
-            "volumes": [
-                {"name": "frames", "emptyDir": {"medium": "Memory", "sizeLimit": "1Gi"}},
-                {"name": "plain", "emptyDir": {"medium": ""}},
-                {"name": "key", "secret": {"secretName": "key", "defaultMode": 256}},
-            ],
-            "containers": [{"volumeMounts": [
-                {"name": "plain", "mountPath": "/a", "mountPropagation": "None"},
-                {"name": "frames", "mountPath": "/b", "mountPropagation": "Bidirectional"},
-            ]}],
-        });
-        assert_eq!(
-            ignored_by_processes(&pod, true),
-            [
-                "shareProcessNamespace",
-                "volumes[0].emptyDir.medium",
-                "volumes[0].emptyDir.sizeLimit",
-                "containers[0].volumeMounts[1].mountPropagation"
-            ]
-        );
     }
 }

@@ -236,7 +236,8 @@ fn process_runtime_lists_only_unsupported_fields() {
         "containers": [{
             "env": [
                 {"name": "A", "valueFrom": {"secretKeyRef": {}}},
-                {"name": "B", "valueFrom": {"fieldRef": {"fieldPath": "status.podIP"}}},
+                {"name": "B", "valueFrom": {"fieldRef": {"fieldPath": "metadata.uid"}}},
+                {"name": "C", "valueFrom": {"fieldRef": {"fieldPath": "status.podIP"}}},
             ],
             "volumeMounts": [{"name": "near"}, {"name": "far"}],
             "resources": {"limits": {"cpu": "1"}},
@@ -244,7 +245,7 @@ fn process_runtime_lists_only_unsupported_fields() {
     });
     assert_eq!(
         needs_kubernetes(&pod),
-        ["initContainers", "containers[0].env[1].valueFrom", "containers[0].volumeMounts[1]"]
+        ["initContainers", "containers[0].env[B].valueFrom", "containers[0].volumeMounts[1]"]
     );
     // The flag tells if the nodes enforce CPU and memory limits.
     assert_eq!(ignored_by_processes(&pod, true), ["securityContext.fsGroup"]);

@@ -224,9 +224,13 @@ pub(super) fn process_runtime_warnings(resolved: &ResolvedApp, enforces_limits: 
             ));
         }
         if !fields.is_empty() {
-            let fields = fields[..fields.len().min(FIELDS_NAMED_MAX)].join(", ");
+            let named = fields[..fields.len().min(FIELDS_NAMED_MAX)].join(", ");
+            let more = match fields.len().saturating_sub(FIELDS_NAMED_MAX) {
+                0 => String::new(),
+                count => format!(" and {count} more"),
+            };
             warnings.push(format!(
-                "service {}: {fields} {effect} on nodes with the runtime process",
+                "service {}: {named}{more} {effect} on nodes with the runtime process",
                 service.name
             ));
         }

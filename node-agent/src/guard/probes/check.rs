@@ -1,20 +1,15 @@
 //! Runs one check of a Kubernetes probe (startup, readiness or liveness), or one hook, with a timeout.
 
-use std::net::{Ipv4Addr, TcpStream, ToSocketAddrs as _};
-use std::process::Stdio;
+use std::net::{SocketAddr, TcpStream, ToSocketAddrs as _};
 use std::time::Duration;
 
-use codeco_fabric::http::client::{self, Proxy};
 use codeco_protocol::api::ProbeAction;
-use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use rustix::process::{Pid, PidfdFlags, Signal, kill_process_group, pidfd_open};
 use tonic::codegen::http::uri::PathAndQuery;
 
-use super::OwnPorts;
+use super::location::{Location, Scheme};
+use super::{OwnPorts, command, http};
 use crate::guard::setup::ProcessEnvironment;
 
-/// Default host for checks, since processes share their node's network.
-const OWN_HOST: Ipv4Addr = Ipv4Addr::LOCALHOST;
 const MESSAGE_LEN_MAX: usize = 300;
 
 /// Runs the check; the error is the reason for its failure.
@@ -24,76 +19,47 @@ pub(super) fn run(
     environment: &ProcessEnvironment,
     own_ports: &OwnPorts,
 ) -> Result<(), String> {
-    // A check that names a host means whatever listens there. Any other means the copy.
-    let target = |host: Option<&String>, port: u16| match host {
-        Some(host) => Ok(host.clone()),
-        None => own_ports.check((OWN_HOST, port).into()).map(|()| OWN_HOST.to_string()),
+    let own = |port: u16| {
+        let address = SocketAddr::new(own_ports.address_for(port), port);
+        own_ports.check(address).map(|()| address)
     };
     let at_port = |port: u16| move |why: String| format!("port {port}: {why}");
+    // A check that names a host means whatever listens there. Any other means the copy.
     let outcome = match action {
-        ProbeAction::Exec(words) => exec(words, environment, timeout),
+        ProbeAction::Exec(words) => command::run(words, environment, timeout),
         ProbeAction::Http { tls, host, port, path, headers } => {
-            target(host.as_ref(), *port).map_err(at_port(*port)).and_then(|host| {
-                let scheme = if *tls { "https" } else { "http" };
-                // An IPv6 address needs brackets in a URL.
-                let host = if host.contains(':') { format!("[{host}]") } else { host };
-                let url = format!("{scheme}://{host}:{port}/{}", path.trim_start_matches('/'));
-                http(&url, headers, timeout).map_err(|why| format!("{url}: {why}"))
-            })
+            let scheme = if *tls { Scheme::Https } else { Scheme::Http };
+            let at = |host: String| Location::new(scheme, host, *port, path);
+            if let Some(host) = host {
+                http::get(at(host.clone()), headers, timeout, |_| Ok(()))
+            } else {
+                let address = own_ports.address_for(*port);
+                http::get(at(address.to_string()), headers, timeout, |port| {
+                    own_ports.check((address, port).into())
+                })
+            }
         }
         ProbeAction::Tcp { host, port } => {
-            target(host.as_ref(), *port).and_then(|host| tcp(&host, *port, timeout)).map_err(at_port(*port))
+            let address = host.as_deref().map_or_else(|| own(*port), |host| look_up(host, *port));
+            address.and_then(|address| tcp(address, timeout)).map_err(at_port(*port))
         }
         ProbeAction::Grpc { port, service } => {
-            target(None, *port).and_then(|_| grpc(*port, service, timeout)).map_err(at_port(*port))
+            own(*port).and_then(|address| grpc(address, service, timeout)).map_err(at_port(*port))
         }
     };
     outcome.map_err(|why| why[..why.floor_char_boundary(MESSAGE_LEN_MAX)].to_owned())
 }
 
-fn timeout_message(timeout: Duration) -> String {
+pub(super) fn timeout_message(timeout: Duration) -> String {
     format!("no answer within {} s", timeout.as_secs())
 }
 
-fn exec(words: &[String], environment: &ProcessEnvironment, timeout: Duration) -> Result<(), String> {
-    let (program, arguments) = words.split_first().ok_or("it has no command")?;
-    let mut command = environment.command(program);
-    command.args(arguments).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-    let mut child = command.spawn().map_err(|error| format!("{program} cannot be run: {error}"))?;
-    let pid = Pid::from_child(&child);
-    // Waits for the exit, at most for `timeout`. The result is the number of ready descriptors.
-    let ready_count = pidfd_open(pid, PidfdFlags::empty()).and_then(|process| {
-        let time_max = Timespec::try_from(timeout).ok();
-        rustix::io::retry_on_intr(|| poll(&mut [PollFd::new(&process, PollFlags::IN)], time_max.as_ref()))
-    });
-    // The child has not been reaped, so its pid cannot have been reused.
-    let _ = kill_process_group(pid, Signal::KILL);
-    let _ = child.kill();
-    match child.wait().map_err(|error| error.to_string())? {
-        status if status.success() => Ok(()),
-        // `poll` returned without a ready descriptor, so it timed out.
-        _ if ready_count == Ok(0) => Err(format!("{program}: {}", timeout_message(timeout))),
-        status => Err(format!("{program} ended with {status}")),
-    }
-}
-
-fn http(url: &str, headers: &[(String, String)], timeout: Duration) -> Result<(), String> {
-    // Like the kubelet, skip certificate verification: no certificate is issued for a replica's address.
-    let agent =
-        client::config(timeout, Proxy::Never).tls_config(client::trusting_anyone()).build().new_agent();
-    let request = headers.iter().fold(agent.get(url), |request, (name, value)| request.header(name, value));
-    match request.call().map(|response| response.status().as_u16()) {
-        Ok(200..400) => Ok(()),
-        Ok(status) => Err(format!("status {status}")),
-        Err(ureq::Error::Timeout(_)) => Err(timeout_message(timeout)),
-        Err(ureq::Error::Io(error)) => Err(error.to_string()),
-        Err(error) => Err(error.to_string()),
-    }
-}
-
-fn tcp(host: &str, port: u16, timeout: Duration) -> Result<(), String> {
+fn look_up(host: &str, port: u16) -> Result<SocketAddr, String> {
     let address = (host, port).to_socket_addrs().map_err(|error| format!("{host}: {error}"))?.next();
-    let address = address.ok_or_else(|| format!("{host} has no address"))?;
+    address.ok_or_else(|| format!("{host} has no address"))
+}
+
+fn tcp(address: SocketAddr, timeout: Duration) -> Result<(), String> {
     TcpStream::connect_timeout(&address, timeout).map(drop).map_err(|error| error.to_string())
 }
 
@@ -112,9 +78,9 @@ struct HealthCheckResponse {
 
 const SERVING: i32 = 1;
 
-fn grpc(port: u16, service: &str, timeout: Duration) -> Result<(), String> {
+fn grpc(address: SocketAddr, service: &str, timeout: Duration) -> Result<(), String> {
     let check = async {
-        let endpoint = tonic::transport::Endpoint::from_shared(format!("http://{OWN_HOST}:{port}"));
+        let endpoint = tonic::transport::Endpoint::from_shared(format!("http://{address}"));
         let channel = endpoint.map_err(|error| error.to_string())?.connect().await;
         let mut client =
             tonic::client::Grpc::new(channel.map_err(|error| format!("no connection: {error}"))?);

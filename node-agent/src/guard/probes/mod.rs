@@ -2,6 +2,9 @@
 //! process that is the parent of the container's program.
 
 mod check;
+mod command;
+mod http;
+pub(super) mod location;
 mod own_ports;
 mod rules;
 

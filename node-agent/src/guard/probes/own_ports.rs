@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs::File;
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::os::fd::AsRawFd as _;
 
 use codeco_fabric::clock::boot_now;
@@ -16,13 +16,23 @@ use crate::guard::shim;
 pub(in crate::guard) struct OwnPorts {
     /// The /proc of the guard's PID namespace, which shows all containers.
     outer_proc: File,
+    /// The node's address, if the copy was told it and so may listen only there.
+    told_address: Option<IpAddr>,
     holders: Mutex<Holders>,
     unchecked_note: std::sync::Once,
 }
 
 impl OwnPorts {
-    pub(in crate::guard) fn new(outer_proc: File) -> Self {
-        Self { outer_proc, holders: Mutex::default(), unchecked_note: std::sync::Once::new() }
+    pub(in crate::guard) fn new(outer_proc: File, told_address: Option<IpAddr>) -> Self {
+        Self { outer_proc, told_address, holders: Mutex::default(), unchecked_note: std::sync::Once::new() }
+    }
+
+    /// Returns the address at which a check finds the copy's `port`.
+    pub(super) fn address_for(&self, port: u16) -> IpAddr {
+        let listens = |address: &IpAddr| {
+            matches!(self.reach((*address, port).into()), Ok(Reach::Meant | Reach::Shared))
+        };
+        self.told_address.filter(listens).unwrap_or(Ipv4Addr::LOCALHOST.into())
     }
 
     /// Fails if a connection to `address` would not end at this copy. Where that cannot be told, the log says

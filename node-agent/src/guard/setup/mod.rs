@@ -7,11 +7,13 @@
 //! makes and enters each path of the manifest as the workload's user (`user`, `walk`). It also stays in the
 //! container's mount namespace, so any path that it uses after [`prepare`] must be protected in `mounts`.
 
+mod address;
 mod claims;
 mod composed;
 mod devices;
 mod hosts;
 mod key_files;
+mod memory;
 mod mounts;
 mod namespace_user;
 mod travelling;
@@ -22,6 +24,8 @@ mod walk;
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
+use std::io::{self, PipeReader, PipeWriter};
+use std::net::IpAddr;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
@@ -37,8 +41,10 @@ use super::groups::ContainerGroup;
 use super::groups::limits::Limit;
 use super::init::Launch;
 use super::{checkpoint_files, shim};
+pub(crate) use address::note_address;
 pub(crate) use devices::{grant_devices, revoke_devices};
 pub(crate) use hosts::HOSTS_FOLDER;
+pub(super) use memory::mount_memory_volumes;
 pub(crate) use namespace_user::proposed_user;
 pub(crate) use travelling::name_contents;
 use user::RunAs;
@@ -79,6 +85,17 @@ impl ProcessEnvironment {
         }
         command
     }
+
+    pub(super) fn variables(&self) -> &BTreeMap<String, String> {
+        &self.environment
+    }
+
+    /// Makes a pipe for the output of a command, which may also open it as /dev/stdout.
+    pub(super) fn output_pipe(&self) -> io::Result<(PipeReader, PipeWriter)> {
+        let (reader, writer) = io::pipe()?;
+        self.user.map_or(Ok(()), |user| user.take_pipe(&writer))?;
+        Ok((reader, writer))
+    }
 }
 
 /// A container that is ready to be started.
@@ -89,6 +106,8 @@ pub(super) struct PreparedContainer {
     /// Path of the checkpoint file, as seen from inside the container.
     pub(super) checkpoint: Option<PathBuf>,
     pub(super) probes: Vec<(ProbeKind, Probe)>,
+    /// The node's address, if the copy is told it.
+    pub(super) address: Option<IpAddr>,
     /// The control group that weighs, limits and measures the container.
     pub(super) group: Option<ContainerGroup>,
 }
@@ -137,9 +156,12 @@ pub(super) fn prepare(launch: Launch, setup: &Setup) -> Result<PreparedContainer
     let files =
         NodeFiles { folder: path(&setup.node_folder), namespace, app, contents: &pod[travelling::FIELD] };
     let container = &hosts::set_up_peer_names(container, &base_env, files.folder);
-    let environment = variables::resolve(container, &base_env, &files)?;
+    let address = address::if_asked_for(&pod, files.folder);
+    let mut environment = variables::resolve(container, &base_env, address, &files)?;
     let run_as = user::resolve(&pod, container, &files)?;
     let user = run_as.user();
+    // A volume could put another file in the place of /etc/passwd.
+    let home = run_as.home();
     let checkpoint = launch.checkpoint.as_deref().map(|file| prepare_checkpoint_file(path(file), user));
     if let Some(user) = user {
         devices::expose_all(&base_env, files.folder, user);
@@ -150,7 +172,7 @@ pub(super) fn prepare(launch: Launch, setup: &Setup) -> Result<PreparedContainer
             .map_err(|error| format!("allowPrivilegeEscalation: {error}"))?;
     }
     enter_working_dir(setup.working_dir.as_deref(), run_as)?;
-    if let Some(Err(error)) = user.map(|user| user.take_pipe(std::io::stderr())) {
+    if let Some(Err(error)) = user.map(|user| user.take_pipe(io::stderr())) {
         shim::log_error(format!("the container cannot open /dev/stdout: {error}"));
     }
     let expanded = |words: &[String]| variables::expand_all(words, &environment);
@@ -162,6 +184,8 @@ pub(super) fn prepare(launch: Launch, setup: &Setup) -> Result<PreparedContainer
     }
     // An older guard sends no pod spec. The command then runs unexpanded, as it did on its first start.
     let command = if pod.is_null() { launch.command } else { expanded(&launch.command)? };
+    // As in Kubernetes, `$(HOME)` is expanded only if the manifest has set it.
+    environment.entry("HOME".to_owned()).or_insert(home);
     // Not fatal: `plan` and `apply` have warned that this agent cannot create control groups.
     let (group, unset_limits) = ContainerGroup::open(&base_env, &Limit::all_of(container));
     for problem in unset_limits {
@@ -172,6 +196,7 @@ pub(super) fn prepare(launch: Launch, setup: &Setup) -> Result<PreparedContainer
         environment: ProcessEnvironment { environment, user },
         checkpoint,
         probes,
+        address,
         group,
     })
 }
@@ -181,7 +206,7 @@ fn enter_working_dir(named: Option<&str>, run_as: RunAs) -> Result<(), String> {
     let default = matches!(run_as, RunAs::Confined(_)).then_some("/");
     let Some(folder) = named.or(default) else { return Ok(()) };
     run_as.enter(Path::new(folder)).map_err(|error| match error.kind() {
-        std::io::ErrorKind::NotFound | std::io::ErrorKind::NotADirectory => {
+        io::ErrorKind::NotFound | io::ErrorKind::NotADirectory => {
             format!("its working directory {folder:?} is no directory on this node: {error}")
         }
         _ => format!("its user cannot enter the working directory {folder:?}: {error}"),

@@ -73,6 +73,12 @@ impl RunAs {
         }
     }
 
+    /// Returns the user's home folder, or `/` if it has none, as in a container of runc.
+    pub(super) fn home(self) -> String {
+        let uid = self.user().map_or_else(|| geteuid().as_raw(), |user| user.uid);
+        home_in(&passwd(), uid).unwrap_or("/").to_owned()
+    }
+
     /// Runs `work`, which opens or makes a path of the manifest, with the rights of the manifest's author.
     pub(super) fn set_up<T: Send>(self, work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
         match self {
@@ -99,7 +105,6 @@ pub(super) fn resolve(pod: &Value, container: &Value, files: &NodeFiles<'_>) -> 
     let namespace = files.namespace;
     let proposed = namespace_user::proposed_user(namespace);
     if field(pod, container, "runAsUser").is_none_or(|uid| *uid != proposed) {
-        let passwd = || std::fs::read_to_string("/etc/passwd").unwrap_or_default();
         return Ok(choose(pod, container, agent_user, passwd)?.map_or(RunAs::Agent, RunAs::Named));
     }
     if agent_user.uid != 0 {
@@ -153,6 +158,19 @@ fn choose(
     Ok((user != agent_user).then_some(user))
 }
 
+fn passwd() -> String {
+    std::fs::read_to_string("/etc/passwd").unwrap_or_default()
+}
+
+/// Returns a user's home folder (passwd(5): name, password, user, group, comment, home).
+fn home_in(passwd: &str, uid: u32) -> Option<&str> {
+    passwd.lines().find_map(|line| {
+        let mut columns = line.split(':');
+        let is_own = columns.nth(2)?.parse::<u32>() == Ok(uid);
+        columns.nth(2).filter(|home| is_own && !home.is_empty())
+    })
+}
+
 /// Returns a user's primary group (passwd(5): name, password, user, group).
 fn group_in(passwd: &str, uid: u32) -> Option<u32> {
     passwd.lines().find_map(|line| {
@@ -167,6 +185,13 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn home_is_that_of_the_users_line() {
+        let passwd = "root:x:0:0::/root:/bin/sh\nweb:x:33:0:Web:/var/www:\nnone:x:34:34:::\n";
+        let homes = [0, 33, 34, 35].map(|uid| home_in(passwd, uid));
+        assert_eq!(homes, [Some("/root"), Some("/var/www"), None, None]);
+    }
 
     #[test]
     fn container_user_overrides_pod_user_and_impossible_users_are_refused() {

@@ -1,11 +1,12 @@
 //! The environment of a container, by the rules of Kubernetes' core/v1 `EnvVar` and `Container.envFrom`.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::path::Path;
 use std::{fs, io};
 
 use codeco_protocol::api::{
-    CONTAINER_ITEMS_MAX, ENV_APP, ENV_INDEX, ENV_NAMESPACE, ENV_SERVICE, RESERVED_ENV,
+    ADDRESS_FIELDS, CONTAINER_ITEMS_MAX, ENV_APP, ENV_INDEX, ENV_NAMESPACE, ENV_SERVICE, RESERVED_ENV,
 };
 use codeco_protocol::text;
 use serde_json::Value;
@@ -19,20 +20,25 @@ const VALUE_LEN_MAX: usize = 128 * 1024;
 type Variables = BTreeMap<String, String>;
 
 /// Returns `base_env`, the variables set by the guard, extended with the resolved variables of `container`.
+/// `address` is the node's.
 pub(super) fn resolve(
     container: &Value,
     base_env: &Variables,
+    address: Option<IpAddr>,
     files: &NodeFiles<'_>,
 ) -> Result<Variables, String> {
     let mut declared = Variables::new();
     for (index, source) in items(container, "envFrom") {
         declared.extend(env_from(source, files).map_err(|why| format!("envFrom[{index}]: {why}"))?);
     }
-    for (index, variable) in items(container, "env") {
+    for (_, variable) in items(container, "env") {
         let value = match &variable["valueFrom"] {
             Value::Null => expand(variable["value"].as_str().unwrap_or_default(), &declared).map(Some),
-            from => value_from(from, base_env, files).map_err(|why| format!("env[{index}].valueFrom: {why}")),
+            from => value_from(from, base_env, address, files),
         };
+        // The index would mislead, because CODECO adds its own variables to the list.
+        let value = value
+            .map_err(|why| format!("variable {:.64}: {why}", variable["name"].as_str().unwrap_or_default()));
         // The value is `None` if an optional source is missing. The variable then stays unset.
         declared.extend(variable["name"].as_str().map(str::to_owned).zip(value?));
     }
@@ -43,11 +49,20 @@ pub(super) fn resolve(
     Ok(base_env.clone().into_iter().chain(declared).collect())
 }
 
-fn value_from(from: &Value, base_env: &Variables, files: &NodeFiles<'_>) -> Result<Option<String>, String> {
+fn value_from(
+    from: &Value,
+    base_env: &Variables,
+    address: Option<IpAddr>,
+    files: &NodeFiles<'_>,
+) -> Result<Option<String>, String> {
     let base_value = |name: &str| base_env.get(name).cloned().unwrap_or_default();
     let (kind, source) = match from["fieldRef"]["fieldPath"].as_str() {
         Some("metadata.namespace") => return Ok(Some(base_value(ENV_NAMESPACE))),
         Some("spec.nodeName") => return Ok(Some(base_value(ENV_NODE))),
+        Some(field) if ADDRESS_FIELDS.contains(&field) => {
+            let address = address.ok_or("this node has no address; name one in the agent's --listen")?;
+            return Ok(Some(address.to_string()));
+        }
         // Any other field path yields the name of the replica, which stands in for the pod's name.
         Some(_) => return Ok(Some([ENV_APP, ENV_SERVICE, ENV_INDEX].map(base_value).join("-"))),
         None if from["secretKeyRef"].is_object() => (SECRETS, &from["secretKeyRef"]),
@@ -191,7 +206,9 @@ mod tests {
         let files =
             NodeFiles { folder: Path::new(""), namespace: "default", app: "shop", contents: &Value::Null };
         assert!(
-            resolve(&container, &Variables::new(), &files).unwrap_err().contains("longer than 131072 bytes")
+            resolve(&container, &Variables::new(), None, &files)
+                .unwrap_err()
+                .contains("longer than 131072 bytes")
         );
     }
 }

@@ -6,6 +6,8 @@ use std::os::fd::OwnedFd;
 use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Component, Path, PathBuf};
 
+use codeco_protocol::api::HostPathType;
+use rustix::fs::FileType;
 use serde_json::Value;
 
 use super::composed::Composed;
@@ -19,7 +21,7 @@ use crate::guard::{namespace, shim};
 /// The kind of a volume, with the options that this runtime honours.
 #[derive(Debug, Clone, Copy)]
 enum Kind {
-    HostPath(IfMissing),
+    HostPath(Option<HostPathType>),
     /// A secret or a config map, with its `defaultMode`.
     Keys(Option<u32>),
     Claim,
@@ -125,6 +127,15 @@ impl<'a> Mount<'a> {
             io::ErrorKind::NotFound => format!("volumeMounts: this node has no {path}"),
             _ => format!("volumeMounts: {path}: {error}"),
         })?;
+        // Not fatal, because earlier releases have run such a container.
+        if let Kind::HostPath(Some(wanted)) = self.kind
+            && rustix::fs::fstat(&volume)
+                .is_ok_and(|found| FileType::from_raw_mode(found.st_mode) != file_type(wanted))
+        {
+            shim::log_error(format!(
+                "hostPath {path} is not of the type {wanted:?}; it is mounted all the same"
+            ));
+        }
         let Some(sub_path) = self.sub_path else { return Ok(volume) };
         let open = || {
             let if_missing = match self.kind {
@@ -149,10 +160,18 @@ impl<'a> Mount<'a> {
         let path = &self.volume;
         match (self.kind, run_as) {
             // Only an application that is older than the rules has such a volume.
-            (Kind::HostPath(if_missing), RunAs::Confined(user)) => {
+            (Kind::HostPath(wanted), RunAs::Confined(user)) => {
+                let if_missing = match wanted {
+                    Some(HostPathType::DirectoryOrCreate) => IfMissing::MakeFolder,
+                    Some(HostPathType::FileOrCreate) => IfMissing::MakeFile,
+                    _ => IfMissing::Fail,
+                };
                 return user.act(|| walk::on_machine(path, Some(user), if_missing)).map(walk::Place::into_fd);
             }
-            (Kind::HostPath(IfMissing::MakeFolder), _) => fs::create_dir_all(path)?,
+            (Kind::HostPath(Some(HostPathType::DirectoryOrCreate)), _) => fs::create_dir_all(path)?,
+            (Kind::HostPath(Some(HostPathType::FileOrCreate)), _) if !path.exists() => {
+                walk::on_machine(path, run_as.user(), IfMissing::MakeFile)?;
+            }
             (Kind::EmptyDir, _) => create_empty_dir(path)?,
             _ => {}
         }
@@ -182,12 +201,7 @@ fn locate(spec: &Value, files: &NodeFiles<'_>, scratch: &Path) -> Result<(Kind, 
     let keys =
         |source: &Value| Kind::Keys(source["defaultMode"].as_u64().and_then(|mode| mode.try_into().ok()));
     if let Some(path) = spec["hostPath"]["path"].as_str() {
-        let if_missing = if spec["hostPath"]["type"] == "DirectoryOrCreate" {
-            IfMissing::MakeFolder
-        } else {
-            IfMissing::Fail
-        };
-        Ok((Kind::HostPath(if_missing), path.into()))
+        Ok((Kind::HostPath(HostPathType::of(&spec["hostPath"])), path.into()))
     } else if spec["secret"].is_object() {
         Ok((keys(&spec["secret"]), files.folder_of("secrets", &spec["secret"]["secretName"])?))
     } else if spec["configMap"].is_object() {
@@ -198,6 +212,16 @@ fn locate(spec: &Value, files: &NodeFiles<'_>, scratch: &Path) -> Result<(Kind, 
         Ok((Kind::EmptyDir, scratch.join(file_name(&spec["name"])?)))
     } else {
         Err(format!("volume {} names no source", spec["name"]))
+    }
+}
+
+fn file_type(wanted: HostPathType) -> FileType {
+    match wanted {
+        HostPathType::DirectoryOrCreate | HostPathType::Directory => FileType::Directory,
+        HostPathType::FileOrCreate | HostPathType::File => FileType::RegularFile,
+        HostPathType::Socket => FileType::Socket,
+        HostPathType::CharDevice => FileType::CharacterDevice,
+        HostPathType::BlockDevice => FileType::BlockDevice,
     }
 }
 

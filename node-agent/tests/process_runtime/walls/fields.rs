@@ -13,10 +13,11 @@ use serde_json::Value;
 use super::table;
 
 /// The code that reads a pod spec for the runtime `process`, relative to this crate.
-const SOURCES: [&str; 5] = [
+const SOURCES: [&str; 6] = [
     "src/guard",
     "src/runtime/process",
     "../protocol/src/api/lifecycle.rs",
+    "../protocol/src/api/volume_support.rs",
     "../protocol/src/api/read/pod.rs",
     "../protocol/src/api/read/probe.rs",
 ];

@@ -130,6 +130,8 @@ impl Paths<'_> {
             "volumes": [{"name": self.of("closed/new"), "emptyDir": {}}],
             "containers": [{"volumeMounts": [{"name": self.of("closed/new"), "mountPath": self.of("at")}]}],
         });
+        let mut in_memory = empty_dir.clone();
+        in_memory["volumes"][0]["emptyDir"]["medium"] = "Memory".into();
         let projected = |name: &str, path: Value| {
             let secret = json!({"name": name, "items": [{"key": "key", "path": path, "mode": 0o4777}]});
             mounted(json!({"projected": {"sources": [{"secret": secret}]}}), self.at("at"))
@@ -155,6 +157,7 @@ impl Paths<'_> {
                 NO_NAME,
             ),
             (empty_dir, NO_NAME),
+            (in_memory, NO_NAME),
         ]
     }
 
@@ -167,6 +170,7 @@ impl Paths<'_> {
         };
         let key = json!({"mountPath": self.of("at-file"), "subPath": "key"});
         vec![
+            (mounted(json!({"emptyDir": {"medium": "Memory", "sizeLimit": "1Mi"}}), self.at("at")), Runs),
             (part("inner/new"), Runs),
             (part("../.."), LEAVES_VOLUME),
             (part("to-secret"), LEAVES_VOLUME),
@@ -177,6 +181,7 @@ impl Paths<'_> {
             (mounted(json!({"secret": "db"}), self.at("at")), Fails("names no source")),
             (of_machine("closed/open", "Directory"), DENIED),
             (of_machine("public/new", "DirectoryOrCreate"), DENIED),
+            (of_machine("public/new", "FileOrCreate"), DENIED),
         ]
     }
 
