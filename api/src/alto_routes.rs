@@ -108,7 +108,7 @@ pub(crate) async fn updates(call: &Call, request: AltoRequest) -> Result<AltoUpd
     let end = Instant::now() + shared.limits.connection * 4 / 5;
     let input = parse(&request.0)?;
     let (updates, first) = UpdateStream::open(&*shared.fleet.network().await, &input, call.peer)?;
-    let credential = bearer_token(&call.head.headers).unwrap_or_default().to_owned();
+    let credential = bearer_token(&call.head.headers).unwrap_or_default();
     let rest = stream::unfold(Some((shared, updates, credential, permit)), move |state| async move {
         let (shared, mut updates, credential, permit) = state?;
         tokio::time::sleep(UPDATE_INTERVAL).await;

@@ -1,9 +1,11 @@
 //! The handlers of the routes for certificates and their authority.
 
-use codeco_protocol::api::{CaView, CertView, List, RevokedView};
+use axum::http::StatusCode;
+use codeco_protocol::api::{CaView, CertView, List, RevokedView, codes};
 
 use crate::call::Call;
-use crate::fleet::Filter;
+use crate::fleet::{ApiError, Filter};
+use crate::named_certificate::ApiAuthorityView;
 use crate::reply::Reply;
 use crate::requests::RevokeRequest;
 
@@ -18,6 +20,14 @@ pub(crate) async fn revoke(call: &Call, request: RevokeRequest) -> Reply<Revoked
 
 pub(crate) async fn ca(call: &Call) -> Reply<CaView> {
     call.fleet().ca().await
+}
+
+pub(crate) async fn api_ca(call: &Call) -> Reply<ApiAuthorityView> {
+    call.shared.access.api_authority.clone().ok_or_else(|| {
+        let message = format!("the API of {} has no certificate with host names", call.shared.member);
+        ApiError::new(StatusCode::NOT_FOUND, codes::NOT_FOUND, message)
+            .next("start that member with --api-name, or set its chart's value apiNames")
+    })
 }
 
 pub(crate) async fn rotate_ca(call: &Call) -> Reply<CaView> {

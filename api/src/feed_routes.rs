@@ -179,7 +179,7 @@ pub(crate) async fn watch(call: &Call, query: WatchQuery) -> Reply<Updates> {
     let lifetime = call.head.extensions.get::<Lifetime>().cloned();
     let watcher = Watcher {
         shared: Arc::clone(&call.shared),
-        credential: bearer_token(&call.head.headers).unwrap_or_default().to_owned(),
+        credential: bearer_token(&call.head.headers).unwrap_or_default(),
         namespaces: namespaces(call, None)?.to_vec(),
         lifetime: lifetime.ok_or_else(|| ApiError::internal("the request has no connection".to_owned()))?,
         sent: UpdateView { cursor: query.after.clone().unwrap_or_default(), ..UpdateView::default() },

@@ -6,6 +6,8 @@ use std::sync::Arc;
 use axum::extract::{FromRequestParts, RawPathParams, Request};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use codeco_fabric::evidence::AuditEntry;
 use codeco_protocol::api::{ApiRole, codes};
 use tokio::time::timeout;
@@ -63,7 +65,7 @@ pub(super) async fn guard(
     }
     let author = caller.bearer.name.clone();
     call.caller = Some(caller);
-    let credential = bearer_token(&call.head.headers).unwrap_or_default().to_owned();
+    let credential = bearer_token(&call.head.headers).unwrap_or_default();
     let work = on_behalf_of(credential, as_author(&author, handler(Input { call: &call, body })));
     let answer = timeout(shared.limits.request, work).await.unwrap_or_else(|_| {
         let message = format!("the fleet did not answer within {:?}", shared.limits.request);
@@ -92,7 +94,7 @@ fn refusal(error: ApiError) -> Response {
 fn authenticate(call: &Call) -> Result<Bearer, ApiError> {
     let access = &call.shared.access;
     let token = bearer_token(&call.head.headers);
-    if let Some(bearer) = token.and_then(|text| access.bearer_of(text)) {
+    if let Some(bearer) = token.as_deref().and_then(|text| access.bearer_of(text)) {
         return Ok(bearer);
     }
     let (reason, message) = match token {
@@ -161,12 +163,27 @@ fn namespace_in_query(call: &Call) -> Option<String> {
     Some(Selection::parse(&call.head.uri).ok()?.filter.namespace?.to_string())
 }
 
-/// Returns the bearer token, or `None` unless there is exactly one `authorization` header.
-pub(super) fn bearer_token(headers: &HeaderMap) -> Option<&str> {
+/// Returns the token of a request, or `None` unless there is exactly one `authorization` header. Clients that know
+/// only Basic (RFC 7617) give the token as the password of any user.
+pub(super) fn bearer_token(headers: &HeaderMap) -> Option<String> {
     let mut all = headers.get_all(header::AUTHORIZATION).iter();
     let (Some(only), None) = (all.next(), all.next()) else { return None };
-    let (scheme, token) = only.to_str().ok()?.split_once(' ')?;
-    scheme.eq_ignore_ascii_case("bearer").then_some(token.trim())
+    let (scheme, value) = only.to_str().ok()?.split_once(' ')?;
+    if scheme.eq_ignore_ascii_case("bearer") {
+        return Some(value.trim().to_owned());
+    }
+    if !scheme.eq_ignore_ascii_case("basic") || is_from_a_browser(headers) {
+        return None;
+    }
+    let pair = String::from_utf8(STANDARD.decode(value.trim()).ok()?).ok()?;
+    pair.split_once(':').map(|(_user, password)| password.trim().to_owned())
+}
+
+/// A browser repeats a password that it has once sent, also in requests that another site causes. No answer asks
+/// for Basic, so it never prompts for one, but a URL can hold one too. Pages can remove neither of these headers
+/// (Fetch Standard, «forbidden request-header»).
+fn is_from_a_browser(headers: &HeaderMap) -> bool {
+    headers.contains_key(header::ORIGIN) || headers.contains_key("sec-fetch-site")
 }
 
 #[cfg(test)]
@@ -182,10 +199,28 @@ mod tests {
             }
             headers
         };
-        assert_eq!(bearer_token(&headers(&["Bearer abc"])), Some("abc"));
-        assert_eq!(bearer_token(&headers(&["bearer abc"])), Some("abc"));
+        assert_eq!(bearer_token(&headers(&["Bearer abc"])).as_deref(), Some("abc"));
+        assert_eq!(bearer_token(&headers(&["bearer abc"])).as_deref(), Some("abc"));
         for wrong in [&["Basic abc"][..], &["abc"], &[], &["Bearer a", "Bearer b"]] {
             assert_eq!(bearer_token(&headers(wrong)), None, "{wrong:?}");
         }
+    }
+
+    #[test]
+    fn password_of_basic_is_the_token_unless_a_browser_sends_it() {
+        let token_of = |pair: &str, other: Option<&'static str>| {
+            let mut headers = HeaderMap::new();
+            headers
+                .insert(header::AUTHORIZATION, format!("Basic {}", STANDARD.encode(pair)).parse().unwrap());
+            if let Some(name) = other {
+                headers.insert(name, HeaderValue::from_static("cross-site"));
+            }
+            bearer_token(&headers)
+        };
+        assert_eq!(token_of("alto:a:b", None).as_deref(), Some("a:b"));
+        assert_eq!(token_of(":abc", None).as_deref(), Some("abc"));
+        assert_eq!(token_of("abc", None), None);
+        assert_eq!(token_of("alto:abc", Some("origin")), None);
+        assert_eq!(token_of("alto:abc", Some("sec-fetch-site")), None);
     }
 }

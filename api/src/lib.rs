@@ -9,6 +9,7 @@
 //! | file | concept |
 //! |---|---|
 //! | `server` | connections: TLS, limits, graceful stop |
+//! | `named_certificate` | the certificate with host names, for ordinary clients |
 //! | `routes`, `route` | the table of routes, and its columns |
 //! | `router`, `guard` | the way of a request to its handler: token, role and scope |
 //! | `call` | a request's path, query and body |
@@ -50,6 +51,7 @@ pub mod fleet;
 pub mod graph;
 mod guard;
 mod log_tail;
+mod named_certificate;
 mod partial;
 mod placement_routes;
 mod query;
@@ -88,6 +90,7 @@ pub use credential::{as_author, author, on_behalf_of, with_credential};
 pub use diagnostic_routes::OpenApi;
 pub use feed_routes::Updates;
 pub use log_tail::{LogFraming, LogTail, TailReader};
+pub use named_certificate::{ApiAuthorityView, ApiNames, NamedCertificate};
 pub use partial::note_partial_change;
 pub use query::{Question, Selection};
 pub use refusals::{REFUSED_QUEUE_MAX, RefusalReason, RefusalReport, Refusals};
@@ -103,6 +106,8 @@ pub use requests::{
 pub use route::{PATH_PREFIX, Route};
 pub use rules_routes::{RulesRequest, RulesView};
 pub use server::{Access, ApiServer, tls_config};
-pub use sign_in::{IdentityProvider, Person, SignInView};
+pub use sign_in::{
+    DevicePoll, DeviceProgress, DevicePrompt, DeviceRelay, Groups, IdentityProvider, Person, SignInView,
+};
 pub use token_files::api_tokens;
 pub use tokens::{ApiTokens, ApiTokensError, Bearer, TOKENS_MAX};

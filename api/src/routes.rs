@@ -37,11 +37,12 @@ use crate::route::Needs::{SignInOr, Token};
 use crate::route::Scope::{AnyNamespace, EachObject, NamespaceInPath, NamespaceInQuery, WholeFleet};
 use crate::route::table;
 use crate::{
-    Accepted, AltoDocument, AltoUpdates, ApiTokenRequest, BrakeView, ClassesChanged, ClassesRequest, Done,
-    ElectorateRequest, EndpointView, FaultRequest, ForgetRequest, ForgetResponse, LogBytes, LostView,
-    MaintenanceRequest, MaintenanceView, MeasureRequest, NewApiToken, OpenApi, PanicRequest, RebalanceQuery,
-    RebalanceView, RestartRequest, RevokeRequest, RulesRequest, RulesView, RunRequest, Selection, SignInView,
-    TailQuery, TokenRequest, TokenView, VersionView,
+    Accepted, AltoDocument, AltoUpdates, ApiAuthorityView, ApiTokenRequest, BrakeView, ClassesChanged,
+    ClassesRequest, DevicePoll, DeviceProgress, DevicePrompt, Done, ElectorateRequest, EndpointView,
+    FaultRequest, ForgetRequest, ForgetResponse, LogBytes, LostView, MaintenanceRequest, MaintenanceView,
+    MeasureRequest, NewApiToken, OpenApi, PanicRequest, RebalanceQuery, RebalanceView, RestartRequest,
+    RevokeRequest, RulesRequest, RulesView, RunRequest, Selection, SignInView, TailQuery, TokenRequest,
+    TokenView, VersionView,
 };
 
 table! {
@@ -284,6 +285,14 @@ table! {
         SIGN_IN = POST "/sign-in", SignInOr(Admin), Changes, WholeFleet, ["login"],
             sign_in::exchange() -> NewApiToken;
 
+        /// Begins the device flow at the identity provider, if this hub holds the client's secret.
+        BEGIN_DEVICE_FLOW = POST "/sign-in/device", SignInOr(Viewer), Reads, WholeFleet, ["login"],
+            sign_in::begin_device_flow() -> DevicePrompt;
+
+        /// Asks the identity provider for the ID token of such a flow.
+        POLL_DEVICE_FLOW = POST "/sign-in/device/poll", SignInOr(Viewer), Reads, WholeFleet, ["login"],
+            sign_in::poll_device_flow(body: DevicePoll) -> DeviceProgress;
+
         /// Lists up to 64 agents that serve the API, and has them accept proofs of the caller's token. Any
         /// command asks, once a minute.
         LIST_ENDPOINTS = GET "/endpoints", Token(Viewer), Reads, AnyNamespace, [],
@@ -300,6 +309,10 @@ table! {
         /// Returns the certificate authority, and the progress of a hand-over.
         SHOW_CA = GET "/ca", Token(Viewer), Reads, WholeFleet, ["ca status"],
             cert_routes::ca() -> CaView;
+
+        /// Returns the authority with which ordinary clients verify this member's API.
+        SHOW_API_CA = GET "/ca/api", Token(Viewer), Reads, AnyNamespace, ["ca api"],
+            cert_routes::api_ca() -> ApiAuthorityView;
 
         /// Begins the hand-over to a new certificate authority.
         ROTATE_CA = POST "/ca/rotate", Token(Admin), Changes, WholeFleet, ["ca rotate"],

@@ -23,6 +23,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_rustls::TlsAcceptor;
 
 use super::guard::Peer;
+use super::named_certificate::{ApiAuthorityView, Certificates, NamedCertificate};
 use super::refusals::{RefusalReason, RefusalReport, Refusals};
 use super::router::router;
 use super::tokens::{ApiTokens, Bearer};
@@ -33,15 +34,18 @@ use crate::fleet::Fleet;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Returns the API's TLS configuration: TLS 1.3, HTTP/1.1, no client certificates. `slot` holds the member's
-/// own current certificate.
+/// own current certificate, and `named` the one for ordinary clients.
 ///
 /// # Errors
 /// If the provider cannot do TLS 1.3, which is a bug.
-pub fn tls_config(slot: Arc<CredentialsSlot>) -> Result<Arc<ServerConfig>, rustls::Error> {
+pub fn tls_config(
+    slot: Arc<CredentialsSlot>,
+    named: Option<NamedCertificate>,
+) -> Result<Arc<ServerConfig>, rustls::Error> {
     let mut config = ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .with_no_client_auth()
-        .with_cert_resolver(slot);
+        .with_cert_resolver(Arc::new(Certificates { member: slot, named }));
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
     // No session resumption, and so no early data.
     config.send_tls13_tickets = 0;
@@ -61,6 +65,8 @@ pub struct Access {
     pub audit: Arc<AuditTrail>,
     /// The identity provider, if people can sign in at this member.
     pub provider: Option<Arc<dyn super::IdentityProvider>>,
+    /// The authority of the certificate with host names, if there is one.
+    pub api_authority: Option<ApiAuthorityView>,
 }
 
 impl Access {

@@ -178,7 +178,7 @@ pub(super) async fn revoke(call: &Call, request: RevokeRequest) -> Reply<Done> {
 /// Lists the agents that a client can ask while the hub is away, and has them accept proofs of its token.
 pub(super) async fn endpoints(call: &Call) -> Reply<List<EndpointView>> {
     let endpoints = call.fleet().endpoints();
-    if let Some(token) = bearer_token(&call.head.headers).map(str::to_owned) {
+    if let Some(token) = bearer_token(&call.head.headers) {
         let published = blocking(&call.shared, move |access| access.tokens.publish_key(&token)).await?;
         published.map_err(|error| ApiError::internal(error.to_string()))?;
     }

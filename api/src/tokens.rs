@@ -23,7 +23,7 @@ pub const TOKENS_MAX: usize = 256;
 /// Maximum number of hubs whose tokens a node stores.
 pub(super) const HUBS_MAX: usize = 16;
 /// Maximum length of a token's name.
-const NAME_LEN_MAX: usize = 63;
+pub(super) const NAME_LEN_MAX: usize = 63;
 /// Maximum length of a presented token; every real token or proof is shorter.
 const TEXT_LEN_MAX: usize = 160;
 
@@ -318,7 +318,7 @@ impl ApiTokens {
     }
 }
 
-fn is_valid_name(name: &str) -> bool {
+pub(super) fn is_valid_name(name: &str) -> bool {
     !name.is_empty() && name.len() <= NAME_LEN_MAX && name.chars().all(|c| c.is_ascii_graphic())
 }
 

@@ -1,44 +1,49 @@
-//! OAuth's device flow (RFC 8628), by which `codeco login` and the console get a person's ID token. The person's
-//! browser may be on another machine.
+//! The device flow as `codeco login` and the console use it: at the provider, or through a hub that holds the
+//! client's secret.
 
 use std::time::Duration;
 
-use codeco_hub::api::SignInView;
-use codeco_hub::oidc::Provider;
+use codeco_api::{DeviceProgress, DevicePrompt, SignInView};
+use codeco_fabric::clock::wall_now;
+use codeco_hub::oidc;
 use codeco_protocol::api::codes;
-use serde_json::Value;
 
 use crate::client::Client;
 use crate::failure::{ExitClass, Failure};
 
-/// The default pause between two polls, and its growth when the provider asks for it (section 3.5).
-pub(crate) const POLL_PAUSE: Duration = Duration::from_secs(5);
+/// The growth of the pause between two polls when the provider asks for it (RFC 8628, section 3.5).
+pub(crate) const SLOW_DOWN_STEP: Duration = Duration::from_secs(5);
+/// Longest pause after polls without an answer.
+const BACKOFF_MAX: Duration = Duration::from_secs(60);
 
-/// The fleet's client at its identity provider. All calls block.
-pub(crate) struct DeviceFlow {
-    provider: Provider,
-    settings: SignInView,
+/// The way to the fleet's identity provider. All calls block.
+pub(crate) enum DeviceFlow {
+    Direct(oidc::DeviceFlow),
+    ViaHub(Client),
 }
 
-/// A flow that has begun.
-pub(crate) struct Prompt {
-    /// The secret with which the flow is polled.
-    pub(crate) device_code: String,
-    /// The page that the person opens.
-    pub(crate) page: String,
-    /// The code that the person enters there.
-    pub(crate) user_code: String,
-    /// The pause between two polls.
+/// The pauses between the polls of one flow (RFC 8628, section 3.5).
+pub(crate) struct Pace {
+    /// The shortest pause that the provider allows.
+    interval: Duration,
+    /// The pause before the next poll.
     pub(crate) pause: Duration,
 }
 
-/// The answer to a poll.
-pub(crate) enum Progress {
-    Pending,
-    /// Pending, and the provider wants longer pauses.
-    SlowDown,
-    /// The person's ID token.
-    Granted(String),
+impl Pace {
+    pub(crate) fn new(interval: Duration) -> Self {
+        Self { interval, pause: interval }
+    }
+
+    pub(crate) fn note(&mut self, progress: &DeviceProgress) {
+        if *progress == DeviceProgress::SlowDown {
+            self.interval += SLOW_DOWN_STEP;
+        }
+        self.pause = match progress {
+            DeviceProgress::Unanswered { .. } => (self.pause * 2).min(BACKOFF_MAX).max(self.interval),
+            _ => self.interval,
+        };
+    }
 }
 
 pub(crate) fn failed(message: impl Into<String>) -> Failure {
@@ -58,50 +63,52 @@ pub(crate) fn not_offered() -> Failure {
     failed("this hub offers no sign-in").next("an admin adds `signIn` to the fleet's rules")
 }
 
-/// Returns a text of the provider, without what could steer a terminal.
-fn text_of(value: &Value) -> String {
-    value.as_str().unwrap_or_default().chars().filter(|c| !c.is_control()).collect()
-}
-
-fn refusal(answer: &Value) -> Failure {
-    let code = text_of(&answer["error"]);
-    let detail = text_of(&answer["error_description"]);
-    failed(format!("the provider gives no ID token: {code} {detail}").trim_end())
-}
-
 impl DeviceFlow {
-    pub(crate) fn discover(settings: SignInView) -> Result<Self, Failure> {
-        let provider = Provider::discover(&settings.issuer, settings.ca.as_deref()).map_err(failed)?;
-        Ok(Self { provider, settings })
-    }
-
-    pub(crate) fn begin(&self) -> Result<Prompt, Failure> {
-        let scope = format!("openid {}", self.settings.scopes.join(" "));
-        let form = [("client_id", self.settings.client_id.as_str()), ("scope", scope.trim_end())];
-        let device = self.provider.post("device_authorization_endpoint", &form).map_err(|why| {
-            failed(why).next("get an ID token with another tool, and pass it with --id-token")
-        })?;
-        let seconds = device["interval"].as_u64().unwrap_or(POLL_PAUSE.as_secs());
-        Ok(Prompt {
-            device_code: device["device_code"].as_str().ok_or_else(|| refusal(&device))?.to_owned(),
-            page: text_of(&device["verification_uri"]),
-            user_code: text_of(&device["user_code"]),
-            pause: Duration::from_secs(seconds.clamp(1, 60)),
-        })
-    }
-
-    pub(crate) fn poll(&self, device_code: &str) -> Result<Progress, Failure> {
-        let form = [
-            ("client_id", self.settings.client_id.as_str()),
-            ("device_code", device_code),
-            ("grant_type", "urn:ietf:params:oauth:grant-type:device_code"),
-        ];
-        let answer = self.provider.post("token_endpoint", &form).map_err(failed)?;
-        match (answer["id_token"].as_str(), answer["error"].as_str()) {
-            (Some(token), _) => Ok(Progress::Granted(token.to_owned())),
-            (_, Some("authorization_pending")) => Ok(Progress::Pending),
-            (_, Some("slow_down")) => Ok(Progress::SlowDown),
-            _ => Err(refusal(&answer)),
+    /// Chooses the way that `settings` name. `hub` is the hub that has given them.
+    pub(crate) fn discover(settings: SignInView, hub: Client) -> Result<Self, Failure> {
+        if settings.via_hub {
+            return Ok(Self::ViaHub(hub));
         }
+        oidc::DeviceFlow::discover(settings, None).map(Self::Direct).map_err(failed)
+    }
+
+    pub(crate) fn begin(&self) -> Result<DevicePrompt, Failure> {
+        match self {
+            Self::Direct(provider) => provider.begin(wall_now()).map_err(|why| {
+                failed(why)
+                    .next("try again, or get an ID token with another tool and pass it with --id-token")
+            }),
+            Self::ViaHub(hub) => hub.begin_device_flow(),
+        }
+    }
+
+    pub(crate) fn poll(&self, flow: &str) -> Result<DeviceProgress, Failure> {
+        match self {
+            Self::Direct(provider) => provider.poll(flow, wall_now()).map_err(failed),
+            Self::ViaHub(hub) => match hub.poll_device_flow(flow) {
+                Err(failure) if matches!(failure.class, ExitClass::Unreachable | ExitClass::Timeout) => {
+                    Ok(DeviceProgress::Unanswered { reason: failure.body.message })
+                }
+                answer => answer,
+            },
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pause_doubles_without_an_answer_and_stays_longer_after_slow_down() {
+        use DeviceProgress::{Pending, SlowDown};
+        let silent = || DeviceProgress::Unanswered { reason: String::new() };
+        let mut pace = Pace::new(Duration::from_secs(5));
+        let polls = [Pending, silent(), silent(), silent(), silent(), Pending, SlowDown, Pending, silent()];
+        let pauses = polls.map(|progress| {
+            pace.note(&progress);
+            pace.pause.as_secs()
+        });
+        assert_eq!(pauses, [5, 10, 20, 40, 60, 5, 10, 10, 20]);
     }
 }

@@ -53,6 +53,19 @@ pub fn set_api_server_check(
     let _ = member.components.get::<ApiServerCheck>().0.set(Box::new(check));
 }
 
+type SignInCheckFn = dyn Fn() -> BoxFuture<'static, Option<CheckView>> + Send + Sync;
+
+#[derive(Default)]
+struct SignInCheck(OnceLock<Box<SignInCheckFn>>);
+
+/// Gives a hub its check of the identity provider, if the rules name one. Only the first call counts.
+pub fn set_sign_in_check(
+    member: &Member,
+    check: impl Fn() -> BoxFuture<'static, Option<CheckView>> + Send + Sync + 'static,
+) {
+    let _ = member.components.get::<SignInCheck>().0.set(Box::new(check));
+}
+
 /// Runs all checks of this process.
 pub async fn check_up(member: &Arc<Member>) -> CheckUp {
     let hubs = member.hubs.get().cloned().unwrap_or_default();
@@ -61,9 +74,12 @@ pub async fn check_up(member: &Arc<Member>) -> CheckUp {
     let disk = tokio::task::spawn_blocking(move || vec![journal_sync(&state), disk_free(&state)]);
     let api_server =
         OptionFuture::from(member.components.get::<ApiServerCheck>().0.get().map(|check| check()));
-    let (udp, own_port, disk, api_server) = tokio::join!(udp, check_own_port(member), disk, api_server);
+    let sign_in = OptionFuture::from(member.components.get::<SignInCheck>().0.get().map(|check| check()));
+    let (udp, own_port, disk, api_server, sign_in) =
+        tokio::join!(udp, check_own_port(member), disk, api_server, sign_in);
     let mut checks = udp;
     checks.extend(api_server);
+    checks.extend(sign_in.flatten());
     checks.extend(hubs.unresolved().into_iter().map(|(name, why)| {
         let mut check = CheckView::new(format!("hub {name}"), Verdict::Failed, "looked up its name", why);
         check.next = Some("check the name, and the DNS servers of this node".to_owned());

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use codeco_api::fleet::Fleet;
 use codeco_api::{
-    Access, ApiServer, ApiTokens, IdentityProvider, Limits, RefusalReport, Refusals, tls_config,
+    Access, ApiNames, ApiServer, ApiTokens, IdentityProvider, Limits, NamedCertificate, RefusalReport,
+    Refusals, tls_config,
 };
 use codeco_fabric::evidence::NewEvent;
 use codeco_fabric::process::{Member, Metric, catalog};
@@ -28,10 +29,33 @@ pub struct ApiParts {
     pub listener: TcpListener,
     /// The member's current certificate.
     pub slot: Arc<CredentialsSlot>,
+    /// The names at which ordinary clients reach the API.
+    pub names: ApiNames,
     /// The source of answers.
     pub fleet: Arc<dyn Fleet>,
     /// The identity provider, if people can sign in at this member.
     pub provider: Option<Arc<dyn IdentityProvider>>,
+}
+
+/// Opens the certificate for ordinary clients, if the API has names.
+fn named_certificate(member: &Member, names: &ApiNames) -> Result<Option<NamedCertificate>, String> {
+    if names.is_empty() {
+        return Ok(None);
+    }
+    let named = NamedCertificate::open(&member.state, names, member.shared_state.own.id)?;
+    if named.has_replaced {
+        member.events.record(NewEvent {
+            kind: EventType::Warning,
+            reason: "ApiAuthorityChanged",
+            object_kind: "Member",
+            object: member.name.clone(),
+            message: format!(
+                "its API has a new certificate for {}; give its clients the output of `codeco ca api` again",
+                named.authority.names.join(", ")
+            ),
+        });
+    }
+    Ok(Some(named))
 }
 
 /// Returns the actors `refusals` and `api`, and the counts of refusals: requests or connections that are
@@ -40,7 +64,8 @@ pub(super) fn api_children(
     member: &Arc<Member>,
     tokens: &Arc<ApiTokens>,
     parts: ApiParts,
-) -> Result<([ChildSpec; 2], Arc<Refusals>), rustls::Error> {
+) -> Result<([ChildSpec; 2], Arc<Refusals>), String> {
+    let named = named_certificate(member, &parts.names)?;
     let (refusals, reports) = Refusals::new();
     let refusals = Arc::new(refusals);
     let access = Access {
@@ -49,9 +74,10 @@ pub(super) fn api_children(
         clock: member.shared_state.transport.clock().clone(),
         audit: Arc::clone(&member.audit),
         provider: parts.provider,
+        api_authority: named.as_ref().map(|named| named.authority.clone()),
     };
     let server = ApiServer::new(
-        tls_config(parts.slot)?,
+        tls_config(parts.slot, named).map_err(|error| error.to_string())?,
         parts.fleet,
         access,
         Arc::clone(&refusals),

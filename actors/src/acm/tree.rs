@@ -62,8 +62,8 @@ impl Acm {
     /// before the actors that serve them stop.
     ///
     /// # Errors
-    /// If TLS cannot be set up, which is a bug.
-    pub fn add_api(&mut self, parts: ApiParts) -> Result<Arc<Refusals>, rustls::Error> {
+    /// If the certificate with host names cannot be read or stored.
+    pub fn add_api(&mut self, parts: ApiParts) -> Result<Arc<Refusals>, String> {
         let (children, refusals) = api_children(&self.member, &self.tokens, parts)?;
         self.children.extend(children);
         Ok(refusals)

@@ -2,6 +2,7 @@
 //!
 //! A context is a saved set of a hub's address, its credentials, and the addresses of other members.
 
+mod api_authority;
 mod learned;
 mod queries;
 mod referral;

@@ -9,10 +9,11 @@ use codeco_api::graph::GraphView;
 use codeco_api::reasons::{Place, PlacementView, WhyNotQuery, WhyNotView};
 use codeco_api::{
     ActorTreeQuery, ActorTreeView, ApiTokenRequest, AuditEntry, AuditQuery, BrakeView, ClassesChanged,
-    ClassesRequest, ElectorateRequest, FaultRequest, ForgetRequest, ForgetResponse, LogFraming, LogTail,
-    LostView, MaintenanceRequest, MaintenanceView, MeasureRequest, NewApiToken, PanicRequest, RebalanceQuery,
-    RebalanceView, RestartActorRequest, RestartRequest, RevokeRequest, Route, RulesRequest, RulesView,
-    RunRequest, SignInView, TailQuery, TailReader, TokenRequest, VersionView, routes,
+    ClassesRequest, DevicePoll, DeviceProgress, DevicePrompt, ElectorateRequest, FaultRequest, ForgetRequest,
+    ForgetResponse, LogFraming, LogTail, LostView, MaintenanceRequest, MaintenanceView, MeasureRequest,
+    NewApiToken, PanicRequest, RebalanceQuery, RebalanceView, RestartActorRequest, RestartRequest,
+    RevokeRequest, Route, RulesRequest, RulesView, RunRequest, SignInView, TailQuery, TailReader,
+    TokenRequest, VersionView, routes,
 };
 use codeco_protocol::api::{
     BandwidthView, CaView, ClassDocument, DoctorView, Documents, ExecStep, ExecView, List, PlanView,
@@ -271,6 +272,14 @@ impl Client {
 
     pub(crate) fn sign_in_settings(&self) -> Result<SignInView, Failure> {
         self.ask(&routes::SHOW_SIGN_IN, &[])
+    }
+
+    pub(crate) fn begin_device_flow(&self) -> Result<DevicePrompt, Failure> {
+        self.ask(&routes::BEGIN_DEVICE_FLOW, &[])
+    }
+
+    pub(crate) fn poll_device_flow(&self, flow: &str) -> Result<DeviceProgress, Failure> {
+        self.send(&routes::POLL_DEVICE_FLOW, &[], &DevicePoll { flow: flow.to_owned() })
     }
 
     /// Exchanges the context's token, an ID token, for an API token.

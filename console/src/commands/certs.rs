@@ -1,11 +1,15 @@
 //! `codeco certs`, `codeco cert` and `codeco ca`: certificates, revocation and the certificate authority.
 
 use clap::{Args, Subcommand};
-use codeco_hub::api::RevokeRequest;
-use codeco_protocol::api::CaView;
+use codeco_api::fleet::Filter;
+use codeco_api::{EndpointView, RevokeRequest, routes};
+use codeco_protocol::api::{CaView, List, NodeView, codes};
 
 use super::get::GetArgs;
-use crate::failure::Failure;
+use crate::client::Client;
+use crate::failure::{ExitClass, Failure};
+use crate::object::parse_arg;
+use crate::render::clean;
 use crate::session::{Output, Session};
 
 /// Arguments of `certs`.
@@ -74,6 +78,61 @@ pub(crate) enum CaCommand {
     /// The new authority is announced to all members, then all members get new certificates, and then the old
     /// authority is dropped. Each step waits for every member. No connection is interrupted.
     Rotate(CaArgs),
+    /// Print the authority with which curl and other ordinary clients verify the API of the hub or of one node.
+    ///
+    /// That member needs --api-name. The authority is its own, and outlasts renewals and rotations.
+    Api(ApiCaArgs),
+}
+
+/// Arguments of `ca api`.
+#[derive(Debug, Args)]
+pub(crate) struct ApiCaArgs {
+    /// The node whose API is meant [default: the hub].
+    #[arg(long, value_name = "CLUSTER/NODE")]
+    node: Option<String>,
+    /// URL of that node's API [default: the one that the hub lists].
+    #[arg(long, value_name = "https://HOST:PORT", requires = "node")]
+    server: Option<String>,
+}
+
+impl ApiCaArgs {
+    fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
+        let client = session.client()?;
+        let authority = match &self.node {
+            Some(node) => client.api_authority_of(endpoint_of(&client, node, self.server)?)?,
+            None => client.api_authority_of_hub()?,
+        };
+        writeln!(session.stderr, "This authority has certified {}", clean(&authority.names.join(", ")))?;
+        for line in authority.certificate.lines() {
+            writeln!(session.stdout, "{}", clean(line))?;
+        }
+        Ok(())
+    }
+}
+
+/// Asks the hub for a node's id and API. An agent could name its own id for that node.
+fn endpoint_of(client: &Client, node: &str, server: Option<String>) -> Result<EndpointView, Failure> {
+    let (cluster, name) =
+        node.split_once('/').ok_or_else(|| Failure::usage("--node: expected CLUSTER/NODE"))?;
+    let filter =
+        Filter { cluster: Some(parse_arg(cluster)?), node: Some(parse_arg(name)?), ..Filter::default() };
+    let listed: List<EndpointView> = client.list(&routes::LIST_ENDPOINTS.path(&[]), &Filter::default())?;
+    let nodes: List<NodeView> = client.list("nodes", &filter)?;
+    if !client.is_at_hub() {
+        return Err(Failure::new(
+            ExitClass::Unreachable,
+            codes::UNREACHABLE,
+            "only the hub can vouch for a node's id",
+        )
+        .next("copy the file api-ca.pem from that node's state folder"));
+    }
+    let found = nodes.items.into_iter().max_by_key(|view| view.ready);
+    let found = found.ok_or_else(|| Failure::not_found(format!("node/{node}")))?;
+    let advertised = listed.items.into_iter().find(|endpoint| endpoint.id == found.id);
+    let server = server.or(advertised.map(|endpoint| endpoint.server)).ok_or_else(|| {
+        Failure::usage(format!("the hub lists no API of {node}")).next("name it with --server")
+    })?;
+    Ok(EndpointView { cluster: found.cluster, id: found.id, server })
 }
 
 /// Arguments of `ca status` and `ca rotate`.
@@ -87,6 +146,7 @@ pub(crate) struct CaArgs {
 impl CaCommand {
     pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
         let (args, ca) = match self {
+            Self::Api(args) => return args.run(session),
             Self::Status(args) => (args, session.client()?.ca()?),
             Self::Rotate(args) => {
                 let client = session.client()?;
@@ -122,7 +182,7 @@ fn render_ca_status(ca: &CaView) -> String {
         let heading = "waits for members that lag behind; revoke those that will not come back";
         text.push_str(&format!("{heading}:\n"));
         for member in &ca.awaited {
-            text.push_str(&format!("  {}\n", crate::render::clean(member)));
+            text.push_str(&format!("  {}\n", clean(member)));
         }
     }
     text

@@ -4,17 +4,14 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use codeco_hub::api::SignInView;
+use codeco_api::DeviceProgress;
 use codeco_protocol::api::rfc3339;
 
 use crate::client::Client;
 use crate::contexts::{Context, Contexts, save_and_use};
-use crate::device_flow::{self, DeviceFlow, POLL_PAUSE, Progress};
+use crate::device_flow::{self, DeviceFlow, Pace};
 use crate::failure::Failure;
 use crate::session::Session;
-
-/// Longest wait for the person.
-const WAIT_MAX: Duration = Duration::from_secs(900);
 
 /// Arguments of `login`.
 #[derive(Debug, Args)]
@@ -34,21 +31,24 @@ pub(crate) struct LoginArgs {
 }
 
 /// Gets an ID token by the device flow.
-fn ask_person(settings: SignInView, session: &mut Session<'_>) -> Result<String, Failure> {
-    let flow = DeviceFlow::discover(settings)?;
+fn ask_person(flow: &DeviceFlow, session: &mut Session<'_>) -> Result<String, Failure> {
     let prompt = flow.begin()?;
-    writeln!(session.stderr, "Open {} and enter the code {}", prompt.page, prompt.user_code)?;
+    writeln!(session.stderr, "Open {} and enter the code {}", prompt.verification_uri, prompt.user_code)?;
     let began = Instant::now();
-    let mut pause = prompt.pause;
-    while began.elapsed() < WAIT_MAX {
-        std::thread::sleep(pause);
-        match flow.poll(&prompt.device_code)? {
-            Progress::Granted(token) => return Ok(token),
-            Progress::Pending => {}
-            Progress::SlowDown => pause += POLL_PAUSE,
+    let mut pace = Pace::new(Duration::from_secs(prompt.interval_seconds));
+    while began.elapsed().as_secs() < prompt.expires_in_seconds {
+        std::thread::sleep(pace.pause);
+        let progress = flow.poll(&prompt.flow)?;
+        pace.note(&progress);
+        match progress {
+            DeviceProgress::Granted { token } => return Ok(token),
+            DeviceProgress::Unanswered { reason } => {
+                session.warn(&[format!("{reason}; asking again in {} s", pace.pause.as_secs())])?;
+            }
+            DeviceProgress::Pending | DeviceProgress::SlowDown => {}
         }
     }
-    Err(device_flow::failed("the code was not entered within a quarter of an hour"))
+    Err(device_flow::failed(format!("the code has expired after {} s", prompt.expires_in_seconds)))
 }
 
 impl LoginArgs {
@@ -64,13 +64,14 @@ impl LoginArgs {
         };
         // Only the hub gets the ID token, so this context lists no members.
         let mut context = Context { name: self.name, server, ca, token: String::new(), members: Vec::new() };
-        let settings =
-            device_flow::settings_of(&Client::new(&context)?)?.ok_or_else(device_flow::not_offered)?;
+        let hub = Client::new(&context)?;
+        let settings = device_flow::settings_of(&hub)?.ok_or_else(device_flow::not_offered)?;
         context.token = match &self.id_token {
             Some(file) => super::read_text(file, session)?.trim().to_owned(),
-            None => ask_person(settings, session)?,
+            None => ask_person(&DeviceFlow::discover(settings, hub)?, session)?,
         };
         let issued = Client::new(&context)?.sign_in()?;
+        session.warn(&issued.warnings)?;
         let name = context.name.clone();
         save_and_use(&session.contexts, Context { token: issued.token, members, ..context })?;
         let until = issued.scope.expires_at.map(rfc3339).unwrap_or_default();

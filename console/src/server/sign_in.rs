@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use axum::response::Response;
 use clap::ValueEnum;
 use codeco_api::fleet::Filter;
-use codeco_api::{Done, SignInView, routes};
+use codeco_api::{DevicePoll, DeviceProgress, Done, SignInView, routes};
 use codeco_protocol::api::{codes, is_private_url};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -19,7 +19,7 @@ use super::reply;
 use super::sessions::Digest;
 use super::upstream::Credential;
 use super::{Audience, Gateway, Shared, blocking, turn};
-use crate::device_flow::{self, DeviceFlow, POLL_PAUSE, Progress};
+use crate::device_flow::{self, DeviceFlow, SLOW_DOWN_STEP};
 use crate::failure::{ExitClass, Failure};
 
 /// Maximum number of sign-ins that wait for the fleet or the provider.
@@ -28,7 +28,7 @@ pub(super) const SIGN_INS_MAX: usize = 3;
 const TOKEN_LEN_MAX: usize = 160;
 /// Timeout of the request for the hub's provider, for which the first screen waits.
 const SETTINGS_CALL_MAX: Duration = Duration::from_secs(3);
-/// Timeout of the exchange of an ID token, for which the hub may fetch the provider's keys.
+/// Timeout of a request for which the hub may call the provider.
 const EXCHANGE_CALL_MAX: Duration = Duration::from_secs(30);
 /// Time for which the hub's answer about its provider is kept, and the provider's metadata.
 const ANSWER_AGE_MAX: Duration = Duration::from_secs(60);
@@ -87,22 +87,6 @@ struct NewSession {
     key: String,
 }
 
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct NewFlow {
-    /// The device code. The client is public, so anybody could get one from the provider itself.
-    flow: String,
-    verification_uri: String,
-    user_code: String,
-    interval_seconds: u64,
-}
-
-/// The body of `POST console/device/poll`.
-#[derive(Deserialize)]
-pub(super) struct Poll {
-    flow: String,
-}
-
 impl TeamSignIn {
     /// Allows `ways`, or all of a team if there are none.
     pub(super) fn new(ways: &[Way]) -> Self {
@@ -133,7 +117,8 @@ impl TeamSignIn {
             return Ok(flow);
         }
         let settings = offer.settings?.ok_or_else(device_flow::not_offered)?;
-        let flow = Arc::new(DeviceFlow::discover(settings).map_err(in_browser)?);
+        let hub = shared.upstream.hub_client(String::new(), EXCHANGE_CALL_MAX)?;
+        let flow = Arc::new(DeviceFlow::discover(settings, hub).map_err(in_browser)?);
         if let Some(kept) = self.offer.lock().as_mut().filter(|kept| kept.asked_at == offer.asked_at) {
             kept.flow = Some(Arc::clone(&flow));
         }
@@ -249,29 +234,26 @@ pub(super) async fn begin_device_flow(shared: &Arc<Shared>) -> Result<Response, 
     let prompt =
         step(shared, Way::Device, |shared, team| team.flow(shared)?.begin().map_err(in_browser)).await?;
     // The page shows this address as a link.
-    if !is_private_url(&prompt.page) {
+    if !is_private_url(&prompt.verification_uri) {
         return Err(in_browser(device_flow::failed("the provider names no https:// page to sign in at")));
     }
-    Ok(reply::json(&NewFlow {
-        flow: prompt.device_code,
-        verification_uri: prompt.page,
-        user_code: prompt.user_code,
-        interval_seconds: prompt.pause.as_secs(),
-    }))
+    Ok(reply::json(&prompt))
 }
 
-pub(super) async fn poll_device_flow(shared: &Arc<Shared>, poll: Poll) -> Result<Response, Failure> {
+pub(super) async fn poll_device_flow(shared: &Arc<Shared>, poll: DevicePoll) -> Result<Response, Failure> {
     let progress = step(shared, Way::Device, move |shared, team| {
         team.flow(shared)?.poll(&poll.flow).map_err(in_browser)
     });
     match progress.await? {
-        Progress::Granted(id_token) => {
-            let key = step(shared, Way::Device, |shared, _| admit_person(shared, id_token)).await?;
+        DeviceProgress::Granted { token } => {
+            let key = step(shared, Way::Device, |shared, _| admit_person(shared, token)).await?;
             return Ok(reply::json(&NewSession { key }));
         }
         // The page keeps its interval, so a late answer makes the longer pause.
-        Progress::SlowDown => tokio::time::sleep(POLL_PAUSE).await,
-        Progress::Pending => {}
+        DeviceProgress::SlowDown | DeviceProgress::Unanswered { .. } => {
+            tokio::time::sleep(SLOW_DOWN_STEP).await
+        }
+        DeviceProgress::Pending => {}
     }
     Ok(reply::json(&Done {}))
 }

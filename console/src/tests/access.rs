@@ -76,13 +76,16 @@ const RELEASED: &[(&str, &str, ApiRole, Confined, Trail)] = &[
     ("GET", "apps/NS/web/values", Viewer, InOwnNamespace, Unrecorded),
     ("GET", "rules", Viewer, Always, Unrecorded),
     ("POST", "rules", Admin, Never, Recorded),
-    // The fixture offers no sign-in, so these two need a token.
+    // The fixture offers no sign-in, so these need a token.
     ("GET", "sign-in", Viewer, Never, Unrecorded),
     ("POST", "sign-in", Admin, Never, Recorded),
+    ("POST", "sign-in/device", Viewer, Never, Unrecorded),
+    ("POST", "sign-in/device/poll", Viewer, Never, Unrecorded),
     ("GET", "endpoints", Viewer, Always, Unrecorded),
     ("GET", "certs?namespace=NS", Viewer, Never, Unrecorded),
     ("POST", "certs/revoke", Admin, Never, Recorded),
     ("GET", "ca", Viewer, Never, Unrecorded),
+    ("GET", "ca/api", Viewer, Always, Unrecorded),
     ("POST", "ca/rotate", Admin, Never, Recorded),
     ("GET", "summary", Viewer, Always, Unrecorded),
     ("GET", "summary/apps?namespace=NS", Viewer, InOwnNamespace, Unrecorded),

@@ -71,7 +71,7 @@ impl Fixture {
         let validity = Validity::starting(now, CERTIFICATE_LIFETIME);
         let issued = ca.issue(&key.signing_request().unwrap(), &identity, validity).unwrap();
         let credentials = Credentials::new(&key, &issued.der, ca.certificate()).unwrap();
-        let tls = tls_config(CredentialsSlot::new(credentials)).unwrap();
+        let tls = tls_config(CredentialsSlot::new(credentials), None).unwrap();
 
         let folder = tempfile::tempdir().unwrap();
         let tokens = Arc::new(ApiTokens::open(&folder.path().join("api-tokens.json")).unwrap());
@@ -94,6 +94,7 @@ impl Fixture {
             clock,
             audit,
             provider: None,
+            api_authority: None,
         };
         let server = ApiServer::new(tls, fleet.clone(), access, refusals.clone(), limits, "hub".into());
         let ((stop, stopped), (ended_sender, ended)) = (oneshot::channel::<()>(), oneshot::channel());

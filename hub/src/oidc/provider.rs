@@ -8,7 +8,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use serde_json::Value;
 use ureq::Agent;
-use ureq::http::Response;
+use ureq::http::{Response, StatusCode};
 
 /// Timeout of a whole call.
 const CALL_MAX: Duration = Duration::from_secs(10);
@@ -17,7 +17,7 @@ const ANSWER_BYTES_MAX: u64 = 1 << 20;
 
 /// A provider and its metadata. All calls block.
 #[derive(Debug)]
-pub struct Provider {
+pub(super) struct Provider {
     agent: Agent,
     metadata: Value,
 }
@@ -25,6 +25,9 @@ pub struct Provider {
 fn read(url: &str, sent: Result<Response<ureq::Body>, ureq::Error>) -> Result<Value, String> {
     let mut response = sent.map_err(|error| format!("{url}: {error}"))?;
     let status = response.status();
+    if status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS {
+        return Err(format!("{url} answers {status}"));
+    }
     let body = response.body_mut().with_config().limit(ANSWER_BYTES_MAX).read_to_vec();
     serde_json::from_slice(&body.map_err(|error| format!("{url}: {error}"))?)
         .map_err(|_| format!("{url} answers {status} without JSON"))
@@ -35,7 +38,7 @@ impl Provider {
     ///
     /// # Errors
     /// The URL that failed, and the reason.
-    pub fn discover(issuer: &str, ca: Option<&str>) -> Result<Self, String> {
+    pub(super) fn discover(issuer: &str, ca: Option<&str>) -> Result<Self, String> {
         let roots: Vec<CertificateDer<'static>> = match ca {
             Some(pem) => CertificateDer::pem_slice_iter(pem.as_bytes())
                 .collect::<Result<_, _>>()
@@ -56,9 +59,14 @@ impl Provider {
         Ok(Self { agent, metadata })
     }
 
-    fn url_of(&self, endpoint: &str) -> Result<&str, String> {
+    pub(super) fn url_of(&self, endpoint: &str) -> Result<&str, String> {
         let url = self.metadata[endpoint].as_str().filter(|url| is_private_url(url));
         url.ok_or_else(|| format!("the provider names no https:// URL as its {endpoint}"))
+    }
+
+    /// Returns `true` if the metadata have `value` in the list `field`.
+    pub(super) fn lists(&self, field: &str, value: &str) -> bool {
+        self.metadata[field].as_array().is_some_and(|listed| listed.iter().any(|entry| entry == value))
     }
 
     /// Fetches the document that the metadata name under `endpoint`.
@@ -71,7 +79,7 @@ impl Provider {
     ///
     /// # Errors
     /// The URL that failed, and the reason.
-    pub fn post(&self, endpoint: &str, form: &[(&str, &str)]) -> Result<Value, String> {
+    pub(super) fn post(&self, endpoint: &str, form: &[(&str, &str)]) -> Result<Value, String> {
         let url = self.url_of(endpoint)?;
         read(url, self.agent.post(url).header("accept", "application/json").send_form(form.iter().copied()))
     }

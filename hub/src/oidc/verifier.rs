@@ -1,23 +1,29 @@
 //! Checks ID tokens (OpenID Connect Core 1.0, section 3.1.3.7).
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use codeco_api::{IdentityProvider, Person};
+use codeco_actors::acm::doctor::set_sign_in_check;
+use codeco_api::{DeviceRelay, Groups, IdentityProvider, Person};
+use codeco_fabric::evidence::NewEvent;
 use codeco_fabric::process::Member;
-use codeco_protocol::api::SignInRule;
+use codeco_protocol::api::{CheckView, EventType, SignInRule, Verdict};
 use jsonwebtoken::errors::ErrorKind;
 use jsonwebtoken::jwk::Jwk;
 use jsonwebtoken::{AlgorithmFamily, DecodingKey, Validation};
 use parking_lot::Mutex;
 use serde_json::Value;
 
-use super::Provider;
+use super::confidential::ConfidentialClient;
+use super::{GOOGLE, Provider};
 
 /// Shortest time between two fetches of the keys, so that strangers cannot make the hub flood the provider.
 const FETCH_PAUSE: Duration = Duration::from_secs(5);
 /// Time after which keys are fetched again, so that a withdrawn one stops counting.
 const KEYS_AGE_MAX: Duration = Duration::from_secs(600);
+/// Time that `codeco doctor` waits for the provider. The fetch goes on, and is an event if it fails.
+const CHECK_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 /// The result of the last fetch of a provider's keys.
 struct Fetched {
@@ -30,6 +36,7 @@ struct Fetched {
 pub(crate) struct Verifier {
     member: Arc<Member>,
     fetched: Mutex<Option<Fetched>>,
+    confidential: Option<ConfidentialClient>,
 }
 
 fn fetch_keys(rule: &SignInRule) -> Result<Vec<Jwk>, String> {
@@ -40,8 +47,49 @@ fn fetch_keys(rule: &SignInRule) -> Result<Vec<Jwk>, String> {
 }
 
 impl Verifier {
-    pub(crate) fn new(member: Arc<Member>) -> Self {
-        Self { member, fetched: Mutex::default() }
+    /// Creates the verifier, and gives `codeco doctor` its check. `secret_file` holds the client's secret.
+    pub(crate) fn new(member: Arc<Member>, secret_file: Option<PathBuf>) -> Arc<Self> {
+        let confidential = secret_file.map(ConfidentialClient::new);
+        let verifier = Arc::new(Self { member, fetched: Mutex::default(), confidential });
+        let weak = Arc::downgrade(&verifier);
+        set_sign_in_check(&verifier.member, move || {
+            let verifier = weak.upgrade();
+            Box::pin(async move { verifier?.check_up().await })
+        });
+        verifier
+    }
+
+    /// Checks that a sign-in could succeed here, if the rules offer one.
+    async fn check_up(self: Arc<Self>) -> Option<CheckView> {
+        let rule = self.rule()?;
+        let method = format!("fetched the keys of {}", rule.issuer);
+        let work = tokio::task::spawn_blocking(move || -> Result<usize, String> {
+            self.confidential.as_ref().map(ConfidentialClient::secret).transpose()?;
+            Ok(self.keys(&rule, None)?.len())
+        });
+        let (verdict, found) = match tokio::time::timeout(CHECK_TIMEOUT, work).await {
+            Ok(Ok(Ok(0))) => (Verdict::Failed, "it publishes no usable key".to_owned()),
+            Ok(Ok(Ok(count))) => (Verdict::Ok, format!("keys: {count}")),
+            Ok(Ok(Err(why))) => (Verdict::Failed, why),
+            Ok(Err(_)) | Err(_) => (Verdict::Warning, format!("no answer within {CHECK_TIMEOUT:?}")),
+        };
+        Some(CheckView::new("sign-in", verdict, method, found).with_fix(
+            "check `signIn` in the rules, the hub's --sign-in-secret-file, and its chart's networkPolicy.signInPorts",
+        ))
+    }
+
+    fn fetch(&self, rule: &SignInRule) -> Fetched {
+        let keys = fetch_keys(rule);
+        if let Err(why) = &keys {
+            self.member.events.record(NewEvent {
+                kind: EventType::Warning,
+                reason: "SignInUnavailable",
+                object_kind: "Member",
+                object: self.member.name.clone(),
+                message: format!("nobody can sign in, because the provider's keys cannot be fetched: {why}"),
+            });
+        }
+        Fetched { keys, rule: rule.clone(), at: Instant::now() }
     }
 
     /// Returns the provider's keys. An unknown `id` may be that of a new key.
@@ -52,16 +100,21 @@ impl Verifier {
                 known.keys.iter().flatten().any(|key| id.is_none() || key.common.key_id.as_ref() == id);
             known.rule == *rule && known.at.elapsed() < if has_key { KEYS_AGE_MAX } else { FETCH_PAUSE }
         });
-        let fetch = || Fetched { keys: fetch_keys(rule), rule: rule.clone(), at: Instant::now() };
-        fetched.insert(current.unwrap_or_else(fetch)).keys.clone()
+        fetched.insert(current.unwrap_or_else(|| self.fetch(rule))).keys.clone()
     }
+}
+
+/// Returns the values that `iss` may have. Google's may lack the scheme (its guide «OpenID Connect»).
+fn issuers(rule: &SignInRule) -> Vec<&str> {
+    let bare = (rule.issuer == GOOGLE).then_some("accounts.google.com");
+    [rule.issuer.as_str()].into_iter().chain(bare).collect()
 }
 
 /// Checks a token's signature, issuer, audience and times, and reads the person from it.
 fn check(rule: &SignInRule, id_token: &str, keys: &[Jwk]) -> Result<Person, String> {
     let header = jsonwebtoken::decode_header(id_token).map_err(|_| "it is no signed JWT")?;
     let mut validation = Validation::new(header.alg);
-    validation.set_issuer(&[&rule.issuer]);
+    validation.set_issuer(&issuers(rule));
     validation.set_audience(&[&rule.client_id]);
     validation.set_required_spec_claims(&["exp", "iss", "aud"]);
     validation.validate_nbf = true;
@@ -129,11 +182,20 @@ fn person_of(rule: &SignInRule, claims: &Value) -> Result<Person, String> {
     if claim == "email" {
         check_email(rule, claims)?;
     }
-    let groups = one_or_many(&claims[&rule.groups_claim]);
-    Ok(Person {
-        name: name.to_owned(),
-        groups: groups.iter().filter_map(Value::as_str).map(str::to_owned).collect(),
-    })
+    if name.is_empty() {
+        return Err(format!("its claim {claim} is empty"));
+    }
+    Ok(Person { name: name.to_owned(), groups: groups_of(&rule.groups_claim, claims) })
+}
+
+/// Reads a person's groups. Above 200, Entra ID names a source for them instead (Core, section 5.6.2), or sets
+/// `hasgroups` («ID token claims reference», groups overage claim).
+fn groups_of(claim: &str, claims: &Value) -> Groups {
+    let is_elsewhere = !claims["_claim_names"][claim].is_null() || claims["hasgroups"] == true;
+    if claims[claim].is_null() && is_elsewhere {
+        return Groups::Withheld;
+    }
+    Groups::Listed(one_or_many(&claims[claim]).iter().filter_map(Value::as_str).map(str::to_owned).collect())
 }
 
 impl IdentityProvider for Verifier {
@@ -144,6 +206,10 @@ impl IdentityProvider for Verifier {
     fn verify(&self, rule: &SignInRule, id_token: &str) -> Result<Person, String> {
         let header = jsonwebtoken::decode_header(id_token).map_err(|_| "it is no signed JWT")?;
         check(rule, id_token, &self.keys(rule, header.kid.as_ref())?)
+    }
+
+    fn relay(&self) -> Option<&dyn DeviceRelay> {
+        self.confidential.as_ref().map(|client| client as &dyn DeviceRelay)
     }
 }
 
@@ -171,6 +237,23 @@ mod tests {
             assert!(check_client(&strict, &claims).unwrap_err().contains("\"wiki\""), "{claims}");
             assert_eq!(check_client(&trusting, &claims), Ok(()), "{claims}");
         }
+    }
+
+    #[test]
+    fn groups_that_the_token_leaves_out_are_not_taken_for_none() {
+        let read = |claims: Value| groups_of("groups", &claims);
+        assert_eq!(read(json!({"_claim_names": {"groups": "src1"}})), Groups::Withheld);
+        assert_eq!(read(json!({"hasgroups": true})), Groups::Withheld);
+        assert_eq!(read(json!({"_claim_names": {"address": "src1"}})), Groups::Listed(Vec::new()));
+        assert_eq!(read(json!({"groups": "a", "hasgroups": true})), Groups::Listed(vec!["a".to_owned()]));
+    }
+
+    #[test]
+    fn only_google_may_leave_the_scheme_out_of_its_issuer() {
+        let other = rule(json!({}));
+        assert_eq!(issuers(&other), ["https://a"]);
+        let google = SignInRule { issuer: GOOGLE.to_owned(), ..other };
+        assert_eq!(issuers(&google), [GOOGLE, "accounts.google.com"]);
     }
 
     #[test]

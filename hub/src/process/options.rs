@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use clap::Args;
 use codeco_actors::pdlc::usage::PastUsage;
+use codeco_api::ApiNames;
 use codeco_fabric::monitoring::{Access, Server};
 use codeco_fabric::process::{
     ConfigError, LogFormat, MembershipProfile, fleet_name, in_family_of, load_file, resolve_options,
@@ -62,6 +63,11 @@ pub struct HubOptions {
     /// TCP address of the API, always TLS [default: 127.0.0.1:7443].
     #[arg(long, env = "CODECO_API")]
     pub api: Option<SocketAddr>,
+    /// Host names and addresses at which curl and other ordinary clients reach the API. They get a certificate for
+    /// these, whose authority `codeco ca api` prints [default: none].
+    #[arg(long = "api-name", env = "CODECO_API_NAMES", value_delimiter = ',', value_name = "NAME")]
+    #[serde(alias = "api-name")]
+    pub api_names: Vec<String>,
     /// TCP address of /healthz, /readyz and /metrics [default: 127.0.0.1:7301].
     #[arg(long, env = "CODECO_HTTP")]
     pub http: Option<SocketAddr>,
@@ -69,6 +75,10 @@ pub struct HubOptions {
     /// `[::]` [default: none].
     #[arg(long, env = "CODECO_POD_IP", value_name = "IP")]
     pub pod_ip: Option<std::net::IpAddr>,
+    /// File with the secret of the client that `signIn` in the fleet's rules names, if it has one. The hub then
+    /// runs the device flow for those who sign in, and the secret stays here [default: none].
+    #[arg(long, env = "CODECO_SIGN_IN_SECRET_FILE", value_name = "FILE")]
+    pub sign_in_secret_file: Option<PathBuf>,
     /// Name of the trust domain; only used when the authority is created [default: codeco.local].
     #[arg(long, env = "CODECO_TRUST_DOMAIN")]
     pub trust_domain: Option<String>,
@@ -184,6 +194,10 @@ pub struct HubConfig {
     pub listen: SocketAddr,
     /// TCP address of the API.
     pub api: SocketAddr,
+    /// The names at which ordinary clients reach the API.
+    pub api_names: ApiNames,
+    /// File with the secret of the client at the identity provider.
+    pub sign_in_secret_file: Option<PathBuf>,
     /// TCP address of health and metrics.
     pub http: SocketAddr,
     /// Trust domain of a new authority.
@@ -324,6 +338,8 @@ impl HubOptions {
                 self.pod_ip,
                 self.http.unwrap_or_else(|| SocketAddr::from(([127, 0, 0, 1], 7301))),
             ),
+            api_names: ApiNames::parse(&self.api_names)?,
+            sign_in_secret_file: self.sign_in_secret_file.clone(),
             trust_domain,
             certificate_life: Duration::from_secs(seconds),
             standing_token_life: standing_token_life(self.standing_token_hours.unwrap_or(24))?,

@@ -35,6 +35,7 @@ use super::observer::HubObserver;
 use super::{HubConfig, HubError, Keys, history};
 use crate::kubernetes::Server;
 use crate::learner::{LearnerConfig, TrainingConfig, learner_child};
+use crate::oidc::Verifier;
 
 /// The things that the hub opens before its actors start, and that outlast their restarts.
 pub(super) struct HubParts {
@@ -73,9 +74,15 @@ pub(super) fn build(
     if let Some(client) = kubernetes {
         add_kubernetes(&mut acm, config, member, client, Arc::clone(&fleet), objects);
     }
-    let provider = Arc::new(crate::oidc::Verifier::new(Arc::clone(member)));
-    let api = ApiParts { listener: api, slot: Arc::clone(&keys.slot), fleet, provider: Some(provider) };
-    let refusals = acm.add_api(api).map_err(|e| HubError::Tls(e.to_string()))?;
+    let provider = Verifier::new(Arc::clone(member), config.sign_in_secret_file.clone());
+    let api = ApiParts {
+        listener: api,
+        slot: Arc::clone(&keys.slot),
+        names: config.api_names.clone(),
+        fleet,
+        provider: Some(provider),
+    };
+    let refusals = acm.add_api(api).map_err(HubError::Tls)?;
 
     let samples = samples(Arc::clone(member), acm.home.clone(), refusals);
     let samples = with_external_labels(samples, config.fleet.clone(), None);

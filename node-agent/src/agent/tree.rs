@@ -190,8 +190,9 @@ async fn add_api(
         objects: Default::default(),
     };
     let slot = member.shared_state.transport.credentials_slot();
-    let parts = ApiParts { listener, slot, fleet: Arc::new(fleet), provider: None };
-    acm.add_api(parts).map(Some).map_err(|e| failed(e.to_string()))
+    let parts =
+        ApiParts { listener, slot, names: config.api_names.clone(), fleet: Arc::new(fleet), provider: None };
+    acm.add_api(parts).map(Some).map_err(failed)
 }
 
 fn swm_config(config: &AgentConfig, cluster: &ClusterName) -> SwmConfig {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use codeco_actors::mdm::features::ConfiguredLabels;
 use codeco_actors::mdm::sources::SourceFolders;
 use codeco_actors::pdlc::sampler::replay_problem;
+use codeco_api::ApiNames;
 use codeco_fabric::monitoring::{Access, RemoteWriteConfig, Server};
 use codeco_fabric::process::{ConfigError, Hubs, fleet_name, in_family_of};
 use codeco_fabric::traces::{Receiver, ReceiverFiles};
@@ -53,6 +54,8 @@ pub struct AgentConfig {
     pub api: Option<SocketAddr>,
     /// Address at which clients reach the API, if it is another.
     pub api_advertise: Option<SocketAddr>,
+    /// The names at which ordinary clients reach the API.
+    pub api_names: ApiNames,
     /// The other clusters whose nodes may place applications here; `None` for all.
     pub accept_homes: Option<Vec<ClusterName>>,
     /// Time for which the lead awaits a node whose agent has stopped in order.
@@ -156,6 +159,13 @@ impl AgentConfig {
 }
 
 impl AgentOptions {
+    fn api_names(&self) -> Result<ApiNames, ConfigError> {
+        if !self.api_names.is_empty() && api(self.api.as_deref())?.is_none() {
+            return Err(invalid_value("api", "none", "an address, because api-names is set"));
+        }
+        ApiNames::parse(&self.api_names)
+    }
+
     /// Validates every value and fills in the defaults.
     ///
     /// # Errors
@@ -215,6 +225,7 @@ impl AgentOptions {
             http: in_family_of(self.pod_ip, self.http.unwrap_or_else(|| ([127, 0, 0, 1], 7401).into())),
             api: api(self.api.as_deref())?.map(|api| in_family_of(self.pod_ip, api)),
             api_advertise: self.api_advertise,
+            api_names: self.api_names()?,
             restart_grace: Micros::from_millis(restart_grace_ms),
             accept_homes: accept_homes(self.accept_homes.as_deref())?,
             hubs: Hubs::new(&self.hubs),
@@ -496,6 +507,7 @@ mod tests {
         for (bad, option) in [
             (AgentOptions { security: Some("best".into()), ..Default::default() }, "security"),
             (AgentOptions { cost: Some("1.2345".into()), ..Default::default() }, "cost"),
+            (AgentOptions { api_names: vec!["node:7402".into()], ..Default::default() }, "api-names"),
             (AgentOptions { uplink: Some("fast".into()), ..Default::default() }, "uplink"),
         ] {
             let error = bad.resolve().unwrap_err().to_string();

@@ -69,6 +69,11 @@ pub struct AgentOptions {
     /// [default: that of --api].
     #[arg(long, env = "CODECO_API_ADVERTISE", value_parser = parse_listen, value_name = "ADDRESS")]
     pub api_advertise: Option<SocketAddr>,
+    /// Host names and addresses at which curl and other ordinary clients reach the API. They get a certificate for
+    /// these, whose authority `codeco ca api` prints [default: none].
+    #[arg(long = "api-name", env = "CODECO_API_NAMES", value_delimiter = ',', value_name = "NAME")]
+    #[serde(alias = "api-name")]
+    pub api_names: Vec<String>,
     /// Other clusters whose nodes may place applications in this one: `all`, `none`, or their names. Hubs and
     /// this cluster's own nodes always may. An empty list is `none`. Used while this node is the lead
     /// [default: all].
