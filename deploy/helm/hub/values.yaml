@@ -40,6 +40,10 @@ service:
   # The address within this cluster.
   clusterIP: ""
 
+# Host names and addresses at which curl and other ordinary clients reach the API, such as codeco-hub.codeco.svc. They
+# verify it with the output of `codeco ca api`, which changes with this list (docs/api.md).
+apiNames: []
+
 # Rights to CodecoApps that are added to Kubernetes' own roles.
 aggregatedRoles:
   # Reading, for view, edit and admin.
@@ -118,6 +122,8 @@ networkPolicy:
   enabled: true
   # TCP ports of the API server behind its Service. The port that the cluster reports at installation is added.
   apiServerPorts: [443, 6443, 8443, 16443]
+  # TCP ports of the identity provider that `signIn` in the fleet's rules names, or of the proxy on the way to it.
+  signInPorts: [443]
 
 nodeSelector: {}
 tolerations: []

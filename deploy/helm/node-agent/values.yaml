@@ -27,6 +27,9 @@ dialOutOnly: true
 
 # Whether agents serve the API at TCP port 7402 of their nodes, so that `codeco` works while no hub answers.
 exposeApi: false
+# Names at which curl and other ordinary clients reach that API (docs/api.md). Kubernetes fills in $(CODECO_NODE_NAME)
+# and $(CODECO_HOST_IP) for each node.
+apiNames: []
 
 # Whether an admission policy lets each agent create and delete pods on its own node only. Needs Kubernetes 1.30.
 ownNodeOnly: true

@@ -6,6 +6,8 @@ service:
   loadBalancerIP: 203.0.113.7
   annotations: {service.example/internal: "false"}
 aggregatedRoles: {editor: true}
+apiNames: [hub.example.org, 203.0.113.7]
+networkPolicy: {signInPorts: [8543]}
 persistence: {storageClass: fast, size: 10Gi}
 settings: {CODECO_TRUST_DOMAIN: fleet.example, CODECO_CERTIFICATE_HOURS: 48}
 podDisruptionBudget: {maxUnavailable: 0}

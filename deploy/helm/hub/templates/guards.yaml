@@ -48,6 +48,14 @@ spec:
           protocol: TCP
         {{- end }}
     {{- end }}
+    {{- with dig "signInPorts" (list 443) .Values.networkPolicy }}
+    # The identity provider.
+    - ports:
+        {{- range . }}
+        - port: {{ . }}
+          protocol: TCP
+        {{- end }}
+    {{- end }}
     {{- range include "codeco.monitoringPorts" . | fromJsonArray }}
     - ports:
         - port: {{ . }}

@@ -73,6 +73,10 @@ spec:
               value: "true"
             {{- end }}
             {{- end }}
+            {{- with .Values.apiNames }}
+            - name: CODECO_API_NAMES
+              value: {{ join "," . | quote }}
+            {{- end }}
             {{- if .Values.authoritySecret }}
             - name: CODECO_CA_FROM
               value: /run/codeco/authority

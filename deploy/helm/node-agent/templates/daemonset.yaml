@@ -109,6 +109,12 @@ spec:
               value: 0.0.0.0:7402
             - name: CODECO_API_ADVERTISE
               value: $(CODECO_HOST_IP):7402
+            {{- with .Values.apiNames }}
+            - name: CODECO_API_NAMES
+              value: {{ join "," . | quote }}
+            {{- end }}
+            {{- else if .Values.apiNames }}
+            {{- fail "apiNames needs exposeApi" }}
             {{- end }}
             {{- if .Values.kepler.enabled }}
             - name: CODECO_KEPLER_PORT
