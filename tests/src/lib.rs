@@ -16,6 +16,7 @@ mod fleet;
 pub mod history;
 mod journals;
 mod kepler;
+mod keycloak;
 mod kubernetes;
 #[cfg(test)]
 mod layout;
@@ -42,15 +43,16 @@ pub use error::TestError;
 pub use fleet::{Fleet, FleetShape, folder, program};
 pub use journals::{FleetJournals, HomeJournals, LedgerJournal, Promise};
 pub use kepler::FakeKepler;
+pub use keycloak::Keycloak;
 pub use kubernetes::{cluster, kubernetes};
 pub use lease_length::Lease;
 pub use manifest::{FENCED, app};
 pub use mosquitto::{Mosquitto, Retain, Sensor};
 pub use needs::{
-    ASYNCUA, BED, BED_AND_REGISTRY, CHANNELS, CONTAINERS, DATABASES, FAKETIME, KEPLER, KUBERNETES,
-    KUBERNETES_AND_RELEASE_0_2_0, KUBERNETES_IN_NETWORKS, LUA, MEASURED_PROCESSES, MOSQUITTO, NETWORKS, OCM,
-    OCM_DEFINITIONS, OTLP_RECEIVER, POD_NETWORKS, PROMETHEUS, PROMETHEUS_AND_FAKETIME, RELEASE_0_1_0,
-    RELEASE_0_2_0, ROOT, THANOS, VICTORIA_METRICS, postgresql_programs,
+    ASYNCUA, BED, BED_AND_REGISTRY, CHANNELS, CONTAINERS, CURL, DATABASES, FAKETIME, KEPLER, KEYCLOAK,
+    KUBERNETES, KUBERNETES_AND_RELEASE_0_2_0, KUBERNETES_IN_NETWORKS, LUA, MEASURED_PROCESSES, MOSQUITTO,
+    NETWORKS, OCM, OCM_DEFINITIONS, OTLP_RECEIVER, POD_NETWORKS, PROMETHEUS, PROMETHEUS_AND_FAKETIME,
+    RELEASE_0_1_0, RELEASE_0_2_0, ROOT, THANOS, VICTORIA_METRICS, postgresql_programs,
 };
 pub use outside::{Daemon, kepler, ocm_definitions, ocm_program, otlp_receiver, thanos};
 pub use pods::{PodEvent, PodLog};

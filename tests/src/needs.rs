@@ -6,6 +6,7 @@ use std::process::{Command, Stdio};
 use codeco_console::kubernetes::Tools;
 
 use crate::asyncua::{install_asyncua, missing_pip};
+use crate::keycloak::{fetch_keycloak, missing_maven};
 use crate::mosquitto::missing_mosquitto;
 use crate::netlab::{faketime, missing};
 use crate::real_node::{missing_for_containers, missing_for_pod_networks};
@@ -26,6 +27,13 @@ fn missing_faketime() -> Option<String> {
 pub static CHANNELS: Need = Need::without_preparation(|| {
     missing().or_else(|| ["python3", "curl"].into_iter().find_map(missing_program))
 });
+
+/// curl, as an ordinary client of the API.
+pub static CURL: Need = Need::without_preparation(|| missing_program("curl"));
+
+/// Keycloak, which Maven fetches, and curl as its browser.
+pub static KEYCLOAK: Need =
+    Need { missing: || missing_maven().or_else(CURL.missing), prepare: fetch_keycloak };
 
 /// The version of Lua that Argo CD has.
 pub static LUA: Need = Need::without_preparation(|| missing_program("lua5.1"));

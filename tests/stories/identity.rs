@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use codeco_console::local::{RuntimeKind, free_address};
 use codeco_protocol::units::WallTime;
 use codeco_tests::accounts::{audit, duplicate_promises, mismatches};
-use codeco_tests::{LedgerJournal, Story, TestError, Watch, app, never, story, workloads};
+use codeco_tests::{CURL, LedgerJournal, Story, TestError, Watch, app, host, never, story, workloads};
 use codeco_transport::identity::Credentials;
 use serde_json::Value;
 
@@ -20,7 +20,7 @@ pub(crate) const STORIES: &[Story] = &[
     story!(node_with_an_expired_certificate_is_flagged_and_renews_on_return, members: 3),
     story!(nodes_with_clocks_in_1970_work_and_are_flagged, members: 3),
     story!(revoked_node_is_refused_by_all_members_even_after_restarts, members: 3),
-    story!(ca_rotation_loses_no_connection_or_replica, members: 5),
+    story!(ca_rotation_loses_no_connection_or_replica, members: 5).needs(&CURL),
     story!(node_with_a_cloned_disk_is_superseded_by_the_later_process, members: 3),
 ];
 
@@ -319,8 +319,72 @@ fn revoked_node_is_refused_by_all_members_even_after_restarts() {
     });
 }
 
+/// Asks the API at `server` with curl, which takes it for `name` and trusts `authority`. The token is the password
+/// of Basic. Returns curl's exit code, and the answer with its head.
+fn curl(stage: &Stage, authority: &str, name: &str, server: &str, more: &[&str]) -> (i32, String) {
+    let file = stage.folder().join("trusted.pem");
+    std::fs::write(&file, authority).unwrap();
+    let user = format!("any:{}", stage.fleet.access().unwrap().token);
+    let route = format!("::{}", server.trim_start_matches("https://"));
+    let mut curl = std::process::Command::new("curl");
+    curl.args(["-si", "--noproxy", "*", "--max-time", "120", "--user", &user, "--connect-to", &route]);
+    curl.args(more).arg("--cacert").arg(file).arg(format!("https://{name}/api/v1/alto/directory"));
+    let output = curl.output().unwrap();
+    (output.status.code().unwrap(), String::from_utf8(output.stdout).unwrap())
+}
+
+/// The authorities with which ordinary clients verify the APIs of the hub and of the first node.
+struct ApiAuthorities {
+    hub: String,
+    node: String,
+}
+
+impl ApiAuthorities {
+    /// curl's exit code for a certificate that it cannot verify.
+    const UNVERIFIED: i32 = 60;
+
+    fn print(stage: &Stage) -> Self {
+        let server = format!("https://{}", stage.fleet.agents()[0].api());
+        let of_node = |node: &str| stage.run(&["ca", "api", "--node", node, "--server", &server]);
+        let node = until("the node to print its authority", || match of_node("edge-1/node-1") {
+            printed if printed.code == 0 => Ok(printed.stdout),
+            failed => Err(failed.stderr),
+        });
+        assert!(of_node("edge-1/node-2").failed_with_exit_code(5).contains("was expected"));
+        Self { hub: stage.run(&["ca", "api"]).ok(), node }
+    }
+
+    fn assert_verified_by_curl(&self, stage: &Stage) {
+        let hub = stage.fleet.access().unwrap().server;
+        let [node, other] = [0, 1].map(|agent| stage.fleet.agents()[agent].api().to_string());
+        let both = format!("{}{}", self.hub, self.node);
+        let address = host().to_string();
+        for (name, server) in
+            [("hub.example.org", &hub), (address.as_str(), &hub), ("node.example.org", &node)]
+        {
+            let (code, answer) = curl(stage, &both, name, server, &[]);
+            assert!(code == 0 && answer.contains("network-map"), "{name}: {code} {answer}");
+        }
+        // The other node has given itself the hub's name.
+        for server in [&node, &other] {
+            assert_eq!(curl(stage, &both, "hub.example.org", server, &[]).0, Self::UNVERIFIED);
+        }
+        assert_eq!(curl(stage, &both, "node.example.org", &other, &[]).0, Self::UNVERIFIED);
+        let fleet = stage.fleet.access().unwrap().ca;
+        assert_eq!(curl(stage, &fleet, "hub.example.org", &hub, &[]).0, Self::UNVERIFIED);
+        let (_, refusal) = curl(stage, &both, "hub.example.org", &hub, &["-H", "sec-fetch-site: cross-site"]);
+        assert!(refusal.starts_with("HTTP/1.1 401") && !refusal.contains("Basic"), "{refusal}");
+    }
+}
+
 fn ca_rotation_loses_no_connection_or_replica() {
-    let mut stage = Stage::new(2, 2, RuntimeKind::Simulated);
+    let agent_args = vec!["--api-name=node.example.org".into()];
+    let hub_args = vec![format!("--api-name=hub.example.org,{}", host()).into()];
+    let mut stage = Stage::with_hub(2, 2, RuntimeKind::Simulated, agent_args, hub_args, |fleet| {
+        fleet.add_agent_args(1, ["--api-name=hub.example.org"]);
+    });
+    let api_authorities = ApiAuthorities::print(&stage);
+    api_authorities.assert_verified_by_curl(&stage);
     stage.apply(&workspace("deploy/examples/media-streaming.yaml"));
     let tokens = stage.tokens();
     let members = ["hub", "edge-1/node-1", "edge-1/node-2", "edge-2/node-1", "edge-2/node-2"];
@@ -362,6 +426,7 @@ fn ca_rotation_loses_no_connection_or_replica() {
     stage.fleet.start_agent(3).unwrap();
     stage.fleet.wait_agent(3).unwrap();
     stage.replicas_ready();
+    api_authorities.assert_verified_by_curl(&stage);
 }
 
 /// A machine's disk is cloned and both machines run. The later process wins, and the conflict is visible.

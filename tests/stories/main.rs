@@ -28,6 +28,7 @@ mod hostile;
 mod hubless;
 mod identity;
 mod kepler;
+mod keycloak;
 mod kinds;
 mod kubernetes;
 mod kubernetes_bed;
@@ -92,6 +93,7 @@ fn main() -> ExitCode {
             classes::STORIES,
             kubernetes_install::ocm::STORIES,
             thanos::STORIES,
+            keycloak::STORIES,
             channels::faults::STORIES,
             channels::links::STORIES,
             channels::panics::STORIES,

@@ -5,7 +5,7 @@ use std::net::TcpListener;
 use std::sync::Arc;
 
 use codeco_console::local::RuntimeKind;
-use codeco_tests::{Story, story};
+use codeco_tests::{ClosedPort, Story, story};
 use codeco_transport::identity::provider;
 use jsonwebtoken::jwk::Jwk;
 use jsonwebtoken::{Algorithm, EncodingKey, Header, get_current_timestamp};
@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use crate::console_server::ConsoleProcess;
 use crate::rules::{apply_rules, await_token};
-use crate::stage::{Stage, scripts};
+use crate::stage::{Stage, scripts, until};
 
 pub(crate) const STORIES: &[Story] =
     &[story!(person_signs_in_and_keeps_their_rights_without_the_hub, members: 2)];
@@ -43,7 +43,16 @@ fn start_provider(key: EncodingKey) -> (String, String) {
     );
     let found = (issuer.clone(), own.cert.pem());
     let mut polls = 0;
+    let mut is_first_with_secret = true;
     let mut answer = move |path: &str, form: &str| match path {
+        // A client with a secret meets Google's name for the page, and one poll without an answer.
+        "/device" if form.contains("client_secret=s3cret&") => {
+            json!({"device_code": "g", "user_code": "EFGH", "verification_url": format!("{issuer}/page"), "interval": 1})
+        }
+        "/token" if form.contains("client_secret=s3cret&device_code=g&") => {
+            let is_silent = std::mem::take(&mut is_first_with_secret);
+            if is_silent { Value::Null } else { json!({"id_token": id_token(&issuer, &key, &json!({}))}) }
+        }
         "/keys" => {
             json!({"keys": [{"kty": "unknown"}, Jwk::from_encoding_key(&key, Algorithm::ES256).unwrap()]})
         }
@@ -75,6 +84,9 @@ fn start_provider(key: EncodingKey) -> (String, String) {
             let mut form = vec![0; length.unwrap_or(0)];
             stream.read_exact(&mut form).unwrap();
             let body = answer(path, &String::from_utf8_lossy(&form)).to_string();
+            if body == "null" {
+                continue;
+            }
             let status = if body.starts_with(r#"{"error"#) { 400 } else { 200 };
             write!(
                 stream.get_mut(),
@@ -104,6 +116,55 @@ fn signs_in_at_a_console(stage: &Stage, issuer: &str) {
     assert_eq!(person["namespaces"], json!(["shop"]));
 }
 
+/// Two pipelines, whose subjects differ only in the last of 255 characters, each keep a token.
+fn signs_in_with_long_subjects(stage: &Stage, issuer: &str, key: &EncodingKey) {
+    let subjects = ['1', '2'].map(|last| format!("repo:shop/web:{}{last}", "x".repeat(240)));
+    let names = [0, 1].map(|index| {
+        let token = id_token(issuer, key, &json!({"email": subjects[index]}));
+        let said =
+            stage.run_with(&["login", "--id-token", "-", "--name", &format!("job-{index}")], &token).ok();
+        said.split(' ').next().unwrap().to_owned()
+    });
+    let trail = stage.run(&["--context", "admin", "audit", "--name", &names[0], "-o", "json"]).ok();
+    assert!(trail.contains(&subjects[0]), "{trail}");
+    stage.run(&["--context", "job-0", "get", "nodes"]).ok();
+    stage.run(&["--context", "admin", "token", "revoke", &names[0]]).ok();
+    stage.run(&["--context", "job-0", "get", "nodes"]).failed_with_exit_code(4);
+    stage.run(&["--context", "job-1", "get", "nodes"]).ok();
+}
+
+/// Starts the hub with a client's secret, and signs in through it.
+fn signs_in_with_a_secret(stage: &mut Stage) {
+    let file = stage.folder().join("secret");
+    stage.fleet.add_hub_arg(format!("--sign-in-secret-file={}", file.display()).into());
+    stage.fleet.start_hub().unwrap();
+    stage.fleet.wait_hub().unwrap();
+    stage.run(&["context", "use", "admin"]).ok();
+    let await_verdict = |verdict: &str| {
+        until("doctor to judge the sign-in", || {
+            let report: Value = serde_json::from_str(&stage.run(&["doctor", "-o", "json"]).stdout).unwrap();
+            let check = report["checks"].as_array().unwrap().iter().find(|check| check["check"] == "sign-in");
+            let found = check.and_then(|check| check["verdict"].as_str()).unwrap_or_default();
+            if found.eq_ignore_ascii_case(verdict) { Ok(()) } else { Err(format!("{check:?}")) }
+        });
+    };
+    await_verdict("failed");
+    std::fs::write(&file, "s3cret\n").unwrap();
+    await_verdict("ok");
+    let signed_in = stage.run(&["login"]);
+    assert!(signed_in.stderr.contains("/page and enter the code EFGH"), "{signed_in:?}");
+    assert!(signed_in.stderr.contains("asking again in 2 s"), "{signed_in:?}");
+    assert!(signed_in.ok().contains("oidc:alice@example.org is operator until"));
+    assert!(!stage.log("hub").contains("s3cret"));
+
+    stage.run(&["context", "use", "admin"]).ok();
+    let closed = ClosedPort::bind();
+    let rule = json!({"issuer": closed.url.replace("https", "http"), "clientId": "codeco", "grants": []});
+    apply_rules(stage, &format!("signIn: {rule}"));
+    await_verdict("failed");
+    stage.event("hub", "SignInUnavailable", "keys cannot be fetched", 1);
+}
+
 fn person_signs_in_and_keeps_their_rights_without_the_hub() {
     let mut stage = Stage::new(1, 1, RuntimeKind::Simulated);
     assert!(stage.run(&["login"]).failed_with_exit_code(4).contains("offers no sign-in"));
@@ -125,6 +186,7 @@ fn person_signs_in_and_keeps_their_rights_without_the_hub() {
         (json!({"azp": "wiki"}), "given to the client"),
         (json!({"email_verified": false}), "not verified"),
         (json!({"groups": "staff"}), "grant nothing to alice@example.org"),
+        (json!({"groups": null, "_claim_names": {"groups": "src1"}}), "as Entra ID does above 200"),
     ];
     let forged =
         [(id_token(&issuer, &new_key(), &json!({})), "no key of the provider"), (unsigned, "no signed JWT")];
@@ -139,6 +201,11 @@ fn person_signs_in_and_keeps_their_rights_without_the_hub() {
         stage.run_with(&["login", "--id-token", "-", "--name", "bob"], &bob).ok().contains("is viewer until")
     );
 
+    let in_many_groups = json!({"email": "bob@example.org", "groups": null, "hasgroups": true});
+    let warned = stage
+        .run_with(&["login", "--id-token", "-", "--name", "bob"], &id_token(&issuer, &key, &in_many_groups));
+    assert!(warned.code == 0 && warned.stderr.contains("no grant of a group could count"), "{warned:?}");
+    signs_in_with_long_subjects(&stage, &issuer, &key);
     signs_in_at_a_console(&stage, &issuer);
 
     // Alice has no context yet, and knows only the hub's address and its authority.
@@ -161,4 +228,6 @@ fn person_signs_in_and_keeps_their_rights_without_the_hub() {
         .unwrap();
     manifest["metadata"]["namespace"] = "shop".into();
     alice(&["apply", "-f", "-", "--wait"], &manifest.to_string()).ok();
+
+    signs_in_with_a_secret(&mut stage);
 }

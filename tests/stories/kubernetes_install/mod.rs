@@ -78,6 +78,10 @@ fn charts_pass_lint_and_render_valid_objects() {
                 .unwrap();
         }
     }
+    let hub = stage.render("hub", "applications.serve=false,networkPolicy.signInPorts={8543},apiNames={a,b}");
+    assert!(hub.contains("- port: 8543\n") && hub.contains("value: \"a,b\""), "{hub}");
+    assert!(stage.render("hub", "applications.serve=false").contains("- port: 443\n"));
+    assert!(stage.render("node-agent", "exposeApi=true,apiNames={a}").contains("CODECO_API_NAMES"));
 }
 
 fn charts_reject_invalid_values_and_name_them() {
@@ -88,6 +92,7 @@ fn charts_reject_invalid_values_and_name_them() {
         ("node-agent", vec![], "hubs: no hub is named"),
         ("node-agent", vec!["hubs={:7300}"], "expected a host and a UDP port"),
         ("node-agent", vec![hub, "preset=aks"], "'k3s', 'microk8s'"),
+        ("node-agent", vec![hub, "apiNames={node.example.org}"], "apiNames needs exposeApi"),
         ("node-agent", vec![hub, "imgae.tag=3"], "additional properties 'imgae' not allowed"),
         ("node-agent", vec![hub, "podDisruptionBudget.minAvailable=-1"], "minimum"),
         ("node-agent", vec![hub, "settings.LABELS=a"], "additional properties 'LABELS' not allowed"),
