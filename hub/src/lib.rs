@@ -5,7 +5,7 @@ pub use codeco_api::{self as api, fleet};
 
 pub mod kubernetes;
 pub mod learner;
-mod ocm;
+pub mod ocm;
 pub mod oidc;
 pub mod process;
 pub mod program;

@@ -94,6 +94,7 @@ pub async fn check_up(member: &Arc<Member>) -> CheckUp {
     checks.extend(check_classes(member));
     checks.extend(codeco_fabric::monitoring::RemoteWrite::check_of(member));
     checks.extend(member.components.get::<super::history::HistoryCheck>().latest());
+    checks.extend(member.components.get::<AddonChecks>().0.get().into_iter().flat_map(|checks| checks()));
     checks.extend(member.components.get::<OwnChannels>().0.get().and_then(|list| check_channels(&list())));
     checks.push(check_certificate(member.fact().certificate_expires, wall_now()));
     // The task is cancelled only when the process is ending.
@@ -107,6 +108,14 @@ struct GuardCheck(std::sync::OnceLock<Box<dyn Fn() -> CheckView + Send + Sync>>)
 /// Gives an agent whose guard runs apart from it the check of that guard. Only the first call counts.
 pub fn set_guard_check(member: &Member, check: impl Fn() -> CheckView + Send + Sync + 'static) {
     let _ = member.components.get::<GuardCheck>().0.set(Box::new(check));
+}
+
+#[derive(Default)]
+struct AddonChecks(OnceLock<Box<dyn Fn() -> Vec<CheckView> + Send + Sync>>);
+
+/// Gives a hub its checks as an add-on of Open Cluster Management. Only the first call counts.
+pub fn set_addon_checks(member: &Member, checks: impl Fn() -> Vec<CheckView> + Send + Sync + 'static) {
+    let _ = member.components.get::<AddonChecks>().0.set(Box::new(checks));
 }
 
 #[derive(Default)]

@@ -1,8 +1,11 @@
 //! The objects that make CODECO an add-on of Open Cluster Management (OCM). OCM's add-on manager renders the
-//! `AddOnTemplate` for each cluster, applies its `AddOnDeploymentConfig`, registers the agents, probes them, and rolls
-//! updates out (open-cluster-management.io/docs/developer-guides/addon, «Build an addon with addon template»).
+//! `AddOnTemplate` for each cluster, applies its `AddOnDeploymentConfig`, registers the agents and probes them
+//! (open-cluster-management.io/docs/developer-guides/addon, «Build an addon with addon template»). The hub chooses
+//! each cluster's template.
 
+use codeco_hub::ocm::{Allowance, CANARY_LABEL, Plan, TEMPLATE_LABEL};
 use codeco_protocol::ocm::{ADDON, BY_MANIFEST_WORK, JOIN_SECRET};
+use codeco_protocol::units::Micros;
 use serde_json::{Value, json};
 
 use super::objects::is_guard;
@@ -10,8 +13,6 @@ use super::objects::is_guard;
 pub(super) const GROUP: &str = "addon.open-cluster-management.io";
 const CLUSTERS: &str = "cluster.open-cluster-management.io";
 const WORKS: &str = "work.open-cluster-management.io";
-/// Label of the clusters that get a new version first.
-const CANARY_LABEL: &str = "codeco.he-codeco.eu/canary";
 /// The role that OCM gives each cluster's agents in that cluster's namespace.
 const AGENT_ROLE: &str = "codeco-addon-agent";
 /// The Secret in which the chart's agents keep a join token.
@@ -26,8 +27,10 @@ pub(super) struct AddonSettings {
     pub(super) version: &'static str,
     /// An existing `Placement`, in place of one for all clusters.
     pub(super) placement: Option<String>,
-    /// Failed clusters that stop an update: a number or a percentage.
-    pub(super) max_failures: Value,
+    /// Clusters that may fail without stopping an update.
+    pub(super) max_failures: Allowance,
+    /// Time in which the new agents of a cluster must run.
+    pub(super) deadline: Micros,
     /// True if a hook holds up the add-on's removal while `fence` replicas run.
     pub(super) has_hook: bool,
 }
@@ -49,11 +52,12 @@ fn cluster_role(name: &str, rules: &[(&str, &[&str], &[&str])]) -> Value {
 /// Returns the rights that the hub needs besides those of its chart.
 pub(super) fn hub_rights(namespace: &str) -> [Value; 2] {
     let name = "codeco-hub-addon";
-    let rules: [(&str, &[&str], &[&str]); 6] = [
+    let rules: [(&str, &[&str], &[&str]); 7] = [
         (CLUSTERS, &["managedclusters", "placementdecisions"], &["list", "watch"]),
         (CLUSTERS, &["addonplacementscores"], &["create", "patch"]),
         (CLUSTERS, &["addonplacementscores/status"], &["patch"]),
-        (GROUP, &["managedclusteraddons"], &["list", "watch"]),
+        (GROUP, &["clustermanagementaddons", "addondeploymentconfigs"], &["list", "watch"]),
+        (GROUP, &["managedclusteraddons"], &["list", "watch", "create"]),
         (WORKS, &["manifestworks"], &["list", "watch", "create", "patch", "delete"]),
         ("", &["secrets"], &["get", "create", "patch"]),
     ];
@@ -63,7 +67,12 @@ pub(super) fn hub_rights(namespace: &str) -> [Value; 2] {
         "apiGroups": [WORKS], "resources": ["manifestworks"], "verbs": ["execute-as"],
         "resourceNames": ["system:serviceaccount::klusterlet-work-sa"],
     });
-    role["rules"].as_array_mut().into_iter().for_each(|rules| rules.push(executes.clone()));
+    let changes_own = json!({
+        "apiGroups": [GROUP], "resources": ["managedclusteraddons"], "verbs": ["patch", "delete"], "resourceNames": [ADDON],
+    });
+    if let Some(rules) = role["rules"].as_array_mut() {
+        rules.extend([executes, changes_own]);
+    }
     let binding = json!({
         "apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRoleBinding", "metadata": { "name": name },
         "roleRef": { "apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": name },
@@ -165,7 +174,25 @@ fn manifests(mut objects: Vec<Value>, has_hook: bool) -> Vec<Value> {
     [rights].into_iter().chain(objects).chain(hook).collect()
 }
 
-/// Returns a `Placement` of all clusters. It keeps those that are cut off, or OCM would remove their agents.
+/// Gives the agents a label with their template's name, by which the hub knows that they run.
+fn label_agents(spec: &mut Value, template: &str) {
+    let manifests = spec["agentSpec"]["workload"]["manifests"].as_array_mut().into_iter().flatten();
+    for agents in manifests.filter(|object| object["kind"] == "DaemonSet" && !is_guard(object)) {
+        let containers = agents["spec"]["template"]["spec"]["containers"].as_array_mut();
+        let Some(variables) = containers.and_then(|all| all.last_mut()?["env"].as_array_mut()) else {
+            continue;
+        };
+        let is_labels = |variable: &Value| variable["name"] == "CODECO_LABELS";
+        let given = variables.iter().find(|it| is_labels(it)).and_then(|it| it["value"].as_str());
+        let given = given.filter(|text| !text.is_empty()).map(|text| format!("{text},")).unwrap_or_default();
+        variables.retain(|variable| !is_labels(variable));
+        variables
+            .push(json!({ "name": "CODECO_LABELS", "value": format!("{given}{TEMPLATE_LABEL}={template}") }));
+    }
+}
+
+/// Returns a `Placement` of all clusters, also of those that are cut off. It is the same as in 0.2.0: a change would
+/// rewrite its decisions while OCM may still delete add-ons by them.
 fn all_clusters(namespace: &str) -> [Value; 2] {
     let binding = json!({
         "apiVersion": format!("{CLUSTERS}/v1beta2"), "kind": "ManagedClusterSetBinding",
@@ -188,25 +215,29 @@ fn all_clusters(namespace: &str) -> [Value; 2] {
 /// Returns the add-on's objects. `agent` are those of the agents' chart.
 pub(super) fn objects(agent: Vec<Value>, settings: &AddonSettings) -> Vec<Value> {
     let permission = json!({ "type": "CurrentCluster", "currentCluster": { "clusterRoleName": AGENT_ROLE } });
-    let spec = json!({
+    let mut spec = json!({
         "addonName": ADDON,
         "agentSpec": { "workload": { "manifests": manifests(agent, settings.has_hook) } },
         "registration": [{ "type": "KubeClient", "kubeClient": { "hubPermissions": [permission] } }],
     });
-    // OCM rolls out in steps only if the new template has another name.
+    // Each version has a name of its own, so that clusters can have different ones.
     let name = format!("{ADDON}-{:08x}", crc32fast::hash(spec.to_string().as_bytes()));
+    label_agents(&mut spec, &name);
     let template = json!({ "apiVersion": format!("{GROUP}/v1alpha1"), "kind": "AddOnTemplate", "metadata": { "name": name }, "spec": spec });
-    let per_group = json!({ "mandatoryDecisionGroups": [{ "groupName": "canary" }], "maxFailures": settings.max_failures, "progressDeadline": "10m" });
-    let placement = json!({
-        "name": settings.placement.as_deref().unwrap_or(ADDON), "namespace": settings.namespace,
-        "rolloutStrategy": { "type": "ProgressivePerGroup", "progressivePerGroup": per_group },
-    });
+    let plan = Plan {
+        template: name.clone(),
+        placement: format!("{}/{}", settings.namespace, settings.placement.as_deref().unwrap_or(ADDON)),
+        max_failures: settings.max_failures,
+        deadline: settings.deadline,
+    };
+    let mut annotations = plan.annotations();
+    annotations.insert(format!("{GROUP}/lifecycle"), "addon-manager".to_owned());
     let mut addon = json!({
         "apiVersion": format!("{GROUP}/{}", settings.version), "kind": "ClusterManagementAddOn",
-        "metadata": { "name": ADDON, "annotations": { format!("{GROUP}/lifecycle"): "addon-manager" } },
+        "metadata": { "name": ADDON, "annotations": annotations },
         "spec": {
             "addOnMeta": { "displayName": "CODECO", "description": "Runs applications on many edge clusters" },
-            "installStrategy": { "type": "Placements", "placements": [placement] },
+            "installStrategy": { "type": "Manual" },
         },
     });
     if settings.version == "v1alpha1" {
@@ -221,4 +252,25 @@ pub(super) fn objects(agent: Vec<Value>, settings: &AddonSettings) -> Vec<Value>
     let reads_token = cluster_role(AGENT_ROLE, &[("", &["secrets"], &["get"])]);
     let placement = settings.placement.is_none().then(|| all_clusters(&settings.namespace));
     [reads_token, template].into_iter().chain(placement.into_iter().flatten()).chain([addon]).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn agents_keep_their_own_labels_beside_that_of_the_template() {
+        let labels = |variables: Value| {
+            let pod = json!({ "containers": [{ "name": "folder" }, { "name": "agent", "env": variables }] });
+            let agents = json!({ "kind": "DaemonSet", "spec": { "template": { "spec": pod } } });
+            let mut spec = json!({ "agentSpec": { "workload": { "manifests": [agents] } } });
+            label_agents(&mut spec, "codeco-1");
+            spec.pointer("/agentSpec/workload/manifests/0/spec/template/spec/containers/1/env")
+                .unwrap()
+                .clone()
+        };
+        let variable = |value: &str| json!([{ "name": "CODECO_LABELS", "value": value }]);
+        assert_eq!(labels(json!([])), variable(&format!("{TEMPLATE_LABEL}=codeco-1")));
+        assert_eq!(labels(variable("a=b")), variable(&format!("a=b,{TEMPLATE_LABEL}=codeco-1")));
+    }
 }

@@ -150,6 +150,33 @@ impl Cluster {
         list.items.iter().map(|object| serde_json::to_value(object).ok()).collect()
     }
 
+    /// Returns the objects of a kind that have this name, in all namespaces.
+    pub(super) fn all_named(
+        &self,
+        api_version: &str,
+        kind: &str,
+        name: &str,
+    ) -> Result<Vec<DynamicObject>, Failure> {
+        let api: Api<DynamicObject> = Api::all_with(self.client.clone(), &resource(api_version, kind));
+        let by_name = ListParams::default().fields(&format!("metadata.name={name}"));
+        Ok(self.request(kind, api.list(&by_name))?.items)
+    }
+
+    /// Merges `change` into a listed object of this kind.
+    pub(super) fn merge(
+        &self,
+        (api_version, kind): (&str, &str),
+        object: &DynamicObject,
+        change: &Value,
+    ) -> Result<(), Failure> {
+        let namespace = object.metadata.namespace.as_deref().unwrap_or_default();
+        let name = object.metadata.name.as_deref().unwrap_or_default();
+        let api: Api<DynamicObject> =
+            Api::namespaced_with(self.client.clone(), namespace, &resource(api_version, kind));
+        let label = format!("{kind} {namespace}/{name}");
+        self.request(&label, api.patch(name, &PatchParams::default(), &Patch::Merge(change))).map(drop)
+    }
+
     /// Returns the ports of the API server behind its Service, which are those that a network policy sees.
     pub(super) fn api_server_ports(&self) -> Vec<u64> {
         let slices = resource("discovery.k8s.io/v1", "EndpointSlice");

@@ -6,6 +6,7 @@
 //! | `objects` | the pre-rendered objects of the Helm charts, patched with the user's options |
 //! | `preflight` | checks of the cluster before anything is installed |
 //! | `ocm`, `addon` | the add-on of Open Cluster Management: its command, and its objects |
+//! | `takeover` | an add-on whose agents OCM has rolled out so far |
 //! | `cluster` | the API server client: applies objects and waits for pods |
 
 mod addon;
@@ -13,6 +14,7 @@ mod cluster;
 mod objects;
 mod ocm;
 mod preflight;
+mod takeover;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;

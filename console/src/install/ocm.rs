@@ -5,14 +5,18 @@ use std::time::Duration;
 
 use clap::Args;
 use codeco_fabric::process::HubAddress;
+use codeco_hub::ocm::Allowance;
+use codeco_protocol::units::Micros;
 use serde_json::Value;
 
 use super::addon::{self, AddonSettings};
 use super::cluster::{Cluster, failed};
 use super::objects::{self, InstallComponent, InstallSettings};
 use super::preflight::Preset;
+use super::takeover;
 use super::{AgentFeatures, Expose, TargetArgs, check_context, hubs_setting};
 use crate::failure::Failure;
+use crate::render::numbers::seconds;
 use crate::session::Session;
 
 /// The versions of `ClusterManagementAddOn`, the preferred one first.
@@ -43,16 +47,13 @@ pub(crate) struct OcmArgs {
     /// A `Placement` in the hub's namespace that selects the clusters [default: a new one, for all clusters].
     #[arg(long, value_name = "NAME")]
     placement: Option<String>,
-    /// Clusters that may fail before an update of the agents stops: a number, or a share such as 10%.
-    #[arg(long, value_name = "COUNT", default_value = "10%", value_parser = count_or_share)]
-    max_failures: Value,
-}
-
-fn count_or_share(text: &str) -> Result<Value, &'static str> {
-    let share =
-        text.strip_suffix('%').and_then(|share| share.parse::<u8>().ok()).filter(|share| *share <= 100);
-    let count = text.parse::<u16>().ok().map(Value::from);
-    count.or(share.map(|share| format!("{share}%").into())).ok_or("expected a number, or a share such as 10%")
+    /// Clusters that may fail before an update of the agents stops: a number, or a share such as 10%. A canary that
+    /// fails always stops it.
+    #[arg(long, value_name = "COUNT", default_value = "10%")]
+    max_failures: Allowance,
+    /// Time after which a cluster has failed if its new agents do not run.
+    #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = seconds)]
+    update_deadline: u64,
 }
 
 fn served_version(cluster: &Cluster) -> Result<&'static str, Failure> {
@@ -88,7 +89,8 @@ impl OcmArgs {
             namespace: self.target.namespace.to_string(),
             version,
             placement: self.placement.clone(),
-            max_failures: self.max_failures.clone(),
+            max_failures: self.max_failures,
+            deadline: Micros::from_secs(self.update_deadline.min(u32::MAX.into())),
             has_hook: self.features.guard.guard,
         };
         Ok(addon::objects(objects::render(InstallComponent::Agent, &agent)?, &settings))
@@ -111,11 +113,16 @@ impl OcmArgs {
         }
         let cluster = target.connect()?;
         let version = served_version(&cluster)?;
+        takeover::check(&cluster, version)?;
         target.install(InstallComponent::Hub, hub, session)?;
         let hubs = match self.hubs.as_slice() {
             [] => vec![cluster.load_balancer(namespace, Duration::from_secs(target.timeout))?],
             named => named.to_vec(),
         };
+        let adopted = takeover::adopt(&cluster, version, target.dry_run)?;
+        if adopted > 0 {
+            writeln!(session.stdout, "  add-ons that keep their agents until their wave: {adopted}")?;
+        }
         for object in self.addon_objects(&hubs, version)? {
             writeln!(session.stdout, "  {}", cluster.apply(&object, MANAGER, target.dry_run)?)?;
         }
@@ -123,7 +130,7 @@ impl OcmArgs {
             let context = target.kubectl_context();
             writeln!(
                 session.stdout,
-                "\nAgents are on their way:\n  kubectl{context} get managedclusteraddons --all-namespaces"
+                "\nAgents are on their way. `codeco doctor` follows them, and OCM lists them:\n  kubectl{context} get managedclusteraddons --all-namespaces"
             )?;
             target.write_access(session)?;
         }

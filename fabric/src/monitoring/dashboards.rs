@@ -8,7 +8,7 @@ use crate::process::{MetricKind, MetricSpec, catalog};
 const DASHBOARDS: [(&str, &[&str]); 4] = [
     ("energy", &["energy", "carbon", "power"]),
     ("channels", &["channel", "relay", "links"]),
-    ("fleet", &["cluster_", "app_", "replica_", "node_", "usage_"]),
+    ("fleet", &["cluster_", "app_", "replica_", "node_", "usage_", "addon_"]),
     ("members", &[""]),
 ];
 /// Grafana's units by a part of the name: for a gauge, and for the rate of a counter.

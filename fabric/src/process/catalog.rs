@@ -106,6 +106,10 @@ catalog! {
         "Power of a cluster's living nodes that know theirs, as each has last published it.";
     CLUSTER_HEARD_SECONDS: Gauge "cluster_heard_seconds" ["cluster"], "hubs",
         "Time since the last sign of life from a cluster's lead.";
+    ADDON_CLUSTERS: Gauge "addon_clusters" ["state"], "hubs, as an add-on",
+        "Clusters with the add-on of Open Cluster Management, by the state of their agents.";
+    ADDON_UPDATE_STOPPED: Gauge "addon_update_stopped" [], "hubs, as an add-on",
+        "1 while an update of the add-on's agents has stopped; `codeco doctor` has the reason.";
     APP_REPLICAS: Gauge "app_replicas" ["app_namespace", "app"], "homes",
         "Desired replicas of an application, without jobs that have finished or wait for their time.";
     APP_REPLICAS_READY: Gauge "app_replicas_ready" ["app_namespace", "app"], "homes",

@@ -7,7 +7,9 @@ use codeco_fabric::kubernetes::WatchBackoff;
 use codeco_fabric::supervision::TaskGroup;
 use codeco_protocol::ocm::ADDON;
 use futures::{FutureExt as _, StreamExt as _};
-use kube::api::{Api, ApiResource, DeleteParams, DynamicObject, ListParams, Patch, PatchParams};
+use kube::api::{
+    Api, ApiResource, DeleteParams, DynamicObject, ListParams, Patch, PatchParams, PostParams, Preconditions,
+};
 use kube::core::GroupVersionKind;
 use kube::runtime::WatchStreamExt as _;
 use kube::runtime::reflector::{Store, store::Writer};
@@ -36,11 +38,34 @@ const PLACEMENT_DECISION: Kind = Kind(CLUSTERS, "v1beta1", "PlacementDecision");
 pub(super) const SCORE: Kind = Kind(CLUSTERS, "v1alpha1", "AddOnPlacementScore");
 pub(super) const WORK: Kind = Kind("work.open-cluster-management.io", "v1", "ManifestWork");
 pub(super) const SECRET: Kind = Kind("", "v1", "Secret");
-/// Only metadata are read, which both versions have. The older one is stored, and so needs no webhook.
+const ADDON_GROUP: &str = "addon.open-cluster-management.io";
+/// Both versions have the fields that the hub uses. The older one is stored, and so needs no webhook.
 const ADDONS: [Kind; 2] = [
-    Kind("addon.open-cluster-management.io", "v1alpha1", "ManagedClusterAddOn"),
-    Kind("addon.open-cluster-management.io", "v1beta1", "ManagedClusterAddOn"),
+    Kind(ADDON_GROUP, "v1alpha1", "ManagedClusterAddOn"),
+    Kind(ADDON_GROUP, "v1beta1", "ManagedClusterAddOn"),
 ];
+const MANAGEMENT: [Kind; 2] = [
+    Kind(ADDON_GROUP, "v1alpha1", "ClusterManagementAddOn"),
+    Kind(ADDON_GROUP, "v1beta1", "ClusterManagementAddOn"),
+];
+const SITE_CONFIGS: [Kind; 2] = [
+    Kind(ADDON_GROUP, "v1alpha1", "AddOnDeploymentConfig"),
+    Kind(ADDON_GROUP, "v1beta1", "AddOnDeploymentConfig"),
+];
+
+/// Returns the kind `ManagedClusterAddOn` in the version of a watched object of its group.
+pub(super) fn addon_kind(watched: &DynamicObject) -> Kind {
+    let version = watched.types.as_ref().map(|types| types.api_version.as_str()).unwrap_or_default();
+    ADDONS.into_iter().find(|kind| version.ends_with(kind.1)).unwrap_or(ADDONS[0])
+}
+
+/// The result of a write that holds only for the state that was read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Written {
+    Done,
+    /// Somebody else was faster. The watch brings the new state.
+    Outdated,
+}
 
 impl Kind {
     fn resource(self) -> ApiResource {
@@ -96,6 +121,37 @@ impl Object<'_> {
     pub(super) async fn merge(&self, change: &Value) -> Result<(), String> {
         let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
         self.request(self.api.patch(self.name, &parameters, &Patch::Merge(change))).await.map(drop)
+    }
+
+    async fn conditional<T>(&self, call: impl Future<Output = kube::Result<T>>) -> Result<Written, String> {
+        let written = call.map(|answer| match answer {
+            Err(kube::Error::Api(status)) if status.code == 409 => Ok(Written::Outdated),
+            answer => answer.map(|_| Written::Done),
+        });
+        self.request(written).await
+    }
+
+    /// Creates the object from `body`, unless it exists.
+    pub(super) async fn create(&self, mut body: Value) -> Result<Written, String> {
+        body["apiVersion"] = self.kind.resource().api_version.into();
+        body["kind"] = self.kind.2.into();
+        body["metadata"]["name"] = self.name.into();
+        let object: DynamicObject = serde_json::from_value(body).map_err(|error| error.to_string())?;
+        let parameters = PostParams { field_manager: Some(MANAGER.to_owned()), ..PostParams::default() };
+        self.conditional(self.api.create(&parameters, &object)).await
+    }
+
+    /// Merges a `change` that names the `resourceVersion` for which it holds.
+    pub(super) async fn merge_unless_changed(&self, change: &Value) -> Result<Written, String> {
+        let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
+        self.conditional(self.api.patch(self.name, &parameters, &Patch::Merge(change))).await
+    }
+
+    /// Deletes the object if it is still the one that was `seen`.
+    pub(super) async fn delete_unless_replaced(&self, seen: &DynamicObject) -> Result<Written, String> {
+        let preconditions = Some(Preconditions { uid: seen.uid(), resource_version: None });
+        let parameters = DeleteParams { preconditions, ..DeleteParams::default() };
+        self.conditional(self.api.delete(self.name, &parameters)).await
     }
 
     pub(super) async fn delete(&self) -> Result<(), String> {
@@ -170,6 +226,11 @@ impl Watch {
         self.store.state()
     }
 
+    /// Returns the reason why the kind has not been listed, if an attempt has failed.
+    pub(super) fn obstacle(&self) -> Option<String> {
+        Some(self.problem.lock().clone()).filter(|problem| !problem.is_empty() && !self.is_listed())
+    }
+
     fn is_listed(&self) -> bool {
         self.store.wait_until_ready().now_or_never().is_some_and(|ready| ready.is_ok())
     }
@@ -183,24 +244,26 @@ pub(super) struct Watches {
     pub(super) addons: Watch,
     /// Only those that hubs have made.
     pub(super) works: Watch,
+    /// This add-on's `ClusterManagementAddOn`.
+    pub(super) management: Watch,
+    pub(super) site_configs: Watch,
 }
 
 impl Watches {
     /// Starts the watches, which last as long as `tasks`.
     pub(super) fn start(client: &Client, tasks: &TaskGroup) -> Self {
+        let own = || Config::default().fields(&format!("metadata.name={ADDON}"));
         Self {
             clusters: Watch::start(client, &[MANAGED_CLUSTER], Config::default(), tasks),
             decisions: Watch::start(client, &[PLACEMENT_DECISION], Config::default(), tasks),
-            addons: Watch::start(
-                client,
-                &ADDONS,
-                Config::default().fields(&format!("metadata.name={ADDON}")),
-                tasks,
-            ),
+            addons: Watch::start(client, &ADDONS, own(), tasks),
             works: Watch::start(client, &[WORK], Config::default().labels(HUB_LABEL), tasks),
+            management: Watch::start(client, &MANAGEMENT, own(), tasks),
+            site_configs: Watch::start(client, &SITE_CONFIGS, Config::default(), tasks),
         }
     }
 
+    /// Returns the watches that every round needs. A hub with the rights that 0.2.0 gave it has only these.
     fn each(&self) -> [&Watch; 4] {
         [&self.clusters, &self.decisions, &self.addons, &self.works]
     }

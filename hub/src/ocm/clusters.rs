@@ -18,8 +18,8 @@ use kube::ResourceExt as _;
 use kube::api::DynamicObject;
 use serde_json::Value;
 
-/// Time for which a label outlasts its source.
-const GRACE: Micros = Micros::from_secs(120);
+/// Time for which a label, or an add-on, outlasts its source.
+pub(super) const GRACE: Micros = Micros::from_secs(120);
 /// Maximum number of clusters. Detached ones are kept up to this number.
 const CLUSTERS_MAX: usize = 10_000;
 /// Maximum number of labels and claims of a cluster, besides those of placements.
@@ -32,7 +32,7 @@ const OWN_TAINTS: &str = "cluster.open-cluster-management.io/";
 /// Prefix of the labels with which OCM reports the health of add-ons. Their values change in every outage.
 const HEALTH_LABELS: &str = "feature.open-cluster-management.io/";
 /// Label of a decision that names its `Placement` (cluster/v1beta1/types_placementdecision.go).
-const PLACEMENT: &str = "cluster.open-cluster-management.io/placement";
+pub(super) const PLACEMENT: &str = "cluster.open-cluster-management.io/placement";
 
 type Objects<'a> = &'a [Arc<DynamicObject>];
 
@@ -57,13 +57,23 @@ pub(super) fn save(state: &Path, clusters: &ByName) -> Result<(), String> {
     write_private(&state.join(FILE), &bytes).map_err(|error| error.to_string())
 }
 
-fn list<'a>(object: &'a DynamicObject, pointer: &str) -> impl Iterator<Item = &'a Value> + use<'a> {
+/// Returns the items of the list at `pointer`, if there is one.
+pub(super) fn list<'a>(
+    object: &'a DynamicObject,
+    pointer: &str,
+) -> impl Iterator<Item = &'a Value> + use<'a> {
     object.data.pointer(pointer).and_then(Value::as_array).into_iter().flatten()
 }
 
 /// Returns `true` if OCM's hub accepts the cluster, and is not removing it.
 pub(super) fn is_attached(cluster: &DynamicObject) -> bool {
     cluster.metadata.deletion_timestamp.is_none() && cluster.data["spec"]["hubAcceptsClient"] == true
+}
+
+/// Returns `true` if OCM's hub does not reach the cluster, or does not accept it.
+pub(super) fn is_cut_off(cluster: &DynamicObject) -> bool {
+    let mut taints = list(cluster, "/spec/taints").filter_map(|taint| taint["key"].as_str());
+    !is_attached(cluster) || taints.any(|key| key.starts_with(OWN_TAINTS))
 }
 
 /// Returns `true` for a cluster that gets applications as `ManifestWork`s.

@@ -1,17 +1,23 @@
-//! The hub as an add-on of Open Cluster Management (OCM). OCM's own manager installs and updates the agents from
-//! a template; this module does the rest. While OCM's hub is down, everything here stays as it is.
+//! The hub as an add-on of Open Cluster Management (OCM). OCM's own manager renders a template into each
+//! cluster's agents; this module does the rest. While OCM's hub is down, everything here stays as it is.
 //!
 //! | file | concept |
 //! |---|---|
 //! | `api` | OCM's kinds, their watches, and writes with a deadline |
 //! | `clusters` | labels and taints from `ManagedCluster`s and `PlacementDecision`s |
+//! | `rollout` | the clusters that have the add-on, and the template of each |
+//! | `site_configs` | warnings of `AddOnDeploymentConfig`s |
+//! | `findings` | checks, metrics and events of the last round |
 //! | `tokens` | a join token for each cluster |
 //! | `scores` | an `AddOnPlacementScore` for each cluster |
 //! | `works`, `workload` | applications as `ManifestWork`s, for clusters without agents |
 
 mod api;
 mod clusters;
+mod findings;
+mod rollout;
 mod scores;
+mod site_configs;
 mod tokens;
 mod workload;
 mod works;
@@ -24,16 +30,17 @@ use codeco_actors::acm::home::HomeRef;
 use codeco_actors::acm::managed_clusters::ManagedClusters;
 use codeco_api::fleet::Fleet;
 use codeco_fabric::clock::boot_now;
-use codeco_fabric::evidence::NewEvent;
 use codeco_fabric::kubernetes::lease::LeaseExpiry;
 use codeco_fabric::process::Member;
 use codeco_fabric::supervision::{ChildSpec, Policy, TaskGroup, task_child};
-use codeco_protocol::api::EventType;
 use kube::Client;
 
 use crate::kubernetes::Server;
 use api::Watches;
 use clusters::Labels;
+use findings::Finding;
+pub(crate) use findings::Findings;
+pub use rollout::{Allowance, CANARY_LABEL, Plan, TEMPLATE_LABEL, adoption};
 pub(crate) use works::{Deliveries, Delivery};
 
 /// Interval between rounds. They read only memory unless something has changed.
@@ -73,6 +80,7 @@ pub(crate) async fn fetch_labels(client: Client, member: Arc<Member>) -> Result<
 /// Returns the actor `ocm`. Each start lists OCM's objects anew, and nothing changes until it has.
 pub(crate) fn child(server: Server, member: Arc<Member>, home: HomeRef, lease: LeaseExpiry) -> ChildSpec {
     server.deliveries.note_round(boot_now());
+    Findings::offer_checks(&member);
     task_child("ocm", Policy::default(), move || {
         let watches = TaskGroup::default();
         let addon = Addon::start(server.client.clone(), Arc::clone(&member), &watches);
@@ -103,7 +111,7 @@ impl Addon {
         Ok(())
     }
 
-    /// Never returns. Of several hubs, the holder of the Lease writes tokens and scores,
+    /// Never returns. Of several hubs, the holder of the Lease writes add-ons, tokens and scores,
     /// and each delivers its own applications.
     async fn serve(
         mut self,
@@ -115,27 +123,27 @@ impl Addon {
         let mut tokens = tokens::Tokens::default();
         let mut scores = scores::Scores::default();
         let mut works = works::Works::new(deliveries.clone());
-        let mut reported = Vec::new();
+        let mut rollout = rollout::Rollout::default();
         loop {
             if self.watches.are_listed() {
                 let mut problems = Vec::from_iter(self.update_labels().err());
+                let round = rollout.look(&self);
                 if lease.borrow().is_some_and(|until| boot_now() < until) {
+                    problems.extend(round.carry_out(&self).await.err());
                     problems.extend(tokens.renew(&self, fleet.as_ref()).await.err());
                     problems.extend(scores.publish(&self).await.err());
                 }
                 let began = boot_now();
                 problems.extend(works.deliver(&self, &home).await.err());
                 deliveries.note_round(began);
-                for problem in problems.iter().filter(|problem| !reported.contains(*problem)) {
-                    self.member.events.record(NewEvent {
-                        kind: EventType::Warning,
-                        reason: "AddonFailed",
-                        object_kind: "Member",
-                        object: self.member.name.clone(),
-                        message: problem.clone(),
-                    });
-                }
-                reported = problems;
+                let mut findings = round.findings;
+                findings.extend(problems.into_iter().map(Finding::failure));
+                let warnings =
+                    site_configs::checks(&self.watches.addons.all(), &self.watches.site_configs.all());
+                findings.extend(
+                    warnings.into_iter().map(|check| Finding::announced("AddonMisconfigured", check)),
+                );
+                Findings::publish(&self.member, findings, round.metrics);
             }
             tokio::time::sleep(ROUND_EVERY).await;
         }

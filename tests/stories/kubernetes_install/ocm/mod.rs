@@ -48,6 +48,20 @@ fn await_output(cluster: &Cluster, line: &str, expected: &str) {
     until(&format!("`kubectl {line}` shows {expected:?}"), shows).unwrap();
 }
 
+/// Waits until a check of `codeco doctor` says `expected`, whatever the verdicts are.
+fn await_doctor(stage: &Stage, expected: &str) {
+    let says = || {
+        let output = stage.command(&["doctor", "-o", "json"]).output().unwrap().stdout;
+        let view: Value = serde_json::from_slice(&output).map_err(|error| error.to_string())?;
+        let checks = view["checks"].as_array().into_iter().flatten();
+        let of_addon =
+            checks.filter(|it| it["check"].as_str().is_some_and(|name| name.starts_with("add-on")));
+        let found: String = of_addon.map(Value::to_string).collect();
+        if found.contains(expected) { Ok(()) } else { Err(found) }
+    };
+    until(&format!("the doctor says {expected:?}"), says).unwrap();
+}
+
 /// Installs the definitions in these folders of OCM's module, each changed by `adapt`.
 fn define(cluster: &Cluster, folders: &[&str], adapt: impl Fn(&mut Value)) {
     let mut items: Vec<Value> =

@@ -12,7 +12,8 @@ use serde_json::{Value, json};
 
 use super::super::pods::write_kubeconfig;
 use super::{
-    CLUSTERS, OF_A_HUB, Stage, app, apply, await_output, define, get, install, install_and_start_hub, kubectl,
+    CLUSTERS, OF_A_HUB, Stage, app, apply, await_doctor, await_output, define, get, install,
+    install_and_start_hub, kubectl,
 };
 
 fn set_status(stage: &Stage, object: &str, status: &Value) {
@@ -152,15 +153,57 @@ fn put_behind_proxy(kubeconfig: &Path) -> PathBuf {
     bundle.as_str().unwrap().into()
 }
 
-/// Gives the cluster `open` the add-on, and starts an agent with the rights that OCM would give it.
+fn decide(stage: &Stage, namespace: &str, placement: &str, decisions: &[Value]) {
+    let labels = json!({ format!("{CLUSTERS}/placement"): placement });
+    let metadata = json!({ "name": format!("{placement}-1"), "namespace": namespace, "labels": labels });
+    apply(
+        &stage.cluster,
+        &json!({ "apiVersion": format!("{CLUSTERS}/v1beta1"), "kind": "PlacementDecision", "metadata": metadata }),
+    );
+    set_status(
+        stage,
+        &format!("-n {namespace} placementdecision {placement}-1"),
+        &json!({ "decisions": decisions }),
+    );
+}
+
+/// Plays an add-on to which OCM's own rollout has given the template `codeco-earlier`.
+fn add_earlier_addon(stage: &Stage) {
+    let group = "addon.open-cluster-management.io";
+    let metadata = json!({ "name": "codeco", "namespace": "earlier" });
+    kubectl(&stage.cluster, "create namespace earlier").unwrap();
+    apply(
+        &stage.cluster,
+        &json!({ "apiVersion": format!("{group}/v1beta1"), "kind": "ManagedClusterAddOn", "metadata": metadata, "spec": {} }),
+    );
+    let desired = json!({ "name": "codeco-earlier", "specHash": "0" });
+    let reference = json!({ "group": group, "resource": "addontemplates", "name": "codeco-earlier", "desiredConfig": desired });
+    set_status(stage, "-n earlier managedclusteraddon codeco", &json!({ "configReferences": [reference] }));
+}
+
+fn template_of(stage: &Stage, cluster: &str) -> Value {
+    get(&stage.cluster, &format!("-n {cluster} managedclusteraddon codeco"))["spec"]["configs"][0]["name"]
+        .clone()
+}
+
+/// The hub gives `open` the template that has run elsewhere. Then it tries the new one there, whose agents never start.
+fn update_stops_at_the_canary(stage: &Stage) {
+    assert_eq!(template_of(stage, "earlier"), "codeco-earlier");
+    await_doctor(stage, "the Placement codeco/codeco has no decision");
+    let decisions = [json!({ "clusterName": "open", "reason": "" })];
+    decide(stage, "codeco", "codeco", &decisions);
+    await_doctor(stage, "has stopped: its agents do not run in the canary open");
+    let addon = get(&stage.cluster, "-n open managedclusteraddon codeco");
+    assert_eq!(addon["metadata"]["ownerReferences"][0]["kind"], "ClusterManagementAddOn");
+    let template =
+        get(&stage.cluster, "addontemplates.v1alpha1.addon.open-cluster-management.io")["items"][0].clone();
+    assert_eq!(template_of(stage, "open"), template["metadata"]["name"]);
+    assert!(stage.codeco(&["get", "events", "-A"]).unwrap().contains("AddonUpdateStopped"));
+}
+
+/// Starts an agent of the cluster `open` with the rights that OCM would give it.
 fn join_by_secret(stage: &Stage) -> Daemon {
     let (cluster, folder) = (&stage.cluster, stage.folder.path());
-    let metadata = json!({ "name": "codeco", "namespace": "open" });
-    let version = "addon.open-cluster-management.io/v1beta1";
-    apply(
-        cluster,
-        &json!({ "apiVersion": version, "kind": "ManagedClusterAddOn", "metadata": metadata, "spec": {} }),
-    );
     kubectl(cluster, "-n open create serviceaccount agent").unwrap();
     kubectl(
         cluster,
@@ -192,12 +235,14 @@ pub(super) fn addon_agrees_with_ocms_definitions_and_the_rules_of_a_work_agent()
     let older = install(&stage, &["--dry-run"]).unwrap();
     assert!(older.contains("clustermanagementaddon/codeco is new"), "{older}");
     define(cluster, &["addon/v1beta1"], |_| {});
-    let mut hub = install_and_start_hub(&stage, &["--guard"]);
+    add_earlier_addon(&stage);
+    let mut hub = install_and_start_hub(&stage, &["--guard", "--update-deadline", "1s"]);
     assert_eq!(get(cluster, "clustermanagementaddon codeco")["metadata"]["name"], "codeco");
     hook_waits_for_fence_pods(&stage, &checked_manifests(&stage));
 
-    manage(&stage, "open", &json!({ "tier": "edge" }));
+    manage(&stage, "open", &json!({ "tier": "edge", "codeco.he-codeco.eu/canary": "true" }));
     manage(&stage, "walled", &json!({ "codeco.he-codeco.eu/delivery": "manifestwork" }));
+    update_stops_at_the_canary(&stage);
     let _agent = join_by_secret(&stage);
     await_output(
         cluster,
@@ -216,13 +261,8 @@ pub(super) fn addon_agrees_with_ocms_definitions_and_the_rules_of_a_work_agent()
     until("a new token", || if token() == before { Err(String::new()) } else { Ok(()) }).unwrap();
 
     kubectl(cluster, "create namespace shop").unwrap();
-    let metadata = json!({ "name": "stores-1", "namespace": "shop", "labels": { format!("{CLUSTERS}/placement"): "stores" } });
-    apply(
-        cluster,
-        &json!({ "apiVersion": format!("{CLUSTERS}/v1beta1"), "kind": "PlacementDecision", "metadata": metadata }),
-    );
     let decisions = ["open", "walled"].map(|name| json!({ "clusterName": name, "reason": "" }));
-    set_status(&stage, "-n shop placementdecision stores-1", &json!({ "decisions": decisions }));
+    decide(&stage, "shop", "stores", &decisions);
     let mut till = app("till", "Latency", &json!({ "ocmPlacement": "stores", "each": "cluster" }));
     apply(cluster, &till);
     let status =

@@ -1,5 +1,7 @@
-//! OCM's own controllers run a hub and three managed clusters. Kubelets are played, so the story starts the agents'
+//! OCM's own controllers run a hub and four managed clusters. Kubelets are played, so the story starts the agents'
 //! programs as their pods specify.
+
+mod updates;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -15,12 +17,17 @@ use serde_json::{Value, json};
 use super::super::pods::Program;
 use super::super::stage::node;
 use super::{
-    CLUSTERS, OF_A_HUB, Stage, app, apply, await_output, define, get, install, install_and_start_hub, kubectl,
+    CLUSTERS, OF_A_HUB, Stage, app, apply, await_doctor, await_output, define, get, install_and_start_hub,
+    kubectl,
 };
 
 /// Each managed cluster: its name, the add-on's way to register, its carbon intensity, and its price.
-const MANAGED: [(&str, &str, &str, &str); 3] =
-    [("east", "csr", "600", "0.02"), ("north", "csr", "40", "0.09"), ("west", "token", "300", "0.06")];
+const MANAGED: [(&str, &str, &str, &str); 4] = [
+    ("east", "csr", "600", "0.02"),
+    ("north", "csr", "40", "0.09"),
+    ("west", "token", "300", "0.06"),
+    ("south", "token", "500", "0.08"),
+];
 const ADDONS: &str = "addon.open-cluster-management.io";
 const KLUSTERLET: &str = "open-cluster-management-agent";
 
@@ -117,11 +124,14 @@ impl Managed {
     /// Starts the klusterlet without any credentials, and waits until the hub has the cluster.
     fn attach(&mut self, stage: &Stage) {
         self.klusterlet.clear();
-        let (name, own, credentials) =
-            (self.name(), self.cluster.kubeconfig(), self.folder.join("hub-kubeconfig"));
         kubectl(&self.cluster, &format!("-n {KLUSTERLET} delete secret --all")).unwrap();
         // The folder does not exist at first.
-        let _ = std::fs::remove_dir_all(&credentials);
+        let _ = std::fs::remove_dir_all(self.folder.join("hub-kubeconfig"));
+        self.start_klusterlet(stage);
+    }
+
+    fn start_klusterlet(&mut self, stage: &Stage) {
+        let (name, own) = (self.name(), self.cluster.kubeconfig());
         let common = self.common_options();
         let (bootstrap, driver) = (stage.cluster.kubeconfig(), MANAGED[self.index].1);
         let registers = format!(
@@ -196,6 +206,23 @@ impl Managed {
         agent.environment.extend(of_the_site.map(|(name, value)| (name.to_owned(), value.to_owned())));
         agent.start();
         self.agent = Some(agent);
+    }
+
+    /// Stops the agent's program when its only pod has this image.
+    fn await_image(&mut self, image: &str) {
+        until(&format!("the agent's pod in {} has {image}", self.name()), || {
+            let pods = self.agent_pods();
+            let images: Vec<&Value> = pods.iter().map(|pod| &pod["spec"]["containers"][0]["image"]).collect();
+            if images == [&json!(image)] { Ok(()) } else { Err(format!("{images:?}")) }
+        })
+        .unwrap();
+        self.agent = None;
+    }
+
+    fn replace_agent(&mut self, stage: &Stage, image: &str) {
+        self.await_image(image);
+        self.start_agent(stage);
+        self.agent.as_mut().unwrap().wait();
     }
 
     /// Stops the agent's program when its pod is gone.
@@ -300,31 +327,17 @@ fn deployment_config_is_honoured(stage: &Stage, managed: &Managed) {
         ["proxy.example", "99Mi", "kubernetes.io/os"].iter().all(|part| pod.to_string().contains(part)),
         "{pod}"
     );
-}
-
-/// A new version reaches the canary first, and the other clusters only when it runs there.
-fn update_waits_for_the_canary(stage: &Stage, managed: &mut [Managed]) {
-    let images = "get daemonsets --all-namespaces -o jsonpath={..image}";
-    kubectl(&stage.cluster, "label managedcluster east codeco.he-codeco.eu/canary=true").unwrap();
-    let canaries = format!(
-        "get placementdecisions -A -l {CLUSTERS}/decision-group-name=canary -o jsonpath={{..clusterName}}"
-    );
-    await_output(&stage.cluster, &canaries, "east");
-    // Without its work agent, the canary cannot finish.
-    managed[0].klusterlet.pop();
-    install(stage, &["--agent-image", "codeco-agent:next"]).unwrap();
-    await_output(&stage.cluster, "-n east get manifestworks -o jsonpath={..image}", ":next");
-    await_output(
+    // The patch has dropped the template from the list, and the hub names it again.
+    let configs =
+        format!("-n {name} get managedclusteraddon codeco -o jsonpath={{.spec.configs[*].resource}}");
+    await_output(&stage.cluster, &configs, "addondeploymentconfigs addontemplates");
+    let tolerates = json!({ "spec": { "nodePlacement": { "nodeSelector": null, "tolerations": [{ "operator": "Exists" }] } } });
+    kubectl(
         &stage.cluster,
-        "get clustermanagementaddon codeco -o jsonpath={..message}",
-        "configured addons 1/",
-    );
-    let sent = |name| {
-        kubectl(&stage.cluster, &format!("-n {name} get manifestworks -o jsonpath={{..image}}")).unwrap()
-    };
-    assert_eq!(["north", "west"].map(|name| sent(name).contains(":next")), [false, false]);
-    managed[0].start_work_agent();
-    managed.iter().for_each(|managed| await_output(&managed.cluster, images, ":next"));
+        &format!("-n {name} patch addondeploymentconfig site --type=merge --patch {tolerates}"),
+    )
+    .unwrap();
+    await_doctor(stage, "east/site has tolerations, which OCM ignores");
 }
 
 /// A cluster without agents gets a service as a `ManifestWork`, keeps it while detached, and loses it with the application.
@@ -411,7 +424,7 @@ pub(super) fn ocm_installs_the_fleet_chooses_by_its_scores_and_stops_no_workload
     hub.wait();
     let _controllers = hub_controllers(&stage);
     managed[1].attach(&stage);
-    install(&stage, &[]).unwrap();
+    updates::install_with_ocms_rollout(&stage);
     bring_up(&stage, &mut managed);
     kubectl(&stage.cluster, "label managedcluster north kind=store").unwrap();
     let settled = until("all replicas are ready again", || {
@@ -426,7 +439,7 @@ pub(super) fn ocm_installs_the_fleet_chooses_by_its_scores_and_stops_no_workload
     settled.unwrap();
     assert_eq!(managed.each_ref().map(Managed::workload), running, "no pod is lost or doubled");
 
-    update_waits_for_the_canary(&stage, &mut managed);
+    updates::no_addon_is_replaced(&stage, &mut hub, &mut managed);
     assert_eq!(managed.each_ref().map(Managed::workload), running);
     kubectl(&stage.cluster, "label managedcluster west kind-").unwrap();
     work_travels(&stage, &mut managed[2]);
