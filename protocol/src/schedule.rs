@@ -1,10 +1,11 @@
 //! Job schedules: the five fields of crontab(5), shortcuts such as `@daily`, and `@every SPAN`. These
 //! are the forms that a CronJob accepts (kubernetes.io/docs/concepts/workloads/controllers/cron-jobs,
-//! «Schedule syntax»).
+//! «Schedule syntax»). The fields mean what they mean to its parser (github.com/robfig/cron, parser.go and spec.go).
 //!
 //! The fields are in UTC or in a time zone. When its clocks change, a schedule for some hours of the day runs once
 //! for a repeated time, and at the change for all skipped ones. A schedule for every hour keeps its pace.
 
+use std::ops::RangeInclusive;
 use std::str::FromStr;
 
 use time::OffsetDateTime;
@@ -14,6 +15,7 @@ use crate::units::{Micros, WallTime};
 use crate::zone::Zone;
 
 const MINUTE_MS: u64 = 60_000;
+const HOUR_MS: u64 = 60 * MINUTE_MS;
 const DAY_MINUTES: u64 = 24 * 60;
 /// Number of days searched for the next run: the next 29 February may be eight years away.
 const DAYS_MAX: u64 = 9 * 366;
@@ -32,7 +34,7 @@ pub enum Schedule {
     Every(u64),
     /// At every minute that matches the five cron fields.
     Calendar(Calendar),
-    /// At no time: the schedule is in a zone that only a later version knows.
+    /// At no time: the schedule names a day that its month lacks, or a zone that only a later version knows.
     Never,
 }
 
@@ -58,7 +60,7 @@ pub struct WrittenSchedule {
 }
 
 impl WrittenSchedule {
-    /// Returns the text, as the manifest has it.
+    /// Returns the text, as the manifest has it. Only a span in days is rewritten.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.text
@@ -76,7 +78,17 @@ impl FromStr for WrittenSchedule {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        Ok(Self { text: text.to_owned(), parsed: text.parse()? })
+        // A stored schedule that never fires must stay one, because a job without a schedule runs at once.
+        let parsed = Schedule::read(text)?;
+        // A member of 0.2.0 knows no days, and would drop the schedule.
+        let text = match parsed {
+            Schedule::Every(span_ms) if text.contains('d') && span_ms.is_multiple_of(HOUR_MS) => {
+                format!("@every {}h", span_ms / HOUR_MS)
+            }
+            Schedule::Every(span_ms) if text.contains('d') => format!("@every {}s", span_ms / 1_000),
+            _ => text.to_owned(),
+        };
+        Ok(Self { text, parsed })
     }
 }
 
@@ -85,19 +97,27 @@ impl FromStr for Schedule {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
+        match Self::read(text)? {
+            Self::Never => Err("a day that its month has".to_owned()),
+            schedule => Ok(schedule),
+        }
+    }
+}
+
+impl Schedule {
+    fn read(text: &str) -> Result<Self, String> {
         let valid_forms =
             || "five fields as in a crontab (\"30 2 * * mon-fri\"), @daily, or @every 10min".to_owned();
         let text = Some(text.trim()).filter(|text| text.len() <= TEXT_MAX).ok_or_else(valid_forms)?;
         if let Some(span) = text.strip_prefix("@every ") {
-            // Kubernetes reads this span as Go does, where `m` is minutes.
-            let span = span
-                .trim()
-                .strip_suffix('m')
-                .map_or_else(|| span.trim().to_owned(), |rest| format!("{rest}min"));
-            let span = Micros::parse_quantity(&span).ok().filter(|span| *span >= Micros::from_secs(1));
+            let span = Micros::parse_quantity(span.trim()).ok().filter(|span| *span >= Micros::from_secs(1));
+            // Parts of a second are cut off (`Every` in constantdelay.go).
             return span
-                .map(|span| Self::Every(span.0 / 1_000))
-                .ok_or_else(|| "@every with a span of 1s or more".into());
+                .map(|span| Self::Every(span.0 / 1_000_000 * 1_000))
+                .ok_or_else(|| "@every with a span of 1s or more, such as 90s, 10m or 1d".into());
+        }
+        if text.starts_with("TZ=") || text.starts_with("CRON_TZ=") {
+            return Err("five fields without a zone, which goes to timeZone".to_owned());
         }
         let text = text.to_ascii_lowercase();
         let fields = match text.as_str() {
@@ -111,19 +131,18 @@ impl FromStr for Schedule {
         let [minute, hour, day, month, weekday] = fields.split_whitespace().collect::<Vec<_>>()[..] else {
             return Err(valid_forms());
         };
-        let weekdays = parse_field("weekday", weekday, (0, 7), &WEEKDAYS)?;
+        let weekdays = WEEKDAY.parse(weekday)?;
         let schedule = Self::Calendar(Calendar {
-            minutes: parse_field("minute", minute, (0, 59), &[])?,
-            hours: parse_field("hour", hour, (0, 23), &[])?,
-            days: parse_field("day", day, (1, 31), &[])?,
-            months: parse_field("month", month, (1, 12), &MONTHS)?,
+            minutes: MINUTE.parse(minute)?,
+            hours: HOUR.parse(hour)?,
+            days: DAY.parse(day)?,
+            months: MONTH.parse(month)?,
             // Sunday is both 0 and 7, so copy bit 7 to bit 0.
             weekdays: weekdays | weekdays >> 7,
             either_day: !is_unrestricted(day) && !is_unrestricted(weekday),
             zone: None,
         });
-        // Reject a schedule that never fires, such as 30 February.
-        schedule.next_after(WallTime(0)).map(|_| schedule).ok_or_else(|| "a day that its month has".into())
+        Ok(schedule.next_after(WallTime(0)).map_or(Self::Never, |_| schedule))
     }
 }
 
@@ -136,26 +155,58 @@ fn is_unrestricted(field: &str) -> bool {
     })
 }
 
-/// Parses a field such as `1,10-20/5` into a bit set. `names` are aliases for the values starting at `min`.
-fn parse_field(label: &str, field: &str, (min, max): (usize, usize), names: &[&str]) -> Result<u64, String> {
-    let value = |word: &str| {
-        let named = names.iter().position(|name| *name == word).map(|index| index + min);
-        named.or_else(|| word.parse().ok()).filter(|value| (min..=max).contains(value))
-    };
-    let parse_part = |part: &str| {
+/// One of the five fields.
+struct Field {
+    label: &'static str,
+    min: usize,
+    /// The end of `*`, and of a step from a single value such as `45/5`.
+    last: usize,
+    /// The highest value that may be written. A weekday may be 7 as in crontab(5), which a CronJob refuses.
+    max: usize,
+    /// Aliases for the values from `min` on.
+    names: &'static [&'static str],
+}
+
+const MINUTE: Field = Field { label: "minute", min: 0, last: 59, max: 59, names: &[] };
+const HOUR: Field = Field { label: "hour", min: 0, last: 23, max: 23, names: &[] };
+const DAY: Field = Field { label: "day", min: 1, last: 31, max: 31, names: &[] };
+const MONTH: Field = Field { label: "month", min: 1, last: 12, max: 12, names: &MONTHS };
+const WEEKDAY: Field = Field { label: "weekday", min: 0, last: 6, max: 7, names: &WEEKDAYS };
+
+impl Field {
+    /// Parses a list such as `1,10-20/5` into a bit set.
+    fn parse(&self, list: &str) -> Result<u64, String> {
+        let Self { label, min, max, .. } = self;
+        list.split(',').try_fold(0, |bits, part| match self.range(part) {
+            None => Err(format!("{label}s of {min} to {max} in place of {list:?}")),
+            Some((range, _)) if range.is_empty() => {
+                let advice = if part.contains("-sun") { "; Sunday is 0, or 7 as in mon-7" } else { "" };
+                Err(format!("{label}s of {min} to {max}, with the lower end of a range first: {part:?} runs backwards{advice}"))
+            }
+            Some((range, step)) => Ok(range.step_by(step).fold(bits, |bits, value| bits | 1_u64 << value)),
+        })
+    }
+
+    /// Returns the range and the step of one part of a list.
+    fn range(&self, part: &str) -> Option<(RangeInclusive<usize>, usize)> {
         let (range, step) = part.split_once('/').map_or((part, None), |(range, step)| (range, Some(step)));
-        let (from, to) = match range.split_once('-') {
-            _ if matches!(range, "*" | "?") => (min, max),
-            Some((from, to)) => (value(from)?, value(to)?),
-            // A single value with a step, such as `45/5`, runs up to the maximum.
-            None => (value(range)?, if step.is_some() { max } else { value(range)? }),
+        let range = match range.split_once('-') {
+            _ if matches!(range, "*" | "?") => self.min..=self.last,
+            Some((from, to)) => self.value(from)?..=self.value(to)?,
+            None => {
+                let from = self.value(range)?;
+                let to = if step.is_some() { self.last.max(from) } else { from };
+                from..=to
+            }
         };
-        let step = step.map_or(Some(1), |step| step.parse().ok()).filter(|step| *step > 0 && from <= to)?;
-        Some((from..=to).step_by(step).fold(0, |bits, value| bits | 1_u64 << value))
-    };
-    let all = field.split(',').try_fold(0, |bits, part| Some(bits | parse_part(part)?));
-    let order = if field.contains('-') { ", with the lower end of a range first," } else { "" };
-    all.ok_or_else(|| format!("{label}s of {min} to {max}{order} in place of {field:?}"))
+        let step = step.map_or(Some(1), |step| step.parse().ok()).filter(|step| *step > 0)?;
+        Some((range, step))
+    }
+
+    fn value(&self, word: &str) -> Option<usize> {
+        let named = self.names.iter().position(|name| *name == word).map(|index| index + self.min);
+        named.or_else(|| word.parse().ok()).filter(|value| (self.min..=self.max).contains(value))
+    }
 }
 
 impl Schedule {
@@ -255,6 +306,51 @@ mod tests {
     }
 
     #[test]
+    fn day_fields_mean_what_they_mean_in_a_cron_job() {
+        // February 2027 begins on a Monday. The days are those up to the 14th.
+        let start = parse_rfc3339("2027-01-31T12:00:00Z").unwrap();
+        for (day, weekday, expected) in [
+            ("*/1", "1", &[1_u64, 8][..]),
+            ("?", "MON", &[1, 8]),
+            ("3,*", "1", &[1, 8]),
+            ("3", "*/1", &[3]),
+            ("3", "?/01", &[3]),
+            ("3", "1", &[1, 3, 8]),
+            ("*/5", "0", &[1, 6, 7, 11, 14]),
+            ("3", "*/6", &[3, 6, 7, 13, 14]),
+            ("1-31", "1", &[1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14]),
+            ("*", "1/2", &[1, 3, 5, 8, 10, 12]),
+            ("*", "fri/1", &[5, 6, 12, 13]),
+            ("*", "1-5/3", &[1, 4, 8, 11]),
+            ("10/2", "*", &[10, 12, 14]),
+            // A CronJob refuses 7. Released versions have stored it.
+            ("*", "sat-7", &[6, 7, 13, 14]),
+            ("*", "7/2", &[7, 14]),
+        ] {
+            let schedule: Schedule = format!("0 0 {day} * {weekday}").parse().unwrap();
+            let times = std::iter::successors(schedule.next_after(start), |time| schedule.next_after(*time));
+            let days =
+                times.map(|time| (time.0 - start.0).div_ceil(24 * HOUR_MS)).take_while(|day| *day <= 14);
+            assert_eq!(days.collect::<Vec<_>>(), expected, "{day} and {weekday}");
+        }
+    }
+
+    #[test]
+    fn schedule_is_stored_so_that_every_release_keeps_it() {
+        for (text, stored, span_ms) in [
+            ("@every 1d", "@every 24h", 86_400_000),
+            ("@every 1d1s", "@every 86401s", 86_401_000),
+            ("@every 1h30m", "@every 1h30m", 5_400_000),
+            ("@every 1500ms", "@every 1500ms", 1_000),
+        ] {
+            let written: WrittenSchedule = text.parse().unwrap();
+            assert_eq!((written.as_str(), written.parsed()), (stored, Schedule::Every(span_ms)));
+        }
+        // 0.2.0 has accepted this one, and run it daily in February.
+        assert_eq!("0 0 30 2 */1".parse::<WrittenSchedule>().unwrap().parsed(), Schedule::Never);
+    }
+
+    #[test]
     fn schedule_in_a_zone_loses_no_skipped_time_and_runs_once_for_a_repeated_one() {
         // Berlin skips 02:00 to 03:00 on 28 March 2027, and repeats it on 31 October; both at 01:00 UTC.
         let at = |time: &str| parse_rfc3339(&format!("2027-{time}:00Z")).unwrap();
@@ -283,6 +379,8 @@ mod tests {
             ("*/0 * * * *", "minutes of"),
             ("0 5-3 * * *", "hours of"),
             ("0 0 * * mon-sun", "the lower end of a range first"),
+            ("0 0 * * mon-sun", "\"mon-sun\" runs backwards; Sunday is 0, or 7 as in mon-7"),
+            ("CRON_TZ=UTC 0 0 * * *", "goes to timeZone"),
             ("0 0 30 2 *", "a day that its month has"),
             ("@every 5ms", "1s or more"),
         ] {

@@ -26,6 +26,8 @@ pub const NODE_NOT_HEARD: &str = "its node has not been heard on it";
 const FURTHER_COPY: &str = "a further copy of this replica";
 /// A view older than this is stale: its owner's heartbeat is late.
 const STALE_MS: u64 = 3_500;
+/// Difference between the clocks of two members that is not worth a word.
+const CLOCK_SKEW_MS: u64 = 10_000;
 
 /// Returns the rows of an application's replicas: one for each replica that is wanted or still has a mandate,
 /// and one for every further copy.
@@ -49,6 +51,9 @@ pub(super) fn replica_views(snapshot: &AppSnapshot, copies: &Copies) -> Vec<Repl
         let mut row = main_row(snapshot, service, *index, replica, main);
         mark_finished(&snapshot.app, replica, main.is_some(), &mut row);
         mark_next_run_after_failure(&snapshot.app, &mut row);
+        if let Some(copy) = main.filter(|_| row.next_run_at.is_some()) {
+            row.message.extend(pause_by_clock(copy.fact.since, wall_now()));
+        }
         if main.is_none() {
             mark_failed_without_copy(&snapshot.app, replica, &mut row);
         }
@@ -151,6 +156,17 @@ fn mark_finished(app: &App, replica: &HomeReplica, has_copy: bool, row: &mut Rep
             |next_run| format!("its next run is at {}{delay}", rfc3339(next_run)),
         );
     }
+}
+
+/// Returns a caveat for the time of the next run if the `last` one is dated after `now`. A schedule never goes back,
+/// and only its lead knows which clock is wrong.
+fn pause_by_clock(last: WallTime, now: WallTime) -> Option<String> {
+    (last.0.saturating_sub(now.0) > CLOCK_SKEW_MS).then(|| {
+        format!(
+            "; its last run is dated {}, so nothing runs before then if a clock was set back",
+            rfc3339(last)
+        )
+    })
 }
 
 /// Adds the next time to the row of a scheduled job whose last run has failed.
@@ -353,4 +369,16 @@ fn copy_row(snapshot: &AppSnapshot, service: &ServiceName, index: u32, copy: &Co
 /// finished.
 pub(super) fn is_extra_copy(row: &ReplicaView) -> bool {
     row.message.starts_with(FURTHER_COPY) || (row.mandate.is_none() && row.phase != ReplicaPhase::Finished)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn next_run_has_a_caveat_only_if_the_last_one_lies_in_the_future() {
+        let caveat = |now_ms| pause_by_clock(WallTime(600_000), WallTime(now_ms)).unwrap_or_default();
+        assert!(caveat(300_000).contains("is dated 1970-01-01T00:10:00"), "{}", caveat(300_000));
+        assert_eq!([599_000, 900_000].map(caveat), ["", ""]);
+    }
 }

@@ -43,7 +43,7 @@ fn recognise(document: &Value) -> Option<(String, String)> {
         }
         "CronJob" => {
             goes_to_podspec("its spec.jobTemplate.spec.template.spec")
-                + "; its schedule goes to placement.schedule"
+                + "; its schedule and timeZone go to placement.schedule and placement.timeZone"
                 + CONVERT
         }
         "Pod" => goes_to_podspec("its spec"),
