@@ -81,11 +81,20 @@ impl Session<'_> {
         let text = if yaml {
             crate::yaml::to_string(value).map_err(|e| e.to_string())
         } else {
-            serde_json::to_string_pretty(value).map(|text| text + "\n").map_err(|e| e.to_string())
+            serde_json::to_string_pretty(value)
+                .map(|text| escape_controls(&text) + "\n")
+                .map_err(|e| e.to_string())
         };
         let text = text.map_err(|e| Failure::new(ExitClass::Error, codes::OUTPUT, e))?;
         Ok(self.stdout.write_all(text.as_bytes())?)
     }
+}
+
+/// Escapes the control characters that JSON allows in a text. A terminal may obey them, and a reader of YAML refuses
+/// them or takes them for line ends.
+fn escape_controls(json: &str) -> String {
+    let lines = json.split('\n').map(|line| codeco_protocol::text::one_line(format_args!("{line}")));
+    lines.collect::<Vec<_>>().join("\n")
 }
 
 /// Output format.
