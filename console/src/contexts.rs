@@ -7,7 +7,8 @@ use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
-use codeco_protocol::api::codes;
+use codeco_protocol::api::{codes, load_single};
+use codeco_protocol::text;
 use codeco_transport::identity::{FileError, read_private, write_private};
 use serde::{Deserialize, Serialize};
 
@@ -89,13 +90,14 @@ impl Contexts {
         })
     }
 
-    pub(crate) fn parse(content: &[u8]) -> Result<Self, serde_yaml_ng::Error> {
-        serde_yaml_ng::from_slice(content)
+    pub(crate) fn parse(content: &[u8]) -> Result<Self, String> {
+        let text = text::decode(content).map_err(|error| error.to_string())?;
+        Ok(load_single(&text)?.unwrap_or_default())
     }
 
     /// Replaces the file.
     pub(crate) fn save(&self, path: &Path) -> Result<(), Failure> {
-        let text = serde_yaml_ng::to_string(self)
+        let text = crate::yaml::to_string(self)
             .map_err(|error| Failure::new(ExitClass::Error, codes::CONTEXTS, error.to_string()))?;
         if let Some(folder) = path.parent().filter(|folder| !folder.as_os_str().is_empty()) {
             DirBuilder::new().recursive(true).mode(0o700).create(folder).map_err(|error| {
@@ -173,5 +175,17 @@ mod tests {
         let failure = Contexts::load(&path).unwrap().pick(Some("deb"), &path).unwrap_err();
         assert_eq!(failure.class, ExitClass::NotFound);
         assert!(failure.to_text().contains("dev"), "{}", failure.to_text());
+    }
+
+    #[test]
+    fn file_is_read_like_a_manifest_and_joined_files_lose_no_context() {
+        let file = "contexts:\n- &a {name: a, server: s, ca: c, token: t}\n- {<<: *a, name: b}\n";
+        let read = Contexts::parse(format!("\u{feff}# mine\n---\n{file}---\n").as_bytes()).unwrap();
+        assert_eq!(read.pick(Some("b"), Path::new("")).unwrap().server, "s");
+        assert_eq!(Contexts::parse(b"# none yet\n"), Ok(Contexts::default()));
+        assert!(Contexts::parse(file.repeat(2).as_bytes()).unwrap_err().contains("given twice"));
+        assert!(
+            Contexts::parse([file, file].join("---\n").as_bytes()).unwrap_err().contains("second document")
+        );
     }
 }

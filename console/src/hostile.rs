@@ -9,7 +9,7 @@ use crate::contexts::{Context, Contexts};
 /// # Errors
 /// A human-readable description of the parse error.
 pub fn contexts(content: &[u8]) -> Result<usize, String> {
-    let contexts = Contexts::parse(content).map_err(|error| error.to_string())?;
+    let contexts = Contexts::parse(content)?;
     if let Ok(context) = contexts.pick(None, Path::new("contexts.yaml")) {
         let _ = context.role();
     }

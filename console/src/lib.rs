@@ -152,7 +152,7 @@ fn invoked_name() -> &'static str {
 
 /// Parses `arguments`, runs the command and prints any error.
 fn run(arguments: impl IntoIterator<Item = OsString>, mut session: Session<'_>) -> ExitClass {
-    let cli = match Cli::try_parse_from(arguments) {
+    let cli = match codeco_fabric::process::parse_arguments::<Cli>(arguments) {
         Ok(cli) => cli,
         Err(error) => return print_clap_error(&error, &mut session),
     };

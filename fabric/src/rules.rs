@@ -34,7 +34,7 @@ impl Document for Rules {
     const REFUSED: &'static str = "RulesRefused";
 
     fn read(text: &str) -> Result<Self, String> {
-        let rules = (!text.is_empty()).then(|| FleetRules::parse(text)).transpose()?;
+        let rules = (!text.is_empty()).then(|| FleetRules::parse_signed(text)).transpose()?;
         Ok(Self(rules.map(Arc::new)))
     }
 

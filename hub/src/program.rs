@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use clap::Parser;
-use codeco_fabric::process::{DaemonOptions, run_daemon};
+use codeco_fabric::process::{DaemonOptions, parse_arguments, run_daemon};
 
 use crate::process::{HubOptions, read_access, read_authority, run};
 
@@ -20,7 +20,8 @@ struct Program {
 /// Runs the hub with the arguments of this process.
 #[must_use]
 pub fn main() -> ExitCode {
-    let Program { options, daemon } = Program::parse();
+    let Program { options, daemon } =
+        parse_arguments(std::env::args_os()).unwrap_or_else(|error| error.exit());
     // `layered` holds the options merged from flags, environment and file; resolving them gives the
     // configuration.
     let loaded = options.layered().and_then(|layered| Ok((layered.resolve()?, layered)));

@@ -5,7 +5,7 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 
 use clap::Parser;
-use codeco_fabric::process::{DaemonOptions, run_daemon};
+use codeco_fabric::process::{DaemonOptions, parse_arguments, run_daemon};
 
 use crate::agent::{AgentOptions, Helpers, run};
 use crate::guard::{self, GuardOptions};
@@ -36,7 +36,8 @@ pub fn main() -> ExitCode {
         }
         _ => {}
     }
-    let Program { options, daemon } = Program::parse();
+    let Program { options, daemon } =
+        parse_arguments(std::env::args_os()).unwrap_or_else(|error| error.exit());
     let result = start(&options, &daemon);
     result.map_or_else(|error| fail(&error), |()| ExitCode::SUCCESS)
 }

@@ -3,6 +3,10 @@
 
 #[path = "manifests/as_saved.rs"]
 mod as_saved;
+#[path = "manifests/joined.rs"]
+mod joined;
+#[path = "manifests/rules.rs"]
+mod rules;
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -3,7 +3,8 @@
 use clap::{Args, Subcommand};
 use codeco_hub::api::{FaultPeers, FaultRequest, FaultSpec, PanicRequest};
 use codeco_hub::fleet::Filter;
-use codeco_protocol::api::NodeView;
+use codeco_protocol::api::{NodeView, Quantity as _};
+use codeco_protocol::units::Micros;
 
 use crate::client::Client;
 use crate::failure::Failure;
@@ -215,18 +216,11 @@ fn seconds_as_u32(seconds: u64) -> Result<u32, Failure> {
     u32::try_from(seconds).map_err(|_| Failure::usage(format!("--for: {seconds} s is too long")))
 }
 
-/// Parses a short duration such as `50ms`, `1s` or `300us` into microseconds.
+/// Parses a duration into microseconds. It needs its unit, because people mean milliseconds by a bare delay.
 fn micros(text: &str) -> Result<u64, String> {
-    let split = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
-    let (digits, unit) = text.split_at(split);
-    let factor = match unit {
-        "us" | "µs" => Some(1),
-        "ms" => Some(1_000),
-        "s" => Some(1_000_000),
-        _ => None,
-    };
-    let value = digits.parse::<u64>().ok().zip(factor).and_then(|(value, factor)| value.checked_mul(factor));
-    value.ok_or_else(|| format!("{text:?} is no span of time: expected a value such as 50ms, 1s or 300us"))
+    let span = Micros::parse_quantity(text).ok().filter(|_| text.ends_with(char::is_alphabetic));
+    span.map(|span| span.0)
+        .ok_or_else(|| format!("{text:?} is no span of time: expected a value such as 50ms, 1s or 300us"))
 }
 
 /// Parses a percentage such as `10%` or `0.5%` into parts per million.
@@ -266,7 +260,7 @@ mod tests {
     fn durations_and_percentages_need_a_valid_unit() {
         assert_eq!((micros("50ms"), micros("1s"), micros("300us")), (Ok(50_000), Ok(1_000_000), Ok(300)));
         assert_eq!((share("10%"), share("0.5%"), share("100%")), (Ok(100_000), Ok(5_000), Ok(1_000_000)));
-        for invalid in ["", "50", "ms", "-1ms", "1h"] {
+        for invalid in ["", "50", "ms", "-1ms", "1w"] {
             assert!(micros(invalid).is_err(), "{invalid}");
         }
         for invalid in ["", "10", "%", "-1%", "101%", "nan%"] {

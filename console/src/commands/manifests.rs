@@ -5,7 +5,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use codeco_protocol::api::{
-    CodecoApp, Documents, FILE_BYTES_MAX, FILE_DOCUMENTS_MAX, ManifestError, Submission, codes, load_objects,
+    CodecoApp, Documents, FILE_BYTES_MAX, FILE_DOCUMENTS_MAX, ManifestError, Submission, codes,
+    has_no_document, load_objects,
 };
 use codeco_protocol::objects::{GivenObject, PARCELS_LEN_MAX, PinError};
 use codeco_protocol::text;
@@ -23,6 +24,7 @@ pub(super) fn read_all(paths: &[PathBuf], session: &mut Session<'_>) -> Result<S
     let files = paths.iter().map(|path| files_of(path)).collect::<Result<Vec<_>, _>>()?.concat();
     let mut all = Documents::default();
     let mut errors = Vec::new();
+    let mut empty_files = Vec::new();
     let mut file_by_app: BTreeMap<(String, String), &Path> = BTreeMap::new();
     let mut file_by_class: BTreeMap<String, &Path> = BTreeMap::new();
     for file in &files {
@@ -31,7 +33,13 @@ pub(super) fn read_all(paths: &[PathBuf], session: &mut Session<'_>) -> Result<S
                 .next("split them over several commands"));
         }
         let name = file.display().to_string();
-        let loaded = Documents::load(&name, &read_text(file, session)?);
+        let text = read_text(file, session)?;
+        // A template may render to nothing. If all files are such, the last one fails below.
+        if has_no_document(&text) && empty_files.len() + 1 < files.len() {
+            empty_files.push(format!("{name} holds no document"));
+            continue;
+        }
+        let loaded = Documents::load(&name, &text);
         // Collect the errors of an invalid file and continue, so that all errors are reported at once.
         let mut documents = loaded.map_err(|file_errors| errors.extend(file_errors)).unwrap_or_default();
         all.take_objects_of(&mut documents);
@@ -55,7 +63,9 @@ pub(super) fn read_all(paths: &[PathBuf], session: &mut Session<'_>) -> Result<S
     if !errors.is_empty() {
         return Err(Failure::manifests(errors));
     }
-    all.into_submission().map_err(Failure::manifests)
+    let mut submission = all.into_submission().map_err(Failure::manifests)?;
+    submission.warnings.append(&mut empty_files);
+    Ok(submission)
 }
 
 /// Reads the objects of Kubernetes in every file, whatever their kind.
@@ -72,7 +82,7 @@ pub(super) fn read_objects(paths: &[PathBuf], session: &mut Session<'_>) -> Resu
     Ok(objects)
 }
 
-fn read_text(file: &Path, session: &mut Session<'_>) -> Result<String, Failure> {
+pub(super) fn read_text(file: &Path, session: &mut Session<'_>) -> Result<String, Failure> {
     let name = file.display().to_string();
     let text = if name == "-" {
         text::read(&mut *session.stdin, FILE_BYTES_MAX)

@@ -57,7 +57,7 @@ impl RulesCommand {
                 }
             }
             Self::Apply { filename, dry_run, output } => {
-                let text = super::read_text(&filename, session)?;
+                let text = super::manifests::read_text(&filename, session)?;
                 FleetRules::parse(&text).map_err(|why| {
                     Failure::new(
                         ExitClass::InvalidManifest,

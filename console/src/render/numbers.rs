@@ -72,25 +72,17 @@ pub(crate) fn score(value: f64) -> String {
     format!("{value:.4}")
 }
 
-/// Parses a duration into seconds: `90s`, `30m`, `1h`, `2d`, or a bare number of seconds.
+/// Parses a duration above zero into seconds: `90s`, `1h30m`, `2d`, or a bare number of seconds.
 pub(crate) fn seconds(text: &str) -> Result<u64, String> {
-    let split = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
-    let (digits, unit) = text.split_at(split);
-    let factor = match unit {
-        "" | "s" => 1,
-        "m" => 60,
-        "h" => 3_600,
-        "d" => 86_400,
-        // An unknown unit yields 0, which is rejected below.
-        _ => 0,
-    };
-    let value = digits.parse::<u64>().ok().and_then(|n| n.checked_mul(factor)).filter(|&n| n > 0);
-    value.ok_or_else(|| format!("{text:?} is no span of time: expected a value such as 90s, 30m, 1h or 2d"))
+    match seconds_or_zero(text)? {
+        0 => Err(format!("{text:?} is no span of time above zero")),
+        seconds => Ok(seconds),
+    }
 }
 
 /// Like [`seconds`], for a wait that may be left out: `0` or `0s`.
 pub(crate) fn seconds_or_zero(text: &str) -> Result<u64, String> {
-    if matches!(text, "0" | "0s") { Ok(0) } else { seconds(text) }
+    codeco_protocol::span::seconds(text)
 }
 
 #[cfg(test)]
@@ -127,7 +119,7 @@ mod tests {
         assert_eq!(seconds("90"), Ok(90));
         assert_eq!(seconds("1h"), Ok(3_600));
         assert_eq!(seconds("2d"), Ok(172_800));
-        for invalid in ["", "h", "0s", "1w", "-1h", "99999999999999999999d", "1.5h"] {
+        for invalid in ["", "h", "0s", "1w", "-1h", "99999999999999999999d", "1.5s"] {
             assert!(seconds(invalid).is_err(), "{invalid}");
         }
     }

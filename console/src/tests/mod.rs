@@ -14,6 +14,7 @@ mod fixture;
 pub(crate) mod fleet;
 mod graph;
 mod hostile;
+mod inputs;
 mod openapi;
 mod queries;
 mod released;

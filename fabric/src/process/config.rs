@@ -106,7 +106,7 @@ pub fn addresses<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Socke
 ///
 /// # Errors
 /// [`ConfigError::File`] if the two do not fit together, which would be a bug in the option struct.
-pub fn resolve_options<T: Serialize + DeserializeOwned>(
+pub fn resolve_options<T: clap::Args + Serialize + DeserializeOwned>(
     options: &T,
     file: Option<(&Path, T)>,
 ) -> Result<T, ConfigError> {
@@ -114,7 +114,9 @@ pub fn resolve_options<T: Serialize + DeserializeOwned>(
     let mut merged = serde_json::Map::new();
     let mut layers = Vec::new();
     if let Some((_, file)) = file {
-        layers.push(serde_json::to_value(file).map_err(|e| bug(e.to_string()))?);
+        let mut file = serde_json::to_value(file).map_err(|e| bug(e.to_string()))?;
+        super::paths::expand_in_file::<T>(&mut file);
+        layers.push(file);
     }
     layers.push(serde_json::to_value(options).map_err(|e| bug(e.to_string()))?);
     for layer in layers {

@@ -2,12 +2,13 @@
 
 /// Parses, checks and resolves manifests.
 pub(crate) mod manifest {
-    use codeco_protocol::api::{API_VERSION, Documents, FILE_ERRORS_MAX, load_manifests};
+    use codeco_protocol::api::{API_VERSION, Documents, FILE_ERRORS_MAX, load_manifests, load_single};
 
     use crate::samples;
 
     pub(crate) fn run(data: &[u8]) {
         let text = String::from_utf8_lossy(data);
+        let _ = load_single::<serde_json::Value>(&text);
         let submission = Documents::load("app.yaml", &text).and_then(Documents::into_submission);
         for class in submission.map(|submission| submission.classes).unwrap_or_default() {
             // Members read a class from the JSON that a hub has signed.
@@ -61,6 +62,8 @@ pub(crate) mod texts {
             assert_eq!(Prefix::parse(&prefix.to_string()), Some(prefix));
         }
         let _ = codeco_fabric::http::headers::parse(&text);
+        let _ = codeco_protocol::span::hours::<u32>(&text);
+        let _ = text.parse::<codeco_protocol::schedule::WrittenSchedule>();
         if let Some(at) = parse_rfc3339(&text) {
             let _ = rfc3339(at);
         }
@@ -80,6 +83,8 @@ pub(crate) mod texts {
             "1e6",
             "10e-3",
             "250ms",
+            "@every 1d12h",
+            "*/5 1-3 ? jan mon/2",
             "10s",
             "1.5Gi",
             "0.1",

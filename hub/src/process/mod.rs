@@ -100,6 +100,7 @@ pub fn run(config: HubConfig, shutdown: BoxFuture<'static, ()>) -> BoxFuture<'st
 }
 
 async fn run_until(config: HubConfig, shutdown: BoxFuture<'static, ()>) -> Result<(), HubError> {
+    config.warnings.iter().for_each(|warning| tracing::warn!("configuration: {warning}"));
     let _lock = lock_state(&config.state)?;
     let kubernetes = match &config.kubeconfig {
         Some(from) => Some(crate::kubernetes::connect(from).await?),

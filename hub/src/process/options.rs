@@ -9,8 +9,8 @@ use codeco_actors::pdlc::usage::PastUsage;
 use codeco_api::ApiNames;
 use codeco_fabric::monitoring::{Access, Server};
 use codeco_fabric::process::{
-    ConfigError, LogFormat, MembershipProfile, fleet_name, in_family_of, load_file, resolve_options,
-    usage_hour_ms,
+    ConfigError, LogFormat, MembershipProfile, fleet_name, in_family_of, load_file, path_warnings,
+    resolve_options, usage_hour_ms,
 };
 use codeco_fabric::traces::{Receiver, ReceiverFiles};
 use codeco_learning::evaluator::Learning;
@@ -18,6 +18,7 @@ use codeco_learning::{LOAD_STEP_MS, LOAD_STEP_MS_DEFAULT, is_load_step};
 use codeco_membership::RingConfig;
 use codeco_protocol::api::Quantity as _;
 use codeco_protocol::ids::HubName;
+use codeco_protocol::span;
 use codeco_protocol::units::BitsPerSecond;
 use codeco_transport::identity::TrustDomain;
 use serde::{Deserialize, Serialize};
@@ -83,18 +84,22 @@ pub struct HubOptions {
     #[arg(long, env = "CODECO_TRUST_DOMAIN")]
     pub trust_domain: Option<String>,
     /// Lifetime of certificates, in hours [default: 24].
-    #[arg(long, env = "CODECO_CERTIFICATE_HOURS")]
+    #[arg(long, env = "CODECO_CERTIFICATE_HOURS", value_parser = span::hours::<u64>)]
+    #[serde(deserialize_with = "span::hours_in_file")]
     pub certificate_hours: Option<u64>,
     /// Lifetime of the standing join tokens that leads get for their clusters, in hours; 0 refuses them
     /// [default: 24].
-    #[arg(long, env = "CODECO_STANDING_TOKEN_HOURS")]
+    #[arg(long, env = "CODECO_STANDING_TOKEN_HOURS", value_parser = span::hours::<u64>)]
+    #[serde(deserialize_with = "span::hours_in_file")]
     pub standing_token_hours: Option<u64>,
     /// Lifetime of certificates in seconds, for drills; overrides --certificate-hours.
-    #[arg(long, env = "CODECO_CERTIFICATE_SECONDS")]
+    #[arg(long, env = "CODECO_CERTIFICATE_SECONDS", value_parser = span::seconds::<u64>)]
+    #[serde(deserialize_with = "span::seconds_in_file")]
     pub certificate_seconds: Option<u64>,
     /// Number of days for which the lead of a cluster may certify its own nodes without contact to a hub
     /// [default: 365].
-    #[arg(long, env = "CODECO_ISSUER_DAYS")]
+    #[arg(long, env = "CODECO_ISSUER_DAYS", value_parser = span::days::<u64>)]
+    #[serde(deserialize_with = "span::days_in_file")]
     pub issuer_days: Option<u64>,
     /// Failure detection profile: `lan` detects failures quickly, `metered` uses little traffic. Must be the
     /// same on all members of a cluster [default: lan].
@@ -110,11 +115,13 @@ pub struct HubOptions {
     pub learning: Option<Learning>,
     /// Length of a load step in milliseconds. Must be a multiple of 60 and the same on all members [default:
     /// 300000].
-    #[arg(long, env = "CODECO_LOAD_STEP_MS")]
+    #[arg(long, env = "CODECO_LOAD_STEP_MS", value_parser = span::millis::<u32>)]
+    #[serde(deserialize_with = "span::millis_in_file")]
     pub load_step_ms: Option<u32>,
     /// Length of an hour in usage profiles, in milliseconds. A shorter one runs the fleet in time-lapse. Must be
     /// the same on all members [default: 3600000].
-    #[arg(long, env = "CODECO_USAGE_HOUR_MS")]
+    #[arg(long, env = "CODECO_USAGE_HOUR_MS", value_parser = span::millis::<u32>)]
+    #[serde(deserialize_with = "span::millis_in_file")]
     pub usage_hour_ms: Option<u32>,
     /// Serve the applications (`CodecoApp`) of the Kubernetes cluster in this kubeconfig file; `in-cluster`
     /// selects the cluster of the hub's own pod [default: none].
@@ -168,6 +175,10 @@ pub struct HubOptions {
     /// PEM file with the authorities of --otlp-endpoint [default: the system's].
     #[arg(long, env = "CODECO_OTLP_CA", value_name = "FILE")]
     pub otlp_ca: Option<PathBuf>,
+    /// Warnings about the paths in the configuration file.
+    #[arg(skip)]
+    #[serde(skip)]
+    pub path_warnings: Vec<String>,
     /// The value of `--log` in the configuration file.
     #[arg(skip)]
     pub log: Option<String>,
@@ -236,6 +247,8 @@ pub struct HubConfig {
     pub traces: Option<Receiver>,
     /// True if faults may be injected.
     pub faults: bool,
+    /// Likely mistakes in the options, which are logged at the start.
+    pub warnings: Vec<String>,
 }
 
 fn standing_token_life(hours: u64) -> Result<Option<Duration>, ConfigError> {
@@ -256,7 +269,9 @@ impl HubOptions {
             Some(path) => Some((path.as_path(), load_file::<Self>(path)?)),
             None => None,
         };
-        resolve_options(self, file)
+        let mut merged = resolve_options(self, file)?;
+        merged.path_warnings = path_warnings(&merged, self.config.as_deref());
+        Ok(merged)
     }
 
     /// Checks every value and fills in the defaults.
@@ -358,6 +373,7 @@ impl HubOptions {
             prometheus,
             traces: Receiver::new(self.otlp_endpoint.as_deref(), otlp_files)?,
             faults: self.faults,
+            warnings: self.path_warnings.clone(),
         })
     }
 }

@@ -32,6 +32,7 @@ pub(super) fn find_cause(text: &str, line: u64) -> Option<Cause> {
             lookalike(number, text)
                 .or_else(|| unrendered_template(number, text))
                 .or_else(|| markdown_fence(number, text))
+                .or_else(|| bare_schedule(number, text))
         })
         .last()
 }
@@ -60,4 +61,50 @@ fn unrendered_template(line: u64, text: &str) -> Option<Cause> {
 fn markdown_fence(line: u64, text: &str) -> Option<Cause> {
     let found = "a code fence of Markdown (```)".to_owned();
     text.starts_with("```").then_some(Cause { line, found, expected: "YAML", hint: "remove these lines" })
+}
+
+fn bare_schedule(line: u64, text: &str) -> Option<Cause> {
+    let value = text.split_once("schedule:")?.1.trim_start();
+    // A star before a name is an alias.
+    let is_star = value.strip_prefix('*').is_some_and(|rest| !rest.starts_with(char::is_alphanumeric));
+    (is_star || value.starts_with('@')).then(|| Cause {
+        line,
+        found: format!("a schedule that begins with {value:.1}"),
+        expected: "it in quotes",
+        hint: "YAML reserves that character, so write \"@daily\" or \"*/5 * * * *\"",
+    })
+}
+
+fn joined_files(line: u64, found: String) -> Cause {
+    Cause {
+        line,
+        found,
+        expected: "a line --- between two documents",
+        hint: "files that are joined need that line, and a line end before it",
+    }
+}
+
+/// Finds a second document in a text that is faulty as one, by a repeated key that each document has once.
+pub(super) fn second_document(text: &str) -> Option<Cause> {
+    let repeated = |key: &str| {
+        let has_key = |line: &str| line.strip_prefix(key).is_some_and(|rest| rest.starts_with(':'));
+        let (line, _) = (1..).zip(text.lines()).filter(|(_, line)| has_key(line)).nth(1)?;
+        Some(joined_files(line, format!("{key} a second time")))
+    };
+    ["apiVersion", "kind"].into_iter().filter_map(repeated).min_by_key(|cause| cause.line)
+}
+
+/// Finds a document of one line that follows a file without a last line end. It is valid YAML there, as the rest of
+/// a comment or of a text.
+pub(super) fn swallowed_document(text: &str) -> Option<Cause> {
+    let has_attached_document = |line: &str| {
+        let parts = ["{\"apiVersion\":", "{apiVersion:"].into_iter().find_map(|start| line.split_once(start));
+        parts.is_some_and(|(before, rest)| {
+            let is_attached =
+                before.ends_with(|c: char| c.is_alphanumeric() || matches!(c, '.' | ')' | '\u{feff}'));
+            is_attached && rest.contains("kind") && rest.trim_end().ends_with('}')
+        })
+    };
+    let (line, _) = (1..).zip(text.lines()).find(|(_, line)| has_attached_document(line))?;
+    Some(joined_files(line, "a document that begins within a line".to_owned()))
 }

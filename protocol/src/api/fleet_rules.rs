@@ -4,12 +4,13 @@
 use std::collections::BTreeMap;
 
 use schemars::JsonSchema;
-use serde::de::Error as _;
+use serde::de::{Error as _, IgnoredAny};
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::compliance::{ComplianceRule, check_rules};
-use super::read::Report;
-use super::tree::{self, TreeError};
+use super::label_slips::cluster_label_slip;
+use super::single::load_single;
+use super::window::{WINDOW_LABEL, Window};
 use super::{API_VERSION, QosClass, Quota, ReleasedChannel, TOKEN_NAMESPACES_MAX, beyond_baseline};
 use crate::demands::{Demands, Level, Priority, REGION_LABEL};
 use crate::ids::{ClusterName, Namespace};
@@ -31,6 +32,9 @@ const HOURS_MAX: u32 = 24 * 30;
 pub struct FleetRules {
     api_version: String,
     kind: String,
+    #[serde(default, deserialize_with = "unused_metadata", skip_serializing)]
+    #[schemars(skip)]
+    metadata: (),
     /// The namespaces that may run applications. If the field is left out, all may, at `baseline`.
     #[serde(default, deserialize_with = "listed_namespaces", skip_serializing_if = "Vec::is_empty")]
     namespaces: Vec<NamespaceRule>,
@@ -45,6 +49,17 @@ pub struct FleetRules {
     /// The identity provider, if people sign in.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sign_in: Option<SignInRule>,
+}
+
+/// Reads the `metadata` that tools expect of every document. A fleet has one set of rules, so it is not kept. Other
+/// fields are refused, because rules that are indented too far would be lost in it.
+fn unused_metadata<'de, D: Deserializer<'de>>(deserializer: D) -> Result<(), D::Error> {
+    const KNOWN: &[&str] = &["name", "namespace", "labels", "annotations"];
+    let fields = Option::<BTreeMap<String, IgnoredAny>>::deserialize(deserializer)?.unwrap_or_default();
+    match fields.keys().find(|key| !KNOWN.contains(&key.as_str())) {
+        Some(key) => Err(D::Error::unknown_field(key, KNOWN)),
+        None => Ok(()),
+    }
 }
 
 /// Reads a field `namespaces` whose absence means all namespaces. Whoever removes its last entry means the
@@ -180,7 +195,7 @@ pub struct SignInRule {
     #[serde(default = "default_groups_claim")]
     pub groups_claim: String,
     /// Lifetime of the token that a person gets.
-    #[serde(default = "default_hours")]
+    #[serde(default = "default_hours", deserialize_with = "read_hours")]
     pub hours: u32,
     /// The first grant that matches a person counts.
     pub grants: Vec<Grant>,
@@ -196,6 +211,10 @@ fn default_name_claim() -> String {
 
 fn default_groups_claim() -> String {
     "groups".to_owned()
+}
+
+fn read_hours<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u32, D::Error> {
+    Ok(crate::span::hours_in_file(deserializer)?.unwrap_or_else(default_hours))
 }
 
 fn default_hours() -> u32 {
@@ -300,14 +319,31 @@ impl FleetRules {
     /// # Errors
     /// The field and its mistake.
     pub fn parse(text: &str) -> Result<Self, String> {
+        let rules = Self::parse_signed(text)?;
+        for (index, rule) in rules.clusters.iter().enumerate() {
+            let Some(window) = rule.labels.get(WINDOW_LABEL) else { continue };
+            window.parse::<Window>().map_err(|expected| {
+                format!("clusters[{index}].labels.{WINDOW_LABEL}: found {window:.80?}, expected {expected}")
+            })?;
+        }
+        let signed_len = serde_json::to_string(&rules).map_err(|error| error.to_string())?.len();
+        if signed_len > RULES_BYTES_MAX {
+            return Err(format!(
+                "the rules have {signed_len} bytes as JSON, expected at most {RULES_BYTES_MAX}"
+            ));
+        }
+        Ok(rules)
+    }
+
+    /// Reads rules that a hub has accepted. One of 0.2.0 took any window, and a member must not lose all rules by it.
+    ///
+    /// # Errors
+    /// The field and its mistake.
+    pub fn parse_signed(text: &str) -> Result<Self, String> {
         if text.len() > RULES_BYTES_MAX {
             return Err(format!("the rules have {} bytes, expected at most {RULES_BYTES_MAX}", text.len()));
         }
-        // The reader of manifests bounds what aliases expand to. The second reading names fields and lines.
-        if let Err(TreeError::Limit { found, expected }) = tree::parse(text, false, &Report::default()) {
-            return Err(format!("found {found}, expected {expected}"));
-        }
-        let rules: Self = serde_yaml_ng::from_str(text).map_err(|error| error.to_string())?;
+        let rules: Self = load_single(text)?.ok_or("found no document, expected the rules")?;
         if (rules.api_version.as_str(), rules.kind.as_str()) != (API_VERSION, RULES_KIND) {
             return Err(format!("expected apiVersion: {API_VERSION} and kind: {RULES_KIND}"));
         }
@@ -341,7 +377,7 @@ impl FleetRules {
         Ok(rules)
     }
 
-    /// Returns warnings about entries that can never count.
+    /// Returns warnings about entries that can never count, and about misspelt labels.
     #[must_use]
     pub fn warnings(&self) -> Vec<String> {
         let holder = |grant: &Grant| match (&grant.user, &grant.group) {
@@ -349,7 +385,12 @@ impl FleetRules {
             (None, group) => format!("group {}", group.as_deref().unwrap_or_default()),
         };
         let grants = self.sign_in.as_ref().map_or(&[][..], |rule| &rule.grants);
+        let slips = self.clusters.iter().enumerate().flat_map(|(index, rule)| {
+            let slips = rule.labels.iter().filter_map(|(key, value)| cluster_label_slip(key, value));
+            slips.map(move |slip| format!("clusters[{index}]: {slip}"))
+        });
         [
+            slips.collect(),
             shadowed("namespaces", &self.namespaces, |rule| rule.names.0.clone(), NamespaceRule::covers),
             shadowed(
                 "clusters",

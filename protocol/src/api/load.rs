@@ -15,7 +15,7 @@ use super::read::objects::{is_other_object, read_given};
 use super::read::source_class::{is_class, read_class};
 use super::read::{Node, Problem, QUOTE_IT, Report};
 use super::source_class::ClassDocument;
-use super::tree::{Chunk, TreeError, parse, split, split_json};
+use super::tree::{Chunk, TreeError, parse, split, split_json, without_marks};
 
 /// Maximum file size in bytes.
 pub const FILE_BYTES_MAX: usize = 4 * 1024 * 1024;
@@ -56,6 +56,12 @@ pub fn load_objects(file_name: &str, text: &str) -> Result<Vec<Value>, Vec<Manif
     read_file(file_name, text, OtherKinds::Unread).map(|file| file.unread)
 }
 
+/// Returns `true` if a file has nothing but comments and markers.
+#[must_use]
+pub fn has_no_document(text: &str) -> bool {
+    split(&without_marks(text)).is_empty()
+}
+
 pub(super) fn load(
     file_name: &str,
     text: &str,
@@ -73,7 +79,7 @@ fn read_file<'a>(
     text: &str,
     other_kinds: OtherKinds,
 ) -> Result<File<'a>, Vec<ManifestError>> {
-    let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+    let text = &without_marks(text);
     let file_error = |found: String, expected: String| ManifestError {
         file: file_name.to_owned(),
         document: 0,
@@ -284,9 +290,7 @@ impl File<'_> {
                 // The parser quotes the text at which it fails.
                 let message = if may_hold_secret(chunk.text) { SECRET_IS_NOT_SHOWN } else { &message };
                 match line.and_then(|line| causes::find_cause(chunk.text, line)) {
-                    Some(Cause { line, found, expected, hint }) => {
-                        self.error(chunk, Some(line), found, expected.to_owned(), Some(hint.to_owned()))
-                    }
+                    Some(cause) => self.syntax_error(chunk, TreeError::Caused(cause)),
                     None => self.error(
                         chunk,
                         line,
@@ -295,6 +299,9 @@ impl File<'_> {
                         None,
                     ),
                 }
+            }
+            TreeError::Caused(Cause { line, found, expected, hint }) => {
+                self.error(chunk, Some(line), found, expected.to_owned(), Some(hint.to_owned()))
             }
             TreeError::Tab { line } => {
                 let hint = Some("YAML does not allow tabs there".to_owned());

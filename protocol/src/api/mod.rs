@@ -4,6 +4,7 @@
 //! A manifest goes text → [`load_manifests`] → [`CodecoApp`] → [`CodecoApp::resolve`] → [`ResolvedApp`].
 
 mod affinity;
+mod brackets;
 mod causes;
 mod classes;
 pub mod codes;
@@ -14,6 +15,7 @@ mod error;
 mod exposure;
 mod fields;
 mod fleet_rules;
+mod label_slips;
 mod lifecycle;
 mod load;
 mod locate;
@@ -36,6 +38,7 @@ mod role;
 mod rollback;
 mod rollout;
 mod selector;
+mod single;
 mod source_class;
 mod suggest;
 mod times;
@@ -64,8 +67,11 @@ pub use fields::manifest_fields;
 pub use fleet_rules::{
     FleetRules, Grant, RULES_BYTES_MAX, RULES_KIND, SignInRule, is_private_url, listed_namespaces,
 };
+pub use label_slips::cluster_label_slip;
 pub use lifecycle::{Lifecycle, PreStop, StopSignal};
-pub use load::{FILE_BYTES_MAX, FILE_DOCUMENTS_MAX, FILE_ERRORS_MAX, load_manifests, load_objects};
+pub use load::{
+    FILE_BYTES_MAX, FILE_DOCUMENTS_MAX, FILE_ERRORS_MAX, has_no_document, load_manifests, load_objects,
+};
 pub use manifest::{
     API_VERSION, AppSpec, CHANNELS_PER_SERVICE_MAX, Channel, ChannelSettings, CodecoApp, KIND, Metadata,
     NAMESPACE_DEFAULT, OtherService, SERVICES_MAX, ServiceSpec,
@@ -97,6 +103,7 @@ pub use role::ApiRole;
 pub use rollback::{ROLLED_BACK_ANNOTATION, RolledBack};
 pub use rollout::{GROUP_LABEL, PROGRESS_DEADLINE_DEFAULT, Rollout, SOAK_DEFAULT, WAVES_MAX, Wave};
 pub use selector::{LabelCondition, REQUIREMENTS_MAX, Selector, SelectorError};
+pub use single::load_single;
 pub use source_class::{CLASS_BYTES_MAX, CLASS_KIND, ClassDocument};
 pub use suggest::nearest;
 pub use times::{http_date, parse_rfc3339, rfc3339};

@@ -21,7 +21,7 @@ pub enum QuantityProblem {
     Negative,
     /// Overflows 64 bits in the target unit.
     TooLarge,
-    /// A duration such as `5m`: Kubernetes reads thousandths, people mean minutes.
+    /// A delay such as `5m`: Kubernetes reads thousandths, people mean minutes.
     Ambiguous,
 }
 
@@ -93,6 +93,20 @@ impl Quantity for Micros {
     }
 }
 
+/// A time in the settings of a channel. The published examples write these as quantities, in which `m` is a
+/// thousandth, so a lone `m` is refused.
+pub(super) struct ChannelTime;
+
+impl Quantity for ChannelTime {
+    const EXPECTED: &'static str = Micros::EXPECTED;
+    fn parse_quantity(text: &str) -> Result<Self, QuantityError> {
+        if text.ends_with('m') && scaled(text, time_suffix, 6).is_ok() {
+            return Err(error(text, Self::EXPECTED, QuantityProblem::Ambiguous));
+        }
+        Micros::parse_quantity(text).map(|_| Self)
+    }
+}
+
 /// Parses a count (of an extended resource) written as a quantity.
 ///
 /// # Errors
@@ -109,7 +123,7 @@ pub fn milli_bandwidth_warning(text: &str) -> Option<String> {
     Some(format!("{text} is {parsed}: m is a thousandth; did you mean {number}M?"))
 }
 
-/// Parses a duration, including Go's compound form (`1h30m`). Next to another unit, `m` means minutes.
+/// Parses a duration as Go does (`90s`, `1h30m`), and also with `d`, `min`, or as a bare number of seconds.
 fn parse_duration(text: &str) -> Result<u64, QuantityProblem> {
     // Try the text as one number with a unit first, then as a sum of such parts. A second has 10⁶ µs.
     let single = scaled(text, time_suffix, 6);
@@ -123,7 +137,6 @@ fn parse_duration(text: &str) -> Result<u64, QuantityProblem> {
         let end = rest[unit_start..].find(is_number).map_or(rest.len(), |len| unit_start + len);
         let suffix_of = |suffix: &str| match suffix.trim() {
             "" => Err(QuantityProblem::Malformed),
-            "m" => time_suffix("min"),
             suffix => time_suffix(suffix),
         };
         sum = sum.checked_add(scaled(&rest[..end], suffix_of, 6)?).ok_or(QuantityProblem::TooLarge)?;
@@ -200,9 +213,9 @@ fn time_suffix(suffix: &str) -> Result<Scale, QuantityProblem> {
         "us" | "µs" | "μs" => decimal(-6),
         "ms" => decimal(-3),
         "" | "s" => decimal(0),
-        "min" => Scale { factor: 60, shift: 0, exponent: 0 },
+        "m" | "min" => Scale { factor: 60, shift: 0, exponent: 0 },
         "h" => Scale { factor: 3_600, shift: 0, exponent: 0 },
-        "m" => return Err(QuantityProblem::Ambiguous),
+        "d" => Scale { factor: 86_400, shift: 0, exponent: 0 },
         _ => return Err(QuantityProblem::Malformed),
     })
 }
@@ -347,7 +360,7 @@ mod tests {
         for (text, seconds) in [("1m30s", 90), ("1h30m", 5_400), ("1 min 30 s", 90), ("2000 ms", 2)] {
             assert_eq!(micros(text), Ok(seconds * 1_000_000), "{text}");
         }
-        for wrong in ["1m30", "1 30s", "", "s", "1h-30m", "5 m"] {
+        for wrong in ["1m30", "1 30s", "", "s", "1h-30m", "1w"] {
             assert!(micros(wrong).is_err(), "{wrong}");
         }
         assert_eq!(
@@ -379,7 +392,11 @@ mod tests {
         for big in ["16Ei", "1e30", "99999999999999999999", "123456789012345678901", "1e99999999999"] {
             assert_eq!(bytes(big), Err(TooLarge), "{big}");
         }
-        assert_eq!(micros("5m"), Err(Ambiguous));
+        let of_channel = |text: &str| ChannelTime::parse_quantity(text).err().map(|error| error.problem);
+        assert_eq!(
+            ["5m", "5 m", "5ms", "1h5m"].map(of_channel),
+            [Some(Ambiguous), Some(Ambiguous), None, None]
+        );
         assert_eq!(bytes("18446744073709551615"), Ok(u64::MAX));
     }
 

@@ -8,9 +8,12 @@ use serde::Deserialize;
 use serde::de::{self, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::{Map, Number, Value};
 
+use super::brackets::open_at_once;
+use super::causes::{Cause, second_document, swallowed_document};
 use super::read::{Path, Report, is_list};
 
-/// Maximum size of one document in bytes.
+/// Maximum size of one document in bytes. A larger text counts by its keys and values alone, so that the form in
+/// which a command sends a document does not decide.
 pub const DOCUMENT_BYTES_MAX: usize = 256 * 1024;
 /// Deepest nesting of lists and objects.
 pub const DOCUMENT_DEPTH_MAX: usize = 48;
@@ -21,6 +24,16 @@ pub const DOCUMENT_TEXT_MAX: usize = 1024 * 1024;
 
 /// Multiplier of the size limits for a list of applications, and for an object with files.
 const LIST_FACTOR: usize = 16;
+
+/// Maximum number of brackets that are open at once. The YAML parser scans them all at each token.
+const OPEN_BRACKETS_MAX: usize = 10_000;
+/// The characters that end a line for the parser, which follows YAML 1.1 in this (section 5.4).
+pub(super) const LINE_BREAKS: [char; 5] = ['\n', '\r', '\u{85}', '\u{2028}', '\u{2029}'];
+
+/// Drops the byte-order marks at the starts of lines. Files that were joined have one each.
+pub(super) fn without_marks(text: &str) -> String {
+    text.split_inclusive('\n').map(|line| line.trim_start_matches('\u{feff}')).collect()
+}
 
 /// One document of a file.
 #[derive(Debug, Clone, Copy)]
@@ -42,7 +55,7 @@ pub(super) fn split(text: &str) -> Vec<Chunk<'_>> {
         if is_marker(line, "---") && offset > start {
             push_chunk(&mut chunks, &text[start..offset], lines_before);
             (start, lines_before) = (offset, number);
-        } else if is_marker(line, "...") {
+        } else if is_marker(line, "...") && is_blank(&line[3..]) {
             push_chunk(&mut chunks, &text[start..offset], lines_before);
             (start, lines_before) = (end, number + 1);
         }
@@ -73,13 +86,17 @@ fn is_marker(line: &str, marker: &str) -> bool {
     line.strip_prefix(marker).is_some_and(|rest| rest.is_empty() || rest.starts_with([' ', '\t', '\r', '\n']))
 }
 
-fn push_chunk<'a>(chunks: &mut Vec<Chunk<'a>>, text: &'a str, lines_before: u64) {
-    let has_no_content = |line: &str| {
-        let line = line.trim();
+/// Returns `true` if the text has only comments, directives and markers.
+fn is_blank(text: &str) -> bool {
+    text.split(LINE_BREAKS).map(str::trim).all(|line| {
+        let rest = if is_marker(line, "---") { line[3..].trim_start() } else { line };
         // `#` starts a comment, and `%` a YAML directive.
-        line.is_empty() || line == "---" || line.starts_with(['#', '%'])
-    };
-    if !text.lines().all(has_no_content) {
+        rest.is_empty() || rest.starts_with(['#', '%'])
+    })
+}
+
+fn push_chunk<'a>(chunks: &mut Vec<Chunk<'a>>, text: &'a str, lines_before: u64) {
+    if !is_blank(text) || swallowed_document(text).is_some() {
         chunks.push(Chunk { text, lines_before });
     }
 }
@@ -91,6 +108,8 @@ pub(super) enum TreeError {
     Syntax { message: String, line: Option<u64> },
     /// A tab where YAML wants spaces.
     Tab { line: u64 },
+    /// A mistake with a known cause.
+    Caused(Cause),
     /// A size limit was exceeded.
     Limit { found: String, expected: String },
 }
@@ -104,42 +123,60 @@ pub(super) fn parse(text: &str, json: bool, report: &Report) -> Result<(Value, f
     };
     let is_large =
         |value: &Value| is_list(value) || matches!(value["kind"].as_str(), Some("ConfigMap" | "Secret"));
-    let budget =
-        Budget { factor: if text.lines().any(looks_large) { LIST_FACTOR } else { 1 }, ..Budget::default() };
-    let too_long = |factor: usize| {
-        let expected = format!("at most {} KiB", DOCUMENT_BYTES_MAX * factor / 1024);
-        TreeError::Limit { found: format!("{} bytes", text.len()), expected }
+    let factor = if text.lines().any(looks_large) { LIST_FACTOR } else { 1 };
+    let budget = Budget { factor, ..Budget::default() };
+    let too_long = |found: String, factor: usize| TreeError::Limit {
+        found,
+        expected: format!("at most {} KiB", DOCUMENT_BYTES_MAX * factor / 1024),
     };
-    if text.len() > DOCUMENT_BYTES_MAX * budget.factor {
-        return Err(too_long(budget.factor));
+    if text.len() > DOCUMENT_TEXT_MAX.max(DOCUMENT_BYTES_MAX * factor) {
+        return Err(too_long(format!("{} bytes", text.len()), factor));
     }
-    // The YAML parser scans its list of open brackets at each token, which is quadratic on hostile input.
-    if !json && text.bytes().filter(|b| matches!(b, b'[' | b'{')).count() > DOCUMENT_VALUES_MAX / 5 {
-        let expected = format!("at most {}", DOCUMENT_VALUES_MAX / 5);
+    let value = build(text, json, report, &budget)?;
+    if is_large(&value) {
+        return Ok((value, budget.weight()));
+    }
+    let content_bytes = budget.text_bytes.get();
+    if text.len().min(content_bytes) > DOCUMENT_BYTES_MAX {
+        return Err(too_long(format!("{content_bytes} bytes of keys and values"), 1));
+    }
+    // The document only looked like one of the large kinds.
+    if budget.weight() > 1.0 {
+        let found = "too much once aliases are written out".to_owned();
+        return Err(TreeError::Limit { found, expected: format!("at most {DOCUMENT_VALUES_MAX} values") });
+    }
+    Ok((value, budget.weight()))
+}
+
+/// Checks a YAML document of any kind, whose size its reader has bounded. The limits grow with that size.
+pub(super) fn check(text: &str, report: &Report) -> Result<Value, TreeError> {
+    let factor = text.len().div_ceil(DOCUMENT_BYTES_MAX).clamp(1, LIST_FACTOR);
+    build(text, false, report, &Budget { factor, ..Budget::default() })
+}
+
+fn build(text: &str, json: bool, report: &Report, budget: &Budget) -> Result<Value, TreeError> {
+    // The count is quick, and enough for all but long lists.
+    let brackets = text.bytes().filter(|b| matches!(b, b'[' | b'{')).count();
+    if !json && brackets > OPEN_BRACKETS_MAX && open_at_once(text) > OPEN_BRACKETS_MAX {
+        let expected = format!("at most {OPEN_BRACKETS_MAX} that are open at once");
         return Err(TreeError::Limit { found: "too many opening brackets".to_owned(), expected });
     }
-    let seed = TreeBuilder { budget: &budget, report, path: Path::root(), depth: 0 };
-    let (message, line) = match if json { read_json(text, seed) } else { read_yaml(text, seed) } {
-        Ok(value) if budget.factor == 1 || is_large(&value) => return Ok((value, budget.weight())),
-        // The document only looked like one of them, so the next two arms apply the normal limits.
-        Ok(_) if text.len() > DOCUMENT_BYTES_MAX => return Err(too_long(1)),
-        Ok(_) if budget.weight() > 1.0 => {
-            let found = "too much once aliases are written out".to_owned();
-            return Err(TreeError::Limit {
-                found,
-                expected: format!("at most {DOCUMENT_VALUES_MAX} values"),
-            });
-        }
-        Ok(value) => return Ok((value, budget.weight())),
-        Err(error) => error,
-    };
+    let seed = TreeBuilder { budget, report, path: Path::root(), depth: 0 };
+    let read = if json { read_json(text, seed) } else { read_yaml(text, seed) };
     if let Some((found, expected)) = budget.exceeded.take() {
         return Err(TreeError::Limit { found, expected });
     }
-    if !json && let Some(line) = tab_near(text, line) {
-        return Err(TreeError::Tab { line });
+    if !json {
+        let is_faulty = read.is_err() || !report.is_empty();
+        let joined = if is_faulty { second_document(text) } else { None };
+        if let Some(cause) = joined.or_else(|| swallowed_document(text)) {
+            return Err(TreeError::Caused(cause));
+        }
     }
-    Err(TreeError::Syntax { message: without_positions(&message), line })
+    read.map_err(|(message, line)| match tab_near(text, line).filter(|_| !json) {
+        Some(line) => TreeError::Tab { line },
+        None => TreeError::Syntax { message: without_positions(&message), line },
+    })
 }
 
 /// The parser's message and line.
@@ -177,7 +214,7 @@ fn tab_near(text: &str, line: Option<u64>) -> Option<u64> {
 
 /// Removes «at line 3 column 4» from a parser message: the parser counts lines within the document, not the
 /// file.
-fn without_positions(message: &str) -> String {
+pub(super) fn without_positions(message: &str) -> String {
     let parts = message.split(", ").map(|part| part.split(" at line ").next().unwrap_or(part));
     let stripped: String = parts.collect::<Vec<_>>().join(", ");
     stripped.chars().take(200).collect()
@@ -333,7 +370,7 @@ impl<'de> Visitor<'de> for TreeBuilder<'_> {
 }
 
 /// Applies a YAML merge key (`<<: *defaults`) as kubectl does: the object's own fields take precedence.
-fn merge(object: &mut Map<String, Value>) {
+pub(super) fn merge(object: &mut Map<String, Value>) {
     let sources = match object.get("<<") {
         Some(Value::Object(_)) => object.remove("<<").map(|source| vec![source]),
         Some(Value::Array(list)) if list.iter().all(Value::is_object) => match object.remove("<<") {

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::Path;
 
-use codeco_protocol::text;
+use codeco_protocol::{text, user_path};
 
 use super::scenario::{Scenario, ScenarioError};
 
@@ -59,7 +59,7 @@ const FILE_BYTES_MAX: usize = 64 << 20;
 pub(super) fn read_referenced_file(folder: Option<&Path>, file: &str) -> Result<String, String> {
     // Only a missing file falls back to the built-in ones; any other error is reported. `local_read` is
     // `None` without a folder, and otherwise holds the "not found" error.
-    let local_read = match folder.map(|folder| read(&folder.join(file))) {
+    let local_read = match folder.map(|folder| read(&folder.join(user_path::expand(Path::new(file))))) {
         Some(Ok(text)) => return Ok(text),
         Some(Err(error)) if error.kind() != io::ErrorKind::NotFound => {
             return Err(format!("{file}: {error}"));

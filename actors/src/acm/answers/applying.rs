@@ -68,6 +68,7 @@ impl MemberFleet {
         warnings.extend(self.need_warnings(resolved));
         warnings.extend(self.object_warnings(resolved));
         warnings.extend(self.override_warnings(app));
+        warnings.extend(self.place_warnings(app));
         warnings.extend(self.admission_warnings(resolved));
         warnings
     }

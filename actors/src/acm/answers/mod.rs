@@ -90,6 +90,7 @@ mod source_users;
 mod sources;
 mod stuck;
 mod survey;
+mod unknown_places;
 mod unmatched;
 mod usage;
 mod values;

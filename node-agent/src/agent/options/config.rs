@@ -293,7 +293,8 @@ impl AgentOptions {
         let portability = self.portability.as_ref().map(|_| {
             "portability: the level decides nothing; `codeco describe app/NAME` computes that of each service".to_owned()
         });
-        rates.chain(memory).chain(replay).chain(homes).chain(portability).collect()
+        let of_values = rates.chain(memory).chain(replay).chain(homes).chain(portability);
+        of_values.chain(super::labels::slips(self)).chain(self.path_warnings.clone()).collect()
     }
 
     /// Returns the folders of sources. They are absolute, because copies get paths under them.

@@ -12,9 +12,10 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use codeco_fabric::process::{
     ConfigError, HubAddress, LogFormat, MembershipProfile, addresses, load_file, parse_address, parse_listen,
-    resolve_options, text_or_number,
+    path_warnings, resolve_options, text_or_number,
 };
 use codeco_learning::evaluator::Learning;
+use codeco_protocol::span;
 use serde::{Deserialize, Serialize};
 
 pub use config::AgentConfig;
@@ -206,7 +207,8 @@ pub struct AgentOptions {
     #[arg(long, env = "CODECO_RAPL", value_name = "FOLDER")]
     pub rapl: Option<PathBuf>,
     /// Interval between energy readings, in milliseconds [default: 30000].
-    #[arg(long, env = "CODECO_ENERGY_MS")]
+    #[arg(long, env = "CODECO_ENERGY_MS", value_parser = span::millis::<u64>)]
+    #[serde(deserialize_with = "span::millis_in_file")]
     pub energy_ms: Option<u64>,
     /// Carbon intensity of this node's electricity in g/kWh, such as 319 [default: unknown].
     #[arg(long, env = "CODECO_CARBON_INTENSITY", value_name = "GRAMS")]
@@ -260,13 +262,15 @@ pub struct AgentOptions {
     pub remote_write_metrics: Vec<String>,
     /// Seconds between two samples. Above 300, graphs have holes unless their queries look back further
     /// [default: 60].
-    #[arg(long, env = "CODECO_REMOTE_WRITE_SECONDS", value_name = "SECONDS")]
+    #[arg(long, env = "CODECO_REMOTE_WRITE_SECONDS", value_name = "SECONDS", value_parser = span::seconds::<u64>)]
+    #[serde(deserialize_with = "span::seconds_in_file")]
     pub remote_write_seconds: Option<u64>,
     /// Bytes a second that the whole cluster may send [default: 1000].
     #[arg(long, env = "CODECO_REMOTE_WRITE_RATE", value_name = "BYTES")]
     pub remote_write_rate: Option<u64>,
     /// Milliseconds between two looks at the wall clock, for tests that make it jump.
-    #[arg(long, hide = true)]
+    #[arg(long, hide = true, value_parser = span::millis::<u64>)]
+    #[serde(deserialize_with = "span::millis_in_file")]
     pub remote_write_poll_ms: Option<u64>,
     /// URL of a receiver of OTLP/HTTP, such as http://collector:4318, to which this member sends its part of each
     /// placement's trace [default: none].
@@ -305,15 +309,18 @@ pub struct AgentOptions {
     pub uplink: Option<String>,
     /// Duration of a node lease, in milliseconds. If a node and its lead differ, the shorter value applies
     /// [default: 2000].
-    #[arg(long, env = "CODECO_LEASE_MS")]
+    #[arg(long, env = "CODECO_LEASE_MS", value_parser = span::millis::<u64>)]
+    #[serde(deserialize_with = "span::millis_in_file")]
     pub lease_ms: Option<u64>,
     /// Time in milliseconds in place of the lease for all that needs no lease: the failover of `autonomous`
     /// replicas, and elections. A value above the lease counts as the lease [default: the lease].
-    #[arg(long, env = "CODECO_FAILOVER_MS")]
+    #[arg(long, env = "CODECO_FAILOVER_MS", value_parser = span::millis::<u64>)]
+    #[serde(deserialize_with = "span::millis_in_file")]
     pub failover_ms: Option<u64>,
     /// Time in milliseconds for which a node's replicas stay where they are after its agent has stopped in order,
     /// as for an update. Used while this node is the lead [default: 0, no longer than after a crash].
-    #[arg(long, env = "CODECO_RESTART_GRACE_MS")]
+    #[arg(long, env = "CODECO_RESTART_GRACE_MS", value_parser = span::millis::<u64>)]
+    #[serde(deserialize_with = "span::millis_in_file")]
     pub restart_grace_ms: Option<u64>,
     /// Maximum number of replicas from lost nodes to reschedule per second. Used while this node is the lead
     /// [default: 1000].
@@ -325,7 +332,8 @@ pub struct AgentOptions {
     #[arg(long, env = "CODECO_MOVES_PER_HOUR")]
     pub moves_per_hour: Option<u32>,
     /// Interval between checks for poorly placed replicas, in milliseconds [default: 60000].
-    #[arg(long, env = "CODECO_REBALANCE_MS")]
+    #[arg(long, env = "CODECO_REBALANCE_MS", value_parser = span::millis::<u64>)]
+    #[serde(deserialize_with = "span::millis_in_file")]
     pub rebalance_ms: Option<u64>,
     /// Stop all replicas when the agent shuts down gracefully, instead of leaving them running under the
     /// guard.
@@ -345,17 +353,23 @@ pub struct AgentOptions {
     pub learning: Option<Learning>,
     /// Length of one step of the load history, in milliseconds. Must be a multiple of 60 and the same on all
     /// members [default: 300000].
-    #[arg(long, env = "CODECO_LOAD_STEP_MS")]
+    #[arg(long, env = "CODECO_LOAD_STEP_MS", value_parser = span::millis::<u32>)]
+    #[serde(deserialize_with = "span::millis_in_file")]
     pub load_step_ms: Option<u32>,
     /// Length of an hour in usage profiles, in milliseconds. A shorter one runs the fleet in time-lapse. Must be
     /// the same on all members [default: 3600000].
-    #[arg(long, env = "CODECO_USAGE_HOUR_MS")]
+    #[arg(long, env = "CODECO_USAGE_HOUR_MS", value_parser = span::millis::<u32>)]
+    #[serde(deserialize_with = "span::millis_in_file")]
     pub usage_hour_ms: Option<u32>,
     /// Directory of load traces to replay, for simulated nodes. The file named after this node has one line
     /// per step with its CPU and memory utilization, such as `0.25 0.5` [default: measure the machine's
     /// load].
     #[arg(long, env = "CODECO_LOAD_REPLAY")]
     pub load_replay: Option<PathBuf>,
+    /// Warnings about the paths in the configuration file.
+    #[arg(skip)]
+    #[serde(skip)]
+    pub path_warnings: Vec<String>,
     /// The value of `--log` in the configuration file.
     #[arg(skip)]
     pub log: Option<String>,
@@ -384,6 +398,7 @@ impl AgentOptions {
         let join = self.join.clone().or_else(|| file.as_ref().and_then(|(_, options)| options.join.clone()));
         let mut merged = resolve_options(self, file)?;
         merged.join = join;
+        merged.path_warnings = path_warnings(&merged, self.config.as_deref());
         merged.pre_delete = self.pre_delete;
         merged.label_file = self.config.clone().filter(|_| self.labels.is_empty());
         Ok(merged)

@@ -12,8 +12,8 @@ use crate::api::manifest::{
     API_VERSION, AppSpec, CHANNELS_PER_SERVICE_MAX, Channel, ChannelSettings, CodecoApp, KIND, Metadata,
     NAMESPACE_DEFAULT, OtherService, SERVICES_MAX, ServiceSpec,
 };
-use crate::api::quantity::Quantity;
-use crate::units::{BitsPerSecond, Bytes, Micros};
+use crate::api::quantity::{ChannelTime, Quantity};
+use crate::units::{BitsPerSecond, Bytes};
 
 /// Metadata fields set by the Kubernetes API server. They are not part of the desired state.
 pub(super) const SERVER_SET_METADATA: [&str; 10] = [
@@ -213,9 +213,9 @@ fn read_settings(fields: &Fields<'_>) -> ChannelSettings {
     let settings = ChannelSettings {
         min_bandwidth: fields.quantity::<BitsPerSecond>("minBandwidth"),
         bandwidth: fields.quantity::<BitsPerSecond>("bandwidth"),
-        max_delay: fields.quantity::<Micros>("maxDelay"),
+        max_delay: fields.quantity::<ChannelTime>("maxDelay"),
         frame_size: fields.quantity::<Bytes>("frameSize"),
-        send_interval: fields.quantity::<Micros>("sendInterval"),
+        send_interval: fields.quantity::<ChannelTime>("sendInterval"),
     };
     let bits = |text: &Option<String>| text.as_deref().map(BitsPerSecond::parse_quantity);
     if let (Some(min_bandwidth), Some(alias)) = (bits(&settings.min_bandwidth), bits(&settings.bandwidth))

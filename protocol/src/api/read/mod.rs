@@ -73,6 +73,10 @@ impl Report {
         self.0.borrow().len() >= PROBLEMS_MAX
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.borrow().is_empty()
+    }
+
     pub(super) fn into_problems(self) -> Vec<Problem> {
         self.0.into_inner()
     }
