@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 use bincode::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 
+use crate::api::LossReason;
 use crate::ids::{AppName, Identity, Namespace, ServiceName};
 use crate::messages::{HeldPhase, RunPhase};
 use crate::sources::residency::CopyBound;
@@ -192,7 +193,8 @@ pub enum Opening {
     Flow(FlowRequest),
     /// Follows a train, and asks for one of this many datagrams.
     Train(u8),
-    /// Begins a flow in a fleet whose sources bind services. An agent of 0.2.0 ends the stream without an answer.
+    /// Begins a flow in a fleet whose sources bind services, or a UDP flow whose datagrams follow on the stream, each
+    /// behind a [`RecordHead`]. An agent of 0.2.0 ends the stream without an answer.
     StatedFlow(FlowRequest, Standing),
 }
 
@@ -228,12 +230,79 @@ wire_messages! {
     Answer = 115, 16 << 10;
 }
 
+/// The word of a UDP flow's receiving agent to the sending one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Notice {
+    /// Asks it to finish the stream. Datagrams are delivered until then.
+    Closing,
+    /// The flow has made room for another while it had no answer.
+    Displaced,
+    /// One datagram has not reached the receiver.
+    Undelivered(LossReason),
+    /// This many answers have overflowed the agent's socket.
+    AnswersDropped(u16),
+}
+
+/// The beginning of a record on the stream of a UDP flow: its kind, and a number.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RecordHead {
+    /// A datagram follows.
+    Datagram {
+        /// Its length.
+        len: u16,
+    },
+    /// Nothing follows.
+    Notice(Notice),
+}
+
+impl RecordHead {
+    /// Its bytes.
+    pub const LEN: usize = 3;
+    /// The reasons of [`Notice::Undelivered`], by their numbers. New ones must be appended.
+    const REASONS: [LossReason; 4] =
+        [LossReason::SocketClosed, LossReason::SocketFull, LossReason::TooLong, LossReason::Unreachable];
+
+    /// Returns `None` for an unknown kind.
+    #[must_use]
+    pub fn read([kind, high, low]: [u8; Self::LEN]) -> Option<Self> {
+        let number = u16::from_be_bytes([high, low]);
+        let notice = match kind {
+            0 => return Some(Self::Datagram { len: number }),
+            1 => Notice::Closing,
+            2 => Notice::Displaced,
+            3 => Notice::Undelivered(
+                Self::REASONS.get(usize::from(number)).copied().unwrap_or(LossReason::Other),
+            ),
+            4 => Notice::AnswersDropped(number),
+            _ => return None,
+        };
+        Some(Self::Notice(notice))
+    }
+
+    /// Encodes it.
+    #[must_use]
+    pub fn write(self) -> [u8; Self::LEN] {
+        let (kind, number) = match self {
+            Self::Datagram { len } => (0, len),
+            Self::Notice(Notice::Closing) => (1, 0),
+            Self::Notice(Notice::Displaced) => (2, 0),
+            Self::Notice(Notice::Undelivered(reason)) => {
+                let listed = (0..).zip(Self::REASONS).find(|(_, listed)| *listed == reason);
+                (3, listed.map_or(u16::MAX, |(number, _)| number))
+            }
+            Self::Notice(Notice::AnswersDropped(count)) => (4, count),
+        };
+        let [high, low] = u16::to_be_bytes(number);
+        [kind, high, low]
+    }
+}
+
 /// A datagram of a trunk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Datagram<'a> {
     /// The rate at which the receiver of this datagram may send; `None` is any.
     Allowance(Option<BitsPerSecond>),
-    /// A part of a UDP datagram.
+    /// A part of a UDP datagram, to or from an agent of 0.2.0.
     Part(Part, &'a [u8]),
 }
 

@@ -99,6 +99,7 @@ fn main() -> ExitCode {
             channels::panics::STORIES,
             channels::residency::STORIES,
             channels::everyday::STORIES,
+            channels::datagrams::STORIES,
             databases::STORIES,
             traffic::STORIES,
             streams::STORIES,

@@ -95,7 +95,9 @@ pub async fn check_up(member: &Arc<Member>) -> CheckUp {
     checks.extend(codeco_fabric::monitoring::RemoteWrite::check_of(member));
     checks.extend(member.components.get::<super::history::HistoryCheck>().latest());
     checks.extend(member.components.get::<AddonChecks>().0.get().into_iter().flat_map(|checks| checks()));
-    checks.extend(member.components.get::<OwnChannels>().0.get().and_then(|list| check_channels(&list())));
+    let channels = member.components.get::<OwnChannels>().0.get().map(|list| list()).unwrap_or_default();
+    checks.extend(check_channels(&channels));
+    checks.extend(super::channel_losses::checks(&channels));
     checks.push(check_certificate(member.fact().certificate_expires, wall_now()));
     // The task is cancelled only when the process is ending.
     checks.extend(disk.unwrap_or_default());

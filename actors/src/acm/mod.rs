@@ -30,6 +30,7 @@ pub mod access;
 pub mod answers;
 pub mod apps;
 pub mod changes;
+mod channel_losses;
 pub mod clusters;
 pub(crate) mod directory;
 pub mod doctor;

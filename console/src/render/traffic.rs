@@ -1,6 +1,6 @@
 //! Tables for the traffic of channels, and for measured bandwidth.
 
-use codeco_protocol::api::{BandwidthView, ReceiverView, TrafficStatus, TrafficView};
+use codeco_protocol::api::{BandwidthView, ChannelLossView, ReceiverView, TrafficStatus, TrafficView};
 use codeco_protocol::units::WallTime;
 
 use super::numbers::{millis, number};
@@ -20,6 +20,14 @@ fn way(receiver: &ReceiverView) -> String {
         .map_or_else(|| receiver.node.clone(), |relay| format!("{} via {relay}", receiver.node))
 }
 
+/// Returns the parts of the column FAILED: `stranger=2,overload=40`.
+fn losses(losses: &[ChannelLossView]) -> Option<String> {
+    let part = |it: &ChannelLossView| {
+        format!("{}={}", it.reason.label(), it.connections.saturating_add(it.datagrams))
+    };
+    (!losses.is_empty()).then(|| losses.iter().map(part).collect::<Vec<_>>().join(","))
+}
+
 impl Row for TrafficView {
     const PATH: &'static str = "channels";
     const COLUMNS: &'static [Column] = &[
@@ -35,6 +43,7 @@ impl Row for TrafficView {
         Column::new("FAILED").volatile(),
         Column::wide("RECEIVER"),
         Column::wide("ASSURED"),
+        Column::wide("LOSSES").volatile(),
         Column::wide("PROBLEM"),
     ];
 
@@ -57,9 +66,10 @@ impl Row for TrafficView {
             Cell::new(self.connections),
             Cell::new(scaled(self.sent.as_f64(), "B")),
             Cell::new(scaled(self.received.as_f64(), "B")),
-            Cell::new(self.failed),
+            Cell::new(self.failed.saturating_add(self.dropped)),
             Cell::new(&self.to),
             Cell::maybe(self.assured.as_ref()),
+            Cell::maybe(losses(&self.losses).as_ref()),
             Cell::maybe(self.forbidden.as_ref().or(self.problem.as_ref())),
         ]
     }

@@ -177,13 +177,17 @@ catalog! {
     CHANNEL_CONNECTIONS: Gauge "channel_connections" ["app_namespace", "app", "channel"], "agents",
         "Open connections and UDP flows of a channel that begins on this node.";
     CHANNEL_CONNECTIONS_FAILED: Counter "channel_connections_failed" ["app_namespace", "app", "channel"], "agents",
-        "Connections that reached no receiver.";
+        "Connections and UDP flows that were refused, reached no receiver or were broken off.";
     CHANNEL_CONNECTIONS_FORBIDDEN: Counter "channel_connections_forbidden" ["app_namespace", "app", "channel"], "agents",
         "Connections that residency has refused or ended.";
     CHANNEL_SENT_BYTES: Counter "channel_sent_bytes" ["app_namespace", "app", "channel"], "agents",
         "Bytes towards a channel's receivers.";
     CHANNEL_RECEIVED_BYTES: Counter "channel_received_bytes" ["app_namespace", "app", "channel"], "agents",
         "Bytes back from them.";
+    CHANNEL_CONNECTIONS_LOST: Counter "channel_connections_lost" ["app_namespace", "app", "channel", "reason"], "agents",
+        "The failed connections and UDP flows of a channel, by reason.";
+    CHANNEL_DATAGRAMS_DROPPED: Counter "channel_datagrams_dropped" ["app_namespace", "app", "channel", "reason"], "agents",
+        "Datagrams that a channel has dropped in either direction, by reason.";
     NODE_POWER_WATTS: Gauge "node_power_watts" ["source"], "agents",
         "Recent power draw of the node.";
     NODE_ENERGY_JOULES: Counter "node_energy_joules" ["source"], "agents",

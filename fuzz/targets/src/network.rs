@@ -3,7 +3,8 @@
 /// The messages of agents about channels, and the datagrams of trunks.
 pub(crate) mod wire_channels {
     use codeco_protocol::channels::{
-        Answer, Datagram, FlowKind, FlowRequest, HostList, Opening, Part, ServiceKey, Subscription,
+        Answer, Datagram, FlowKind, FlowRequest, HostList, Opening, Part, RecordHead, ServiceKey,
+        Subscription,
     };
 
     use crate::input::{read, seeds_of};
@@ -12,6 +13,9 @@ pub(crate) mod wire_channels {
         let _ =
             (read::<Opening>(data), read::<Answer>(data), read::<Subscription>(data), read::<HostList>(data));
         let _ = codeco_transport::hostile::trunk_datagrams(data);
+        if let Some(head) = data.first_chunk().copied().and_then(RecordHead::read) {
+            assert_eq!(RecordHead::read(head.write()), Some(head));
+        }
         if let Some(datagram) = Datagram::read(data) {
             assert_eq!(datagram.write(), data, "a datagram has one encoding");
         }

@@ -38,7 +38,7 @@ use futures::future::BoxFuture;
 use crate::runtime::{ConnectError, KubernetesError};
 pub use credentials::EnrolError;
 use external_guard::ExternalGuard;
-pub use options::{AgentConfig, AgentOptions, RuntimeKind};
+pub use options::{AgentConfig, AgentOptions, ClosedSenders, RuntimeKind};
 pub use renewal::RenewalError;
 use renewal::Renewals;
 use runtime::RuntimeHandle;

@@ -129,6 +129,7 @@ impl RuntimeHandle {
                 workloads: Arc::clone(workloads),
                 callers: Default::default(),
                 listening: Listening::new(Arc::clone(runtime)),
+                closed_senders: config.closed_senders,
             },
             Self::Kubernetes(runtime) => {
                 Ground::Pods { runtime: Arc::clone(runtime), own_address: config.pod_ip }

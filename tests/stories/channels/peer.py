@@ -1,6 +1,6 @@
 """Both ends of the channel in the stories. `peer.py server` listens on PORT. `peer.py client FOLDER` runs each job
 that appears in FOLDER as NAME.job, and keeps NAME.out up to date with its findings."""
-import base64, glob, hashlib, json, os, random, socket, struct, sys, threading, time, traceback
+import base64, concurrent.futures, glob, hashlib, json, os, random, resource, socket, struct, sys, threading, time, traceback
 
 PORT = 9000
 BLOCK = random.Random(1).randbytes(1 << 18)
@@ -54,10 +54,21 @@ def serve(connection):
                 connection.sendall(b"\x82\x08" + unmask(frame[2:6], frame[6:]))
 
 
+def echo(datagrams):
+    """Marks are counted instead, and their number is told on request."""
+    marks = 0
+    while True:
+        payload, sender = datagrams.recvfrom(1 << 16)
+        if payload == b"mark":
+            marks += 1
+        else:
+            datagrams.sendto(b"%d" % marks if payload == b"marks?" else payload, sender)
+
+
 def server():
     datagrams = socket.socket(type=socket.SOCK_DGRAM)
     datagrams.bind(("", PORT))
-    start(lambda: [datagrams.sendto(*datagrams.recvfrom(1 << 16)) for _ in iter(int, 1)])
+    start(echo, datagrams)
     listener = socket.create_server(("", PORT))
     while True:
         start(serve, listener.accept()[0])
@@ -136,6 +147,90 @@ def job_echoes(found):
             time.sleep(0.05)
         except TimeoutError:
             pass
+
+
+def datagram_socket():
+    """No job sends a datagram twice, so a timeout is a loss."""
+    datagrams = socket.socket(type=socket.SOCK_DGRAM)
+    datagrams.settimeout(120)
+    return datagrams
+
+
+def job_queries(found, count, keep=False):
+    """Asks for the addresses of `count` names (RFC 1035, section 4.1), each from a new socket, eight at a time."""
+    most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+    found["answered"], lock, kept = 0, threading.Lock(), []
+
+    def ask(numbers):
+        for number in numbers:
+            question = b"\x07n%06d\x04test\0\0\x01\0\x01" % number
+            query = struct.pack(">6H", number % 65536, 0x100, 1, 0, 0, 0) + question
+            datagrams = datagram_socket()
+            datagrams.sendto(query, entrance())
+            reply, source = datagrams.recvfrom(512)
+            assert (source, reply[:2], reply[12:len(query)]) == (entrance(), query[:2], question), reply
+            assert socket.inet_ntoa(reply[-4:]) == "192.0.2.7", reply
+            with lock:
+                found["answered"] += 1
+                kept.append(datagrams) if keep and len(kept) < most - 100 else datagrams.close()
+
+    with concurrent.futures.ThreadPoolExecutor(8) as pool:
+        list(pool.map(ask, [range(first, count, 8) for first in range(8)]))
+    for datagrams in kept:
+        datagrams.close()
+
+
+def job_burst(found):
+    """Sends the first datagrams of a socket without a pause, in rounds that a socket of the default size holds."""
+    found["echoed"] = 0
+    with datagram_socket() as datagrams:
+        for sizes in [[0, 1, 100] * 33 + [65_507]] * 3:
+            payloads = [BLOCK[index:index + size] for index, size in enumerate(sizes)]
+            for payload in payloads:
+                datagrams.sendto(payload, entrance())
+            for payload in payloads:
+                assert datagrams.recv(1 << 16) == payload, found
+                found["echoed"] += 1
+
+
+def job_hold(found):
+    with datagram_socket() as datagrams:
+        datagrams.sendto(b"mine", entrance())
+        datagrams.recv(16)
+        found.update(entrance=entrance(), port=datagrams.getsockname()[1])
+        while "stop" not in found:
+            time.sleep(0.01)
+
+
+def job_inherit(found, port, address):
+    """Takes a port as soon as it is free, and sends from it."""
+    found["answers"] = 0
+    with socket.socket(type=socket.SOCK_DGRAM) as datagrams:
+        while not datagrams.getsockname()[1]:
+            try:
+                datagrams.bind(("127.0.0.1", port))
+            except OSError:
+                time.sleep(0.001)
+        datagrams.sendto(b"not mine", tuple(address))
+        datagrams.settimeout(0.05)
+        while "stop" not in found:
+            try:
+                found["answers"] += bool(datagrams.recv(16))
+            except TimeoutError:
+                pass
+
+
+def job_send_and_close(found, count):
+    for _ in range(count):
+        with datagram_socket() as datagrams:
+            datagrams.sendto(b"mark", entrance())
+
+
+def job_marks(found):
+    with datagram_socket() as datagrams:
+        datagrams.sendto(b"marks?", entrance())
+        found["marks"] = int(datagrams.recv(16))
 
 
 def job_file(found, blocks, pause):

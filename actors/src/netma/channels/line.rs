@@ -93,7 +93,7 @@ impl Line {
     pub(super) fn enter(self: &Arc<Self>, counted: Option<Arc<Volume>>) -> Flow {
         let mut state = self.state();
         (state.flows, state.busy_at) = (state.flows + 1, boot_now());
-        Flow { line: Arc::clone(self), counted, udp: None }
+        Flow { line: Arc::clone(self), counted, udp: None, parts: None }
     }
 
     /// Passes the trunk's datagrams on until it closes.
@@ -119,15 +119,17 @@ pub(super) struct Flow {
     pub(super) line: Arc<Line>,
     counted: Option<Arc<Volume>>,
     udp: Option<u32>,
+    /// The parts of datagrams that arrive from an agent of 0.2.0.
+    pub(super) parts: Option<mpsc::Receiver<(Part, Bytes)>>,
 }
 
 impl Flow {
-    /// Returns the queue of the datagrams that arrive for the flow with this index.
-    pub(super) fn receive_datagrams(&mut self, index: u32) -> mpsc::Receiver<(Part, Bytes)> {
+    /// Makes this a UDP flow with an agent of 0.2.0, whose datagrams travel beside the stream with this index.
+    pub(super) fn expect_parts(&mut self, index: u32) {
         let (sender, receiver) = mpsc::channel(PARTS_QUEUED_MAX);
         self.line.state().udp.insert(index, sender);
         self.udp = Some(index);
-        receiver
+        self.parts = Some(receiver);
     }
 
     fn count(&self, bytes: usize, direction: fn(&Volume) -> &AtomicU64) {

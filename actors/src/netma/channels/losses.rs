@@ -49,7 +49,7 @@ impl Loss {
         match self.reason {
             LossReason::Forbidden => super::border::FORBIDDEN,
             LossReason::Stranger | LossReason::Unchecked | LossReason::TooManyFlows => "ChannelRefused",
-            _ if self.datagrams > 0 && self.connections == 0 => "ChannelDropped",
+            _ if self.datagrams > 0 => "ChannelDropped",
             _ => "ChannelFailed",
         }
     }

@@ -9,6 +9,7 @@
 //! | `tcp`, `udp` | the bytes of a flow |
 //! | `line`, `upkeep` | lines, and the periodic work on them |
 //! | `losses`, `tally` | the counts of a channel, and of all that it refuses or drops |
+//! | `room` | the limit of flows, and the UDP flows that make room |
 //! | `shares` | the division of a link |
 //! | `measuring` | bandwidth |
 
@@ -18,6 +19,7 @@ mod line;
 mod losses;
 mod measuring;
 mod receiving;
+mod room;
 mod sending;
 mod shares;
 mod subscription;
@@ -41,14 +43,17 @@ use codeco_protocol::units::BitsPerSecond;
 use codeco_transport::{ConnectError, Path, Trunk};
 use parking_lot::{Mutex, MutexGuard};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, watch};
+use tokio::sync::{Notify, OwnedSemaphorePermit, mpsc, watch};
 
 pub(super) use finder::finder_child;
 use line::{Line, Reservation};
 pub use losses::Loss;
 pub use receiving::Receivers;
 pub use sending::Route;
-pub use udp::{UdpEnd, receive_datagram};
+pub use udp::{
+    Backlog, Offered, PAYLOAD_LEN_MAX, PodCheck, SenderEnd, SocketState, Witness, buffer_cost,
+    enlarge_buffer, find_socket,
+};
 
 /// Maximum number of flows of one agent.
 const FLOWS_MAX: u64 = 8_192;
@@ -92,7 +97,8 @@ pub struct Channels {
     lines: Mutex<Lines>,
     /// Marked when a dial has ended.
     dialled: watch::Sender<()>,
-    flows: Arc<Semaphore>,
+    room: room::Room,
+    udp: udp::Shared,
     tallies: tally::Tallies,
     /// The trunks that other agents have dialled. They wait here during a restart.
     trunks: tokio::sync::Mutex<mpsc::Receiver<Trunk>>,
@@ -133,7 +139,8 @@ impl Channels {
             border: border::Border::new(cluster_region),
             lines: Mutex::default(),
             dialled: watch::Sender::new(()),
-            flows: Arc::new(Semaphore::new(usize::try_from(flows).unwrap_or(0))),
+            room: room::Room::new(usize::try_from(flows).unwrap_or(0)),
+            udp: udp::Shared::default(),
             tallies: tally::Tallies::default(),
             trunks: tokio::sync::Mutex::new(trunks),
             tasks: TaskGroup::default(),
@@ -169,14 +176,12 @@ impl Channels {
         }
     }
 
-    /// Takes the place of one flow.
+    /// Takes the place of one connection.
     ///
     /// # Errors
     /// All are taken.
     pub fn permit(&self) -> Result<OwnedSemaphorePermit, String> {
-        let full =
-            "the agent carries as many connections as it can; its limit of open files may be the cause";
-        Arc::clone(&self.flows).try_acquire_owned().map_err(|_| full.to_owned())
+        self.room.permit()
     }
 
     /// Records a warning about a service's channels.

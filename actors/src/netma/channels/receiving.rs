@@ -1,7 +1,7 @@
 //! The receiver's side of a channel: checks each flow that another agent asks for, and connects it to a copy.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,7 +18,8 @@ use tokio::time::timeout;
 use super::border::{FORBIDDEN, Passage, Side, unless};
 use super::finder::{Hosts, Reach, watch_hosts};
 use super::line::Line;
-use super::{Channels, UdpEnd, measuring, tcp, udp};
+use super::udp::ReceiverEnd;
+use super::{Channels, PodCheck, measuring, tcp, udp};
 
 /// Deadline for the first message of a stream, and for its answer.
 const FRAME_DEADLINE: Duration = Duration::from_secs(15);
@@ -51,6 +52,9 @@ pub trait Receivers: Send + Sync {
         bounds: &BTreeSet<CopyBound>,
     ) -> Result<Vec<SocketAddr>, String>;
 
+    /// Returns the check that a pod of the service keeps this address, or `None` if copies are not pods.
+    fn pod_check(&self, service: &ServiceKey, ip: IpAddr) -> Option<PodCheck>;
+
     /// Returns the bounds of a service's copies, also of those that are being stopped.
     fn bounds(&self, service: &ServiceKey) -> BTreeSet<CopyBound>;
 
@@ -74,7 +78,7 @@ impl From<String> for Refused {
 /// A connection to a copy on this node.
 pub(super) enum Receiver {
     Tcp(TcpStream),
-    Udp(UdpEnd),
+    Udp(ReceiverEnd),
 }
 
 /// The hosts of the services that a line has sent for.
@@ -109,12 +113,15 @@ impl Channels {
         };
         let is_stated = standing.is_some();
         let admitted = async {
-            let permit = self.permit()?;
+            let permit = match request.kind {
+                FlowKind::Tcp => (Some(self.permit()?), None),
+                FlowKind::Udp => (None, Some(self.room.place().await?)),
+            };
             self.check_sender(line, senders, &request).await?;
             let sender = Side::There(line.trunk.peer().clone(), standing.unwrap_or_default());
             Ok::<_, Refused>((permit, self.connect_here(&request, sender).await?))
         };
-        let (_permit, (receiver, passage)) = match admitted.await {
+        let ((_permit, place), (receiver, passage)) = match admitted.await {
             Ok(admitted) => admitted,
             Err(refused) => {
                 let answer = match refused {
@@ -127,8 +134,9 @@ impl Channels {
         };
         let FlowRequest { from, to, port, rate, .. } = request;
         line.state().reserved = rate.map(|rate| ((from, to, port), rate));
-        let parts =
-            matches!(receiver, Receiver::Udp(_)).then(|| flow.receive_datagrams(udp::index_of(&send)));
+        if matches!(receiver, Receiver::Udp(_)) && !is_stated {
+            flow.expect_parts(udp::index_of(&send));
+        }
         let accepted = if is_stated {
             Answer::AcceptedBy(self.standing_of(&passage.receiver))
         } else {
@@ -142,10 +150,10 @@ impl Channels {
             let FlowRequest { from, to, .. } = &passage.request;
             self.report(FORBIDDEN, to, &format!("ended a connection of {from}: {why}"));
         };
-        match (receiver, parts) {
+        match (receiver, place) {
             (Receiver::Tcp(connection), _) => tcp::carry(connection, flow, send, receive, cut).await,
-            (Receiver::Udp(end), Some(parts)) => {
-                unless(cut, udp::carry(end, flow, parts, (send, receive))).await;
+            (Receiver::Udp(end), Some(place)) => {
+                unless(cut, udp::serve(end, &place, flow, send, receive)).await;
             }
             (Receiver::Udp(_), None) => {}
         }
@@ -214,21 +222,24 @@ impl Channels {
         request: &FlowRequest,
         bounds: &BTreeSet<CopyBound>,
     ) -> Result<Receiver, String> {
-        let mut error = std::io::Error::from(std::io::ErrorKind::NotFound);
-        for address in self.receivers.own_addresses(request, bounds).await? {
-            let connect = async {
-                match request.kind {
-                    FlowKind::Tcp => {
-                        TcpStream::connect(address).await.inspect(tcp::prepare).map(Receiver::Tcp)
-                    }
-                    FlowKind::Udp => UdpEnd::connect(address).await.map(Receiver::Udp),
-                }
-            };
-            match timeout(CONNECT_DEADLINE, connect).await.unwrap_or_else(|elapsed| Err(elapsed.into())) {
-                Ok(receiver) => return Ok(receiver),
-                Err(failure) => error = failure,
-            }
-        }
-        Err(format!("port {} of {}: {}", request.port, request.to, error.kind()))
+        let addresses = self.receivers.own_addresses(request, bounds).await?;
+        let connected = match request.kind {
+            FlowKind::Tcp => connect_tcp(addresses).await,
+            FlowKind::Udp => self.connect_udp(request, bounds, addresses).map(Receiver::Udp),
+        };
+        connected.map_err(|error| format!("port {} of {}: {}", request.port, request.to, error.kind()))
     }
+}
+
+/// Connects to the first of the `addresses` that takes the connection.
+async fn connect_tcp(addresses: Vec<SocketAddr>) -> std::io::Result<Receiver> {
+    let mut error = std::io::Error::from(std::io::ErrorKind::NotFound);
+    for address in addresses {
+        let connect = async { TcpStream::connect(address).await.inspect(tcp::prepare).map(Receiver::Tcp) };
+        match timeout(CONNECT_DEADLINE, connect).await.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+            Ok(receiver) => return Ok(receiver),
+            Err(failure) => error = failure,
+        }
+    }
+    Err(error)
 }

@@ -23,7 +23,7 @@ use super::finder::{Hosts, Reach, watch_hosts};
 use super::line::{Flow, Line, Reservation};
 use super::receiving::{Receiver, Refused};
 use super::tally::Tally;
-use super::{Channels, Dial, Loss, UdpEnd, tcp, udp};
+use super::{Channels, Dial, Loss, tcp, udp};
 
 /// The longest wait for a receiver. A `fence` receiver that moves has no copy for a moment.
 const OPEN_DEADLINE: Duration = Duration::from_secs(15);
@@ -56,7 +56,7 @@ pub struct Route {
     shunned: Mutex<BTreeMap<MemberId, Instant>>,
     pub(super) problem: Mutex<Option<String>>,
     /// Each open flow holds a clone.
-    open: Arc<()>,
+    pub(super) open: Arc<()>,
 }
 
 impl Route {
@@ -89,7 +89,7 @@ impl Route {
 }
 
 /// A flow that has reached a receiver.
-enum Reached {
+pub(super) enum Reached {
     Here(Receiver),
     There(Flow, SendStream, RecvStream),
 }
@@ -137,25 +137,8 @@ impl Channels {
         }
     }
 
-    /// Carries the datagrams of a sender's socket until they pause or their receiver is gone.
-    pub async fn carry_udp(self: &Arc<Self>, route: &Route, end: UdpEnd) {
-        let _open = Arc::clone(&route.open);
-        let Ok((reached, passage)) = self.reach(route, FlowKind::Udp).await else { return };
-        let carry = async {
-            match reached {
-                Reached::Here(Receiver::Udp(receiver)) => udp::join(end, receiver, &route.tally.volume).await,
-                Reached::There(mut flow, send, receive) => {
-                    let parts = flow.receive_datagrams(udp::index_of(&send));
-                    udp::carry(end, flow, parts, (send, receive)).await;
-                }
-                Reached::Here(Receiver::Tcp(_)) => {}
-            }
-        };
-        unless(self.cut(route, &passage), carry).await;
-    }
-
     /// Waits until residency forbids an open flow, and reports that.
-    async fn cut(&self, route: &Route, passage: &Passage) {
+    pub(super) async fn cut(&self, route: &Route, passage: &Passage) {
         let why = self.until_forbidden(passage).await;
         self.count_loss(route, Loss::connection(LossReason::Forbidden, format!("ended a connection: {why}")));
     }
@@ -172,7 +155,11 @@ impl Channels {
     }
 
     /// Opens a flow to a receiver. A failure is counted already.
-    async fn reach(self: &Arc<Self>, route: &Route, kind: FlowKind) -> Result<(Reached, Passage), Loss> {
+    pub(super) async fn reach(
+        self: &Arc<Self>,
+        route: &Route,
+        kind: FlowKind,
+    ) -> Result<(Reached, Passage), Loss> {
         let detail = format!("no node with a copy of {} answers", route.from.receiver(&route.outlet));
         let mut why = Loss::connection(LossReason::Unreachable, detail);
         let mut is_reported = false;
@@ -373,7 +360,7 @@ impl Channels {
         route: &Route,
         request: &FlowRequest,
     ) -> Result<(Reached, Passage), Refused> {
-        let flow = line.enter(Some(Arc::clone(&route.tally.volume)));
+        let mut flow = line.enter(Some(Arc::clone(&route.tally.volume)));
         line.state().reserved = route.reservation().zip(request.rate);
         let admit = |standing: Standing| {
             let receiver = Side::There(line.trunk.peer().clone(), standing);
@@ -383,7 +370,8 @@ impl Channels {
         let exchange = async {
             let law = self.law();
             let mut answered = None;
-            if law.concerns(&route.bound) {
+            let is_udp = request.kind == FlowKind::Udp;
+            if is_udp || law.concerns(&route.bound) {
                 answered =
                     ask(line, &Opening::StatedFlow(request.clone(), law.standing(&route.bound))).await?;
             }
@@ -393,6 +381,9 @@ impl Channels {
                 answered = ask(line, &Opening::Flow(request.clone())).await?;
             }
             let (answer, send, receive) = answered.ok_or_else(|| "it gave no answer".to_owned())?;
+            if is_udp && answer == Answer::Accepted {
+                flow.expect_parts(udp::index_of(&send));
+            }
             let passage = match answer {
                 Answer::Accepted => admit(Standing::default()),
                 Answer::AcceptedBy(standing) => admit(standing),

@@ -34,6 +34,14 @@ impl Tally {
     }
 }
 
+impl Route {
+    /// Returns `true` if both are the same channel, in two definitions or with two bounds.
+    #[must_use]
+    pub fn shares_counts_with(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.tally, &other.tally)
+    }
+}
+
 /// The tallies, by sender and channel.
 #[derive(Debug, Default)]
 pub(super) struct Tallies(Mutex<BTreeMap<(ServiceKey, String), Arc<Tally>>>);

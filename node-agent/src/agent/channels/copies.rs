@@ -1,12 +1,12 @@
 //! The copies that the ledger holds, with the ends of their channels, and the rule for who may reach them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use async_trait::async_trait;
-use codeco_actors::netma::channels::Receivers;
+use codeco_actors::netma::channels::{PodCheck, Receivers};
 use codeco_protocol::channels::{ChannelEnds, FlowRequest, Outlet, ServiceKey, Serving};
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::sources::residency::CopyBound;
@@ -163,6 +163,17 @@ impl Receivers for Copies {
         // Only processes share their addresses with other programs.
         let Ground::Processes { listening, .. } = &*self.ground else { return Ok(addresses) };
         listening.keep_own(request, addresses, &self.labels_of(&request.to, bounds)).await
+    }
+
+    fn pod_check(&self, service: &ServiceKey, ip: IpAddr) -> Option<PodCheck> {
+        let Ground::Pods { .. } = &*self.ground else { return None };
+        let copies: Vec<_> = {
+            let all = self.all();
+            let copies = all.iter().filter(|(_, copy)| copy.service == *service);
+            copies.map(|(replica, copy)| (replica.clone(), copy.token)).collect()
+        };
+        let check = copies.iter().find_map(|(replica, token)| self.ground.pod_check(replica, *token, ip));
+        Some(check.unwrap_or_else(|| Box::new(|| false)))
     }
 
     fn bounds(&self, service: &ServiceKey) -> BTreeSet<CopyBound> {

@@ -1,31 +1,24 @@
 //! Accepts the connections and datagrams of local senders. Connections outlive their entrance.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use codeco_actors::netma::channels::{Loss, UdpEnd, receive_datagram};
+use codeco_actors::netma::channels::{Loss, enlarge_buffer};
 use codeco_fabric::supervision::ScopedTask;
 use codeco_protocol::api::LossReason;
 use codeco_protocol::channels::FlowKind;
 use tokio::net::{TcpListener, TcpSocket, UdpSocket};
-use tokio::sync::{OwnedSemaphorePermit, mpsc};
-use tokio::task::JoinSet;
+use tokio::sync::OwnedSemaphorePermit;
 
+use super::datagrams::receive;
 use super::{Carrier, Door, Sender};
 
 /// Number of connections that the kernel keeps until they are accepted.
 const BACKLOG: u32 = 4_096;
 /// Pause after a failed accept, whose usual cause is a lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// Maximum number of datagrams that wait for one flow.
-const DATAGRAMS_QUEUED_MAX: usize = 256;
-/// Maximum number of sockets that send to one entrance.
-const UDP_FLOWS_MAX: usize = 1_024;
-/// Time for which the datagrams of a socket that was refused, or has found no receiver, are dropped.
-const UDP_RETRY_PAUSE: Duration = Duration::from_millis(250);
 
 /// The sockets of a door. Dropping it closes them.
 pub(super) struct Entrance {
@@ -45,6 +38,7 @@ impl Entrance {
             tcp.bind(address)?;
             let (tcp, udp) = (tcp.listen(BACKLOG)?, std::net::UdpSocket::bind(address)?);
             udp.set_nonblocking(true)?;
+            enlarge_buffer(&udp);
             let (tcp_at, udp_at) = (tcp.local_addr()?, udp.local_addr()?);
             Ok(Self {
                 ip: address.ip(),
@@ -76,7 +70,7 @@ impl Carrier {
         kind: FlowKind,
         ends: (SocketAddr, SocketAddr),
     ) -> Option<(Sender, OwnedSemaphorePermit)> {
-        let senders = || self.state().senders.get(door).cloned().unwrap_or_default();
+        let senders = || self.senders_at(door);
         let admitted = async {
             let permit = self.channels.permit().map_err(|why| (LossReason::TooManyFlows, why))?;
             let sender = self.ground.identify(senders, kind, ends).await;
@@ -86,6 +80,10 @@ impl Carrier {
             self.count_at(door, Loss::connection(*reason, format!("refused {}: {why}", ends.0.ip())));
         };
         admitted.await.inspect_err(count).ok()
+    }
+
+    pub(super) fn senders_at(&self, door: &Door) -> Vec<Sender> {
+        self.state().senders.get(door).cloned().unwrap_or_default()
     }
 
     /// Counts a loss at a door, whose caller is not known, for the channel of its first sender.
@@ -112,42 +110,5 @@ async fn accept(carrier: Arc<Carrier>, door: Door, listener: Arc<TcpListener>, l
                 carrier.channels.carry_tcp(&sender.route, connection).await;
             }
         });
-    }
-}
-
-async fn receive(carrier: Arc<Carrier>, door: Door, socket: Arc<UdpSocket>, local: SocketAddr) {
-    let (mut queues, mut flows) = (BTreeMap::new(), JoinSet::new());
-    loop {
-        let (payload, peer) = tokio::select! {
-            Some(ended) = flows.join_next() => {
-                match ended {
-                    Ok(peer) => drop(queues.remove(&peer)),
-                    Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
-                    Err(_) => {}
-                }
-                continue;
-            }
-            received = receive_datagram(&socket) => match received {
-                Ok(received) => received,
-                Err(_) => continue,
-            },
-        };
-        if !queues.contains_key(&peer) && queues.len() < UDP_FLOWS_MAX {
-            let (sender, queue) = mpsc::channel(DATAGRAMS_QUEUED_MAX);
-            queues.insert(peer, sender);
-            let (carrier, door, socket) = (Arc::clone(&carrier), door.clone(), Arc::clone(&socket));
-            flows.spawn(async move {
-                let earliest_end = tokio::time::sleep(UDP_RETRY_PAUSE);
-                if let Some((sender, _permit)) = carrier.admit(&door, FlowKind::Udp, (peer, local)).await {
-                    carrier.channels.carry_udp(&sender.route, UdpEnd::Shared { socket, peer, queue }).await;
-                }
-                earliest_end.await;
-                peer
-            });
-        }
-        if let Some(queue) = queues.get(&peer) {
-            // A full queue drops, as a socket's does.
-            let _ = queue.try_send(payload);
-        }
     }
 }

@@ -5,12 +5,14 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use codeco_actors::netma::channels::PodCheck;
 use codeco_protocol::channels::{FlowKind, Outlet, ServiceKey};
 use codeco_protocol::ids::{AppUid, Identity, Namespace, ReplicaId, ServiceName};
 use codeco_protocol::token::Token;
 use codeco_protocol::workload::Workload;
 
 use super::{Listening, Sender};
+use crate::agent::options::ClosedSenders;
 use crate::agent::workloads::Workloads;
 use crate::runtime::KubernetesRuntime;
 use crate::runtime::process::callers::{Callers, Suspect, socket_of};
@@ -39,6 +41,7 @@ pub(in crate::agent) enum Ground {
         workloads: Arc<Workloads>,
         callers: Callers,
         listening: Listening,
+        closed_senders: ClosedSenders,
     },
     Pods {
         runtime: Arc<KubernetesRuntime>,
@@ -121,9 +124,19 @@ impl Ground {
             }
             Self::Pods { runtime, .. } => {
                 let pods = copies.filter_map(|(replica, token)| runtime.pod_of(replica, token));
-                pods.filter_map(|pod| pod.addresses.first().copied()).collect()
+                // A pod with both families may listen in only one.
+                pods.flat_map(|pod| pod.addresses).collect()
             }
         }
+    }
+
+    /// Returns the check that the pod of a copy keeps an address, if it has that now.
+    pub(super) fn pod_check(&self, replica: &ReplicaId, token: Token, ip: IpAddr) -> Option<PodCheck> {
+        let Self::Pods { runtime, .. } = self else { return None };
+        let runtime = Arc::clone(runtime);
+        let replica = replica.clone();
+        let check = move || runtime.pod_of(&replica, token).is_some_and(|pod| pod.addresses.contains(&ip));
+        if check() { Some(Box::new(check)) } else { None }
     }
 
     /// Returns the sender that has come from `peer` to `local`. Only the kernel and the API server are asked,

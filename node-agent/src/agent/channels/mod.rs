@@ -5,26 +5,28 @@
 //! |---|---|
 //! | `mod` | follows the ledger, and opens and closes entrances |
 //! | `copies` | the copies of this node, as receivers |
-//! | `entrance` | accepts connections and datagrams |
+//! | `entrance` | the sockets of an entrance; accepts connections |
+//! | `datagrams` | sorts datagrams by their sockets, and checks those |
 //! | `ground` | the differences between processes and pods |
 //! | `listening` | the sockets at which processes may be reached |
 //! | `metrics` | counts for Prometheus |
 
 mod copies;
+mod datagrams;
 mod entrance;
 mod ground;
 mod listening;
 mod metrics;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use codeco_actors::netma::channels::{Capacities, Channels, Route};
+use codeco_actors::netma::channels::{Capacities, Channels, Loss, Route};
 use codeco_fabric::process::Member;
 use codeco_fabric::supervision::{ChildSpec, Policy, TaskGroup, task_child};
 use codeco_placement::ledger::Ledger;
-use codeco_protocol::api::TrafficView;
+use codeco_protocol::api::{LossReason, TrafficView};
 use codeco_protocol::channels::{Outlet, ServiceKey, Serving};
 use codeco_protocol::ids::{Identity, ReplicaId};
 use codeco_protocol::messages::HeldPhase;
@@ -59,6 +61,8 @@ struct State {
     routes: BTreeMap<(ServiceKey, Outlet, CopyBound), Arc<Route>>,
     senders: BTreeMap<Door, Vec<Sender>>,
     entrances: BTreeMap<Door, Entrance>,
+    /// The doors whose entrance could not be opened.
+    blocked: BTreeSet<Door>,
 }
 
 /// The channels that begin or end on this node.
@@ -149,7 +153,8 @@ impl Carrier {
 
     /// Returns `true` if all doors have their entrances.
     fn open_entrances(self: &Arc<Self>) -> bool {
-        let State { senders, entrances, .. } = &mut *self.state();
+        let State { senders, entrances, blocked, .. } = &mut *self.state();
+        blocked.clear();
         entrances.retain(|door, _| senders.contains_key(door));
         for (door, senders) in senders.iter() {
             // Pods of one cluster reach each other without an agent.
@@ -161,13 +166,12 @@ impl Carrier {
             }
             match self.ground.address(door).and_then(|address| Entrance::open(self, door, address)) {
                 Ok(entrance) => drop(entrances.insert(door.clone(), entrance)),
-                Err(why) => senders.iter().take(1).for_each(|Sender { route, .. }| {
-                    self.channels.report(
-                        "ChannelFailed",
-                        &route.from,
-                        &format!("channel {}: {why}", route.outlet.name),
-                    );
-                }),
+                Err(why) => {
+                    blocked.insert(door.clone());
+                    if let Some(Sender { route, .. }) = senders.first() {
+                        self.channels.count_loss(route, Loss::uncounted(LossReason::NoEntrance, why));
+                    }
+                }
             }
         }
         entrances.len() == senders.len()
@@ -213,13 +217,21 @@ impl Carrier {
     pub(super) fn views(&self) -> Vec<TrafficView> {
         let routes: BTreeMap<_, _> = {
             let state = self.state();
-            let senders = state.entrances.keys().filter_map(|door| state.senders.get(door)).flatten();
+            let doors = state.entrances.keys().chain(&state.blocked);
+            let senders = doors.filter_map(|door| state.senders.get(door)).flatten();
             senders
                 .map(|Sender { route, .. }| {
                     ((route.from.clone(), route.outlet.clone(), route.bound.clone()), Arc::clone(route))
                 })
                 .collect()
         };
-        routes.values().map(|route| self.channels.view(route)).collect()
+        let routes: Vec<_> = routes.into_values().collect();
+        let view = |(index, route): (usize, &Arc<Route>)| {
+            let view = self.channels.view(route);
+            // A channel has two rows while its definition or its bound changes, and the first has its counts.
+            let is_repeat = routes[..index].iter().any(|earlier| earlier.shares_counts_with(route));
+            if is_repeat { view.without_counts() } else { view }
+        };
+        routes.iter().enumerate().map(view).collect()
     }
 }

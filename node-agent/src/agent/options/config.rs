@@ -27,7 +27,7 @@ use super::values::{
     accept_homes, api, bandwidth, cluster_labels, cost, data_sources, invalid_value, labels, level,
     load_step_ms, parse_join, power, relays, resources,
 };
-use super::{AgentOptions, RuntimeKind};
+use super::{AgentOptions, ClosedSenders, RuntimeKind};
 use crate::agent::carbon::CarbonSource;
 use crate::agent::energy::EnergyConfig;
 use crate::agent::host_size::host_size;
@@ -118,6 +118,8 @@ pub struct AgentConfig {
     pub pod_ip: Option<std::net::IpAddr>,
     /// Capacity of the cluster's uplink.
     pub uplink: Option<BitsPerSecond>,
+    /// Treatment of datagrams from closed sockets.
+    pub closed_senders: ClosedSenders,
     /// Lease timing.
     pub lease: LeaseConfig,
     /// The base of the timers that no `fence` copy relies on, if it is shorter than the lease.
@@ -263,6 +265,7 @@ impl AgentOptions {
             moves_per_hour,
             neighbours,
             rebalance_every: Micros::from_millis(rebalance_ms),
+            closed_senders: self.closed_senders.unwrap_or_default(),
             stop_workloads_on_exit: self.stop_workloads_on_exit,
             membership: self.profile.unwrap_or_default().config(),
             learning: self.learning.unwrap_or_default(),

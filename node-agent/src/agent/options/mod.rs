@@ -35,6 +35,17 @@ pub enum RuntimeKind {
     Kubernetes,
 }
 
+/// The fate of a datagram whose socket was closed before the agent could find its owner.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
+#[serde(rename_all = "lowercase")]
+pub enum ClosedSenders {
+    /// Drop and count it.
+    #[default]
+    Refuse,
+    /// Take it for one of the channel's sender.
+    Deliver,
+}
+
 /// Options of the node agent. Flags override environment variables, which override the configuration file.
 #[derive(Debug, Clone, Default, PartialEq, Args, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default, rename_all = "kebab-case")]
@@ -307,6 +318,11 @@ pub struct AgentOptions {
     #[arg(long, env = "CODECO_UPLINK")]
     #[serde(deserialize_with = "text_or_number")]
     pub uplink: Option<String>,
+    /// Treatment of a datagram for a channel whose socket is closed before the agent has seen its owner. With
+    /// `deliver`, any program of this machine can send such datagrams, but gets no answer. For the `process`
+    /// runtime [default: refuse].
+    #[arg(long, env = "CODECO_CLOSED_SENDERS")]
+    pub closed_senders: Option<ClosedSenders>,
     /// Duration of a node lease, in milliseconds. If a node and its lead differ, the shorter value applies
     /// [default: 2000].
     #[arg(long, env = "CODECO_LEASE_MS", value_parser = span::millis::<u64>)]

@@ -84,6 +84,22 @@ pub struct TrafficView {
     pub forbidden: Option<String>,
 }
 
+impl TrafficView {
+    /// Returns the view with all its counters at zero.
+    #[must_use]
+    pub fn without_counts(self) -> Self {
+        Self {
+            failed: 0,
+            refused: 0,
+            dropped: 0,
+            losses: Vec::new(),
+            sent: Bytes(0),
+            received: Bytes(0),
+            ..self
+        }
+    }
+}
+
 /// A measurement of the path that channels take between two nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]

@@ -45,6 +45,10 @@ function flowOf(channel: ChannelView, reports: TrafficView[]): Flow {
     traffic.some((report) => report.status === it),
   );
   if (status === undefined) return { ...flow, tone: "unknown", state: "not reported" };
+  const isLosing = traffic.some(({ losses }) => losses?.some(({ lastingSince }) => lastingSince != null));
+  if (isLosing && (status === "Up" || status === "Idle")) {
+    return { ...flow, tone: "warning", state: "losing traffic" };
+  }
   const isLate = delayUs !== undefined && channel.delayMax != null && delayUs > channel.delayMax;
   if (isLate && status !== "Down") return { ...flow, tone: "warning", state: "too slow" };
   return { ...flow, tone: TRAFFIC_TONE[status], state: words(status) };
@@ -185,6 +189,16 @@ function Drawing({ app, flows }: { app: AppView; flows: Flow[] }) {
   );
 }
 
+/** Names the reasons for a channel's losses, each with its number of connections and datagrams. */
+function lossText({ traffic }: Flow): string | undefined {
+  const losses = traffic.flatMap((report) => report.losses ?? []);
+  const parts = [...groupBy(losses, ({ reason }) => reason)].map(([reason, cases]) => {
+    const count = sum(cases, ({ connections, datagrams }) => connections + datagrams);
+    return count === 0 ? words(reason) : `${words(reason)}: ${whole(count)}`;
+  });
+  return parts.length === 0 ? undefined : parts.join(", ");
+}
+
 function Channels({ flows }: { flows: Flow[] }) {
   const total = (
     flow: Flow,
@@ -218,6 +232,7 @@ function Channels({ flows }: { flows: Flow[] }) {
           kind: "number",
           rank: "minor",
         },
+        { title: "Lost", cell: (flow) => <Prose text={lossText(flow)} />, kind: "prose", rank: "minor" },
         {
           title: "Last problem",
           cell: ({ traffic }) => <Prose text={traffic.find(({ problem }) => problem)?.problem} />,

@@ -1,0 +1,276 @@
+//! Sorts the datagrams at an entrance by the socket that has sent them. A port may pass to another program at any
+//! time, so a process's socket is looked up whenever datagrams come from it.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use codeco_actors::netma::channels::{
+    Backlog, Loss, Offered, PAYLOAD_LEN_MAX, SenderEnd, Witness, buffer_cost, find_socket,
+};
+use codeco_protocol::api::LossReason;
+use codeco_protocol::channels::FlowKind;
+use rustix::net::RecvFlags;
+use tokio::net::UdpSocket;
+use tokio::time::{Instant, sleep_until};
+
+use super::{Carrier, Door, Ground, Sender};
+use crate::agent::options::ClosedSenders;
+
+/// Maximum number of sockets that send to one entrance. It is above the number of an agent's flows, so only a
+/// flood of sockets that are still being checked reaches it.
+const CALLERS_MAX: usize = 16_384;
+/// Number of callers from which those that have ended are forgotten.
+const CALLERS_KEPT_MIN: usize = 64;
+/// Maximum number of datagrams that are read at once, and that one look at their socket serves.
+const BATCH_MAX: usize = 64;
+/// Number of batches that empty a full entrance.
+const BATCHES_MAX: usize = 256;
+/// Bytes in a batch from which the entrance may have overflowed before it. No socket holds less.
+const CROWDED_BYTES: usize = 32 << 10;
+/// Least interval between looks at all sockets, and the time that each socket adds to it.
+const SWEEP_INTERVAL_MIN: Duration = Duration::from_millis(100);
+const SWEEP_INTERVAL_PER_SOCKET: Duration = Duration::from_micros(200);
+/// Pause before a socket that was refused, or has found no receiver, gets another try.
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
+const CLOSED: &str = "its socket was closed before the agent could check it; the agent's option --closed-senders \
+                      lets such datagrams pass";
+
+/// A socket that has sent to the entrance.
+struct Caller {
+    /// Absent for a pod, and for a socket that was never seen.
+    inode: Option<u32>,
+    backlog: Arc<Backlog>,
+}
+
+impl Drop for Caller {
+    /// Its flow ends once it has sent what is waiting, also if the entrance closes.
+    fn drop(&mut self) {
+        self.backlog.close();
+    }
+}
+
+struct Sorter {
+    carrier: Arc<Carrier>,
+    door: Door,
+    socket: Arc<UdpSocket>,
+    local: SocketAddr,
+    callers: BTreeMap<SocketAddr, Caller>,
+    /// The number of callers at which the ended ones are forgotten next.
+    forget_at: usize,
+    /// The kernel's count of the datagrams that it has dropped at the entrance.
+    drops: u32,
+}
+
+/// Reads the UDP socket of an entrance. Never returns.
+pub(super) async fn receive(carrier: Arc<Carrier>, door: Door, socket: Arc<UdpSocket>, local: SocketAddr) {
+    let drops = find_socket(local, local).map_or(0, |entrance| entrance.drops);
+    let mut sorter =
+        Sorter { carrier, door, socket, local, callers: BTreeMap::new(), forget_at: CALLERS_KEPT_MIN, drops };
+    let mut next_sweep = Instant::now();
+    loop {
+        let has_sockets = sorter.sees_sockets() && !sorter.callers.is_empty();
+        tokio::select! {
+            _ = sorter.socket.peek_sender() => {}
+            () = sleep_until(next_sweep), if has_sockets => {}
+        }
+        sorter.take_batch();
+        if sorter.sees_sockets() && Instant::now() >= next_sweep {
+            sorter.sweep();
+            let sockets = u32::try_from(sorter.callers.len()).unwrap_or(u32::MAX);
+            next_sweep = Instant::now() + SWEEP_INTERVAL_MIN.max(SWEEP_INTERVAL_PER_SOCKET * sockets);
+        }
+    }
+}
+
+impl Sorter {
+    /// Returns `false` for pods, whose sockets are in networks of their own.
+    fn sees_sockets(&self) -> bool {
+        matches!(self.door, Door::Address(_))
+    }
+
+    fn inode_at(&self, peer: SocketAddr) -> Option<u32> {
+        if self.sees_sockets() { find_socket(self.local, peer).map(|socket| socket.inode) } else { None }
+    }
+
+    /// Sorts the datagrams that are waiting. Returns `true` if there may be more.
+    fn take_batch(&mut self) -> bool {
+        let mut batch = Vec::new();
+        let mut buffer = Vec::with_capacity(PAYLOAD_LEN_MAX);
+        // The kernel is asked itself, because the runtime may not have heard yet that the socket is readable.
+        while batch.len() < BATCH_MAX {
+            buffer.clear();
+            let spare = rustix::buffer::spare_capacity(&mut buffer);
+            let Ok((_, _, from)) = rustix::net::recvfrom(&*self.socket, spare, RecvFlags::DONTWAIT) else {
+                break;
+            };
+            let Some(peer) = from.and_then(|from| SocketAddr::try_from(from).ok()) else { break };
+            batch.push((peer, buffer.clone()));
+        }
+        // The look follows the read, so it finds any program that has taken a port, sent from it and kept it.
+        let mut inodes = BTreeMap::new();
+        for (peer, payload) in &batch {
+            let inode = *inodes.entry(*peer).or_insert_with(|| self.inode_at(*peer));
+            self.sort(*peer, inode, payload);
+        }
+        if batch.iter().map(|(_, payload)| buffer_cost(payload.len())).sum::<usize>() >= CROWDED_BYTES {
+            self.count_overflow();
+        }
+        batch.len() == BATCH_MAX
+    }
+
+    fn sort(&mut self, peer: SocketAddr, inode: Option<u32>, payload: &[u8]) {
+        // The last datagrams of a socket may be read after its close.
+        let known = self.callers.get(&peer).filter(|caller| inode.is_none() || caller.inode == inode);
+        let mut offered = known.map_or(Offered::Closed, |caller| caller.backlog.offer(payload));
+        if offered == Offered::Closed {
+            if !self.has_room() {
+                let detail = format!("more than {CALLERS_MAX} sockets send at once");
+                return self
+                    .carrier
+                    .count_at(&self.door, Loss::datagrams(LossReason::TooManyFlows, 1, detail));
+            }
+            let backlog = self.carrier.channels.backlog();
+            offered = backlog.offer(payload);
+            let call = Call {
+                carrier: Arc::clone(&self.carrier),
+                door: self.door.clone(),
+                entrance: Arc::downgrade(&self.socket),
+                local: self.local,
+                peer,
+                inode,
+                backlog: Arc::clone(&backlog),
+            };
+            self.callers.insert(peer, Caller { inode, backlog });
+            self.carrier.tasks.spawn(call.run());
+        }
+        if offered == Offered::Full {
+            self.count_overload(1);
+        }
+    }
+
+    fn has_room(&mut self) -> bool {
+        if self.callers.len() >= self.forget_at {
+            self.callers.retain(|_, caller| !caller.backlog.is_closed());
+            self.forget_at = (2 * self.callers.len()).clamp(CALLERS_KEPT_MIN, CALLERS_MAX);
+        }
+        self.callers.len() < CALLERS_MAX
+    }
+
+    fn count_overflow(&mut self) {
+        let Some(entrance) = find_socket(self.local, self.local) else { return };
+        let dropped = entrance.drops.wrapping_sub(self.drops);
+        self.drops = entrance.drops;
+        if dropped > 0 {
+            self.count_overload(dropped.into());
+        }
+    }
+
+    fn count_overload(&self, count: u64) {
+        let detail = "more are sent to the receiver than the channel carries";
+        self.carrier.count_at(&self.door, Loss::datagrams(LossReason::Overload, count, detail));
+    }
+
+    /// Ends the flows of closed sockets, behind all that those have sent.
+    fn sweep(&mut self) {
+        self.callers.retain(|_, caller| !caller.backlog.is_closed());
+        let is_over =
+            |peer: SocketAddr, caller: &Caller| caller.inode.is_none() || self.inode_at(peer) != caller.inode;
+        let over = self.callers.iter().filter(|(peer, caller)| is_over(**peer, caller));
+        let over: Vec<_> = over.map(|(peer, caller)| (*peer, caller.inode)).collect();
+        if over.is_empty() {
+            return;
+        }
+        for _ in 0..BATCHES_MAX {
+            if !self.take_batch() {
+                break;
+            }
+        }
+        for (peer, inode) in over {
+            if self.callers.get(&peer).is_some_and(|caller| caller.inode == inode) {
+                self.callers.remove(&peer);
+            }
+        }
+    }
+}
+
+/// The work for one caller: its check, and one flow after the other.
+struct Call {
+    carrier: Arc<Carrier>,
+    door: Door,
+    entrance: Weak<UdpSocket>,
+    local: SocketAddr,
+    peer: SocketAddr,
+    inode: Option<u32>,
+    backlog: Arc<Backlog>,
+}
+
+impl Call {
+    async fn run(self) {
+        let (sender, witness) = match self.identify().await {
+            Ok(identified) => identified,
+            Err((reason, why)) => return self.refuse(reason, &why).await,
+        };
+        let Self { carrier, entrance, local, peer, backlog, .. } = self;
+        let end = SenderEnd { entrance, local, peer, witness, backlog };
+        while !end.backlog.close_if_empty() {
+            let next_try = Instant::now() + RETRY_PAUSE;
+            if !carrier.channels.carry_udp(&sender.route, &end).await {
+                sleep_until(next_try).await;
+            }
+        }
+    }
+
+    async fn identify(&self) -> Result<(Sender, Witness), (LossReason, String)> {
+        let ground = &self.carrier.ground;
+        let senders = || self.carrier.senders_at(&self.door);
+        if self.inode.is_none() && matches!(self.door, Door::Address(_)) {
+            return self.take_unchecked();
+        }
+        match (ground.identify(senders, FlowKind::Udp, (self.peer, self.local)).await, self.inode) {
+            (Ok(sender), Some(inode)) => Ok((sender, Witness::Socket(inode))),
+            (Ok(sender), None) => {
+                let check = ground.pod_check(&sender.replica, sender.token, self.peer.ip());
+                Ok((sender, check.map_or(Witness::Closed, Witness::Pod)))
+            }
+            (Err(_), Some(inode))
+                if find_socket(self.local, self.peer).is_none_or(|it| it.inode != inode) =>
+            {
+                self.take_unchecked()
+            }
+            (Err(why), _) => Err((LossReason::Stranger, why)),
+        }
+    }
+
+    /// The kernel keeps no trace of a closed UDP socket, so only the node's operator can vouch for it.
+    fn take_unchecked(&self) -> Result<(Sender, Witness), (LossReason, String)> {
+        let is_allowed =
+            matches!(*self.carrier.ground, Ground::Processes { closed_senders: ClosedSenders::Deliver, .. });
+        let mut senders = self.carrier.senders_at(&self.door);
+        let Some(sender) = senders.pop().filter(|_| is_allowed) else {
+            return Err((LossReason::Unchecked, CLOSED.to_owned()));
+        };
+        if senders.iter().any(|other| other.route.bound != sender.route.bound) {
+            let why =
+                "its socket was closed, and the copies that may have sent it are bound to different regions";
+            return Err((LossReason::Unchecked, why.to_owned()));
+        }
+        Ok((sender, Witness::Closed))
+    }
+
+    async fn refuse(&self, reason: LossReason, why: &str) {
+        let count = || {
+            let dropped = self.backlog.clear();
+            if dropped > 0 {
+                let detail = format!("refused {}: {why}", self.peer.ip());
+                self.carrier.count_at(&self.door, Loss::datagrams(reason, dropped, detail));
+            }
+        };
+        count();
+        // The pause spares a flood from one socket a check for each datagram.
+        tokio::time::sleep(RETRY_PAUSE).await;
+        self.backlog.close();
+        count();
+    }
+}
