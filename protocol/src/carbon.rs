@@ -1,10 +1,12 @@
 //! The carbon intensity of electricity over time, and accounts of energy and carbon.
 
+use std::fmt;
 use std::ops::{Add, AddAssign};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::extension::{Content, numbers};
 use crate::units::{MicroGrams, MicroJoules, WallTime};
 
 /// Maximum number of steps in a forecast: a day in steps of five minutes.
@@ -60,6 +62,82 @@ impl CarbonForecast {
     pub fn steps(&self) -> impl Iterator<Item = (WallTime, u16)> {
         let start_of = |index: u64| WallTime(self.start.0.saturating_add(index.saturating_mul(self.step_ms)));
         (0..).map(start_of).zip(self.values.iter().copied())
+    }
+}
+
+/// The way in which an agent reads its source of carbon intensities.
+#[derive(Clone, PartialEq, Eq, prost::Message, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct CarbonReading {
+    /// The last table that could be read, if the source is a file.
+    #[prost(message, optional, tag = "1")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub table: Option<CarbonTable>,
+    /// Assumptions that the source does not confirm, each with its remedy.
+    #[prost(string, repeated, tag = "2")]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub doubts: Vec<String>,
+    /// The reason why the source gives no new values.
+    #[prost(string, optional, tag = "3")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub problem: Option<String>,
+}
+
+impl Content for CarbonReading {
+    const NUMBER: u16 = numbers::CARBON_READING;
+}
+
+/// The parts of a table of carbon intensities that were taken.
+#[derive(Clone, PartialEq, Eq, prost::Message, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct CarbonTable {
+    /// Name of the column with the intensity, or its number from 1.
+    #[prost(string, tag = "1")]
+    pub column: String,
+    /// The column that fills the rows without a measured value.
+    #[prost(string, optional, tag = "2")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub forecast_column: Option<String>,
+    /// Unit of the values in the table, such as `lb/MWh`.
+    #[prost(string, tag = "3")]
+    pub unit: String,
+    /// The zone, if the table names any.
+    #[prost(string, optional, tag = "4")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub zone: Option<String>,
+    /// The column with the time, or those with the date and the time of day. A constant has none.
+    #[prost(string, optional, tag = "5")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time_column: Option<String>,
+    /// The time zone in which the times were read, in words.
+    #[prost(string, optional, tag = "6")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time_zone: Option<String>,
+    /// The usual time between two rows.
+    #[prost(uint64, optional, tag = "7")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub step_ms: Option<u64>,
+    /// Number of the zone's rows that have no value, repeat a time, or have one that the clocks skip.
+    #[prost(uint64, tag = "8")]
+    pub rows_skipped: u64,
+}
+
+impl fmt::Display for CarbonTable {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "column {:?}", self.column)?;
+        if let Some(forecast) = &self.forecast_column {
+            write!(f, ", else {forecast:?}")?;
+        }
+        write!(f, "; unit {}; zone {}", self.unit, self.zone.as_deref().unwrap_or("not named"))?;
+        if let Some((column, zone)) = self.time_column.as_ref().zip(self.time_zone.as_ref()) {
+            write!(f, "; times from {column:?}; time zone {zone}")?;
+        }
+        match self.step_ms {
+            Some(step_ms) if step_ms.is_multiple_of(60_000) => write!(f, "; step {} min", step_ms / 60_000)?,
+            Some(step_ms) => write!(f, "; step {} s", step_ms / 1_000)?,
+            None => f.write_str("; a constant")?,
+        }
+        write!(f, "; rows skipped: {}", self.rows_skipped)
     }
 }
 

@@ -82,6 +82,8 @@ pub mod numbers {
         WITHOUT_SOURCE = 130;
         /// Field of `Accepted`: [`crate::sources::ServedSource`].
         SERVED_SOURCE = 140;
+        /// Field of the fact `Carbon`: [`crate::carbon::CarbonReading`].
+        CARBON_READING = 170;
         /// Field of the fact about a host: [`crate::gossip::NodeAddresses`].
         NODE_ADDRESSES = 195;
 

@@ -8,8 +8,10 @@ use codeco_protocol::atomic_file::{self, Durability};
 use codeco_protocol::carbon::Consumption;
 use codeco_tests::{Fleet, FleetShape, Lease, Story, story};
 
-pub(crate) const STORIES: &[Story] =
-    &[story!(greenness_follows_clean_electricity_and_its_accounts_add_up, members: 5)];
+pub(crate) const STORIES: &[Story] = &[
+    story!(greenness_follows_clean_electricity_and_its_accounts_add_up, members: 5),
+    story!(table_is_explained_and_a_job_between_two_readings_gets_its_carbon, members: 2),
+];
 
 fn manifest(name: &str, restart: &str, placement: &str) -> String {
     format!(
@@ -158,4 +160,51 @@ fn greenness_follows_clean_electricity_and_its_accounts_add_up() {
     for (app, cluster) in [("batch", &first), ("follows", &first), ("stays", &second)] {
         await_cluster(&fleet, app, cluster);
     }
+}
+
+/// Waits until a command prints all of `parts`, whatever its exit code.
+fn await_output(fleet: &Fleet, arguments: &[&str], parts: &[&str]) {
+    let printed = fleet.until(&format!("{arguments:?} prints {parts:?}"), |fleet| {
+        let output = fleet.output_of(arguments).map_err(|error| error.to_string())?;
+        if parts.iter().all(|part| output.contains(part)) { Ok(()) } else { Err(output) }
+    });
+    printed.unwrap();
+}
+
+fn table_is_explained_and_a_job_between_two_readings_gets_its_carbon() {
+    let folder = codeco_tests::folder("codeco-carbon-").unwrap();
+    let table = folder.path().join("grid.csv");
+    let write = |text: &str| {
+        atomic_file::replace(&table, text.as_bytes(), atomic_file::ORDINARY, Durability::Unsynced).unwrap()
+    };
+    write("zone,mean,marginal\nSE,10,20\n");
+    let fleet =
+        Fleet::start_placed(FleetShape { clusters: 1, nodes: 1, lease: Lease::Short }, false, |local| {
+            local.add_agent_args(0, ["--carbon-file", table.to_str().unwrap(), "--carbon-zone", "PL"]);
+            local.add_agent_args(0, ["--carbon-column", "marginal", "--carbon-unit", "lb/MWh"]);
+            local.add_agent_args(0, ["--energy-ms", "2000", "--power-watts", "40,160", "--rapl", "none"]);
+        })
+        .unwrap();
+    let cluster = format!("cluster/{}", fleet.local.agents()[0].cluster);
+    let views = [&["describe", &cluster][..], &["get", "events"], &["doctor"]];
+    for view in views {
+        await_output(&fleet, view, &["name one with --carbon-zone, such as SE"]);
+    }
+    write("zone,mean,marginal\nSE,10,20\nPL,700,900\n");
+    for view in views {
+        await_output(&fleet, view, &["column \"marginal\"; unit lb/MWh; zone PL"]);
+    }
+    await_output(&fleet, views[0], &["408 g/kWh"]);
+
+    let job = manifest("brief", "OnFailure", "").replace("infinity", "'0.05'");
+    fleet.codeco(&["apply", "-f", &fleet.write_manifest("brief", &job).unwrap()]).unwrap();
+    let counted = fleet.until("the job has energy and carbon", |fleet| {
+        let energy = fleet.apps().unwrap().remove(0).energy;
+        if energy.unknown_on.is_empty() && energy.total().carbon().is_some() {
+            Ok(())
+        } else {
+            Err(format!("{energy:?}"))
+        }
+    });
+    counted.unwrap();
 }

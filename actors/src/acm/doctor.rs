@@ -91,6 +91,7 @@ pub async fn check_up(member: &Arc<Member>) -> CheckUp {
     checks.extend(RelayStatus::of(member).check());
     checks.extend(member.components.get::<GuardCheck>().0.get().map(|check| check()));
     checks.extend(crate::mdm::sources::checks(member));
+    checks.extend(member.components.get::<CarbonCheck>().0.get().and_then(|check| check()));
     checks.extend(check_classes(member));
     checks.extend(codeco_fabric::monitoring::RemoteWrite::check_of(member));
     checks.extend(member.components.get::<super::history::HistoryCheck>().latest());
@@ -118,6 +119,14 @@ struct AddonChecks(OnceLock<Box<dyn Fn() -> Vec<CheckView> + Send + Sync>>);
 /// Gives a hub its checks as an add-on of Open Cluster Management. Only the first call counts.
 pub fn set_addon_checks(member: &Member, checks: impl Fn() -> Vec<CheckView> + Send + Sync + 'static) {
     let _ = member.components.get::<AddonChecks>().0.set(Box::new(checks));
+}
+
+#[derive(Default)]
+struct CarbonCheck(OnceLock<Box<dyn Fn() -> Option<CheckView> + Send + Sync>>);
+
+/// Gives an agent the check of its source of carbon intensities. Only the first call counts.
+pub fn set_carbon_check(member: &Member, check: impl Fn() -> Option<CheckView> + Send + Sync + 'static) {
+    let _ = member.components.get::<CarbonCheck>().0.set(Box::new(check));
 }
 
 #[derive(Default)]

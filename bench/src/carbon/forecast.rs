@@ -6,7 +6,7 @@
 
 use std::path::{Path, PathBuf};
 
-use codeco_actors::mdm::energy::{Intensity, read_intensities};
+use codeco_actors::mdm::energy::{Intensity, TableOptions, read_table};
 use codeco_placement::ranking::carbon::cleaner_start;
 use codeco_protocol::carbon::CarbonForecast;
 use codeco_protocol::text;
@@ -56,7 +56,8 @@ fn time_of(hour: usize) -> WallTime {
 /// Reads the intensity of each hour.
 fn read_hours(path: &Path) -> Result<Vec<u16>, String> {
     let table = text::read_file(path, FILE_BYTES_MAX).map_err(|error| error.to_string())?;
-    let Intensity::Timed { points, .. } = read_intensities(&table, None)? else {
+    let table = read_table(table.as_bytes(), &TableOptions::default()).map_err(|error| error.to_string())?;
+    let Intensity::Timed { points, .. } = table.intensity else {
         return Err("it has no times".into());
     };
     if points.len() < 2 * WEEK_HOURS || points.windows(2).any(|pair| pair[1].0.0 - pair[0].0.0 != HOUR_MS) {

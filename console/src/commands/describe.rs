@@ -437,6 +437,7 @@ fn node_fields(node: &NodeView, now: WallTime) -> Fields {
 }
 
 fn cluster_fields(cluster: &ClusterView) -> Fields {
+    let reading = cluster.carbon_reading.clone().unwrap_or_default();
     Fields::default()
         .with("Name", &cluster.name)
         .with("Status", format!("{:?}", cluster.status))
@@ -457,6 +458,9 @@ fn cluster_fields(cluster: &ClusterView) -> Fields {
             "Intensity",
             cluster.carbon_intensity.map_or("unknown".to_owned(), |grams| format!("{grams} g/kWh")),
         )
+        .if_known("Carbon table", reading.table.map(|table| table.to_string()))
+        .if_known("Carbon doubts", Some(reading.doubts.join("; ")).filter(|doubts| !doubts.is_empty()))
+        .if_known("Carbon problem", reading.problem)
         .with("Seen", format!("{} ago", age(cluster.age_ms)))
 }
 

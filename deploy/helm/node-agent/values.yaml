@@ -83,6 +83,20 @@ kepler:
   enabled: false
   port: 28282
 
+# A table of carbon intensities (docs/energy.md). Set the values after `file` only if an event asks for them.
+carbon:
+  # Its path, such as /etc/codeco/grid.csv for the key grid.csv of files.configMap.
+  file: ""
+  zone: ""
+  column: ""
+  timeColumn: ""
+  # Such as lb/MWh.
+  unit: ""
+  # Such as Europe/Berlin.
+  timeZone: ""
+  # day-first or month-first.
+  dateOrder: ""
+
 # Folder of each node for what its agent must not lose: who it is, and what it has promised.
 stateFolder: /var/lib/codeco/agent
 

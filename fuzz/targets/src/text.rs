@@ -138,11 +138,12 @@ pub(crate) mod features {
 
 /// Parses tables of carbon intensities, and forecasts from them.
 pub(crate) mod intensities {
-    use codeco_actors::mdm::energy::read_intensities;
+    use codeco_actors::mdm::energy::{Table, TableOptions, read_table};
     use codeco_protocol::units::WallTime;
 
     pub(crate) fn run(data: &[u8]) {
-        let Ok(intensity) = read_intensities(&String::from_utf8_lossy(data), Some("de")) else { return };
+        let options = TableOptions { region: Some("de".into()), ..TableOptions::default() };
+        let Ok(Table { intensity, .. }) = read_table(data, &options) else { return };
         // The first time is within the seeds' tables.
         for now in [1_793_867_000_000, 0, 1 << 50].map(WallTime) {
             assert!(intensity.forecast(now).is_none_or(|forecast| forecast.is_valid()), "{intensity:?}");
@@ -155,6 +156,8 @@ pub(crate) mod intensities {
             "319\n",
             "1793865600\t320\r\n1793869200\t251\r\n",
             "Title;;\nDate;Zone;kg CO2 per kWh\n2026-11-05 09:00+01:00;DE;0,320\n2026-11-05T09:00Z;FR;0,04\n",
+            "sep=;\nDate;Time (Europe/Berlin);Actual lb/MWh;Forecast lb/MWh\n10/25/26;2:30 AM;\"1.050\";\n10/25/26;2:30 AM;NA;980,5\n",
+            "DATE & TIME (UTC+1),intensity,unit\n05-Nov-2026 08:00:00.5 - 09:00,300,g/kWh\n",
             "Region,\"gCO₂eq/kWh (direct)\"\nde,400\nfr,50\n",
         ]
         .map(|text| text.as_bytes().to_vec())

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use codeco_protocol::carbon::CarbonForecast;
+use codeco_protocol::carbon::{CarbonForecast, CarbonReading};
 use codeco_protocol::claims::{Claims, NODE_CLAIMS_MAX};
 use codeco_protocol::extension::Extensions;
 use codeco_protocol::gossip;
@@ -158,6 +158,12 @@ impl View {
             Some(Fact::Carbon(forecast)) if forecast.is_valid() => Some(forecast),
             _ => None,
         }
+    }
+
+    /// Returns the way in which the member reads its carbon intensities. It counts only while the member leads.
+    #[must_use]
+    pub fn carbon_reading(&self) -> Option<CarbonReading> {
+        self.fields(&FactKey::Carbon)?.get().ok()?
     }
 
     /// Returns the addresses of the member's Kubernetes node; `None` if they are unknown.

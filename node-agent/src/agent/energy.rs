@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use codeco_actors::mdm::energy::{
-    Accounts, BODY_MAX, EnergyThrottle, Meter, MeteredReplica, NodeConsumption, PodName, PowerRange, Reading,
-    power_at, read_kepler,
+    Accounts, BODY_MAX, EnergyThrottle, Meter, MeteredReplica, NodeConsumption, PodName, PowerRange,
+    Presence, Reading, power_at, read_kepler,
 };
 use codeco_actors::pdlc::sampler::Sampler;
 use codeco_actors::swm::LedgerRef;
@@ -25,6 +25,7 @@ use codeco_protocol::atomic_file::{self, Durability};
 use codeco_protocol::gossip::{AccountsFact, AppEnergy, EnergyFact, EnergySource, Fact, FactKey};
 use codeco_protocol::units::{BootTime, Micros, MilliCpu, MilliWatts};
 use codeco_protocol::wire::{self, WireMessage as _};
+use codeco_protocol::workload::Workload;
 use parking_lot::Mutex;
 
 use super::accounts;
@@ -32,7 +33,6 @@ use super::carbon::Carbon;
 use super::options::{AgentConfig, RuntimeKind};
 use super::rapl::{self, Registers};
 use super::workloads::Workloads;
-use crate::replica::RunningReplica;
 use crate::runtime::kubernetes::{KubernetesRuntime, pod_name};
 
 /// Timeout for Kepler's complete response.
@@ -103,6 +103,19 @@ pub(super) fn power_from_labels(labels: &[(String, String)]) -> Option<(MilliWat
         );
     }
     range
+}
+
+/// Converts a copy to its entry for the accounts.
+pub(super) fn metered(workload: &Workload) -> MeteredReplica {
+    let spec = &workload.spec;
+    MeteredReplica {
+        app: workload.replica.app,
+        name: (spec.namespace.to_string(), spec.app.to_string()),
+        service: workload.replica.service.to_string(),
+        cpu: spec.resources.cpu,
+        presence: Presence::WHOLE,
+        pod: Some(PodName { namespace: spec.namespace.to_string(), name: pod_name(workload) }),
+    }
 }
 
 /// The place of Kepler's metrics.
@@ -182,6 +195,8 @@ struct State {
     saved_at: Option<BootTime>,
     /// Most recent power reading.
     power: Option<MilliWatts>,
+    /// The same, but kept while the source fails.
+    last_power: Option<MilliWatts>,
     /// The idle and full-load power reported to placement.
     reported_range: Option<(MilliWatts, MilliWatts)>,
     /// The reason why there is no current reading, or empty after a successful one.
@@ -227,6 +242,7 @@ impl Energy {
             sampler: Sampler::new(config.load_replay.clone()),
             saved_at: None,
             power: None,
+            last_power: None,
             reported_range: None,
             last_error,
             failures: 0,
@@ -244,29 +260,19 @@ impl Energy {
         })
     }
 
-    /// Converts a running replica to its entry for the accounts.
-    fn to_metered(&self, replica: &RunningReplica) -> MeteredReplica {
-        let workload = &replica.workload;
-        let spec = &workload.spec;
-        // Only Kepler measures the energy of individual pods.
-        let is_measured_per_pod = self.runs_pods && self.reader.source() == Some(EnergySource::Kepler);
-        MeteredReplica {
-            app: workload.replica.app,
-            name: (spec.namespace.to_string(), spec.app.to_string()),
-            service: workload.replica.service.to_string(),
-            cpu: spec.resources.cpu,
-            pod: is_measured_per_pod
-                .then(|| PodName { namespace: spec.namespace.to_string(), name: pod_name(workload) }),
-        }
-    }
-
     /// Reads the source once, blocking. Returns facts if there is a change worth publishing.
     fn sample(
         &self,
-        replicas: Vec<MeteredReplica>,
+        now: BootTime,
+        mut replicas: Vec<MeteredReplica>,
         capacity: MilliCpu,
     ) -> Option<(EnergyFact, Option<AccountsFact>)> {
-        let now = boot_now();
+        // Only Kepler measures the energy of individual pods.
+        if !self.runs_pods || self.reader.source() != Some(EnergySource::Kepler) {
+            for replica in &mut replicas {
+                replica.pod = None;
+            }
+        }
         let mut state = self.state.lock();
         let state = &mut *state;
         // The argument is the number of the current step of the load history.
@@ -275,6 +281,7 @@ impl Energy {
             Ok(Some(reading)) => {
                 let (mut by_pod, intensity) = (Default::default(), self.carbon.intensity());
                 state.power = state.meter.record_by_pod(&reading, &mut by_pod);
+                state.last_power = state.power;
                 state.accounts.update(
                     wall_now(),
                     &state.meter,
@@ -338,13 +345,14 @@ impl Energy {
             }
             EnergyReader::Rapl(registers) => NodeConsumption::Counters(registers.read()?),
             EnergyReader::Curve(idle, full) => {
-                // The first sample only sets the baseline for measuring the load.
-                let Some(load) = load else { return Ok(None) };
+                // The first sample has no load. It counts no energy either, and only begins the first interval.
+                let begins = state.meter.last_read_at().is_none();
+                let Some(load) = load.or(begins.then_some(0.0)) else { return Ok(None) };
                 NodeConsumption::Power(power_at(*idle, *full, load))
             }
             EnergyReader::Unavailable(_) => return Ok(None),
         };
-        Ok(Some(Reading { at, source, node, pods, replicas, capacity }))
+        Ok(Some(Reading { at, source, node, pods, replicas, capacity, last_power: state.last_power }))
     }
 
     /// Saves the accounts atomically, at most once per `SAVE_EVERY`. They are not synced, because readers
@@ -474,10 +482,16 @@ impl Routine for EnergyRoutine {
         // Skip this sample if the running replicas are unknown. The next sample covers the gap.
         let Ok(running) = workloads.runtime.list().await else { return Ok(()) };
         let running = running.iter().filter(|replica| !replica.phase.is_ended());
-        let replicas = running.map(|replica| energy.to_metered(replica)).collect();
+        let running =
+            running.map(|it| ((it.workload.replica.clone(), it.workload.token), metered(&it.workload)));
+        let now = boot_now();
+        // Without a source no reading will come for which ended copies could wait.
+        let last_reading =
+            energy.reader.source().map_or(Some(now), |_| energy.state.lock().meter.last_read_at());
+        let replicas = workloads.stints.lock().since(last_reading, now, running.collect());
         let capacity = member.fact().node.map_or(energy.capacity, |node| node.capacity.cpu);
         let shared = Arc::clone(energy);
-        let sampling = tokio::task::spawn_blocking(move || shared.sample(replicas, capacity));
+        let sampling = tokio::task::spawn_blocking(move || shared.sample(now, replicas, capacity));
         if let Some((fact, accounts)) = sampling.await.map_err(|e| e.to_string())? {
             if let Some(accounts) = accounts {
                 member.shared_state.publish_sample(&FactKey::Accounts, Fact::Accounts(Box::new(accounts)));

@@ -19,6 +19,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use codeco_actors::mdm::energy::Stints;
 use codeco_fabric::clock::{boot_now, wall_now};
 use codeco_fabric::cores::shell::{CoreMessage, InputBatcher};
 use codeco_fabric::evidence::NewEvent;
@@ -128,6 +129,8 @@ pub(super) struct Workloads {
     /// dropped halfway may leave a copy that is listed and never runs.
     pub(super) tasks: TaskGroup,
     pub(super) run_log: Arc<RunLog>,
+    /// The times for which the copies have run, until their energy is counted.
+    pub(super) stints: Mutex<Stints<(ReplicaId, Token)>>,
     runs: Mutex<BTreeMap<ReplicaId, RunStatus>>,
     // The copies that should run. Each has a gate: a lock that is held while the copy is being started.
     wanted: DesiredCopies,
@@ -154,6 +157,7 @@ impl Workloads {
             ledger: OnceLock::new(),
             ledger_inputs: InputBatcher::default(),
             tasks: TaskGroup::default(),
+            stints: Mutex::default(),
             runs: Mutex::default(),
             wanted: DesiredCopies::default(),
             probation_started: Notify::new(),
@@ -219,6 +223,7 @@ impl Workloads {
     fn forget(&self, replica: &ReplicaId, token: Token) {
         self.promises.remove(replica, token);
         self.followed.remove(replica, token);
+        self.stints.lock().note_removal(boot_now(), &(replica.clone(), token));
         let mut runs = self.runs();
         if runs.get(replica).is_some_and(|run| run.token == token) {
             runs.remove(replica);
@@ -278,6 +283,7 @@ impl Workloads {
         if self.member.rules().get().is_some_and(|rules| !rules.is_privileged(&workload.spec.namespace)) {
             self.runtime.confine(&mut confined);
         }
+        self.stints.lock().announce(boot_now(), (replica.clone(), token), super::energy::metered(&confined));
         match self.start_with_sources(confined).await {
             Ok(()) => {
                 self.update_run(&replica, token, |run| run.since = wall_now());

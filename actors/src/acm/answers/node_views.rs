@@ -242,6 +242,7 @@ pub(super) fn cluster_views(
                     carbon_intensity: view
                         .carbon()
                         .and_then(|forecast| forecast.at(codeco_fabric::clock::wall_now())),
+                    carbon_reading: view.carbon_reading(),
                     age_ms: view.age(now).0 / 1_000,
                 },
             );
@@ -290,6 +291,7 @@ pub(super) fn blank_cluster(name: &ClusterName, status: ClusterStatus) -> Cluste
         labels: BTreeMap::new(),
         energy: None,
         carbon_intensity: None,
+        carbon_reading: None,
         age_ms: 0,
     }
 }

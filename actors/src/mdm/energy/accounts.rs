@@ -55,7 +55,7 @@ impl AppAccount {
         for replica in replicas {
             let measured = replica.pod.as_ref().map(|pod| by_pod.get(pod).map_or(0, |energy| energy.0));
             let weight = weights.entry(&replica.service).or_default();
-            *weight = weight.saturating_add(measured.unwrap_or(replica.cpu.0));
+            *weight = weight.saturating_add(measured.unwrap_or(replica.presence.weigh(replica.cpu)));
         }
         // The last count of a pod arrives after its end, and goes by the weights from before.
         if weights.is_empty() {
@@ -156,7 +156,7 @@ mod tests {
     use codeco_protocol::gossip::EnergySource;
     use codeco_protocol::units::{BootTime, MilliCpu};
 
-    use super::super::{CounterKind, NodeConsumption, Reading, Zone};
+    use super::super::{CounterKind, NodeConsumption, Presence, Reading, Zone};
     use super::*;
 
     const STEP_SECONDS: u64 = 30;
@@ -164,7 +164,14 @@ mod tests {
 
     fn replica(app: u128, service: &str, cpu: u64) -> MeteredReplica {
         let (name, service) = (("default".to_owned(), format!("app-{app}")), service.to_owned());
-        MeteredReplica { app: AppUid(app), name, service, cpu: MilliCpu(cpu), pod: None }
+        MeteredReplica {
+            app: AppUid(app),
+            name,
+            service,
+            cpu: MilliCpu(cpu),
+            presence: Presence::WHOLE,
+            pod: None,
+        }
     }
 
     fn hourly(hour: u64) -> u16 {
@@ -194,6 +201,7 @@ mod tests {
                 pods: BTreeMap::new(),
                 replicas: all.into_iter().filter(|_| random.u8(..4) > 0).collect(),
                 capacity: MilliCpu(4_000),
+                last_power: None,
             };
             match step % STEPS_PER_HOUR {
                 10 => saved = (meter.clone(), accounts.clone()),

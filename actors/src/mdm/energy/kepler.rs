@@ -5,7 +5,7 @@
 //!
 //! | | of the node | of a pod |
 //! |---|---|---|
-//! | from 0.10 | `kepler_node_cpu_joules_total`, by `zone`: a register of the hardware | `kepler_pod_cpu_joules_total`, by `zone` |
+//! | from 0.10 | `kepler_node_cpu_joules_total`, by `zone`: a register of the hardware | `kepler_pod_cpu_joules_total`, by `zone`; `kepler_pod_gpu_joules_total` |
 //! | before | `kepler_node_{package,dram,other,gpu}_joules_total`, by `mode` | `kepler_container_joules_total`, `mode="dynamic"` |
 //!
 //! A zone is a part of the hardware with its own energy counter. Zones overlap: `psys` covers everything the
@@ -30,6 +30,7 @@ const COUNTERS_MAX: usize = 128;
 
 const NODE: &str = "kepler_node_cpu_joules_total";
 const POD: &str = "kepler_pod_cpu_joules_total";
+const POD_GPU: &str = "kepler_pod_gpu_joules_total";
 const LEGACY_CONTAINER: &str = "kepler_container_joules_total";
 /// The node metrics of Kepler before 0.10 ("legacy"), each with its zone.
 const LEGACY_NODE: [(&str, &str); 4] = [
@@ -108,24 +109,32 @@ pub fn read_kepler(
             NODE => {
                 let (zone, path) = (sample.label("zone"), sample.label("path"));
                 let path = path.rsplit('/').next().unwrap_or_default();
-                let kind = CounterKind::Register(largest(path));
+                let kind = if path.starts_with("aggregated-") {
+                    CounterKind::SumOfRegisters
+                } else {
+                    CounterKind::Register(largest(path))
+                };
                 let name = format!("{zone} {path}");
                 zones.insert((zone_type(&zone), name.clone()), Zone { name, value: sample.value, kind });
             }
-            POD | LEGACY_CONTAINER => {
+            POD | POD_GPU | LEGACY_CONTAINER => {
                 found.has_pods = true;
                 let namespace_label =
-                    if sample.name == POD { "pod_namespace" } else { "container_namespace" };
+                    if sample.name == LEGACY_CONTAINER { "container_namespace" } else { "pod_namespace" };
                 let pod =
                     PodName { namespace: sample.label(namespace_label), name: sample.label("pod_name") };
                 // Kepler before 0.10 also attributes a share of the node's idle power to each container.
                 if sample.label("mode") == "idle" || !wanted(&pod) {
                     continue;
                 }
-                let (zone, container) = (sample.label("zone"), sample.label("container_id"));
+                let (zone, part) = if sample.name == POD_GPU {
+                    ("gpu".to_owned(), sample.label("gpu"))
+                } else {
+                    (sample.label("zone"), sample.label("container_id"))
+                };
                 let counters = pods.entry(pod).or_default();
                 // A pod that has just ended may be listed twice, with different `state` labels.
-                let highest = counters.entry((zone_type(&zone), zone + &container)).or_default();
+                let highest = counters.entry((zone_type(&zone), zone + &part)).or_default();
                 *highest = sample.value.max(*highest);
                 if counters.len() > COUNTERS_MAX {
                     return Err(error_here(format!("more than {COUNTERS_MAX} counters of one pod")));

@@ -15,7 +15,7 @@ use codeco_protocol::ids::AppUid;
 use codeco_protocol::units::{BootTime, MicroJoules, Micros, MilliCpu, MilliWatts};
 use codeco_protocol::wire::WireMessage;
 
-use super::counter::{CounterKind, increase};
+use super::counter::{CounterKind, increase, is_jump};
 
 /// Maximum number of tracked pods; more than kubelet runs on a node.
 const PODS_MAX: usize = 2_048;
@@ -54,7 +54,26 @@ pub enum NodeConsumption {
     Power(MilliWatts),
 }
 
-/// A running replica.
+/// The part of the time between two readings for which a replica has run, in millionths.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Presence(u64);
+
+impl Presence {
+    /// All of the time.
+    pub const WHOLE: Self = Self(1_000_000);
+
+    pub(super) fn of(part: Micros, whole: Micros) -> Self {
+        let millionths = (u128::from(part.0) * u128::from(Self::WHOLE.0)).checked_div(u128::from(whole.0));
+        Self(millionths.and_then(|it| u64::try_from(it).ok()).unwrap_or(u64::MAX).min(Self::WHOLE.0))
+    }
+
+    /// Returns the mean of a CPU request over the time, in millionths of a millicore.
+    pub(super) fn weigh(self, cpu: MilliCpu) -> u64 {
+        cpu.0.saturating_mul(self.0)
+    }
+}
+
+/// A replica that has run since the last reading.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MeteredReplica {
     /// The replica's application.
@@ -65,6 +84,8 @@ pub struct MeteredReplica {
     pub service: String,
     /// The replica's CPU request.
     pub cpu: MilliCpu,
+    /// The time for which it has run.
+    pub presence: Presence,
     /// The replica's pod, if the source has per-pod counters.
     pub pod: Option<PodName>,
 }
@@ -80,10 +101,12 @@ pub struct Reading {
     pub node: NodeConsumption,
     /// Counters of each pod, keyed by zone and container.
     pub pods: BTreeMap<PodName, BTreeMap<String, MicroJoules>>,
-    /// The running replicas.
+    /// The replicas that have run since the last reading.
     pub replicas: Vec<MeteredReplica>,
     /// The node's CPU capacity.
     pub capacity: MilliCpu,
+    /// The node's power at the last reading, if that gave one. It tells the jump of a counter from energy.
+    pub last_power: Option<MilliWatts>,
 }
 
 /// Energy used by one application on this node.
@@ -150,6 +173,12 @@ impl Meter {
         self
     }
 
+    /// Returns the time of the last reading in this boot.
+    #[must_use]
+    pub fn last_read_at(&self) -> Option<BootTime> {
+        self.last_read_at
+    }
+
     /// Returns `true` if the pod's counters are tracked.
     #[must_use]
     pub fn is_tracking(&self, pod: &PodName) -> bool {
@@ -178,7 +207,7 @@ impl Meter {
         self.readings += 1;
         let previous_at = self.last_read_at.replace(reading.at);
         let span = previous_at.map(|previous_at| reading.at.since(previous_at));
-        let (used, is_complete) = self.node_energy_used(&reading.node, span);
+        let (used, is_complete) = self.node_energy_used(reading, span);
         *self.node.entry(reading.source).or_default() += used;
         self.track_pods(reading);
         self.count_pods(reading, by_pod);
@@ -189,12 +218,8 @@ impl Meter {
     }
 
     /// Returns the energy the node used since the last reading, and `true` if that figure is complete.
-    fn node_energy_used(
-        &mut self,
-        consumption: &NodeConsumption,
-        span: Option<Micros>,
-    ) -> (MicroJoules, bool) {
-        let zones = match consumption {
+    fn node_energy_used(&mut self, reading: &Reading, span: Option<Micros>) -> (MicroJoules, bool) {
+        let zones = match &reading.node {
             NodeConsumption::Power(power) => {
                 let span = span.unwrap_or_default();
                 let was_running = span <= PAUSE_MAX;
@@ -210,7 +235,10 @@ impl Meter {
                 is_complete = false;
                 continue;
             };
-            match increase(zone.kind, last, zone.value) {
+            let is_energy = |grown: &MicroJoules| {
+                !is_jump(zone.kind, *grown, span.unwrap_or_default(), reading.last_power)
+            };
+            match increase(zone.kind, last, zone.value).filter(is_energy) {
                 Some(grown) => used += grown,
                 None => (is_complete, self.gaps) = (false, self.gaps + 1),
             }
@@ -257,15 +285,16 @@ impl Meter {
         }
     }
 
-    /// Attributes the node's energy to replicas without pod counters, in proportion to their CPU requests.
-    /// The share of unrequested CPU goes to no application.
+    /// Attributes the node's energy to replicas without pod counters, in proportion to their CPU requests and
+    /// the time for which they have run. The share of unrequested CPU goes to no application.
     fn split_by_cpu_request(&mut self, reading: &Reading, used: MicroJoules) {
         // A share computed here is labelled `Rapl` even if the source is Kepler, whose node counters are the
         // CPU's RAPL registers. `Kepler` sorts before `Rapl`, so `max` changes no other source.
         let source = reading.source.max(EnergySource::Rapl);
         for replica in reading.replicas.iter().filter(|replica| replica.pod.is_none()) {
-            let share = u128::from(used.0) * u128::from(replica.cpu.0.min(reading.capacity.0));
-            let share = share.checked_div(u128::from(reading.capacity.0)).unwrap_or(0);
+            let weight = replica.presence.weigh(MilliCpu(replica.cpu.0.min(reading.capacity.0)));
+            let share = u128::from(used.0) * u128::from(weight);
+            let share = share.checked_div(u128::from(Presence::WHOLE.weigh(reading.capacity))).unwrap_or(0);
             let share = MicroJoules(u64::try_from(share).unwrap_or(u64::MAX));
             // Zero means not measured yet, and must not be recorded as zero use.
             if used.0 > 0 {

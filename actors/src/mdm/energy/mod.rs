@@ -9,10 +9,11 @@
 //! | `accounts` | energy and carbon of the node, its services and its idle part |
 //! | `counter` | increase of one counter across resets and wrap-arounds |
 //! | `intensity` | carbon intensity over time, and its forecast |
-//! | `intensity_table` | parser for files with intensities |
 //! | `kepler` | parser for both generations of Kepler's metrics |
 //! | `meter` | energy totals of the node and its applications |
 //! | `range` | idle and full-load power, learnt from measurements |
+//! | `stints` | the time for which each copy has run since the last reading |
+//! | `table` | reader for files with intensities |
 //! | `throttle` | rate limit for publishing energy facts |
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
@@ -20,17 +21,19 @@
 mod accounts;
 mod counter;
 mod intensity;
-mod intensity_table;
 mod kepler;
 mod meter;
 mod range;
+mod stints;
+mod table;
 mod throttle;
 
 pub use accounts::Accounts;
 pub use counter::CounterKind;
 pub use intensity::Intensity;
-pub use intensity_table::read_intensities;
 pub use kepler::{BODY_MAX, Exposition, KeplerError, read_kepler};
-pub use meter::{AppAccount, Meter, MeteredReplica, NodeConsumption, PodName, Reading, Zone};
+pub use meter::{AppAccount, Meter, MeteredReplica, NodeConsumption, PodName, Presence, Reading, Zone};
 pub use range::{PowerRange, power_at};
+pub use stints::Stints;
+pub use table::{DateOrder, Doubt, TABLE_BYTES_MAX, Table, TableError, TableOptions, Unit, read_table};
 pub use throttle::EnergyThrottle;

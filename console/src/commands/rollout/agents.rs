@@ -163,6 +163,7 @@ mod tests {
             clusters.push(ClusterView {
                 energy: None,
                 carbon_intensity: None,
+                carbon_reading: None,
                 name,
                 status,
                 labels: labels.into_iter().collect(),

@@ -10,6 +10,7 @@ nodeSelector: {applications: "true"}
 tolerations: [{operator: Exists}]
 guard: {enabled: true, criSocket: /run/k3s/containerd/containerd.sock}
 kepler: {enabled: true}
+carbon: {file: /etc/codeco/grid.csv, zone: DE, column: 3, timeZone: Europe/Berlin}
 files:
   configMap: carbon
 sources:

@@ -132,6 +132,11 @@ spec:
             {{- if $sources.credentials }}
             {{- $_ := set $defaults "CODECO_SOURCE_CREDENTIALS" "/run/codeco/source-credentials" }}
             {{- end }}
+            {{- range $key, $value := .Values.carbon }}
+            {{- if $value }}
+            {{- $_ := set $defaults (printf "CODECO_CARBON_%s" (snakecase $key | upper)) $value }}
+            {{- end }}
+            {{- end }}
             {{- range $name, $value := mergeOverwrite $defaults (.Values.settings | default dict) }}
             {{- if has $name (list "CODECO_DIAL_OUT_ONLY" "CODECO_HTTP" "CODECO_HUBS" "CODECO_JOIN" "CODECO_LISTEN" "CODECO_NODE_NAME" "CODECO_POD_IP" "CODECO_RUNTIME" "CODECO_STATE") }}
             {{- fail (printf "settings.%s: the chart sets this itself" $name) }}

@@ -230,6 +230,21 @@ pub struct AgentOptions {
     /// Zone to take from that table [default: the label topology.kubernetes.io/region].
     #[arg(long, env = "CODECO_CARBON_ZONE", value_name = "ZONE")]
     pub carbon_zone: Option<String>,
+    /// Column of that table with the intensity: its name, a part of it, or its number [default: by the header].
+    #[arg(long, env = "CODECO_CARBON_COLUMN", value_name = "COLUMN")]
+    pub carbon_column: Option<String>,
+    /// Column of that table with the time, named in the same way [default: by the header].
+    #[arg(long, env = "CODECO_CARBON_TIME_COLUMN", value_name = "COLUMN")]
+    pub carbon_time_column: Option<String>,
+    /// Unit of that table, such as g/kWh or lb/MWh [default: by the header, else g/kWh with a warning].
+    #[arg(long, env = "CODECO_CARBON_UNIT", value_name = "UNIT")]
+    pub carbon_unit: Option<String>,
+    /// Time zone of that table if it names none, such as Europe/Berlin [default: UTC with a warning].
+    #[arg(long, env = "CODECO_CARBON_TIME_ZONE", value_name = "ZONE")]
+    pub carbon_time_zone: Option<String>,
+    /// Order of that table's dates such as 05/11/2026: day-first or month-first [default: the one that fits].
+    #[arg(long, env = "CODECO_CARBON_DATE_ORDER", value_name = "ORDER")]
+    pub carbon_date_order: Option<String>,
     /// Query of --prometheus that gives one series: the carbon intensity in g/kWh [default: none].
     #[arg(long, env = "CODECO_CARBON_QUERY", value_name = "QUERY")]
     pub carbon_query: Option<String>,

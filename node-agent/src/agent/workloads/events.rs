@@ -106,11 +106,22 @@ impl Workloads {
         }
     }
 
+    fn note_stint(&self, copy: &(ReplicaId, Token), kind: &RuntimeEventKind) {
+        use RuntimeEventKind as E;
+        match kind {
+            E::Started { .. } => self.stints.lock().note_start(boot_now(), copy),
+            E::Finished | E::Failed { .. } => self.stints.lock().note_end(boot_now(), copy),
+            E::LeaseExpired | E::Lost { .. } => self.stints.lock().note_removal(boot_now(), copy),
+            _ => {}
+        }
+    }
+
     pub(super) async fn report_event(&self, RuntimeEvent { replica, token, kind }: RuntimeEvent) {
         if let Some(run) = self.runs().get_mut(&replica).filter(|run| run.token == token) {
             run.probation.on_event(boot_now(), &kind);
         }
         self.run_log.note_runtime_event(&replica, token, &kind);
+        self.note_stint(&(replica.clone(), token), &kind);
         let fact = match kind {
             RuntimeEventKind::Started { pid, .. } => {
                 self.update_run(&replica, token, |run| run.pid = run.pid.or(pid));

@@ -181,6 +181,9 @@ pub struct ClusterView {
     /// Carbon intensity of its electricity in g/kWh, if known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub carbon_intensity: Option<u16>,
+    /// The way in which the lead reads that intensity, if its source is a table or is in trouble.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub carbon_reading: Option<crate::carbon::CarbonReading>,
     /// Age of this view.
     pub age_ms: u64,
 }

@@ -79,6 +79,7 @@ fn replica(index: usize, pod: Option<PodName>) -> MeteredReplica {
         app: AppUid(index as u128),
         name: ("s".into(), format!("a{index}")),
         cpu: MilliCpu(500),
+        presence: Presence::WHOLE,
         pod,
     }
 }
@@ -93,6 +94,7 @@ fn reading(at: u64, text: &str) -> Reading {
         pods,
         replicas: (0..2).map(|at| replica(at, Some(pod(at)))).collect(),
         capacity: MilliCpu(4_000),
+        last_power: None,
     }
 }
 
@@ -224,6 +226,7 @@ fn energy_without_pod_counters_is_split_by_cpu_request() {
         pods: BTreeMap::new(),
         replicas: vec![replica(0, None)],
         capacity: MilliCpu(4_000),
+        last_power: None,
     };
     let mut meter = Meter::default().resume("boot");
     assert_eq!(meter.record(&rapl_reading(1, 1_000)), None);
@@ -244,6 +247,7 @@ fn energy_of_a_declared_power_is_not_counted_while_the_machine_slept() {
         pods: BTreeMap::new(),
         replicas: vec![],
         capacity: MilliCpu(4_000),
+        last_power: None,
     };
     let mut meter = Meter::default().resume("boot");
     for seconds in [10, 40, 40_000, 40_030] {
@@ -264,10 +268,71 @@ fn least_recently_seen_applications_are_evicted() {
             node: NodeConsumption::Power(MilliWatts(1_000)),
             pods: BTreeMap::new(),
             capacity: MilliCpu(1_000),
+            last_power: None,
         };
         meter.record(&single_reading);
     }
     assert_eq!(meter.apps().count(), APPS_METERED_MAX);
     assert!(meter.apps().all(|(app, ..)| app.0 >= 400 - APPS_METERED_MAX as u128));
     assert!(wire::encode(&meter).is_ok(), "it can be written down");
+}
+
+/// Meters a node with two sockets from its summed counter at each second. Returns the joules, the gaps, and the
+/// highest power in watts.
+fn metered_sum(counts: &[(u64, u64)]) -> (u64, u64, u64) {
+    let mut meter = Meter::default().resume("boot");
+    let mut last_power = None;
+    let mut watts_max = 0;
+    for (second, joules) in counts {
+        let text = format!(
+            "kepler_node_cpu_joules_total{{path=\"aggregated-package\",zone=\"package\"}} {joules}\n"
+        );
+        last_power = meter.record(&Reading { last_power, ..reading(second * 1_000_000, &text) });
+        watts_max = watts_max.max(last_power.map_or(0, |power| power.0 / 1_000));
+    }
+    (used(&meter).0 / 1_000_000, meter.gaps(), watts_max)
+}
+
+#[test]
+fn jump_of_a_summed_counter_at_a_kepler_restart_is_a_gap() {
+    // The node draws 100 W. The ranges are those of a package and of memory.
+    for range in [262_143, 65_712] {
+        for pause in [1, 30, 300] {
+            let after = 3_000 + 100 * pause + range;
+            let counts = [(10, 0), (40, 3_000), (40 + pause, after), (70 + pause, after + 3_000)];
+            assert_eq!(metered_sum(&counts), (6_000, 1, 100), "{range} J after {pause} s");
+        }
+    }
+    assert_eq!(
+        metered_sum(&[(10, 0), (40, 265_143), (70, 268_143)]),
+        (3_000, 1, 100),
+        "before any power is known"
+    );
+    assert_eq!(metered_sum(&[(10, 300_000), (40, 40_857), (70, 43_857)]), (3_000, 1, 100), "downwards");
+}
+
+#[test]
+fn step_of_the_load_and_a_long_pause_are_no_jumps() {
+    assert_eq!(metered_sum(&[(10, 0), (40, 3_000), (70, 30_000)]), (30_000, 0, 900));
+    assert_eq!(metered_sum(&[(10, 0), (40, 3_000), (2_040, 203_000)]), (203_000, 0, 100));
+}
+
+#[test]
+fn gpu_energy_of_a_pod_goes_to_its_application() {
+    let text = |cpu: u64, gpu: u64| {
+        let pod = r#"pod_name="p0",pod_namespace="s",state="running""#;
+        format!(
+            r#"kepler_node_cpu_joules_total{{zone="package",path="a"}} {cpu}
+kepler_node_gpu_joules_total{{gpu="0"}} {gpu}
+kepler_node_gpu_joules_total{{gpu="1"}} {gpu}
+kepler_pod_cpu_joules_total{{{pod},zone="package"}} {cpu}
+kepler_pod_gpu_joules_total{{{pod},gpu="0"}} {gpu}
+kepler_pod_gpu_joules_total{{{pod},gpu="1"}} {gpu}
+"#
+        )
+    };
+    let mut meter = Meter::default().resume("boot");
+    meter.record(&reading(1, &text(0, 0)));
+    meter.record(&reading(2, &text(1, 20)));
+    assert_eq!(used(&meter), (41_000_000, [41_000_000, 0]));
 }

@@ -1,6 +1,6 @@
 import { api } from "../../api/client";
-import type { ClusterCell, ClusterView } from "../../api/schema";
-import { bytes, carbon, cores, counted, energy, whole } from "../../format";
+import type { CarbonReading, ClusterCell, ClusterView } from "../../api/schema";
+import { bytes, carbon, cores, counted, energy, span, whole } from "../../format";
 import { inCluster, useSummary, whileLive } from "../../live/moment";
 import { useResource } from "../../live/resource";
 import { link, moment, nodeLink } from "../../router";
@@ -88,10 +88,27 @@ function About({ cluster }: { cluster: ClusterView }) {
             <span class="muted"> {carbon(used.total.micrograms)} so far</span>
           )}
         </Fact>
+        {cluster.carbonReading != null && (
+          <Fact name="Carbon source">{readingText(cluster.carbonReading)}</Fact>
+        )}
         <Fact name="Labels">{lead == null ? <Absent /> : <Labels labels={cluster.labels} />}</Fact>
       </Facts>
     </>
   );
+}
+
+function readingText({ table, doubts, problem }: CarbonReading): string {
+  const parts = [
+    problem,
+    ...(doubts ?? []),
+    table && `column ${table.column} in ${table.unit}`,
+    table?.forecastColumn && `else ${table.forecastColumn}`,
+    table?.zone && `zone ${table.zone}`,
+    table?.timeZone && `time zone ${table.timeZone}`,
+    table?.stepMs && `step ${span(table.stepMs)}`,
+    table && `${counted(table.rowsSkipped, "row")} skipped`,
+  ];
+  return parts.filter(Boolean).join("; ");
 }
 
 function Present({ name }: { name: string }) {

@@ -1,31 +1,35 @@
 //! The carbon intensity of this node's electricity: its source, and the forecast that a lead publishes.
 
-use std::path::PathBuf;
+mod report;
+mod source;
+
+use std::fs::File;
+use std::io::Read as _;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use async_trait::async_trait;
-use codeco_actors::mdm::energy::{Intensity, read_intensities};
+use codeco_actors::acm::doctor::set_carbon_check;
+use codeco_actors::mdm::energy::{Intensity, TABLE_BYTES_MAX, TableOptions, read_table};
 use codeco_actors::swm::ElectorRef;
 use codeco_fabric::clock::{boot_now, wall_now};
 use codeco_fabric::cores::shell::CoreMessage;
 use codeco_fabric::evidence::NewEvent;
 use codeco_fabric::monitoring::Server;
-use codeco_fabric::process::{Cadence, ConfigError, Member, Routine, routine_child};
+use codeco_fabric::process::{Cadence, Member, Routine, routine_child};
 use codeco_fabric::supervision::{ChildSpec, Policy};
 use codeco_placement::election::elector::ElectorInput;
-use codeco_protocol::api::EventType;
-use codeco_protocol::carbon::{CarbonForecast, INTENSITY_MAX};
+use codeco_protocol::carbon::{CarbonForecast, CarbonReading, INTENSITY_MAX};
 use codeco_protocol::demands::REGION_LABEL;
+use codeco_protocol::extension::Extensions;
 use codeco_protocol::gossip::{Fact, FactKey};
-use codeco_protocol::text;
 use codeco_protocol::units::{BootTime, Micros, WallTime};
 use parking_lot::{Mutex, MutexGuard};
 
-use super::options::{AgentConfig, AgentOptions};
+use super::options::AgentConfig;
+pub use source::CarbonSource;
 
-/// Maximum size of a file with intensities: some years of one zone.
-const FILE_BYTES_MAX: usize = 4 << 20;
 /// Step of a query, and the time between two queries.
 const QUERY_STEP_MS: u64 = 900_000;
 /// Time that a query looks back: enough for the first forecast of a new lead, and for its error.
@@ -39,43 +43,6 @@ const POLL_MAX: Duration = Duration::from_secs(10);
 /// An unchanged forecast is published again when one in this many of its steps has passed.
 const PASSED_ONE_IN: usize = 8;
 
-/// The source of the intensity.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum CarbonSource {
-    /// A constant, in g/kWh.
-    Factor(u16),
-    /// A table, and the zone to take from it.
-    File(PathBuf, Option<String>),
-    /// A query of a Prometheus.
-    Query(Server, String),
-}
-
-impl CarbonSource {
-    pub(super) fn of(
-        options: &AgentOptions,
-        prometheus: Option<Server>,
-    ) -> Result<Option<Self>, ConfigError> {
-        let invalid = |field, found: &str, expected: &str| {
-            Err(ConfigError::Value { field, found: found.to_owned(), expected: expected.to_owned() })
-        };
-        match (options.carbon_intensity, &options.carbon_file, &options.carbon_query, prometheus) {
-            (None, None, None, _) => Ok(None),
-            (Some(factor), None, None, _) if factor <= INTENSITY_MAX => Ok(Some(Self::Factor(factor))),
-            (Some(factor), None, None, _) => {
-                invalid("carbon-intensity", &factor.to_string(), "0 to 2000 g/kWh")
-            }
-            (None, Some(path), None, _) => Ok(Some(Self::File(path.clone(), options.carbon_zone.clone()))),
-            (None, None, Some(query), Some(server)) => Ok(Some(Self::Query(server, query.clone()))),
-            (None, None, Some(_), None) => invalid("carbon-query", "no server", "--prometheus URL beside it"),
-            _ => invalid(
-                "carbon-intensity",
-                "several sources",
-                "one of --carbon-intensity, --carbon-file and --carbon-query",
-            ),
-        }
-    }
-}
-
 #[derive(Default)]
 struct State {
     /// The latest values. They stay when the source fails, and end by themselves.
@@ -83,10 +50,24 @@ struct State {
     /// The modification time and size of the file when it was last read.
     file_version: Option<(SystemTime, u64)>,
     next_query: BootTime,
-    read_error: Option<String>,
-    /// The problem that was reported last.
-    problem: String,
+    /// The reading of the latest values, and the error of a later attempt.
+    read: CarbonReading,
+    /// The reading that events and `doctor` tell; `None` before the first attempt.
+    reported: Option<CarbonReading>,
+    published_reading: Option<CarbonReading>,
     published: Option<CarbonForecast>,
+}
+
+/// The result of reading a source.
+struct Values {
+    intensity: Intensity,
+    reading: CarbonReading,
+}
+
+impl From<Intensity> for Values {
+    fn from(intensity: Intensity) -> Self {
+        Self { intensity, reading: CarbonReading::default() }
+    }
 }
 
 /// The intensity of this node.
@@ -126,6 +107,18 @@ fn query(server: &Server, query: &str, now: WallTime, span_ms: u64) -> Result<In
     Intensity::timed(points.collect()).ok_or_else(|| "the query gives no number".to_owned())
 }
 
+fn read_file(path: &Path, options: &TableOptions) -> Result<Values, String> {
+    let mut bytes = Vec::new();
+    // One byte more than allowed lets the reader refuse the file.
+    let read =
+        File::open(path).and_then(|file| file.take(TABLE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes));
+    read.map_err(|error| error.to_string())?;
+    let table = read_table(&bytes, options).map_err(|error| error.to_string())?;
+    let doubts = table.doubts.iter().map(ToString::to_string).collect();
+    let reading = CarbonReading { table: Some(table.reading), doubts, problem: None };
+    Ok(Values { intensity: table.intensity, reading })
+}
+
 impl Carbon {
     pub(super) fn new(config: &AgentConfig) -> Arc<Self> {
         let region = config.labels.iter().chain(&config.cluster_labels).find(|(key, _)| key == REGION_LABEL);
@@ -142,19 +135,17 @@ impl Carbon {
     }
 
     /// Reads the source if it may have changed. Blocks.
-    fn read(&self, member: &Member) -> Option<Result<Intensity, String>> {
+    fn read(&self, member: &Member) -> Option<Result<Values, String>> {
         match self.source.as_ref()? {
-            CarbonSource::Factor(factor) => Some(Ok(Intensity::Constant(*factor))),
-            CarbonSource::File(path, zone) => {
+            CarbonSource::Factor(factor) => Some(Ok(Intensity::Constant(*factor).into())),
+            CarbonSource::File(path, options) => {
                 let version =
                     std::fs::metadata(path).and_then(|file| Ok((file.modified()?, file.len()))).ok();
                 if std::mem::replace(&mut self.state().file_version, version) == version && version.is_some()
                 {
                     return None;
                 }
-                let table = text::read_file(path, FILE_BYTES_MAX).map_err(|error| error.to_string());
-                let read = table
-                    .and_then(|table| read_intensities(&table, zone.as_deref().or(self.region.as_deref())));
+                let read = read_file(path, &TableOptions { region: self.region.clone(), ..options.clone() });
                 Some(read.map_err(|problem| format!("{}: {problem}", path.display())))
             }
             CarbonSource::Query(server, text) => {
@@ -166,32 +157,46 @@ impl Carbon {
                 let until_next_step = Micros::from_millis(QUERY_STEP_MS - wall_now().0 % QUERY_STEP_MS);
                 self.state().next_query =
                     boot_now() + if read.is_ok() { until_next_step } else { QUERY_RETRY };
-                Some(read)
+                Some(read.map(Values::from))
             }
         }
     }
 
-    /// Reads the source and reports a new problem. On the lead, publishes and returns the forecast. Blocks.
+    /// Reads the source and reports a change of its reading. On the lead, publishes that and the forecast, which it
+    /// returns. Blocks.
     fn refresh(&self, member: &Member) -> Option<CarbonForecast> {
         let read = self.read(member);
         let mut state = self.state();
         match read {
-            Some(Ok(intensity)) => (state.intensity, state.read_error) = (Some(Arc::new(intensity)), None),
-            Some(Err(error)) => state.read_error = Some(error),
+            Some(Ok(values)) => {
+                state.intensity = Some(Arc::new(values.intensity));
+                state.read = values.reading;
+            }
+            Some(Err(error)) => state.read.problem = Some(error),
             None => {}
         }
-        let has_ended = state.intensity.as_ref().is_some_and(|intensity| intensity.at(wall_now()).is_none());
-        let ended = has_ended.then(|| "the source has no value for the present time".to_owned());
-        let problem = state.read_error.clone().or(ended).unwrap_or_default();
-        if std::mem::replace(&mut state.problem, problem.clone()) != problem && !problem.is_empty() {
+        // A constant of 0 is the operator's own word.
+        let varying =
+            state.intensity.as_deref().filter(|_| !matches!(self.source, Some(CarbonSource::Factor(_))));
+        let reading = report::at(wall_now(), &state.read, varying);
+        for news in report::news(&state.reported.clone().unwrap_or_default(), &reading) {
             member.events.record(NewEvent {
-                kind: EventType::Warning,
-                reason: "CarbonIntensityUnread",
+                kind: news.kind,
+                reason: news.reason,
                 object_kind: "Node",
                 object: member.name.clone(),
-                message: problem,
+                message: news.message,
             });
         }
+        if member.is_lead() && state.published_reading.as_ref() != Some(&reading) {
+            let fields =
+                if reading == CarbonReading::default() { Extensions::NONE } else { Extensions::of(&reading) };
+            member.shared_state.publish(|facts| {
+                facts.set_fields(&FactKey::Carbon, fields);
+            });
+            state.published_reading = Some(reading.clone());
+        }
+        state.reported = Some(reading);
         let forecast = state.intensity.as_ref().filter(|_| member.is_lead())?.forecast(wall_now())?;
         if is_news(state.published.as_ref(), &forecast) {
             member.shared_state.publish_fact(&FactKey::Carbon, Fact::Carbon(Box::new(forecast.clone())));
@@ -208,6 +213,12 @@ impl Carbon {
         period: Duration,
     ) -> Option<ChildSpec> {
         self.source.as_ref()?;
+        let carbon = Arc::clone(self);
+        set_carbon_check(member, move || {
+            let state = carbon.state();
+            let present = state.intensity.as_ref().and_then(|intensity| intensity.at(wall_now()));
+            state.reported.as_ref().map(|reading| report::check(reading, present))
+        });
         let fresh = CarbonRoutine {
             carbon: Arc::clone(self),
             member: Arc::clone(member),
@@ -217,7 +228,11 @@ impl Carbon {
         Some(routine_child("carbon", Policy::default(), Cadence::Every(period.min(POLL_MAX)), move || {
             // The values outlast a restart, because the source may be out of reach.
             let mut state = fresh.carbon.state();
-            *state = State { intensity: state.intensity.take(), ..State::default() };
+            *state = State {
+                intensity: state.intensity.take(),
+                read: std::mem::take(&mut state.read),
+                ..State::default()
+            };
             fresh.clone()
         }))
     }
@@ -264,17 +279,5 @@ mod tests {
         let is_due = |forecast| is_news(Some(&from(0, 100)), &forecast);
         assert_eq!([from(3, 100), from(4, 100), from(0, 101)].map(is_due), [false, true, true]);
         assert!(!is_news(Some(&CarbonForecast::constant(5)), &CarbonForecast::constant(5)));
-    }
-
-    #[test]
-    fn wrong_source_is_refused_with_the_remedy() {
-        let error = |options: AgentOptions| CarbonSource::of(&options, None).unwrap_err().to_string();
-        let with_query = AgentOptions { carbon_query: Some("grid".into()), ..AgentOptions::default() };
-        assert!(error(with_query.clone()).contains("--prometheus URL"));
-        assert!(error(AgentOptions { carbon_intensity: Some(1), ..with_query }).contains("several sources"));
-        assert!(
-            error(AgentOptions { carbon_intensity: Some(2_001), ..AgentOptions::default() })
-                .contains("0 to 2000")
-        );
     }
 }
