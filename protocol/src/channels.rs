@@ -196,6 +196,9 @@ pub enum Opening {
     /// Begins a flow in a fleet whose sources bind services, or a UDP flow whose datagrams follow on the stream, each
     /// behind a [`RecordHead`]. An agent of 0.2.0 ends the stream without an answer.
     StatedFlow(FlowRequest, Standing),
+    /// Begins a connection whose stream carries [`Record`]s. It is answered like an [`Opening::StatedFlow`] if it
+    /// has a statement. An agent of 0.2.0 ends the stream without an answer.
+    FlowOfRecords(FlowRequest, Option<Standing>),
 }
 
 /// The answer to an [`Opening`]. New variants must be appended.
@@ -297,6 +300,62 @@ impl RecordHead {
     }
 }
 
+/// A piece of a connection on its stream. Each record begins with a header: a big-endian number of bytes that follow,
+/// or one of two marks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Record<'a> {
+    /// Bytes that the program has written. One record may be read in several pieces.
+    Data(&'a [u8]),
+    /// The program has closed or half-closed.
+    End,
+    /// The program has reset the connection. This may follow an end.
+    Reset,
+}
+
+impl Record<'_> {
+    /// Bytes of a header.
+    pub const HEADER_LEN: usize = 4;
+    /// The whole of a [`Record::End`].
+    pub const END_HEADER: [u8; 4] = [0; 4];
+    /// The whole of a [`Record::Reset`].
+    pub const RESET_HEADER: [u8; 4] = [0xff; 4];
+
+    /// Returns the header of `len` bytes, which must be at least one and less than 2 GiB.
+    #[must_use]
+    pub fn data_header(len: usize) -> [u8; 4] {
+        debug_assert!((1..1 << 31).contains(&len));
+        u32::try_from(len).map_or(Self::RESET_HEADER, u32::to_be_bytes)
+    }
+}
+
+/// Reads [`Record`]s from a stream that arrives in pieces of any size. It keeps no data.
+#[derive(Debug, Default)]
+pub struct Records {
+    header: [u8; 4],
+    header_len: usize,
+    /// The bytes of the present record that are still to come.
+    data_left: usize,
+}
+
+impl Records {
+    /// Removes the next record from `piece`. Returns `None` once the piece is used up.
+    pub fn take<'a>(&mut self, piece: &mut &'a [u8]) -> Option<Record<'a>> {
+        while self.data_left == 0 {
+            self.header[self.header_len] = *piece.split_off_first()?;
+            self.header_len = (self.header_len + 1) % Record::HEADER_LEN;
+            match self.header {
+                _ if self.header_len > 0 => {}
+                Record::END_HEADER => return Some(Record::End),
+                Record::RESET_HEADER => return Some(Record::Reset),
+                header => self.data_left = usize::try_from(u32::from_be_bytes(header)).unwrap_or(usize::MAX),
+            }
+        }
+        let data = piece.split_off(..self.data_left.min(piece.len()))?;
+        self.data_left -= data.len();
+        (!data.is_empty()).then_some(Record::Data(data))
+    }
+}
+
 /// A datagram of a trunk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Datagram<'a> {
@@ -348,6 +407,32 @@ impl<'a> Datagram<'a> {
             Self::Part(Part { flow, number, index, count }, payload) => {
                 [&[1][..], &flow.to_be_bytes(), &number.to_be_bytes(), &[index, count], payload].concat()
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn records_are_read_alike_from_pieces_of_any_size() {
+        let data = |bytes: &[u8]| [&Record::data_header(bytes.len())[..], bytes].concat();
+        let stream =
+            [data(b"abcde"), data(b"f"), Record::END_HEADER.into(), Record::RESET_HEADER.into()].concat();
+        for size in 1..=stream.len() {
+            let mut records = Records::default();
+            let mut read = Vec::new();
+            for mut piece in stream.chunks(size) {
+                while let Some(record) = records.take(&mut piece) {
+                    read.extend_from_slice(match record {
+                        Record::Data(bytes) => bytes,
+                        Record::End => b" end",
+                        Record::Reset => b" reset",
+                    });
+                }
+            }
+            assert_eq!(read, b"abcdef end reset", "pieces of {size}");
         }
     }
 }

@@ -42,6 +42,13 @@ pub static DNS_CHANNELS: Need = Need::without_preparation(|| {
         .or_else(|| (!is_installed).then(|| "dnsmasq: apt-get install dnsmasq-base".to_owned()))
 });
 
+/// All that [`CHANNELS`] has, and the control groups of version 2 by which the kernel notes the callers of a channel.
+pub static NOTED_CALLS: Need = Need::without_preparation(|| {
+    let files = ["/sys/fs/cgroup/cgroup.procs", "/sys/fs/cgroup/unified/cgroup.procs"];
+    let has_groups = files.iter().any(|file| PathBuf::from(file).exists());
+    (CHANNELS.missing)().or_else(ROOT.missing).or_else(|| (!has_groups).then(|| "cgroup v2".to_owned()))
+});
+
 /// The version of Lua that Argo CD has.
 pub static LUA: Need = Need::without_preparation(|| missing_program("lua5.1"));
 

@@ -80,6 +80,7 @@ mod waves;
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
+    channels::differential::copies::run_if_asked();
     // The longest come first, so that the run does not end by waiting for one of them.
     codeco_tests::story::main(
         env!("CARGO_BIN_EXE_codeco-under-test"),
@@ -94,12 +95,14 @@ fn main() -> ExitCode {
             kubernetes_install::ocm::STORIES,
             thanos::STORIES,
             keycloak::STORIES,
+            channels::differential::STORIES,
             channels::faults::STORIES,
             channels::links::STORIES,
             channels::panics::STORIES,
             channels::residency::STORIES,
             channels::everyday::STORIES,
             channels::datagrams::STORIES,
+            channels::callers::STORIES,
             databases::STORIES,
             traffic::STORIES,
             streams::STORIES,

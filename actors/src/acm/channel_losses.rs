@@ -29,7 +29,9 @@ fn remedy(reason: LossReason) -> &'static str {
     match reason {
         LossReason::NoEntrance => "end the program that holds the channel's address",
         LossReason::Stranger => "give the caller a channel of its own, or stop it",
-        LossReason::Unchecked => "have the sender keep its socket open, or see the agent's --closed-senders",
+        LossReason::Unchecked => {
+            "run the agent as root on Linux 5.13 with nftables and cgroup v2, or have the sender keep its socket open"
+        }
         LossReason::TooManyFlows | LossReason::Displaced => {
             "raise the agents' limit of open files, or spread the senders over more nodes"
         }

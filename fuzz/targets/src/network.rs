@@ -3,8 +3,8 @@
 /// The messages of agents about channels, and the datagrams of trunks.
 pub(crate) mod wire_channels {
     use codeco_protocol::channels::{
-        Answer, Datagram, FlowKind, FlowRequest, HostList, Opening, Part, RecordHead, ServiceKey,
-        Subscription,
+        Answer, Datagram, FlowKind, FlowRequest, HostList, Opening, Part, Record, RecordHead, Records,
+        ServiceKey, Subscription,
     };
 
     use crate::input::{read, seeds_of};
@@ -15,6 +15,13 @@ pub(crate) mod wire_channels {
         let _ = codeco_transport::hostile::trunk_datagrams(data);
         if let Some(head) = data.first_chunk().copied().and_then(RecordHead::read) {
             assert_eq!(RecordHead::read(head.write()), Some(head));
+        }
+        let mut records = Records::default();
+        for mut piece in data.chunks(7) {
+            while let Some(record) = records.take(&mut piece) {
+                assert_ne!(record, Record::Data(&[]), "a piece of data is never empty");
+            }
+            assert!(piece.is_empty(), "each byte is used");
         }
         if let Some(datagram) = Datagram::read(data) {
             assert_eq!(datagram.write(), data, "a datagram has one encoding");
@@ -37,6 +44,7 @@ pub(crate) mod wire_channels {
         let batch = [&[16][..], &b"\x08trunk0123456789".repeat(2)].concat();
         let messages = [
             seeds_of(&Opening::StatedFlow(request.clone(), Default::default())),
+            seeds_of(&Opening::FlowOfRecords(request.clone(), None)),
             seeds_of(&Opening::Flow(request)),
             seeds_of(&Answer::AcceptedBy(Default::default())),
             seeds_of(&Answer::Refused("no".to_owned())),

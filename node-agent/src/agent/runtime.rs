@@ -12,7 +12,7 @@ use codeco_protocol::demands::HOST_NETWORK_LABEL;
 use futures::FutureExt as _;
 use tokio::sync::{mpsc, watch};
 
-use super::channels::{Ground, Listening};
+use super::channels::Ground;
 use super::workloads::Workloads;
 use super::{AgentConfig, AgentError, Helpers, RuntimeKind};
 use crate::guard::note_address;
@@ -125,12 +125,7 @@ impl RuntimeHandle {
     pub(super) fn ground(&self, config: &AgentConfig, workloads: &Arc<Workloads>) -> Ground {
         match self {
             Self::Simulated(_) => Ground::Simulated,
-            Self::Process(runtime) => Ground::Processes {
-                workloads: Arc::clone(workloads),
-                callers: Default::default(),
-                listening: Listening::new(Arc::clone(runtime)),
-                closed_senders: config.closed_senders,
-            },
+            Self::Process(runtime) => Ground::of_processes(runtime, workloads, config.closed_senders),
             Self::Kubernetes(runtime) => {
                 Ground::Pods { runtime: Arc::clone(runtime), own_address: config.pod_ip }
             }

@@ -66,7 +66,7 @@ pub(super) async fn build(
     let energy = Energy::open(config, kubernetes.cloned());
     let capacities = Capacities { link: config.traits.link, uplink: config.uplink };
     let region = config.cluster_labels.iter().find(|(key, _)| key == REGION_LABEL).map(|(_, it)| it.clone());
-    let carrier = Carrier::new(member, runtime.ground(config, &workloads), capacities, region);
+    let carrier = Carrier::new(member, runtime.ground(config, &workloads), &workloads, capacities, region);
     // The carrier holds the member, which must not hold it in turn.
     let carried = Arc::downgrade(&carrier);
     codeco_actors::acm::doctor::set_channels(member, move || {

@@ -107,6 +107,11 @@ pub(super) struct RunStatus {
 }
 
 impl RunStatus {
+    /// Returns `true` if the copy passes its probes, but has not done so for long enough to be reported as ready.
+    pub(super) fn is_on_probation(&self) -> bool {
+        self.probation.until.is_some()
+    }
+
     /// Returns the message that users see.
     pub(super) fn shown_message(&self) -> Option<String> {
         self.lease_stops.added_to(self.message.as_deref())

@@ -3,7 +3,9 @@
 //! The stories print their figures. With `CODECO_FIGURES=1` they run at the size of docs/benchmarks.md and hold
 //! those figures to their bars, which needs an idle machine and a release build.
 
+pub(crate) mod callers;
 pub(crate) mod datagrams;
+pub(crate) mod differential;
 pub(crate) mod everyday;
 pub(crate) mod faults;
 pub(crate) mod links;

@@ -5,6 +5,7 @@ import base64, concurrent.futures, glob, hashlib, json, os, random, resource, so
 PORT = 9000
 BLOCK = random.Random(1).randbytes(1 << 18)
 FRAME = 12_500
+NOTES = []
 
 
 def start(function, *arguments):
@@ -35,6 +36,10 @@ def serve(connection):
             connection.sendall(own_address().encode())
         elif word == b"count":
             connection.sendall(b"%d" % sum(map(len, iter(lambda: stream.read1(1 << 18), b""))))
+        elif word == b"note":
+            NOTES.append(rest[0].decode())
+        elif word == b"notes":
+            connection.sendall(json.dumps(sorted(NOTES)).encode())
         elif word == b"reset":
             connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
         elif word == b"file":
@@ -61,6 +66,8 @@ def echo(datagrams):
         payload, sender = datagrams.recvfrom(1 << 16)
         if payload == b"mark":
             marks += 1
+        elif payload.startswith(b"note "):
+            NOTES.append(payload[5:].decode())
         else:
             datagrams.sendto(b"%d" % marks if payload == b"marks?" else payload, sender)
 
@@ -93,6 +100,21 @@ def answer(connection):
 def job_who(found, address=None):
     found["entrance"] = os.environ.get("SERVER_CHANNEL_HOST") and entrance()
     found["who"] = answer(call(b"who", address and tuple(address)))
+
+
+def job_leave_notes(found, name, address):
+    """Sends a note and closes at once, in each way. Every caller's datagram comes from the same port."""
+    address = tuple(address)
+    call(b"note %s-closed" % name.encode(), address).close()
+    with call(b"note %s-reset" % name.encode(), address) as connection:
+        connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+    with socket.socket(type=socket.SOCK_DGRAM) as datagrams:
+        datagrams.bind(("", 9_999))
+        datagrams.sendto(b"note %s-datagram" % name.encode(), address)
+
+
+def job_notes(found):
+    found["notes"] = json.loads(answer(call(b"notes")))
 
 
 def job_who_again(found):

@@ -38,6 +38,8 @@ pub(super) struct LineState {
     pub(super) agent: Option<Agent>,
     /// The rate that the other end allows.
     pub(super) allowed: Option<BitsPerSecond>,
+    /// True if the other agent has shown that it carries no records, as one of 0.2.0.
+    pub(super) is_plain: bool,
     pub(super) pace: Pace,
     /// The last time at which it had a flow.
     pub(super) used_at: BootTime,

@@ -7,6 +7,7 @@
 //! | `sending`, `receiving` | both ends of a flow's opening |
 //! | `border` | the flows that residency forbids |
 //! | `tcp`, `udp` | the bytes of a flow |
+//! | `diagnosis` | the kernel's word on a socket |
 //! | `line`, `upkeep` | lines, and the periodic work on them |
 //! | `losses`, `tally` | the counts of a channel, and of all that it refuses or drops |
 //! | `room` | the limit of flows, and the UDP flows that make room |
@@ -14,6 +15,7 @@
 //! | `measuring` | bandwidth |
 
 mod border;
+mod diagnosis;
 mod finder;
 mod line;
 mod losses;
@@ -45,6 +47,7 @@ use parking_lot::{Mutex, MutexGuard};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::sync::{Notify, OwnedSemaphorePermit, mpsc, watch};
 
+pub use diagnosis::{Diagnosis, diagnose};
 pub(super) use finder::finder_child;
 use line::{Line, Reservation};
 pub use losses::Loss;

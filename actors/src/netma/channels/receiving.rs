@@ -11,7 +11,6 @@ use codeco_protocol::sources::residency::CopyBound;
 use codeco_transport::{read_frame, write_frame};
 use parking_lot::Mutex;
 use quinn::{RecvStream, SendStream};
-use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
@@ -77,7 +76,7 @@ impl From<String> for Refused {
 
 /// A connection to a copy on this node.
 pub(super) enum Receiver {
-    Tcp(TcpStream),
+    Tcp(tcp::Socket),
     Udp(ReceiverEnd),
 }
 
@@ -102,9 +101,10 @@ impl Channels {
         mut receive: RecvStream,
     ) {
         let mut flow = line.enter(None);
-        let (request, standing) = match read_frame(&mut receive, FRAME_DEADLINE).await {
-            Ok(Opening::Flow(request)) => (request, None),
-            Ok(Opening::StatedFlow(request, standing)) => (request, Some(standing)),
+        let (request, standing, form) = match read_frame(&mut receive, FRAME_DEADLINE).await {
+            Ok(Opening::Flow(request)) => (request, None, tcp::Form::Plain),
+            Ok(Opening::StatedFlow(request, standing)) => (request, Some(standing), tcp::Form::Plain),
+            Ok(Opening::FlowOfRecords(request, standing)) => (request, standing, tcp::Form::Records),
             Ok(Opening::Train(count)) => {
                 let answer = measuring::answer_train(line, count);
                 return drop(write_frame(&mut send, &answer, FRAME_DEADLINE).await);
@@ -151,7 +151,9 @@ impl Channels {
             self.report(FORBIDDEN, to, &format!("ended a connection of {from}: {why}"));
         };
         match (receiver, place) {
-            (Receiver::Tcp(connection), _) => tcp::carry(connection, flow, send, receive, cut).await,
+            (Receiver::Tcp(socket), _) => {
+                tcp::carry(socket, &flow, tcp::Stream { send, receive, form }, cut).await;
+            }
             (Receiver::Udp(end), Some(place)) => {
                 unless(cut, udp::serve(end, &place, flow, send, receive)).await;
             }
@@ -235,9 +237,9 @@ impl Channels {
 async fn connect_tcp(addresses: Vec<SocketAddr>) -> std::io::Result<Receiver> {
     let mut error = std::io::Error::from(std::io::ErrorKind::NotFound);
     for address in addresses {
-        let connect = async { TcpStream::connect(address).await.inspect(tcp::prepare).map(Receiver::Tcp) };
+        let connect = tcp::Socket::connect(address);
         match timeout(CONNECT_DEADLINE, connect).await.unwrap_or_else(|elapsed| Err(elapsed.into())) {
-            Ok(receiver) => return Ok(receiver),
+            Ok(socket) => return Ok(Receiver::Tcp(socket)),
             Err(failure) => error = failure,
         }
     }

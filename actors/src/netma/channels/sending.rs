@@ -15,7 +15,6 @@ use codeco_protocol::units::{Bytes, Micros};
 use codeco_protocol::wire::WireError;
 use codeco_transport::{read_frame, write_frame};
 use parking_lot::Mutex;
-use quinn::{RecvStream, SendStream};
 use tokio::net::TcpStream;
 
 use super::border::{Bars, FORBIDDEN, Passage, Refusals, Side, unless};
@@ -91,7 +90,7 @@ impl Route {
 /// A flow that has reached a receiver.
 pub(super) enum Reached {
     Here(Receiver),
-    There(Flow, SendStream, RecvStream),
+    There(Flow, tcp::Stream),
 }
 
 /// The next step towards a receiver.
@@ -124,15 +123,20 @@ impl Channels {
 
     /// Carries a sender's connection to its end. It is reset if no receiver can be reached.
     pub async fn carry_tcp(self: &Arc<Self>, route: &Route, connection: TcpStream) {
-        tcp::prepare(&connection);
+        let socket = tcp::Socket::new(connection);
         let _open = Arc::clone(&route.open);
         let Ok((reached, passage)) = self.reach(route, FlowKind::Tcp).await else { return };
         let cut = self.cut(route, &passage);
         match reached {
             Reached::Here(Receiver::Tcp(receiver)) => {
-                unless(cut, tcp::join(connection, receiver, &route.tally.volume)).await;
+                unless(cut, tcp::join(socket, receiver, &route.tally.volume)).await;
             }
-            Reached::There(flow, send, receive) => tcp::carry(connection, flow, send, receive, cut).await,
+            Reached::There(flow, stream) => {
+                if let tcp::Ending::Lost(why) = tcp::carry(socket, &flow, stream, cut).await {
+                    let detail = format!("a connection was reset, because its line has ended: {why}");
+                    self.count_loss(route, Loss::connection(LossReason::Broken, detail));
+                }
+            }
             Reached::Here(Receiver::Udp(_)) => {}
         }
     }
@@ -371,18 +375,25 @@ impl Channels {
             let law = self.law();
             let mut answered = None;
             let is_udp = request.kind == FlowKind::Udp;
-            if is_udp || law.concerns(&route.bound) {
+            if is_udp {
                 answered =
                     ask(line, &Opening::StatedFlow(request.clone(), law.standing(&route.bound))).await?;
+            } else if !line.state().is_plain {
+                let standing = law.concerns(&route.bound).then(|| law.standing(&route.bound));
+                if standing.is_none() {
+                    admit(Standing::default())?;
+                }
+                answered = ask(line, &Opening::FlowOfRecords(request.clone(), standing)).await?;
             }
             if answered.is_none() {
                 // An agent that takes no statement gives none, so its copy counts as free.
                 admit(Standing::default())?;
                 answered = ask(line, &Opening::Flow(request.clone())).await?;
+                line.state().is_plain |= answered.is_some() && !is_udp;
             }
-            let (answer, send, receive) = answered.ok_or_else(|| "it gave no answer".to_owned())?;
+            let (answer, stream) = answered.ok_or_else(|| "it gave no answer".to_owned())?;
             if is_udp && answer == Answer::Accepted {
-                flow.expect_parts(udp::index_of(&send));
+                flow.expect_parts(udp::index_of(&stream.send));
             }
             let passage = match answer {
                 Answer::Accepted => admit(Standing::default()),
@@ -391,7 +402,7 @@ impl Channels {
                 Answer::Refused(why) => Err(why.into()),
                 Answer::Train(_) => Err("it gave the answer to another request".to_owned().into()),
             };
-            passage.map(|passage| (Reached::There(flow, send, receive), passage))
+            passage.map(|passage| (Reached::There(flow, stream), passage))
         };
         let silence = async {
             while line.silence() < ABANDON_AFTER {
@@ -412,11 +423,13 @@ impl Channels {
 
 /// Opens a stream with `opening`. Returns `None` if the other agent ends it unanswered, as it does one that it
 /// cannot read.
-async fn ask(line: &Line, opening: &Opening) -> Result<Option<(Answer, SendStream, RecvStream)>, String> {
+async fn ask(line: &Line, opening: &Opening) -> Result<Option<(Answer, tcp::Stream)>, String> {
     let (mut send, mut receive) = line.trunk.quic().open_bi().await.map_err(|e| e.to_string())?;
     write_frame(&mut send, opening, OPEN_DEADLINE).await.map_err(|e| e.to_string())?;
+    let form =
+        if matches!(opening, Opening::FlowOfRecords(..)) { tcp::Form::Records } else { tcp::Form::Plain };
     match read_frame(&mut receive, OPEN_DEADLINE).await {
-        Ok(answer) => Ok(Some((answer, send, receive))),
+        Ok(answer) => Ok(Some((answer, tcp::Stream { send, receive, form }))),
         Err(WireError::Ended { .. }) => Ok(None),
         Err(error) => Err(error.to_string()),
     }

@@ -16,6 +16,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
 use super::Ground;
+use crate::agent::workloads::{RunStatus, Workloads};
 use crate::guard::replica_label;
 
 #[derive(Debug)]
@@ -50,6 +51,7 @@ impl LocalCopy {
 
 pub(super) struct Copies {
     ground: Arc<Ground>,
+    workloads: Arc<Workloads>,
     all: Mutex<BTreeMap<ReplicaId, LocalCopy>>,
     turn: AtomicUsize,
     /// Marked for each new copy.
@@ -57,8 +59,8 @@ pub(super) struct Copies {
 }
 
 impl Copies {
-    pub(super) fn new(ground: Arc<Ground>) -> Self {
-        Self { ground, all: Mutex::default(), turn: 0.into(), added: watch::Sender::new(()) }
+    pub(super) fn new(ground: Arc<Ground>, workloads: Arc<Workloads>) -> Self {
+        Self { ground, workloads, all: Mutex::default(), turn: 0.into(), added: watch::Sender::new(()) }
     }
 
     fn all(&self) -> MutexGuard<'_, BTreeMap<ReplicaId, LocalCopy>> {
@@ -133,9 +135,17 @@ impl Copies {
             return Err(format!("no copy of {} runs here", request.to));
         }
         copies.retain(|(is_open, ..)| *is_open);
-        let Some(turn) = self.turn.fetch_add(1, Relaxed).checked_rem(copies.len()) else {
+        if copies.is_empty() {
             let FlowRequest { from, to, port, .. } = request;
             return Err(format!("port {port} of {to} is closed to {from}: declare it as a containerPort"));
+        }
+        // Probation only paces a rollout, as `minReadySeconds` does on Kubernetes.
+        copies.retain(|(_, serving, replica, token)| {
+            *serving == Serving::Ready
+                || self.workloads.run_of(replica, *token).as_ref().is_some_and(RunStatus::is_on_probation)
+        });
+        let Some(turn) = self.turn.fetch_add(1, Relaxed).checked_rem(copies.len()) else {
+            return Err(format!("no copy of {} is ready", request.to));
         };
         copies.rotate_left(turn);
         copies.sort_by_key(|(_, serving, ..)| *serving);

@@ -15,8 +15,10 @@ use rustix::net::RecvFlags;
 use tokio::net::UdpSocket;
 use tokio::time::{Instant, sleep_until};
 
+use super::ground::{sender_among, stranger, unchecked};
 use super::{Carrier, Door, Ground, Sender};
 use crate::agent::options::ClosedSenders;
+use crate::runtime::process::call_log::Caller as Noted;
 
 /// Maximum number of sockets that send to one entrance. It is above the number of an agent's flows, so only a
 /// flood of sockets that are still being checked reaches it.
@@ -34,13 +36,13 @@ const SWEEP_INTERVAL_MIN: Duration = Duration::from_millis(100);
 const SWEEP_INTERVAL_PER_SOCKET: Duration = Duration::from_micros(200);
 /// Pause before a socket that was refused, or has found no receiver, gets another try.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
-const CLOSED: &str = "its socket was closed before the agent could check it; the agent's option --closed-senders \
-                      lets such datagrams pass";
 
 /// A socket that has sent to the entrance.
 struct Caller {
     /// Absent for a pod, and for a socket that was never seen.
     inode: Option<u32>,
+    /// The party that the kernel had noted at its port when it began.
+    noted: Option<Noted>,
     backlog: Arc<Backlog>,
 }
 
@@ -94,6 +96,12 @@ impl Sorter {
         if self.sees_sockets() { find_socket(self.local, peer).map(|socket| socket.inode) } else { None }
     }
 
+    fn noted_at(&self, peer: SocketAddr) -> Option<Noted> {
+        let Ground::Processes { calls, .. } = &*self.carrier.ground else { return None };
+        Some(calls.caller(FlowKind::Udp, peer, self.local))
+            .filter(|noted| !matches!(noted, Noted::Unknown(_)))
+    }
+
     /// Sorts the datagrams that are waiting. Returns `true` if there may be more.
     fn take_batch(&mut self) -> bool {
         let mut batch = Vec::new();
@@ -121,8 +129,11 @@ impl Sorter {
     }
 
     fn sort(&mut self, peer: SocketAddr, inode: Option<u32>, payload: &[u8]) {
-        // The last datagrams of a socket may be read after its close.
-        let known = self.callers.get(&peer).filter(|caller| inode.is_none() || caller.inode == inode);
+        // The last datagrams of a socket may be read after its close, unless another party has used its port since.
+        let known = self.callers.get(&peer).filter(|caller| match inode {
+            Some(_) => caller.inode == inode,
+            None => self.noted_at(peer).is_none_or(|noted| caller.noted.as_ref() == Some(&noted)),
+        });
         let mut offered = known.map_or(Offered::Closed, |caller| caller.backlog.offer(payload));
         if offered == Offered::Closed {
             if !self.has_room() {
@@ -142,7 +153,8 @@ impl Sorter {
                 inode,
                 backlog: Arc::clone(&backlog),
             };
-            self.callers.insert(peer, Caller { inode, backlog });
+            let noted = self.noted_at(peer);
+            self.callers.insert(peer, Caller { inode, noted, backlog });
             self.carrier.tasks.spawn(call.run());
         }
         if offered == Offered::Full {
@@ -226,7 +238,7 @@ impl Call {
         let ground = &self.carrier.ground;
         let senders = || self.carrier.senders_at(&self.door);
         if self.inode.is_none() && matches!(self.door, Door::Address(_)) {
-            return self.take_unchecked();
+            return self.take_closed();
         }
         match (ground.identify(senders, FlowKind::Udp, (self.peer, self.local)).await, self.inode) {
             (Ok(sender), Some(inode)) => Ok((sender, Witness::Socket(inode))),
@@ -237,20 +249,31 @@ impl Call {
             (Err(_), Some(inode))
                 if find_socket(self.local, self.peer).is_none_or(|it| it.inode != inode) =>
             {
-                self.take_unchecked()
+                self.take_closed()
             }
-            (Err(why), _) => Err((LossReason::Stranger, why)),
+            (Err(refusal), _) => Err(refusal),
         }
     }
 
-    /// The kernel keeps no trace of a closed UDP socket, so only the node's operator can vouch for it.
-    fn take_unchecked(&self) -> Result<(Sender, Witness), (LossReason, String)> {
-        let is_allowed =
-            matches!(*self.carrier.ground, Ground::Processes { closed_senders: ClosedSenders::Deliver, .. });
-        let mut senders = self.carrier.senders_at(&self.door);
-        let Some(sender) = senders.pop().filter(|_| is_allowed) else {
-            return Err((LossReason::Unchecked, CLOSED.to_owned()));
+    /// Takes the datagrams of a closed socket. Without the kernel's note only the node's operator can vouch for it.
+    fn take_closed(&self) -> Result<(Sender, Witness), (LossReason, String)> {
+        let Ground::Processes { calls, closed_senders, .. } = &*self.carrier.ground else {
+            return Err(stranger());
         };
+        let mut senders = self.carrier.senders_at(&self.door);
+        match (calls.caller(FlowKind::Udp, self.peer, self.local), closed_senders) {
+            (Noted::Copy(copy), _) => return Ok((sender_among(senders, &copy)?, Witness::Closed)),
+            (_, ClosedSenders::Deliver) => {}
+            (Noted::Outsider, _) => return Err(stranger()),
+            (Noted::Unknown(why), _) => {
+                let (reason, why) = unchecked(&why);
+                return Err((
+                    reason,
+                    format!("{why}; the agent's option --closed-senders lets such datagrams pass"),
+                ));
+            }
+        }
+        let sender = senders.pop().ok_or_else(stranger)?;
         if senders.iter().any(|other| other.route.bound != sender.route.bound) {
             let why =
                 "its socket was closed, and the copies that may have sent it are bound to different regions";

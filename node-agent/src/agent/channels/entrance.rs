@@ -73,8 +73,7 @@ impl Carrier {
         let senders = || self.senders_at(door);
         let admitted = async {
             let permit = self.channels.permit().map_err(|why| (LossReason::TooManyFlows, why))?;
-            let sender = self.ground.identify(senders, kind, ends).await;
-            Ok((sender.map_err(|why| (LossReason::Stranger, why))?, permit))
+            Ok((self.ground.identify(senders, kind, ends).await?, permit))
         };
         let count = |(reason, why): &(LossReason, String)| {
             self.count_at(door, Loss::connection(*reason, format!("refused {}: {why}", ends.0.ip())));

@@ -5,7 +5,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use codeco_actors::netma::channels::PodCheck;
+use codeco_actors::netma::channels::{PodCheck, diagnose};
+use codeco_protocol::api::LossReason;
 use codeco_protocol::channels::{FlowKind, Outlet, ServiceKey};
 use codeco_protocol::ids::{AppUid, Identity, Namespace, ReplicaId, ServiceName};
 use codeco_protocol::token::Token;
@@ -14,8 +15,9 @@ use codeco_protocol::workload::Workload;
 use super::{Listening, Sender};
 use crate::agent::options::ClosedSenders;
 use crate::agent::workloads::Workloads;
-use crate::runtime::KubernetesRuntime;
-use crate::runtime::process::callers::{Callers, Suspect, socket_of};
+use crate::runtime::process::call_log::{CallLog, Caller, CopyId};
+use crate::runtime::process::callers::{Callers, Suspect};
+use crate::runtime::{KubernetesRuntime, ProcessRuntime};
 
 /// The port of a process's first channel. A receiver's own port would collide with a receiver on this machine.
 const FIRST_PORT: u16 = 7_410;
@@ -39,6 +41,7 @@ pub(in crate::agent) enum Ground {
     Simulated,
     Processes {
         workloads: Arc<Workloads>,
+        calls: Arc<CallLog>,
         callers: Callers,
         listening: Listening,
         closed_senders: ClosedSenders,
@@ -81,6 +84,27 @@ impl super::Carrier {
 }
 
 impl Ground {
+    pub(in crate::agent) fn of_processes(
+        runtime: &Arc<ProcessRuntime>,
+        workloads: &Arc<Workloads>,
+        closed_senders: ClosedSenders,
+    ) -> Self {
+        let calls = runtime.calls();
+        let own = workloads.member.shared_state.own.clone();
+        calls.watch(Box::new(move |workload| {
+            let outlets = workload.spec.channel_ends().outlets;
+            let entrance = |(index, outlet)| process_entrance(&own, workload.replica.app, index, outlet);
+            outlets.iter().enumerate().map(entrance).collect()
+        }));
+        Self::Processes {
+            workloads: Arc::clone(workloads),
+            calls,
+            callers: Callers::default(),
+            listening: Listening::new(Arc::clone(runtime)),
+            closed_senders,
+        }
+    }
+
     pub(super) fn door(
         &self,
         own: &Identity,
@@ -146,7 +170,7 @@ impl Ground {
         senders: impl Fn() -> Vec<Sender>,
         kind: FlowKind,
         (peer, local): (SocketAddr, SocketAddr),
-    ) -> Result<Sender, String> {
+    ) -> Result<Sender, (LossReason, String)> {
         let pause = |millis: u64| async move {
             if millis > 0 {
                 tokio::time::sleep(Duration::from_millis(millis)).await;
@@ -154,8 +178,25 @@ impl Ground {
         };
         match self {
             Self::Simulated => {}
-            Self::Processes { workloads, callers, .. } => {
-                let socket = socket_of(kind, peer, local)?;
+            Self::Processes { workloads, calls, callers, .. } => {
+                let noted = calls.caller(kind, peer, local);
+                if let Caller::Copy(copy) = &noted {
+                    return sender_among(senders(), copy);
+                }
+                // A connection that was closed a moment ago still has its group.
+                let found = diagnose(kind, peer, local).map_err(|error| {
+                    (
+                        LossReason::Unchecked,
+                        format!("the kernel does not tell who has called (sock_diag: {error})"),
+                    )
+                })?;
+                if let Some(copy) = found.and_then(|found| calls.copy_in(found.group?, local)) {
+                    return sender_among(senders(), &copy);
+                }
+                let Some(socket) = found.and_then(|found| found.inode) else {
+                    let Caller::Unknown(why) = noted else { return Err(stranger()) };
+                    return Err(unchecked(&why));
+                };
                 for millis in PROCESS_PAUSES {
                     pause(millis).await;
                     let mut senders = senders();
@@ -193,6 +234,22 @@ impl Ground {
                 }
             }
         }
-        Err("the caller is no copy of the channel's sender".to_owned())
+        Err(stranger())
     }
+}
+
+pub(super) fn sender_among(
+    senders: Vec<Sender>,
+    (replica, token): &CopyId,
+) -> Result<Sender, (LossReason, String)> {
+    senders.into_iter().find(|it| it.replica == *replica && it.token == *token).ok_or_else(stranger)
+}
+
+/// Returns the refusal of a closed socket, of which the kernel has no note for the reason `why`.
+pub(super) fn unchecked(why: &str) -> (LossReason, String) {
+    (LossReason::Unchecked, format!("its socket was closed before the agent could check it, and {why}"))
+}
+
+pub(super) fn stranger() -> (LossReason, String) {
+    (LossReason::Stranger, "the caller is no copy of the channel's sender".to_owned())
 }

@@ -36,12 +36,13 @@ use codeco_protocol::workload::WorkloadSpec;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
+use crate::agent::workloads::Workloads;
 use crate::runtime::{ChannelSlice, ChannelSlices};
 use copies::Copies;
 use entrance::Entrance;
 use ground::Door;
 pub(super) use ground::{Ground, loopback_address};
-pub(super) use listening::Listening;
+use listening::Listening;
 
 /// Interval between attempts to open the entrances that are still closed.
 const OPEN_INTERVAL: Duration = Duration::from_millis(100);
@@ -82,11 +83,12 @@ impl Carrier {
     pub(super) fn new(
         member: &Arc<Member>,
         ground: Ground,
+        workloads: &Arc<Workloads>,
         capacities: Capacities,
         cluster_region: Option<String>,
     ) -> Arc<Self> {
         let ground = Arc::new(ground);
-        let copies = Arc::new(Copies::new(Arc::clone(&ground)));
+        let copies = Arc::new(Copies::new(Arc::clone(&ground), Arc::clone(workloads)));
         Arc::new(Self {
             channels: Channels::new(Arc::clone(member), Arc::clone(&copies) as _, capacities, cluster_region),
             own: member.shared_state.own.clone(),

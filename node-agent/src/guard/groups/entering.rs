@@ -7,7 +7,7 @@ use std::{fs, io};
 use codeco_protocol::api::{AdmitBy, ENV_FENCING_TOKEN};
 
 use super::limits::Limit;
-use super::{ContainerName, Group, OWN_PREFIX, Version, write_existing};
+use super::{ContainerName, Group, OWN_PREFIX, write_existing};
 use crate::guard::shim;
 use crate::guard::spawn::{ENV_CONTAINER, ENV_GUARD, ENV_REPLICA};
 
@@ -55,6 +55,8 @@ impl ContainerGroup {
             }
         };
         let problems = set_limits(&group, limits);
+        let enters_version_2 = group.folder_of_version_2().is_some_and(Path::is_dir);
+        let outside = if enters_version_2 { outside } else { outside.with_controllers() };
         (Some(Self { group, outside, origin }), problems)
     }
 
@@ -123,10 +125,11 @@ fn raise_oom_score() -> Option<String> {
 fn move_into(group: &Group) -> Vec<io::Error> {
     // Moving a process takes a global lock, and waits for an RCU grace period. A thread that moves itself does not
     // (`cgroup_procs_write_start` in Linux's kernel/cgroup/cgroup.c), but only version 1 lets it go alone.
-    let file = if group.version == Version::One { "tasks" } else { "cgroup.procs" };
+    let file =
+        |folder: &Path| if Some(folder) == group.folder_of_version_2() { "cgroup.procs" } else { "tasks" };
     let folders = group.folders().into_iter().filter(|folder| folder.is_dir());
     // Writing 0 moves the caller.
-    folders.filter_map(|folder| write_existing(&folder.join(file), "0").err()).collect()
+    folders.filter_map(|folder| write_existing(&folder.join(file(folder)), "0").err()).collect()
 }
 
 #[cfg(test)]

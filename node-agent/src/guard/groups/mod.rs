@@ -12,6 +12,7 @@ pub(crate) mod limits;
 
 use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use codeco_protocol::api::AdmitBy;
@@ -23,6 +24,9 @@ const ROOT: &str = "/sys/fs/cgroup";
 pub(crate) const NODE_PREFIX: &str = "codeco-node-";
 /// Start of the name of a group that an init makes for its limits, if the agent has made none.
 pub(crate) const OWN_PREFIX: &str = "codeco-replica-";
+/// The hierarchy of version 2 that systemd mounts beside those of version 1. It has no controllers, but sockets
+/// carry its groups.
+const UNIFIED: &str = "unified";
 /// Room for the longest control file that is read, `memory.stat`.
 const FILE_LEN: usize = 4_096;
 
@@ -40,6 +44,15 @@ pub(crate) struct Group {
     pub(crate) version: Version,
     /// The folder for each controller that the machine has. Version 2 has the same one for all.
     folders: Vec<(&'static str, PathBuf)>,
+}
+
+/// A group of version 2, which every socket that is made in it carries.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct SocketGroup {
+    /// The kernel's id of it, which is the inode of its folder.
+    pub(crate) id: u64,
+    /// Its depth below the root.
+    pub(crate) level: u32,
 }
 
 /// The parts of the name of a container's group. An init has each of them in its program's environment.
@@ -74,12 +87,15 @@ impl Group {
             let (list, path) = lines().find(|(list, _)| list.split(',').any(|known| known == controller))?;
             Some((controller, root.join(list).join(path)))
         };
-        let folders: Vec<_> = ["cpu", "cpuacct", "memory"].into_iter().filter_map(in_own_hierarchy).collect();
+        let mut folders: Vec<_> =
+            ["cpu", "cpuacct", "memory"].into_iter().filter_map(in_own_hierarchy).collect();
+        let path = lines().find(|(list, _)| list.is_empty()).map(|(_, path)| path);
         if !folders.is_empty() {
+            let unified = path.map(|path| root.join(UNIFIED).join(path)).filter(|folder| folder.is_dir());
+            folders.extend(unified.map(|folder| (UNIFIED, folder)));
             return Some(Self { version: Version::One, folders });
         }
-        let (_, path) = lines().find(|(list, _)| list.is_empty())?;
-        Some(Self { version: Version::Two, folders: vec![("", root.join(path))] })
+        Some(Self { version: Version::Two, folders: vec![("", root.join(path?))] })
     }
 
     /// Returns the group in which a process of this one makes others. In version 2 a group with processes cannot
@@ -115,10 +131,33 @@ impl Group {
         self.folders.iter().any(|(_, folder)| folder.is_dir())
     }
 
-    /// Creates the group in each hierarchy that allows it. The error is that of one that does not.
+    /// Returns the group without its folder in the hierarchy that has no controllers.
+    fn with_controllers(&self) -> Self {
+        let folders = self.folders.iter().filter(|(controller, _)| *controller != UNIFIED).cloned().collect();
+        Self { version: self.version, folders }
+    }
+
+    fn folder_of_version_2(&self) -> Option<&Path> {
+        let found = self.folders.iter().find(|(name, _)| self.version == Version::Two || *name == UNIFIED);
+        found.map(|(_, folder)| folder.as_path())
+    }
+
+    /// Returns the group as sockets carry it. Beside version 1 that takes one more folder, which is made here. Only
+    /// containers that need it get one, because entering it slows their start.
+    pub(crate) fn make_for_sockets(&self) -> Option<SocketGroup> {
+        let folder = self.folder_of_version_2()?;
+        fs::create_dir_all(folder).ok()?;
+        let depth = folder.ancestors().take_while(|folder| folder.join("cgroup.procs").exists()).count();
+        Some(SocketGroup {
+            id: fs::metadata(folder).ok()?.ino(),
+            level: depth.checked_sub(1)?.try_into().ok()?,
+        })
+    }
+
+    /// Creates the group in each hierarchy of controllers that allows it. The error is that of one that does not.
     pub(crate) fn make(&self) -> io::Result<()> {
         let mut result = Ok(());
-        for folder in self.folders() {
+        for folder in self.with_controllers().folders() {
             match fs::create_dir(folder) {
                 Err(error) if error.kind() != io::ErrorKind::AlreadyExists => result = Err(error),
                 _ => {}

@@ -3,70 +3,18 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use codeco_protocol::channels::FlowKind;
 use codeco_protocol::ids::ReplicaId;
-use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, netlink};
 use rustix::process::Pid;
 
 use crate::guard::procfs::{has_marks, parent_of, pids};
 use crate::guard::replica_mark;
 
-/// The message type `SOCK_DIAG_BY_FAMILY`.
-const BY_FAMILY: u16 = 20;
-/// Bytes of `nlmsghdr` and `inet_diag_req_v2`.
-const REQUEST_LEN: u32 = 16 + 56;
-/// The state `TCP_LISTEN`. The kernel answers with a listener where it finds no connection.
-const LISTENING: u8 = 10;
 /// Maximum number of ancestors that are followed.
 const DEPTH_MAX: usize = 256;
 /// Number of processes that are remembered as holders.
 const RECENT_MAX: usize = 8;
-
-/// Returns the inode of the socket on this machine that sends from `peer` to `local` (sock_diag(7)).
-pub(crate) fn socket_of(kind: FlowKind, peer: SocketAddr, local: SocketAddr) -> Result<u32, String> {
-    // For UDP the ends are swapped (`udp_dump_one` in Linux's net/ipv4/udp_diag.c).
-    let (protocol, source, destination) =
-        if kind == FlowKind::Tcp { (6, peer, local) } else { (17, local, peer) };
-    let address = |end: SocketAddr| match end.ip() {
-        IpAddr::V4(ip) => (u128::from(ip.to_bits()) << 96).to_be_bytes(),
-        IpAddr::V6(ip) => ip.octets(),
-    };
-    let request = [
-        &REQUEST_LEN.to_ne_bytes()[..],
-        &BY_FAMILY.to_ne_bytes(),
-        // The flag `NLM_F_REQUEST`; no sequence number and no port.
-        &1_u16.to_ne_bytes(),
-        &[0; 8],
-        // `AF_INET` or `AF_INET6`; no extensions; all states.
-        &[if peer.is_ipv4() { 2 } else { 10 }, protocol, 0, 0],
-        &[0xff; 4],
-        &source.port().to_be_bytes(),
-        &destination.port().to_be_bytes(),
-        &address(source),
-        &address(destination),
-        // Any interface; `INET_DIAG_NOCOOKIE`.
-        &[0; 4],
-        &[0xff; 8],
-    ];
-    let mut answer = [0; 256];
-    let mut ask = || {
-        let family = (AddressFamily::NETLINK, Some(netlink::SOCK_DIAG));
-        let socket = rustix::net::socket_with(family.0, SocketType::DGRAM, SocketFlags::CLOEXEC, family.1)?;
-        rustix::net::send(&socket, &request.concat(), SendFlags::empty())?;
-        // The kernel has answered by the time that `send` returns.
-        rustix::net::recv(&socket, &mut answer, RecvFlags::DONTWAIT)
-    };
-    ask().map_err(|error| format!("the kernel does not tell who has called (sock_diag: {error})"))?;
-    // `inet_diag_msg` follows the header: its second byte is the state, and its last four are the inode.
-    let inode = u32::from_ne_bytes([answer[84], answer[85], answer[86], answer[87]]);
-    let is_found = answer[4..6] == BY_FAMILY.to_ne_bytes() && answer[17] != LISTENING && inode != 0;
-    is_found
-        .then_some(inode)
-        .ok_or_else(|| "its socket was closed before the agent could check it".to_owned())
-}
 
 /// A copy that may hold a socket.
 #[derive(Debug)]
@@ -152,27 +100,12 @@ fn sockets_of(pid: Pid) -> impl Iterator<Item = u32> {
 
 #[cfg(test)]
 mod tests {
-    use std::net::{TcpListener, TcpStream, UdpSocket};
-
     use super::*;
 
-    fn inode(socket: impl std::os::fd::AsFd) -> u32 {
-        rustix::fs::fstat(socket).unwrap().st_ino.try_into().unwrap()
-    }
-
     #[test]
-    fn kernel_names_the_calling_socket_while_it_is_open() {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let local = listener.local_addr().unwrap();
-        let caller = TcpStream::connect(local).unwrap();
-        let peer = caller.local_addr().unwrap();
-        assert_eq!(socket_of(FlowKind::Tcp, peer, local), Ok(inode(&caller)));
-        assert!(sockets_of(rustix::process::getpid()).any(|held| held == inode(&caller)));
-        assert!(
-            socket_of(FlowKind::Tcp, local, "127.0.0.1:1".parse().unwrap()).is_err(),
-            "a listener is no caller"
-        );
-        let caller = UdpSocket::bind("127.0.0.1:0").unwrap();
-        assert_eq!(socket_of(FlowKind::Udp, caller.local_addr().unwrap(), local), Ok(inode(&caller)));
+    fn process_lists_the_socket_that_it_holds() {
+        let socket = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+        let inode = rustix::fs::fstat(&socket).unwrap().st_ino;
+        assert!(sockets_of(rustix::process::getpid()).any(|held| u64::from(held) == inode));
     }
 }

@@ -1,6 +1,7 @@
 //! The process runtime: runs the commands of containers as plain processes, through the
 //! [`guard`](crate::guard).
 
+pub(crate) mod call_log;
 pub(crate) mod callers;
 mod confine;
 mod launch;
@@ -119,6 +120,7 @@ pub struct ProcessRuntime {
     graces: Mutex<BTreeMap<ReplicaId, Micros>>,
     /// `None` for the guard of pods, whose groups belong to the kubelet.
     usage: Option<Usage>,
+    calls: Arc<call_log::CallLog>,
 }
 
 impl ProcessRuntime {
@@ -143,11 +145,20 @@ impl ProcessRuntime {
         let guard_pid = Arc::clone(&link.guard_pid);
         let link = Arc::new(tokio::sync::Mutex::new(Some(link)));
         let graces = Mutex::default();
+        let calls = Arc::default();
         let usage = match mark {
-            Some(mark) => Some(Usage::open(mark, Arc::clone(&guard_pid)).await),
+            Some(mark) => Some(Usage::open(mark, Arc::clone(&guard_pid), Arc::clone(&calls)).await),
             None => None,
         };
-        Ok((Self { state_folder, shim_command, commands, link, guard_pid, graces, usage }, event_queue))
+        Ok((
+            Self { state_folder, shim_command, commands, link, guard_pid, graces, usage, calls },
+            event_queue,
+        ))
+    }
+
+    /// Returns the kernel's notes of calls at the entrances of channels.
+    pub(crate) fn calls(&self) -> Arc<call_log::CallLog> {
+        Arc::clone(&self.calls)
     }
 
     /// Returns the pid of the guard that answered last.

@@ -98,7 +98,7 @@ impl Channels {
                 Reached::Here(Receiver::Udp(receiver)) => {
                     join(end, receiver, &place, &route.tally.volume, &count).await;
                 }
-                Reached::There(mut flow, send, receive) => {
+                Reached::There(mut flow, super::tcp::Stream { send, receive, .. }) => {
                     sender::run(end, &place, Link::over(&mut flow, send, receive), &count).await;
                 }
                 Reached::Here(Receiver::Tcp(_)) => {}

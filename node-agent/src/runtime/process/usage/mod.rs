@@ -26,6 +26,7 @@ use tokio::sync::Mutex;
 use uuid::Uuid;
 
 use super::ANSWER_TIME_MAX;
+use super::call_log::{CallLog, Right};
 use crate::guard::groups::{ContainerName, Group};
 use crate::guard::replica_label;
 use crate::replica::RunningReplica;
@@ -60,6 +61,7 @@ struct Runs {
     node: Option<NodeGroup>,
     all: BTreeMap<RunId, Run>,
     has_listing: bool,
+    calls: Arc<CallLog>,
 }
 
 #[derive(Debug)]
@@ -71,13 +73,15 @@ struct Run {
     memory_admission: AdmitBy,
     /// One for each container, or none.
     groups: Vec<GroupMeter>,
+    /// The entrances of channels at which its groups may call.
+    rights: Vec<Right>,
     processes: ProcessMeter,
 }
 
 impl Usage {
     /// Removes the groups that dead nodes have left, and tries out the making of groups.
-    pub(super) async fn open(mark: Uuid, guard_pid: Arc<AtomicU32>) -> Self {
-        let runs = Runs { mark, guard_pid, node: None, all: BTreeMap::new(), has_listing: false };
+    pub(super) async fn open(mark: Uuid, guard_pid: Arc<AtomicU32>, calls: Arc<CallLog>) -> Self {
+        let runs = Runs { mark, guard_pid, node: None, all: BTreeMap::new(), has_listing: false, calls };
         let runs = Arc::new(Mutex::new(runs));
         let has_working_groups = change(&runs, Runs::try_out).await.unwrap_or(false);
         Self { mark, runs, has_working_groups, has_ungrouped_copy: AtomicBool::new(false) }
@@ -246,7 +250,7 @@ impl Runs {
         let memory_admission = spec.admission().memory;
         let replica = replica_label(&workload.replica);
         let token = workload.token.to_string();
-        let mut groups = Vec::new();
+        let mut groups: Vec<GroupMeter> = Vec::new();
         if let Some(node) = self.open_node() {
             // The guard refuses a copy with more containers.
             for container in spec.containers.iter().take(CONTAINER_COUNT_MAX) {
@@ -254,17 +258,25 @@ impl Runs {
                 groups.push(GroupMeter::new(node.make_child(&name.admitted_by(memory_admission))));
             }
         }
+        let of_sockets = || groups.iter().filter_map(|meter| meter.group.make_for_sockets()).collect();
+        let rights = self.calls.rights_of(workload, of_sockets);
         let run = Run {
             added_at: boot_now(),
             promise: Use::of(&spec.resources),
             requests: spec.containers.iter().map(|container| Use::of(&container.requests)).collect(),
             memory_admission,
             groups,
+            rights,
             processes: ProcessMeter::default(),
         };
         run.set_weights();
         self.all.insert((workload.replica.clone(), workload.token), run);
         self.protect_node();
+        self.publish_rights();
+    }
+
+    fn publish_rights(&self) {
+        self.calls.set_rights(self.all.values().flat_map(|run| &run.rights).cloned().collect());
     }
 
     fn remove_if(&mut self, is_over: impl Fn(&RunId, &Run) -> bool) {
@@ -272,6 +284,7 @@ impl Runs {
             run.groups.iter().for_each(|meter| meter.group.remove());
         }
         self.protect_node();
+        self.publish_rights();
         if self.all.is_empty() && self.has_listing && self.node.is_some() {
             self.remove_leftovers();
         }

@@ -35,6 +35,8 @@ impl NodeGroup {
         if group.make().is_err() && !group.exists() {
             return None;
         }
+        // Its folder for sockets must exist to be locked.
+        group.make_for_sockets();
         let lock = |folder: &Path| File::open(folder).ok().filter(|folder| folder.try_lock_shared().is_ok());
         let locks = group.folders().into_iter().filter_map(lock).collect();
         let home = guard.home();
