@@ -35,10 +35,10 @@ pub static CURL: Need = Need::without_preparation(|| missing_program("curl"));
 pub static KEYCLOAK: Need =
     Need { missing: || missing_maven().or_else(CURL.missing), prepare: fetch_keycloak };
 
-/// Those of [`CHANNELS`], and Debian's dnsmasq.
+/// Those of [`NOTED_CALLS`], and Debian's dnsmasq.
 pub static DNS_CHANNELS: Need = Need::without_preparation(|| {
     let is_installed = std::path::Path::new("/usr/sbin/dnsmasq").exists();
-    (CHANNELS.missing)()
+    (NOTED_CALLS.missing)()
         .or_else(|| (!is_installed).then(|| "dnsmasq: apt-get install dnsmasq-base".to_owned()))
 });
 

@@ -46,7 +46,7 @@ fn dropped(view: &TrafficView, reason: LossReason) -> u64 {
 }
 
 fn datagrams_all_arrive_or_are_counted_and_no_stranger_continues_a_flow() {
-    let mut lab = lab(2, 1, &[]);
+    let lab = lab(2, 1, &[]);
     let fleet = &lab.fleet;
     // Neither address is the node's own.
     for (name, address, port, queries) in [("six", "::1", 5306, 3_000), ("four", "127.0.0.1", 5304, 20)] {
@@ -56,6 +56,8 @@ fn datagrams_all_arrive_or_are_counted_and_no_stranger_continues_a_flow() {
 
     let pair = Pair::new(fleet, "pair", ["edge-1", "edge-2"]).apply(fleet);
     assert_eq!(pair.begin(&json!(["burst"])).result()["echoed"], 300);
+    pair.begin(&json!(["send_and_close", 50])).result();
+    await_channel(fleet, "pair", |_| pair.begin(&json!(["marks"])).result()["marks"] == 50);
     assert_nothing_lost(fleet, "pair");
 
     // A program without a channel takes the port of a socket that has a flow.
@@ -66,35 +68,20 @@ fn datagrams_all_arrive_or_are_counted_and_no_stranger_continues_a_flow() {
     let held = owner.until("the socket has a flow", |found| found["port"].is_number());
     let heir = stranger.begin(&json!(["inherit", held["port"], held["entrance"]]));
     owner.stop();
-    await_channel(fleet, "pair", |view| dropped(view, LossReason::Stranger) == 1);
+    await_channel(fleet, "pair", |view| dropped(view, LossReason::Stranger) == 2);
     assert_eq!(heir.stop()["answers"], 0);
+    assert_eq!(pair.begin(&json!(["marks"])).result()["marks"], 50);
     let table = fleet.codeco(&["get", "channels", "pair/data", "-o", "wide"]).unwrap();
-    assert!(table.contains("stranger=1"), "{table}");
+    assert!(table.contains("stranger=2"), "{table}");
     let metrics = get(fleet.local.agents()[0].http(), "/metrics").unwrap().1;
     let labels = r#"{app_namespace="default",app="pair",channel="data",reason="stranger"}"#;
-    assert!(metrics.contains(&format!("codeco_channel_datagrams_dropped_total{labels} 1")), "{metrics}");
+    assert!(metrics.contains(&format!("codeco_channel_datagrams_dropped_total{labels} 2")), "{metrics}");
     until("an event names the refusal", || {
         let events: Vec<EventView> = fleet.get("events").map_err(|error| error.to_string())?;
         let is_refusal =
             |it: &EventView| it.reason == "ChannelRefused" && it.message.contains("dropped datagrams");
         if events.iter().any(is_refusal) { Ok(()) } else { Err(format!("{events:?}")) }
     });
-
-    // The datagram of a socket that closes at once is either checked in time and arrives, or counted.
-    let arrived = || pair.begin(&json!(["marks"])).result()["marks"].as_u64().unwrap();
-    pair.begin(&json!(["send_and_close", 50])).result();
-    await_channel(fleet, "pair", |view| arrived() + dropped(view, LossReason::Unchecked) == 50);
-    let before = arrived();
-
-    // With the operator's consent all arrive.
-    lab.fleet.local.kill_agent(0);
-    lab.fleet.local.add_agent_args(0, ["--closed-senders=deliver"]);
-    lab.fleet.local.start_agent(0).unwrap();
-    lab.wait_ready().unwrap();
-    pair.begin(&json!(["who"])).result();
-    pair.begin(&json!(["send_and_close", 50])).result();
-    await_channel(&lab.fleet, "pair", |_| arrived() == before + 50);
-    assert_nothing_lost(&lab.fleet, "pair");
 }
 
 fn long_dnsmasq_answers_100_000_queries_each_from_its_own_socket() {

@@ -225,15 +225,24 @@ def job_hold(found):
             time.sleep(0.01)
 
 
+def socket_at(port):
+    """Takes a port as soon as it is free."""
+    datagrams = socket.socket(type=socket.SOCK_DGRAM)
+    while not datagrams.getsockname()[1]:
+        try:
+            datagrams.bind(("127.0.0.1", port))
+        except OSError:
+            time.sleep(0.001)
+    return datagrams
+
+
 def job_inherit(found, port, address):
-    """Takes a port as soon as it is free, and sends from it."""
+    """Sends from another's port: once with a socket that closes at once, and later with one that waits."""
     found["answers"] = 0
-    with socket.socket(type=socket.SOCK_DGRAM) as datagrams:
-        while not datagrams.getsockname()[1]:
-            try:
-                datagrams.bind(("127.0.0.1", port))
-            except OSError:
-                time.sleep(0.001)
+    with socket_at(port) as datagrams:
+        datagrams.sendto(b"mark", tuple(address))
+    time.sleep(0.02)
+    with socket_at(port) as datagrams:
         datagrams.sendto(b"not mine", tuple(address))
         datagrams.settimeout(0.05)
         while "stop" not in found:

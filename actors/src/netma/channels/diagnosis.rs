@@ -14,6 +14,8 @@ const REQUEST_LEN: u32 = 16 + 56;
 const ANSWER_LEN: usize = 16 + 72;
 /// The state `TCP_LISTEN`. The kernel answers with a listener where it finds no connection.
 const LISTENING: u8 = 10;
+/// The attribute `INET_DIAG_SKMEMINFO`, which comes only on request.
+const MEMORY: u16 = 7;
 /// The attribute `INET_DIAG_CGROUP_ID`, which Linux has since 5.8.
 const CGROUP_ID: u16 = 21;
 
@@ -26,6 +28,19 @@ pub struct Diagnosis {
     pub group: Option<u64>,
     /// The bytes of a connection that its peer has not acknowledged. An end counts as one.
     pub unacknowledged: u32,
+    /// Its receive buffer.
+    pub buffer: Option<Buffer>,
+}
+
+/// The receive buffer of a socket.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Buffer {
+    /// Bytes that the unread packets take, with the kernel's overhead.
+    pub used: usize,
+    /// The limit of those.
+    pub size: usize,
+    /// Number of packets that the kernel has dropped at it.
+    pub drops: u32,
 }
 
 /// Finds the socket that sends from `from` to `to`.
@@ -45,8 +60,8 @@ pub fn diagnose(kind: FlowKind, from: SocketAddr, to: SocketAddr) -> io::Result<
         // The flag `NLM_F_REQUEST`; no sequence number and no port.
         &1_u16.to_ne_bytes(),
         &[0; 8],
-        // `AF_INET` or `AF_INET6`; no extensions; all states.
-        &[if from.is_ipv4() { 2 } else { 10 }, protocol, 0, 0],
+        // `AF_INET` or `AF_INET6`; the extension for its memory; all states.
+        &[if from.is_ipv4() { 2 } else { 10 }, protocol, 1 << (MEMORY - 1), 0],
         &[0xff; 4],
         &source.port().to_be_bytes(),
         &destination.port().to_be_bytes(),
@@ -79,15 +94,28 @@ fn read_answer(answer: &[u8]) -> Option<Diagnosis> {
         inode: Some(word(84)?).filter(|inode| *inode != 0),
         group: group_among(answer.get(ANSWER_LEN..)?),
         unacknowledged: word(76)?,
+        buffer: buffer_among(answer.get(ANSWER_LEN..)?),
     })
 }
 
-fn group_among(mut attributes: &[u8]) -> Option<u64> {
-    while bytes_at(attributes, 2)? != CGROUP_ID.to_ne_bytes() {
+/// Returns the bytes from the value of an attribute on.
+fn attribute_among(mut attributes: &[u8], kind: u16) -> Option<&[u8]> {
+    while bytes_at(attributes, 2)? != kind.to_ne_bytes() {
         let len = usize::from(u16::from_ne_bytes(bytes_at(attributes, 0)?));
         attributes = attributes.get(len.max(4).next_multiple_of(4)..)?;
     }
-    bytes_at(attributes, 4).map(u64::from_ne_bytes)
+    attributes.get(4..)
+}
+
+fn group_among(attributes: &[u8]) -> Option<u64> {
+    bytes_at(attribute_among(attributes, CGROUP_ID)?, 0).map(u64::from_ne_bytes)
+}
+
+fn buffer_among(attributes: &[u8]) -> Option<Buffer> {
+    let memory = attribute_among(attributes, MEMORY)?;
+    // The indices are `SK_MEMINFO_RMEM_ALLOC`, `SK_MEMINFO_RCVBUF` and `SK_MEMINFO_DROPS` of linux/sock_diag.h.
+    let word = |index: usize| bytes_at(memory, 4 * index).map(u32::from_ne_bytes);
+    Some(Buffer { used: word(0)?.try_into().ok()?, size: word(1)?.try_into().ok()?, drops: word(8)? })
 }
 
 #[cfg(test)]

@@ -47,7 +47,7 @@ use parking_lot::{Mutex, MutexGuard};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::sync::{Notify, OwnedSemaphorePermit, mpsc, watch};
 
-pub use diagnosis::{Diagnosis, diagnose};
+pub use diagnosis::{Buffer, Diagnosis, diagnose};
 pub(super) use finder::finder_child;
 use line::{Line, Reservation};
 pub use losses::Loss;

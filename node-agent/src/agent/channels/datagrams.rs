@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep_until};
 use super::ground::{sender_among, stranger, unchecked};
 use super::{Carrier, Door, Ground, Sender};
 use crate::agent::options::ClosedSenders;
-use crate::runtime::process::call_log::Caller as Noted;
+use crate::runtime::process::call_log::{Caller as Noted, CopyId};
 
 /// Maximum number of sockets that send to one entrance. It is above the number of an agent's flows, so only a
 /// flood of sockets that are still being checked reaches it.
@@ -67,7 +67,7 @@ struct Sorter {
 
 /// Reads the UDP socket of an entrance. Never returns.
 pub(super) async fn receive(carrier: Arc<Carrier>, door: Door, socket: Arc<UdpSocket>, local: SocketAddr) {
-    let drops = find_socket(local, local).map_or(0, |entrance| entrance.drops);
+    let drops = find_socket(local, local).map_or(0, |entrance| entrance.buffer.drops);
     let mut sorter =
         Sorter { carrier, door, socket, local, callers: BTreeMap::new(), forget_at: CALLERS_KEPT_MIN, drops };
     let mut next_sweep = Instant::now();
@@ -102,6 +102,13 @@ impl Sorter {
             .filter(|noted| !matches!(noted, Noted::Unknown(_)))
     }
 
+    /// Returns `true` if the kernel has noted another program at this port. That may have closed its socket again, so
+    /// its datagrams would pass for the last ones of the sender's.
+    fn is_outsider(&self, peer: SocketAddr) -> bool {
+        let Ground::Processes { calls, .. } = &*self.carrier.ground else { return false };
+        calls.caller(FlowKind::Udp, peer, self.local) == Noted::Outsider
+    }
+
     /// Sorts the datagrams that are waiting. Returns `true` if there may be more.
     fn take_batch(&mut self) -> bool {
         let mut batch = Vec::new();
@@ -120,7 +127,13 @@ impl Sorter {
         let mut inodes = BTreeMap::new();
         for (peer, payload) in &batch {
             let inode = *inodes.entry(*peer).or_insert_with(|| self.inode_at(*peer));
-            self.sort(*peer, inode, payload);
+            if inode.is_none() && self.is_outsider(*peer) {
+                let (reason, why) = stranger();
+                let detail = format!("refused {}: {why}", peer.ip());
+                self.carrier.count_at(&self.door, Loss::datagrams(reason, 1, detail));
+            } else {
+                self.sort(*peer, inode, payload);
+            }
         }
         if batch.iter().map(|(_, payload)| buffer_cost(payload.len())).sum::<usize>() >= CROWDED_BYTES {
             self.count_overflow();
@@ -172,8 +185,8 @@ impl Sorter {
 
     fn count_overflow(&mut self) {
         let Some(entrance) = find_socket(self.local, self.local) else { return };
-        let dropped = entrance.drops.wrapping_sub(self.drops);
-        self.drops = entrance.drops;
+        let dropped = entrance.buffer.drops.wrapping_sub(self.drops);
+        self.drops = entrance.buffer.drops;
         if dropped > 0 {
             self.count_overload(dropped.into());
         }
@@ -255,23 +268,15 @@ impl Call {
         }
     }
 
-    /// Takes the datagrams of a closed socket. Without the kernel's note only the node's operator can vouch for it.
+    /// Takes the datagrams of a closed socket.
     fn take_closed(&self) -> Result<(Sender, Witness), (LossReason, String)> {
         let Ground::Processes { calls, closed_senders, .. } = &*self.carrier.ground else {
             return Err(stranger());
         };
         let mut senders = self.carrier.senders_at(&self.door);
-        match (calls.caller(FlowKind::Udp, self.peer, self.local), closed_senders) {
-            (Noted::Copy(copy), _) => return Ok((sender_among(senders, &copy)?, Witness::Closed)),
-            (_, ClosedSenders::Deliver) => {}
-            (Noted::Outsider, _) => return Err(stranger()),
-            (Noted::Unknown(why), _) => {
-                let (reason, why) = unchecked(&why);
-                return Err((
-                    reason,
-                    format!("{why}; the agent's option --closed-senders lets such datagrams pass"),
-                ));
-            }
+        let noted = calls.caller(FlowKind::Udp, self.peer, self.local);
+        if let Some(copy) = owner_of_closed(noted, *closed_senders)? {
+            return Ok((sender_among(senders, &copy)?, Witness::Closed));
         }
         let sender = senders.pop().ok_or_else(stranger)?;
         if senders.iter().any(|other| other.route.bound != sender.route.bound) {
@@ -295,5 +300,35 @@ impl Call {
         tokio::time::sleep(RETRY_PAUSE).await;
         self.backlog.close();
         count();
+    }
+}
+
+/// Returns the copy that has had a closed socket, or `None` if the node's operator vouches for it.
+fn owner_of_closed(
+    noted: Noted,
+    closed_senders: ClosedSenders,
+) -> Result<Option<CopyId>, (LossReason, String)> {
+    match (noted, closed_senders) {
+        (Noted::Copy(copy), _) => Ok(Some(copy)),
+        (Noted::Outsider, _) => Err(stranger()),
+        (Noted::Unknown(_), ClosedSenders::Deliver) => Ok(None),
+        (Noted::Unknown(why), ClosedSenders::Refuse) => {
+            let (reason, why) = unchecked(&why);
+            Err((reason, format!("{why}; the agent's option --closed-senders lets such datagrams pass")))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn operator_vouches_only_for_closed_sockets_of_which_the_kernel_has_no_note() {
+        let judge = |noted, option| owner_of_closed(noted, option).map_err(|(reason, _)| reason);
+        let unknown = || Noted::Unknown("it has no table".to_owned());
+        assert_eq!(judge(unknown(), ClosedSenders::Refuse), Err(LossReason::Unchecked));
+        assert_eq!(judge(unknown(), ClosedSenders::Deliver), Ok(None));
+        assert_eq!(judge(Noted::Outsider, ClosedSenders::Deliver), Err(LossReason::Stranger));
     }
 }

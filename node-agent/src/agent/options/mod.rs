@@ -333,9 +333,9 @@ pub struct AgentOptions {
     #[arg(long, env = "CODECO_UPLINK")]
     #[serde(deserialize_with = "text_or_number")]
     pub uplink: Option<String>,
-    /// Treatment of a datagram for a channel whose socket is closed before the agent has seen its owner. With
-    /// `deliver`, any program of this machine can send such datagrams, but gets no answer. For the `process`
-    /// runtime [default: refuse].
+    /// Treatment of a datagram for a channel whose socket is closed before the agent has seen its owner, where
+    /// nftables does not note callers. With `deliver`, any program of this machine can then send such datagrams,
+    /// but gets no answer. For the `process` runtime [default: refuse].
     #[arg(long, env = "CODECO_CLOSED_SENDERS")]
     pub closed_senders: Option<ClosedSenders>,
     /// Duration of a node lease, in milliseconds. If a node and its lead differ, the shorter value applies

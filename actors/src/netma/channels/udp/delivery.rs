@@ -9,7 +9,8 @@ use codeco_protocol::api::LossReason;
 use rustix::io::Errno;
 use tokio::time::Instant;
 
-use super::kernel::{SocketState, buffer_cost, find_socket};
+use super::super::diagnosis::Buffer;
+use super::kernel::{buffer_cost, find_socket};
 
 /// Time for which one look at a socket serves a run of datagrams.
 const LOOK_LIFE: Duration = Duration::from_millis(1);
@@ -36,7 +37,7 @@ pub enum Witness {
 /// The state of a workload's socket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Sight {
-    Seen(SocketState),
+    Seen(Buffer),
     /// It is taken to be there.
     Unseen,
     Closed,
@@ -49,7 +50,7 @@ impl Witness {
     pub(super) fn look(&self, from: SocketAddr, to: SocketAddr) -> Sight {
         match self {
             Self::Socket(inode) => match find_socket(from, to) {
-                Some(socket) if socket.inode == *inode => Sight::Seen(socket),
+                Some(socket) if socket.inode == *inode => Sight::Seen(socket.buffer),
                 Some(_) => Sight::Replaced,
                 None => Sight::Closed,
             },

@@ -153,7 +153,7 @@ impl ReceiverEnd {
 
     /// Returns the number of answers that the kernel has dropped because the agent did not take them in time.
     pub(super) fn answers_dropped(&self) -> Option<u32> {
-        Some(find_socket(self.connected.peer, self.connected.local)?.drops)
+        Some(find_socket(self.connected.peer, self.connected.local)?.buffer.drops)
     }
 }
 
