@@ -42,6 +42,8 @@ pub(super) struct FakeFleet {
     pub(super) sources: Mutex<Vec<SourceView>>,
     /// The channels.
     pub(super) channels: Mutex<Vec<TrafficView>>,
+    /// The network that ALTO shows. It is empty until a test sets it.
+    pub(super) network: std::sync::OnceLock<std::sync::Arc<codeco_api::alto::Network>>,
     /// The classes of sources.
     classes: Mutex<ClassSet>,
     /// The stored manifests.
@@ -509,7 +511,7 @@ impl Fleet for FakeFleet {
     }
 
     async fn network(&self) -> std::sync::Arc<codeco_api::alto::Network> {
-        std::sync::Arc::default()
+        self.network.get().cloned().unwrap_or_default()
     }
 
     async fn links(&self, _: Filter) -> Result<List<LinkView>, ApiError> {

@@ -2,6 +2,7 @@
 
 mod access;
 pub(crate) mod actors;
+mod alto_rfcs;
 mod classes;
 mod commands;
 mod commands_page;
