@@ -121,7 +121,10 @@ impl<T: Siftable> Sieve<T> {
     pub(crate) fn wrap(self, scan: Scan<T>) -> Scan<T> {
         let Some(is_wanted) = self.0 else { return scan };
         Box::new(move |visit| {
-            scan(&mut |item| if is_wanted(&item) { visit(item) } else { ControlFlow::Continue(()) })
+            scan(&mut |mut outline| {
+                outline.complete();
+                if is_wanted(outline.item()) { visit(outline) } else { ControlFlow::Continue(()) }
+            })
         })
     }
 }

@@ -66,7 +66,7 @@ impl<T: Serialize> Findings<T> {
     pub(super) fn add_page(&mut self, mut page: List<T>, judged: Judged) {
         self.failure = self.failure.take().or(judged.failure);
         for (item, verdict) in std::mem::take(&mut page.items).into_iter().zip(judged.verdicts) {
-            self.add(item, verdict);
+            self.add(|| item, verdict);
         }
         self.end_at(page);
     }
@@ -74,17 +74,18 @@ impl<T: Serialize> Findings<T> {
     /// Judges the items of a scan, up to the first match for which there is no room. It MUST have a thread of its own.
     pub(super) fn add_scan(&mut self, scan: Scan<T>) -> Reply<()> {
         let mut refusal = None;
-        let end = scan(&mut |item| match self.program.judge_item(&item, &mut self.failure) {
-            Ok(Verdict::Matched(_)) if self.room() == 0 => ControlFlow::Break(item),
-            Ok(verdict) => {
-                self.add(item, verdict);
-                ControlFlow::Continue(())
-            }
-            Err(error) => {
-                refusal = Some(error);
-                ControlFlow::Break(item)
-            }
-        })?;
+        let end =
+            scan(&mut |mut outline| match self.program.judge_outline(&mut outline, &mut self.failure) {
+                Ok(Verdict::Matched(_)) if self.room() == 0 => ControlFlow::Break(outline.into_whole()),
+                Ok(verdict) => {
+                    self.add(|| outline.into_whole(), verdict);
+                    ControlFlow::Continue(())
+                }
+                Err(error) => {
+                    refusal = Some(error);
+                    ControlFlow::Break(outline.into_whole())
+                }
+            })?;
         self.end_at(end);
         refusal.map_or(Ok(()), Err)
     }
@@ -97,7 +98,7 @@ impl<T: Serialize> Findings<T> {
         self.list.continue_from = part.continue_from;
     }
 
-    fn add(&mut self, item: T, verdict: Verdict) {
+    fn add(&mut self, item: impl FnOnce() -> T, verdict: Verdict) {
         match verdict {
             Verdict::Matched(values) => self.add_match(item, values),
             Verdict::NotMatched => self.view.not_matched += 1,
@@ -105,10 +106,10 @@ impl<T: Serialize> Findings<T> {
         }
     }
 
-    fn add_match(&mut self, item: T, values: Vec<Value>) {
+    fn add_match(&mut self, item: impl FnOnce() -> T, values: Vec<Value>) {
         self.view.matched += 1;
         match self.form {
-            Form::Items => self.list.items.push(item),
+            Form::Items => self.list.items.push(item()),
             Form::Rows => self.view.rows.push(values),
             Form::Counts => match self.groups.get_mut(&values) {
                 Some(count) => {

@@ -21,6 +21,7 @@ use super::values::{size_of_cel, size_of_json, to_cel, to_json};
 use super::{Question, fields, invalid};
 use crate::fleet::ApiError;
 use crate::reply::Reply;
+use crate::scan::Outline;
 
 /// The result of the condition for one item.
 #[derive(Debug)]
@@ -102,9 +103,33 @@ impl Program {
     }
 
     /// Judges one item. `failure` gets the first failure of an expression other than a missing field.
-    pub(super) fn judge_item(&self, item: &impl Serialize, failure: &mut Option<String>) -> Reply<Verdict> {
+    fn judge_item(&self, item: &impl Serialize, failure: &mut Option<String>) -> Reply<Verdict> {
+        self.evaluate(&self.pick(item, &[])?, failure)
+    }
+
+    /// Judges one item like that, and builds its details only if the verdict depends on them.
+    pub(super) fn judge_outline<T: Serialize>(
+        &self,
+        outline: &mut Outline<'_, T>,
+        failure: &mut Option<String>,
+    ) -> Reply<Verdict> {
+        let lacking = outline.lacking();
+        let is_lacking = |field: &String| lacking.contains(&field.as_str());
+        if self.fields.iter().any(is_lacking) {
+            // A field that is withheld is an error, which `&&` and `||` absorb only where no value would change their
+            // result (cel-spec, langdef.md, «Logical Operators»). So a condition that is false without it stays false.
+            let may_decide = !self.fields.iter().all(is_lacking);
+            if may_decide && self.is_false(&self.pick(outline.item(), lacking)?)? {
+                return Ok(Verdict::NotMatched);
+            }
+            outline.complete();
+        }
+        self.judge_item(outline.item(), failure)
+    }
+
+    fn pick<'a>(&'a self, item: &impl Serialize, withheld: &'a [&'a str]) -> Reply<Item<'a>> {
         let values = fields::pick(item, &self.fields).map_err(|e| ApiError::internal(e.to_string()))?;
-        self.evaluate(&Item { names: &self.fields, values }, failure)
+        Ok(Item { names: &self.fields, values, withheld })
     }
 
     /// Gives back the room that the values of a match have in the answer, which does not keep them.
@@ -112,12 +137,25 @@ impl Program {
         self.budget.release_answer(values.iter().map(size_of_json).sum());
     }
 
-    fn evaluate(&self, item: &Item<'_>, failure: &mut Option<String>) -> Reply<Verdict> {
+    fn is_false(&self, item: &Item<'_>) -> Reply<bool> {
+        let Some(condition) = &self.condition else { return Ok(false) };
+        Ok(matches!(
+            self.known(self.context_of(item)?.resolve(condition), &mut None)?,
+            Some(cel::Value::Bool(false))
+        ))
+    }
+
+    fn context_of<'a>(&'a self, item: &'a Item<'_>) -> Reply<Context<'a, 'a>> {
         self.budget.begin_item();
         self.budget.ensure_left()?;
         let mut context = Context::with_env(Arc::clone(&self.env));
         context.set_variable_resolver(item);
         context.set_interrupt(&*self.budget);
+        Ok(context)
+    }
+
+    fn evaluate(&self, item: &Item<'_>, failure: &mut Option<String>) -> Reply<Verdict> {
+        let context = self.context_of(item)?;
         if let Some(condition) = &self.condition {
             match self.known(context.resolve(condition), failure)? {
                 Some(cel::Value::Bool(true)) => {}
@@ -171,10 +209,15 @@ impl Program {
 struct Item<'a> {
     names: &'a [String],
     values: Vec<Option<Value>>,
+    /// The fields of which it is not even known if the item has them.
+    withheld: &'a [&'a str],
 }
 
 impl Item<'_> {
     fn field(&self, wanted: &str) -> Option<&Value> {
+        if self.withheld.contains(&wanted) {
+            return None;
+        }
         self.values[self.names.iter().position(|name| name == wanted)?].as_ref()
     }
 
@@ -190,7 +233,8 @@ impl Item<'_> {
 impl VariableResolver for Item<'_> {
     fn resolve<'b>(&'b self, variable: &str) -> Option<CowVal<'b, 'b>> {
         if let Some(name) = variable.strip_prefix(PRESENCE_OF) {
-            return Some(CowVal::owned(CelBool::from(self.field(name).is_some())));
+            let is_present = self.field(name).is_some();
+            return (!self.withheld.contains(&name)).then(|| CowVal::owned(CelBool::from(is_present)));
         }
         Some(CowVal::Owned(to_cel(self.value(variable)?)))
     }

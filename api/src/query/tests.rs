@@ -8,6 +8,7 @@ use futures::future::BoxFuture;
 use serde_json::{Value, json};
 
 use super::*;
+use crate::scan::{Details, Outline};
 
 /// Returns source number `number`. Every tenth is stale, and every third lacks the attribute `line`.
 fn source(number: usize) -> SourceView {
@@ -51,7 +52,12 @@ async fn ask_about(sources: &[SourceView], filter: Filter, question: Question) -
 fn scan_of(sources: Vec<SourceView>, filter: &Filter) -> Scan<SourceView> {
     let first: usize = filter.continue_from.as_ref().map_or(0, |token| token.parse().unwrap());
     Box::new(move |visit| {
-        let end = sources.into_iter().skip(first).position(|source| visit(source).is_break());
+        let end = sources.into_iter().skip(first).position(|source| {
+            let fill = |view: &mut SourceView| view.clone_from(&source);
+            let bare = SourceView { attributes: BTreeMap::new(), address: None, ..source.clone() };
+            visit(Outline::new(bare, Some(Details { fields: &["attributes", "address"], fill: &fill })))
+                .is_break()
+        });
         Ok(List {
             continue_from: end.map(|end| (first + end).to_string()),
             ..List::new("Source", Vec::new())
@@ -89,6 +95,8 @@ async fn items_are_counted_as_matched_not_matched_or_unknown() {
         // The other side of `&&` or `||` decides where it can, in either order.
         ("attributes.line == 'l1' || state == 'Stale'", [12, 9, 9]),
         ("lastDataAgeMs > 5000 && state == 'Stale'", [2, 28, 0]),
+        ("attributes.line == 'l1' && state == 'Stale'", [1, 28, 1]),
+        ("has(self.attributes) && size(attributes) > 0 && state == 'Stale'", [2, 28, 0]),
         ("lastDataAgeMs > 5000", [2, 1, 27]),
         ("has(self.lastDataAgeMs)", [3, 27, 0]),
         ("has(attributes.line) && 'line' in attributes", [20, 10, 0]),

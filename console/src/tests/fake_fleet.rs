@@ -374,7 +374,10 @@ impl Fleet for FakeFleet {
         }
         let first: usize = filter.continue_from.and_then(|token| token.parse().ok()).unwrap_or(0);
         Ok(Box::new(move |visit| {
-            let end = sources.into_iter().skip(first).position(|source| visit(source).is_break());
+            let end = sources
+                .into_iter()
+                .skip(first)
+                .position(|source| visit(codeco_api::scan::Outline::new(source, None)).is_break());
             Ok(List {
                 continue_from: end.map(|end| (first + end).to_string()),
                 ..List::new("Source", Vec::new())

@@ -54,7 +54,7 @@ pub struct Listing<'a> {
     /// The source.
     pub source: &'a Source,
     /// Its position in the report.
-    pub(super) index: usize,
+    pub index: usize,
 }
 
 impl Listing<'_> {

@@ -8,6 +8,7 @@ mod class_set;
 mod fact;
 mod given;
 mod needs;
+mod outline;
 pub mod residency;
 mod tie;
 mod without;
@@ -20,5 +21,6 @@ pub use fact::{
 };
 pub use given::{ENV_SOURCE, GivenSource, GivenSources};
 pub use needs::{BoundSource, BoundSources, NEEDS_MAX, Need, NeededSources, Needs, SOURCES_LABEL, SourcePin};
+pub use outline::{PackedSources, outline};
 pub use tie::{SOURCE_REPLICAS_MAX, ServedSource, SourceTie};
 pub use without::{SourceHold, WithoutSource};

@@ -16,9 +16,9 @@ use codeco_fabric::clock::{boot_now, wall_now};
 use codeco_fabric::peers::SharedState;
 use codeco_membership::{Liveness, View};
 use codeco_protocol::api::{NodeStatus, SilentSite, SourceUser, SourceView};
-use codeco_protocol::gossip::Fact;
+use codeco_protocol::gossip::{Fact, FactKey};
 use codeco_protocol::ids::{ClusterName, MemberId, Namespace, NodeName};
-use codeco_protocol::sources::{BoundSource, BoundSources, NodeSources};
+use codeco_protocol::sources::{BoundSource, BoundSources, NodeSources, PackedSources, outline};
 
 use self::page::{Facts, Page, Reporter};
 use super::fleet::MemberFleet;
@@ -76,8 +76,8 @@ impl Gossip<'_> {
 }
 
 impl Facts for Gossip<'_> {
-    fn sources(&self, node: &Reporter) -> Option<NodeSources> {
-        self.read(node.id, View::sources)
+    fn sources(&self, node: &Reporter) -> Option<(NodeSources, PackedSources)> {
+        self.read(node.id, |view| outline(view.extensions(&FactKey::Sources)?))
     }
 
     fn users(&self, node: &Reporter) -> Vec<(BoundSource, SourceUser)> {

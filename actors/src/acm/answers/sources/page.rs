@@ -8,12 +8,13 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use codeco_api::fleet::{ApiError, Filter};
-use codeco_api::scan::Visit;
+use codeco_api::scan::{Details, Outline, Visit};
 use codeco_placement::sources::{Listing, SourcesByNode, listings, span_in_words};
 use codeco_protocol::api::{List, SourceStatus, SourceUser, SourceView};
 use codeco_protocol::ids::{ClusterName, MemberId, Namespace, NodeName};
 use codeco_protocol::sources::{
-    BoundSource, ClassReport, NODE_SOURCES_MAX, NodeSources, Reach, Source, SourceClasses, WatchState,
+    BoundSource, ClassReport, NODE_SOURCES_MAX, NodeSources, PackedSources, Reach, Source, SourceClasses,
+    WatchState,
 };
 use codeco_protocol::units::{Micros, WallTime};
 
@@ -36,7 +37,8 @@ pub(super) struct Reporter {
 
 /// The facts of nodes, decoded on demand.
 pub(super) trait Facts {
-    fn sources(&self, node: &Reporter) -> Option<NodeSources>;
+    /// Returns the outline of the node's sources, and their details.
+    fn sources(&self, node: &Reporter) -> Option<(NodeSources, PackedSources)>;
     /// Returns the node's copies, once for each source that one is bound to.
     fn users(&self, node: &Reporter) -> Vec<(BoundSource, SourceUser)>;
 }
@@ -72,6 +74,8 @@ struct Read {
     heard: SourcesByNode,
     silent: SourcesByNode,
     devices: BTreeMap<MemberId, NodeSources>,
+    /// The details of all those.
+    packed: BTreeMap<MemberId, PackedSources>,
 }
 
 /// A page under way. Its visitor decides where it ends.
@@ -147,24 +151,25 @@ impl<'a> Page<'a> {
         let first_node = if cluster.as_str() == self.first[0] { self.first[1] } else { "" };
         let mut read =
             if first_node.is_empty() { self.read(cluster, &nodes, facts) } else { Read::default() };
-        self.streams(cluster, &nodes, [read.heard, read.silent], facts)
-            .into_iter()
-            .try_for_each(&mut *visit)?;
+        for (view, watcher, index) in self.streams(cluster, &nodes, &read, facts) {
+            visit_outline(view, &read.packed[&watcher], index, visit)?;
+        }
         for node in
             nodes.iter().filter(|node| node.name.as_str() >= first_node && self.shows_node(&node.name))
         {
-            let Some(fact) = read.devices.remove(&node.id).or_else(|| self.shown_sources(node, facts)) else {
-                continue;
-            };
-            self.visit_devices(cluster, node, fact, facts, visit)?;
+            let kept =
+                read.devices.remove(&node.id).and_then(|fact| Some((fact, read.packed.remove(&node.id)?)));
+            if let Some(sources) = kept.or_else(|| self.shown_sources(node, facts)) {
+                self.visit_devices(cluster, node, sources, facts, visit)?;
+            }
         }
         ControlFlow::Continue(())
     }
 
-    fn shown_sources(&self, node: &Reporter, facts: &dyn Facts) -> Option<NodeSources> {
-        let mut fact = facts.sources(node)?;
+    fn shown_sources(&self, node: &Reporter, facts: &dyn Facts) -> Option<(NodeSources, PackedSources)> {
+        let (mut fact, packed) = facts.sources(node)?;
         fact.classes.retain(|class, _| self.shows_class(class));
-        Some(fact)
+        Some((fact, packed))
     }
 
     /// Decodes the facts of all nodes of a cluster, and warns of their problems unless an earlier page has.
@@ -176,14 +181,18 @@ impl<'a> Page<'a> {
         for node in nodes {
             let fact = self.shown_sources(node, facts);
             if !is_continued && node.is_heard && self.shows_node(&node.name) {
-                for problem in self.problems_of(node, fact.as_ref()) {
+                for problem in self.problems_of(node, fact.as_ref().map(|(fact, _)| fact)) {
                     problems.entry(problem).or_default().push(&node.name);
                 }
             }
-            let Some(mut fact) = fact else { continue };
+            let Some((mut fact, packed)) = fact else { continue };
             let shared = fact.classes.extract_if(.., |_, report| report.reach() == Reach::Cluster);
             let streams = NodeSources { classes: shared.collect() };
-            if !streams.classes.is_empty() {
+            let has_streams = !streams.classes.is_empty();
+            if has_streams || devices_kept < DEVICES_KEPT_MAX {
+                read.packed.insert(node.id, packed);
+            }
+            if has_streams {
                 let of_its_kind = if node.is_heard { &mut read.heard } else { &mut read.silent };
                 of_its_kind.insert(node.id, Arc::new(streams));
             }
@@ -272,7 +281,7 @@ impl<'a> Page<'a> {
         &self,
         cluster: &ClusterName,
         node: &Reporter,
-        mut fact: NodeSources,
+        (mut fact, packed): (NodeSources, PackedSources),
         facts: &dyn Facts,
         visit: Visit<'_, SourceView>,
     ) -> ControlFlow<SourceView> {
@@ -283,79 +292,61 @@ impl<'a> Page<'a> {
         let users = self.users([node], facts);
         let name = node.name.as_str();
         for (class, mut report) in fact.classes {
-            let mut sources = std::mem::take(&mut report.sources);
-            sources.retain(|it| self.shows_source([cluster.as_str(), name, &class, &it.id, name]));
-            sources.sort_by(|a, b| a.id.cmp(&b.id));
+            let mut sources: Vec<_> = std::mem::take(&mut report.sources).into_iter().enumerate().collect();
+            sources.retain(|(_, it)| self.shows_source([cluster.as_str(), name, &class, &it.id, name]));
+            sources.sort_by(|(_, a), (_, b)| a.id.cmp(&b.id));
             let found = Found { cluster, watcher: node, class: &class, report: &report };
-            for source in sources {
+            for (index, source) in sources {
                 let Some(mut view) = self.view(&found, source, &users) else { continue };
                 view.node = Some(node.name.clone());
                 view.nodes = vec![node.name.clone()];
-                visit(view)?;
+                visit_outline(view, &packed, index, visit)?;
             }
         }
         ControlFlow::Continue(())
     }
 
-    /// Returns the streams that a cluster shares. A silent node's word counts only where no other lists the stream.
+    /// Returns the streams that a cluster shares, each with its watcher and its position in that node's report. A silent
+    /// node's word counts only where no other lists the stream.
     fn streams(
         &self,
         cluster: &ClusterName,
         nodes: &[Reporter],
-        mut reports: [SourcesByNode; 2],
+        read: &Read,
         facts: &dyn Facts,
-    ) -> Vec<SourceView> {
-        if reports.iter().all(SourcesByNode::is_empty) {
+    ) -> Vec<(SourceView, MemberId, usize)> {
+        if read.heard.is_empty() && read.silent.is_empty() {
             return Vec::new();
         }
         let users = self.users(nodes, facts);
-        let [heard, silent] = reports.each_ref().map(listings);
+        let heard = listings(&read.heard);
         let mut unheard: BTreeMap<_, _> =
-            silent.iter().map(|listing| (stream_of(listing), listing)).collect();
+            listings(&read.silent).into_iter().map(|it| (stream_of(&it), it)).collect();
         for listing in &heard {
             unheard.remove(&stream_of(listing));
         }
         let mut views = Vec::with_capacity(heard.len());
-        let mut origins = Vec::with_capacity(heard.len());
-        for listing in heard.iter().chain(unheard.into_values()) {
-            let Listing { class, report, source, .. } = *listing;
+        for listing in heard.into_iter().chain(unheard.into_values()) {
+            let Listing { class, report, source, .. } = listing;
             let Some(watcher) = nodes.iter().find(|node| node.id == listing.watcher) else { continue };
             let found = Found { cluster, watcher, class, report };
-            let outline = Source {
-                id: source.id.clone(),
-                state: source.state,
-                since_ms: source.since_ms,
-                ..Source::default()
-            };
-            let Some(mut view) = self.view(&found, outline, &users) else { continue };
+            let Some(mut view) = self.view(&found, source.clone(), &users) else { continue };
+            let reports = if watcher.is_heard { &read.heard } else { &read.silent };
             let reaches = |node: &&Reporter| {
-                let theirs = reports[usize::from(!watcher.is_heard)]
-                    .get(&node.id)
-                    .and_then(|fact| fact.classes.get(class));
+                let theirs = reports.get(&node.id).and_then(|fact| fact.classes.get(class));
                 theirs.is_some_and(|it| it.watch() != WatchState::Blind && it.broker == report.broker)
             };
             view.nodes = nodes.iter().filter(reaches).map(|node| node.name.clone()).collect();
             let is_in_reach = self.filter.node.as_ref().is_none_or(|wanted| view.nodes.contains(wanted));
             if is_in_reach && self.shows_source(position_of(&view)) {
-                views.push(view);
-                origins
-                    .push((listing.watcher, report.sources.iter().position(|it| std::ptr::eq(it, source))));
+                views.push((view, watcher.id, listing.index));
             }
         }
-        // The details are most of a view. They are moved, which has to wait until no listing borrows them.
-        for (view, (watcher, index)) in views.iter_mut().zip(origins) {
-            let fact = reports.iter_mut().find_map(|by_node| by_node.get_mut(&watcher)).map(Arc::make_mut);
-            let source = fact.and_then(|fact| fact.classes.get_mut(&view.class)?.sources.get_mut(index?));
-            let Source { address, device, attributes, .. } = source.map(std::mem::take).unwrap_or_default();
-            view.address = unless_empty(address);
-            view.device = unless_empty(device);
-            view.attributes = attributes;
-        }
-        views.sort_by(|a, b| position_of(a).cmp(&position_of(b)));
+        views.sort_by(|(a, ..), (b, ..)| position_of(a).cmp(&position_of(b)));
         views
     }
 
-    /// Returns the view of a source without its nodes, unless the filter's application does not use it.
+    /// Returns the view of a source without its nodes and details, unless the filter's application does not use it.
     fn view(&self, found: &Found<'_>, source: Source, users: &Users) -> Option<SourceView> {
         let Found { cluster, watcher, class, report } = *found;
         let mut used_by =
@@ -383,9 +374,9 @@ impl<'a> Page<'a> {
             since: WallTime(source.since_ms),
             last_data_age_ms: (state == SourceStatus::Stale).then_some(silence_ms),
             stale_after_ms,
-            address: unless_empty(source.address),
-            device: unless_empty(source.device),
-            attributes: source.attributes,
+            address: None,
+            device: None,
+            attributes: BTreeMap::new(),
             exclusive: report.exclusive,
             residency: self.classes.get(class).map(|class| class.residency.clone()),
             used_by,
@@ -399,8 +390,21 @@ fn stream_of<'a>(listing: &Listing<'a>) -> [&'a str; 3] {
     [listing.class, &listing.source.id, &listing.report.broker]
 }
 
-fn unless_empty(text: String) -> Option<String> {
-    Some(text).filter(|text| !text.is_empty())
+/// Shows a source to `visit`. `index` is its position in its watcher's report.
+fn visit_outline(
+    view: SourceView,
+    packed: &PackedSources,
+    index: usize,
+    visit: Visit<'_, SourceView>,
+) -> ControlFlow<SourceView> {
+    let fill = |view: &mut SourceView| {
+        let Source { address, device, attributes, .. } =
+            packed.unpack(&view.class, index).unwrap_or_default();
+        view.address = Some(address).filter(|address| !address.is_empty());
+        view.device = Some(device).filter(|device| !device.is_empty());
+        view.attributes = attributes;
+    };
+    visit(Outline::new(view, Some(Details { fields: &["address", "device", "attributes"], fill: &fill })))
 }
 
 fn blindness(report: &ClassReport) -> &str {

@@ -6,10 +6,11 @@ use std::collections::BTreeMap;
 use codeco_api::fleet::{Filter, SOURCES_PAGE_MAX};
 use codeco_api::scan::{Visit, first_page};
 use codeco_protocol::api::{List, Selector, SourceStatus, SourceUser, SourceView};
+use codeco_protocol::extension::Extensions;
 use codeco_protocol::ids::{ClusterName, MemberId, Namespace, NodeName};
 use codeco_protocol::sources::{
-    BoundSource, ClassReport, Connector, NodeSources, Reach, Source, SourceClass, SourceClasses, SourceState,
-    WatchState,
+    BoundSource, ClassReport, Connector, NodeSources, PackedSources, Reach, Source, SourceClass,
+    SourceClasses, SourceState, WatchState, outline,
 };
 use codeco_protocol::units::{Micros, WallTime};
 
@@ -27,9 +28,9 @@ struct Fleet {
 }
 
 impl Facts for Fleet {
-    fn sources(&self, node: &Reporter) -> Option<NodeSources> {
+    fn sources(&self, node: &Reporter) -> Option<(NodeSources, PackedSources)> {
         self.decoded.set(self.decoded.get() + 1);
-        self.facts.get(&node.id).cloned()
+        outline(&Extensions::of(self.facts.get(&node.id)?))
     }
 
     fn users(&self, node: &Reporter) -> Vec<(BoundSource, SourceUser)> {
