@@ -214,9 +214,9 @@ fn warned_of(pod: &Value) -> Vec<String> {
         "apiVersion": API_VERSION, "kind": "CodecoApp", "metadata": {"name": "trial"},
         "spec": {"codecoapp-msspec": [{"serviceName": "web", "podspec": pod}]},
     });
-    let apps =
-        load_manifests("trial.json", &manifest.to_string()).unwrap_or_else(|error| panic!("{pod}: {error}"));
-    let resolved = apps[0].resolve(1).unwrap_or_else(|error| panic!("{pod}: {error}"));
+    let apps = load_manifests("trial.json", &manifest.to_string())
+        .unwrap_or_else(|error| panic!("{pod}: {error:?}"));
+    let resolved = apps[0].resolve(1).unwrap_or_else(|error| panic!("{pod}: {error:?}"));
     let pod: Value = serde_json::from_str(&resolved.services[0].workload.pod_spec_json).unwrap();
     // Each of these reads «service web: FIELD …».
     let of_any_runtime =
