@@ -58,11 +58,6 @@ impl Pace {
         usize::try_from(bytes).unwrap_or(usize::MAX)
     }
 
-    /// Returns the time for which the next bytes would have to wait.
-    pub(super) fn backlog(&self, now: BootTime) -> Micros {
-        self.rate.map_or(Micros::ZERO, |_| self.free_at.since(now))
-    }
-
     /// Admits bytes, and returns the time for which they must wait.
     pub(super) fn admit(&mut self, now: BootTime, bytes: usize) -> Micros {
         let Some(rate) = self.rate else {
