@@ -251,7 +251,7 @@ pub(super) async fn poll_device_flow(shared: &Arc<Shared>, poll: DevicePoll) -> 
         }
         // The page keeps its interval, so a late answer makes the longer pause.
         DeviceProgress::SlowDown | DeviceProgress::Unanswered { .. } => {
-            tokio::time::sleep(SLOW_DOWN_STEP).await
+            tokio::time::sleep(SLOW_DOWN_STEP).await;
         }
         DeviceProgress::Pending => {}
     }
