@@ -24,22 +24,32 @@ const INTENSITY: u16 = 319;
 const STEADY: &str = "steady";
 const STEADY_REPLICAS: usize = AGENTS + 3;
 
-/// Answers each connection on the port that is its argument.
+/// Answers each connection and each datagram on the port that is its argument.
 const SERVER: &str = "
-import socket, sys
+import socket, sys, threading
+datagrams = socket.socket(type=socket.SOCK_DGRAM)
+datagrams.bind(('127.0.0.1', int(sys.argv[1])))
+def echo():
+    while True:
+        datagrams.sendto(*datagrams.recvfrom(4000))
+threading.Thread(target=echo, daemon=True).start()
 server = socket.create_server(('127.0.0.1', int(sys.argv[1])))
 while True:
     with server.accept()[0] as caller:
         caller.sendall(b'.')
 ";
 
-/// Calls through its channel, and appends each answer to the file that is its argument.
+/// Has a long datagram echoed and then calls, both through its channel. Appends each answer to the file that is its argument.
 const CLIENT: &str = "
 import os, socket, sys, time
 address = os.environ['SERVER_CHANNEL_HOST'], int(os.environ['SERVER_CHANNEL_PORT'])
 while True:
     time.sleep(0.2)
     try:
+        with socket.socket(type=socket.SOCK_DGRAM) as datagrams:
+            datagrams.settimeout(5)
+            datagrams.sendto(b'?' * 3000, address)
+            assert datagrams.recv(4000) == b'?' * 3000
         with socket.create_connection(address, 5) as server, open(sys.argv[1], 'ab') as answers:
             answers.write(server.recv(1))
     except OSError as error:
