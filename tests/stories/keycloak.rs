@@ -43,10 +43,12 @@ fn realm() -> Value {
     })
 }
 
-/// Requests a page with the cookies in `jar`, and follows redirects. With `fields` it sends a form.
-fn browse(jar: &Path, url: &str, fields: &[(&str, &str)]) -> String {
+/// Requests a page with the cookies in `jar`, and follows redirects. With `fields` it sends a form. Keycloak
+/// tells its page for the code from its endpoint for clients by the media type that is accepted.
+fn request(jar: &Path, url: &str, accepted: &str, fields: &[(&str, &str)]) -> String {
     let mut curl = Command::new("curl");
     curl.args(["-sSL", "--noproxy", "*", "--max-time", "300", "-b"]).arg(jar).arg("-c").arg(jar).arg(url);
+    curl.arg("-H").arg(format!("accept: {accepted}"));
     for (name, value) in fields {
         curl.arg("--data-urlencode").arg(format!("{name}={value}"));
     }
@@ -66,9 +68,9 @@ fn approve(jar: &Path, url: &str, code: &str, person: &str) {
     let origin = url.split_once("/realms/").unwrap().0;
     let submit = |page: &str, fields: &[(&str, &str)]| {
         let action = attribute(page, "<form", "action");
-        browse(jar, &format!("{origin}{}", action.trim_start_matches(origin)), fields)
+        request(jar, &format!("{origin}{}", action.trim_start_matches(origin)), "text/html", fields)
     };
-    let asks_for_code = browse(jar, url, &[]);
+    let asks_for_code = request(jar, url, "text/html", &[]);
     let asks_for_password = submit(&asks_for_code, &[("device_user_code", code)]);
     let asks_for_consent = submit(&asks_for_password, &[("username", person), ("password", PASSWORD)]);
     let consent = attribute(&asks_for_consent, "name=\"code\"", "value");
@@ -111,7 +113,8 @@ fn long_people_sign_in_through_keycloak_with_pkce_and_with_a_secret() {
     };
 
     let device = format!("{}/protocol/openid-connect/auth/device", keycloak.issuer);
-    let without_pkce = browse(&folder.path().join("cookies"), &device, &[("client_id", "public")]);
+    let without_pkce =
+        request(&folder.path().join("cookies"), &device, "application/json", &[("client_id", "public")]);
     assert!(without_pkce.contains("code_challenge_method"), "the client demands PKCE: {without_pkce}");
     use_client(&stage, "public");
     assert!(login(&stage, "ada").ok().contains("oidc:ada@example.org is operator until"));
