@@ -175,7 +175,7 @@ fn table_is_explained_and_a_job_between_two_readings_gets_its_carbon() {
     let folder = codeco_tests::folder("codeco-carbon-").unwrap();
     let table = folder.path().join("grid.csv");
     let write = |text: &str| {
-        atomic_file::replace(&table, text.as_bytes(), atomic_file::ORDINARY, Durability::Unsynced).unwrap()
+        atomic_file::replace(&table, text.as_bytes(), atomic_file::ORDINARY, Durability::Unsynced).unwrap();
     };
     write("zone,mean,marginal\nSE,10,20\n");
     let fleet =

@@ -28,7 +28,7 @@ use codeco_protocol::units::{BootTime, Micros, WallTime};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::options::AgentConfig;
-pub use source::CarbonSource;
+pub(super) use source::CarbonSource;
 
 /// Step of a query, and the time between two queries.
 const QUERY_STEP_MS: u64 = 900_000;
@@ -107,13 +107,15 @@ fn query(server: &Server, query: &str, now: WallTime, span_ms: u64) -> Result<In
     Intensity::timed(points.collect()).ok_or_else(|| "the query gives no number".to_owned())
 }
 
-fn read_file(path: &Path, options: &TableOptions) -> Result<Values, String> {
+fn read_file(path: &Path) -> std::io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     // One byte more than allowed lets the reader refuse the file.
-    let read =
-        File::open(path).and_then(|file| file.take(TABLE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes));
-    read.map_err(|error| error.to_string())?;
-    let table = read_table(&bytes, options).map_err(|error| error.to_string())?;
+    File::open(path)?.take(TABLE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
+    Ok(bytes)
+}
+
+fn values_of(bytes: &[u8], options: &TableOptions) -> Result<Values, String> {
+    let table = read_table(bytes, options).map_err(|error| error.to_string())?;
     let doubts = table.doubts.iter().map(ToString::to_string).collect();
     let reading = CarbonReading { table: Some(table.reading), doubts, problem: None };
     Ok(Values { intensity: table.intensity, reading })
@@ -145,7 +147,11 @@ impl Carbon {
                 {
                     return None;
                 }
-                let read = read_file(path, &TableOptions { region: self.region.clone(), ..options.clone() });
+                // Mended permissions change neither time nor size, so the file is opened again.
+                let bytes = read_file(path).inspect_err(|_| self.state().file_version = None);
+                let options = TableOptions { region: self.region.clone(), ..options.clone() };
+                let read =
+                    bytes.map_err(|error| error.to_string()).and_then(|bytes| values_of(&bytes, &options));
                 Some(read.map_err(|problem| format!("{}: {problem}", path.display())))
             }
             CarbonSource::Query(server, text) => {

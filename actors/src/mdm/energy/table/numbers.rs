@@ -84,7 +84,7 @@ pub(super) fn settle(amounts: &[Amount], lines: &[usize]) -> Result<Vec<u16>, Ta
         let grams = match *amount {
             Amount::Either { with_point, .. } if has_points && !has_commas => with_point,
             Amount::Either { with_comma, .. } if has_commas && !has_points => with_comma,
-            // Nobody gives less than a gram to three decimals of another unit.
+            // A reading below 1 g/kWh, as of `1,050` lb/MWh, is no rival to one of hundreds.
             Amount::Either { with_point, with_comma }
                 if !has_hundreds && with_point.min(with_comma) >= 1.0 =>
             {
