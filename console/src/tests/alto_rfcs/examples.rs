@@ -44,7 +44,9 @@ impl Message {
     pub(super) fn read(lines: &[&str]) -> Self {
         let mut lines = lines.iter().map(|line| line.trim().to_owned());
         let start = lines.next().unwrap().split(' ').map(str::to_owned).collect();
-        let headers = lines.by_ref().take_while(|line| !line.is_empty()).collect();
+        // One example has an empty line before its headers.
+        let headers =
+            lines.by_ref().skip_while(String::is_empty).take_while(|line| !line.is_empty()).collect();
         Self { start, headers, rest: lines.filter(|line| !line.is_empty()).collect() }
     }
 

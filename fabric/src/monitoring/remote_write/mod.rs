@@ -42,7 +42,7 @@ const SET_BACK_WAITED_MS: u64 = 3_600_000;
 /// Statuses by which a receiver refuses the samples themselves. The specification forbids repeating a request
 /// after any 4xx but 429; a wrong token or path is no reason to lose samples, though.
 const REFUSALS: [u16; 3] = [400, 409, 422];
-/// The status for too many bytes, series or samples in one request (thanos.io, «Receiver», «Request limits»).
+/// The status for too many bytes, series or samples in one request (thanos.io, «Remote write request limits»).
 const TOO_LARGE: u16 = 413;
 
 /// Configuration of remote write.
