@@ -83,7 +83,7 @@ fn days_and_minutes_are_read_in_every_span_of_a_placement() {
     for (text, seconds) in [("1d", 86_400), ("5m", 300), ("1d12h", 129_600)] {
         let placement = format!(
             "{{lostAfter: {text}, minReady: {text}, startWithin: {text}, schedule: '@every {text}', \
-             rollout: {{soak: {text}, progressDeadline: {text}}}}}\n  performanceProfile: Greenness"
+             rollout: {{waves: [1], soak: {text}, progressDeadline: {text}}}}}\n  performanceProfile: Greenness"
         );
         let service = load_one(&with_placement(&placement)).resolve(1).unwrap().services.remove(0);
         let span = Some(Micros::from_secs(seconds));
