@@ -72,6 +72,25 @@ impl LabFleet {
         plan: &LabPlan,
         configure: impl FnOnce(&mut codeco_console::local::LocalFleet),
     ) -> Result<Self, TestError> {
+        Self::start_launched(plan, Lab::launcher, configure)
+    }
+
+    /// Like `start_placed`, but the agents see the machine's control groups.
+    ///
+    /// # Errors
+    /// [`TestError`].
+    pub fn start_with_groups(
+        plan: &LabPlan,
+        configure: impl FnOnce(&mut codeco_console::local::LocalFleet),
+    ) -> Result<Self, TestError> {
+        Self::start_launched(plan, Lab::launcher_with_groups, configure)
+    }
+
+    fn start_launched(
+        plan: &LabPlan,
+        launcher_of: fn(&Lab, Place) -> Vec<OsString>,
+        configure: impl FnOnce(&mut codeco_console::local::LocalFleet),
+    ) -> Result<Self, TestError> {
         let mut lab = Lab::new(plan.seed)?;
         lab.add(Place::Hub)?;
         let agents = plan.shape.clusters * plan.shape.nodes;
@@ -89,7 +108,7 @@ impl LabFleet {
         let fleet = Fleet::start_placed(plan.shape, false, |local| {
             clock_folder = local.hub_state().with_file_name("clocks");
             configure(local);
-            prepared = prepare(&lab, plan, &clock_folder, local);
+            prepared = prepare(&lab, plan, launcher_of, &clock_folder, local);
         });
         prepared?;
         Ok(Self { fleet: fleet?, clock_folder, _entered: entered, lab })
@@ -167,6 +186,7 @@ impl Drop for LabFleet {
 fn prepare(
     lab: &Lab,
     plan: &LabPlan,
+    launcher_of: fn(&Lab, Place) -> Vec<OsString>,
     clock_folder: &Path,
     local: &mut codeco_console::local::LocalFleet,
 ) -> Result<(), TestError> {
@@ -174,7 +194,7 @@ fn prepare(
     local.set_host(lab.address(Place::Hub));
     for agent in 0..local.agents().len() {
         let place = Place::Agent(agent);
-        let mut launcher = lab.launcher(place);
+        let mut launcher = launcher_of(lab, place);
         if plan.own_clock.contains(&agent) {
             write_clock(clock_folder, agent, 0)?;
             launcher.extend(faketime_prefix(&clock_folder.join(agent.to_string())));

@@ -193,6 +193,11 @@ impl Lab {
         ["ip", "netns", "exec", &self.machine(place).namespace].map(OsString::from).to_vec()
     }
 
+    /// Like [`Self::launcher`], whose new /sys hides the control groups, but keeps the mounts.
+    fn launcher_with_groups(&self, place: Place) -> Vec<OsString> {
+        vec!["nsenter".into(), format!("--net=/run/netns/{}", self.machine(place).namespace).into()]
+    }
+
     /// Mounts a tmpfs of `kib` KiB on a folder.
     ///
     /// # Errors

@@ -7,7 +7,7 @@ use codeco_tests::netlab::{Fault, LabFleet, Process};
 use codeco_tests::{NOTED_CALLS, Story, never, story};
 use serde_json::{Value, json};
 
-use super::{Pair, await_channel, lab};
+use super::{Pair, await_channel, lab_with_groups};
 use crate::stage::until;
 
 pub(crate) const STORIES: &[Story] =
@@ -34,7 +34,7 @@ fn losses(view: &TrafficView, reason: LossReason) -> u64 {
 }
 
 fn closed_sockets_pass_only_for_the_sender_and_only_to_a_ready_copy() {
-    let mut lab = lab(2, 1, &[]);
+    let mut lab = lab_with_groups();
     let mut pair = Pair::new(&lab.fleet, "pair", ["edge-1", "edge-2"]);
     let loaded = pair.jobs.join("loaded");
     fs::write(&loaded, "").unwrap();

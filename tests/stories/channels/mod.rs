@@ -50,6 +50,13 @@ fn lab(clusters: u32, nodes: u32, agent_args: &[&str]) -> LabFleet {
     LabFleet::start_with(&plan, agent_args).unwrap()
 }
 
+/// Returns two clusters of one node each, whose kernel notes the callers of channels, and a fast relay.
+fn lab_with_groups() -> LabFleet {
+    let shape = FleetShape { clusters: 2, nodes: 1, lease: Lease::Long };
+    let plan = LabPlan { seed: 1, shape, behind_nat: vec![], own_clock: vec![], small_disk: vec![] };
+    LabFleet::start_with_groups(&plan, |local| local.add_hub_arg("--relay-rate=2G".into())).unwrap()
+}
+
 /// Delays the packets that an agent sends.
 fn slow(agent: usize, delay: Duration, jitter: Duration) -> Fault {
     let impairment = Impairment { delay, jitter, overtaking_percent: 0, doubled_percent: 0, lost_percent: 0 };

@@ -1,9 +1,9 @@
 //! The two copies. The server hands its sockets to the client, so one thread plays both ends of a sequence and can
 //! wait for each observation.
 
-use std::io::{ErrorKind, IoSlice, IoSliceMut};
+use std::io::{ErrorKind, IoSlice, IoSliceMut, Read as _};
 use std::mem::MaybeUninit;
-use std::net::{SocketAddr, TcpListener, UdpSocket};
+use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::ops::Range;
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::os::unix::net::{UnixListener, UnixStream};
@@ -52,10 +52,7 @@ impl Way {
         Self { listener, tcp_address, socket, udp_address }.patient()
     }
 
-    fn through_channel(server: &UnixStream, port: u16) -> Self {
-        let host = env::var("SERVER_CHANNEL_HOST").unwrap();
-        let port = env::var(format!("SERVER_CHANNEL_PORT_{port}")).unwrap();
-        let address = format!("{host}:{port}").parse().unwrap();
+    fn through_channel(server: &UnixStream, address: SocketAddr) -> Self {
         let listener = take_descriptor(server).into();
         let socket = take_descriptor(server).into();
         Self { listener, tcp_address: address, socket, udp_address: address }.patient()
@@ -85,12 +82,19 @@ impl Way {
 }
 
 fn server(folder: &Path, first_port: u16) {
+    let bind = |port: u16| {
+        (TcpListener::bind(("0.0.0.0", port)).unwrap(), UdpSocket::bind(("0.0.0.0", port)).unwrap())
+    };
+    let lanes: Vec<_> = (first_port..first_port + LANES).map(bind).collect();
+    let clients = UnixListener::bind(folder.join("sockets")).unwrap();
     let mut sockets: Vec<OwnedFd> = Vec::new();
-    for port in first_port..first_port + LANES {
-        sockets.push(TcpListener::bind(("0.0.0.0", port)).unwrap().into());
-        sockets.push(UdpSocket::bind(("0.0.0.0", port)).unwrap().into());
+    // The agent remembers the holder of a port from its first call, at which only this copy may have the socket.
+    for (listener, socket) in lanes {
+        listener.accept().unwrap();
+        socket.recv(&mut [0]).unwrap();
+        sockets.extend([OwnedFd::from(listener), socket.into()]);
     }
-    for client in UnixListener::bind(folder.join("sockets")).unwrap().incoming() {
+    for client in clients.incoming() {
         let client = client.unwrap();
         for socket in &sockets {
             let descriptors = [socket.as_fd()];
@@ -122,9 +126,18 @@ fn await_found<T>(mut find: impl FnMut() -> Option<T>) -> T {
 }
 
 fn client(folder: &Path, first_port: u16) {
+    let entrance = |port: u16| -> SocketAddr {
+        let host = env::var("SERVER_CHANNEL_HOST").unwrap();
+        format!("{host}:{}", env::var(format!("SERVER_CHANNEL_PORT_{port}")).unwrap()).parse().unwrap()
+    };
+    let entrances: Vec<_> = (first_port..first_port + LANES).map(entrance).collect();
     let server = await_found(|| UnixStream::connect(folder.join("sockets")).ok());
-    let lane = |port| [Way::direct(), Way::through_channel(&server, port)];
-    let lanes: Vec<[Way; 2]> = (first_port..first_port + LANES).map(lane).collect();
+    for entrance in &entrances {
+        TcpStream::connect(entrance).unwrap().read_to_end(&mut Vec::new()).unwrap();
+        UdpSocket::bind("0.0.0.0:0").unwrap().send_to(&[0], entrance).unwrap();
+    }
+    let lane = |entrance| [Way::direct(), Way::through_channel(&server, entrance)];
+    let lanes: Vec<[Way; 2]> = entrances.into_iter().map(lane).collect();
     let is_job = |path: &PathBuf| path.extension().is_some_and(|extension| extension == "job");
     loop {
         let job = await_found(|| fs::read_dir(folder).ok()?.flatten().map(|entry| entry.path()).find(is_job));

@@ -17,11 +17,11 @@ use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 use codeco_protocol::api::TrafficView;
-use codeco_tests::netlab::{Fault, LabFleet, LabPlan, Place};
-use codeco_tests::{Fleet, FleetShape, Lease, NOTED_CALLS, Story, story};
+use codeco_tests::netlab::{Fault, Place};
+use codeco_tests::{Fleet, NOTED_CALLS, Story, story};
 use serde_json::{Value, json};
 
-use super::{Pair, await_channel};
+use super::{Pair, await_channel, lab_with_groups};
 
 pub(crate) const STORIES: &[Story] = &[
     story!(sequences_end_alike_directly_and_through_a_channel, members: 4).needs(&NOTED_CALLS),
@@ -33,7 +33,7 @@ const LANES: u16 = 32;
 /// Number of seeds in one job of the client.
 const JOB_LEN: u64 = 1_000;
 /// Time after which a call counts as one that never returns.
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_secs(40);
 
 /// Random bytes, from which each sequence takes other parts.
 static NOISE: LazyLock<Vec<u8>> = LazyLock::new(|| {
@@ -56,9 +56,7 @@ fn long_ten_thousand_sequences_end_alike_on_each_path() {
 }
 
 fn compare_on_each_path(seeds: &Range<u64>) {
-    let shape = FleetShape { clusters: 2, nodes: 1, lease: Lease::Long };
-    let plan = LabPlan { seed: 1, shape, behind_nat: vec![], own_clock: vec![], small_disk: vec![] };
-    let mut lab = LabFleet::start_placed(&plan, |local| local.add_hub_arg("--relay-rate=2G".into())).unwrap();
+    let mut lab = lab_with_groups();
     let via = |view: TrafficView| view.receivers[0].via.clone();
 
     let near = pair(&lab.fleet, "near", "edge-1", 9_000);
