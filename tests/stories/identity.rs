@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use codeco_console::local::{RuntimeKind, free_address};
 use codeco_protocol::units::WallTime;
 use codeco_tests::accounts::{audit, duplicate_promises, mismatches};
-use codeco_tests::{CURL, LedgerJournal, Story, TestError, Watch, app, host, never, story, workloads};
+use codeco_tests::{CURL, LedgerJournal, Story, TestError, Watch, app, never, story, workloads};
 use codeco_transport::identity::Credentials;
 use serde_json::Value;
 
@@ -358,10 +358,7 @@ impl ApiAuthorities {
         let hub = stage.fleet.access().unwrap().server;
         let [node, other] = [0, 1].map(|agent| stage.fleet.agents()[agent].api().to_string());
         let both = format!("{}{}", self.hub, self.node);
-        let address = host().to_string();
-        for (name, server) in
-            [("hub.example.org", &hub), (address.as_str(), &hub), ("node.example.org", &node)]
-        {
+        for (name, server) in [("hub.example.org", &hub), ("127.0.0.1", &hub), ("node.example.org", &node)] {
             let (code, answer) = curl(stage, &both, name, server, &[]);
             assert!(code == 0 && answer.contains("network-map"), "{name}: {code} {answer}");
         }
@@ -379,7 +376,7 @@ impl ApiAuthorities {
 
 fn ca_rotation_loses_no_connection_or_replica() {
     let agent_args = vec!["--api-name=node.example.org".into()];
-    let hub_args = vec![format!("--api-name=hub.example.org,{}", host()).into()];
+    let hub_args = vec!["--api-name=hub.example.org,127.0.0.1".into()];
     let mut stage = Stage::with_hub(2, 2, RuntimeKind::Simulated, agent_args, hub_args, |fleet| {
         fleet.add_agent_args(1, ["--api-name=hub.example.org"]);
     });
