@@ -5,7 +5,7 @@ use codeco_protocol::api::{EventView, LossReason, TrafficView};
 use codeco_tests::{DNS_CHANNELS, Fleet, Story, story};
 use serde_json::json;
 
-use super::{Job, Pair, await_channel, lab, number};
+use super::{Job, Pair, await_channel, lab_with_groups, number};
 use crate::stage::until;
 
 pub(crate) const STORIES: &[Story] = &[
@@ -46,7 +46,7 @@ fn dropped(view: &TrafficView, reason: LossReason) -> u64 {
 }
 
 fn datagrams_all_arrive_or_are_counted_and_no_stranger_continues_a_flow() {
-    let lab = lab(2, 1, &[]);
+    let lab = lab_with_groups();
     let fleet = &lab.fleet;
     // Neither address is the node's own.
     for (name, address, port, queries) in [("six", "::1", 5306, 3_000), ("four", "127.0.0.1", 5304, 20)] {
@@ -85,7 +85,7 @@ fn datagrams_all_arrive_or_are_counted_and_no_stranger_continues_a_flow() {
 }
 
 fn long_dnsmasq_answers_100_000_queries_each_from_its_own_socket() {
-    let lab = lab(2, 1, &[]);
+    let lab = lab_with_groups();
     let pair = resolver(&lab.fleet, "dns", "127.0.0.1", 5300);
     await_answers(&pair.begin(&json!(["queries", 100_000])), 100_000);
     assert_nothing_lost(&lab.fleet, "dns");
