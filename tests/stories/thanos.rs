@@ -477,7 +477,7 @@ fn long_wrong_password_is_reported_and_a_node_that_returns_ends_its_series() {
     let _prometheus = Daemon::start("prometheus", &arguments, &folder.path().join("prometheus.log"));
     let (url, password) = (format!("http://{address}"), file("basic", "shops:hunter2\n"));
     let writes = format!("--remote-write={url}/api/v1/write");
-    let common = ["--prometheus", &url, "--prometheus-basic-auth-file", &password, "--load-step-ms", "1000"];
+    let common = ["--prometheus", &url, "--prometheus-basic-auth-file", &password, "--load-step-ms", "1200"];
     let often = [writes.as_str(), "--remote-write-seconds=10", "--remote-write-rate=100000"];
     let mut fleet = Fleet::start_placed(FleetShape { clusters: 1, nodes: 3, ..SHAPE }, false, |local| {
         common.iter().for_each(|argument| local.add_hub_arg(argument.into()));
