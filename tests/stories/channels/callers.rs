@@ -30,7 +30,7 @@ fn await_notes(pair: &Pair, expected: &[&str]) {
 
 fn losses(view: &TrafficView, reason: LossReason) -> u64 {
     let counts = view.losses.iter().filter(|it| it.reason == reason);
-    counts.map(|it| it.connections.max(it.datagrams)).sum()
+    counts.map(|it| it.connections + it.datagrams).sum()
 }
 
 fn closed_sockets_pass_only_for_the_sender_and_only_to_a_ready_copy() {
