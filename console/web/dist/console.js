@@ -1,4 +1,4 @@
-// node_modules/preact/dist/preact.mjs
+// ../../../src/console/web/node_modules/preact/dist/preact.mjs
 var n;
 var t;
 var r;
@@ -266,7 +266,7 @@ n = { __e: function(n3, t4, r4, i4) {
   return n3.__v.__b - t4.__v.__b;
 }, e = /* @__PURE__ */ Symbol(), l = /(PointerCapture)$|Capture$/i, c = 0, a = {}, s = 0;
 
-// node_modules/preact/hooks/dist/hooks.mjs
+// ../../../src/console/web/node_modules/preact/hooks/dist/hooks.mjs
 var t2;
 var r2;
 var u2;
@@ -429,7 +429,7 @@ function D2(n3, t4) {
   return "function" == typeof t4 ? t4(n3) : t4;
 }
 
-// node_modules/@preact/signals-core/dist/signals-core.module.js
+// ../../../src/console/web/node_modules/@preact/signals-core/dist/signals-core.module.js
 var i3 = /* @__PURE__ */ Symbol.for("preact-signals");
 function t3() {
   if (!(e3 > 1)) {
@@ -823,7 +823,7 @@ function x3(i4, t4) {
   return r4;
 }
 
-// node_modules/@preact/signals/dist/signals.module.js
+// ../../../src/console/web/node_modules/@preact/signals/dist/signals.module.js
 var m4;
 var y4;
 var _4;
@@ -1606,7 +1606,7 @@ async function beginSession() {
   });
 }
 
-// node_modules/preact/jsx-runtime/dist/jsxRuntime.mjs
+// ../../../src/console/web/node_modules/preact/jsx-runtime/dist/jsxRuntime.mjs
 var f4 = /* @__PURE__ */ Symbol.for("pv");
 var o4 = 0;
 function a4(t4, e4, n3, u4, a5, i4) {
@@ -3625,6 +3625,10 @@ function flowOf(channel, reports) {
     (it) => traffic.some((report) => report.status === it)
   );
   if (status === void 0) return { ...flow, tone: "unknown", state: "not reported" };
+  const isLosing = traffic.some(({ losses }) => losses?.some(({ lastingSince }) => lastingSince != null));
+  if (isLosing && (status === "Up" || status === "Idle")) {
+    return { ...flow, tone: "warning", state: "losing traffic" };
+  }
   const isLate = delayUs !== void 0 && channel.delayMax != null && delayUs > channel.delayMax;
   if (isLate && status !== "Down") return { ...flow, tone: "warning", state: "too slow" };
   return { ...flow, tone: TRAFFIC_TONE[status], state: words(status) };
@@ -3733,6 +3737,14 @@ function Drawing({ app, flows }) {
     })
   ] }) });
 }
+function lossText({ traffic }) {
+  const losses = traffic.flatMap((report) => report.losses ?? []);
+  const parts = [...groupBy(losses, ({ reason }) => reason)].map(([reason, cases]) => {
+    const count = sum(cases, ({ connections, datagrams }) => connections + datagrams);
+    return count === 0 ? words(reason) : `${words(reason)}: ${whole(count)}`;
+  });
+  return parts.length === 0 ? void 0 : parts.join(", ");
+}
 function Channels({ flows }) {
   const total = (flow, amountOf, format) => flow.traffic.length === 0 ? /* @__PURE__ */ a4(Absent, {}) : format(sum(flow.traffic, amountOf));
   return /* @__PURE__ */ a4(
@@ -3763,6 +3775,7 @@ function Channels({ flows }) {
           kind: "number",
           rank: "minor"
         },
+        { title: "Lost", cell: (flow) => /* @__PURE__ */ a4(Prose, { text: lossText(flow) }), kind: "prose", rank: "minor" },
         {
           title: "Last problem",
           cell: ({ traffic }) => /* @__PURE__ */ a4(Prose, { text: traffic.find(({ problem }) => problem)?.problem }),
@@ -5508,9 +5521,23 @@ function About({ cluster }) {
           " so far"
         ] })
       ] }),
+      cluster.carbonReading != null && /* @__PURE__ */ a4(Fact, { name: "Carbon source", children: readingText(cluster.carbonReading) }),
       /* @__PURE__ */ a4(Fact, { name: "Labels", children: lead == null ? /* @__PURE__ */ a4(Absent, {}) : /* @__PURE__ */ a4(Labels, { labels: cluster.labels }) })
     ] })
   ] });
+}
+function readingText({ table, doubts, problem }) {
+  const parts = [
+    problem,
+    ...doubts ?? [],
+    table && `column ${table.column} in ${table.unit}`,
+    table?.forecastColumn && `else ${table.forecastColumn}`,
+    table?.zone && `zone ${table.zone}`,
+    table?.timeZone && `time zone ${table.timeZone}`,
+    table?.stepMs && `step ${span(table.stepMs)}`,
+    table && `${counted(table.rowsSkipped, "row")} skipped`
+  ];
+  return parts.filter(Boolean).join("; ");
 }
 function Present({ name }) {
   const clusters = useResource(api("/clusters", { cluster: name }), whileLive(inCluster(name), 1e4));

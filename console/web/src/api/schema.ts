@@ -99,6 +99,25 @@ export type SubjectKind = "Cluster" | "Node" | "App" | "Replica" | "Hub";
  */
 export type EventType = "Normal" | "Warning";
 /**
+ * The reason why a channel has refused or ended a connection, or dropped a datagram.
+ */
+export type LossReason =
+  | "NoEntrance"
+  | "Stranger"
+  | "Unchecked"
+  | "TooManyFlows"
+  | "NoReceiver"
+  | "Unreachable"
+  | "Refused"
+  | "Forbidden"
+  | "Broken"
+  | "SocketClosed"
+  | "SocketFull"
+  | "Overload"
+  | "TooLong"
+  | "Displaced"
+  | "Other";
+/**
  * The state of the way to a channel's receivers, the best first.
  */
 export type TrafficStatus = "Up" | "Idle" | "Down" | "NoReceiver";
@@ -286,6 +305,10 @@ export interface Routes {
     parameters: {};
     answer: CaView;
   };
+  "/ca/api": {
+    parameters: {};
+    answer: ApiAuthorityView;
+  };
   "/certs": {
     parameters: {
       app?: string;
@@ -469,6 +492,7 @@ export interface Routes {
       after?: string;
       container?: string;
       tailBytes?: number;
+      tailLines?: number;
     };
     answer: unknown;
   };
@@ -1771,6 +1795,19 @@ export interface CaView {
   trusted: string[];
 }
 /**
+ * The authority with which ordinary clients verify one member's API.
+ */
+export interface ApiAuthorityView {
+  /**
+   * Its certificate, PEM.
+   */
+  certificate: string;
+  /**
+   * The host names and addresses that it has certified.
+   */
+  names: string[];
+}
+/**
  * A list returned by the API.
  */
 export interface CertViewList {
@@ -1970,7 +2007,11 @@ export interface TrafficView {
    */
   connections: number;
   /**
-   * Connections that reached no receiver.
+   * Datagrams that were dropped.
+   */
+  dropped: number;
+  /**
+   * Connections and UDP flows that were refused, reached no receiver or were broken off.
    */
   failed: number;
   /**
@@ -1981,6 +2022,10 @@ export interface TrafficView {
    * The sender.
    */
   from: string;
+  /**
+   * The failed connections and the dropped datagrams, by reason.
+   */
+  losses?: ChannelLossView[];
   /**
    * The channel.
    */
@@ -1994,7 +2039,7 @@ export interface TrafficView {
    */
   node: string;
   /**
-   * The reason why the latest connection failed, if it did.
+   * The reason for the latest loss, unless a connection has been opened since.
    */
   problem?: string | null;
   received: Bytes;
@@ -2012,6 +2057,29 @@ export interface TrafficView {
    * The receiver, as `APP/SERVICE:PORT`.
    */
   to: string;
+}
+/**
+ * All that a channel has lost for one reason.
+ */
+export interface ChannelLossView {
+  at: WallTime;
+  /**
+   * Connections and UDP flows that were refused or ended.
+   */
+  connections: number;
+  /**
+   * Datagrams that were dropped, in either direction.
+   */
+  datagrams: number;
+  /**
+   * The latest case in words.
+   */
+  detail: string;
+  /**
+   * The time since which it has kept happening. Absent if it was brief, or is over.
+   */
+  lastingSince?: WallTime | null;
+  reason: LossReason;
 }
 /**
  * A node with copies of a channel's receiver.
@@ -2070,6 +2138,10 @@ export interface ClusterView {
    */
   carbonIntensity?: number | null;
   /**
+   * The way in which the lead reads that intensity, if its source is a table or is in trouble.
+   */
+  carbonReading?: CarbonReading | null;
+  /**
    * Additional conditions, such as `Braked`.
    */
   conditions?: Condition[];
@@ -2113,6 +2185,60 @@ export interface ClusterView {
    * Term of the lead.
    */
   term: number;
+}
+/**
+ * The way in which an agent reads its source of carbon intensities.
+ */
+export interface CarbonReading {
+  /**
+   * Assumptions that the source does not confirm, each with its remedy.
+   */
+  doubts?: string[];
+  /**
+   * The reason why the source gives no new values.
+   */
+  problem?: string | null;
+  /**
+   * The last table that could be read, if the source is a file.
+   */
+  table?: CarbonTable | null;
+}
+/**
+ * The parts of a table of carbon intensities that were taken.
+ */
+export interface CarbonTable {
+  /**
+   * Name of the column with the intensity, or its number from 1.
+   */
+  column: string;
+  /**
+   * The column that fills the rows without a measured value.
+   */
+  forecastColumn?: string | null;
+  /**
+   * Number of the zone's rows that have no value, repeat a time, or have one that the clocks skip.
+   */
+  rowsSkipped: number;
+  /**
+   * The usual time between two rows.
+   */
+  stepMs?: number | null;
+  /**
+   * The column with the time, or those with the date and the time of day. A constant has none.
+   */
+  timeColumn?: string | null;
+  /**
+   * The time zone in which the times were read, in words.
+   */
+  timeZone?: string | null;
+  /**
+   * Unit of the values in the table, such as `lb/MWh`.
+   */
+  unit: string;
+  /**
+   * The zone, if the table names any.
+   */
+  zone?: string | null;
 }
 /**
  * The voters that elect a cluster's lead.
@@ -3990,6 +4116,10 @@ export interface SignInView {
    * The scopes to ask for besides `openid`.
    */
   scopes: string[];
+  /**
+   * True if the client has a secret, so that the device flow goes through this hub.
+   */
+  viaHub?: boolean;
 }
 /**
  * A list returned by the API.
