@@ -43,6 +43,10 @@ spec:
           protocol: TCP
         - port: 16443
           protocol: TCP
+    # The identity provider.
+    - ports:
+        - port: 443
+          protocol: TCP
 ---
 # Source: codeco-hub/templates/guards.yaml
 apiVersion: policy/v1
