@@ -5,9 +5,11 @@
 use std::collections::BTreeSet;
 
 use codeco_fabric::peers::SharedState;
+use codeco_membership::Liveness;
 use codeco_membership::network::{Link, LinkState, Netma};
 use codeco_protocol::api::{LinkSource, LinkStatus, LinkView};
 use codeco_protocol::coordinate::Coordinate;
+use codeco_protocol::ids::{ClusterName, MemberId};
 use codeco_protocol::units::{BootTime, Micros};
 
 /// Maximum number of estimated pairs in one response.
@@ -20,14 +22,56 @@ pub(super) fn link_views(
     from: &str,
     now: BootTime,
 ) -> Vec<LinkView> {
+    let mut contacts = None;
     let views = core.links().map(|(member, link)| {
         let connection = shared_state.link(member);
-        let status = status(link.state(), connection.is_some());
+        let is_given_up = link.state() == LinkState::Down
+            && connection.is_none()
+            && cluster_of(shared_state, member).is_some_and(|cluster| {
+                contacts.get_or_insert_with(|| Contacts::of(shared_state, now)).is_done_with(&cluster)
+            });
+        let status = if is_given_up { LinkStatus::Idle } else { status(link.state(), connection.is_some()) };
         let relay = connection.and_then(|connection| shared_state.via(&connection));
         let via = relay.map(|relay| shared_state.name_of(relay));
         LinkView { via, ..link_view(from, shared_state.name_of(member), status, link, now) }
     });
     views.collect()
+}
+
+fn cluster_of(shared_state: &SharedState, member: MemberId) -> Option<ClusterName> {
+    shared_state.with_views(|views| views.get(member)?.identity.cluster().cloned())
+}
+
+/// This member's standing towards other clusters.
+#[derive(Debug)]
+struct Contacts {
+    /// `None` on a hub.
+    own: Option<ClusterName>,
+    is_lead: bool,
+    /// The clusters with a node that is connected and alive.
+    reached: BTreeSet<ClusterName>,
+}
+
+impl Contacts {
+    fn of(shared_state: &SharedState, now: BootTime) -> Self {
+        let links = shared_state.links();
+        let alive =
+            links.iter().filter(|(member, _)| shared_state.liveness(**member) == Some(Liveness::Alive));
+        Self {
+            own: shared_state.own.cluster().cloned(),
+            is_lead: shared_state.own_view(now).cluster().is_some(),
+            reached: alive
+                .filter_map(|(_, linked)| linked.connection.identity().cluster().cloned())
+                .collect(),
+        }
+    }
+
+    /// Returns `true` if a lost node of `cluster` is not this member's to judge. Clusters are joined by their leads, so
+    /// after a change of either lead the old pair is not dialled again, and its last verdict would stand for ever.
+    fn is_done_with(&self, cluster: &ClusterName) -> bool {
+        let is_foreign = self.own.as_ref().is_some_and(|own| own != cluster);
+        is_foreign && (!self.is_lead || self.reached.contains(cluster))
+    }
 }
 
 /// Combines the last sampled state with the current connection. Otherwise a relayed connection that has since
@@ -128,6 +172,18 @@ mod tests {
         assert_eq!(status(LinkState::Up, true), LinkStatus::Up);
         assert_eq!(status(LinkState::Up, false), LinkStatus::Idle);
         assert_eq!(status(LinkState::Down, false), LinkStatus::Down);
+    }
+
+    #[test]
+    fn only_a_lead_that_reaches_no_node_of_another_cluster_shows_one_as_down() {
+        let [east, west, north] = ["east", "west", "north"].map(|name| name.parse::<ClusterName>().unwrap());
+        let lead =
+            Contacts { own: Some(east.clone()), is_lead: true, reached: [east.clone(), west.clone()].into() };
+        let done = |contacts: &Contacts| [&east, &west, &north].map(|cluster| contacts.is_done_with(cluster));
+        assert_eq!(done(&lead), [false, true, false]);
+        let follower = Contacts { is_lead: false, ..lead };
+        assert_eq!(done(&follower), [false, true, true]);
+        assert_eq!(done(&Contacts { own: None, ..follower }), [false; 3], "a hub");
     }
 
     #[test]
