@@ -20,10 +20,15 @@ fn way(receiver: &ReceiverView) -> String {
         .map_or_else(|| receiver.node.clone(), |relay| format!("{} via {relay}", receiver.node))
 }
 
-/// Returns the parts of the column FAILED: `stranger=2,overload=40`.
+/// Returns the parts of the column FAILED: `stranger=2,overload=40`. A reason with both connections and datagrams
+/// shows them apart, because a flow that fails is among the first, and its datagrams are among the second.
 fn losses(losses: &[ChannelLossView]) -> Option<String> {
     let part = |it: &ChannelLossView| {
-        format!("{}={}", it.reason.label(), it.connections.saturating_add(it.datagrams))
+        let reason = it.reason.label();
+        match (it.connections, it.datagrams) {
+            (count, 0) | (0, count) => format!("{reason}={count}"),
+            (connections, datagrams) => format!("{reason}={connections}conn+{datagrams}dgram"),
+        }
     };
     (!losses.is_empty()).then(|| losses.iter().map(part).collect::<Vec<_>>().join(","))
 }
@@ -100,4 +105,29 @@ pub(crate) fn bandwidth(view: &BandwidthView) -> Table {
         Cell::new(scaled(view.spent.as_f64(), "B")),
     ];
     Table { columns: COLUMNS, rows: vec![row] }
+}
+
+#[cfg(test)]
+mod tests {
+    use codeco_protocol::api::LossReason;
+
+    use super::*;
+
+    #[test]
+    fn connections_and_datagrams_of_one_reason_are_shown_apart() {
+        let loss = |reason, connections, datagrams| ChannelLossView {
+            reason,
+            connections,
+            datagrams,
+            detail: String::new(),
+            at: WallTime(0),
+            lasting_since: None,
+        };
+        let all = [
+            loss(LossReason::Stranger, 2, 0),
+            loss(LossReason::NoReceiver, 6, 5),
+            loss(LossReason::Overload, 0, 40),
+        ];
+        assert_eq!(losses(&all).unwrap(), "stranger=2,no_receiver=6conn+5dgram,overload=40");
+    }
 }

@@ -175,6 +175,9 @@ impl Channels {
         let is_forbidden = self.is_forbidden(route);
         if is_forbidden {
             why.reason = LossReason::Forbidden;
+        } else if why.reason == LossReason::Refused {
+            let hosts = route.hosts.borrow().clone().unwrap_or_default();
+            why.reason = reason_of_refusals(hosts.iter().map(|host| host.serving));
         }
         route.tally.add(&why);
         if !(is_forbidden && is_reported) {
@@ -421,6 +424,14 @@ impl Channels {
     }
 }
 
+/// Returns the reason to count for a flow that nodes in these `states` have refused. Their answers are only words.
+fn reason_of_refusals(states: impl IntoIterator<Item = Serving>) -> LossReason {
+    match states.into_iter().min() {
+        Some(Serving::Ready | Serving::Unheard) => LossReason::Refused,
+        Some(Serving::Unready | Serving::Stopping) | None => LossReason::NoReceiver,
+    }
+}
+
 /// Opens a stream with `opening`. Returns `None` if the other agent ends it unanswered, as it does one that it
 /// cannot read.
 async fn ask(line: &Line, opening: &Opening) -> Result<Option<(Answer, tcp::Stream)>, String> {
@@ -432,5 +443,17 @@ async fn ask(line: &Line, opening: &Opening) -> Result<Option<(Answer, tcp::Stre
         Ok(answer) => Ok(Some((answer, tcp::Stream { send, receive, form }))),
         Err(WireError::Ended { .. }) => Ok(None),
         Err(error) => Err(error.to_string()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn refusal_counts_as_a_lack_of_receivers_while_no_copy_is_ready() {
+        assert_eq!(reason_of_refusals([Serving::Unready, Serving::Stopping]), LossReason::NoReceiver);
+        assert_eq!(reason_of_refusals([Serving::Unready, Serving::Ready]), LossReason::Refused);
+        assert_eq!(reason_of_refusals([Serving::Unheard]), LossReason::Refused);
     }
 }
