@@ -35,6 +35,7 @@ impl ApplyArgs {
     pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
         let Submission { mut apps, classes, objects, warnings } = read_all(&self.files, session)?;
         session.warn(&warnings)?;
+        super::receivers::warn_of_missing(session, &apps)?;
         let printed = super::classes::apply(session, &classes)?;
         apps.iter_mut().for_each(|app| self.emergency.declare_in(app));
         apply_all(session, &apps, &objects, &self.wait, &self.bypass).and(printed)

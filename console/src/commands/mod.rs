@@ -32,6 +32,7 @@ mod node;
 mod plan;
 mod queries;
 mod rebalance;
+mod receivers;
 mod recommend;
 mod replica;
 mod report;

@@ -32,6 +32,7 @@ impl PlanArgs {
     pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
         let Submission { apps, classes, objects, warnings } = read_all(&self.files, session)?;
         session.warn(&warnings)?;
+        super::receivers::warn_of_missing(session, &apps)?;
         let client = session.client()?;
         let outcomes = super::classes::plan(&client, &classes)?;
         self.print_classes(session, &classes, &outcomes)?;

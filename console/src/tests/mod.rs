@@ -18,6 +18,7 @@ mod hostile;
 mod inputs;
 mod openapi;
 mod queries;
+mod receivers;
 mod released;
 mod residency;
 mod roles;

@@ -16,6 +16,7 @@ use codeco_protocol::objects::Parcel;
 use super::fleet::{MemberFleet, error};
 use super::intents::{process_runtime_warnings, without_effect};
 use super::residency::residency_error;
+use super::slips::slips_in_placement;
 use super::versions::withdrawn_warning;
 use crate::acm::directory::own_node_view;
 
@@ -69,6 +70,7 @@ impl MemberFleet {
         warnings.extend(self.object_warnings(resolved));
         warnings.extend(self.override_warnings(app));
         warnings.extend(self.place_warnings(app));
+        warnings.extend(slips_in_placement(app));
         warnings.extend(self.admission_warnings(resolved));
         warnings
     }

@@ -38,6 +38,7 @@
 //! | `classes` | the classes of sources |
 //! | `source_users` | warnings about the copies that use sources: a changed class, a job that must wait for them |
 //! | `unmatched` | warnings about regions, releases and selectors that match nothing |
+//! | `slips` | warnings about values in rules and placement that are probably not meant |
 //! | `values` | the freshness, compliance and portability of services |
 //! | `residency` | the regions that services inherit from their sources |
 //! | `confinement` | warnings about the users of `baseline` namespaces |
@@ -86,6 +87,7 @@ mod rules;
 mod runs;
 mod silence;
 mod site_report;
+mod slips;
 mod source_users;
 mod sources;
 mod stuck;

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use codeco_api::RulesView;
 use codeco_api::fleet::{ApiError, Filter};
+use codeco_fabric::clock::boot_now;
 use codeco_fabric::documents::{adopt, next_version};
 use codeco_fabric::rules::Rules;
 use codeco_placement::home::{App, AppSpec};
@@ -14,7 +15,9 @@ use codeco_transport::PROTOCOL_EXTENSIONS;
 
 use super::fleet::{MemberFleet, error};
 use super::naming::display_name;
+use super::slips::slips_in_rules;
 use super::unmatched::release_warnings;
+use crate::acm::clusters::cluster_facts;
 
 /// Maximum number of applications, and of members, that an answer names.
 const NAMED_MAX: usize = 100;
@@ -117,6 +120,9 @@ impl MemberFleet {
             warnings.extend(cut(release_warnings(&rules.released_channels, &specs)));
             warnings.extend(unlisted);
             warnings.extend(cut(rules.warnings()));
+            let clusters = cluster_facts(&self.member.shared_state, boot_now());
+            let names: Vec<&str> = clusters.iter().map(|cluster| cluster.name.as_str()).collect();
+            warnings.extend(cut(slips_in_rules(rules, &names)));
             warnings.extend(self.warning_about_versions(rules));
         }
         warnings.extend(self.residency_warnings(&self.member.classes().get(), rules.as_ref()).await);
