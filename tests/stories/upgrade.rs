@@ -24,15 +24,17 @@ const INTENSITY: u16 = 319;
 const STEADY: &str = "steady";
 const STEADY_REPLICAS: usize = AGENTS + 3;
 
-/// Answers each connection and each datagram on the port that is its argument.
+/// Answers each connection and each datagram on the port that is its first argument. The second has the agents'
+/// addresses, because 0.2.0 sends datagrams only to its own.
 const SERVER: &str = "
 import socket, sys, threading
-datagrams = socket.socket(type=socket.SOCK_DGRAM)
-datagrams.bind(('127.0.0.1', int(sys.argv[1])))
-def echo():
+def echo(datagrams):
     while True:
         datagrams.sendto(*datagrams.recvfrom(4000))
-threading.Thread(target=echo, daemon=True).start()
+for host in set(sys.argv[2].split()):
+    datagrams = socket.socket(type=socket.SOCK_DGRAM)
+    datagrams.bind((host, int(sys.argv[1])))
+    threading.Thread(target=echo, args=[datagrams], daemon=True).start()
 server = socket.create_server(('127.0.0.1', int(sys.argv[1])))
 while True:
     with server.accept()[0] as caller:
@@ -150,12 +152,14 @@ impl Work {
         std::fs::create_dir(&work.marks).unwrap();
 
         let port = local::free_address().unwrap().port();
+        let hosts: Vec<String> =
+            fleet.local.agents().iter().map(|agent| agent.udp().ip().to_string()).collect();
         let mut client = service("client", &["python3", "-c", CLIENT, work.answers.to_str().unwrap()]);
         client["serviceChannels"] =
             json!([{ "channelName": "calls", "otherService": { "serviceName": "server", "port": port } }]);
         let services = [
             client,
-            service("server", &["python3", "-c", SERVER, &port.to_string()]),
+            service("server", &["python3", "-c", SERVER, &port.to_string(), &hosts.join(" ")]),
             service("sensor", &["sleep", "3600"]),
             service(FENCED, &["sleep", "3600"]),
         ];
