@@ -1,6 +1,6 @@
 //! Finds the nodes that run a service. A member knows those of its own cluster from gossip, and a hub knows all.
-//! An agent subscribes to the others at its hubs. Without a hub it asks its lead, and that the leads it is
-//! connected to.
+//! An agent subscribes to the others at its hubs. Without a hub, or while none answers, it asks its lead, and
+//! that the leads it is connected to.
 //!
 //! A list may be out of date: the agent at the other end decides, and a trunk notices a dead node by itself.
 
@@ -28,6 +28,9 @@ use super::subscription::{self, subscribe};
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 /// Interval between rounds without a change.
 const INTERVAL_MAX: Duration = Duration::from_secs(30);
+/// Time that a hub has for its first answer about a service, besides three round trips. The connection to a dead hub
+/// stays open much longer.
+const HUB_PATIENCE: Duration = Duration::from_millis(500);
 
 /// The hosts of a service as they change; `None` until the first round.
 pub(super) type Hosts = watch::Receiver<Latest>;
@@ -48,6 +51,29 @@ struct State {
     watched: BTreeMap<(ServiceKey, Reach), watch::Sender<Latest>>,
     /// The latest answers of each source. Those of a lost one stay until a hub answers again.
     answers: BTreeMap<Identity, Lists>,
+}
+
+/// The services about which no hub has answered, each with the time since which it waits.
+#[derive(Default)]
+struct Unanswered(BTreeMap<ServiceKey, Instant>);
+
+impl Unanswered {
+    /// Notes the services that wait `now`, and returns the start of the longest wait.
+    fn update(&mut self, now: Instant, waiting: BTreeSet<ServiceKey>) -> Option<Instant> {
+        self.0.retain(|key, _| waiting.contains(key));
+        for key in waiting {
+            self.0.entry(key).or_insert(now);
+        }
+        self.0.values().min().copied()
+    }
+}
+
+/// The members to ask for the hosts of other clusters.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Asking {
+    /// The hubs, or the leads if no hub is connected.
+    HubsFirst,
+    HubsAndLeads,
 }
 
 /// The services whose hosts this member follows. It costs nothing while there are none.
@@ -110,6 +136,7 @@ async fn run(shared_state: Arc<SharedState>, subscriptions: &TaskGroup) {
     let wanted = watch::Sender::new(BTreeSet::new());
     // The subscriptions, by the id of their connection.
     let mut tasks: BTreeMap<usize, ScopedTask> = BTreeMap::new();
+    let mut unanswered = Unanswered::default();
     loop {
         let keys: Vec<(ServiceKey, Reach)> = {
             let mut state = finder.state();
@@ -122,7 +149,11 @@ async fn run(shared_state: Arc<SharedState>, subscriptions: &TaskGroup) {
         };
         let asked: BTreeSet<_> =
             keys.iter().filter(|it| it.1 == Reach::Fleet).map(|it| it.0.clone()).collect();
-        let sources = if asked.is_empty() { Vec::new() } else { sources(&shared_state) };
+        let now = Instant::now();
+        let waiting = finder.state().unanswered_by_hubs(&asked);
+        let due = unanswered.update(now, waiting).map(|since| since + hub_patience(&shared_state));
+        let asking = if due.is_some_and(|due| due <= now) { Asking::HubsAndLeads } else { Asking::HubsFirst };
+        let sources = if asked.is_empty() { Vec::new() } else { sources(&shared_state, asking) };
         wanted.send_if_modified(|wanted| std::mem::replace(wanted, asked) != *wanted);
         tasks.retain(|id, task| !task.is_finished() && sources.iter().any(|it| it.stable_id() == *id));
         for source in &sources {
@@ -138,18 +169,27 @@ async fn run(shared_state: Arc<SharedState>, subscriptions: &TaskGroup) {
         let sources: Vec<Identity> = sources.iter().map(|source| source.identity().clone()).collect();
         finder.state().publish(&shared_state.own, &seen, &sources);
         tokio::time::sleep(pause).await;
+        let until_due = |due: Instant| due.saturating_duration_since(Instant::now());
+        let interval = due.filter(|due| *due > now).map_or(INTERVAL_MAX, until_due);
         // The senders live as long as the shared state, so `changed` never fails.
         tokio::select! {
             () = shared_state.copy_changes.notified() => {}
             _ = fleet.changed() => {}
             _ = own.changed() => {}
-            () = tokio::time::sleep(INTERVAL_MAX) => {}
+            () = tokio::time::sleep(interval) => {}
         }
     }
 }
 
+fn hub_patience(shared_state: &SharedState) -> Duration {
+    let links = shared_state.links();
+    let hubs = links.values().filter(|linked| linked.connection.identity().is_hub());
+    let round_trip = hubs.map(|linked| linked.connection.path().smoothed).max();
+    HUB_PATIENCE + 3 * round_trip.unwrap_or_default()
+}
+
 /// Returns the connections on which to ask for the hosts of other clusters.
-fn sources(shared_state: &SharedState) -> Vec<Arc<PeerConnection>> {
+fn sources(shared_state: &SharedState, asking: Asking) -> Vec<Arc<PeerConnection>> {
     let Some(Fact::Member(own)) = shared_state.own_fact(&FactKey::Member) else { return Vec::new() };
     let links = shared_state.links();
     let connected = |is_wanted: &dyn Fn(&Identity) -> bool| -> Vec<_> {
@@ -157,13 +197,15 @@ fn sources(shared_state: &SharedState) -> Vec<Arc<PeerConnection>> {
         all.filter(|it| it.protocol() >= PROTOCOL_CHANNELS && is_wanted(it.identity())).cloned().collect()
     };
     let hubs = connected(&Identity::is_hub);
-    if !hubs.is_empty() {
-        hubs
-    } else if own.lead == Some(shared_state.own.id) {
-        connected(&|peer| peer.cluster() != shared_state.own.cluster())
+    if !hubs.is_empty() && asking == Asking::HubsFirst {
+        return hubs;
+    }
+    let leads = if own.lead == Some(shared_state.own.id) {
+        connected(&|peer| !peer.is_hub() && peer.cluster() != shared_state.own.cluster())
     } else {
         connected(&|peer| own.lead == Some(peer.id))
-    }
+    };
+    [hubs, leads].concat()
 }
 
 /// Fills the lists from the views.
@@ -217,6 +259,11 @@ async fn drop_unmandated(shared_state: &SharedState, lists: &mut Lists) {
 }
 
 impl State {
+    fn unanswered_by_hubs(&self, asked: &BTreeSet<ServiceKey>) -> BTreeSet<ServiceKey> {
+        let of_hubs = || self.answers.iter().filter(|(source, _)| source.is_hub());
+        asked.iter().filter(|key| !of_hubs().any(|(_, lists)| lists.contains_key(*key))).cloned().collect()
+    }
+
     fn publish(&mut self, own: &Identity, seen: &Lists, sources: &[Identity]) {
         if self.answers.keys().any(|source| source.is_hub() && sources.contains(source)) {
             self.answers.retain(|source, _| sources.contains(source));
@@ -294,6 +341,29 @@ mod tests {
         let from = |source: Identity| merge(&node("a", 1), &[], [(&source, &claims)].into_iter(), &[]);
         assert_eq!(from(node("b", 9)), claims[1..2]);
         assert_eq!(from(Identity { role: Role::Hub, id: MemberId(9) }), claims[1..]);
+    }
+
+    #[test]
+    fn service_waits_from_its_first_round_until_a_hub_answers() {
+        let key = ServiceKey {
+            namespace: "shop".parse().unwrap(),
+            app: "web".parse().unwrap(),
+            service: "db".parse().unwrap(),
+        };
+        let asked = BTreeSet::from([key.clone()]);
+        let (mut state, mut unanswered) = (State::default(), Unanswered::default());
+        let first = Instant::now();
+        let later = first + HUB_PATIENCE;
+        assert_eq!(unanswered.update(first, state.unanswered_by_hubs(&asked)), Some(first));
+        let lists = Lists::from([(key, Vec::new())]);
+        state.answers.insert(node("a", 2), lists.clone());
+        assert_eq!(
+            unanswered.update(later, state.unanswered_by_hubs(&asked)),
+            Some(first),
+            "a lead is no hub"
+        );
+        state.answers.insert(Identity { role: Role::Hub, id: MemberId(9) }, lists);
+        assert_eq!(unanswered.update(later, state.unanswered_by_hubs(&asked)), None);
     }
 
     #[test]
