@@ -286,8 +286,8 @@ pub struct AgentOptions {
     )]
     #[serde(alias = "remote-write-metric")]
     pub remote_write_metrics: Vec<String>,
-    /// Seconds between two samples. Above 300, graphs have holes unless their queries look back further
-    /// [default: 60].
+    /// Seconds between two samples, 10 to 3600. Above 300, graphs have holes unless their queries look back
+    /// further [default: 60].
     #[arg(long, env = "CODECO_REMOTE_WRITE_SECONDS", value_name = "SECONDS", value_parser = span::seconds::<u64>)]
     #[serde(deserialize_with = "span::seconds_in_file")]
     pub remote_write_seconds: Option<u64>,
