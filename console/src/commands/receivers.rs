@@ -89,7 +89,8 @@ fn find(
 
 /// Returns the reason why `receiver` would not take the channel.
 fn lack_in(receiver: &ResolvedApp, channel: &ChannelSpec) -> Option<String> {
-    let (app, wanted) = (&receiver.name, &channel.to);
+    let app = &receiver.name;
+    let wanted = &channel.to;
     let Some(service) = receiver.services.iter().find(|service| service.name == *wanted) else {
         let names: Vec<&str> = receiver.services.iter().map(|service| service.name.as_str()).collect();
         return Some(format!("app {app} has no service {wanted}{}", suggestion(wanted.as_str(), &names)));

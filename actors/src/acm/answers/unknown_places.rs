@@ -61,20 +61,28 @@ impl Places {
 }
 
 impl MemberFleet {
-    /// Returns warnings about unknown places in a manifest, and about clusters whose window or group is misspelt.
+    /// Returns warnings about unknown places in a manifest. One with a rollout section also gets those about clusters
+    /// whose window or group is misspelt.
     pub(super) fn place_warnings(&self, app: &CodecoApp) -> Vec<String> {
+        let Some(placement) = &app.spec.placement else { return Vec::new() };
+        let has_values =
+            placement.services.values().chain([&placement.all]).any(|rules| rules.values.is_some());
+        // The lists of all clusters and nodes are long, and few manifests need them.
+        if !has_values && placement.rollout.is_none() {
+            return Vec::new();
+        }
         let shared_state = &self.member.shared_state;
         let mut places = Places::default();
         let mut warnings = Vec::new();
         for cluster in cluster_facts(shared_state, boot_now()) {
-            let slips = cluster.labels.iter().filter_map(|(key, value)| cluster_label_slip(key, value));
-            warnings.extend(slips.map(|slip| format!("cluster {}: {slip}", cluster.name)));
+            if placement.rollout.is_some() {
+                let slips = cluster.labels.iter().filter_map(|(key, value)| cluster_label_slip(key, value));
+                warnings.extend(slips.map(|slip| format!("cluster {}: {slip}", cluster.name)));
+            }
             places.groups.extend(cluster.labels.get(GROUP_LABEL).cloned());
             places.clusters.insert(cluster.name.to_string());
         }
-        let Some(placement) = &app.spec.placement else { return cut(warnings) };
-        // The list of all nodes is long, and few manifests need it.
-        if placement.services.values().chain([&placement.all]).any(|rules| rules.values.is_some()) {
+        if has_values {
             let names =
                 nodes(shared_state).into_iter().map(|node| format!("{}/{}", node.cluster, node.facts.name));
             places.nodes = names.collect();
