@@ -70,15 +70,16 @@ fn closed_sockets_pass_only_for_the_sender_and_only_to_a_ready_copy() {
     fs::write(&loaded, "").unwrap();
     assert!(waiting.result()["who"].is_string());
 
-    // A new agent knows the copies that run. This one also takes anybody's datagrams from closed sockets.
+    // A new agent knows the copies that run. Its option lets no stranger pass whom the kernel has noted.
     lab.fleet.local.kill_agent(0);
     lab.fleet.local.add_agent_args(0, ["--closed-senders=deliver"]);
     lab.fleet.local.start_agent(0).unwrap();
     lab.wait_ready().unwrap();
     await_notes(&pair, &own);
     leave_notes(&mut lab, &pair, "later", &entrance);
+    let all = [["later-closed", "later-datagram", "later-reset"], own].concat();
+    await_notes(&pair, &all);
     leave_notes(&mut lab, &neighbour, "foreign", &entrance);
-    await_channel(&lab.fleet, "pair", |view| losses(view, LossReason::Stranger) == 2);
-    let later = ["foreign-datagram", "later-closed", "later-datagram", "later-reset"];
-    await_notes(&pair, &[&later[..], &own].concat());
+    await_channel(&lab.fleet, "pair", |view| losses(view, LossReason::Stranger) == 3);
+    await_notes(&pair, &all);
 }

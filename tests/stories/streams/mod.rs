@@ -38,7 +38,9 @@ fn await_reader(fleet: &Fleet, address: &str) -> ReplicaView {
         let [replica] = &replicas[..] else { return Err(format!("{replicas:#?}")) };
         let name = format!("{}/{}-{}", replica.app, replica.service, replica.index);
         let said = fleet.output_of(&["logs", &name]).unwrap();
-        if replica.ready && said.contains(address) {
+        // The log may be that of a copy which has started since the list was made.
+        let has_stayed = fleet.replicas().unwrap().iter().all(|now| now.token == replica.token);
+        if replica.ready && has_stayed && said.contains(address) {
             Ok(replicas.remove(0))
         } else {
             Err(format!("{said}{replica:#?}"))
