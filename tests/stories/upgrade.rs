@@ -24,14 +24,14 @@ const INTENSITY: u16 = 319;
 const STEADY: &str = "steady";
 const STEADY_REPLICAS: usize = AGENTS + 3;
 
-/// Answers each connection and each datagram on the port that is its first argument. The second has the agents'
-/// addresses, because 0.2.0 sends datagrams only to its own.
+/// Answers each connection and each datagram on the port that is its first argument. The second is an address of the
+/// story's network: 0.2.0 sends datagrams only to its agent's address, and that changes.
 const SERVER: &str = "
 import socket, sys, threading
 def echo(datagrams):
     while True:
         datagrams.sendto(*datagrams.recvfrom(4000))
-for host in set(sys.argv[2].split()):
+for host in (sys.argv[2].rpartition('.')[0] + '.%d' % last for last in range(1, 255)):
     datagrams = socket.socket(type=socket.SOCK_DGRAM)
     datagrams.bind((host, int(sys.argv[1])))
     threading.Thread(target=echo, args=[datagrams], daemon=True).start()
@@ -152,14 +152,13 @@ impl Work {
         std::fs::create_dir(&work.marks).unwrap();
 
         let port = local::free_address().unwrap().port();
-        let hosts: Vec<String> =
-            fleet.local.agents().iter().map(|agent| agent.udp().ip().to_string()).collect();
+        let host = fleet.local.agents()[0].udp().ip().to_string();
         let mut client = service("client", &["python3", "-c", CLIENT, work.answers.to_str().unwrap()]);
         client["serviceChannels"] =
             json!([{ "channelName": "calls", "otherService": { "serviceName": "server", "port": port } }]);
         let services = [
             client,
-            service("server", &["python3", "-c", SERVER, &port.to_string(), &hosts.join(" ")]),
+            service("server", &["python3", "-c", SERVER, &port.to_string(), &host]),
             service("sensor", &["sleep", "3600"]),
             service(FENCED, &["sleep", "3600"]),
         ];
