@@ -1,4 +1,4 @@
-// ../../../src/console/web/node_modules/preact/dist/preact.mjs
+// node_modules/preact/dist/preact.mjs
 var n;
 var t;
 var r;
@@ -301,7 +301,7 @@ function percent(share) {
   return share == null ? UNKNOWN : `${Math.round(share * 100)} %`;
 }
 
-// ../../../src/console/web/node_modules/preact/hooks/dist/hooks.mjs
+// node_modules/preact/hooks/dist/hooks.mjs
 var t2;
 var r2;
 var u2;
@@ -440,7 +440,7 @@ function D2(n3, t4) {
   return "function" == typeof t4 ? t4(n3) : t4;
 }
 
-// ../../../src/console/web/node_modules/preact/jsx-runtime/dist/jsxRuntime.mjs
+// node_modules/preact/jsx-runtime/dist/jsxRuntime.mjs
 var f3 = /* @__PURE__ */ Symbol.for("pv");
 var o3 = 0;
 function a3(t4, e4, n3, u4, a5, i4) {
@@ -510,7 +510,7 @@ function Scroller({ label, children }) {
   );
 }
 
-// ../../../src/console/web/node_modules/@preact/signals-core/dist/signals-core.module.js
+// node_modules/@preact/signals-core/dist/signals-core.module.js
 var i3 = /* @__PURE__ */ Symbol.for("preact-signals");
 function t3() {
   if (!(e3 > 1)) {
@@ -904,7 +904,7 @@ function x3(i4, t4) {
   return r4;
 }
 
-// ../../../src/console/web/node_modules/@preact/signals/dist/signals.module.js
+// node_modules/@preact/signals/dist/signals.module.js
 var m4;
 var y4;
 var _4;
