@@ -26,6 +26,8 @@ await build({
   ],
   outdir: "dist",
   bundle: true,
+  // The bundle names the paths of its libraries, which must not depend on where a linked node_modules lies.
+  preserveSymlinks: true,
   format: "esm",
   target: ["chrome123", "firefox121", "safari17.5"],
   footer: { js: `/*\n${licences.join("\n")}*/` },
