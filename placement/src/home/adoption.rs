@@ -182,8 +182,9 @@ impl Home {
             .chain(app.former_home.filter(|member| !app.taken_over && !forgotten.contains(member)))
     }
 
-    /// Returns the members for whose acknowledgement a deletion waits, and the former homes that are back and have yet
-    /// to retire. The shell must open a session to each: one that has restarted, and leads no longer, opens none.
+    /// Returns the members for whose acknowledgement a deletion waits, those that still keep a deleted application,
+    /// and the former homes that are back and have yet to retire. The shell must open a session to each: one that has
+    /// restarted, and leads no longer, opens none.
     #[must_use]
     pub fn awaited_members(&self) -> BTreeSet<MemberId> {
         let waiting =
@@ -191,7 +192,15 @@ impl Home {
         let keepers =
             waiting.filter_map(|uid| self.app(*uid)).flat_map(|app| self.unacknowledged_members(app));
         let former = self.index.with_former_home.iter().filter_map(|uid| self.app(*uid)?.former_home);
-        keepers.chain(former.filter(|member| self.peers.overview.alive.contains(member))).collect()
+        let former = former.filter(|member| self.peers.overview.alive.contains(member));
+        let strays = self
+            .peers
+            .stray_holders()
+            .flat_map(|(app, holders)| holders.iter().map(|(member, _)| (*app, *member)));
+        let undropped = strays
+            .filter(|stray| self.pending_backup_deletions.contains_key(stray))
+            .map(|(_, member)| member);
+        keepers.chain(former).chain(undropped).collect()
     }
 
     /// Remembers that a backup was dropped at its home's request.

@@ -80,3 +80,29 @@ fn home_gives_the_same_result_for_batched_and_single_inputs() {
     // All three replicas serve the current specification.
     assert_eq!(run(true).1.current, 3);
 }
+
+#[test]
+fn keeper_without_a_session_is_called_until_it_has_dropped_a_deleted_application() {
+    let mut fixture = Fixture::new();
+    fixture.feed(HomeInput::Keepers(vec![KEEPER]));
+    let revision = sent_revision(&fixture.apply(app(0, 100)));
+    fixture.acknowledge(revision);
+    let holders = [(AppUid(1), vec![(KEEPER, Epoch { number: 1, owner: HOME })])].into();
+    fixture.feed(HomeInput::Peers(PeerOverview {
+        alive: [KEEPER].into(),
+        holders,
+        ..PeerOverview::default()
+    }));
+    // It leads no longer.
+    fixture.feed(HomeInput::Keepers(Vec::new()));
+    assert!(fixture.home.awaited_members().is_empty());
+    fixture.delete();
+    fixture.advance(Micros::from_secs(1));
+    assert_eq!(fixture.home.apps().count(), 0);
+    assert_eq!(fixture.home.awaited_members(), [KEEPER].into());
+    fixture.feed(HomeInput::Keepers(vec![KEEPER]));
+    let sent = fixture.advance(Micros::from_secs(10));
+    assert!(sent.iter().any(|(to, message)| *to == KEEPER && matches!(message, M::DropBackup { .. })));
+    fixture.acknowledge(u64::MAX);
+    assert!(fixture.home.awaited_members().is_empty());
+}
