@@ -178,6 +178,13 @@ fn manifest_of_another_tool_gets_one_error_with_advice() {
 }
 
 #[test]
+fn printed_state_gets_the_command_that_prints_a_manifest() {
+    for text in ["name: web\nreplicasWanted: 1\nservices: []\n", "kind: AppList\nitems: []\n"] {
+        assert_only_error(text, "-o manifest");
+    }
+}
+
+#[test]
 fn suspicious_values_and_ignored_fields_get_warnings() {
     // Builds a manifest with one channel. `os: {}` is a filler without effect, here and below.
     let channel = |settings: &str| {

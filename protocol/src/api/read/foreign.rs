@@ -11,10 +11,18 @@ const CONVERT: &str = ", which `codeco convert` does";
 
 /// Reports a document written for another tool. Returns `false` if the format is not recognised.
 pub(super) fn report_if_foreign(node: &Node<'_>) -> bool {
-    let Some((found, advice)) = recognise(node.value) else { return false };
+    let foreign = || recognise(node.value).map(|(found, advice)| (found, format!("{advice}; {GUIDE}")));
+    let Some((found, advice)) = recognise_view(node.value).or_else(foreign) else { return false };
     let path = if node.value["kind"].is_string() { node.path.key("kind") } else { node.path.clone() };
-    node.report.add(&path, found, KIND, Some(format!("{advice}; {GUIDE}")));
+    node.report.add(&path, found, KIND, Some(advice));
     true
+}
+
+/// Recognises the output of `codeco get apps -o yaml`, which kubectl's users expect to be a manifest.
+fn recognise_view(document: &Value) -> Option<(String, String)> {
+    let is_view = document["kind"] == "AppList" || document.get("replicasWanted").is_some();
+    let advice = "`codeco get app NAME -o manifest` prints a manifest";
+    is_view.then(|| ("the state of an application".to_owned(), advice.to_owned()))
 }
 
 /// Returns the name of the document's format, and advice on converting it.
