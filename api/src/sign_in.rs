@@ -219,7 +219,8 @@ fn issue(access: &Access, rule: &SignInRule, person: &Person) -> Result<NewApiTo
     if person.groups == Groups::Withheld && passed_over.any(|earlier| earlier.group.is_some()) {
         warnings.push(format!("no grant of a group could count for {}: {GROUPS_WITHHELD}", person.name));
     }
-    let (name, now) = (token_name(&person.name), access.clock.now());
+    let name = token_name(&person.name);
+    let now = access.clock.now();
     let expires_at = Some(WallTime(now.0 + u64::from(rule.hours) * 3_600_000));
     let scope = TokenScope { expires_at, namespaces: grant.namespaces.clone(), baseline: false };
     let token = access.tokens.renew(Bearer { name: name.clone(), role, scope: scope.clone() }, now);

@@ -38,6 +38,7 @@ mod role;
 mod rollback;
 mod rollout;
 mod selector;
+mod sign_in_rule;
 mod single;
 mod source_class;
 mod suggest;
@@ -64,9 +65,7 @@ pub use exposure::{
     ServiceSettings, TargetPort, is_reserved_annotation, is_reserved_label,
 };
 pub use fields::manifest_fields;
-pub use fleet_rules::{
-    FleetRules, Grant, RULES_BYTES_MAX, RULES_KIND, SignInRule, is_private_url, listed_namespaces,
-};
+pub use fleet_rules::{FleetRules, RULES_BYTES_MAX, RULES_KIND, listed_namespaces};
 pub use label_slips::cluster_label_slip;
 pub use lifecycle::{Lifecycle, PreStop, StopSignal};
 pub use load::{
@@ -103,6 +102,7 @@ pub use role::ApiRole;
 pub use rollback::{ROLLED_BACK_ANNOTATION, RolledBack};
 pub use rollout::{GROUP_LABEL, PROGRESS_DEADLINE_DEFAULT, Rollout, SOAK_DEFAULT, WAVES_MAX, Wave};
 pub use selector::{LabelCondition, REQUIREMENTS_MAX, Selector, SelectorError};
+pub use sign_in_rule::{Grant, SignInRule, is_private_url};
 pub use single::load_single;
 pub use source_class::{CLASS_BYTES_MAX, CLASS_KIND, ClassDocument};
 pub use suggest::nearest;
