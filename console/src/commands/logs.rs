@@ -5,6 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use codeco_api::{LogFraming, LogTail};
 use codeco_hub::fleet::{Filter, LogQuery};
+use codeco_node_agent::runtime::LOG_TAIL_BYTES_MAX;
 use codeco_protocol::api::{AppView, JobKind, ReplicaPhase, ReplicaView, codes};
 
 use super::replica::ReplicaArg;
@@ -54,7 +55,15 @@ impl LogsArgs {
         if self.follow {
             return follow(&client, &query, tail, session);
         }
-        let log = session.workload_output(&client.log_tail(&query, tail, LogFraming::Plain)?);
+        let log = client.log_tail(&query, tail, LogFraming::Plain)?;
+        if log.len() >= LOG_TAIL_BYTES_MAX {
+            writeln!(
+                session.stderr,
+                "note: a node gives only the last {} KiB of a log",
+                LOG_TAIL_BYTES_MAX >> 10
+            )?;
+        }
+        let log = session.workload_output(&log);
         session.stdout.write_all(&log)?;
         Ok(session.stdout.flush()?)
     }

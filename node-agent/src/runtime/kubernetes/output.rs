@@ -10,6 +10,10 @@ use crate::runtime::LOG_TAIL_BYTES_MAX;
 
 /// Maximum size of the lines that are fetched for one tail.
 const FETCHED_BYTES_MAX: u32 = 4 << 20;
+/// Bytes for each line in the first request. The API can only tail by lines, not by bytes.
+const LINE_BYTES_GUESS: usize = 80;
+/// Maximum number of requests for one tail.
+const FETCHES_MAX: usize = 6;
 
 /// Returns the last `tail_bytes` of a container's log, as it has written them.
 pub(super) async fn log_tail(
@@ -19,11 +23,31 @@ pub(super) async fn log_tail(
     tail_bytes: usize,
 ) -> Result<Vec<u8>, CallError> {
     let limit = tail_bytes.min(LOG_TAIL_BYTES_MAX);
+    let mut lines = limit / LINE_BYTES_GUESS + 1;
+    let mut log = last_lines(pods, pod, container, lines).await?;
+    for _ in 1..FETCHES_MAX {
+        let Some(better) = better_count(lines, &log, limit) else { break };
+        lines = better;
+        log = last_lines(pods, pod, container, lines).await?;
+    }
+    Ok(log[log.len().saturating_sub(limit)..].to_vec())
+}
+
+/// Returns the number of lines to ask for next, unless the answer for `asked` lines has the last `limit` bytes.
+fn better_count(asked: usize, log: &[u8], limit: usize) -> Option<usize> {
+    let got = log.split_inclusive(|byte| *byte == b'\n').count();
+    // The cap cuts off the newest lines.
+    let is_capped = log.len() >= FETCHED_BYTES_MAX as usize;
+    let is_short = got >= asked && log.len() < limit;
+    // Twice what lines of this mean length would need.
+    let better = (got.saturating_mul(2 * limit) / log.len().max(1)).max(1);
+    ((is_capped || is_short) && better != asked).then_some(better)
+}
+
+async fn last_lines(pods: &Api<Pod>, pod: &str, container: &str, lines: usize) -> Result<Vec<u8>, CallError> {
     let parameters = LogParams {
         container: Some(container.to_owned()),
-        // The API can only tail by lines, not by bytes. Assume 80 bytes per line.
-        tail_lines: Some(i64::try_from(limit / 80 + 1).unwrap_or(1)),
-        // The lines may be much longer, so the response is capped too.
+        tail_lines: Some(i64::try_from(lines).unwrap_or(1)),
         limit_bytes: Some(FETCHED_BYTES_MAX.into()),
         ..LogParams::default()
     };
@@ -35,8 +59,7 @@ pub(super) async fn log_tail(
         stream.read_to_end(&mut log).await.map_err(|error| kube::Error::Service(error.into()))?;
         Ok(log)
     };
-    let log = call(read).await?;
-    Ok(log[log.len().saturating_sub(limit)..].to_vec())
+    call(read).await
 }
 
 /// Reads a termination message as the reference to a checkpoint.
@@ -74,8 +97,33 @@ mod tests {
     #[tokio::test]
     async fn log_keeps_bytes_that_are_not_utf8() {
         let log = b"Gr\xfcn\n\x00\xff\n";
-        assert_eq!(tail_of("200 OK", log, 100).await.unwrap(), log);
+        assert_eq!(tail_of("200 OK", log, 1_000).await.unwrap(), log);
         assert_eq!(tail_of("200 OK", log, 2).await.unwrap(), b"\xff\n");
+    }
+
+    #[test]
+    fn tail_is_whole_whatever_the_length_of_the_lines() {
+        let limit = 64 << 10;
+        for (line_len, count) in [(1, 200_000), (6, 20_000), (6, 900), (80, 5_000), (20_000, 1_000)] {
+            let line = |number: usize| {
+                [vec![b'a' + u8::try_from(number % 26).unwrap(); line_len - 1], vec![b'\n']].concat()
+            };
+            let whole: Vec<u8> = (0..count).flat_map(line).collect();
+            let answer = |lines: usize| {
+                let last = &whole[count.saturating_sub(lines) * line_len..];
+                &last[..last.len().min(FETCHED_BYTES_MAX as usize)]
+            };
+            let first = Some(limit / LINE_BYTES_GUESS + 1);
+            let asked: Vec<_> =
+                std::iter::successors(first, |lines| better_count(*lines, answer(*lines), limit))
+                    .take(9)
+                    .collect();
+            assert!(asked.len() <= 2, "{line_len}: {asked:?}");
+            assert!(
+                answer(asked[asked.len() - 1]).ends_with(&whole[whole.len().saturating_sub(limit)..]),
+                "{line_len}"
+            );
+        }
     }
 
     #[tokio::test]
