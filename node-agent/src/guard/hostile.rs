@@ -1,5 +1,5 @@
-//! Fuzzing entry points for the messages between agent and guard, and for the answers to probes.
-//! Only `codeco-fuzz` uses them.
+//! Fuzzing entry points for the messages between agent and guard, and for the answers of probes and of
+//! nftables. Only `codeco-fuzz` uses them.
 
 use bincode::{Decode, Encode};
 use codeco_protocol::ids::ReplicaId;
@@ -80,4 +80,19 @@ pub fn guard_samples(workload: &Workload) -> [Vec<u8>; 2] {
     let answers = answers.iter().map(encode);
     // The first `flatten` drops encoding errors, and the second joins the frames' bytes.
     [requests.flatten().flatten().collect(), answers.flatten().flatten().collect()]
+}
+
+/// Looks for a nested attribute in an answer of nftables.
+///
+/// # Panics
+/// If a value is not shorter than what holds it.
+pub fn nftables_answer(answer: &[u8]) {
+    let mut outer = answer;
+    for kind in [3, 1, 5] {
+        let Some(inner) = crate::runtime::process::call_log::netlink::value_among(outer, kind) else {
+            return;
+        };
+        assert!(inner.len() < outer.len());
+        outer = inner;
+    }
 }

@@ -7,7 +7,7 @@
 //! | `table` | the rules and sets of nftables |
 //! | `netlink` | the messages to nftables |
 
-mod netlink;
+pub(crate) mod netlink;
 mod table;
 
 use std::collections::{BTreeMap, BTreeSet};

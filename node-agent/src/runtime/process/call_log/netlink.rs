@@ -56,7 +56,7 @@ pub(super) fn nested(kind: u16, attributes: &[Vec<u8>]) -> Vec<u8> {
 }
 
 /// Returns the value of the first attribute of this kind.
-pub(super) fn value_among(mut attributes: &[u8], kind: u16) -> Option<&[u8]> {
+pub(crate) fn value_among(mut attributes: &[u8], kind: u16) -> Option<&[u8]> {
     loop {
         let [len_0, len_1, kind_0, kind_1] = *attributes.first_chunk::<4>()?;
         let len = usize::from(u16::from_ne_bytes([len_0, len_1]));
