@@ -455,6 +455,7 @@ impl Actor for WorkloadsActor {
                 self.shared.tasks.spawn(async move {
                     shared.await_contents(&workload).await;
                     shared.await_sources(&workload).await;
+                    shared.runtime.await_channels(&workload).await;
                     let mut next = shared.start(workload, 0).await;
                     while let Some((workload, tries)) = next {
                         tokio::time::sleep(RETRY * tries.clamp(1, BACKOFF_FACTOR_MAX)).await;

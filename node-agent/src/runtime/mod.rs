@@ -54,6 +54,9 @@ pub trait Runtime: Send + Sync {
     /// [`StartError`]; nothing was started.
     async fn start(&self, workload: Workload) -> Result<(), StartError>;
 
+    /// Waits, for some seconds at most, until a replica that starts now can use its channels.
+    async fn await_channels(&self, _workload: &Workload) {}
+
     /// Stops the run of `replica` under `token` or an older token, forgets it, and returns once the stop is
     /// confirmed. An unknown replica counts as stopped.
     ///

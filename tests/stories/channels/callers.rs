@@ -82,4 +82,9 @@ fn closed_sockets_pass_only_for_the_sender_and_only_to_a_ready_copy() {
     leave_notes(&mut lab, &neighbour, "foreign", &entrance);
     await_channel(&lab.fleet, "pair", |view| losses(view, LossReason::Stranger) == 3);
     await_notes(&pair, &all);
+
+    // The losses outlast their sender, as those of a job must outlast its run.
+    lab.fleet.codeco(&["delete", "app/pair", "--wait"]).unwrap();
+    let ended = await_channel(&lab.fleet, "pair", |view| view.receivers.is_empty());
+    assert_eq!(losses(&ended, LossReason::Stranger), 3);
 }

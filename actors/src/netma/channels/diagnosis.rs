@@ -78,14 +78,16 @@ pub fn diagnose(kind: FlowKind, from: SocketAddr, to: SocketAddr) -> io::Result<
     let mut answer = [0; 512];
     // The kernel has answered by the time that `send` returns.
     let (len, _) = rustix::net::recv(&socket, &mut answer, RecvFlags::DONTWAIT)?;
-    Ok(read_answer(&answer[..len]))
+    Ok(read_diagnosis(&answer[..len]))
 }
 
 fn bytes_at<const LEN: usize>(bytes: &[u8], offset: usize) -> Option<[u8; LEN]> {
     bytes.get(offset..)?.first_chunk().copied()
 }
 
-fn read_answer(answer: &[u8]) -> Option<Diagnosis> {
+/// Reads the kernel's answer. Returns `None` if it describes no connected socket.
+#[must_use]
+pub fn read_diagnosis(answer: &[u8]) -> Option<Diagnosis> {
     if bytes_at(answer, 4)? != BY_FAMILY.to_ne_bytes() || *answer.get(17)? == LISTENING {
         return None;
     }

@@ -47,12 +47,13 @@ use parking_lot::{Mutex, MutexGuard};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::sync::{Notify, OwnedSemaphorePermit, mpsc, watch};
 
-pub use diagnosis::{Buffer, Diagnosis, diagnose};
+pub use diagnosis::{Buffer, Diagnosis, diagnose, read_diagnosis};
 pub(super) use finder::finder_child;
 use line::{Line, Reservation};
 pub use losses::Loss;
 pub use receiving::Receivers;
 pub use sending::Route;
+pub use tally::Counts;
 pub use udp::{
     Backlog, Offered, PAYLOAD_LEN_MAX, PodCheck, SenderEnd, SocketState, Witness, buffer_cost,
     enlarge_buffer, find_socket,

@@ -335,9 +335,7 @@ impl Channels {
         };
         let receivers: Vec<_> = candidates.iter().map(receiver).collect();
         let ServiceKey { namespace, app, service } = route.from.clone();
-        let losses = route.tally.losses();
-        let forbidden = losses.iter().filter(|it| it.reason == LossReason::Forbidden);
-        TrafficView {
+        route.counts().put_into(TrafficView {
             namespace,
             app,
             name: route.outlet.name.clone(),
@@ -348,15 +346,15 @@ impl Channels {
             status: receivers.iter().map(|it| it.status).min().unwrap_or(TrafficStatus::NoReceiver),
             receivers,
             connections: Arc::strong_count(&route.open) as u64 - 1,
-            failed: losses.iter().map(|it| it.connections).sum(),
-            refused: forbidden.map(|it| it.connections).sum(),
-            dropped: losses.iter().map(|it| it.datagrams).sum(),
-            losses,
-            sent: Bytes(route.tally.volume.sent.load(Relaxed)),
-            received: Bytes(route.tally.volume.received.load(Relaxed)),
+            failed: 0,
+            refused: 0,
+            dropped: 0,
+            losses: Vec::new(),
+            sent: Bytes(0),
+            received: Bytes(0),
             problem: route.problem.lock().clone(),
             forbidden: bars.reason_against_all(&candidates),
-        }
+        })
     }
 
     /// Asks the node at the other end of `line` for a flow. No byte is sent before both agents agree, so a failure is

@@ -3,10 +3,12 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use codeco_fabric::clock::{boot_now, wall_now};
-use codeco_protocol::api::ChannelLossView;
+use codeco_protocol::api::{ChannelLossView, LossReason, TrafficView};
 use codeco_protocol::channels::ServiceKey;
+use codeco_protocol::units::Bytes;
 use parking_lot::Mutex;
 
 use super::line::Volume;
@@ -34,7 +36,35 @@ impl Tally {
     }
 }
 
+/// The counts of a channel, which may be read after its route has ended.
+#[derive(Debug)]
+pub struct Counts(Arc<Tally>);
+
+impl Counts {
+    /// Returns `view` with these counts.
+    #[must_use]
+    pub fn put_into(&self, view: TrafficView) -> TrafficView {
+        let losses = self.0.losses();
+        let forbidden = losses.iter().filter(|it| it.reason == LossReason::Forbidden);
+        TrafficView {
+            failed: losses.iter().map(|it| it.connections).sum(),
+            refused: forbidden.map(|it| it.connections).sum(),
+            dropped: losses.iter().map(|it| it.datagrams).sum(),
+            losses,
+            sent: Bytes(self.0.volume.sent.load(Relaxed)),
+            received: Bytes(self.0.volume.received.load(Relaxed)),
+            ..view
+        }
+    }
+}
+
 impl Route {
+    /// Returns the counts of its channel.
+    #[must_use]
+    pub fn counts(&self) -> Counts {
+        Counts(Arc::clone(&self.tally))
+    }
+
     /// Returns `true` if both are the same channel, in two definitions or with two bounds.
     #[must_use]
     pub fn shares_counts_with(&self, other: &Self) -> bool {
@@ -74,8 +104,6 @@ impl Channels {
 
 #[cfg(test)]
 mod tests {
-    use codeco_protocol::api::LossReason;
-
     use super::*;
 
     #[test]

@@ -7,12 +7,14 @@
 //! | `copies` | the copies of this node, as receivers |
 //! | `entrance` | the sockets of an entrance; accepts connections |
 //! | `datagrams` | sorts datagrams by their sockets, and checks those |
+//! | `ended` | the channels whose senders have ended, and their losses |
 //! | `ground` | the differences between processes and pods |
 //! | `listening` | the sockets at which processes may be reached |
 //! | `metrics` | counts for Prometheus |
 
 mod copies;
 mod datagrams;
+mod ended;
 mod entrance;
 mod ground;
 mod listening;
@@ -23,6 +25,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use codeco_actors::netma::channels::{Capacities, Channels, Loss, Route};
+use codeco_fabric::clock::wall_now;
 use codeco_fabric::process::Member;
 use codeco_fabric::supervision::{ChildSpec, Policy, TaskGroup, task_child};
 use codeco_placement::ledger::Ledger;
@@ -33,12 +36,14 @@ use codeco_protocol::messages::HeldPhase;
 use codeco_protocol::sources::residency::CopyBound;
 use codeco_protocol::token::Token;
 use codeco_protocol::workload::WorkloadSpec;
+use futures::future::OptionFuture;
 use parking_lot::{Mutex, MutexGuard};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 
 use crate::agent::workloads::Workloads;
 use crate::runtime::{ChannelSlice, ChannelSlices};
 use copies::Copies;
+use ended::Ended;
 use entrance::Entrance;
 use ground::Door;
 pub(super) use ground::{Ground, loopback_address};
@@ -64,6 +69,7 @@ struct State {
     entrances: BTreeMap<Door, Entrance>,
     /// The doors whose entrance could not be opened.
     blocked: BTreeSet<Door>,
+    ended: Ended,
 }
 
 /// The channels that begin or end on this node.
@@ -148,9 +154,23 @@ impl Carrier {
             let sender = Sender { replica: replica.clone(), token: copy.token, route };
             state.senders.entry(door).or_default().push(sender);
         });
+        let gone: Vec<_> = known.into_iter().filter(|(key, _)| !state.routes.contains_key(key)).collect();
         drop(state);
+        for (_, route) in gone {
+            let view = self.channels.view(&route);
+            self.state().ended.add(route.from.clone(), view, route.counts(), wall_now());
+        }
         self.open_entrances();
         self.changed.notify_one();
+    }
+
+    /// Pods of one cluster reach each other without an agent.
+    fn needs_entrance(&self, door: &Door, senders: &[Sender]) -> bool {
+        let (Door::Service(namespace, name, _), Ground::Pods { runtime, .. }) = (door, &*self.ground) else {
+            return true;
+        };
+        senders.iter().any(|it| it.route.leaves_cluster_of(&self.own))
+            || runtime.watch_awaited_ways().borrow().iter().any(|way| (&way.0, &way.1) == (namespace, name))
     }
 
     /// Returns `true` if all doors have their entrances.
@@ -159,11 +179,7 @@ impl Carrier {
         blocked.clear();
         entrances.retain(|door, _| senders.contains_key(door));
         for (door, senders) in senders.iter() {
-            // Pods of one cluster reach each other without an agent.
-            if entrances.contains_key(door)
-                || (matches!(door, Door::Service(..))
-                    && !senders.iter().any(|it| it.route.leaves_cluster_of(&self.own)))
-            {
+            if entrances.contains_key(door) || !self.needs_entrance(door, senders) {
                 continue;
             }
             match self.ground.address(door).and_then(|address| Entrance::open(self, door, address)) {
@@ -184,11 +200,16 @@ impl Carrier {
         for (door, entrance) in &mut self.state().entrances {
             entrance.serve(self, door);
         }
+        let mut awaited = match &*self.ground {
+            Ground::Pods { runtime, .. } => Some(runtime.watch_awaited_ways()),
+            Ground::Processes { .. } | Ground::Simulated => None,
+        };
         loop {
             let (are_open, is_announced) = (self.open_entrances(), self.announce());
             let pause = if is_announced { OPEN_INTERVAL_IDLE } else { OPEN_INTERVAL };
             tokio::select! {
                 () = self.changed.notified() => {}
+                Some(Ok(())) = OptionFuture::from(awaited.as_mut().map(watch::Receiver::changed)) => {}
                 () = tokio::time::sleep(pause), if !(are_open && is_announced) => {}
             }
         }
@@ -210,12 +231,11 @@ impl Carrier {
                 }
             }
         }
-        wanted.retain(|_, slice| !slice.owners.is_empty());
         runtime.wanted_slices().send_if_modified(|slices| std::mem::replace(slices, wanted) != *slices);
         is_complete
     }
 
-    /// Returns the channels that begin here and that this agent carries.
+    /// Returns the channels that begin here and that this agent carries, and ended ones with recent losses.
     pub(super) fn views(&self) -> Vec<TrafficView> {
         let routes: BTreeMap<_, _> = {
             let state = self.state();
@@ -234,6 +254,9 @@ impl Carrier {
             let is_repeat = routes[..index].iter().any(|earlier| earlier.shares_counts_with(route));
             if is_repeat { view.without_counts() } else { view }
         };
-        routes.iter().enumerate().map(view).collect()
+        let mut views: Vec<_> = routes.iter().enumerate().map(view).collect();
+        let ended = self.state().ended.views(&views, wall_now());
+        views.extend(ended);
+        views
     }
 }

@@ -28,6 +28,7 @@
 //! | `desired` | the services of the cluster, whose objects the lead maintains |
 //! | `names`, `ports` | their Kubernetes Services, and the ports of those |
 //! | `slices` | the endpoints of Services whose receivers are in other clusters |
+//! | `ways` | the wait of a new pod for those endpoints |
 //! | `budgets` | their disruption budgets |
 //! | `placeholders` | the pods for which an autoscaler adds nodes |
 //! | `fenced` | replicas that must run at most once, and their guard |
@@ -58,6 +59,7 @@ mod slices;
 mod sources;
 mod unready;
 mod volumes;
+mod ways;
 
 pub(crate) use pods::{name_of as pod_name, run_of};
 
@@ -99,6 +101,7 @@ pub use kubelet::KubeletSettings;
 pub use placeholders::PlaceholderSettings;
 pub use pod_status::PodIdentity;
 pub use slices::{ChannelSlice, ChannelSlices};
+pub use ways::AwaitedWays;
 
 pub use fenced::GuardSettings;
 use fenced::{Guard, GuardedReplicas};
@@ -141,6 +144,8 @@ pub struct KubernetesRuntime {
     placeholders: watch::Sender<Option<placeholders::Placeholders>>,
     placeholder_settings: Option<PlaceholderSettings>,
     slices: watch::Sender<ChannelSlices>,
+    written_slices: watch::Sender<slices::WrittenSlices>,
+    awaited_ways: watch::Sender<AwaitedWays>,
 }
 
 struct Shared {
@@ -251,6 +256,8 @@ impl KubernetesRuntime {
             placeholders: watch::Sender::default(),
             placeholder_settings,
             slices: watch::Sender::default(),
+            written_slices: watch::Sender::default(),
+            awaited_ways: watch::Sender::default(),
         };
         Ok((runtime, event_queue))
     }
@@ -273,8 +280,9 @@ impl KubernetesRuntime {
         }));
         let shared = Arc::clone(&self.shared);
         let wanted = self.slices.subscribe();
+        let written = self.written_slices.clone();
         children.push(loop_child("slices", move || {
-            slices::maintain(shared.client.clone(), shared.node.clone(), wanted.clone())
+            slices::maintain(shared.client.clone(), shared.node.clone(), wanted.clone(), written.clone())
         }));
         children
     }
@@ -412,6 +420,10 @@ impl Runtime for KubernetesRuntime {
     fn exec_prefix(&self, replica: &RunningReplica) -> Result<Vec<std::ffi::OsString>, String> {
         let (namespace, pod) = (&replica.workload.spec.namespace, pods::name_of(&replica.workload));
         Err(format!("it is a pod: use `kubectl exec -n {namespace} {pod} -- COMMAND` on its cluster"))
+    }
+
+    async fn await_channels(&self, workload: &Workload) {
+        self.await_ways(workload).await;
     }
 
     async fn start(&self, workload: Workload) -> Result<(), StartError> {

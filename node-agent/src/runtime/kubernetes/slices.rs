@@ -12,6 +12,7 @@ use kube::Client;
 use kube::api::{Api, DeleteParams};
 use serde_json::{Value, json};
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use crate::kubernetes::call::{CallError, call, patch_or_create};
 
@@ -28,6 +29,7 @@ pub struct ChannelSlice {
     /// The agent's ports for TCP and UDP, by the receiver's port.
     pub ports: BTreeMap<u16, (u16, u16)>,
     /// The names and uids of the senders' pods. Kubernetes deletes the slice with the last, even without an agent.
+    /// There is none while the first pod waits for the slice.
     pub owners: BTreeMap<String, String>,
 }
 
@@ -42,10 +44,27 @@ impl ChannelSlice {
 /// The slices of this node, by the Service that they belong to.
 pub type ChannelSlices = BTreeMap<(Namespace, ServiceName), ChannelSlice>;
 
+/// The ports that a slice is known to have in the API server.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct WrittenSlice {
+    pub(super) ports: BTreeMap<u16, (u16, u16)>,
+    pub(super) since: Instant,
+}
+
+/// The slices that were written, by the Service that they belong to.
+pub(super) type WrittenSlices = BTreeMap<(Namespace, ServiceName), WrittenSlice>;
+
+/// Start of the names of the ports that lead to agents.
+const PORT_PREFIX: &str = "channel-";
+
+pub(super) fn is_channel_port(name: &str) -> bool {
+    name.starts_with(PORT_PREFIX)
+}
+
 /// Returns the ports that stand for one port of a receiver. `numbers` are those for TCP and UDP.
 pub(super) fn channel_ports(port: u16, numbers: (u16, u16)) -> [Value; 2] {
     [("TCP", numbers.0), ("UDP", numbers.1)].map(|(protocol, number)| {
-        json!({ "name": format!("channel-{}-{port}", protocol.to_lowercase()), "protocol": protocol, "port": number })
+        json!({ "name": format!("{PORT_PREFIX}{}-{port}", protocol.to_lowercase()), "protocol": protocol, "port": number })
     })
 }
 
@@ -78,12 +97,27 @@ async fn write(api: &Api<EndpointSlice>, name: &str, object: Option<Value>) -> R
     patch_or_create(api, name, object).await
 }
 
-/// Keeps the slices of `node` as `wanted` until its sender is dropped.
-pub(super) async fn maintain(client: Client, node: String, mut wanted: watch::Receiver<ChannelSlices>) {
+/// Notes a slice that was written. A change of its owners alone keeps its time.
+fn note_written(all: &mut WrittenSlices, key: &(Namespace, ServiceName), slice: &ChannelSlice) {
+    if all.get(key).is_none_or(|known| known.ports != slice.ports) {
+        all.insert(key.clone(), WrittenSlice { ports: slice.ports.clone(), since: Instant::now() });
+    }
+}
+
+/// Keeps the slices of `node` as `wanted` until its sender is dropped, and tells of each that is `done`.
+pub(super) async fn maintain(
+    client: Client,
+    node: String,
+    mut wanted: watch::Receiver<ChannelSlices>,
+    done: watch::Sender<WrittenSlices>,
+) {
     // The slices that may exist, each with its content if that is certain.
     let (mut written, mut has_warned) = (BTreeMap::<_, Option<ChannelSlice>>::new(), false);
     loop {
         let slices = wanted.borrow_and_update().clone();
+        done.send_modify(|all| {
+            all.retain(|key, it| slices.get(key).is_some_and(|slice| slice.ports == it.ports));
+        });
         for key in slices.keys() {
             written.entry(key.clone()).or_default();
         }
@@ -97,6 +131,9 @@ pub(super) async fn maintain(client: Client, node: String, mut wanted: watch::Re
                 write(&api, &name_of(service, &node), slice.map(|it| object_of(service, &node, it))).await;
             if let (Err(error), false) = (&result, std::mem::replace(&mut has_warned, result.is_err())) {
                 tracing::warn!(%namespace, %service, %error, "the EndpointSlice of a channel was not written; trying again");
+            }
+            if let (Ok(()), Some(slice)) = (&result, slice) {
+                done.send_modify(|all| note_written(all, &key, slice));
             }
             match (result, slice) {
                 (Ok(()), None) => written.remove(&key),

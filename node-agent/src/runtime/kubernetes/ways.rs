@@ -1,0 +1,119 @@
+//! The wait of a new pod for the *ways* of its channels: the Services that lead it to its agent. Without one its first
+//! connection would be refused, and its first datagram lost where no agent can count it.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use codeco_protocol::channels::Outlet;
+use codeco_protocol::ids::{Namespace, ServiceName};
+use codeco_protocol::workload::Workload;
+use k8s_openapi::api::core::v1::Service;
+use kube::api::{Api, ListParams};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use super::KubernetesRuntime;
+use super::slices::is_channel_port;
+use crate::kubernetes::call::{CallError, call};
+
+/// The longest wait. A pod may have work that needs none of its channels.
+const WAIT_MAX: Duration = Duration::from_secs(10);
+/// Interval between looks for a Service that the lead has yet to make.
+const LOOK_INTERVAL: Duration = Duration::from_millis(250);
+/// Time that kube-proxy gets for a change, because it does not tell when it has made one. It pauses a second between
+/// two by default (`MinSyncPeriod` in pkg/proxy/apis/config/v1alpha1/defaults.go).
+const PROXY_DELAY: Duration = Duration::from_millis(1_500);
+
+/// The ways that pods wait for, once for each pod.
+pub type AwaitedWays = Vec<(Namespace, ServiceName)>;
+
+/// The destination of a Service that has a receiver's name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Destination {
+    Agents,
+    Pods,
+}
+
+impl Destination {
+    fn of(service: &Service) -> Self {
+        let ports = service.spec.iter().flat_map(|spec| spec.ports.iter().flatten());
+        let mut names = ports.filter_map(|port| port.name.as_deref());
+        if names.any(is_channel_port) { Self::Agents } else { Self::Pods }
+    }
+}
+
+impl KubernetesRuntime {
+    /// Returns a receiver of the ways that pods wait for. Each needs its entrances, also while no receiver is known.
+    #[must_use]
+    pub fn watch_awaited_ways(&self) -> watch::Receiver<AwaitedWays> {
+        self.awaited_ways.subscribe()
+    }
+
+    pub(super) async fn await_ways(&self, workload: &Workload) {
+        let outlets = workload.spec.channel_ends().outlets;
+        if outlets.is_empty() || self.pod_of(&workload.replica, workload.token).is_some() {
+            return;
+        }
+        let namespace = &workload.spec.namespace;
+        let receivers: BTreeSet<&ServiceName> = outlets.iter().map(|outlet| &outlet.to).collect();
+        let waits = receivers.into_iter().map(|to| self.await_way(namespace, to, &outlets));
+        // The start itself reports an API server that fails.
+        if timeout(WAIT_MAX, futures::future::try_join_all(waits)).await.is_err() {
+            tracing::warn!(replica = %workload.replica, "the pod starts before the Services of its channels are ready");
+        }
+    }
+
+    async fn await_way(
+        &self,
+        namespace: &Namespace,
+        to: &ServiceName,
+        outlets: &[Outlet],
+    ) -> Result<(), CallError> {
+        let mut missed_at = None;
+        let destination = loop {
+            if let Some(destination) = self.destination_of(namespace, to).await? {
+                break destination;
+            }
+            // The lead can make a Service only in a namespace that exists.
+            self.shared.namespace_uid(namespace.as_str()).await?;
+            sleep(LOOK_INTERVAL).await;
+            missed_at = Some(Instant::now());
+        };
+        if destination == Destination::Pods {
+            return Ok(());
+        }
+        let way = (namespace.clone(), to.clone());
+        self.awaited_ways.send_modify(|ways| ways.push(way.clone()));
+        let _awaited = scopeguard::guard((), |()| {
+            self.awaited_ways.send_modify(|ways| {
+                if let Some(index) = ways.iter().position(|other| *other == way) {
+                    ways.swap_remove(index);
+                }
+            });
+        });
+        let mut slices = self.written_slices.subscribe();
+        let written_at = loop {
+            let written = slices.borrow_and_update().get(&way).cloned();
+            let mut own = outlets.iter().filter(|outlet| outlet.to == *to);
+            if let Some(written) = written.filter(|it| own.all(|outlet| it.ports.contains_key(&outlet.port)))
+            {
+                break written.since;
+            }
+            // The runtime holds the sender.
+            let _ = slices.changed().await;
+        };
+        sleep_until(written_at.max(missed_at.unwrap_or(written_at)) + PROXY_DELAY).await;
+        Ok(())
+    }
+
+    async fn destination_of(
+        &self,
+        namespace: &Namespace,
+        name: &ServiceName,
+    ) -> Result<Option<Destination>, CallError> {
+        let services = Api::<Service>::namespaced(self.client(), namespace.as_str());
+        // Agents may list Services, but not get one.
+        let by_name = ListParams::default().fields(&format!("metadata.name={name}"));
+        Ok(call(services.list(&by_name)).await?.items.first().map(Destination::of))
+    }
+}
