@@ -21,7 +21,7 @@ use codeco_protocol::ids::{ClusterName, Identity, MemberId, ReplicaId};
 use codeco_protocol::token::Term;
 
 use super::workloads::Workloads;
-use crate::replica::RunningReplica;
+use crate::replica::{LogsError, RunningReplica};
 use crate::scheduler::LeadScheduler;
 
 pub(super) struct AgentInspector {
@@ -70,13 +70,7 @@ impl Inspector for AgentInspector {
                 self.logs(&replica, container, tail_bytes).await
             }
             InspectRequest::FollowLogs { replica, container, tail_bytes, after } => {
-                // `after` is the caller's mark: the position up to which it has seen the log. It may lie
-                // anywhere, so the whole log is read. The first request has no mark and gets the tail. The
-                // response starts with a line that holds the next mark.
-                let log = self.logs(&replica, container, u32::MAX).await?;
-                let tail = &log[log.len().saturating_sub(tail_bytes as usize)..];
-                let unseen = after.map_or(tail, |mark| mark.after(&log));
-                Ok([format!("{}\n", LogMark::end_of(&log)).as_bytes(), unseen].concat())
+                self.follow_logs(&replica, container, tail_bytes, after).await
             }
             InspectRequest::Exec(replica, step) if from.is_hub() || *from == self.member.shared_state.own => {
                 self.exec(&replica, step).await
@@ -257,15 +251,36 @@ impl AgentInspector {
         container: Option<String>,
         tail_bytes: u32,
     ) -> Result<Vec<u8>, String> {
-        let container = match container {
-            Some(container) => container,
-            None => self.first_container(replica).await?,
-        };
+        let container = self.container_of(replica, container).await?;
         let tail = usize::try_from(tail_bytes).unwrap_or(usize::MAX);
         self.workloads.runtime.logs(replica, &container, tail).await.map_err(|e| e.to_string())
     }
 
-    async fn first_container(&self, replica: &ReplicaId) -> Result<String, String> {
+    /// Returns a line with the next mark, and the log behind the mark `after`; without one, its tail.
+    async fn follow_logs(
+        &self,
+        replica: &ReplicaId,
+        container: Option<String>,
+        tail_bytes: u32,
+        after: Option<LogMark>,
+    ) -> Result<Vec<u8>, String> {
+        let container = self.container_of(replica, container).await?;
+        let log_id = self.workloads.runtime.log_id(replica);
+        // The mark may lie anywhere, so the whole log is read.
+        let log = match self.workloads.runtime.logs(replica, &container, usize::MAX).await {
+            Err(LogsError::NotStarted { .. }) => Vec::new(),
+            read => read.map_err(|e| e.to_string())?,
+        };
+        let tail = &log[log.len().saturating_sub(tail_bytes as usize)..];
+        let unseen = after.map_or(tail, |mark| mark.toggled_for(log_id).after(&log));
+        Ok([format!("{}\n", LogMark::end_of(&log).toggled_for(log_id)).as_bytes(), unseen].concat())
+    }
+
+    /// Returns the container that is `named`, or else the first.
+    async fn container_of(&self, replica: &ReplicaId, named: Option<String>) -> Result<String, String> {
+        if let Some(name) = named {
+            return Ok(name);
+        }
         let containers = self.running(replica).await?.workload.spec.containers;
         Ok(containers.into_iter().next().map(|container| container.name).unwrap_or_default())
     }

@@ -133,6 +133,12 @@ pub enum LogsError {
         /// The requested container.
         container: String,
     },
+    /// The container has yet to start.
+    #[error("{reason}")]
+    NotStarted {
+        /// The kubelet's words, which name the container.
+        reason: String,
+    },
     /// The log cannot be read.
     #[error("the log of container {container:?} of {replica} cannot be read: {source}")]
     Read {

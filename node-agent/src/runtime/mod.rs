@@ -57,6 +57,11 @@ pub trait Runtime: Send + Sync {
     /// Waits, for some seconds at most, until a replica that starts now can use its channels.
     async fn await_channels(&self, _workload: &Workload) {}
 
+    /// Returns a number that changes whenever the replica begins a new log in place of continuing the last.
+    fn log_id(&self, _replica: &ReplicaId) -> u64 {
+        0
+    }
+
     /// Stops the run of `replica` under `token` or an older token, forgets it, and returns once the stop is
     /// confirmed. An unknown replica counts as stopped.
     ///

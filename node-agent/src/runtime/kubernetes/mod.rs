@@ -543,6 +543,12 @@ impl Runtime for KubernetesRuntime {
         self.shared.state().runs.get(replica)?.created_at
     }
 
+    fn log_id(&self, replica: &ReplicaId) -> u64 {
+        let state = self.shared.state();
+        let uid = state.runs.get(replica).and_then(|run| run.uid.as_ref());
+        uid.map_or(0, |uid| crc32fast::hash(uid.as_bytes()).into())
+    }
+
     async fn logs(
         &self,
         replica: &ReplicaId,
@@ -556,6 +562,9 @@ impl Runtime for KubernetesRuntime {
         output::log_tail(&self.shared.pods(&workload), &pod, container, tail_bytes).await.map_err(|error| {
             if error.is_missing() {
                 return missing();
+            }
+            if let Some(reason) = output::wait_in(&error) {
+                return LogsError::NotStarted { reason: reason.to_owned() };
             }
             let source = std::io::Error::other(error.to_string());
             LogsError::Read { replica: replica.clone(), container: container.to_owned(), source }

@@ -62,6 +62,15 @@ async fn last_lines(pods: &Api<Pod>, pod: &str, container: &str, lines: usize) -
     call(read).await
 }
 
+/// Returns the message of a refusal to give the log of a container that has yet to start
+/// (`validateContainerLogStatus` in pkg/kubelet/kubelet_pods.go).
+pub(super) fn wait_in(error: &CallError) -> Option<&str> {
+    match error {
+        CallError::Refused(400, message) if message.contains("is waiting to start") => Some(message),
+        _ => None,
+    }
+}
+
 /// Reads a termination message as the reference to a checkpoint.
 pub(super) fn reference_in(message: &str) -> Result<Reference, ReferenceError> {
     // Go's JSON has U+FFFD for each byte that is not UTF-8 (`Marshal` in encoding/json). The next copy would get
@@ -131,6 +140,18 @@ mod tests {
         let status = br#"{"kind": "Status", "status": "Failure", "message": "no kubelet", "code": 500}"#;
         let error = tail_of("500 Internal Server Error", status, 100).await.unwrap_err();
         assert_eq!(error.to_string(), "a request to the API server has failed: no kubelet");
+    }
+
+    #[tokio::test]
+    async fn container_that_has_yet_to_start_is_told_from_a_wrong_name() {
+        for (message, is_waiting) in
+            [("main is waiting to start: ContainerCreating", true), ("mian is not valid", false)]
+        {
+            let status =
+                serde_json::json!({"kind": "Status", "status": "Failure", "message": message, "code": 400});
+            let error = tail_of("400 Bad Request", status.to_string().as_bytes(), 100).await.unwrap_err();
+            assert_eq!(wait_in(&error).is_some(), is_waiting, "{error}");
+        }
     }
 
     #[test]

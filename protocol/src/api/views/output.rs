@@ -31,6 +31,12 @@ impl LogMark {
         Self { len: log.len(), hash: window.iter().rfold(0, |hash, byte| prepend_to_hash(*byte, hash)) }
     }
 
+    /// Ties the mark to one of several logs that may have the same text. A second call with that id undoes it.
+    #[must_use]
+    pub fn toggled_for(self, log_id: u64) -> Self {
+        Self { hash: self.hash ^ log_id, ..self }
+    }
+
     /// Returns the part of `log` after this mark, or all of it if the marked position is gone.
     #[must_use]
     pub fn after(self, log: &[u8]) -> &[u8] {
@@ -121,6 +127,13 @@ fn from_base64<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<u8>, D:
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn mark_of_one_log_hides_nothing_of_another_with_the_same_text() {
+        let mark = LogMark::end_of(b"done\n").toggled_for(7);
+        assert_eq!(mark.toggled_for(7).after(b"done\n"), b"");
+        assert_eq!(mark.toggled_for(8).after(b"done\n"), b"done\n");
+    }
 
     #[test]
     fn mark_survives_repeated_lines_and_truncation() {
