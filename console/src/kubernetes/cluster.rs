@@ -354,7 +354,11 @@ impl Cluster {
         self.mounts_tokens = true;
         self.kill(KubernetesComponent::ApiServer);
         self.start_component(KubernetesComponent::ApiServer)?;
-        self.wait_ready().map(|()| self.ports.api)
+        self.wait_ready()?;
+        // A controller manager that was still starting gives up after ten seconds without its API server.
+        self.kill(KubernetesComponent::ControllerManager);
+        self.start_component(KubernetesComponent::ControllerManager)?;
+        Ok(self.ports.api)
     }
 
     /// Restarts a component with further arguments, and waits for the API server.

@@ -83,14 +83,6 @@ pub(super) fn use_the_rights_for_slices(stage: &Stage, hub: &str) {
     };
     apply(stage, "far");
     await_use("create");
-    let created = |kind: &str, label: &str| {
-        let time = &object(&stage.cluster, &[kind, "-l", label])["items"][0]["metadata"]["creationTimestamp"];
-        time.as_str().unwrap().to_owned()
-    };
-    assert!(
-        created("endpointslices", "kubernetes.io/service-name=back") < created("pods", "serviceName=gate"),
-        "a sender's pod is made after the way to its agent"
-    );
     stage.codeco(&["delete", "app/across", "--wait"]).unwrap();
     await_use("delete");
 }
@@ -144,6 +136,14 @@ pub(super) fn carry_requests(stage: &Stage, hub: &str, node: &str) {
         });
     };
     await_answer("back in far");
+    let created = |kind: &str, label: &str| {
+        let time = &object(&stage.cluster, &[kind, "-l", label])["items"][0]["metadata"]["creationTimestamp"];
+        time.as_str().unwrap().to_owned()
+    };
+    assert!(
+        created("endpointslices", "kubernetes.io/service-name=back") < created("pods", "serviceName=gate"),
+        "a sender's pod is made after the way to its agent"
+    );
     until("the process has an answer of the pod", || {
         let log = stage.codeco(&["logs", "across/back-0"])?;
         if log.contains("gate in far") { Ok(()) } else { Err(log) }
