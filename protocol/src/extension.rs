@@ -86,6 +86,12 @@ pub mod numbers {
         CARBON_READING = 170;
         /// Field of the fact about a host: [`crate::gossip::NodeAddresses`].
         NODE_ADDRESSES = 195;
+        /// Field of an offer: [`crate::scaling::RangeTerms`].
+        RANGE_TERMS = 200;
+        /// Field of `Accepted`: [`crate::scaling::RangeReport`].
+        RANGE_REPORT = 201;
+        /// Field of `BidRequest`: [`crate::scaling::Spares`].
+        SPARES = 202;
 
         // 1000 to 1999: specifications and journal records.
 
@@ -131,6 +137,10 @@ pub mod numbers {
         BOUND = 1150;
         /// Field of a specification at its runtime: [`crate::sources::GivenSources`].
         GIVEN_SOURCES = 1155;
+        /// Field of a specification at its home: [`crate::scaling::Scaling`].
+        SCALING = 1200;
+        /// Field of a specification in a lead's journal: [`crate::scaling::RangeState`].
+        RANGE_STATE = 1201;
 
         /// Never given a meaning, so that tests can play a later version.
         UNASSIGNED = 65535;

@@ -33,6 +33,7 @@ pub mod passwords;
 pub mod path;
 pub mod resources;
 pub mod run;
+pub mod scaling;
 pub mod schedule;
 pub mod serial;
 pub mod settings;

@@ -240,6 +240,7 @@ impl Home {
             || replica.pin.as_ref().is_some_and(|pin| pin.excludes(held))
             || (app.source_of(key).is_some() && self.is_left_out_by_override(app, service, &held.cluster))
             || self.is_move_abandoned(app, key, held)
+            || self.is_spare_misplaced(app, key, replica, held)
             // A finished job can leave a drained cluster without finding another one.
             || (self.drained.contains(&held.cluster) && app.has_finished(service, *index))
             // It has no use for a copy in a lost cluster, whose lead may never report one.
@@ -317,10 +318,11 @@ impl App {
     /// Adds an entry for every replica that the specification counts.
     pub(super) fn add_wanted(&mut self) {
         for service in &self.spec.services {
-            for index in 0..service.replicas {
+            for index in 0..self.counted(service) {
                 self.replicas.get_or_default((service.name.clone(), index));
             }
         }
+        self.mark_spares();
     }
 
     /// Returns `true` if the specification asks for this replica.
@@ -328,7 +330,8 @@ impl App {
     pub fn wants(&self, service: &ServiceName, index: u32) -> bool {
         let has_place = |spec| self.replica(service, index).is_some_and(|entry| entry.has_place_in(spec));
         // A service with `each` wants all replicas that are pinned to a place or tied to a source.
-        !self.deleting && self.service(service).is_some_and(|spec| index < spec.replicas || has_place(spec))
+        !self.deleting
+            && self.service(service).is_some_and(|spec| index < self.counted(spec) || has_place(spec))
     }
 
     pub(super) fn service(&self, name: &ServiceName) -> Option<&ServiceSpec> {

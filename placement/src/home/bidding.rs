@@ -19,6 +19,7 @@ use codeco_protocol::workload::PartitionPolicy;
 
 use super::index::include;
 use super::pacing::SMALL_FLEET_MAX;
+use super::ranges::SPARE_RETRY;
 use super::sampling::KeysByPin;
 use super::shifting::{Claims, Shift, Wait};
 use super::source_bids::SOURCELESS_RETRY;
@@ -209,7 +210,7 @@ impl Home {
                 let keys = self.keys_within_reach(app, by_pin.for_cluster(&facts.name), &facts.name);
                 self.demands_of(app, uid, &keys, &facts)
             };
-            let fields = app.with_needs(&demands, fields);
+            let fields = app.with_spares(&demands, app.with_needs(&demands, fields));
             let context = app.spec.context.clone();
             let fields = self.with_growth(now, app, &keys, &facts.name, fields);
             let message = ControlMessage::BidRequest { request, context, demands }.with_fields(fields);
@@ -246,6 +247,7 @@ impl Home {
             }) && app.wants(&key.0, key.1)
                 && !app.has_finished(&key.0, key.1)
                 && !app.awaits_wave(&key.0, replica)
+                && !app.lacks_host(&key.0, replica)
         })
     }
 
@@ -336,7 +338,9 @@ impl Home {
         let reasons =
             if chosen.is_none() { filter_reasons(&ranking, &demand.replica, bidding) } else { Vec::new() };
         let requests = app.service(&key.0).map(|it| app.requests_of(it, key.1).clone()).unwrap_or_default();
-        let growth = chosen.is_none().then(|| self.next_growth(now, app, &demand, bidding)).flatten();
+        let is_spare = app.is_idle_spare(&key.0, key.1);
+        let growth =
+            (chosen.is_none() && !is_spare).then(|| self.next_growth(now, app, &demand, bidding)).flatten();
         let could_grow = chosen.is_none() && !bidding.may_grow.is_empty();
         let growth_obstacle = could_grow.then(|| app.growth_obstacle(&demand)).flatten();
         let retry_max = self.stretched(RETRY_MAX);
@@ -388,6 +392,9 @@ impl Home {
             if is_sourceless {
                 entry.retry_delay = SOURCELESS_RETRY.max(retry_max);
             }
+            if is_spare {
+                entry.retry_delay = SPARE_RETRY.max(retry_max);
+            }
             entry.next_try = now + entry.retry_delay;
             entry.waiting = Some(reason.clone());
             if is_news {
@@ -395,7 +402,7 @@ impl Home {
                 out.extend(decided);
                 let note =
                     if current_mandate.is_some() { HomeNote::CannotMigrate } else { HomeNote::Unplaceable };
-                out.push(HomeOutput::Note(note(demand.replica, reason)));
+                out.extend((!is_spare).then(|| HomeOutput::Note(note(demand.replica, reason))));
             }
             return;
         };
@@ -503,6 +510,9 @@ impl Home {
             Some(_) => cause_words::LEAVES_CLUSTER,
             None if entry.is_some_and(|entry| entry.wait == Wait::Crowded) => {
                 "job that does not wait for cleaner electricity, since others have claimed the room"
+            }
+            None if entry.is_some_and(|entry| entry.is_idle_spare()) => {
+                "spare, which starts when the load needs it"
             }
             None => "it needs a cluster",
         };

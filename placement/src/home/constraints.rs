@@ -218,7 +218,7 @@ impl Home {
             .spec
             .services
             .iter()
-            .flat_map(|s| app.wanted(s).map(move |index| u128::from(app.requests_of(s, index).cpu.0)))
+            .flat_map(|s| app.wanted_at_most(s).map(move |index| u128::from(app.requests_of(s, index).cpu.0)))
             .sum();
         let limit = u128::from(fleet_power) * percent / 100;
         let own_cpu = u128::from(app.requests_in(service, cluster.as_str()).cpu.0);
@@ -237,6 +237,9 @@ impl Home {
         facts: &ClusterFacts,
         planning: bool,
     ) -> Option<FilterReason> {
+        if let Some(reason) = app.reason_against_spare(key, &facts.name) {
+            return Some(reason);
+        }
         if let Some(max) = service.spread.per_cluster {
             let present =
                 app.mandates_of(&key.0).filter(|(k, held)| *k != key && held.cluster == facts.name).count();

@@ -304,6 +304,7 @@ impl Home {
             _ if blocks_repair(replacement) && self.is_serving(original) => true,
             _ if is_original_spent => false,
             _ if self.drained.contains(&original.cluster) => false,
+            _ if original.is_parked() != replacement.is_parked() => replacement.is_parked(),
             OnReconnect::KeepOriginal => true,
             OnReconnect::KeepNewest => false,
             // An original that was placed again during the partition (its token changed) has lost its head

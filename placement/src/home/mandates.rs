@@ -8,6 +8,7 @@ use codeco_protocol::checkpoint::Checkpoint;
 use codeco_protocol::extension::Extensions;
 use codeco_protocol::ids::{AppUid, ClusterName, NodeName, ReplicaId};
 use codeco_protocol::messages::{ControlMessage, DrainOutlook, Refusal, Rollback, RunPhase, WaitsFor};
+use codeco_protocol::scaling::RangeReport;
 use codeco_protocol::sources::WithoutSource;
 use codeco_protocol::token::{MandateId, Term, Token};
 use codeco_protocol::units::{BitsPerSecond, BootTime, Micros};
@@ -40,6 +41,7 @@ pub(super) struct AcceptedReport {
     pub(super) waits_for: Option<WaitsFor>,
     /// The source that the copy lacks.
     pub(super) without_source: Option<WithoutSource>,
+    pub(super) range: Option<RangeReport>,
 }
 
 impl Home {
@@ -229,6 +231,11 @@ impl Home {
             replaces,
             rules: self.rules_for(app, &key, service, facts),
         };
+        let mut fields = rollback.as_ref().map_or(Extensions::NONE, Extensions::of);
+        if let Some(terms) = app.range_terms(&key) {
+            // An offer has far fewer fields than a list can hold.
+            let _ = fields.set(&terms);
+        }
         let (limit, grace) = (service.spec.lost_after, service.spec.stop_grace);
         let current_bounds = (held_limit, held_grace);
         // Keep the longest silence limit that the cluster may have received; `None` is unlimited. The cases:
@@ -250,7 +257,7 @@ impl Home {
         }
         #[cfg(debug_assertions)]
         self.check_offer(&message);
-        let message = message.with_fields(rollback.as_ref().map_or(Extensions::NONE, Extensions::of));
+        let message = message.with_fields(fields);
         out.push(HomeOutput::Send { to: lead, message });
     }
 
@@ -310,6 +317,7 @@ impl Home {
             held.confirmed_rollback = report.rollback.or(held.confirmed_rollback);
             self.reset_bounds(replica, mandate, generation, out);
         }
+        self.note_range_report(now, replica, mandate, report.range);
         if is_available(report.run) {
             self.note_serving(replica, cluster, generation);
         }

@@ -48,6 +48,7 @@ mod peers;
 mod pins;
 mod plan;
 mod progress;
+mod ranges;
 mod record;
 mod regions;
 mod residency;
@@ -83,6 +84,7 @@ use codeco_protocol::checkpoint::Checkpoint;
 use codeco_protocol::ids::{AppUid, ClusterName, MemberId, NodeName, ReplicaId, ServiceName};
 use codeco_protocol::messages::{DrainOutlook, Refusal, Rollback, RunPhase, WaitsFor};
 use codeco_protocol::run::RunProgress;
+use codeco_protocol::scaling::RangeReport;
 use codeco_protocol::token::{Epoch, MandateId, Term, Token};
 use codeco_protocol::units::{BootTime, Micros, WallTime};
 
@@ -166,6 +168,8 @@ pub struct HomeMandate {
     unstarted_since: Option<BootTime>,
     /// The replica's reserved bandwidth on the cluster's connection to other clusters.
     pub uplink: UplinkShare,
+    /// Its part in the range of a scaled service, as last reported by the lead.
+    range: Option<RangeReport>,
     /// The state of moves to cleaner electricity.
     shift: shifting::Shift,
     /// Set while the lead reports that the copy lacks its source.
@@ -196,6 +200,7 @@ impl HomeMandate {
             silence_limit: None,
             stop_grace: Micros(0),
             token_before_loss: None,
+            range: None,
             shift: shifting::Shift::default(),
             loss: None,
             supply: sources::Supply::default(),
@@ -227,6 +232,7 @@ pub struct HomeReplica {
     /// The node or cluster that the replica is pinned to, if its service runs one replica on each.
     pub pin: Option<Pin>,
     absence: Option<pins::Absence>,
+    part: ranges::Part,
     /// The source that owns the index, if its service runs one replica for each.
     source: Option<Box<source_ties::TiedSource>>,
     /// True if the last round of bids has failed, and no cluster had a source for the replica.
@@ -335,6 +341,8 @@ pub struct App {
     restored: BTreeMap<ServiceName, rollback::Restored>,
     /// The overrides in `spec`, for the services that have any.
     overrides: BTreeMap<ServiceName, overrides::Overrides>,
+    /// The services of `spec` that are scaled.
+    ranges: BTreeMap<ServiceName, ranges::Range>,
     /// For each service with data, the generation from which all its versions are known to have had some.
     data_since: BTreeMap<ServiceName, u64>,
     /// True if the application was created while its home did not know the time.

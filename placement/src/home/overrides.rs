@@ -91,6 +91,8 @@ impl ServiceSpec {
         places_in: impl Fn(&ClusterFacts) -> u64,
     ) {
         let (entries, counts) = (self.spec.container_overrides(), self.spec.count_overrides());
+        // A site that is cut off may scale up to its maximum, so that is what counts.
+        let range = self.spec.scaling().map_or(1, |scaling| u64::from(scaling.max));
         // The number of replicas for each combination of entries, by their positions.
         let mut variants: BTreeMap<Vec<usize>, u64> = BTreeMap::new();
         for facts in clusters {
@@ -102,7 +104,7 @@ impl ServiceSpec {
             };
             let matching = (0..entries.len()).filter(|position| entries[*position].matches(name, labels));
             *variants.entry(matching.collect()).or_default() +=
-                places * u64::from(count_in(&counts, name, labels));
+                places * u64::from(count_in(&counts, name, labels)) * range;
         }
         let requests = |positions: &[usize]| {
             self.spec.overridden_by(positions.iter().map(|position| &entries[*position])).resources
@@ -122,7 +124,7 @@ impl ServiceSpec {
         }
         let amounts = possible.iter().map(|positions| Use::of(&requests(positions)));
         let largest = amounts.fold(Use::default(), Use::max_each);
-        usage.add(&largest.within(&self.spec.resources), self.replicas.into());
+        usage.add(&largest.within(&self.spec.resources), self.replicas_max().into());
     }
 }
 
@@ -185,15 +187,18 @@ impl App {
         cluster.map_or(&service.spec.resources, |cluster| self.requests_in(service, cluster.as_str()))
     }
 
-    /// Returns `true` if overrides give numbers of replicas to a service.
+    /// Returns `true` if overrides or a range give numbers of replicas to a service.
     pub(super) fn has_counts_by_cluster(&self, service: &ServiceSpec) -> bool {
-        self.overrides.get(&service.name).is_some_and(|overrides| !overrides.counts.is_empty())
+        self.scaling(&service.name).is_some()
+            || self.overrides.get(&service.name).is_some_and(|overrides| !overrides.counts.is_empty())
     }
 
     /// Returns the number of replicas that a service with `each` has in each of its places in a cluster.
     pub(super) fn count_in(&self, service: &ServiceSpec, facts: &ClusterFacts) -> u32 {
         let overrides = self.overrides.get(&service.name);
-        overrides.map_or(1, |overrides| count_in(&overrides.counts, facts.name.as_str(), &facts.labels))
+        let count = overrides.map_or(1, |it| count_in(&it.counts, facts.name.as_str(), &facts.labels));
+        // The overrides of a scaled service can only leave a cluster out.
+        self.scaling(&service.name).map_or(count, |scaling| count.min(1) * scaling.max)
     }
 
     /// Returns a sentence for each override that applies to a service in a cluster.

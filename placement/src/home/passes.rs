@@ -123,6 +123,7 @@ impl Home {
     fn run_pass(&mut self, now: BootTime, apps: &[AppUid], is_full: bool, out: &mut Vec<HomeOutput>) {
         self.agenda.note_visits(apps);
         self.follow_labels(apps, out);
+        self.tend_ranges(now, apps, out);
         let scopes = || apps.iter().map(|uid| (Bound::Included(*uid), Bound::Included(*uid)));
         // Done in every pass, not only on apply: the home may have crashed between a change and its recalls.
         scopes().for_each(|scope| self.recall_unwanted(now, scope, out));

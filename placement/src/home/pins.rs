@@ -143,13 +143,19 @@ impl App {
         all.map(|((_, index), entry)| (*index, &**entry))
     }
 
-    /// Returns the indices of a service's desired replicas.
+    /// Returns the indices of a service's desired replicas, but for its idle spares.
     pub fn wanted(&self, service: &ServiceSpec) -> impl Iterator<Item = u32> {
+        self.wanted_at_most(service).filter(|index| !self.is_idle_spare(&service.name, *index))
+    }
+
+    /// Returns the indices of all replicas that a service may run.
+    pub(super) fn wanted_at_most(&self, service: &ServiceSpec) -> impl Iterator<Item = u32> {
         // The counted replicas come first, then the pinned ones beyond that count.
+        let counted = self.counted(service);
         let pinned = self
             .entries(&service.name)
-            .filter(|(index, entry)| entry.has_place_in(service) && *index >= service.replicas);
-        (0..service.replicas).chain(pinned.map(|(index, _)| index))
+            .filter(move |(index, entry)| entry.has_place_in(service) && *index >= counted);
+        (0..counted).chain(pinned.map(|(index, _)| index))
     }
 
     /// Returns the mandates that are on their way out, of the services that never run twice in one place.
@@ -182,10 +188,13 @@ impl App {
         Some(format!("waits until {service}-{index}, an earlier replica in its place, has stopped"))
     }
 
-    /// Returns the number of a service's desired replicas.
+    /// Returns the number of a service's desired replicas, but for the parked ones.
     #[must_use]
     pub fn count_wanted(&self, service: &ServiceSpec) -> u32 {
-        u32::try_from(self.wanted(service).count()).unwrap_or(u32::MAX)
+        let is_scaled = self.scaling(&service.name).is_some();
+        let is_parked =
+            |index| is_scaled && self.replica(&service.name, index).is_some_and(HomeReplica::is_parked);
+        u32::try_from(self.wanted(service).filter(|index| !is_parked(*index)).count()).unwrap_or(u32::MAX)
     }
 
     pub(super) fn pin(&self, key: &(ServiceName, u32)) -> Option<&Pin> {

@@ -123,10 +123,12 @@ impl Home {
         }
         app.spec = spec;
         app.read_overrides();
+        app.read_ranges();
         app.add_wanted();
         for (key, pin) in self.pin_changes(&app) {
             app.set_pin(key, pin);
         }
+        app.mark_spares();
         self.sources.now = now;
         self.tie_planned_sources(&mut app);
         self.unpin_deselected(&mut app);
@@ -140,6 +142,7 @@ impl Home {
             };
             app.wants(&key.0, key.1)
                 && !app.has_finished(&key.0, key.1)
+                && !app.is_idle_spare(&key.0, key.1)
                 && (mandate_of(key).is_none() || changes())
         };
         let mut wanted: Vec<(ServiceName, u32)> = app.replicas.keys().filter(needs_bids).cloned().collect();
@@ -273,6 +276,12 @@ impl Home {
         let held = before.and_then(|app| app.replicas.get(key)).and_then(|r| r.mandate.as_ref());
         let location = |held: &HomeMandate| (held.cluster.clone(), held.node().cloned());
         let from = held.map(location);
+        // A spare has no copy that could change.
+        if app.is_idle_spare(&key.0, key.1)
+            || (held.is_some_and(HomeMandate::is_parked) && !app.wants(&key.0, key.1))
+        {
+            return None;
+        }
         if !app.wants(&key.0, key.1) {
             let (action, why) = (PlanAction::Remove, "no longer wanted".to_owned());
             return held.map(|_| PlanEntry { replica, action, from, to: None, decision: None, why });

@@ -327,6 +327,7 @@ impl Home {
                 entry.generation = *generation;
                 entry.spec = spec.clone();
                 entry.read_overrides();
+                entry.read_ranges();
                 entry.drop_outdated_rollbacks();
             }
             HomeRecord::Deleting { app } => {
@@ -565,6 +566,7 @@ impl Home {
                 held.phase = Some(*run);
             }
         }
+        app.assume_range_reports();
         Some(*app)
     }
 }
@@ -594,6 +596,7 @@ impl App {
             stalls: std::collections::BTreeMap::new(),
             restored: std::collections::BTreeMap::new(),
             overrides: std::collections::BTreeMap::new(),
+            ranges: std::collections::BTreeMap::new(),
             data_since: std::collections::BTreeMap::new(),
             is_undated: false,
             outranked: std::collections::BTreeSet::new(),

@@ -145,7 +145,7 @@ impl Planner<'_> {
         // With waves each cluster has a budget of its own, so that a wave proceeds in parallel.
         let has_waves = app.has_waves(service);
         let mut groups: BTreeMap<Option<&ClusterName>, Vec<u32>> = BTreeMap::new();
-        for (index, entry) in app.entries(&service.name) {
+        for (index, entry) in app.entries(&service.name).filter(|(_, entry)| !entry.is_idle_spare()) {
             if let Some(held) =
                 entry.mandate.as_ref().filter(|_| service.is_per_source() && entry.tie().is_some())
             {

@@ -43,7 +43,7 @@ impl KeysByPin {
 }
 
 impl Home {
-    /// Returns the clusters to ask: those that replicas are pinned to or have data or sources in, plus a sample for each kind of
+    /// Returns the clusters to ask: those that replicas are pinned to or have data or sources in, and the hosts of spares, plus a sample for each kind of
     /// selector among the unpinned replicas.
     pub(super) fn bidders(&self, app: &App, keys: &[Key], request: u64) -> Vec<ClusterFacts> {
         let mut rng =
@@ -68,8 +68,12 @@ impl Home {
         let with_data: BTreeSet<_> = keys.iter().filter_map(|key| Some(app.data_of(key)?.0)).collect();
         let growing: BTreeSet<_> =
             keys.iter().filter_map(|key| app.replicas.get(key)?.chosen_to_grow()).collect();
-        let pinned =
-            pinned.into_iter().chain(with_data).chain(growing).filter_map(|name| self.clusters.get(name));
+        let pinned = pinned
+            .into_iter()
+            .chain(with_data)
+            .chain(growing)
+            .chain(app.hosts_for(keys))
+            .filter_map(|name| self.clusters.get(name));
         bidders.extend(pinned.filter(|facts| facts.reachable));
         let mut seen = BTreeSet::new();
         bidders.into_iter().filter(|facts| seen.insert(&facts.name)).cloned().collect()

@@ -59,6 +59,7 @@ impl Home {
             entry.prefer_untried_clusters(&mut ranking);
         }
         app.prefer_data_cluster(key, &mut ranking);
+        app.prefer_host_short_of_spares(key, &mut ranking);
         ranking
     }
 

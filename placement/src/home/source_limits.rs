@@ -127,7 +127,7 @@ impl Home {
                     let clusters = self.clusters().filter(|facts| self.is_selected(counted, service, facts));
                     service.add_usage(&mut used, clusters, |_| 0);
                 } else {
-                    used.add(&service.spec.resources, service.replicas.into());
+                    used.add(&service.spec.resources, service.replicas_max().into());
                 }
             }
         }

@@ -57,6 +57,7 @@ fn is_allowed_in_backup(record: &HomeRecord) -> bool {
 
 /// Applies the same limits as for manifests: every desired replica takes memory, even without a copy.
 fn is_within_limits(spec: &AppSpec) -> bool {
-    let replicas: u64 = spec.services.iter().map(|service| u64::from(service.replicas)).sum();
+    let replicas: u64 =
+        spec.services.iter().map(|service| u64::from(service.replicas_max().max(service.replicas))).sum();
     spec.services.len() <= SERVICES_MAX && replicas <= u64::from(REPLICAS_PER_APP_MAX)
 }

@@ -58,6 +58,8 @@ impl Lead {
             spec.mark_checkpoint_stale();
             spec.restore_request();
             spec.extensions.remove(numbers::BOUND_SOURCES);
+            // A lead that knows no ranges passes their state on to its copies.
+            spec.take_range_state();
             self.record(
                 LeadRecord::Mandated {
                     replica: replica.clone(),

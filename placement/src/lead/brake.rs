@@ -57,7 +57,7 @@ impl Member {
 impl Mandate {
     /// Returns `true` if the replica must wait for its missing node while the brake is engaged.
     pub(super) fn waits_for_its_node(&self) -> bool {
-        self.holds.on_missing_node && !self.recalled && !self.has_ended() && self.stage == Stage::Idle
+        self.holds.on_missing_node && !self.recalled && !self.needs_no_copy() && self.stage == Stage::Idle
     }
 }
 

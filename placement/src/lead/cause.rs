@@ -41,6 +41,8 @@ pub(super) enum Cause {
     SourceLost,
     // A scheduled job is due.
     Scheduled,
+    // The load needs the replica, or has just stopped needing it.
+    Scaled,
 }
 
 impl Cause {
@@ -52,7 +54,15 @@ impl Cause {
     /// Returns `true` if the lead stopped the last copy on purpose, so the end of that copy must not
     /// overwrite this cause.
     pub(super) fn is_deliberate_stop(self) -> bool {
-        matches!(self, Self::Outdated | Self::Drained | Self::Preempted | Self::SourceLost | Self::Scheduled)
+        matches!(
+            self,
+            Self::Outdated
+                | Self::Drained
+                | Self::Preempted
+                | Self::SourceLost
+                | Self::Scheduled
+                | Self::Scaled
+        )
     }
 
     /// Returns `true` if the next copy replaces one that is gone. It runs the same version until the home
@@ -72,7 +82,8 @@ impl Cause {
             | Self::Planned
             | Self::MakesRoom
             | Self::Outgrown
-            | Self::SourceLost => true,
+            | Self::SourceLost
+            | Self::Scaled => true,
         }
     }
 }
@@ -98,6 +109,7 @@ impl fmt::Display for Cause {
             Self::Outgrown => cause_words::OUTGROWN,
             Self::SourceLost => cause_words::SOURCE_LOST,
             Self::Scheduled => "its scheduled run is due",
+            Self::Scaled => cause_words::SCALED_UP,
         })
     }
 }

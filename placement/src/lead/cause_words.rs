@@ -25,6 +25,8 @@ pub const MAKES_ROOM: &str = "makes room for others";
 pub const OUTGROWN: &str = "it needs more than its node can give";
 /// The copy's source is gone or stale.
 pub const SOURCE_LOST: &str = "its source was lost";
+/// The load needs a replica that was parked.
+pub const SCALED_UP: &str = "scaled up";
 /// The beginning of the cause of a planned move.
 pub const BETTER_PLACE: &str = "a better place ";
 /// The beginning of the clause that precedes that cause if a channel was too slow.

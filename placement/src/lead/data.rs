@@ -103,6 +103,7 @@ impl Mandate {
             // No version gives a specification so many extensions that there is no room for this one.
             let _ = spec.set_data_node(node);
         }
+        spec.set_range_state(self.range.as_deref());
         if self.is_unfenced {
             // Without room for the note, a new lead only waits longer.
             let _ = spec.set_unfenced();
@@ -118,7 +119,7 @@ impl Mandate {
         }
     }
 
-    /// Returns `true` if `other` can differ from this mandate's record only in the node of the data.
+    /// Returns `true` if `other` can differ from this mandate's record only in what the lead has added to the specification.
     pub(super) fn is_repeated_by(&self, other: &Self) -> bool {
         (self.epoch, self.mandate, &self.spec) == (other.epoch, other.mandate, &other.spec)
     }
@@ -200,6 +201,7 @@ impl Lead {
             Some(known) if known.is_repeated_by(&mandate) => {
                 known.data.node = mandate.data.node;
                 known.is_unfenced = mandate.is_unfenced;
+                known.range = mandate.range;
                 return None;
             }
             Some(known) => known.data.node.clone(),

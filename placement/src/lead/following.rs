@@ -195,7 +195,7 @@ impl Lead {
     }
 
     fn first_loss(&self, now: BootTime, replica: &ReplicaId, m: &Mandate, node: NodeId) -> Option<Loss> {
-        if m.has_ended() || m.has_spent_copy() || !Rule::CopiesFollowSources.is_enabled() {
+        if m.needs_no_copy() || m.has_spent_copy() || !Rule::CopiesFollowSources.is_enabled() {
             return None;
         }
         let patience = self.following.history.patience(now, replica);

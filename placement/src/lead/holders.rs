@@ -60,7 +60,7 @@ impl Mandate {
         let is_holding = match self.stage {
             Stage::Idle => {
                 !(self.search.has_released_sources
-                    || self.has_ended()
+                    || self.needs_no_copy()
                     || self.search.cause == Cause::Preempted)
             }
             _ => !self.has_spent_copy(),

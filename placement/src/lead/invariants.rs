@@ -71,9 +71,11 @@ impl Lead {
                 );
                 debug_assert!(
                     self.mandates.get(replica).is_some_and(|mandate| {
-                        !mandate.recalled && (mandate.epoch, mandate.mandate) == (token.epoch, token.mandate)
+                        !mandate.recalled
+                            && !mandate.is_parked()
+                            && (mandate.epoch, mandate.mandate) == (token.epoch, token.mandate)
                     }),
-                    "an attempt belongs to a mandate that is not recalled"
+                    "an attempt belongs to a mandate that is neither recalled nor parked"
                 );
                 debug_assert!(
                     self.members
@@ -108,6 +110,7 @@ impl Lead {
             let mut spec = spec.clone();
             spec.take_data_node();
             spec.take_unfenced();
+            spec.take_range_state();
             spec.set_run(known.spec.run());
             debug_assert!(
                 spec.generation > known.spec.generation || is_restored || spec == known.spec,

@@ -55,6 +55,17 @@ impl Mandate {
     /// Returns `true` if the mandate needs no work until something changes. The state of its node is not
     /// checked here.
     pub(super) fn is_at_rest(&self) -> bool {
+        // A mandate with `lost_after` stays awake, because its home is polled. So does one that anything holds: a
+        // recall, a silent home, a missing confirmation, a possible copy without a lease, or a pending update.
+        let is_held = self.spec.lost_after.is_some()
+            || self.recalled
+            || self.holds.suspended
+            || self.holds.unconfirmed
+            || self.holds.unleased
+            || self.is_outdated();
+        if is_held || self.is_parked() {
+            return !is_held && self.is_parked_quietly();
+        }
         let Stage::Held(p) = self.stage else { return false };
         let home_is_up_to_date = self.reporting.last_report.as_ref().is_some_and(|report| {
             (report.token, report.run, report.generation, report.leaving)
@@ -67,11 +78,6 @@ impl Mandate {
             && (self.spec.schedule().is_none() || (self.placed.run == RunPhase::Ready && !self.has_ended()))
             && self.change.outgoing.is_none()
             && self.change.preempt_until.is_none()
-            // A mandate with `lost_after` stays awake, because its home is polled.
-            && self.spec.lost_after.is_none()
-            // Nothing holds the replica: no recall, silent home, missing confirmation, possible copy without
-            // a lease, or pending update.
-            && !(self.recalled || self.holds.suspended || self.holds.unconfirmed || self.holds.unleased || self.is_outdated())
     }
 }
 

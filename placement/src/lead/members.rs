@@ -291,7 +291,7 @@ impl Lead {
     pub(super) fn should_stop(&self, replica: &ReplicaId, token: Token) -> bool {
         // A copy without a mandate stops. Any other stops if:
         // - it needs a lease;
-        // - its mandate is recalled;
+        // - its mandate is recalled or parked;
         // - its replacement is ready;
         // - it is the outgoing copy of what has become a job, and that needs no copy now;
         // - it belongs to another mandate;
@@ -301,6 +301,7 @@ impl Lead {
         self.mandates.get(replica).is_none_or(|m| {
             self.needs_lease(m, token)
                 || m.recalled
+                || m.is_parked()
                 || (matches!(m.stage, Stage::Held(_)) && super::is_available(m.placed.run))
                 || (m.has_ended() && m.change.outgoing.as_ref().is_some_and(|it| it.placement.token == token))
                 || (m.epoch, m.mandate) != (token.epoch, token.mandate)

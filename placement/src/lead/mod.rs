@@ -49,6 +49,7 @@ mod outgrown;
 mod placing;
 mod ports;
 mod preempt;
+mod ranges;
 mod record;
 mod replace;
 mod residency;
@@ -100,6 +101,7 @@ pub use io::{LeadConfig, LeadInput, LeadNote, LeadOutput};
 pub(crate) use jobs::stuck_after;
 pub use learned::Weeks;
 pub use preempt::Preemption;
+pub use ranges::{AwakeReplica, Range, ScaleHold, Scaled};
 pub use record::{Hold, LeadRecord};
 pub(crate) use replace::is_available;
 pub use service_names::SERVICE_NAME_TAKEN;
@@ -414,8 +416,17 @@ impl Lead {
                 self.learn_from_bid(now, &context, &usage);
                 let grow_for = fields.get().ok().flatten().unwrap_or_default();
                 let sources = fields.get().ok().flatten().unwrap_or_default();
-                let request =
-                    offers::BidRequest { request, context, demands, grow_for, claims, sources, usage };
+                let spares = fields.get().ok().flatten().unwrap_or_default();
+                let request = offers::BidRequest {
+                    request,
+                    context,
+                    demands,
+                    grow_for,
+                    claims,
+                    sources,
+                    usage,
+                    spares,
+                };
                 self.handle_bid_request(now, from, &request, out);
             }
             M::Offer {
@@ -443,6 +454,7 @@ impl Lead {
                     permission,
                     // An offer stays correct without the field, so one that cannot be read counts as absent.
                     rollback: fields.get().unwrap_or_default(),
+                    range: fields.get().unwrap_or_default(),
                 };
                 self.handle_offer(now, from, term, offer, out);
             }
@@ -478,6 +490,7 @@ impl Lead {
             out.push(LeadOutput::Note(LeadNote::Ready(self.term)));
         }
         self.suspend_without_contact(now, out);
+        self.close_parked(now);
         self.prune_history(out);
         self.record_lease(now, out);
         if self.ready {
@@ -590,9 +603,9 @@ impl Lead {
         next = self.next_source_look().map_or(next, |look| next.min(look));
         for (_, mandate) in self.mandates.awake() {
             let due = match mandate.stage {
-                // No timer is needed for replicas that cannot be placed now. In order: a finished job; a lead
+                // No timer is needed for replicas that cannot be placed now. In order: a finished job or a parked replica; a lead
                 // that is not ready; the brake; a silent home; an earlier copy that may run without a lease.
-                Stage::Idle if mandate.has_ended() => continue,
+                Stage::Idle if mandate.needs_no_copy() => continue,
                 Stage::Idle
                     if !self.ready
                         || !self.may_move(mandate)
@@ -616,9 +629,9 @@ impl Lead {
     }
 }
 
-/// Returns `true` if the replica's node lists its copy and is not being drained.
+/// Returns `true` if the replica's node lists its copy and is not being drained, or it has no node.
 fn is_stable_on_node(members: &BTreeMap<NodeId, Member>, replica: &ReplicaId, m: &Mandate) -> bool {
-    m.stage.placement().is_some_and(|p| {
+    m.stage.placement().is_none_or(|p| {
         let member = members.get(&p.node).filter(|member| !member.is_draining());
         member.and_then(|member| member.held.get(replica)).is_some_and(|held| held.token == p.token)
     })

@@ -10,6 +10,7 @@ use codeco_protocol::messages::{
     ReplacePolicy, Rollback, RunPhase,
 };
 use codeco_protocol::resources::Resources;
+use codeco_protocol::scaling::{RangeTerms, Spares};
 use codeco_protocol::sources::{BoundSource, Need, NeededSources};
 use codeco_protocol::token::{Epoch, MandateId, Term, Token};
 use codeco_protocol::units::BootTime;
@@ -48,6 +49,7 @@ pub(super) struct Offer {
     /// The home's permission to replace the current copy, and the token of the copy it applies to.
     pub(super) permission: (ReplacePolicy, Option<Token>),
     pub(super) rollback: Option<Rollback>,
+    pub(super) range: Option<RangeTerms>,
 }
 
 /// The fields of a home's bid request.
@@ -59,6 +61,7 @@ pub(super) struct BidRequest {
     pub(super) claims: NeededClaims,
     pub(super) sources: NeededSources,
     pub(super) usage: BidUsage,
+    pub(super) spares: Spares,
 }
 
 /// The node that a bid gives to a replica.
@@ -100,6 +103,11 @@ fn refused_line(replica: &ReplicaId, reason: String) -> BidLine {
     }
 }
 
+/// Returns the line for a replica that would arrive parked. It gets its node when it is woken.
+fn spare_line(replica: &ReplicaId) -> BidLine {
+    BidLine { answer: Ok((0.0, super::unknown_node())), ..refused_line(replica, String::new()) }
+}
+
 impl Lead {
     pub(super) fn handle_offer(
         &mut self,
@@ -138,6 +146,7 @@ impl Lead {
         match self.mandates.get(replica).map(|held| (held.home, held.mandate)) {
             None => self.accept_mandate(now, from, offer, out),
             Some(held) if held == (*epoch, *mandate) => {
+                self.follow_terms(now, &offer, out);
                 let offer = self.follow_rollback(now, offer, out);
                 self.handle_repeated_offer(now, offer, out);
             }
@@ -171,6 +180,8 @@ impl Lead {
             self.name_taken(&replica, &offer.context, offer.spec.partition == PartitionPolicy::Fence)
         });
         continue_offered_run(&mut offer.spec, offer.epoch, self.wall(now));
+        let range = offer.first_range_state();
+        offer.spec.set_range_state(range.as_ref());
         self.record(offer.into_record(), out);
         self.inherit_checkpoint(&replica, out);
         self.wait_for_first_run(&replica, out);
@@ -199,6 +210,7 @@ impl Lead {
             return self.report_to_home(now, &replica, out);
         }
         let must_leave = self.must_leave_node(&replica);
+        let is_untried = self.is_version_untried(&offer);
         let Some(mandate) = self.mandates.get_mut(&replica) else { return };
         // The permission is a policy and the token of the copy that it is for. One for an earlier copy does
         // not apply to the current one.
@@ -216,7 +228,7 @@ impl Lead {
         // finished.
         let replaces_lost_copy = mandate.search.cause.keeps_its_version()
             && !mandate.search.unplaceable_reported
-            && !mandate.has_ended();
+            && !mandate.needs_no_copy();
         let is_permitted =
             replace != ReplacePolicy::Keep || only_orders_runs(&offer.spec, mandate.spec.generation);
         // A repeated Commit carries the newest specification, which the sources that were chosen must still suit.
@@ -224,6 +236,7 @@ impl Lead {
             matches!(mandate.stage, Stage::Committing(_)) && offer.spec.needs() != mandate.needs;
         let must_keep_version = mandate.is_committing_a_run()
             || is_committing_sources
+            || is_untried
             || ((has_copy || replaces_lost_copy) && !is_permitted);
         let takes_new_spec = offer.spec.generation > mandate.spec.generation && !must_keep_version;
         // Drop a reservation for the older specification first, or it would count against the uplink
@@ -240,6 +253,7 @@ impl Lead {
         if takes_new_spec {
             let saved = mandate.clone();
             saved.continue_run_in(&mut offer.spec, self.wall(now));
+            offer.spec.set_range_state(Self::range_state_for_update(&saved).as_ref());
             self.on_policy_change(&replica, &offer.spec, out);
             self.record(offer.into_record(), out);
             if let Some(changed) = self.mandates.get_mut(&replica) {
@@ -274,7 +288,9 @@ impl Lead {
             return;
         }
         let without_copy = m.finished_job_report().or_else(|| m.awaited_data_report());
+        let without_copy = m.parked_report().or(without_copy);
         let report = match (m.stage, without_copy.or_else(|| m.reporting.last_report.clone())) {
+            (_, Some(parked_report)) if m.is_parked() => parked_report,
             // A finished job stays reported as finished, even without a copy.
             (Stage::Idle | Stage::Closing(_), Some(last_report)) if m.has_ended() => last_report,
             (Stage::Held(p), _) => HomeReport {
@@ -462,9 +478,9 @@ impl Lead {
         self.cache_loads();
         // Nodes whose room is set aside for a preempting replica of a higher class are not offered.
         let refused = self.earmarked_nodes(now).closed_to(context.demands.priority).collect();
-        // Replicas that already have a mandate here are counted on their current nodes.
-        let lacks_mandate: Vec<bool> =
-            demands.iter().map(|demand| !self.mandates.contains_key(&demand.replica)).collect();
+        // Replicas that already have a mandate here are counted on their current nodes, and spares nowhere.
+        let is_new = |replica| !self.mandates.contains_key(replica) && !asked.spares.names(replica);
+        let lacks_mandate: Vec<bool> = demands.iter().map(|demand| is_new(&demand.replica)).collect();
         let new_demands = demands.iter().zip(&lacks_mandate).filter(|(_, is_new)| **is_new);
         let scale =
             self.score_scale(new_demands.map(|(demand, _)| (&demand.replica, context, &demand.resources)));
@@ -503,6 +519,9 @@ impl Lead {
             };
             let (place, mut line, is_short) = match self.rule_against_demand(context, &demands[index]) {
                 Some(rule) => (None, refused_line(&demands[index].replica, rule), false),
+                None if asked.spares.names(&demands[index].replica) => {
+                    (None, spare_line(&demands[index].replica), false)
+                }
                 None => self.bid(now, &node_request, &scale),
             };
             // The whole bid carries at most `FILTER_REASONS_MAX` reasons. A demand that is placed again first

@@ -74,7 +74,7 @@ impl Lead {
         //   run;
         // - its home permits it to run;
         // - neither the brake nor an earlier copy that may run without a lease delays it; and
-        // - it is not a finished job.
+        // - it is neither a finished job nor parked.
         // A recalled mandate is exempt from the second and the last condition, since it is only handed back.
         //
         // The tuple sets the order:
@@ -85,7 +85,7 @@ impl Lead {
             .filter(|(_, m)| m.search.next_try.max(m.holds.clone_wait_until) <= now)
             .filter(|(_, m)| m.recalled || self.run_permission(now, m) == RunPermission::Allowed)
             .filter(|(_, m)| self.may_place(m) && self.may_move(m) && !m.holds.unleased)
-            .filter(|(_, m)| m.recalled || !m.has_ended())
+            .filter(|(_, m)| m.recalled || !m.needs_no_copy())
             .map(|(replica, m)| {
                 let is_free = m.node_selector.is_empty() && m.data_node().is_none();
                 (Reverse(m.context.demands.priority), is_free, replica.clone())

@@ -35,7 +35,8 @@ pub enum LeadRecord {
         /// Its name.
         name: NodeName,
     },
-    /// A mandate was accepted, or its specification, the node of its data or the run of its job has changed.
+    /// A mandate was accepted, or its specification, the node of its data, the run of its job or its part in a range has
+    /// changed.
     Mandated {
         /// The replica.
         replica: ReplicaId,

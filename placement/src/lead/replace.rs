@@ -422,7 +422,7 @@ impl Lead {
         let mut orders = Vec::new();
         self.mandates.for_each_awake(|replica, m| {
             // A job that waits for its time, or has failed, will have no ready copy to wait for.
-            let needs_no_copy = m.recalled || m.has_ended();
+            let needs_no_copy = m.recalled || m.needs_no_copy();
             let Some(outgoing) = &mut m.change.outgoing else { return };
             let replacement_is_ready = matches!(m.stage, Stage::Held(_)) && is_available(m.placed.run);
             if (replacement_is_ready || needs_no_copy) && outgoing.next_close <= now {
@@ -543,7 +543,7 @@ impl Mandate {
 
     /// Returns `true` if the home's last report no longer describes this replica.
     fn has_unreported_change(&self, draining: &BTreeSet<NodeId>) -> bool {
-        if let Some(finished_report) = self.finished_job_report() {
+        if let Some(finished_report) = self.parked_report().or_else(|| self.finished_job_report()) {
             return self.reporting.last_report.as_ref() != Some(&finished_report);
         }
         if let Some(awaited_report) = self.awaited_data_report() {

@@ -16,9 +16,10 @@ impl Mandate {
     /// them.
     pub(super) fn rollback_confirmation(&self) -> Extensions {
         let is_in_force = |rollback: &Rollback| {
-            matches!(self.stage, Stage::Held(_))
-                && self.placed.generation == rollback.restored
-                && self.spec.generation == rollback.restored
+            let is_its_copy =
+                matches!(self.stage, Stage::Held(_)) && self.placed.generation == rollback.restored;
+            let needs_none = self.is_parked() && self.current_copy().is_none();
+            (is_its_copy || needs_none) && self.spec.generation == rollback.restored
         };
         self.reporting.rollback.filter(is_in_force).as_ref().map_or(Extensions::NONE, Extensions::of)
     }
@@ -75,6 +76,7 @@ impl Lead {
         let Some(saved) = self.mandates.get(replica).cloned() else { return };
         let mut spec = offer.spec.clone();
         saved.continue_run_in(&mut spec, self.wall(now));
+        spec.set_range_state(saved.range.as_deref());
         let record = LeadRecord::Mandated {
             replica: replica.clone(),
             epoch: saved.epoch,

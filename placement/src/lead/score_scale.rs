@@ -61,7 +61,7 @@ impl AppDemand {
 fn replica_demands<'a>(
     mandates: impl Iterator<Item = (&'a ReplicaId, &'a Mandate)>,
 ) -> impl Iterator<Item = ReplicaDemand<'a>> {
-    let active = mandates.filter(|(_, m)| !m.recalled && !m.has_ended());
+    let active = mandates.filter(|(_, m)| !m.recalled && !m.needs_no_copy());
     active.map(|(replica, m)| (replica, &m.context, &m.spec.resources))
 }
 

@@ -8,6 +8,7 @@ use codeco_protocol::messages::{
     AppContext, HeldBrief, NodeFacts, ReplacePolicy, ReportOrder, Rollback, RunPhase,
 };
 use codeco_protocol::resources::Resources;
+use codeco_protocol::scaling::RangeState;
 use codeco_protocol::sources::{BoundSource, Need, WithoutSource};
 use codeco_protocol::token::{Epoch, MandateId, Term, Token};
 use codeco_protocol::units::{BootTime, Micros, WallTime};
@@ -101,6 +102,8 @@ pub struct Mandate {
     pub recalled: bool,
     /// True if the records say that no `fence` copy of an earlier version is left: see `failover.rs`.
     pub(super) is_unfenced: bool,
+    /// Its part in the range of a scaled service: see `ranges.rs`.
+    pub(super) range: Option<Box<RangeState>>,
     /// The checkpoint for its next copy.
     pub(super) checkpoint: Option<StoredCheckpoint>,
     /// Details of the copy in `stage`.
@@ -292,6 +295,7 @@ impl Mandate {
     ) -> Self {
         Self {
             is_unfenced: spec.take_unfenced(),
+            range: spec.take_range_state().map(Box::new),
             data: ReplicaData::take_from(&mut spec),
             checkpoint: StoredCheckpoint::from_spec(&spec),
             ports: Ports::of(&spec),

@@ -78,8 +78,8 @@ impl Lead {
         let is_settled = |m: &Mandate| {
             matches!(m.stage, Stage::Held(_)) && is_available(m.placed.run) && m.change.outgoing.is_none()
         };
-        let is_parked = |m: &Mandate| m.has_ended() || m.awaited_data().is_some();
-        if self.brake().is_some() || !self.mandates.awake().all(|(_, m)| is_settled(m) || is_parked(m)) {
+        let is_excused = |m: &Mandate| m.needs_no_copy() || m.awaited_data().is_some();
+        if self.brake().is_some() || !self.mandates.awake().all(|(_, m)| is_settled(m) || is_excused(m)) {
             return None;
         }
         let lost = self.members.values().filter_map(|member| member.lost_since);
@@ -93,7 +93,7 @@ impl Lead {
         let mut channels: BTreeMap<(AppUid, &str), &ChannelSpec> = BTreeMap::new();
         let refused = BTreeSet::new();
         let held = self.mandates.iter().filter_map(|(replica, m)| match m.stage {
-            Stage::Held(p) if !m.has_ended() => Some((replica, m, p, *nodes.get(&p.node)?)),
+            Stage::Held(p) if !m.needs_no_copy() => Some((replica, m, p, *nodes.get(&p.node)?)),
             _ => None,
         });
         for (replica, m, p, node_index) in held {

@@ -22,7 +22,7 @@ struct HandBackInputs {
     /// True if an `autonomous` copy was left on a node that has not confirmed its end. It may still be
     /// running, so the mandate must stay here.
     has_owed_autonomous_copy: bool,
-    /// True if its data ties the replica to this cluster.
+    /// True if its data or its range ties the replica to this cluster.
     is_tied: bool,
     /// True if a node that has not reported in this term may still run a copy.
     is_taking_over: bool,
@@ -90,6 +90,9 @@ impl Lead {
         let is_tied = self.mandates.get(replica).is_some_and(|m| self.tie(m).is_some());
         if is_tied {
             self.await_data(replica, out);
+        }
+        let is_tied = is_tied || self.mandates.get(replica).is_some_and(Mandate::is_spare_of_this_cluster);
+        if is_tied {
             self.ask_for_room(now, replica, &ranking);
         }
         let Some(m) = self.mandates.get_mut(replica) else { return };

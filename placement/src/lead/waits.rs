@@ -75,6 +75,9 @@ impl Lead {
             // A report has far fewer fields than a list can hold.
             let _ = fields.set(&WaitsFor { reason, awaits_data: awaited_data.is_some() });
         }
+        if let Some(report) = m.range_report() {
+            let _ = fields.set(&report);
+        }
         if let Some(without) = m.without_source() {
             let _ = fields.set(without);
         }

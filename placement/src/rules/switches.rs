@@ -126,6 +126,12 @@ pub enum Rule {
     MovesBackOff,
     /// `lead/following.rs`: copies wait for their own sources if most were lost at once.
     SourceBrakeHolds,
+    /// `lead/ranges.rs`: a lead parks no replica while its brake is engaged.
+    BrakeParksNothing,
+    /// `lead/ranges.rs`: a copy that is being replaced, or whose version has not served, is not parked.
+    UnprovenCopyIsNotParked,
+    /// `lead/ranges.rs`: a parked replica keeps its version until the new one has served in its cluster.
+    SparesAwaitProof,
 }
 
 #[cfg(debug_assertions)]

@@ -71,6 +71,36 @@ choice! {
 }
 
 choice! {
+    /// The measure of a scaled service's load.
+    SignalKind {
+        /// Cores that its copies use.
+        #[default]
+        Cpu = "cpu",
+        /// Memory that its copies use.
+        Memory = "memory",
+        /// Open connections and flows of the channels that end at it.
+        Connections = "connections",
+        /// Bits per second of those channels, in both directions.
+        Traffic = "traffic",
+        /// The result of a query of Prometheus.
+        Prometheus = "prometheus",
+        /// A metric that its copies serve.
+        Metric = "metric",
+    }
+}
+
+choice! {
+    /// The rules that may decide the number of replicas. Defaults to `ahead`.
+    ScalingMode {
+        /// The rule with the best record on this service, which may order replicas before the load rises.
+        #[default]
+        Ahead = "ahead",
+        /// Only the rule of Kubernetes' autoscaler, which follows the present load.
+        Reactive = "reactive",
+    }
+}
+
+choice! {
     /// Type of the Kubernetes Service that leads to a service's pods.
     ServiceType {
         /// An address within the cluster.

@@ -4,6 +4,7 @@
 //! A manifest goes text → [`load_manifests`] → [`CodecoApp`] → [`CodecoApp::resolve`] → [`ResolvedApp`].
 
 mod affinity;
+mod autoscale;
 mod brackets;
 mod causes;
 mod classes;
@@ -51,9 +52,14 @@ mod warnings;
 mod window;
 
 pub use affinity::{NODE_AFFINITY, affinity_terms, meets_affinity};
+pub use autoscale::{
+    AUTOSCALE_MIN_DEFAULT, Autoscale, METRIC_PATH_DEFAULT, METRIC_TEXT_LEN_MAX, QUERY_LEN_MAX, ServedMetric,
+    TARGET_PERCENT_DEFAULT, TARGET_PERCENT_MIN,
+};
 pub use classes::{
     AdmitBy, Choice, ColdStart, ComplianceClass, DataPolicy, Each, FailureTolerance, OnReconnect, Partition,
-    PortProtocol, Profile, QosClass, Restart, SecurityClass, ServiceClass, ServiceType,
+    PortProtocol, Profile, QosClass, Restart, ScalingMode, SecurityClass, ServiceClass, ServiceType,
+    SignalKind,
 };
 pub use codes::ErrorCode;
 pub use compliance::{COMPLIANCE_RULES_MAX, ComplianceRule, compliance_level, rules_against};

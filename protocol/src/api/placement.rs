@@ -7,6 +7,7 @@ use bincode::{Decode, Encode};
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use super::autoscale::Autoscale;
 use super::classes::{AdmitBy, ColdStart, DataPolicy, Each, OnReconnect, Partition};
 use super::needs::SourceNeed;
 use super::overrides::Override;
@@ -51,6 +52,9 @@ pub struct PlacementRules {
     /// Number of replicas, 0 to [`REPLICAS_PER_SERVICE_MAX`]. Defaults to [`REPLICAS_DEFAULT`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replicas: Option<u32>,
+    /// Limits between which the number of replicas follows the load, in place of `replicas`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub autoscale: Option<Autoscale>,
     /// One replica for each matching node, cluster or source, in place of `replicas`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub each: Option<Each>,
@@ -152,9 +156,16 @@ impl PlacementRules {
     /// Returns these rules, with unset fields taken from `general`.
     #[must_use]
     pub fn with_defaults(&self, general: &PlacementRules) -> PlacementRules {
+        let has_own_count = self.replicas.is_some() || matches!(self.each, Some(Each::Node | Each::Source));
         PlacementRules {
-            // `replicas` and `each` exclude each other, so setting one also overrides the other's default.
-            replicas: self.replicas.or(general.replicas.filter(|_| self.each.is_none())),
+            // `replicas` excludes `each` and `autoscale`, so setting one also overrides the other's default.
+            replicas: self
+                .replicas
+                .or(general.replicas.filter(|_| self.each.is_none() && self.autoscale.is_none())),
+            autoscale: self
+                .autoscale
+                .clone()
+                .or_else(|| general.autoscale.clone().filter(|_| !has_own_count)),
             each: self.each.or(general.each.filter(|_| self.replicas.is_none())),
             values: self.values.clone().or_else(|| general.values.clone()),
             overrides: general.overrides.iter().chain(&self.overrides).cloned().collect(),

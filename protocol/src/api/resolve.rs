@@ -23,6 +23,7 @@ use crate::compat;
 use crate::extension::Extensions;
 use crate::ids::{AppName, Namespace, ServiceName};
 use crate::resources::Resources;
+use crate::scaling::Scaling;
 use crate::settings::Settings;
 use crate::sources::{Needs, SOURCES_LABEL};
 use crate::units::{BitsPerSecond, Bytes, Micros, MilliCpu};
@@ -84,7 +85,7 @@ pub struct ResolvedApp {
 pub struct ResolvedService {
     /// Name.
     pub name: ServiceName,
-    /// Desired number of replicas; zero if `each` is set.
+    /// Desired number of replicas; zero if `each` is set. With `autoscale`, the number that starts whatever the load is.
     pub replicas: u32,
     /// The workload of each replica.
     pub workload: WorkloadSpec,
@@ -278,6 +279,14 @@ impl CodecoApp {
         workload
             .set_overrides(&rules.overrides, pod)
             .map_err(|error| self.field_error("overrides", "room for them in the workload", &error))?;
+        let scaling = rules.autoscale.as_ref().map(Scaling::of).transpose();
+        let scaling =
+            scaling.map_err(|error| self.field_error("perReplica", &error.expected, &error.found))?;
+        scaling
+            .as_ref()
+            .map_or(Ok(()), |scaling| workload.extensions.set(scaling))
+            .map_err(|error| self.field_error("autoscale", "room for it in the workload", &error))?;
+        let replicas = scaling.map(|scaling| scaling.base()).or(rules.replicas).unwrap_or(REPLICAS_DEFAULT);
         let needs = self.resolve_needs(&service.service_name)?;
         if !needs.list.is_empty() {
             node_selector.insert(SOURCES_LABEL.to_owned(), "true".to_owned());
@@ -298,7 +307,7 @@ impl CodecoApp {
         }
         Ok(ResolvedService {
             name,
-            replicas: if rules.each.is_some() { 0 } else { rules.replicas.unwrap_or(REPLICAS_DEFAULT) },
+            replicas: if rules.each.is_some() { 0 } else { replicas },
             workload,
             cluster_selector,
             node_selector,

@@ -9,7 +9,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{CodecoApp, Placement, PlacementRules, REPLICAS_DEFAULT, Rollout};
+use super::{Autoscale, CodecoApp, Placement, PlacementRules, REPLICAS_DEFAULT, Rollout};
 use crate::splitmix;
 
 /// The annotation of a manifest that a home has restored by itself. Its value is a [`RolledBack`] in JSON.
@@ -17,6 +17,13 @@ pub const ROLLED_BACK_ANNOTATION: &str = "codeco.he-codeco.eu/rolled-back";
 
 /// Separates the hash of a manifest from that of its contents.
 const CONTENTS_MARK: char = '-';
+
+/// The source of a service's number of replicas.
+#[derive(PartialEq)]
+enum Count {
+    Fixed(u32),
+    Scaled(Autoscale),
+}
 
 /// An automatic rollback.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -84,14 +91,25 @@ impl CodecoApp {
         self.with_counts_of(present)
     }
 
-    /// Gives each service the number of replicas that it has in `other`, if both manifests count it.
+    /// Gives each service the number of replicas or the `autoscale` that it has in `other`, if both manifests count it.
     #[must_use]
     pub fn with_counts_of(mut self, other: &Self) -> Self {
         for service in self.service_names() {
-            if let (Some(own), Some(wanted)) = (self.count_of(&service), other.count_of(&service))
-                && own != wanted
-            {
-                self.placement_mut().services.entry(service).or_default().replicas = Some(wanted);
+            let Some((own, wanted)) = self.count_of(&service).zip(other.count_of(&service)) else { continue };
+            if own == wanted || self.rules_of(&service).each != other.rules_of(&service).each {
+                continue;
+            }
+            let mut changed = self.clone();
+            let rules = changed.placement_mut().services.entry(service).or_default();
+            rules.replicas = None;
+            rules.autoscale = None;
+            match wanted {
+                Count::Fixed(replicas) => rules.replicas = Some(replicas),
+                Count::Scaled(autoscale) => rules.autoscale = Some(autoscale),
+            }
+            // The earlier version may be one that cannot be scaled, such as a job.
+            if rules.autoscale.is_none() || changed.check().is_empty() {
+                self = changed;
             }
         }
         self
@@ -135,17 +153,18 @@ impl CodecoApp {
         self.spec.services.iter().map(|service| service.service_name.clone()).collect()
     }
 
-    /// Returns the number of replicas of a service, unless it is missing or has one for each place.
-    fn count_of(&self, service: &str) -> Option<u32> {
+    /// Returns the count of a service, unless it is missing or has one replica for each place.
+    fn count_of(&self, service: &str) -> Option<Count> {
         let rules = self.rules_of(service);
         let exists = self.spec.services.iter().any(|own| own.service_name == service);
-        (exists && rules.each.is_none()).then(|| rules.replicas.unwrap_or(REPLICAS_DEFAULT))
+        let fixed = rules.each.is_none().then(|| Count::Fixed(rules.replicas.unwrap_or(REPLICAS_DEFAULT)));
+        rules.autoscale.map(Count::Scaled).or(fixed).filter(|_| exists)
     }
 
     fn without_counts(&self) -> Self {
         // A count may stand in the general rules or in those of a service, so each service gets its effective ones.
         let effective = |service: String| {
-            let rules = PlacementRules { replicas: None, ..self.rules_of(&service) };
+            let rules = PlacementRules { replicas: None, autoscale: None, ..self.rules_of(&service) };
             (service, rules)
         };
         let mut bare = self.clone();
@@ -196,6 +215,13 @@ mod tests {
             ("replicas: 2", "replicas: 0", "replicas: 2, services: {s: {replicas: 0}}"),
             ("replicas: 2", "services: {s: {replicas: 2}}", "replicas: 2"),
             ("each: node", "replicas: 3", "each: node"),
+            ("replicas: 2", "autoscale: {max: 9}", "replicas: 2, services: {s: {autoscale: {max: 9}}}"),
+            ("autoscale: {max: 9}", "replicas: 2", "autoscale: {max: 9}, services: {s: {replicas: 2}}"),
+            (
+                "each: cluster, autoscale: {max: 3}",
+                "autoscale: {max: 9}",
+                "each: cluster, autoscale: {max: 3}",
+            ),
             ("replicas: 2", "each: node", "replicas: 2"),
         ] {
             assert_eq!(app("good", earlier).restored_over(&app("bad", present)), app("good", expected));

@@ -31,6 +31,9 @@ const FIELDS: &[u16] = &[
     numbers::NEEDED_SOURCES,
     numbers::WITHOUT_SOURCE,
     numbers::SERVED_SOURCE,
+    numbers::RANGE_TERMS,
+    numbers::RANGE_REPORT,
+    numbers::SPARES,
 ];
 
 /// Number of the variants of [`ControlMessage`] that 0.2.0 has. They come first, and only they take fields.

@@ -170,12 +170,13 @@ impl WorkloadSpec {
         }
     }
 
-    /// Returns `true` if two specifications differ at most in their tracks and in overridden numbers of replicas.
+    /// Returns `true` if two specifications differ at most in their tracks, their scaling and overridden numbers of replicas.
     #[must_use]
     pub fn is_same_but_for_counts(&self, other: &Self) -> bool {
         let bare = |spec: &Self| {
             let mut spec = spec.clone();
             spec.extensions.remove(numbers::COUNT_OVERRIDES);
+            spec.extensions.remove(numbers::SCALING);
             spec.extensions.remove(numbers::OVERRIDE_TRACKS);
             spec
         };
@@ -188,11 +189,16 @@ impl WorkloadSpec {
         self.overridden_by(self.container_overrides().iter().filter(|entry| entry.matches(cluster, labels)))
     }
 
-    /// Returns the workload as `entries` change it, without the fields of this module.
+    /// Returns the workload as `entries` change it, without the fields that only its home reads.
     #[must_use]
     pub fn overridden_by<'a>(&self, entries: impl IntoIterator<Item = &'a Override>) -> Self {
         let mut spec = self.clone();
-        for number in [numbers::CONTAINER_OVERRIDES, numbers::COUNT_OVERRIDES, numbers::OVERRIDE_TRACKS] {
+        for number in [
+            numbers::CONTAINER_OVERRIDES,
+            numbers::COUNT_OVERRIDES,
+            numbers::OVERRIDE_TRACKS,
+            numbers::SCALING,
+        ] {
             spec.extensions.remove(number);
         }
         let mut changes = entries.into_iter().flat_map(|entry| &entry.containers).peekable();

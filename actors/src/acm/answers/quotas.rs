@@ -40,7 +40,7 @@ struct Places<'a> {
 impl Places<'_> {
     fn add_usage(&self, usage: &mut Usage, app: &AppSpec, service: &ServiceSpec) {
         if service.spec.each().is_none() && !service.has_overrides() {
-            return usage.add(&service.spec.resources, service.replicas.into());
+            return usage.add(&service.spec.resources, service.replicas_max().into());
         }
         let context = &app.context;
         let clusters = self.clusters.iter().filter(|cluster| {

@@ -226,7 +226,7 @@ impl Home {
         for service in &spec.services {
             let places = match service.spec.each() {
                 Some(_) => app.entries(&service.name).count() as u64,
-                None => service.replicas.into(),
+                None => service.replicas_max().into(),
             };
             if service.has_overrides() {
                 let clusters = self.clusters.values().filter(|facts| self.is_selected(app, service, facts));

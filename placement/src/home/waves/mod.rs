@@ -121,7 +121,9 @@ impl App {
 
     /// Returns `true` if a pinned replica's first copy must wait for its wave.
     pub(super) fn awaits_wave(&self, service: &ServiceName, entry: &HomeReplica) -> bool {
-        let Some(pin) = entry.pin.as_ref().filter(|_| is_uninstalled(entry)) else { return false };
+        let Some(pin) = entry.pin.as_ref().filter(|_| is_uninstalled(entry) && !entry.is_idle_spare()) else {
+            return false;
+        };
         if self.waves.generation != self.generation {
             return policy::may_have_section(self);
         }

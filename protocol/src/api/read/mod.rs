@@ -2,6 +2,7 @@
 //! reports all problems. Their results are valid only if no problem was recorded.
 
 pub(super) mod app;
+mod autoscale;
 mod connectors;
 mod exposure;
 mod fields;

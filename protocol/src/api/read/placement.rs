@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::autoscale::{check_autoscale, read_autoscale};
 use super::job::{check_job_rules, read_backoff_limit, read_time_zone};
 use super::needs::{check_each_source, read_needs};
 use super::overrides::{check_overrides, read_overrides};
@@ -22,8 +23,9 @@ use crate::settings::Values;
 use crate::units::Micros;
 
 /// The fields allowed both for all services and for a single one.
-const RULES: [&str; 23] = [
+const RULES: [&str; 24] = [
     "replicas",
+    "autoscale",
     "each",
     "values",
     "overrides",
@@ -73,8 +75,12 @@ fn read_rules(fields: &Fields<'_>) -> PlacementRules {
             "either replicas or each: with each, the matching nodes, clusters or sources decide the number",
         );
     }
+    if let Some(node) = fields.get("replicas").filter(|_| fields.get("autoscale").is_some()) {
+        node.report_expected("either replicas or autoscale: with autoscale, the load decides the number");
+    }
     PlacementRules {
         replicas: replicas.and_then(|n| u32::try_from(n).ok()),
+        autoscale: fields.get("autoscale").and_then(|node| read_autoscale(&node)),
         each,
         values: fields.get("values").and_then(|node| read_values(&node)),
         overrides: read_overrides(fields),
@@ -218,8 +224,9 @@ pub(super) fn check_placement(fields: &Fields<'_>, spec: &AppSpec) {
         let expected = format!("a service of this application: {}", listed_names.join(", "));
         report.add(&path.key("services").key(name), "an unknown service", expected, hint);
     }
+    let most = |rules: PlacementRules| rules.autoscale.map(|it| it.max).or(rules.replicas);
     let replicas: u32 =
-        names.iter().map(|name| placement.rules_for(name).replicas.unwrap_or(REPLICAS_DEFAULT)).sum();
+        names.iter().map(|name| most(placement.rules_for(name)).unwrap_or(REPLICAS_DEFAULT)).sum();
     if replicas > REPLICAS_PER_APP_MAX {
         let found = format!("{replicas} replicas in all");
         report.add(&path, found, format!("at most {REPLICAS_PER_APP_MAX} in one application"), None);
@@ -237,6 +244,7 @@ pub(super) fn check_placement(fields: &Fields<'_>, spec: &AppSpec) {
             report.add(&path.key("disruptionBudget").key("maxUnavailable"), "0", expected, None);
         }
         check_schedule_and_each(report, &path, service, &rules);
+        check_autoscale(report, &path, placement, service);
         check_each_source(report, &path, placement, &service.service_name);
         check_shifting(report, &path, spec, service, &rules);
         if rules.ocm_placement.is_some() && placement.adopt_after.is_some() {

@@ -1,0 +1,389 @@
+//! The ranges of scaled services. Each has as many replicas as its maximum, and their leads park those that the load
+//! does not need (`lead/ranges.rs`).
+//!
+//! The replicas beyond the minimum are *spares*. One that is not known to run is *idle*: rollouts, waves and counts
+//! leave it out, and it asks for no room. It is given to a *host*, a cluster where the newest version serves, so that
+//! no spare begins with a version that is untried. A spare that ran goes to its next cluster like any other replica.
+//!
+//! The first replica of a service that may go to zero is never idle. While it is parked it counts like a job between
+//! its runs, so a rollout picks it in its turn, and its lead then starts the new version once.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use codeco_protocol::api::Each;
+use codeco_protocol::extension::Extensions;
+use codeco_protocol::ids::{AppUid, ClusterName, ReplicaId, ServiceName};
+use codeco_protocol::messages::{Demand, FilterReason, RunPhase};
+use codeco_protocol::scaling::{RangeReport, RangeTerms, Role, Scaling, Spares};
+use codeco_protocol::token::MandateId;
+use codeco_protocol::units::{BootTime, Micros};
+
+use super::{App, Home, HomeMandate, HomeOutput, HomeRecord, HomeReplica, ServiceSpec};
+use crate::ranking::score::{Candidate, Ranking};
+
+/// Time for which a spare that ran asks for room. After that it is parked, and its lead wakes it if the load persists.
+const ROOM_WAIT_MAX: Micros = Micros::from_secs(60);
+/// Minimum time between two moves of a service's parked spares.
+const SHARING_PAUSE: Micros = Micros::from_secs(30);
+/// Pause before an idle spare that no host has taken asks again.
+pub(super) const SPARE_RETRY: Micros = Micros::from_secs(10);
+/// Pause before an offer is repeated to a lead whose terms or spares are behind.
+const CATCH_UP: Micros = Micros::from_secs(1);
+
+type Key = (ServiceName, u32);
+
+/// The home's state of one scaled service.
+#[derive(Debug, Clone, PartialEq)]
+pub(super) struct Range {
+    scaling: Scaling,
+    /// The clusters that may be given idle spares, as of the last pass.
+    hosts: BTreeSet<ClusterName>,
+    next_sharing: BootTime,
+}
+
+/// A replica's part in the range of its service. None of it is journalled.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(super) struct Part {
+    is_spare: bool,
+    /// True if the last report did not show it parked.
+    is_awake: bool,
+    /// The time since which it is awake and has no mandate.
+    homeless_since: Option<BootTime>,
+}
+
+/// The mandates of a service in one cluster.
+#[derive(Default)]
+struct Holding {
+    mandates: u32,
+    /// Number of those that are within the minimum, or awake.
+    anchors: u32,
+    /// Number of those anchors that do not serve the newest version.
+    unsettled: u32,
+    /// True if its lead has shown that it parks spares.
+    is_scaling: bool,
+    parked_spares: Vec<(u32, MandateId)>,
+}
+
+impl HomeMandate {
+    /// Returns `true` if the lead has reported that the load does not need the replica.
+    #[must_use]
+    pub fn is_parked(&self) -> bool {
+        self.range.is_some_and(|report| report.is_parked) && self.phase == Some(RunPhase::Finished)
+    }
+}
+
+impl HomeReplica {
+    /// Returns `true` for a spare that is not known to run.
+    #[must_use]
+    pub fn is_idle_spare(&self) -> bool {
+        let may_be_replaced = |held: &HomeMandate| held.rolling.is_some() && !held.is_parked();
+        self.part.is_spare && !self.part.is_awake && !self.mandate.as_ref().is_some_and(may_be_replaced)
+    }
+
+    /// Returns `true` if the replica has no copy because the load needs none.
+    #[must_use]
+    pub fn is_parked(&self) -> bool {
+        self.is_idle_spare() || self.mandate.as_ref().is_some_and(HomeMandate::is_parked)
+    }
+}
+
+impl ServiceSpec {
+    /// Returns the most replicas of a service without `each`.
+    #[must_use]
+    pub fn replicas_max(&self) -> u32 {
+        self.spec
+            .scaling()
+            .filter(|_| self.spec.each().is_none())
+            .map_or(self.replicas, |scaling| scaling.max)
+    }
+}
+
+impl App {
+    /// Returns the limits and the signal of a scaled service.
+    #[must_use]
+    pub fn scaling(&self, service: &ServiceName) -> Option<&Scaling> {
+        self.ranges.get(service).map(|range| &range.scaling)
+    }
+
+    /// Returns the number of replicas that a service has without pins, its spares included.
+    pub(super) fn counted(&self, service: &ServiceSpec) -> u32 {
+        let scaling = self.scaling(&service.name).filter(|_| service.spec.each().is_none());
+        scaling.map_or(service.replicas, |scaling| scaling.max)
+    }
+
+    pub(super) fn is_idle_spare(&self, service: &ServiceName, index: u32) -> bool {
+        !self.ranges.is_empty() && self.replica(service, index).is_some_and(HomeReplica::is_idle_spare)
+    }
+
+    /// Decodes the scaling of a specification that was just set.
+    pub(super) fn read_ranges(&mut self) {
+        let read = |service: &ServiceSpec| {
+            let scaling = service.spec.scaling()?;
+            Some((service.name.clone(), Range { scaling, hosts: BTreeSet::new(), next_sharing: BootTime(0) }))
+        };
+        let before =
+            std::mem::replace(&mut self.ranges, self.spec.services.iter().filter_map(read).collect());
+        for (key, entry) in &mut self.replicas {
+            if before.contains_key(&key.0) || self.ranges.contains_key(&key.0) {
+                entry.part.is_spare = false;
+                // The terms have a new version.
+                entry.mandate.iter_mut().for_each(|held| held.ask_again = BootTime(0));
+            }
+        }
+    }
+
+    /// Works out which replicas are spares: those beyond the base, in the order of the indices of each place.
+    pub(super) fn mark_spares(&mut self) {
+        for service in &self.spec.services {
+            let Some(range) = self.ranges.get(&service.name) else { continue };
+            let is_per_cluster = service.spec.each() == Some(Each::Cluster);
+            let mut ranks: BTreeMap<ClusterName, u32> = BTreeMap::new();
+            let all = (service.name.clone(), 0)..=(service.name.clone(), u32::MAX);
+            for ((_, index), entry) in self.replicas.range_mut(all) {
+                let rank = match entry.pin.as_ref().filter(|_| is_per_cluster) {
+                    Some(pin) => {
+                        let next = ranks.entry(pin.cluster.clone()).or_default();
+                        std::mem::replace(next, *next + 1)
+                    }
+                    // A replica that has lost its pin stays what it was.
+                    None if is_per_cluster => continue,
+                    None => *index,
+                };
+                entry.part.is_spare = rank >= range.scaling.base();
+            }
+        }
+    }
+
+    /// Returns `true` for an idle spare that no cluster may be given now.
+    pub(super) fn lacks_host(&self, service: &ServiceName, entry: &HomeReplica) -> bool {
+        let has_host = |range: &Range| match &entry.pin {
+            Some(pin) => range.hosts.contains(&pin.cluster),
+            None => !range.hosts.is_empty(),
+        };
+        entry.is_idle_spare() && !self.ranges.get(service).is_some_and(has_host)
+    }
+
+    /// Returns the clusters to ask about the idle spares among `keys` that have no pin.
+    pub(super) fn hosts_for(&self, keys: &[Key]) -> BTreeSet<&ClusterName> {
+        let spares = keys.iter().filter(|key| self.is_idle_spare(&key.0, key.1) && self.pin(key).is_none());
+        let services: BTreeSet<&ServiceName> = spares.map(|key| &key.0).collect();
+        services.into_iter().filter_map(|service| self.ranges.get(service)).flat_map(|it| &it.hosts).collect()
+    }
+
+    /// Returns the reason that keeps an idle spare out of a cluster.
+    pub(super) fn reason_against_spare(&self, key: &Key, cluster: &ClusterName) -> Option<FilterReason> {
+        let is_host = self.ranges.get(&key.0)?.hosts.contains(cluster);
+        let reason = "a spare goes only where the newest version of its service serves";
+        (self.is_idle_spare(&key.0, key.1) && !is_host).then(|| FilterReason::Other(reason.to_owned()))
+    }
+
+    /// Gives an idle spare to a host that has the fewest.
+    pub(super) fn prefer_host_short_of_spares(&self, key: &Key, ranking: &mut Ranking) {
+        if !self.is_idle_spare(&key.0, key.1) || self.pin(key).is_some() {
+            return;
+        }
+        let mut spares: BTreeMap<&str, u32> = BTreeMap::new();
+        for (_, entry) in self.entries(&key.0).filter(|(_, entry)| entry.is_idle_spare()) {
+            if let Some(held) = entry.mandate.as_ref().filter(|held| !held.recalling) {
+                *spares.entry(held.cluster.as_str()).or_default() += 1;
+            }
+        }
+        let count = |candidate: &Candidate| spares.get(candidate.name.as_str()).copied().unwrap_or(0);
+        let fewest = ranking.candidates.iter().filter(|it| it.filter_reason.is_none()).map(count).min();
+        let reason = FilterReason::Other("another cluster has fewer spares".to_owned());
+        ranking.prefer(|candidate| Some(count(candidate)) == fewest, &reason);
+    }
+
+    /// Adds the idle spares among `demands` to the fields of their bid request.
+    pub(super) fn with_spares(&self, demands: &[Demand], mut fields: Extensions) -> Extensions {
+        let replicas = demands.iter().map(|demand| &demand.replica);
+        let spares = Spares::of(replicas.filter(|it| self.is_idle_spare(&it.service, it.index)));
+        if !spares.is_empty() {
+            // A request has far fewer fields than a list can hold.
+            let _ = fields.set(&spares);
+        }
+        fields
+    }
+
+    /// Returns the terms for a replica's offer, if its service is scaled.
+    pub(super) fn range_terms(&self, key: &Key) -> Option<RangeTerms> {
+        let scaling = self.scaling(&key.0)?.clone();
+        let entry = self.replicas.get(key)?;
+        let role = match scaling.min {
+            _ if entry.part.is_spare => Role::Spare,
+            0 => Role::First,
+            _ => Role::Floor,
+        };
+        Some(RangeTerms {
+            version: self.generation,
+            scaling,
+            role: role.into(),
+            arrives_parked: entry.is_idle_spare(),
+        })
+    }
+
+    /// Reads from the phases that another home has reported which replicas are parked.
+    pub(super) fn assume_range_reports(&mut self) {
+        let version = self.generation;
+        for (_, entry) in self.replicas.iter_mut().filter(|(key, _)| self.ranges.contains_key(&key.0)) {
+            let Some(held) = entry.mandate.as_mut().filter(|held| held.phase.is_some()) else { continue };
+            let is_parked = held.phase == Some(RunPhase::Finished);
+            held.range = Some(RangeReport { version, is_parked });
+            entry.part.is_awake = !is_parked;
+        }
+    }
+}
+
+impl Home {
+    /// Notes what a lead's report, which the home has just taken, says about a range.
+    pub(super) fn note_range_report(
+        &mut self,
+        now: BootTime,
+        replica: &ReplicaId,
+        mandate: MandateId,
+        report: Option<RangeReport>,
+    ) {
+        let app = self.app(replica.app);
+        let version = app.and_then(|app| app.scaling(&replica.service).map(|_| app.generation));
+        let Some(held) = self.mandate_mut(replica, mandate) else { return };
+        held.range = report;
+        // A lead without the field may be of an earlier release, and would never catch up.
+        if report.is_some_and(|report| Some(report.version) < version || version.is_none()) {
+            held.ask_again = held.ask_again.min(now + CATCH_UP);
+        }
+        let Some(entry) = self.replica_mut(replica) else { return };
+        if let Some(held) = entry.mandate.as_ref().filter(|held| held.id == mandate) {
+            entry.part.is_awake = !held.is_parked();
+        }
+    }
+
+    /// Returns `true` for a parked spare that must leave its cluster. It has no copy, so it needs no rollout.
+    pub(super) fn is_spare_misplaced(
+        &self,
+        app: &App,
+        key: &Key,
+        entry: &HomeReplica,
+        held: &HomeMandate,
+    ) -> bool {
+        entry.is_idle_spare()
+            && entry.pin.is_none()
+            && held.is_parked()
+            && (self.drained.contains(&held.cluster) || self.is_misplaced(app, key, held))
+    }
+
+    /// Brings the ranges up to date, and moves parked spares to the clusters that can use them.
+    pub(super) fn tend_ranges(&mut self, now: BootTime, apps: &[AppUid], out: &mut Vec<HomeOutput>) {
+        for uid in apps {
+            let Some(app) = self.apps.get_mut(uid).filter(|app| !app.ranges.is_empty()) else { continue };
+            app.mark_spares();
+            for service in app.ranges.keys().cloned().collect::<Vec<_>>() {
+                self.tend_range(now, *uid, &service, out);
+            }
+        }
+    }
+
+    fn tend_range(&mut self, now: BootTime, uid: AppUid, name: &ServiceName, out: &mut Vec<HomeOutput>) {
+        let Some(app) = self.app(uid).filter(|app| !app.deleting && !app.is_awaiting_keepers()) else {
+            return;
+        };
+        let Some((service, range)) = app.service(name).zip(app.ranges.get(name)) else { return };
+        let holdings = self.holdings(app, service);
+        let proven: BTreeSet<ClusterName> = holdings
+            .iter()
+            .filter(|(_, it)| it.anchors > it.unsettled)
+            .map(|(name, _)| (*name).clone())
+            .collect();
+        let has_place = |cluster: &&ClusterName| {
+            let is_full = service.spread.per_cluster.is_some_and(|max| holdings[cluster].mandates >= max);
+            !is_full && !self.drained.contains(*cluster)
+        };
+        let hosts: BTreeSet<ClusterName> = proven.iter().filter(has_place).cloned().collect();
+        let may_share = service.spec.each().is_none() && now >= range.next_sharing;
+        let moving = if may_share { spares_to_move(&holdings, &hosts) } else { Vec::new() };
+        let is_behind = |held: &HomeMandate| {
+            held.is_parked()
+                && proven.contains(&held.cluster)
+                && app.running_generation(service, held) < Some(service.spec.generation)
+        };
+        let behind: BTreeSet<u32> =
+            app.mandates_of(name).filter(|(_, held)| is_behind(held)).map(|(key, _)| key.1).collect();
+
+        let id = |index| ReplicaId { app: uid, service: name.clone(), index };
+        let mut records: Vec<HomeRecord> = moving
+            .iter()
+            .map(|&(index, mandate)| HomeRecord::Recalling { replica: id(index), mandate })
+            .collect();
+        let Some(app) = self.apps.get_mut(&uid) else { return };
+        for ((_, index), entry) in app.replicas.range_mut((name.clone(), 0)..=(name.clone(), u32::MAX)) {
+            entry.end_long_wait_for_room(now);
+            let is_idle = entry.is_idle_spare();
+            let Some(held) = entry.mandate.as_mut().filter(|_| is_idle) else { continue };
+            if held.rolling.is_some() {
+                records.push(HomeRecord::Rolling { replica: id(*index), mandate: held.id, pick: None });
+            }
+            if behind.contains(index) {
+                held.ask_again = held.ask_again.min(held.next_send + CATCH_UP);
+            }
+        }
+        if let Some(range) = app.ranges.get_mut(name) {
+            range.hosts = hosts;
+            if !moving.is_empty() {
+                range.next_sharing = now + SHARING_PAUSE;
+            }
+        }
+        records.into_iter().for_each(|record| self.record(record, out));
+    }
+
+    fn holdings<'a>(&self, app: &'a App, service: &ServiceSpec) -> BTreeMap<&'a ClusterName, Holding> {
+        let mut holdings: BTreeMap<&ClusterName, Holding> = BTreeMap::new();
+        for (index, entry) in app.entries(&service.name) {
+            let Some(held) = &entry.mandate else { continue };
+            let holding = holdings.entry(&held.cluster).or_default();
+            holding.mandates += 1;
+            holding.is_scaling |= held.range.is_some();
+            if held.recalling {
+                continue;
+            }
+            if !entry.is_idle_spare() {
+                let is_newest = app.running_generation(service, held) >= Some(service.spec.generation);
+                holding.anchors += 1;
+                holding.unsettled += u32::from(!(is_newest && self.is_serving(held)));
+            } else if held.is_parked() && self.is_reachable(&held.cluster) {
+                holding.parked_spares.push((index, held.id));
+            }
+        }
+        holdings
+    }
+}
+
+/// Returns the parked spares to recall, so that other clusters get them: those of a cluster where nothing would wake
+/// them, or else half of the largest stock if a host has none left.
+fn spares_to_move(
+    holdings: &BTreeMap<&ClusterName, Holding>,
+    hosts: &BTreeSet<ClusterName>,
+) -> Vec<(u32, MandateId)> {
+    let stranded = holdings.values().filter(|holding| holding.anchors == 0 && !hosts.is_empty());
+    let stranded: Vec<_> = stranded.flat_map(|holding| holding.parked_spares.iter().copied()).collect();
+    // A spare that is on its way, or has not been reported, counts among the mandates and not among the anchors.
+    let is_short = |holding: &Holding| {
+        holding.is_scaling && holding.unsettled == 0 && holding.mandates == holding.anchors
+    };
+    if !stranded.is_empty() || !hosts.iter().filter_map(|host| holdings.get(host)).any(is_short) {
+        return stranded;
+    }
+    let stock = holdings.values().map(|holding| holding.parked_spares.as_slice()).max_by_key(|it| it.len());
+    // A lead wakes the lowest indices first, so the highest are the least likely to have started since.
+    stock.map(|stock| stock[stock.len().div_ceil(2)..].to_vec()).unwrap_or_default()
+}
+
+impl HomeReplica {
+    fn end_long_wait_for_room(&mut self, now: BootTime) {
+        let is_homeless = self.part.is_spare && self.part.is_awake && self.mandate.is_none();
+        let since = self.part.homeless_since.unwrap_or(now);
+        self.part.homeless_since = is_homeless.then_some(since);
+        if is_homeless && now.since(since) >= ROOM_WAIT_MAX {
+            self.part.is_awake = false;
+            self.growth = None;
+        }
+    }
+}
