@@ -17,6 +17,7 @@ pub mod input;
 pub mod loss;
 pub mod recommend;
 mod record;
+pub mod scaling;
 pub mod usage;
 
 pub use codeco_protocol::gossip::{HORIZON, WINDOW};

@@ -1,0 +1,139 @@
+//! One candidate, run as if it were in charge.
+
+use super::candidate::Signals;
+use super::highest::Highest;
+use super::{Candidate, Hpa, Situation, replicas};
+
+/// A record halves in weight in this many steps.
+const HALF_LIFE_STEPS: f64 = 4.0 * 1_440.0;
+/// The share of a record that is left after one step.
+pub(super) const KEPT: f64 = 1.0 - std::f64::consts::LN_2 / HALF_LIFE_STEPS;
+/// A hold keeps up to this share of replicas that it does not need, so that its count does not flap…
+const SLACK: f64 = 0.15;
+/// …for this many steps.
+const SLACK_STEPS: u32 = 15;
+/// A replica is surplus only if a need that is higher by this factor would do without it.
+const DOUBT: f64 = 1.03;
+/// A step begins to count as short at this use, or half-way from the target to 100 % if that is lower. It counts fully
+/// as far above 100 %. Shortages are rare, and near ones tell candidates apart sooner.
+const NEARLY_SHORT: f64 = 0.98;
+/// Bounds on the factor that makes a hold spend as much as the HPA's rule.
+const THRIFT_MIN: f64 = 0.05;
+const THRIFT_MAX: f64 = 1.2;
+/// A hold that has spent 1 % too much provides this many per cent less, until that is made up.
+const REPAYMENT: i32 = 2;
+/// Its loss meanwhile counts this many per cent more.
+const OVERDRAFT: i32 = 3;
+
+/// The facts of one step that are the same for all candidates.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Round<'a> {
+    pub(super) signals: &'a Signals,
+    pub(super) situation: &'a Situation,
+    pub(super) horizon: u32,
+    /// Replicas that a usual rise needs.
+    pub(super) for_rise: u32,
+    /// Replicas below which no hold goes, however thrifty.
+    pub(super) for_load: u32,
+    /// The replica-steps of the HPA's rule so far.
+    pub(super) budget: f64,
+}
+
+/// A candidate and its record. Sums fade by [`KEPT`].
+#[derive(Debug, Clone)]
+pub(super) struct Shadow {
+    pub(super) candidate: Candidate,
+    /// The count that its rule asks for, before limits and usual rises.
+    pub(super) wanted: u32,
+    /// The count that it would have ordered.
+    pub(super) count: u32,
+    /// The load for which it provides.
+    pub(super) peak: f64,
+    /// Its short steps.
+    pub(super) short: f64,
+    /// Its short steps, with a part of those that were nearly short.
+    loss: f64,
+    /// Its replica-steps.
+    pub(super) paid: f64,
+    /// Its replica-steps, each divided by the thrift of its time.
+    spent: f64,
+    /// Steps for which it has had more replicas than it needs.
+    surplus_steps: u32,
+    /// Its replicas that would be ready.
+    ready: Option<f64>,
+    hpa: Hpa,
+    held: Highest,
+    /// The negated counts: only those that have stood for a whole start are ready.
+    ordered: Highest,
+}
+
+impl Shadow {
+    pub(super) fn new(candidate: Candidate) -> Self {
+        Self {
+            candidate,
+            wanted: 0,
+            count: 0,
+            peak: 0.0,
+            short: 0.0,
+            loss: 0.0,
+            paid: 0.0,
+            spent: 0.0,
+            surplus_steps: 0,
+            ready: None,
+            hpa: Hpa::default(),
+            held: Highest::default(),
+            ordered: Highest::default(),
+        }
+    }
+
+    pub(super) fn step(&mut self, round: &Round<'_>) {
+        let target = round.situation.target;
+        self.judge(round.signals.load, target);
+        let mut thrift = 1.0;
+        match self.candidate {
+            Candidate::Hpa => {
+                self.peak = round.signals.load;
+                self.wanted = self.hpa.step(self.peak, self.count, target);
+            }
+            Candidate::Hold { source, steps } => {
+                thrift = self.thrift(round.budget);
+                self.peak = self.held.push(round.signals.of(source), steps);
+                self.wanted = self.steadied(self.peak * thrift / target).max(round.for_load);
+            }
+        }
+        self.count = round.situation.limit(self.wanted.max(round.for_rise).max(1));
+        self.paid = self.paid * KEPT + f64::from(self.count);
+        self.spent = self.spent * KEPT + f64::from(self.count) / thrift;
+        self.ready = Some(-self.ordered.push(-f64::from(self.count), round.horizon));
+    }
+
+    /// Returns the figure by which candidates are compared; the lower the better.
+    pub(super) fn score(&self, budget: f64) -> f64 {
+        self.loss * (self.paid / budget).powi(OVERDRAFT)
+    }
+
+    fn thrift(&self, budget: f64) -> f64 {
+        if self.paid == 0.0 {
+            return 1.0;
+        }
+        (budget / self.spent * (budget / self.paid).powi(REPAYMENT)).clamp(THRIFT_MIN, THRIFT_MAX)
+    }
+
+    fn steadied(&mut self, needed: f64) -> u32 {
+        if replicas(needed * DOUBT) >= self.count {
+            self.surplus_steps = 0;
+            return replicas(needed).max(self.count);
+        }
+        let stays = needed > f64::from(self.count) * (1.0 - SLACK) && self.surplus_steps < SLACK_STEPS;
+        self.surplus_steps = if stays { self.surplus_steps + 1 } else { 0 };
+        if stays { self.count } else { replicas(needed) }
+    }
+
+    fn judge(&mut self, load: f64, target: f64) {
+        let nearly = target.midpoint(1.0).min(NEARLY_SHORT);
+        let used = self.ready.map_or(0.0, |ready| load / ready.max(1.0));
+        let loss = (used - nearly) / (2.0 * (1.0 - nearly));
+        self.short = self.short * KEPT + f64::from(used > 1.0);
+        self.loss = self.loss * KEPT + loss.clamp(0.0, 1.0);
+    }
+}
