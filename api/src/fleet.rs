@@ -270,6 +270,8 @@ pub trait Fleet: crate::feed::Feed {
     async fn revoke_join_token(&self, id: TokenId) -> Result<bool, String>;
     /// Lists agents whose API other machines can reach, the most useful first.
     fn endpoints(&self) -> Vec<EndpointView>;
+    /// Returns the private clusters, and what leaves them.
+    async fn privacy(&self, filter: Filter) -> codeco_protocol::api::PrivacyView;
     /// Returns the fleet's rules.
     fn rules(&self) -> crate::RulesView;
     /// Signs and spreads new rules, or their removal.

@@ -269,6 +269,10 @@ table! {
         READ_AUDIT = GET "/audit", Token(Admin), Reveals, WholeFleet, ["audit"],
             token_routes::audit(query: AuditQuery) -> List<AuditEntry>;
 
+        /// Lists the private clusters, and all that does and does not leave them.
+        SHOW_PRIVACY = GET "/privacy", Token(Viewer), Reads, AnyNamespace, ["privacy"],
+            rules_routes::privacy(query: Filter) -> codeco_protocol::api::PrivacyView;
+
         /// Returns the fleet's rules.
         SHOW_RULES = GET "/rules", Token(Viewer), Reads, AnyNamespace, ["rules show"],
             rules_routes::show() -> RulesView;

@@ -1,10 +1,10 @@
-//! The handlers of the route for the fleet's rules.
+//! The handlers of the routes for the fleet's rules and its privacy.
 
-use codeco_protocol::api::FleetRules;
+use codeco_protocol::api::{FleetRules, PrivacyView};
 use serde::{Deserialize, Serialize};
 
 use crate::call::Call;
-use crate::fleet::ApiError;
+use crate::fleet::{ApiError, Filter};
 use crate::reply::Reply;
 
 /// A request to replace the rules.
@@ -35,6 +35,10 @@ pub struct RulesView {
     /// After a change, the applications that break the rules.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+}
+
+pub(crate) async fn privacy(call: &Call, filter: Filter) -> Reply<PrivacyView> {
+    Ok(call.fleet().privacy(filter).await)
 }
 
 pub(crate) async fn show(call: &Call) -> Reply<RulesView> {

@@ -141,6 +141,7 @@ impl<'a, D: Document> Writer<'a, D> {
         write_private(&self.store.path, &bytes).map_err(|e| e.to_string())?;
         *self.store.current.write() = next;
         record(self.member, EventType::Normal, D::CHANGED, message);
+        self.member.shared_state.review_privacy();
         announce::<D>(self.member);
         self.member.shared_state.flush_facts_soon();
         self.member.shared_state.notify_fleet_change();

@@ -17,6 +17,7 @@ pub mod mailbox;
 pub mod monitoring;
 pub mod parcels;
 pub mod peers;
+pub mod privacy;
 pub mod process;
 pub mod rules;
 pub mod supervision;

@@ -48,6 +48,7 @@ pub struct LeadDigest {
     braked: bool,
     // A lead that begins to rest may take no further step soon.
     resting: bool,
+    is_private: bool,
 }
 
 impl LeadDigest {
@@ -64,6 +65,7 @@ impl LeadDigest {
             electorate: elector.electorate().map(Electorate::version),
             braked: lead.brake().is_some(),
             resting: elector.is_resting(),
+            is_private: lead.is_private(),
         }
     }
 }
@@ -77,11 +79,8 @@ pub fn cluster_fact(
     lead: &Lead,
 ) -> ClusterFact {
     let leased = || lead.members().filter(|(_, member)| has_lease(member));
-    let sum = |read: fn(&NodeFacts) -> &Resources| {
-        leased()
-            .filter_map(|(_, member)| member.facts.as_ref())
-            .fold(Resources::default(), |sum, facts| sum.plus(read(facts)))
-    };
+    let capacities = leased().filter_map(|(_, member)| Some(&member.facts.as_ref()?.capacity));
+    let free = leased().filter_map(|(_, member)| lead.public_free(member));
     let traits: ClusterTraits = lead.traits();
     ClusterFact {
         cluster: cluster.clone(),
@@ -91,8 +90,8 @@ pub fn cluster_fact(
         nodes_ready: count(leased().count()),
         nodes: count(lead.members().count()),
         nodes_lost: lead.members().filter(|(_, m)| m.lost).map(|(_, m)| m.name.clone()).collect(),
-        capacity: sum(|facts| &facts.capacity),
-        free: sum(|facts| &facts.free),
+        capacity: capacities.fold(Resources::default(), |sum, capacity| sum.plus(capacity)),
+        free: free.fold(Resources::default(), |sum, free| sum.plus(&free)),
         mandates: count(lead.mandates().count()),
         labels: labels.to_vec(),
         traits,

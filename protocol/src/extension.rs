@@ -92,6 +92,8 @@ pub mod numbers {
         RANGE_REPORT = 201;
         /// Field of `BidRequest`: [`crate::scaling::Spares`].
         SPARES = 202;
+        /// Fact: [`crate::privacy::PrivacyFact`].
+        PRIVACY = 240;
 
         // 1000 to 1999: specifications and journal records.
 

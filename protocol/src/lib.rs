@@ -31,6 +31,7 @@ pub mod ocm;
 pub mod overrides;
 pub mod passwords;
 pub mod path;
+pub mod privacy;
 pub mod resources;
 pub mod run;
 pub mod scaling;

@@ -54,5 +54,6 @@ async fn read_frame_inner<M: WireMessage>(stream: &mut RecvStream) -> Result<M, 
     let len = check_envelope::<M>(&envelope)?;
     let mut body = vec![0; len];
     stream.read_exact(&mut body).await.map_err(to_wire_error(ENVELOPE_LEN + len))?;
+    crate::tap::observe(&[&envelope, &body]);
     M::from_body(&body)
 }

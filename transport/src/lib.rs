@@ -49,6 +49,7 @@ mod relay;
 mod renew;
 mod socket;
 mod stream;
+pub mod tap;
 mod trunk;
 
 pub use close::CloseReason;

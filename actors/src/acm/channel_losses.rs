@@ -4,6 +4,8 @@ use codeco_protocol::api::{ChannelLossView, CheckView, LossReason, TrafficView, 
 
 /// Maximum number of such checks of one node.
 const CHECKS_MAX: usize = 8;
+/// The beginning of their names.
+pub(super) const CHECK_PREFIX: &str = "channel ";
 
 /// Returns a warning for each lasting loss. Those to residency have a check of their own.
 pub(super) fn checks(channels: &[TrafficView]) -> Vec<CheckView> {
@@ -19,7 +21,7 @@ pub(super) fn checks(channels: &[TrafficView]) -> Vec<CheckView> {
 }
 
 fn check(channel: &TrafficView, loss: &ChannelLossView) -> Option<CheckView> {
-    let name = format!("channel {}/{}/{}", channel.namespace, channel.app, channel.name);
+    let name = format!("{CHECK_PREFIX}{}/{}/{}", channel.namespace, channel.app, channel.name);
     let found = format!("{} since {}: {}", loss.reason.label(), rfc3339(loss.lasting_since?), loss.detail);
     let check = CheckView::new(name, Verdict::Warning, "looked at what it has refused or dropped", found);
     Some(check.with_fix(remedy(loss.reason)))

@@ -47,6 +47,7 @@ pub mod objects;
 pub mod orders;
 pub mod parcels;
 mod passing;
+mod privacy;
 mod removals;
 pub mod serve;
 mod source_feed;

@@ -21,6 +21,7 @@ use super::clusters::older_members;
 use super::home_orders::obey;
 use super::parcels::answer_parcel;
 use super::passing::pass_on;
+use super::privacy::Exit;
 use crate::pdlc::usage::{Learner, receive_profiles};
 use crate::swm::keep_events;
 use crate::swm::reasons::answer_choices;
@@ -159,7 +160,25 @@ impl<I: Inspector> OrderGate<I> {
         from.cluster().zip(self.member.shared_state.own.cluster()).is_some_and(|(theirs, own)| theirs != own)
     }
 
+    /// Carries a request out as far as the privacy of this member's cluster allows.
     async fn carry_out(
+        &self,
+        from: &Identity,
+        request: InspectRequest,
+        only: Vec<Namespace>,
+    ) -> Result<Vec<u8>, String> {
+        let shared_state = &self.member.shared_state;
+        if !shared_state.is_closed_to(from) {
+            return self.dispatch(from, request, only).await;
+        }
+        let exit = Exit::of(shared_state, &request)?;
+        match exit.refusal(shared_state) {
+            Some(refusal) => refusal,
+            None => exit.reduce(self.dispatch(from, request, only).await?),
+        }
+    }
+
+    async fn dispatch(
         &self,
         from: &Identity,
         request: InspectRequest,

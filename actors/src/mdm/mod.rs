@@ -33,4 +33,5 @@ pub(crate) use labels::OwnLabels;
 pub use scanner::{HostScanner, SCAN_SECONDS};
 pub(crate) use scanner::{UNPRIVILEGED_FACT, read_file};
 pub use tree::{HostConfig, subtree};
+pub(crate) use views::hide_measurements;
 pub use views::{fact_views, is_selected};

@@ -68,6 +68,14 @@ pub fn fact_views(view: &View, now: BootTime) -> Vec<FactView> {
     facts
 }
 
+/// Puts the word `private` in place of the facts about a node's energy.
+pub(crate) fn hide_measurements(facts: &mut Vec<FactView>) {
+    facts
+        .retain(|fact| !["energy", "energy-source", "energy-idle", "power", "carbon"].contains(&&*fact.name));
+    let (name, value) = ("energy".to_owned(), "private".to_owned());
+    facts.push(FactView { name, value, source: FactSource::Discovered, age_ms: 0 });
+}
+
 /// Returns a node's energy facts. If its energy is unknown, the fact gives the reason.
 fn energy_facts(fact: &EnergyFact) -> Vec<(&'static str, String)> {
     let trouble = fact.problem.chars().take(VALUE_MAX).collect::<String>();

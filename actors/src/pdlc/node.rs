@@ -252,9 +252,7 @@ impl Routine for Forecasts {
             self.tell_clock_if_set();
             // Another node is the lead and publishes this cluster's gate: the verdict on whether to use the
             // model.
-            self.member.shared_state.publish(|state| {
-                state.remove(&FactKey::Gate);
-            });
+            self.member.shared_state.publish_measurement(&FactKey::Gate, None);
         }
         Ok(())
     }

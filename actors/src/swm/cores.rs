@@ -121,6 +121,7 @@ pub(super) fn restore_elector(
             let inputs = vec![
                 ElectorInput::Presence(presence.current()),
                 ElectorInput::Rules(member.rules().get()),
+                ElectorInput::Private(member.shared_state.privacy().is_closed()),
                 super::sources::borders_input(&member),
                 ElectorInput::Sources(SourceFeed::new(&member).current()),
                 ElectorInput::Tick,
@@ -197,8 +198,12 @@ impl Effects<Ledger> for LedgerEffects {
             self.member.readiness.unmet("lease", "the cluster's lead has not granted one");
         }
         let reasons = self.member.readiness.reasons();
-        let facts = ledger.facts();
+        let mut facts = ledger.facts();
         let room = (Use::of(&facts.capacity), Use::of(&facts.free));
+        let is_closed = self.member.shared_state.privacy().is_closed();
+        if is_closed {
+            facts.free = ledger.free_by_requests();
+        }
         self.member.update(|fact| {
             // Leave out round-trip times, which change constantly and reach the lead with lease requests. The
             // network coordinate is published as a separate fact.
@@ -207,7 +212,10 @@ impl Effects<Ledger> for LedgerEffects {
             fact.not_ready = (!reasons.is_empty()).then(|| reasons.join("; "));
         });
         let mut published = self.published.lock();
-        let updates = published.updates(ledger, |replica, token| self.node.run_details(replica, token));
+        let mut updates = published.updates(ledger, |replica, token| self.node.run_details(replica, token));
+        if is_closed {
+            hide_evictions(&mut updates);
+        }
         self.reasons.observe(&updates);
         self.deliveries.observe_ledger(ledger, !updates.is_empty());
         self.room.send_if_modified(|known| std::mem::replace(known, room) != room || !updates.is_empty());
@@ -222,6 +230,14 @@ impl Effects<Ledger> for LedgerEffects {
         if has_changed {
             self.member.shared_state.flush_facts_soon();
         }
+    }
+}
+
+/// Takes the amounts out of the reasons for evictions, which quote what a copy uses.
+fn hide_evictions(updates: &mut codeco_placement::facts::CopyUpdates) {
+    let states = updates.iter_mut().filter_map(|(_, fact)| Some(&mut fact.as_mut()?.state));
+    for state in states.filter(|state| state.run == codeco_protocol::messages::RunPhase::Leaving) {
+        state.message = state.message.as_deref().map(codeco_protocol::privacy::without_figures);
     }
 }
 

@@ -219,6 +219,7 @@ pub(super) fn follow_lead(
         presence,
         sources: SourceFeed::new(&watcher.member),
         sent_rules: 0,
+        sent_privacy: None,
         sent_classes: 0,
         compliance: ComplianceWatch::default(),
         sent_electorate: None,
@@ -235,6 +236,7 @@ struct LeadFollower {
     presence: PresenceFeed,
     sources: SourceFeed,
     sent_rules: u64,
+    sent_privacy: Option<bool>,
     sent_classes: u64,
     compliance: ComplianceWatch,
     sent_electorate: Option<(Term, Electorate)>,
@@ -249,6 +251,10 @@ impl Routine for LeadFollower {
         let version = member.rules().version();
         if self.sent_rules != version && tell_elector(ElectorInput::Rules(member.rules().get())) {
             self.sent_rules = version;
+        }
+        let is_closed = member.shared_state.privacy().is_closed();
+        if self.sent_privacy != Some(is_closed) && tell_elector(ElectorInput::Private(is_closed)) {
+            self.sent_privacy = Some(is_closed);
         }
         let version = member.classes().version();
         if self.sent_classes != version && tell_elector(borders_input(member)) {

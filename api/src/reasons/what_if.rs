@@ -54,6 +54,9 @@ fn repeat(record: &DecisionView, profile: Option<Profile>, without: Option<&Plac
     let premise = if premises.is_empty() { "by the scores alone".to_owned() } else { premises.join(" and ") };
     let noun = words::noun(record.level);
     let result = match (&repeated.chosen, &record.chosen) {
+        _ if record.private => {
+            "the choice cannot be repeated here, because its scores are private".to_owned()
+        }
         (Some(chosen), before) => {
             let still = if before.as_ref() == Some(chosen) { "still " } else { "" };
             format!("{chosen} would {still}be chosen: {}", words::grounds(&repeated))

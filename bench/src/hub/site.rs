@@ -75,6 +75,7 @@ pub(super) async fn start(
     let join = JoinConfig { bind: listen, issuer: hub, token, clock: clock.clone(), deadline: JOIN_DEADLINE };
     let credentials = join_fleet(&join, &MemberKey::generate()?).await?;
     let config = MemberConfig {
+        privacy: None,
         name: NODE_NAME.into(),
         state: state.clone(),
         listen,

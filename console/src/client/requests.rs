@@ -241,6 +241,10 @@ impl Client {
         self.ask_with(&routes::READ_AUDIT, &[], filter)
     }
 
+    pub(crate) fn privacy(&self, filter: &Filter) -> Result<codeco_protocol::api::PrivacyView, Failure> {
+        self.ask_with(&routes::SHOW_PRIVACY, &[], filter)
+    }
+
     pub(crate) fn rules(&self) -> Result<RulesView, Failure> {
         self.ask(&routes::SHOW_RULES, &[])
     }

@@ -326,7 +326,8 @@ fn warning_lines(warnings: &[String]) -> String {
 }
 
 fn learned_summary(view: &RecommendationView) -> String {
-    view.week.as_ref().map_or_else(|| "nothing yet".to_owned(), weeks::summary)
+    let without_week = if view.private_in.is_empty() { "nothing yet" } else { "private" };
+    view.week.as_ref().map_or_else(|| without_week.to_owned(), weeks::summary)
 }
 
 fn app_fields(app: &AppView, now: WallTime) -> Fields {
@@ -345,8 +346,17 @@ fn app_fields(app: &AppView, now: WallTime) -> Fields {
         .with("Durable on", format!("{} members", app.durable_on))
         .with("Created", format!("{} ({} ago)", rfc3339(app.created_at), since(app.created_at, now)))
         .with("Energy", energy(&app.energy))
-        .with("Carbon", app.energy.total().carbon_text())
+        .with("Carbon", carbon(&app.energy))
         .if_known("Last day", app.energy.last_day.as_ref().map(consumption))
+}
+
+/// Formats an application's carbon, of which private clusters keep their part.
+fn carbon(energy: &EnergyView) -> String {
+    match (energy.private_in.is_empty(), energy.total().carbon()) {
+        (true, _) => energy.total().carbon_text(),
+        (false, Some(carbon)) => format!("at least {carbon}"),
+        (false, None) => "private".to_owned(),
+    }
 }
 
 /// Formats energy and carbon: `12.3 kJ, 1.09 g`.
@@ -379,6 +389,10 @@ fn energy(energy: &EnergyView) -> String {
     let mut parts = vec![used.collect::<Vec<_>>().join(", ")];
     if !energy.unknown_on.is_empty() {
         parts.push(format!("unknown on {}", energy.unknown_on.join(", ")));
+    }
+    if !energy.private_in.is_empty() && !energy.used.is_empty() {
+        let clusters: Vec<&str> = energy.private_in.iter().map(|cluster| cluster.as_str()).collect();
+        parts.push(format!("private in {}", clusters.join(", ")));
     }
     parts.retain(|part| !part.is_empty());
     if parts.is_empty() { energy.to_string() } else { format!("{energy} ({})", parts.join("; ")) }
@@ -438,6 +452,7 @@ fn node_fields(node: &NodeView, now: WallTime) -> Fields {
 
 fn cluster_fields(cluster: &ClusterView) -> Fields {
     let reading = cluster.carbon_reading.clone().unwrap_or_default();
+    let without_energy = if cluster.is_private() { "private" } else { "unknown" };
     Fields::default()
         .with("Name", &cluster.name)
         .with("Status", format!("{:?}", cluster.status))
@@ -451,7 +466,7 @@ fn cluster_fields(cluster: &ClusterView) -> Fields {
         .with("Capacity", &cluster.capacity)
         .with("Free", &cluster.free)
         .with("Replicas", cluster.replicas)
-        .with("Energy", cluster.energy.as_ref().map_or("unknown".to_owned(), cluster_energy))
+        .with("Energy", cluster.energy.as_ref().map_or(without_energy.to_owned(), cluster_energy))
         .if_known("Applications", cluster.energy.as_ref().map(|energy| consumption(&energy.applications)))
         .if_known("Idle", cluster.energy.as_ref().map(|energy| consumption(&energy.idle)))
         .with(

@@ -30,6 +30,7 @@ mod manifests;
 mod measure;
 mod node;
 mod plan;
+mod privacy;
 mod queries;
 mod rebalance;
 mod receivers;
@@ -134,6 +135,8 @@ pub(crate) enum Command {
     /// Show or set who may run what where.
     #[command(subcommand)]
     Rules(rules::RulesCommand),
+    /// Show which clusters are private, and all that does and does not leave them.
+    Privacy(privacy::PrivacyArgs),
     /// Show who changed what and who was refused.
     Audit(audit::AuditArgs),
     /// Shut a stolen site out of the fleet.
@@ -205,6 +208,7 @@ impl Command {
             Self::Token(command) => command.run(session),
             Self::Login(args) => args.run(session),
             Self::Rules(command) => command.run(session),
+            Self::Privacy(args) => args.run(session),
             Self::Audit(args) => args.run(session),
             Self::Site(command) => command.run(session),
             Self::Electorate(command) => command.run(session),

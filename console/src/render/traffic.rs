@@ -56,11 +56,13 @@ impl Row for TrafficView {
         let (state, tone) = match self.status {
             _ if self.forbidden.is_some() => ("forbidden", Tone::Bad),
             TrafficStatus::Up => ("up", Tone::Good),
+            TrafficStatus::Idle if self.private => ("up or idle", Tone::Plain),
             TrafficStatus::Idle => ("idle", Tone::Plain),
             TrafficStatus::Down => ("down", Tone::Bad),
             TrafficStatus::NoReceiver => ("no receiver", Tone::Bad),
         };
         let best = self.receivers.iter().find(|receiver| receiver.status == self.status);
+        let count = |text: String| if self.private { Cell::new("private") } else { Cell::new(text) };
         vec![
             Cell::new(&self.namespace),
             Cell::new(format!("{}/{}", self.app, self.name)),
@@ -68,10 +70,10 @@ impl Row for TrafficView {
             Cell::maybe(best.map(way).as_ref()),
             Cell::toned(state, tone),
             Cell::maybe(best.and_then(|receiver| receiver.rtt_us).map(millis).as_ref()),
-            Cell::new(self.connections),
-            Cell::new(scaled(self.sent.as_f64(), "B")),
-            Cell::new(scaled(self.received.as_f64(), "B")),
-            Cell::new(self.failed.saturating_add(self.dropped)),
+            count(self.connections.to_string()),
+            count(scaled(self.sent.as_f64(), "B")),
+            count(scaled(self.received.as_f64(), "B")),
+            count(self.failed.saturating_add(self.dropped).to_string()),
             Cell::new(&self.to),
             Cell::maybe(self.assured.as_ref()),
             Cell::maybe(losses(&self.losses).as_ref()),

@@ -74,6 +74,7 @@ const RELEASED: &[(&str, &str, ApiRole, Confined, Trail)] = &[
     ("POST", "source-classes", Admin, Never, Recorded),
     ("DELETE", "source-classes/NS", Admin, Never, Recorded),
     ("GET", "apps/NS/web/values", Viewer, InOwnNamespace, Unrecorded),
+    ("GET", "privacy", Viewer, Always, Unrecorded),
     ("GET", "rules", Viewer, Always, Unrecorded),
     ("POST", "rules", Admin, Never, Recorded),
     // The fixture offers no sign-in, so these need a token.

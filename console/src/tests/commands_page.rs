@@ -49,7 +49,10 @@ const GROUPS: &[(&str, &[&str])] = &[
         "Maintain nodes and clusters",
         &["cordon", "uncordon", "drain", "rebalance", "node", "cluster", "brake", "electorate"],
     ),
-    ("Control access", &["context", "login", "token", "rules", "audit", "certs", "cert", "ca", "site"]),
+    (
+        "Control access",
+        &["context", "login", "token", "rules", "privacy", "audit", "certs", "cert", "ca", "site"],
+    ),
     ("Install and run", &["install", "join", "hub", "agent", "scheduler", "completion", "manual"]),
     ("Try and test", &["dev", "fault", "simulate"]),
 ];

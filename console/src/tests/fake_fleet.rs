@@ -64,6 +64,10 @@ impl FakeFleet {
 
 #[async_trait]
 impl Fleet for FakeFleet {
+    async fn privacy(&self, _: Filter) -> codeco_protocol::api::PrivacyView {
+        codeco_protocol::api::PrivacyView::default()
+    }
+
     fn rules(&self) -> codeco_hub::api::RulesView {
         codeco_hub::api::RulesView::default()
     }

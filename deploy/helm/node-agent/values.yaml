@@ -45,6 +45,10 @@ objects:
 # Turn it off in a cluster without one: the fleet asks one cluster at a time, for ten minutes each.
 placeholders: true
 
+# `private` keeps the cluster's load, energy and use inside it (docs/privacy.md). The agents remember it, so only `open`
+# ends it. The fleet's rules can make the cluster private too, and cannot open it.
+privacy: ""
+
 # Further settings of the agents, by the names that `codeco agent --help` lists, such as CODECO_CLUSTER_LABELS: tier=edge.
 # The chart has its own defaults for CODECO_LEASE_MS, CODECO_FAILOVER_MS and CODECO_RESTART_GRACE_MS (docs/install.md).
 settings: {}

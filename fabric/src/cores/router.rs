@@ -23,6 +23,7 @@ use codeco_transport::PROTOCOL_EXTENSIONS;
 use parking_lot::RwLock;
 
 use super::shell::CoreMessage;
+use crate::privacy::Privacy;
 use crate::rules::RulesStore;
 use crate::supervision::{ChildRef, spawn_bounded};
 
@@ -91,6 +92,8 @@ pub struct ControlRouter {
     accepted_homes: OnceLock<Vec<ClusterName>>,
     /// The fleet's rules.
     pub rules: RulesStore,
+    /// The privacy of this member's cluster.
+    pub privacy: Privacy,
     cores: OnceLock<Cores>,
     sessions: OnceLock<Sessions>,
     directory: RwLock<BTreeMap<MemberId, Peer>>,
@@ -106,17 +109,18 @@ impl ControlRouter {
     /// Creates a router without sessions or cores; both are set once they have started.
     #[must_use]
     pub fn new(own: Identity) -> Arc<Self> {
-        Self::with_rules(own, RulesStore::default())
+        Self::with_settings(own, RulesStore::default(), Privacy::default())
     }
 
-    /// Like `new`, with the rules that the member has stored.
+    /// Like `new`, with the rules and the privacy that the member has stored.
     #[must_use]
-    pub fn with_rules(own: Identity, rules: RulesStore) -> Arc<Self> {
+    pub fn with_settings(own: Identity, rules: RulesStore, privacy: Privacy) -> Arc<Self> {
         Arc::new_cyclic(|myself| Self {
             own,
             lead: RwLock::new(None),
             accepted_homes: OnceLock::new(),
             rules,
+            privacy,
             cores: OnceLock::new(),
             sessions: OnceLock::new(),
             directory: RwLock::new(BTreeMap::new()),
@@ -216,9 +220,32 @@ impl ControlRouter {
         readable
     }
 
+    /// Reduces the messages that leave a private cluster. A home shows its records to other clusters, so all that is
+    /// meant for one counts as leaving.
+    fn within_privacy(&self, to: MemberId, messages: Vec<ControlMessage>) -> Vec<ControlMessage> {
+        if !self.privacy.is_closed() {
+            return messages;
+        }
+        let is_inside = to == self.own.id
+            || self
+                .directory
+                .read()
+                .get(&to)
+                .is_some_and(|peer| peer.identity.cluster() == self.own.cluster());
+        let reduce = |message: ControlMessage| {
+            if is_inside && message.addressee() != Addressee::Home {
+                Some(message)
+            } else {
+                message.reduced()
+            }
+        };
+        messages.into_iter().filter_map(reduce).collect()
+    }
+
     /// Sends messages in the background, in several batches if necessary.
     pub fn send(&self, to: MemberId, messages: Vec<ControlMessage>) {
         let Some(myself) = self.myself.upgrade() else { return };
+        let messages = self.within_privacy(to, messages);
         if to == self.own.id {
             spawn_bounded(SEND_DEADLINE, async move {
                 // `false`: answers are not awaited; the cores send them as messages of their own.
@@ -260,6 +287,7 @@ impl ControlRouter {
             }
         };
         self.counters.delivered.fetch_add(1, Ordering::Relaxed);
+        codeco_transport::tap::observe(&[&answer]);
         match wire::decode::<ControlBatch>(&answer) {
             Ok(batch) => {
                 // These are answers already, so none are awaited in turn.
@@ -271,6 +299,7 @@ impl ControlRouter {
 
     /// Handles a batch received over the session with `from`, and returns the encoded answers.
     pub async fn receive(&self, from: Identity, encoded: Vec<u8>) -> Vec<u8> {
+        codeco_transport::tap::observe(&[&encoded]);
         let answers = match wire::decode::<ControlBatch>(&encoded) {
             Ok(batch) => self.deliver(&from, batch.messages, true).await,
             Err(error) => {
@@ -278,6 +307,7 @@ impl ControlRouter {
                 Vec::new()
             }
         };
+        let answers = self.within_privacy(from.id, answers);
         // Answers that 0.1.0 cannot decode are sent separately, so that it can still read the reply.
         let (new_kinds, answers): (Vec<_>, _) =
             self.readable_by(from.id, answers).into_iter().partition(is_unknown_to_0_1_0);

@@ -81,6 +81,7 @@ pub fn decision_view(decision: &Decision) -> DecisionView {
         member: None,
         counts: Some(counts),
         left_out: 0,
+        private: false,
         asked_at: decision
             .round
             .as_ref()

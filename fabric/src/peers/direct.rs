@@ -13,6 +13,7 @@ use parking_lot::MutexGuard;
 
 use super::shared_state::SharedState;
 use crate::clock::boot_now;
+use crate::privacy::Standing;
 
 /// A hub tells all its applications to all members while their product is at most this.
 const APPS_TIMES_MEMBERS_MAX: usize = 65_536;
@@ -30,6 +31,8 @@ pub(super) struct Direct {
     has_met_older_peer: bool,
     /// The time of the last signed sample, by key.
     signed_at: BTreeMap<String, BootTime>,
+    /// The lead of the own cluster when the readers were last chosen.
+    lead: Option<MemberId>,
 }
 
 impl SharedState {
@@ -83,36 +86,92 @@ impl SharedState {
     }
 
     /// Publishes a periodic measurement. The lead and the hubs get each; in a large cluster the other members
-    /// get one now and then.
+    /// get one now and then. In a private cluster only its connected members get it.
     pub fn publish_sample(&self, key: &FactKey, fact: Fact) {
+        self.set_sample(&mut self.direct(), key, fact);
+    }
+
+    fn set_sample(&self, direct: &mut Direct, key: &FactKey, fact: Fact) {
         let (now, members) = (boot_now(), self.member_count());
         let has_older_peer = self.links().values().any(|linked| !linked.connection.is_frugal());
-        let mut direct = self.direct();
         let pause = Micros(SIGNED_SAMPLE_PAUSE.0.saturating_mul(members as u64));
         // The first pause is cut short at random, or members that started together would all sign at once.
         let first = || BootTime(now.0.saturating_sub(fastrand::u64(..=pause.0)));
         let signed_at = direct.signed_at.entry(key.text().into_owned()).or_insert_with(first);
-        if members <= MEMBERS_FEW || has_older_peer || now.since(*signed_at) >= pause {
+        let is_due = members <= MEMBERS_FEW || has_older_peer || now.since(*signed_at) >= pause;
+        if is_due && !self.privacy().is_closed() {
             *signed_at = now;
-            self.publish_fact(key, fact.clone());
+            self.sign_fact(key, fact.clone());
         }
-        self.set_direct(&mut direct, key, Some(fact));
+        self.set_direct(direct, key, Some(fact));
+    }
+
+    /// Publishes a measurement that changes rarely; `None` withdraws it. All members get it, but those outside a
+    /// private cluster only its public part.
+    pub fn publish_measurement(&self, key: &FactKey, fact: Option<Fact>) {
+        self.set_measurement(&mut self.direct(), key, fact);
+    }
+
+    fn set_measurement(&self, direct: &mut Direct, key: &FactKey, fact: Option<Fact>) {
+        let (signed, inside) = match self.privacy().standing() {
+            Standing::Open => (fact, None),
+            Standing::Undecided => (None, fact),
+            Standing::Private(_) => (fact.as_ref().and_then(Fact::public_part), fact),
+        };
+        match signed {
+            Some(fact) => self.sign_fact(key, fact),
+            None => drop(self.publish(|state| drop(state.remove(key)))),
+        }
+        self.set_direct(direct, key, inside);
+    }
+
+    /// Changes the verdict on privacy together with the readers and the measurements, so that no sample passes
+    /// between them.
+    pub(super) fn follow_standing(&self, standing: Standing) {
+        let mut direct = self.direct();
+        let present = |key: &'static FactKey| {
+            let sample = direct.facts.facts().get(&*key.text()).map(|fact| Fact::clone(fact));
+            Some((key, sample.or_else(|| self.signed_fact(key))?))
+        };
+        let measurements: Vec<_> =
+            FactKey::FIXED.iter().filter(|key| key.is_measurement()).filter_map(present).collect();
+        self.privacy().set(standing);
+        self.choose_readers(&mut direct);
+        for (key, fact) in measurements {
+            if direct.signed_at.contains_key(&*key.text()) {
+                self.set_sample(&mut direct, key, fact);
+            } else {
+                self.set_measurement(&mut direct, key, Some(fact));
+            }
+        }
     }
 
     /// Decides which connected peers read all direct facts. `lead` is the lead of the own cluster.
     pub(super) fn update_readers(&self, lead: Option<MemberId>) {
-        let (links, mut direct) = (self.links(), self.direct());
+        let mut direct = self.direct();
+        direct.lead = lead;
+        self.choose_readers(&mut direct);
+    }
+
+    fn choose_readers(&self, direct: &mut Direct) {
+        let (links, standing) = (self.links(), self.privacy().standing());
         let is_small = direct.facts.facts().len().saturating_mul(links.len()) <= APPS_TIMES_MEMBERS_MAX;
         for (id, linked) in links.iter() {
-            let is_full =
-                linked.connection.identity().is_hub() || lead == Some(*id) || (self.own.is_hub() && is_small);
+            let peer = linked.connection.identity();
+            let is_neighbour = peer.cluster() == self.own.cluster();
+            let is_lead = direct.lead == Some(*id);
+            let is_full = match standing {
+                Standing::Open => peer.is_hub() || is_lead || (self.own.is_hub() && is_small),
+                Standing::Undecided => is_neighbour && is_lead,
+                Standing::Private(_) => is_neighbour,
+            };
             if !linked.connection.is_frugal() {
-                self.sign_apps(&mut direct);
+                self.sign_apps(direct);
             } else if direct.facts.is_full_reader(*id) != Some(is_full) {
                 let update = if is_full {
                     direct.facts.add_full_reader(*id)
                 } else {
-                    self.read_namesakes(&mut direct, *id)
+                    self.read_namesakes(direct, *id)
                 };
                 self.send_direct(*id, update);
             }

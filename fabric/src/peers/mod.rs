@@ -19,6 +19,7 @@ mod inspect;
 mod link;
 mod links;
 mod outbox;
+mod privacy;
 mod probes;
 mod relays;
 mod routes;

@@ -32,6 +32,7 @@ use tokio::sync::{Notify, watch};
 use super::counters::GossipCounters;
 use super::inspect::Inspector;
 use super::outbox::Outbox;
+use super::privacy::unsign_measurements;
 use super::touched::TouchedMembers;
 use crate::clock::boot_now;
 use crate::cores::router::ControlRouter;
@@ -234,6 +235,9 @@ impl SharedState {
             let mut state = self.state();
             let before = state.version();
             change(&mut state);
+            if self.privacy().is_closed() {
+                unsign_measurements(&mut state);
+            }
             (before, state.version())
         };
         raise(&self.written_version, version);
@@ -335,6 +339,9 @@ impl SharedState {
         let (names_apps, names_certificate) =
             (names(FactKey::is_app), names(|key| key == FactKey::Certificate.text()));
         let names_copies = names(FactKey::is_replica);
+        let names_privacy = owner.cluster() == self.own.cluster()
+            && is_new
+            && sealed.delta.facts.iter().any(|(key, ..)| *key == FactKey::Privacy.text());
         let names_state = names(TouchedMembers::is_state);
         let is_out_of_touch = !from_owner && self.link(owner.id).is_none();
         let apply = |views: &mut Views| {
@@ -353,6 +360,11 @@ impl SharedState {
         self.change_view(&owner, concerns_fleet, apply).map_err(LearnError::State)?;
         if is_new {
             self.update_listing(owner.id);
+        }
+        if names_privacy {
+            self.review_privacy();
+        } else if is_new {
+            self.review_privacy_if_undecided();
         }
         if names_apps {
             self.on_apps_of(owner.id);
@@ -663,11 +675,23 @@ impl SharedState {
     #[must_use]
     pub fn own_fact(&self, key: &FactKey) -> Option<Fact> {
         let direct = self.direct_facts().get(&*key.text()).map(|fact| Fact::clone(fact));
-        direct.or_else(|| self.state().fact(key).cloned())
+        direct.or_else(|| self.signed_fact(key))
+    }
+
+    pub(super) fn signed_fact(&self, key: &FactKey) -> Option<Fact> {
+        self.state().fact(key).cloned()
     }
 
     /// Publishes one fact of this member.
     pub fn publish_fact(&self, key: &FactKey, fact: Fact) {
+        if key.is_measurement() {
+            self.publish_measurement(key, Some(fact));
+        } else {
+            self.sign_fact(key, fact);
+        }
+    }
+
+    pub(super) fn sign_fact(&self, key: &FactKey, fact: Fact) {
         let has_changed = self.write_own(|state| {
             state.set(key, fact);
         });

@@ -239,6 +239,18 @@ pub const OF_A_SITE: [MetricSpec; 9] = [
     CLUSTER_NODE_LOST,
 ];
 
+/// The only series that a private cluster writes to a remote server.
+pub const OF_A_PRIVATE_SITE: [MetricSpec; 8] = [
+    CLUSTER_NODES,
+    CLUSTER_NODES_READY,
+    CLUSTER_BRAKE_ENGAGED,
+    CLUSTER_REPLICAS,
+    CLUSTER_CPU_FREE_CORES,
+    CLUSTER_MEMORY_FREE_BYTES,
+    CARBON_INTENSITY,
+    CLUSTER_NODE_LOST,
+];
+
 #[cfg(test)]
 mod tests {
     use super::*;

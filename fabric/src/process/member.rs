@@ -31,6 +31,7 @@ use crate::evidence::{AuditEntry, AuditTrail, DecisionLog, EventLog, NewEvent};
 use crate::mailbox::Introspection;
 use crate::parcels::ParcelStore;
 use crate::peers::{Components, SharedState};
+use crate::privacy::Privacy;
 use crate::process::catalog;
 use crate::rules::{Rules, RulesStore};
 use crate::supervision::{ChildSpec, Supervisor, SupervisorHandle, SupervisorSpec, Tree};
@@ -63,6 +64,8 @@ pub struct MemberConfig {
     pub trust: Trust,
     /// Renews other members' certificates, if this member may do so.
     pub renew: Option<Arc<dyn RenewHandler>>,
+    /// An agent's own setting of privacy, if it has one.
+    pub privacy: Option<crate::privacy::Setting>,
 }
 
 /// Failure to start a member.
@@ -163,7 +166,9 @@ impl Member {
         };
         let rules = RulesStore::open(&config.state).map_err(damaged)?;
         let classes = ClassStore::open(&config.state).map_err(damaged)?;
-        let router = ControlRouter::with_rules(own.clone(), rules);
+        let privacy =
+            if own.is_hub() { Privacy::default() } else { Privacy::of_agent(&config.state, config.privacy) };
+        let router = ControlRouter::with_settings(own.clone(), rules, privacy);
         let audit = Arc::new(AuditTrail::new(&config.state.join("audit")));
         {
             let (events, audit, clock) = (events.clone(), Arc::clone(&audit), clock.clone());
@@ -229,6 +234,7 @@ impl Member {
             member.shared_state.publish_fact(&FactKey::Dialable, Fact::Dialable(false));
         }
         member.shared_state.publish_fact(&FactKey::Frugal, Fact::Frugal);
+        member.shared_state.review_privacy();
         announce::<Rules>(&member);
         announce::<Classes>(&member);
         // An empty change publishes the initial fact.
@@ -321,6 +327,7 @@ impl Member {
             (fact.clone(), before != (fact.not_ready.is_some(), fact.address))
         };
         self.shared_state.publish_fact(&FactKey::Member, Fact::Member(Box::new(fact)));
+        self.shared_state.review_privacy_if_undecided();
         if is_urgent {
             self.shared_state.flush_facts_soon();
         }

@@ -12,6 +12,7 @@ use codeco_protocol::units::{BootTime, Micros};
 use super::export::Exporter;
 use super::trackers::{HomeTracker, LeadTracker, NodeTracker, Tracker, Turn};
 use crate::clock::boot_now;
+use crate::cores::router::ControlRouter;
 use crate::process::Member;
 
 /// Minimum time between two searches for placements that have passed their deadline. The core's own turns
@@ -22,6 +23,7 @@ const EXPIRY_INTERVAL: Micros = Micros::from_secs(5);
 pub struct Recorder<C: Core> {
     tracker: Box<dyn Tracker<C>>,
     exporter: Arc<Exporter>,
+    router: Arc<ControlRouter>,
     next_expiry: BootTime,
 }
 
@@ -52,7 +54,21 @@ impl Recorder<Ledger> {
 impl<C: Core> Recorder<C> {
     fn new(member: &Member, tracker: fn(MemberId) -> Box<dyn Tracker<C>>) -> Option<Self> {
         let exporter = Arc::clone(member.traces.get()?);
-        Some(Self { tracker: tracker(member.shared_state.own.id), exporter, next_expiry: BootTime(0) })
+        let router = Arc::clone(&member.shared_state.router);
+        Some(Self {
+            tracker: tracker(member.shared_state.own.id),
+            exporter,
+            router,
+            next_expiry: BootTime(0),
+        })
+    }
+
+    fn queue_finished(&mut self) {
+        let mut finished = self.tracker.take_finished();
+        if self.router.privacy.is_closed() {
+            finished.spans.iter_mut().for_each(|span| span.step.hide_figures());
+        }
+        self.exporter.queue(finished);
     }
 
     /// Sees an input before the core handles it.
@@ -70,7 +86,7 @@ impl<C: Core> Recorder<C> {
             self.next_expiry = turn.ended + EXPIRY_INTERVAL;
             self.tracker.expire(turn.ended);
         }
-        self.exporter.queue(self.tracker.take_finished());
+        self.queue_finished();
     }
 }
 
@@ -80,7 +96,7 @@ impl<C: Core> Drop for Recorder<C> {
         // The tracker may be the cause of the panic, and a second one would end the process.
         if !std::thread::panicking() {
             self.tracker.abandon(boot_now());
-            self.exporter.queue(self.tracker.take_finished());
+            self.queue_finished();
         }
     }
 }

@@ -3,6 +3,7 @@
 
 use std::fmt::Display;
 
+use codeco_protocol::privacy::without_figures;
 use codeco_protocol::units::BootTime;
 
 use super::ids::{SpanId, TraceId};
@@ -50,6 +51,18 @@ impl Step {
 
     pub(super) fn ended(self, end: BootTime, outcome: Outcome) -> Self {
         Self { end: end.max(self.start), outcome, ..self }
+    }
+
+    /// Takes the amounts out of its sentences, for a private cluster.
+    pub(super) fn hide_figures(&mut self) {
+        for (key, value) in &mut self.attributes {
+            if let (keys::REASON | keys::CAUSE, Value::Text(text)) = (*key, value) {
+                *text = without_figures(text);
+            }
+        }
+        if let Outcome::Failed(text) = &mut self.outcome {
+            *text = without_figures(text);
+        }
     }
 
     pub(super) fn with_text(mut self, key: &'static str, text: impl Display) -> Self {

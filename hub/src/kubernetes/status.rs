@@ -162,7 +162,8 @@ impl AppStatus {
         let clusters: BTreeSet<&str> =
             clusters.chain(deliveries.iter().map(|it| it.cluster.as_str())).collect();
         self.clusters = Vec::from_iter(clusters).join(",");
-        self.energy = (!app.energy.used.is_empty()).then(|| round_energy(&app.energy).to_string());
+        let has_energy = !app.energy.used.is_empty() || !app.energy.private_in.is_empty();
+        self.energy = has_energy.then(|| round_energy(&app.energy).to_string());
         self.carbon = rounded_carbon(&app.energy);
         let placed = |replica: &ReplicaView| {
             let cluster = replica.cluster.as_ref()?;

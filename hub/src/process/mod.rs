@@ -117,6 +117,7 @@ async fn run_until(config: HubConfig, shutdown: BoxFuture<'static, ()>) -> Resul
     // The slot holds the hub's current credentials; each renewal replaces them.
     let slot = CredentialsSlot::new(credentials.clone());
     let member_config = MemberConfig {
+        privacy: None,
         name: config.name.to_string(),
         state: config.state.clone(),
         listen: config.listen,

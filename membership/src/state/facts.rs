@@ -8,6 +8,7 @@ use codeco_protocol::extension::Extensions;
 use codeco_protocol::gossip;
 use codeco_protocol::gossip::{Fact, FactKey};
 use codeco_protocol::ids::ReplicaId;
+use codeco_protocol::privacy::{Grounds, PrivacyFact};
 use codeco_protocol::sources::{BoundSource, BoundSources, ClassesVersion, NodeSources};
 
 use super::View;
@@ -50,6 +51,13 @@ impl View {
     #[must_use]
     pub fn is_frugal(&self) -> bool {
         self.fact(&FactKey::Frugal).is_some()
+    }
+
+    /// Returns the reason why the member is private, if it is.
+    #[must_use]
+    pub fn privacy(&self) -> Option<Grounds> {
+        let fact: PrivacyFact = self.extensions(&FactKey::Privacy)?.get().ok().flatten().unwrap_or_default();
+        Some(fact.grounds())
     }
 
     /// Returns the cluster's summary, if the member is the lead.

@@ -399,8 +399,7 @@ impl View {
     /// Returns the fact with the given key.
     #[must_use]
     pub fn fact(&self, key: &FactKey) -> Option<&Fact> {
-        let may_be_direct =
-            matches!(key, FactKey::App(_) | FactKey::Load | FactKey::Energy | FactKey::Accounts);
+        let may_be_direct = matches!(key, FactKey::App(_)) || key.is_measurement();
         let direct = may_be_direct.then(|| self.direct.get(&*key.text())).flatten();
         direct.map(|fact| &**fact).or_else(|| self.map.fact(key))
     }
@@ -575,7 +574,12 @@ impl Views {
             let is_direct_kind = |fact: &Fact| {
                 matches!(
                     fact,
-                    Fact::App(_) | Fact::Load(_) | Fact::Energy(_) | Fact::Accounts(_) | Fact::Extensions(_)
+                    Fact::App(_)
+                        | Fact::Load(_)
+                        | Fact::Energy(_)
+                        | Fact::Accounts(_)
+                        | Fact::Gate(_)
+                        | Fact::Extensions(_)
                 )
             };
             match fact {

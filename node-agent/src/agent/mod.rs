@@ -155,6 +155,7 @@ async fn run_until(
         // The conditions of readiness, each with the reason that is shown until it is met.
         conditions: vec![("lease", "the cluster's lead has not granted one")],
         faults: config.faults,
+        privacy: config.privacy,
         trust: renewals.trust().clone(),
         renew: Some(Arc::clone(&renewals) as Arc<dyn RenewHandler>),
     };

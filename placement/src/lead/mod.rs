@@ -49,6 +49,7 @@ mod outgrown;
 mod placing;
 mod ports;
 mod preempt;
+mod privacy;
 mod ranges;
 mod record;
 mod replace;
@@ -189,6 +190,7 @@ pub struct Lead {
     learned: learned::Learned,
     outgrown: outgrown::Outgrown,
     fleet_rules: Option<std::sync::Arc<codeco_protocol::api::FleetRules>>,
+    is_private: bool,
     borders: std::sync::Arc<codeco_protocol::sources::residency::Borders>,
     /// The time at which a lost node last came back.
     last_return: Option<BootTime>,
@@ -242,6 +244,7 @@ impl Lead {
             learned: learned::Learned::default(),
             outgrown: outgrown::Outgrown::default(),
             fleet_rules: None,
+            is_private: false,
             borders: std::sync::Arc::default(),
             last_return: None,
             departures: departures::Departures::default(),

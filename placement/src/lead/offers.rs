@@ -69,6 +69,8 @@ struct BidPlace {
     node: NodeId,
     promise: Resources,
     sources: Vec<BoundSource>,
+    /// The score by learned use, which the bid of a private cluster does not tell.
+    score: f64,
 }
 
 impl BidRequest {
@@ -502,6 +504,7 @@ impl Lead {
         let needs: Vec<Vec<Need>> =
             demands.iter().map(|demand| needs_in_bid(&asked.sources, &demand.replica)).collect();
         let mut bound: Vec<Vec<BoundSource>> = vec![Vec::new(); demands.len()];
+        let mut scores = vec![0.0; demands.len()];
         let nodes = place_jointly(demands.len(), is_placed_jointly, |index, nodes: &[Option<NodeId>]| {
             let tentative = (0..demands.len()).filter(|other| lacks_mandate[*other]).filter_map(|other| {
                 let Demand { replica, resources: requested, .. } = &demands[other];
@@ -530,15 +533,15 @@ impl Lead {
             line.filter_reasons.truncate(FILTER_REASONS_MAX - reason_count);
             reason_count += line.filter_reasons.len();
             bids[index] = Some((line, is_short));
-            let BidPlace { node, promise, sources } = place?;
+            let BidPlace { node, promise, sources, score } = place?;
+            scores[index] = score;
             promises[index] = promise;
             bound[index] = sources;
             Some(node)
         });
         self.bid_hints.remove_expired(now);
         for (index, node) in nodes.into_iter().enumerate() {
-            let total = bids[index].as_ref().and_then(|(line, _)| Some(line.answer.as_ref().ok()?.0));
-            let hint = node.zip(total).filter(|_| is_placed_jointly(index));
+            let hint = node.map(|node| (node, scores[index])).filter(|_| is_placed_jointly(index));
             self.bid_hints.set(now, from, &demands[index].replica, hint);
         }
         let (mut met, mut unmet, mut lines) = (Vec::new(), Vec::new(), Vec::with_capacity(demands.len()));
@@ -566,13 +569,22 @@ impl Lead {
     ) -> (Option<BidPlace>, BidLine, bool) {
         let occupants = self.occupants(request);
         let sites = self.sites_among(now, request, &occupants);
-        let mut ranking =
-            score::rank_nodes(&sites, request.resources, request.selector, weighing(request.context), scale);
         let binder = self.binder(now, request, &occupants.holders);
-        binder.score_preferences(&mut ranking);
-        if let Some(m) = self.mandates.get(request.replica) {
-            m.prefer_data_node(&mut ranking);
-        }
+        let rank = |sites: &[score::Site]| {
+            let mut ranking = score::rank_nodes(
+                sites,
+                request.resources,
+                request.selector,
+                weighing(request.context),
+                scale,
+            );
+            binder.score_preferences(&mut ranking);
+            if let Some(m) = self.mandates.get(request.replica) {
+                m.prefer_data_node(&mut ranking);
+            }
+            ranking
+        };
+        let ranking = rank(&sites);
         let best = ranking.best();
         let facts = best.and_then(|best| self.members.get(&best.id)?.facts.as_ref());
         let mut line = BidLine {
@@ -587,7 +599,16 @@ impl Lead {
         };
         if let Some(site) = best.and_then(|best| sites.iter().find(|site| site.id == best.id)) {
             let promise = site.promise_for(request.resources);
-            return (Some(BidPlace { node: site.id, promise, sources: binder.bind(site.id) }), line, false);
+            let score = best.map_or(0.0, score::bid_of);
+            if self.is_private {
+                let told = rank(&[self.unlearned(site, request)]).best().map_or(0.0, score::bid_of);
+                line.answer = Ok((told, self.name_of(site.id)));
+            }
+            return (
+                Some(BidPlace { node: site.id, promise, sources: binder.bind(site.id), score }),
+                line,
+                false,
+            );
         }
         let lacks_resources = |candidate: &score::Candidate| {
             matches!(candidate.filter_reason, Some(FilterReason::Insufficient(_)))

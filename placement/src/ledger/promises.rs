@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use codeco_protocol::extension::Extensions;
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::messages::{HeldBrief, HeldPhase, RunPhase};
+use codeco_protocol::resources::Resources;
 use codeco_protocol::token::Token;
 use codeco_protocol::units::BootTime;
 use codeco_protocol::usage::{CopyPromise, Promises, Use};
@@ -80,6 +81,19 @@ impl Ledger {
         let spec = self.entries.get(&running.replica)?.spec.as_ref()?;
         let is_missed = spec.admission().allows_trimming() && spec.resources != running.spec.resources;
         is_missed.then(|| LedgerOutput::Resize(Workload { spec: spec.clone(), ..running.clone() }))
+    }
+
+    /// Returns the resources that would be free if each copy kept its request.
+    #[must_use]
+    pub fn free_by_requests(&self) -> Resources {
+        let free = self.free();
+        let occupying =
+            self.entries.values().filter(|entry| entry.slot.held.is_some() && !entry.has_finished());
+        let trimmed = occupying.filter_map(|entry| {
+            let spec = entry.spec.as_ref().filter(|spec| spec.is_trimmed())?;
+            Some(Use::of(&spec.requested()).beyond(Use::of(&spec.resources)))
+        });
+        trimmed.fold(Use::of(&free), Use::beyond).within(&free)
     }
 
     /// Sends the facts soon, whether or not they have changed: promises travel only with them.

@@ -39,6 +39,9 @@ pub struct FleetRules {
     namespaces: Vec<NamespaceRule>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     clusters: Vec<ClusterRule>,
+    /// True to make every cluster private: no series, summary or profile leaves it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    private: bool,
     /// Conditions that every node must meet to keep the level of compliance that it declares. All entries count.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub compliance: Vec<ComplianceRule>,
@@ -159,6 +162,9 @@ struct ClusterRule {
     /// Other clusters whose nodes may give work to these.
     #[serde(default, skip_serializing_if = "Patterns::is_empty")]
     accept_homes: Patterns,
+    /// True to make these clusters private.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    private: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     security: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -306,6 +312,8 @@ impl FleetRules {
             .iter()
             .any(|rule| rule.max_qos_class.is_some() || rule.quota.is_some() || rule.object_kinds.is_some())
             || !self.compliance.is_empty()
+            || self.private
+            || self.clusters.iter().any(|rule| rule.private)
             || !self.released_channels.is_empty()
             || self.sign_in.iter().any(|rule| rule.assume_email_verified || !rule.trusted_clients.is_empty())
     }
@@ -428,6 +436,12 @@ impl FleetRules {
     #[must_use]
     pub fn accepts_home(&self, cluster: &ClusterName, home: &ClusterName) -> bool {
         self.of_cluster(cluster).is_some_and(|rule| rule.accept_homes.matches(home.as_str()))
+    }
+
+    /// Returns `true` if the rules make `cluster` private. They cannot make one open.
+    #[must_use]
+    pub fn makes_private(&self, cluster: &ClusterName) -> bool {
+        self.private || self.of_cluster(cluster).is_some_and(|rule| rule.private)
     }
 
     /// Returns `true` if the rules set this label for any cluster, so that no cluster can declare it itself.
@@ -555,6 +569,15 @@ mod tests {
         }
         let valid = rules(&sign_in("https://a", "{user: u, role: viewer}")).unwrap();
         assert_eq!(FleetRules::parse(&serde_json::to_string(&valid).unwrap()), Ok(valid));
+    }
+
+    #[test]
+    fn privacy_is_that_of_the_fleet_or_of_the_first_matching_entry() {
+        let private_in =
+            |body| ["vault", "kiosk"].map(|name| rules(body).unwrap().makes_private(&cluster(name)));
+        assert_eq!(private_in(""), [false, false]);
+        assert_eq!(private_in("clusters: [{names: [kiosk]}, {names: ['*'], private: true}]"), [true, false]);
+        assert_eq!(private_in("private: true\nclusters: [{names: [kiosk], private: false}]"), [true, true]);
     }
 
     #[test]

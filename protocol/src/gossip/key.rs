@@ -38,6 +38,9 @@ macro_rules! fact_keys {
             /// Number of fixed keys: all but those of applications and copies.
             pub const FIXED_COUNT: usize = [$($text,)*].len();
 
+            /// The fixed keys.
+            pub const FIXED: &[Self] = &[$(Self::$name,)*];
+
             /// Returns the position among the fixed keys. It is never stored or sent.
             #[must_use]
             pub fn fixed_index(&self) -> Option<usize> {
@@ -100,6 +103,8 @@ fact_keys! {
     Dialable = "dialable", Member;
     /// Set by a member that may rest, and lets its peers rest.
     Frugal = "frugal", Fleet;
+    /// Set by an agent that keeps its cluster's measurements inside.
+    Privacy = "privacy", Member;
     /// Properties of a node's host.
     Host = "host", Member;
     /// The claims that a node without Kubernetes has.
@@ -158,7 +163,8 @@ impl FactKey {
     /// Returns `true` if the fact of a received key may be sent to single peers.
     #[must_use]
     pub fn may_be_direct(key: &str) -> bool {
-        Self::is_app(key) || [Self::Load, Self::Energy, Self::Accounts].iter().any(|it| it.text() == key)
+        Self::is_app(key)
+            || Self::fixed_index_of(key).is_some_and(|index| Self::FIXED[index].is_measurement())
     }
 }
 

@@ -67,6 +67,15 @@ pub struct BidUsage {
     pub by_service: BTreeMap<String, ServiceUsage>,
 }
 
+impl BidUsage {
+    /// Returns only the consent and the programs.
+    #[must_use]
+    pub fn without_profiles(mut self) -> Self {
+        self.by_service.values_mut().for_each(|usage| usage.profile = None);
+        self
+    }
+}
+
 impl Content for BidUsage {
     const NUMBER: u16 = numbers::BID_USAGE;
 }

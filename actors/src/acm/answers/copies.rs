@@ -40,6 +40,8 @@ pub(super) struct Copies {
     services: BTreeMap<AppUid, BTreeMap<String, Consumption>>,
     /// Nodes that run copies of an application but report no energy use for it.
     unmetered: BTreeMap<AppUid, BTreeSet<String>>,
+    /// Clusters that run copies of an application, and keep its energy to themselves.
+    private: BTreeMap<AppUid, BTreeSet<ClusterName>>,
     /// The clusters whose copies may be missing, because an agent answers and has no report from them.
     pub(super) unknown_clusters: BTreeSet<ClusterName>,
 }
@@ -50,6 +52,7 @@ impl Copies {
         let mut energy: BTreeMap<AppUid, BTreeMap<EnergySource, MicroJoules>> = BTreeMap::new();
         let mut services: BTreeMap<AppUid, BTreeMap<String, Consumption>> = BTreeMap::new();
         let mut unmetered: BTreeMap<AppUid, BTreeSet<String>> = BTreeMap::new();
+        let mut private: BTreeMap<AppUid, BTreeSet<ClusterName>> = BTreeMap::new();
         let own_view = own_node_view(shared_state, now);
         Directory::read(shared_state, |entries, views| {
             let reporters: BTreeSet<_> = apps.iter().flat_map(|app| entries.reporters(*app)).collect();
@@ -70,7 +73,9 @@ impl Copies {
                 let liveness = liveness(shared_state, view).unwrap_or(Liveness::Dead);
                 let failure = view.member().and_then(|member| tracking_failure(member.not_ready.as_deref()?));
                 for fact in view.replicas().filter(|fact| apps.contains(&fact.replica.app)) {
-                    if metered.iter().all(|app| app.app != fact.replica.app) {
+                    if shared_state.is_kept_out_by(view) {
+                        private.entry(fact.replica.app).or_default().insert(cluster.clone());
+                    } else if metered.iter().all(|app| app.app != fact.replica.app) {
                         unmetered.entry(fact.replica.app).or_default().insert(node());
                     }
                     copies.entry(fact.replica.clone()).or_default().push(Copy {
@@ -88,7 +93,7 @@ impl Copies {
         for list in copies.values_mut() {
             list.sort_by_key(|copy| std::cmp::Reverse(copy.fact.token));
         }
-        Self { by_replica: copies, energy, services, unmetered, unknown_clusters: BTreeSet::new() }
+        Self { by_replica: copies, energy, services, unmetered, private, unknown_clusters: BTreeSet::new() }
     }
 
     /// Takes the copies in other clusters from their reports, which cover all their nodes.
@@ -106,7 +111,9 @@ impl Copies {
             let view = &node.view;
             let is_gossiped = gossiped.contains(&(view.cluster.clone(), Some(view.name.clone())));
             for fact in node.copies.iter().filter(|fact| apps.contains(&fact.replica.app)) {
-                if !is_gossiped {
+                if view.is_private() {
+                    self.private.entry(fact.replica.app).or_default().insert(view.cluster.clone());
+                } else if !is_gossiped {
                     self.unmetered
                         .entry(fact.replica.app)
                         .or_default()
@@ -138,6 +145,7 @@ impl Copies {
         EnergyView {
             used: used.map(|(source, energy)| UsedEnergy { source: *source, microjoules: *energy }).collect(),
             unknown_on: self.unmetered.get(&app).into_iter().flatten().cloned().collect(),
+            private_in: self.private.get(&app).into_iter().flatten().cloned().collect(),
             services: self.services.get(&app).cloned().unwrap_or_default(),
             last_day: None,
         }

@@ -128,6 +128,7 @@ impl MemberFleet {
             }
         }
         checks.extend(self.stuck_findings(filter).await);
+        checks.extend(self.privacy_checks(filter).await);
         DoctorView { now: wall_now(), hubs: self.hub_addresses(), checks, warnings }
     }
 

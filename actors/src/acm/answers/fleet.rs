@@ -536,6 +536,10 @@ impl Fleet for MemberFleet {
         crate::acm::access::endpoints(&self.member.shared_state)
     }
 
+    async fn privacy(&self, filter: Filter) -> codeco_protocol::api::PrivacyView {
+        self.privacy_now(&filter).await
+    }
+
     fn rules(&self) -> RulesView {
         self.rules_now()
     }

@@ -17,6 +17,7 @@
 //! | `batches` | applying several applications in one request |
 //! | `runs` | the list of the runs of jobs, and orders for them |
 //! | `usage` | the live use of copies, services and nodes |
+//! | `privacy` | private clusters, and what leaves them |
 //! | `recommending` | learned weeks, and the requests that they suggest |
 //! | `homes` | the home of a name, and taking an application over |
 //! | `copies` | the copies that nodes report |
@@ -73,6 +74,7 @@ mod node_views;
 mod overrides;
 mod pinning;
 mod planning;
+mod privacy;
 mod quotas;
 mod reasons;
 mod rebalancing;
@@ -107,4 +109,4 @@ pub(super) use fleet::error;
 pub use lost_nodes::answer_lost_nodes;
 pub(super) use naming::display_name;
 pub use replica_views::{ASKING_FOR_BIDS, NODE_NOT_HEARD};
-pub(super) use site_report::site_page;
+pub(super) use site_report::{reduce_site_page, site_page};

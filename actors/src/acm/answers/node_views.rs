@@ -17,6 +17,7 @@ use codeco_protocol::messages::NodeFacts;
 use codeco_protocol::resources::{PODS, Resources};
 use codeco_protocol::units::{BootTime, Micros, WallTime};
 
+use super::privacy::private_condition;
 use super::views::count;
 use crate::acm::directory::own_node_view;
 use crate::acm::managed_clusters::ManagedClusters;
@@ -109,6 +110,11 @@ pub(super) fn node_view(shared_state: &SharedState, view: &View, now: BootTime) 
     conditions.extend(super::certs::conditions(shared_state, view));
     conditions.extend(facts.and_then(|facts| maintenance_condition(facts, &cluster, member.started)));
     conditions.extend(facts.and_then(|facts| full_condition(facts, member.started)));
+    conditions.extend(private_condition(view));
+    let mut fact_views = crate::mdm::fact_views(view, now);
+    if shared_state.is_kept_out_by(view) {
+        crate::mdm::hide_measurements(&mut fact_views);
+    }
     let rules = shared_state.router.rules.get().filter(|rules| !rules.compliance.is_empty());
     Some(NodeView {
         name,
@@ -128,7 +134,7 @@ pub(super) fn node_view(shared_state: &SharedState, view: &View, now: BootTime) 
         age_ms,
         conditions,
         labels: facts.map(|facts| facts.labels.iter().cloned().collect()).unwrap_or_default(),
-        facts: crate::mdm::fact_views(view, now),
+        facts: fact_views,
         claims: view.claims().map(Vec::from_iter),
         compliance: rules.zip(facts).map(|(rules, facts)| ComplianceView::of(&rules.compliance, facts)),
     })
@@ -236,6 +242,7 @@ pub(super) fn cluster_views(
                         .brake()
                         .map(|brake| brake_condition(&fact.cluster, brake))
                         .into_iter()
+                        .chain(private_condition(view))
                         .collect(),
                     labels: fact.labels.iter().cloned().collect(),
                     energy: None,

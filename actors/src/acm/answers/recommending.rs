@@ -17,6 +17,7 @@ use futures::future::join_all;
 
 use super::fleet::MemberFleet;
 use super::listing::{limit_of, position_of, token};
+use super::privacy::private_warning;
 use super::views::AppSnapshot;
 use crate::pdlc::usage::{Learner, ask_profiles};
 use crate::pdlc::views::model_views;
@@ -36,11 +37,15 @@ impl MemberFleet {
         apps.retain(|snapshot| !snapshot.app.deleting);
         let profiles = self.profiles_of(&apps, filter, &mut warnings).await;
         let now = wall_now();
+        let closed = self.closed_clusters();
         let mut views = Vec::new();
         for AppSnapshot { app, .. } in &apps {
             views.extend(app.spec.services.iter().map(|service| {
                 let profile = profiles.get(&ServiceKey::of(&service.spec, &service.name));
-                recommendation(service, app.count_wanted(service), profile.map(Arc::as_ref), now)
+                let view = recommendation(service, app.count_wanted(service), profile.map(Arc::as_ref), now);
+                let replicas = app.replicas.iter().filter(|((name, _), _)| *name == service.name);
+                let clusters = replicas.filter_map(|(_, it)| Some(&it.mandate.as_ref()?.cluster));
+                with_privacy(view, clusters.filter(|cluster| closed.contains(cluster)).cloned().collect())
             }));
         }
         let sizes: Vec<Use> =
@@ -74,8 +79,9 @@ impl MemberFleet {
             return profiles;
         }
         let replicas = apps.iter().flat_map(|snapshot| snapshot.app.replicas.values());
-        let clusters: BTreeSet<&ClusterName> =
-            replicas.filter_map(|it| Some(&it.mandate.as_ref()?.cluster)).collect();
+        let closed = self.closed_clusters();
+        let clusters = replicas.filter_map(|it| Some(&it.mandate.as_ref()?.cluster));
+        let clusters: BTreeSet<&ClusterName> = clusters.filter(|cluster| !closed.contains(cluster)).collect();
         let answers = join_all(clusters.iter().map(|cluster| self.profiles_of_lead(cluster, filter))).await;
         let now = wall_now();
         for (cluster, answer) in clusters.into_iter().zip(answers) {
@@ -140,6 +146,17 @@ impl MemberFleet {
     }
 }
 
+/// Says that the measurements of these clusters are missing, in place of a promise that they will arrive.
+fn with_privacy(mut view: RecommendationView, private: BTreeSet<ClusterName>) -> RecommendationView {
+    if let Some(note) = private_warning(&private) {
+        if view.week.is_none() {
+            view.notes.clear();
+        }
+        view.notes.push(note);
+    }
+    RecommendationView { private_in: Vec::from_iter(private), ..view }
+}
+
 /// Returns `true` if some nodes are known, and none of their `sizes` holds `request`.
 fn exceeds_all(request: Use, sizes: &[Use]) -> bool {
     !sizes.is_empty() && sizes.iter().all(|size| request.cpu > size.cpu || request.memory > size.memory)
@@ -177,6 +194,7 @@ fn recommendation(
         frees: Use::default(),
         adds: Use::default(),
         week: None,
+        private_in: Vec::new(),
         notes: Vec::new(),
     };
     let Some((profile, week)) = profile.and_then(|profile| Some((profile, profile.week(now)?))) else {

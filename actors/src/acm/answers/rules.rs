@@ -144,7 +144,7 @@ impl MemberFleet {
         (older > 0 && rules.is_unknown_to_0_2_0()).then(|| {
             format!(
                 "{older} members of an earlier version cannot read compliance, maxQosClass, quota, objectKinds, \
-                 releasedChannels, trustedClients and assumeEmailVerified, and keep their present rules until \
+                 private, releasedChannels, trustedClients and assumeEmailVerified, and keep their present rules until \
                  they are upgraded"
             )
         })

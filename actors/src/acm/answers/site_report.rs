@@ -169,6 +169,16 @@ pub(in crate::acm) fn site_page(
     wire::encode(&SitePage { report, copies }).map_err(|error| error.to_string())
 }
 
+/// Takes the measurements out of an encoded page, for a member outside a private cluster.
+pub(in crate::acm) fn reduce_site_page(encoded: &[u8]) -> Result<Vec<u8>, String> {
+    let page: SitePage = wire::decode(encoded).map_err(|error| error.to_string())?;
+    let mut report: SiteReport = serde_json::from_slice(&page.report).map_err(|error| error.to_string())?;
+    report.cluster.iter_mut().for_each(|cluster| cluster.energy = None);
+    report.nodes.iter_mut().for_each(|node| crate::mdm::hide_measurements(&mut node.view.facts));
+    let report = serde_json::to_vec(&report).map_err(|error| error.to_string())?;
+    wire::encode(&SitePage { report, ..page }).map_err(|error| error.to_string())
+}
+
 async fn ask_page(
     shared_state: &SharedState,
     route: &[MemberId],

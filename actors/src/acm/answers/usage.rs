@@ -15,6 +15,7 @@ use codeco_protocol::usage::{CopyUsage, UsageReport, Use};
 use futures::future::{join, join_all};
 
 use super::fleet::MemberFleet;
+use super::privacy::private_warning;
 use super::silence::failure_warning;
 
 /// Maximum number of replicas that are looked for in the reports.
@@ -102,6 +103,8 @@ impl MemberFleet {
         let involved = self.clusters_involved(filter).await;
         let (mut nodes, mut warnings) = self.nodes_of_fleet(filter, involved.as_ref()).await;
         NodeView::drop_predecessors(&mut nodes);
+        let private = self.drop_private(&mut nodes);
+        warnings.extend(private_warning(&private));
         warnings.extend(self.drop_silent(filter, &mut nodes).await);
         let answers = join_all(nodes.iter().map(|node| self.usage_report(node, filter)));
         let first_page = Filter { limit: Some(REPLICAS_CHECKED_MAX), continue_from: None, ..filter.clone() };
@@ -124,7 +127,12 @@ impl MemberFleet {
             }
         }
         let missing = match replicas {
-            Ok(replicas) => missing_warning(&unreported(&replicas.items, &reports.by_node)),
+            Ok(mut replicas) => {
+                replicas
+                    .items
+                    .retain(|it| it.cluster.as_ref().is_none_or(|cluster| !private.contains(cluster)));
+                missing_warning(&unreported(&replicas.items, &reports.by_node))
+            }
             Err(error) => Some(format!("replicas may be missing: {}", error.body.message)),
         };
         reports.warnings.extend(missing);

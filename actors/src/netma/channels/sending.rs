@@ -345,6 +345,7 @@ impl Channels {
             assured: route.outlet.rate,
             status: receivers.iter().map(|it| it.status).min().unwrap_or(TrafficStatus::NoReceiver),
             receivers,
+            private: false,
             connections: Arc::strong_count(&route.open) as u64 - 1,
             failed: 0,
             refused: 0,

@@ -13,7 +13,7 @@ use codeco_fabric::supervision::{ChildSpec, loop_child};
 use codeco_learning::usage::{Book, Outbox, Pace, Reader, Revision, Round};
 use codeco_protocol::ids::MemberId;
 use codeco_protocol::units::{BootTime, WallTime};
-use codeco_protocol::usage::ServiceKey;
+use codeco_protocol::usage::{ProfileBatch, ServiceKey};
 use codeco_transport::PeerConnection;
 use futures::future::join_all;
 
@@ -46,6 +46,8 @@ struct Addressee {
     id: MemberId,
     started: Option<WallTime>,
     reader: Reader,
+    /// True if it gets only wishes. Once the cluster opens, it is a new reader and gets all profiles.
+    is_kept_out: bool,
 }
 
 #[derive(Clone)]
@@ -106,6 +108,7 @@ impl Sharing {
         let shared_state = &self.member.shared_state;
         let Some(lead) = self.watcher.lead() else { return BTreeSet::new() };
         let is_leading = lead == shared_state.own.id;
+        let is_closed = shared_state.privacy().is_closed();
         let links = shared_state.links();
         let is_neighbour = |link: &PeerConnection| {
             link.identity().cluster() == shared_state.own.cluster() && has_learner(link)
@@ -120,7 +123,13 @@ impl Sharing {
                 readers.extend(hubs.map(|view| (view.identity.id, Reader::Hub)));
             }
             let started = |id| Some(views.get(id)?.member()?.started);
-            readers.into_iter().map(|(id, reader)| Addressee { id, started: started(id), reader }).collect()
+            let addressee = |(id, reader)| Addressee {
+                id,
+                started: started(id),
+                reader,
+                is_kept_out: is_closed && reader == Reader::Hub,
+            };
+            readers.into_iter().map(addressee).collect()
         })
     }
 
@@ -183,7 +192,18 @@ async fn send_to(
             break;
         }
         let batch = learner.read(|book| outbox.next_batch(book, wall_now()))?;
-        match share(&link, &batch).await {
+        let wishes;
+        let sent = if member.shared_state.is_closed_to(link.identity()) {
+            wishes = ProfileBatch { wanted: batch.wanted.clone(), ..ProfileBatch::default() };
+            &wishes
+        } else {
+            &batch
+        };
+        if sent.wanted.is_empty() && sent.profiles.is_empty() {
+            outbox.on_taken();
+            continue;
+        }
+        match share(&link, sent).await {
             Ok(answer) => {
                 outbox.on_taken();
                 learner.join(member, &member.shared_state.name_of(link.identity().id), &answer.profiles);

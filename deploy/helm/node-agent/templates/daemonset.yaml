@@ -86,6 +86,10 @@ spec:
             - name: CODECO_EXTERNAL_GUARD
               value: "true"
             {{- end }}
+            {{- with .Values.privacy }}
+            - name: CODECO_PRIVACY
+              value: {{ . | quote }}
+            {{- end }}
             {{- if ne (toString .Values.placeholders) "false" }}
             - name: CODECO_PLACEHOLDER_CLASS
               value: codeco-placeholder

@@ -60,6 +60,9 @@ pub fn grounds(decision: &DecisionView) -> String {
             (false, Some(_)) => format!("no {noun} was chosen, though some passed the filters"),
         };
     };
+    if decision.private {
+        return "its scores are private".to_owned();
+    }
     let Some(second) = runner_up(decision) else {
         let others = match &decision.filters[..] {
             [only] if decision.left_out == 0 => format!("; the others: {}", only.reason),

@@ -23,6 +23,7 @@ use super::request::{Point, encode, points_of};
 use super::server::Server;
 use crate::clock::{boot_now, wall_now};
 use crate::evidence::NewEvent;
+use crate::privacy::Standing;
 use crate::process::{ConfigError, Member, Metric, MetricSpec, Samples, catalog, periodic_child};
 use crate::supervision::{ChildSpec, Policy};
 
@@ -163,6 +164,12 @@ fn choose(metrics: &[Metric], chosen: &[String], common: &Labels) -> (Vec<(Label
     let left_out = series.len().saturating_sub(SERIES_MAX);
     series.truncate(SERIES_MAX);
     (series, left_out)
+}
+
+/// Returns the metrics that may leave the cluster: of a private one, only those that its gossip tells anyway.
+fn within_privacy(mut metrics: Vec<Metric>, standing: Standing) -> Vec<Metric> {
+    metrics.retain(|metric| standing == Standing::Open || catalog::OF_A_PRIVATE_SITE.contains(&metric.spec));
+    metrics
 }
 
 /// Returns the start of the interval that contains `now`, if it has no row yet.
@@ -376,6 +383,8 @@ impl RemoteWrite {
     ) -> [ChildSpec; 2] {
         // An agent has one writer, so a second call has nothing to add.
         let _ = member.components.get::<OwnWriter>().0.set(Arc::clone(self));
+        let router = Arc::clone(&member.shared_state.router);
+        let samples: Samples = Arc::new(move || within_privacy(samples(), router.privacy.standing()));
         let sample: Step = Arc::new(move |writer, office| writer.sample(wall_now(), office, &samples));
         let send: Step = Arc::new(|writer, office| writer.send(&boot_now, office).into_iter().collect());
         [("sampler", sample), ("remote-write", send)].map(|(name, step)| {
@@ -383,6 +392,9 @@ impl RemoteWrite {
             let work = move || {
                 let (writer, step, member) = (Arc::clone(&writer), Arc::clone(&step), Arc::clone(&member));
                 let blocking = move || {
+                    if member.shared_state.privacy().standing() == Standing::Undecided {
+                        return;
+                    }
                     let office = if member.is_lead() { Office::Lead } else { Office::Other };
                     for notice in step(&writer, office) {
                         record(&member, &notice);

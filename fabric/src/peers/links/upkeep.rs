@@ -63,6 +63,7 @@ impl LinksActor {
         let alive = if state.membership.is_cut_off() { Vec::new() } else { state.membership.living_since() };
         let is_crowded = self.observe_crowd(now, &alive, state);
         self.shared_state.refresh(now, now + INTERVAL_MAX + INTERVAL_BUSY, alive);
+        self.shared_state.review_privacy();
         self.shared_state.update_readers(self.config.observer.lead());
         if self.shared_state.own.is_hub() {
             let leads = self.shared_state.with_views(Views::leads);

@@ -138,6 +138,8 @@ pub struct AgentConfig {
     pub membership: RingConfig,
     /// Load forecasting mode.
     pub learning: Learning,
+    /// The site's own setting of privacy.
+    pub privacy: Option<codeco_fabric::privacy::Setting>,
     /// Length of one step of the load history, in milliseconds.
     pub load_step_ms: u32,
     /// Length of an hour in usage profiles, in milliseconds.
@@ -269,6 +271,7 @@ impl AgentOptions {
             stop_workloads_on_exit: self.stop_workloads_on_exit,
             membership: self.profile.unwrap_or_default().config(),
             learning: self.learning.unwrap_or_default(),
+            privacy: self.privacy,
             load_step_ms: load_step_ms(self.load_step_ms)?,
             usage_hour_ms: codeco_fabric::process::usage_hour_ms(self.usage_hour_ms)?,
             warnings: self.warnings(load_replay.as_deref()),

@@ -382,6 +382,10 @@ pub struct AgentOptions {
     /// deciding by them [default: on].
     #[arg(long, env = "CODECO_LEARNING")]
     pub learning: Option<Learning>,
+    /// `private` keeps the cluster's load, energy and use inside it, whatever the fleet's rules say. One agent with it
+    /// is enough: the others take it over, until all have `open` [default: as the cluster's other agents].
+    #[arg(long, env = "CODECO_PRIVACY")]
+    pub privacy: Option<codeco_fabric::privacy::Setting>,
     /// Length of one step of the load history, in milliseconds. Must be a multiple of 60 and the same on all
     /// members [default: 300000].
     #[arg(long, env = "CODECO_LOAD_STEP_MS", value_parser = span::millis::<u32>)]

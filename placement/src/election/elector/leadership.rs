@@ -291,6 +291,7 @@ impl Elector {
         self.lead.set_own_lease(leadership.decides_until());
         self.lead.set_presence(self.presence.clone());
         self.lead.set_fleet_rules(self.fleet_rules.clone());
+        self.lead.set_private(self.is_private);
         self.lead.set_borders(std::sync::Arc::clone(&self.borders));
         self.lead.set_weeks(self.weeks.clone());
         self.lead.set_claims(std::sync::Arc::clone(&self.claims));

@@ -134,6 +134,8 @@ pub enum ElectorInput {
     Presence(Presence),
     /// The fleet's rules, for the lead.
     Rules(Option<std::sync::Arc<codeco_protocol::api::FleetRules>>),
+    /// True if the cluster's measurements must stay in it, for the lead.
+    Private(bool),
     /// The regions of the classes of sources, for the lead.
     Borders(std::sync::Arc<codeco_protocol::sources::residency::Borders>),
     /// The claims that the nodes report, for the lead.
@@ -234,6 +236,7 @@ pub struct Elector {
     warm: bool,
     presence: Presence,
     fleet_rules: Option<std::sync::Arc<codeco_protocol::api::FleetRules>>,
+    is_private: bool,
     borders: std::sync::Arc<codeco_protocol::sources::residency::Borders>,
     claims: crate::lead::ClaimsByNode,
     sources: std::sync::Arc<crate::sources::SourceBook>,
@@ -285,6 +288,7 @@ impl Elector {
             warm: false,
             presence: Presence::default(),
             fleet_rules: None,
+            is_private: false,
             borders: std::sync::Arc::default(),
             claims: Default::default(),
             sources: Default::default(),
@@ -339,6 +343,10 @@ impl Elector {
             ElectorInput::Impose { version, term } => self.impose(now, version, term, out),
             ElectorInput::Presence(presence) => self.set_presence(now, presence),
             ElectorInput::Rules(rules) => self.fleet_rules = rules,
+            ElectorInput::Private(is_private) => {
+                self.is_private = is_private;
+                self.lead.set_private(is_private);
+            }
             ElectorInput::Borders(borders) => self.borders = borders,
             ElectorInput::Claims(claims) => self.claims = claims,
             ElectorInput::Sources(nodes) => {

@@ -192,6 +192,9 @@ pub struct EnergyView {
     /// bound.
     #[serde(default)]
     pub unknown_on: Vec<String>,
+    /// Private clusters that run the application. If there are any, the total is a lower bound.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub private_in: Vec<ClusterName>,
     /// Energy and carbon by service.
     #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
     pub services: std::collections::BTreeMap<String, Consumption>,
@@ -221,13 +224,14 @@ pub struct UsedEnergy {
 }
 
 impl fmt::Display for EnergyView {
-    /// Formats as `12.3 kJ`, as `at least 12.3 kJ` if some node has no measurement, or as `unknown`.
+    /// Formats as `12.3 kJ`, as `at least 12.3 kJ` if some node has no measurement, as `private`, or as `unknown`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.used.is_empty() {
-            return f.write_str("unknown");
+            return f.write_str(if self.private_in.is_empty() { "unknown" } else { "private" });
         }
+        let is_whole = self.unknown_on.is_empty() && self.private_in.is_empty();
         let all: MicroJoules = self.used.iter().map(|used| used.microjoules).sum();
-        write!(f, "{}{all}", if self.unknown_on.is_empty() { "" } else { "at least " })
+        write!(f, "{}{all}", if is_whole { "" } else { "at least " })
     }
 }
 

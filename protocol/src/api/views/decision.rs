@@ -276,6 +276,9 @@ pub struct DecisionView {
     /// The numbers of candidates at each stage, including those that `candidates` leaves out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub counts: Option<CandidateCounts>,
+    /// True if the cluster is private, and has kept the candidates with scores to itself.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub private: bool,
     /// Number of candidates that this record has dropped to stay small.
     #[serde(default, skip_serializing_if = "super::app::is_zero")]
     pub left_out: u32,
@@ -378,6 +381,7 @@ mod tests {
             member: None,
             counts: None,
             left_out: 0,
+            private: false,
             asked_at: None,
             committed_at: None,
             ready_at: None,

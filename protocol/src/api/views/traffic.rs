@@ -59,6 +59,9 @@ pub struct TrafficView {
     pub status: TrafficStatus,
     /// The nearest receivers.
     pub receivers: Vec<ReceiverView>,
+    /// True if the sender's cluster is private. The counts are then unknown, and `Idle` also stands for `Up`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub private: bool,
     /// Open connections and UDP flows.
     pub connections: u64,
     /// Connections and UDP flows that were refused, reached no receiver or were broken off.

@@ -158,6 +158,9 @@ pub struct RecommendationView {
     /// The learned week. Absent if nothing was measured within the last one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub week: Option<WeekView>,
+    /// Private clusters that run the service. Their measurements are not in the week.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub private_in: Vec<crate::ids::ClusterName>,
     /// Sentences that qualify the advice, or say why there is none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,

@@ -1,0 +1,266 @@
+//! The border of a private cluster for inspection requests: the topic of each, and the answer that a member outside
+//! gets.
+
+use codeco_api::reasons::NodeVerdicts;
+use codeco_fabric::peers::{ActorRequest, InspectReply, InspectRequest, SharedState};
+use codeco_fabric::privacy::Standing;
+use codeco_protocol::api::{
+    CheckUp, DecisionLevel, DecisionView, EventView, ReceiverView, TrafficStatus, TrafficView,
+};
+use codeco_protocol::ids::MemberId;
+use codeco_protocol::privacy::{Fate, Topic, without_figures};
+use codeco_protocol::wire;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::answers::reduce_site_page;
+use super::channel_losses::CHECK_PREFIX;
+
+/// The events whose mere times tell of the load.
+const EVENTS_KEPT_INSIDE: [&str; 3] = ["PromiseLowered", "PromiseRaised", "PromiseRestored"];
+/// The events whose words or counts are measurements, also without their figures.
+const EVENTS_OF_MEASUREMENTS: [&str; 5] =
+    ["NeedsRoom", "ChannelDropped", "ChannelFailed", "ChannelRefused", "ChannelForbidden"];
+
+/// Returns the topic of the answer to a request.
+fn topic(request: &InspectRequest) -> Topic {
+    use InspectRequest as R;
+    match request {
+        R::Runs(..) | R::Changes(_) => Topic::Placement,
+        R::Apps(_) | R::Parcel(_) => Topic::Applications,
+        R::LostNodes | R::Life | R::Actor(ActorRequest::Hubs) => Topic::Members,
+        R::Links | R::Measure(_) => Topic::Links,
+        R::Panic { .. }
+        | R::Renew { .. }
+        | R::Fault(_)
+        | R::Maintenance(_)
+        | R::Unenrol { .. }
+        | R::Forget(_)
+        | R::ReplaceElectorate { .. }
+        | R::Trust
+        | R::ReleaseBrake
+        | R::Leave
+        | R::Rules
+        | R::Classes
+        | R::Audit(_)
+        | R::Delete(..)
+        | R::Home(_)
+        | R::StandingToken { .. }
+        | R::KeepEvents(_)
+        | R::Actor(ActorRequest::Restart(_)) => Topic::Orders,
+        // The requests inside these two count by themselves.
+        R::ForPerson { .. } | R::PassOn { .. } => Topic::Orders,
+        R::Logs { .. } | R::FollowLogs { .. } | R::Exec(..) => Topic::Output,
+        R::Site(_) => Topic::Room,
+        R::JudgeNodes(_) => Topic::Bids,
+        R::Decisions(_) | R::Choices(_) => Topic::Decisions,
+        R::Events | R::SelectEvents(_) => Topic::Events,
+        R::Channels => Topic::Channels,
+        R::Doctor => Topic::Health,
+        R::Usage(..) => Topic::Use,
+        R::Profiles { .. } | R::ShareProfiles(_) => Topic::Profiles,
+        R::Shadow | R::Rebalance { .. } => Topic::Plans,
+        R::Actors | R::Actor(ActorRequest::Digest | ActorRequest::Tree) => Topic::Actors,
+    }
+}
+
+/// Returns `true` if the last member of `route` would take a passed request for one of its own cluster. A hop that
+/// is not known here may be such a member.
+fn stays_in_cluster(shared_state: &SharedState, route: &[MemberId]) -> bool {
+    let own = shared_state.own.cluster();
+    shared_state.with_views(|views| {
+        !route.iter().any(|hop| views.get(*hop).is_some_and(|view| view.identity.cluster() != own))
+    })
+}
+
+/// The way of one answer out of a private cluster.
+pub(super) struct Exit {
+    topic: Topic,
+    /// True if the answer is the encoded reply of another member of the cluster.
+    is_passed_on: bool,
+}
+
+impl Exit {
+    /// Returns the way for the answer to a request from outside.
+    pub(super) fn of(shared_state: &SharedState, request: &InspectRequest) -> Result<Self, String> {
+        match request {
+            InspectRequest::PassOn { route, request } if stays_in_cluster(shared_state, route) => {
+                let inner = wire::decode(request).map_err(|error| error.to_string())?;
+                Ok(Self { topic: topic(&inner), is_passed_on: true })
+            }
+            request => Ok(Self { topic: topic(request), is_passed_on: false }),
+        }
+    }
+
+    /// Returns the whole answer, if the request must not be carried out.
+    pub(super) fn refusal(&self, shared_state: &SharedState) -> Option<Result<Vec<u8>, String>> {
+        if self.topic.fate() != Fate::Stays {
+            return None;
+        }
+        let why = match shared_state.privacy().standing() {
+            Standing::Undecided => {
+                "it has just started, and does not know yet whether its cluster is private"
+            }
+            _ => "its cluster is private, and shows this only through the API of its own agents",
+        };
+        Some(self.wrap(Err(why.to_owned())))
+    }
+
+    /// Returns the part of an answer that may leave.
+    pub(super) fn reduce(&self, answer: Vec<u8>) -> Result<Vec<u8>, String> {
+        if !self.is_passed_on {
+            return reduce(self.topic, answer);
+        }
+        let InspectReply(answer) = wire::decode(&answer).map_err(|error| error.to_string())?;
+        self.wrap(answer.and_then(|answer| reduce(self.topic, answer)))
+    }
+
+    fn wrap(&self, answer: Result<Vec<u8>, String>) -> Result<Vec<u8>, String> {
+        if self.is_passed_on {
+            wire::encode(&InspectReply(answer)).map_err(|error| error.to_string())
+        } else {
+            answer
+        }
+    }
+}
+
+fn reduce(topic: Topic, answer: Vec<u8>) -> Result<Vec<u8>, String> {
+    match (topic.fate(), topic) {
+        (Fate::Leaves | Fate::Masked, _) => Ok(answer),
+        (Fate::Reduced, Topic::Room) => reduce_site_page(&answer),
+        (Fate::Reduced, Topic::Bids) => rewrite(&answer, reduce_verdicts),
+        (Fate::Reduced, Topic::Decisions) => {
+            rewrite(&answer, |all: &mut Vec<DecisionView>| all.iter_mut().for_each(reduce_decision))
+        }
+        (Fate::Reduced, Topic::Events) => rewrite(&answer, reduce_events),
+        (Fate::Reduced, Topic::Channels) => {
+            rewrite(&answer, |all: &mut Vec<TrafficView>| all.iter_mut().for_each(reduce_channel))
+        }
+        (Fate::Reduced, Topic::Health) => rewrite(&answer, reduce_checks),
+        (Fate::Reduced | Fate::Stays, _) => Err("its cluster is private".to_owned()),
+    }
+}
+
+/// Changes an answer in JSON. Fields that this version does not know are lost on the way, as they must be.
+fn rewrite<T: Serialize + DeserializeOwned>(
+    answer: &[u8],
+    change: impl FnOnce(&mut T),
+) -> Result<Vec<u8>, String> {
+    let mut value = serde_json::from_slice(answer).map_err(|_| "its answer cannot be checked for privacy")?;
+    change(&mut value);
+    serde_json::to_vec(&value).map_err(|error| error.to_string())
+}
+
+fn hide(text: &mut String) {
+    *text = without_figures(text);
+}
+
+fn reduce_verdicts(verdicts: &mut NodeVerdicts) {
+    verdicts.nodes.iter_mut().flat_map(|node| &mut node.reasons).for_each(hide);
+}
+
+/// A choice of cluster rests on bids, which are reduced already.
+fn reduce_decision(decision: &mut DecisionView) {
+    decision.usage.clear();
+    if decision.level == DecisionLevel::Cluster {
+        return;
+    }
+    decision.private = true;
+    decision.runner_up = None;
+    decision.footprint_of_latency = None;
+    decision.inputs.clear();
+    decision.candidates.retain(|candidate| candidate.total.is_none());
+    for candidate in &mut decision.candidates {
+        candidate.parts.clear();
+        candidate.figures = None;
+        candidate.filtered_by.iter_mut().chain(&mut candidate.failed_filters).for_each(hide);
+    }
+    decision.filters.iter_mut().for_each(|filter| hide(&mut filter.reason));
+    if let Some((chosen, (cause, _))) = decision.chosen.as_ref().zip(decision.reason.split_once(": ")) {
+        decision.reason = format!("{cause}: chose {chosen}, by scores that are private");
+    }
+    hide(&mut decision.reason);
+}
+
+fn reduce_events(events: &mut Vec<EventView>) {
+    events.retain(|event| !EVENTS_KEPT_INSIDE.contains(&event.reason.as_str()));
+    for event in events {
+        if EVENTS_OF_MEASUREMENTS.contains(&event.reason.as_str()) {
+            event.count = 1;
+            event.at = event.first_at;
+        }
+        hide(&mut event.message);
+    }
+}
+
+/// `Up` and the round trips tell of recent connections, so a channel that works counts as `Idle`.
+fn reduce_channel(channel: &mut TrafficView) {
+    let quiet = |status| if status == TrafficStatus::Up { TrafficStatus::Idle } else { status };
+    let receiver = |it: &ReceiverView| ReceiverView {
+        node: it.node.clone(),
+        status: quiet(it.status),
+        via: None,
+        rtt_us: None,
+    };
+    *channel = TrafficView {
+        private: true,
+        status: quiet(channel.status),
+        receivers: channel.receivers.iter().map(receiver).collect(),
+        connections: 0,
+        problem: channel.problem.as_deref().map(without_figures),
+        ..channel.clone().without_counts()
+    };
+}
+
+fn reduce_checks(check_up: &mut CheckUp) {
+    let of_channels = check_up.checks.iter_mut().filter(|check| check.check.starts_with(CHECK_PREFIX));
+    of_channels.for_each(|check| hide(&mut check.found));
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn reduced(request: &InspectRequest, answer: &Value) -> Value {
+        serde_json::from_slice(&reduce(topic(request), answer.to_string().into_bytes()).unwrap()).unwrap()
+    }
+
+    #[test]
+    fn decision_keeps_its_choice_and_its_filters_and_no_amount() {
+        let part = json!({"name": "load", "raw": 731, "unit": "", "normalized": 731, "weight": 1, "contribution": 731});
+        let decision = json!({
+            "id": "00000000-0000-0000-0000-000000000001", "at": 1, "level": "Node", "app": "shop", "namespace": "a",
+            "service": "web", "index": 0, "action": "place", "policy": "p", "profile": "Cost", "chosen": "node-1",
+            "reason": "new: chose node-1, 731m at its peak", "usage": ["it uses 731m on Monday"], "later": 731,
+            "filters": [{"reason": "wants 731m", "count": 1}],
+            "candidates": [{"name": "node-1", "total": 731, "parts": [part]}, {"name": "node-2", "filteredBy": "731m"}],
+        });
+        let left = &reduced(&InspectRequest::Decisions(None), &json!([decision]))[0];
+        assert!(!left.to_string().contains("731") && !left.to_string().contains("Monday"), "{left}");
+        assert_eq!(left["reason"], "new: chose node-1, by scores that are private");
+        assert_eq!((&left["private"], &left["candidates"][0]["name"]), (&json!(true), &json!("node-2")));
+    }
+
+    #[test]
+    fn events_and_channels_lose_their_counts() {
+        let event = |reason: &str| {
+            json!({
+                "at": 731, "firstAt": 1, "type": "Normal", "reason": reason, "member": "n", "count": 731,
+                "object": {"kind": "Replica", "name": "a/b-0"}, "message": "731 datagrams",
+            })
+        };
+        let events =
+            reduced(&InspectRequest::Events, &json!([event("PromiseRaised"), event("ChannelDropped")]));
+        assert!(events.as_array().unwrap().len() == 1 && !events.to_string().contains("731"), "{events}");
+        let channel = json!({
+            "namespace": "a", "app": "b", "name": "c", "from": "d", "node": "e/n", "to": "b/f:80", "status": "Up",
+            "receivers": [{"node": "e/m", "status": "Up", "rttUs": 731}], "connections": 731, "failed": 731,
+            "dropped": 731, "sent": 731, "received": 731, "problem": "731 were lost",
+        });
+        let channels = reduced(&InspectRequest::Channels, &json!([channel])).to_string();
+        assert!(!channels.contains("731") && !channels.contains("Up"), "{channels}");
+        assert!(channels.contains("\"private\":true"), "{channels}");
+    }
+}
