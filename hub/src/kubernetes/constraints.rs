@@ -64,6 +64,9 @@ fn constrain_rules(rules: &mut Value) {
     rules["x-kubernetes-validations"] = json!([{
         "rule": "!has(self.replicas) || !has(self.each) || self.each == ''",
         "message": "expected either replicas or each: with each, the matching nodes or clusters decide the number",
+    }, {
+        "rule": "!has(self.replicas) || !has(self.autoscale)",
+        "message": "expected either replicas or autoscale: with autoscale, the load decides the number",
     }]);
     let fields = &mut rules["properties"];
     fields["replicas"]["maximum"] = REPLICAS_PER_SERVICE_MAX.into();

@@ -113,6 +113,7 @@ pub fn codeco_app() -> Value {
     ]);
     let mut definition = definition(&names, &columns, &spec, &status);
     definition["spec"]["names"]["categories"] = json!(["all"]);
+    definition["spec"]["versions"][0]["subresources"]["scale"] = super::scale::subresource();
     definition
 }
 

@@ -9,6 +9,7 @@
 //! ones |
 //! | `sources` | reads and watches the objects that travel with an application |
 //! | `objects`, `status`, `events` | writes to the API server |
+//! | `scale` | the subresource for `kubectl scale` and autoscalers |
 //! | `definitions`, `constraints` | the definition of the resource, and what the API server checks by it |
 
 mod claim;
@@ -18,6 +19,7 @@ pub mod definitions;
 mod events;
 mod judge;
 mod objects;
+mod scale;
 mod serving;
 mod signs;
 mod sources;

@@ -111,7 +111,7 @@ pub(super) async fn write_status(
     let mut status = serde_json::to_value(status).map_err(|error| error.to_string())?;
     // A merge patch removes a field only if it is an explicit null, so add one for each field that
     // serialization has omitted.
-    for field in ["errorMsg", "energy", "carbon"] {
+    for field in ["errorMsg", "energy", "carbon", "replicas", "selector"] {
         if status[field].is_null() {
             // Indexing yields null for a missing field; the assignment inserts that null.
             status[field] = Value::Null;

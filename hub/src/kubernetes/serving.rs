@@ -21,6 +21,7 @@ use super::controller::Server;
 use super::events::{AppEventRecorder, events_since, spec_warnings};
 use super::judge::{Judgement, Reason, Sight, Stage};
 use super::objects::{FINALIZER, REAPPLY, claim_object, manifest, remove_finalizer, write_status};
+use super::scale::Followers;
 use super::signs::is_about_objects;
 use super::sources::{SourceError, Sources, Watched};
 use super::status::{AppHealth, AppStatus, BYPASSED};
@@ -390,9 +391,16 @@ impl Round<'_> {
         judgement: &Judgement,
         listed: Option<Listed<'_>>,
     ) -> Result<(), String> {
-        let status = AppStatus::new(tracked.generation(), judgement, &rfc3339(wall_now()));
-        let Some(listed) = listed else { return self.write(tracked, status, &[]).await };
+        let mut status = AppStatus::new(tracked.generation(), judgement, &rfc3339(wall_now()));
+        let followers = Followers::of(&tracked.object.data["spec"]);
+        status.selector = followers.selector(tracked.object.metadata.name.as_deref().unwrap_or_default());
+        let Some(listed) = listed else {
+            // An autoscaler would read a missing number as zero.
+            status.replicas = tracked.written_status.as_ref().and_then(|written| written.replicas);
+            return self.write(tracked, status, &[]).await;
+        };
         let deliveries = self.deliveries(listed.app);
+        status.replicas = followers.replicas(listed.app, &deliveries);
         let status = status.with_replicas(&self.sight(tracked, listed, &deliveries));
         self.write(tracked, status, listed.replicas).await
     }

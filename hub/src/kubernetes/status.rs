@@ -55,6 +55,12 @@ pub struct AppStatus {
     /// Ready replicas out of the desired number, such as `2/3`.
     #[serde(default)]
     pub ready: String,
+    /// Replicas of each service that `spec.placement.replicas` counts, ready or not. Absent without such a service.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replicas: Option<u32>,
+    /// Label selector of the pods of those services, for autoscalers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub selector: Option<String>,
     /// Comma-separated list of the clusters that run its replicas.
     #[serde(default)]
     pub clusters: String,
@@ -146,6 +152,8 @@ impl AppStatus {
             error_msg,
             observed_generation: generation,
             ready: String::new(),
+            replicas: None,
+            selector: None,
             clusters: String::new(),
             energy: None,
             carbon: None,

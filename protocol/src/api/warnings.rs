@@ -49,7 +49,19 @@ impl CodecoApp {
             let named = |warning| format!("service {}: {warning}", service.service_name);
             all.into_iter().take(WARNINGS_MAX).map(named).collect::<Vec<_>>()
         };
-        self.spec.services.iter().flat_map(of_service).collect()
+        self.spec.services.iter().flat_map(of_service).chain(self.count_warning()).collect()
+    }
+
+    /// Warns of a number for all services that none of them takes, as after `kubectl scale`.
+    fn count_warning(&self) -> Option<String> {
+        let placement = self.spec.placement.as_ref().filter(|placement| placement.all.replicas.is_some())?;
+        let has_own = |service: &ServiceSpec| {
+            let own = placement.services.get(&service.service_name);
+            own.is_some_and(|own| own.replicas.is_some() || own.each.is_some() || own.autoscale.is_some())
+        };
+        let warning =
+            "placement.replicas has no effect: every service has its own replicas, each or autoscale";
+        self.spec.services.iter().all(has_own).then(|| warning.to_owned())
     }
 
     /// Warns of variables that 0.2.0 took for settings.
