@@ -10,7 +10,7 @@ use codeco_protocol::gossip::{
     AppFact, BrakeFact, ClusterFact, ElectorateFact, Fact, FactKey, ReplicaFact, ReplicaState, VoterFact,
 };
 use codeco_protocol::ids::{AppUid, ClusterName, NodeName, ReplicaId};
-use codeco_protocol::messages::{HeldPhase, NodeFacts, RunPhase};
+use codeco_protocol::messages::{HeldPhase, RunPhase};
 use codeco_protocol::resources::Resources;
 use codeco_protocol::token::{Epoch, Term, Token};
 use codeco_protocol::units::{BootTime, WallTime};

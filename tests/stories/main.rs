@@ -40,6 +40,7 @@ mod kubernetes_install;
 mod kubernetes_jobs;
 mod kubernetes_needs;
 mod kubernetes_pods;
+mod kubernetes_scale;
 mod kubernetes_scheduler;
 mod kubernetes_status;
 mod kubernetes_volumes;
@@ -53,6 +54,7 @@ mod netlab;
 mod objects;
 mod once;
 mod partition;
+mod privacy;
 mod reasons;
 mod rebalance;
 mod relay;
@@ -124,10 +126,12 @@ fn main() -> ExitCode {
             kubernetes_volumes::STORIES,
             kubernetes_needs::STORIES,
             kubernetes_pods::STORIES,
+            kubernetes_scale::STORIES,
             addresses::STORIES,
             relay::STORIES,
             learning::STORIES,
             usage::STORIES,
+            privacy::STORIES,
             kubernetes_examples::STORIES,
             kubernetes_guard::STORIES,
             kubernetes_scheduler::STORIES,

@@ -391,7 +391,7 @@ fn energy(energy: &EnergyView) -> String {
         parts.push(format!("unknown on {}", energy.unknown_on.join(", ")));
     }
     if !energy.private_in.is_empty() && !energy.used.is_empty() {
-        let clusters: Vec<&str> = energy.private_in.iter().map(|cluster| cluster.as_str()).collect();
+        let clusters: Vec<String> = energy.private_in.iter().map(ToString::to_string).collect();
         parts.push(format!("private in {}", clusters.join(", ")));
     }
     parts.retain(|part| !part.is_empty());

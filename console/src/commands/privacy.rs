@@ -3,6 +3,7 @@
 use clap::Args;
 use codeco_hub::fleet::Filter;
 use codeco_protocol::api::{ClusterPrivacy, PrivacyView, TopicView};
+use codeco_protocol::ids::NodeName;
 use codeco_protocol::privacy::Fate;
 
 use crate::failure::Failure;
@@ -52,7 +53,7 @@ fn cluster_row(privacy: &ClusterPrivacy) -> Vec<Cell> {
         (false, true) => "by the rules",
         (false, false) => "no",
     };
-    let open: Vec<&str> = privacy.open_nodes.iter().map(|node| node.as_str()).collect();
+    let open: Vec<&str> = privacy.open_nodes.iter().map(NodeName::as_str).collect();
     let open = (!open.is_empty()).then(|| open.join(","));
     vec![Cell::new(&privacy.cluster), Cell::new(setting), Cell::maybe(open.as_ref())]
 }

@@ -120,7 +120,7 @@ impl SharedState {
         };
         match signed {
             Some(fact) => self.sign_fact(key, fact),
-            None => drop(self.publish(|state| drop(state.remove(key)))),
+            None => _ = self.publish(|state| _ = state.remove(key)),
         }
         self.set_direct(direct, key, inside);
     }

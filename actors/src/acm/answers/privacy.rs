@@ -7,7 +7,7 @@ use codeco_membership::View;
 use codeco_protocol::api::{
     CheckView, ClusterPrivacy, Condition, ConditionStatus, NodeView, PRIVATE, PrivacyView, Verdict,
 };
-use codeco_protocol::ids::ClusterName;
+use codeco_protocol::ids::{ClusterName, NodeName};
 use codeco_protocol::privacy::{Grounds, Topic};
 
 use super::fleet::MemberFleet;
@@ -86,7 +86,7 @@ impl MemberFleet {
     /// Returns a check for each private cluster.
     pub(super) async fn privacy_checks(&self, filter: &Filter) -> Vec<CheckView> {
         let check = |privacy: &ClusterPrivacy| {
-            let open: Vec<&str> = privacy.open_nodes.iter().map(|node| node.as_str()).collect();
+            let open: Vec<&str> = privacy.open_nodes.iter().map(NodeName::as_str).collect();
             let (verdict, found) = match open[..] {
                 [] => (Verdict::Ok, "private: load, energy and use stay in the cluster".to_owned()),
                 _ => (Verdict::Failed, format!("private, but not on {}", open.join(", "))),

@@ -397,6 +397,40 @@ fn site_that_never_ran_a_service_bids_and_places_by_the_profile_of_its_home() {
 }
 
 #[test]
+fn private_lead_tells_the_same_room_and_scores_whatever_it_has_learned() {
+    let told = |is_private, millicores| {
+        let mut cluster = Cluster::new(&[N1]);
+        cluster.lead.set_private(is_private);
+        cluster.learn("s", &profile(168, |_| millicores));
+        let spec = asking(1_000, BY_USE);
+        cluster.place(&id("s", 0), spec.clone()).unwrap();
+        assert!(cluster.promise(&id("s", 0)).cpu < spec.resources.cpu, "it still admits by use");
+        let M::Offer { context, .. } = cluster.offer(&id("s", 1), spec.clone()) else { unreachable!() };
+        let demand = |index| Demand {
+            replica: id("s", index),
+            resources: spec.resources.clone(),
+            node_selector: Vec::new(),
+            rules: PlaceRules::default(),
+            has_fence_policy: false,
+        };
+        let by_service = [("s".to_owned(), ServiceUsage::new(&spec, None))].into();
+        let request = M::BidRequest { request: 1, context, demands: (1..6).map(demand).collect() };
+        let message = request.with_fields(Extensions::of(&BidUsage { by_service }));
+        cluster.feed_lead(LeadInput::Message { from: HOME, message });
+        cluster.run(1);
+        let Some(M::Bid { lines, .. }) = cluster.to_home.last() else { panic!("no bid") };
+        let scores: Vec<f64> = lines.iter().map(|line| line.answer.as_ref().unwrap().0).collect();
+        let (_, member) = cluster.lead.members().next().unwrap();
+        assert_eq!(Use::of(&cluster.ledgers[&N1].free_by_requests()), amount(3_000, 7_168));
+        (scores, Use::of(&cluster.lead.public_free(member).unwrap()))
+    };
+    let (quiet, busy) = (told(false, 50), told(false, 600));
+    assert!(quiet.0 != busy.0 && quiet.1 != busy.1, "an open lead tells both");
+    assert_eq!(told(true, 50), told(true, 600));
+    assert_eq!(told(true, 50).1, amount(3_000, 7_168));
+}
+
+#[test]
 fn node_that_has_just_failed_does_not_win_by_being_empty_unless_learning_is_off() {
     let chosen = |weeks: Option<Weeks>| {
         let mut cluster = Cluster::new(&[N1, N2]);

@@ -51,6 +51,9 @@ function flowOf(channel: ChannelView, reports: TrafficView[]): Flow {
   }
   const isLate = delayUs !== undefined && channel.delayMax != null && delayUs > channel.delayMax;
   if (isLate && status !== "Down") return { ...flow, tone: "warning", state: "too slow" };
+  if (status === "Idle" && traffic.some((report) => report.private)) {
+    return { ...flow, tone: TRAFFIC_TONE[status], state: "up or idle" };
+  }
   return { ...flow, tone: TRAFFIC_TONE[status], state: words(status) };
 }
 
@@ -204,7 +207,11 @@ function Channels({ flows }: { flows: Flow[] }) {
     flow: Flow,
     amountOf: (report: TrafficView) => number,
     format: (amount: number) => string,
-  ) => (flow.traffic.length === 0 ? <Absent /> : format(sum(flow.traffic, amountOf)));
+  ) => {
+    const open = flow.traffic.filter((report) => !report.private);
+    if (open.length === 0) return flow.traffic.length === 0 ? <Absent /> : "private";
+    return `${open.length < flow.traffic.length ? "at least " : ""}${format(sum(open, amountOf))}`;
+  };
   return (
     <Table
       label="Channels"

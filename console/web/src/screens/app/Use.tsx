@@ -12,7 +12,7 @@ import { Absent, Names } from "../../ui/Text";
 import { Place } from "../place/ReplicaRows";
 import { Week } from "../Weeks";
 
-function Live({ copies }: { copies: ReplicaUsageView[] }) {
+function Live({ copies, isPrivate }: { copies: ReplicaUsageView[]; isPrivate: boolean }) {
   const against = (resource: "cpu" | "memory") => {
     const format = resource === "cpu" ? cores : bytes;
     const top = highest(copies, ({ used, requested }) =>
@@ -48,7 +48,7 @@ function Live({ copies }: { copies: ReplicaUsageView[] }) {
       label="Use of replicas"
       rows={copies}
       keyOf={(_, index) => index}
-      empty="No node reports a replica of it."
+      empty={isPrivate ? "It runs in private clusters." : "No node reports a replica of it."}
       columns={[
         { title: "Replica", cell: ({ service, index }) => `${service}-${index}` },
         { title: "Node", cell: (copy) => <Place cluster={copy.cluster} node={copy.node} />, rank: "minor" },
@@ -67,7 +67,8 @@ function consumed({ microjoules, micrograms, microjoulesWithoutIntensity }: Cons
 }
 
 function Energy({ app }: { app: AppView }) {
-  const { used = [], unknownOn = [], services = {}, lastDay } = app.energy ?? {};
+  const { used = [], unknownOn = [], privateIn = [], services = {}, lastDay } = app.energy ?? {};
+  if (used.length === 0 && privateIn.length > 0) return <Empty>It runs in private clusters.</Empty>;
   if (used.length === 0) return <Empty>No node has reported energy for it.</Empty>;
   const rows = Object.entries(services).map(([name, it]) => ({
     name,
@@ -79,13 +80,18 @@ function Energy({ app }: { app: AppView }) {
     <div class="halves">
       <Facts>
         <Fact name="Since it was applied">
-          {unknownOn.length > 0 && "at least "}
+          {unknownOn.length + privateIn.length > 0 && "at least "}
           {energy(sum(used, ({ microjoules }) => microjoules))}
         </Fact>
         {lastDay && <Fact name="In the last day">{consumed(lastDay)}</Fact>}
         <Fact name="Source">
           {used.map(({ source }) => (source === "curve" ? "estimated from load" : source)).join(", ")}
         </Fact>
+        {privateIn.length > 0 && (
+          <Fact name="Private in">
+            <Names names={privateIn.map((name) => ({ name }))} />
+          </Fact>
+        )}
         {unknownOn.length > 0 && (
           <Fact name="Unknown on">
             <Names names={unknownOn.map((name) => ({ name }))} />
@@ -101,10 +107,11 @@ export function Use({ app }: { app: AppView }) {
   const about = { namespace: app.namespace, app: app.name };
   const usage = useResource(api("/usage", about), { everyMs: 5_000 });
   const weeks = useResource(api("/recommendations", about), { everyMs: 15_000 });
+  const isPrivate = (app.energy?.privateIn ?? []).length > 0;
   return (
     <>
       <Panel title="Use now" note="The thin bar is what a replica uses, and the wide one what it requests.">
-        <Loaded resource={usage}>{({ items }) => <Live copies={items} />}</Loaded>
+        <Loaded resource={usage}>{({ items }) => <Live copies={items} isPrivate={isPrivate} />}</Loaded>
       </Panel>
       <Panel title="Energy">
         <Energy app={app} />

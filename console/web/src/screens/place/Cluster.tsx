@@ -16,7 +16,7 @@ import { ClusterState, figuresOf } from "../fleet/ClusterMap";
 import { Conditions } from "./Conditions";
 import { Links } from "./Links";
 import { NodeBars } from "./NodeBars";
-import { nodeState } from "./nodeState";
+import { isPrivate, nodeState } from "./nodeState";
 import { ReplicaRows } from "./ReplicaRows";
 
 function State({ cell }: { cell: ClusterCell }) {
@@ -58,6 +58,7 @@ function Voters({ cluster }: { cluster: ClusterView }) {
 function About({ cluster }: { cluster: ClusterView }) {
   const { lead, capacity, free, energy: used } = cluster;
   const hasLead = lead != null && (cluster.status === "Ready" || cluster.status === "Degraded");
+  const withoutEnergy = isPrivate(cluster) ? "private" : <Absent />;
   return (
     <>
       <Conditions conditions={cluster.conditions} />
@@ -73,11 +74,9 @@ function About({ cluster }: { cluster: ClusterView }) {
           {hasLead ? `${bytes(free.memory)} of ${bytes(capacity.memory)}` : <Absent />}
         </Fact>
         <Fact name="Energy">
-          {used == null ? (
-            <Absent />
-          ) : (
-            `${used.nodesUnknown > 0 ? "at least " : ""}${energy(used.total.microjoules)}`
-          )}
+          {used == null
+            ? withoutEnergy
+            : `${used.nodesUnknown > 0 ? "at least " : ""}${energy(used.total.microjoules)}`}
           {used != null && used.nodesEstimated > 0 && (
             <span class="muted"> estimated on {counted(used.nodesEstimated, "node")}</span>
           )}

@@ -10,9 +10,15 @@ export function Conditions({ conditions = [] }: { conditions?: Condition[] }) {
       {conditions
         .filter(({ type, status }) => type !== "Ready" && status === "True")
         .map(({ type, message, lastTransitionTime }) => (
-          <Notice key={type} tone="warning">
-            <strong>{capitalised(words(type))}</strong> since <Since at={lastTransitionTime} />:{" "}
-            <Prose text={message} />
+          <Notice key={type} tone={type === "Private" ? "idle" : "warning"}>
+            <strong>{capitalised(words(type))}</strong>
+            {type !== "Private" && (
+              <>
+                {" "}
+                since <Since at={lastTransitionTime} />
+              </>
+            )}
+            : <Prose text={message} />
           </Notice>
         ))}
     </>

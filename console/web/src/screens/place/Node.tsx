@@ -16,7 +16,7 @@ import { LastChanges } from "../Changes";
 import { Conditions } from "./Conditions";
 import { Links } from "./Links";
 import { AppLegend, Room, shadedApps } from "./NodeBars";
-import { maintenanceOf, nodeState } from "./nodeState";
+import { isPrivate, maintenanceOf, nodeState } from "./nodeState";
 import { ReplicaRows } from "./ReplicaRows";
 
 interface NodeName {
@@ -76,6 +76,7 @@ function Resources({ node }: { node: NodeView }) {
   const copies = useResource(path, whileLive(inCluster(node.cluster), 5_000)).data?.items ?? [];
   const apps = shadedApps(copies);
   const measured = copies.flatMap(({ used }) => used ?? []);
+  const withoutUse = isPrivate(node) && copies.length === 0 ? "private" : <Absent meaning="not measured" />;
   return (
     <Panel title="Room">
       <Facts>
@@ -86,11 +87,9 @@ function Resources({ node }: { node: NodeView }) {
           <Room node={node} copies={copies} apps={apps} resource="memory" />
         </Fact>
         <Fact name="Used by replicas">
-          {measured.length === 0 ? (
-            <Absent meaning="not measured" />
-          ) : (
-            `${measured.length < copies.length ? "at least " : ""}${cores(sum(measured, ({ cpu }) => cpu))}, ${bytes(sum(measured, ({ memory }) => memory))}`
-          )}
+          {measured.length === 0
+            ? withoutUse
+            : `${measured.length < copies.length ? "at least " : ""}${cores(sum(measured, ({ cpu }) => cpu))}, ${bytes(sum(measured, ({ memory }) => memory))}`}
         </Fact>
         {Object.entries(node.capacity.extended ?? {}).map(([name, amount]) => (
           <Fact key={name} name={name}>

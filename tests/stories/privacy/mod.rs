@@ -1,0 +1,226 @@
+//! A private site and an open one run the same load in time-lapse. One reader searches all that each of them sends.
+
+mod reader;
+mod search;
+
+use std::collections::BTreeSet;
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use codeco_console::local::RuntimeKind;
+use codeco_fabric::clock::wall_now;
+use codeco_tests::{Story, story};
+use serde_json::{Value, json};
+
+use crate::stage::{Stage, until};
+use reader::{Reader, received};
+use search::{MOMENTS_MIN, PATTERN, STEP_MS, over_time, within_messages};
+
+pub(crate) const STORIES: &[Story] = &[
+    story!(no_series_can_be_told_from_what_a_private_site_sends, members: 6),
+    story!(rules_close_a_site_and_only_its_own_agents_open_its_own_setting, members: 3),
+];
+
+const NODES: [&str; 2] = ["edge-1/node-1", "edge-1/node-2"];
+const RULES: &str = "{apiVersion: codeco.he-codeco.eu/v1alpha1, kind: FleetRules, private: true}";
+
+/// A hub and one cluster of two nodes whose load is the pattern. Returns them with the hub's tap.
+fn site(folder: &Path, name: &str, option_of_first_node: &[&str]) -> (Stage, PathBuf) {
+    let loads = folder.join("loads");
+    std::fs::create_dir_all(&loads).unwrap();
+    let lines: String = PATTERN.iter().map(|percent| format!("{percent}% {percent}%\n")).collect();
+    for node in ["node-1", "node-2"] {
+        std::fs::write(loads.join(node), &lines).unwrap();
+    }
+    let step = STEP_MS.to_string();
+    let of_all: Vec<OsString> = ["--load-step-ms", &step, "--usage-hour-ms", &step].map(Into::into).into();
+    let of_agents = ["--energy-ms", &step, "--load-replay", loads.to_str().unwrap()].map(Into::into);
+    let tap = folder.join(name);
+    let agents = [&of_all[..], &of_agents].concat();
+    let stage = Stage::with_hub(1, 2, RuntimeKind::Simulated, agents, of_all, |fleet| {
+        fleet.kill_hub();
+        fleet.set_hub_launcher(vec!["env".into(), format!("CODECO_TEST_TAP={}", tap.display()).into()]);
+        fleet.start_hub().unwrap();
+        fleet.wait_hub().unwrap();
+        fleet.add_agent_args(0, option_of_first_node.iter().copied());
+    });
+    (stage, tap)
+}
+
+/// Returns an application whose copies use the pattern, hour by hour.
+fn shop(name: &str, placement: &Value) -> Value {
+    let rule =
+        |(hour, percent): (usize, &u8)| format!("{hour}-{} cpu={percent}0m memory={percent}Mi", hour + 1);
+    let rules: Vec<String> = PATTERN.iter().enumerate().map(rule).collect();
+    let container = json!({
+        "name": "main", "image": "shop", "env": [{"name": "SIMULATED_USE", "value": rules.join("; ")}],
+        "resources": {"requests": {"cpu": "1", "memory": "128Mi"}},
+    });
+    let service = json!({"serviceName": "web", "podspec": {"containers": [container]}});
+    json!({
+        "apiVersion": "codeco.he-codeco.eu/v1alpha1", "kind": "CodecoApp", "metadata": {"name": name},
+        "spec": {"codecoapp-msspec": [service], "placement": placement},
+    })
+}
+
+/// Runs the commands that have the hub ask for bids, decisions, verdicts and logs. Returns all that they print.
+fn use_hub(stage: &Stage) -> String {
+    let next = shop("next", &json!({"replicas": 9})).to_string();
+    let commands = [
+        "plan -f -",
+        "explain app/shop -o wide",
+        "explain app/shop --why-not node/edge-1/node-2",
+        "logs replica/shop/web-0",
+        "describe app/shop",
+        "describe cluster/edge-1",
+        "describe node/edge-1/node-2",
+        "get models",
+        "recommend",
+    ];
+    let run = |line: &&str| {
+        let output = stage.run_with(&line.split(' ').collect::<Vec<_>>(), &next);
+        format!("$ {line}\n{}{}", output.stdout, output.stderr)
+    };
+    commands.iter().map(run).collect()
+}
+
+/// Returns the places at which the pattern is found: within messages, and over time.
+fn findings(reader: &Reader, since_ms: u64) -> (BTreeSet<String>, BTreeSet<String>) {
+    let frames = received(&reader.tap, since_ms);
+    let both =
+        |search: fn(&[search::Message]) -> BTreeSet<String>| &search(&frames) | &search(&reader.answers);
+    (both(within_messages), both(over_time))
+}
+
+fn no_series_can_be_told_from_what_a_private_site_sends() {
+    let folder = codeco_tests::folder("privacy-").unwrap();
+    // The second node has no option, and the tap has its first message.
+    let (private, private_tap) = site(folder.path(), "private", &["--privacy", "private"]);
+    let (open, open_tap) = site(folder.path(), "open", &[]);
+    for stage in [&private, &open] {
+        stage.apply_and_wait(&shop("shop", &json!({"replicas": 2, "spread": {"maxPerNode": 1}})));
+    }
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let mut of_private = runtime.block_on(Reader::connect(&private, private_tap, &NODES));
+    let mut of_open = runtime.block_on(Reader::connect(&open, open_tap, &NODES));
+    let mut ask = |rounds: usize| {
+        runtime.block_on(async {
+            let mut pace = tokio::time::interval(Duration::from_millis(STEP_MS * 3 / 5));
+            pace.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+            for _ in 0..rounds {
+                pace.tick().await;
+                tokio::join!(of_private.ask_round(), of_open.ask_round());
+            }
+        });
+        findings(&of_open, 0)
+    };
+    let mut rounds = MOMENTS_MIN + 1;
+    let found_in_open = until("the reader to find the open site's series", || {
+        let (within, over_time) = ask(std::mem::replace(&mut rounds, 20));
+        let has = |found: &BTreeSet<String>, label: &str| found.iter().any(|it| it.starts_with(label));
+        let is_found = ["hub: Sealed", "hub: Direct", "hub: ShareProfiles", "Profiles"]
+            .iter()
+            .all(|it| has(&within, it))
+            && ["Usage of node", "Usage passed on"].iter().all(|it| has(&over_time, it));
+        if is_found { Ok((within, over_time)) } else { Err(format!("{within:#?} {over_time:#?}")) }
+    });
+    println!("the open site gives its series away in {found_in_open:#?}");
+
+    let at_hub = use_hub(&private);
+    let frames = received(&of_private.tap, 0);
+    let kinds: BTreeSet<&str> = frames.iter().map(|frame| frame.label.as_str()).collect();
+    let bytes: usize = frames.iter().chain(&of_private.answers).map(|message| message.bytes.len()).sum();
+    println!(
+        "the private site sends {bytes} bytes in {} frames and {} answers: {kinds:?}",
+        frames.len(),
+        of_private.answers.len()
+    );
+    assert!(["hub: Sealed", "hub: ControlBatch", "hub: answer"].iter().all(|kind| kinds.contains(kind)));
+    assert!(of_private.count("Site passed on") >= MOMENTS_MIN, "the private site has answered too seldom");
+    assert_eq!(findings(&of_private, 0), Default::default());
+    // The first moments are too short for a series, so these facts must be missing altogether.
+    let has_fact = |tap: &Path, fact: &str| received(tap, 0).iter().any(|frame| frame.text.contains(fact));
+    for fact in ["LoadFact", "EnergyFact", "AccountsFact"] {
+        assert_eq!((has_fact(&of_open.tap, fact), has_fact(&of_private.tap, fact)), (true, false), "{fact}");
+    }
+    hub_says_private_and_site_shows_all(&private, &at_hub);
+}
+
+fn hub_says_private_and_site_shows_all(stage: &Stage, at_hub: &str) {
+    println!("{at_hub}");
+    let squeezed = at_hub.split_whitespace().collect::<Vec<_>>().join(" ");
+    for words in ["scores are private", "Energy: private", "web: private", "private: its errors and weights"]
+    {
+        assert!(squeezed.contains(words), "{words}");
+    }
+    for words in ["unknown on", "no node has reported", "does not answer", "nothing yet"] {
+        assert!(!squeezed.contains(words), "{words}");
+    }
+    let usage = stage.run(&["get", "usage"]);
+    assert!(usage.stderr.contains("edge-1 is private"), "{usage:?}");
+    let checks: Value = serde_json::from_str(&stage.run(&["doctor", "-o", "json"]).stdout).unwrap();
+    let check =
+        checks["checks"].as_array().unwrap().iter().find(|check| check["check"] == "privacy").unwrap();
+    assert_eq!(check["verdict"], "Ok", "{check}");
+    println!("{}", stage.run(&["privacy"]).ok());
+
+    let at_site = |line: &str| stage.run_at(1, &line.split(' ').collect::<Vec<_>>()).ok();
+    let usage: Value = serde_json::from_str(&at_site("get usage -o json")).unwrap();
+    assert_eq!(usage["items"].as_array().unwrap().len(), 2, "{usage}");
+    let cluster: Value = serde_json::from_str(&at_site("get clusters -o json")).unwrap();
+    assert_eq!(cluster["items"][0]["energy"]["nodesUnknown"], 0, "{cluster}");
+    for line in ["get models", "explain app/shop"] {
+        let shown = at_site(line);
+        assert!(!shown.contains("private"), "{shown}");
+    }
+}
+
+/// Waits until the hub knows the cluster as private on all nodes and for these reasons, or as open.
+fn await_privacy(stage: &Stage, by_site: bool, by_rules: bool) {
+    until(&format!("private by the site: {by_site}, by the rules: {by_rules}"), || {
+        let view: Value = serde_json::from_str(&stage.run(&["privacy", "-o", "json"]).ok()).unwrap();
+        let wanted = json!([{"cluster": "edge-1", "bySite": by_site, "byRules": by_rules, "openNodes": []}]);
+        let energy = &stage.list(&["get", "clusters"])[0]["energy"];
+        let has_energy_as_due =
+            if by_site || by_rules { energy.is_null() } else { energy["nodesUnknown"] == 0 };
+        if view["clusters"] == wanted && has_energy_as_due {
+            Ok(())
+        } else {
+            Err(format!("{} {energy}", view["clusters"]))
+        }
+    });
+}
+
+fn rules_close_a_site_and_only_its_own_agents_open_its_own_setting() {
+    let folder = codeco_tests::folder("privacy-").unwrap();
+    let (mut stage, tap) = site(folder.path(), "tap", &[]);
+    let restart = |stage: &mut Stage, agent: usize, setting: Option<&str>| {
+        stage.fleet.kill_agent(agent);
+        let launcher = setting.map(|it| vec!["env".into(), format!("CODECO_PRIVACY={it}").into()]);
+        stage.fleet.set_agent_launcher(agent, launcher.unwrap_or_default(), codeco_tests::host());
+        stage.fleet.start_agent(agent).unwrap();
+        stage.fleet.wait_agent(agent).unwrap();
+    };
+    await_privacy(&stage, false, false);
+    stage.run_with(&["rules", "apply", "-f", "-"], RULES).ok();
+    await_privacy(&stage, false, true);
+    stage.run(&["rules", "delete"]).ok();
+    await_privacy(&stage, false, false);
+
+    restart(&mut stage, 1, Some("private"));
+    await_privacy(&stage, true, false);
+    let closed_at = wall_now().0;
+    // No agent has the option any more, and the hub has removed rules once again.
+    restart(&mut stage, 1, None);
+    restart(&mut stage, 0, None);
+    stage.run_with(&["rules", "apply", "-f", "-"], RULES).ok();
+    stage.run(&["rules", "delete"]).ok();
+    restart(&mut stage, 1, Some("open"));
+    await_privacy(&stage, true, false);
+    let frames = received(&tap, closed_at);
+    assert!(frames.iter().any(|frame| frame.text.contains("MemberFact")));
+    assert!(!frames.iter().any(|frame| frame.text.contains("EnergyFact") || frame.text.contains("LoadFact")));
+    restart(&mut stage, 0, Some("open"));
+    await_privacy(&stage, false, false);
+}
