@@ -5,9 +5,9 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use codeco_protocol::api::{
     AppView, DecisionView, Documents, ExecStep, ExecView, List, PlanView, ReplicaView, RevisionView, RunView,
-    Submission, ValuesView, codes,
+    ScalerView, Submission, ValuesView, codes,
 };
-use codeco_protocol::ids::{AppName, Namespace};
+use codeco_protocol::ids::{AppName, Namespace, ServiceName};
 use codeco_protocol::objects::OBJECTS_MAX;
 use codeco_protocol::text;
 
@@ -153,6 +153,18 @@ pub(crate) async fn values(call: &Call, (namespace, name): (Namespace, AppName))
 
 pub(crate) async fn runs(call: &Call, filter: Filter) -> Reply<List<RunView>> {
     call.fleet().runs(filter).await
+}
+
+pub(crate) async fn scalers(call: &Call, filter: Filter) -> Reply<List<ScalerView>> {
+    call.fleet().scalers(filter, None).await
+}
+
+pub(crate) async fn scaler_plots(
+    call: &Call,
+    (namespace, app, service): (Namespace, AppName, ServiceName),
+) -> Reply<List<ScalerView>> {
+    let filter = Filter { namespace: Some(namespace), app: Some(app), ..Filter::default() };
+    call.fleet().scalers(filter, Some(service)).await
 }
 
 pub(crate) async fn manifests(call: &Call, filter: Filter) -> Reply<List<serde_json::Value>> {

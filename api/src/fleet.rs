@@ -7,7 +7,7 @@ use codeco_protocol::api::{
     ActorView, AppView, BandwidthView, CaView, CertView, ClassDocument, ClusterView, CodecoApp, DecisionView,
     DoctorView, ErrorBody, EventView, ExecStep, ExecView, LinkView, List, LogMark, ModelView, NodeUsageView,
     NodeView, PlanView, RecommendationView, ReplicaUsageView, ReplicaView, RevisionView, RevokedView,
-    RunView, ServiceUsageView, ShadowView, SilentSite, SourceView, TrafficView, ValuesView,
+    RunView, ScalerView, ServiceUsageView, ShadowView, SilentSite, SourceView, TrafficView, ValuesView,
 };
 use codeco_protocol::ids::{AppName, ClusterName, DecisionId, Namespace, NodeName, Role, ServiceName};
 use codeco_protocol::objects::GivenObject;
@@ -157,6 +157,12 @@ pub trait Fleet: crate::feed::Feed {
     ) -> Result<Applied, ApiError>;
     /// Lists the recent runs of jobs, oldest first.
     async fn runs(&self, filter: Filter) -> Result<List<RunView>, ApiError>;
+    /// Lists scalers. With `plotted` it lists only those of that service, each with its plot.
+    async fn scalers(
+        &self,
+        filter: Filter,
+        plotted: Option<ServiceName>,
+    ) -> Result<List<ScalerView>, ApiError>;
     /// Creates or updates applications, in their order. An error names those that were applied before it. Of
     /// `objects`, each application takes those that it names or lists.
     async fn apply(&self, apps: Vec<CodecoApp>, objects: Vec<GivenObject>) -> Result<Vec<Applied>, ApiError>;

@@ -13,10 +13,10 @@ use codeco_protocol::api::ApiRole::{Admin, Operator, Viewer};
 use codeco_protocol::api::{
     ActorView, AppView, BandwidthView, CaView, CertView, ClassDocument, ClusterView, DecisionView,
     DoctorView, EventView, ExecStep, ExecView, LinkView, List, ModelView, NodeUsageView, NodeView, PlanView,
-    RecommendationView, ReplicaUsageView, ReplicaView, RevisionView, RevokedView, RunView, ServiceUsageView,
-    ShadowView, SourceView, TrafficView, ValuesView,
+    RecommendationView, ReplicaUsageView, ReplicaView, RevisionView, RevokedView, RunView, ScalerView,
+    ServiceUsageView, ShadowView, SourceView, TrafficView, ValuesView,
 };
-use codeco_protocol::ids::{AppName, ClusterName, DecisionId, Namespace, NodeName};
+use codeco_protocol::ids::{AppName, ClusterName, DecisionId, Namespace, NodeName, ServiceName};
 
 use crate::actor_views::{
     ActorGroupView, ActorTreeQuery, ActorTreeView, RestartActorRequest, WorstActorsQuery,
@@ -128,6 +128,14 @@ table! {
         /// Lists the recent runs of jobs, oldest first.
         LIST_RUNS = GET "/runs", Token(Viewer), Reads, NamespaceInQuery, ["get runs"],
             app_routes::runs(query: Filter) -> List<RunView>;
+
+        /// Lists the scalers: one for each scaled service in each cluster.
+        LIST_SCALERS = GET "/scalers", Token(Viewer), Reads, NamespaceInQuery, ["get scalers"],
+            app_routes::scalers(query: Filter) -> List<ScalerView>;
+
+        /// Lists the scalers of one service, each with its past load, its forecast and its numbers of replicas.
+        LIST_SCALER_PLOTS = GET "/scalers/{namespace}/{app}/{service}", Token(Viewer), Reads, NamespaceInPath, [],
+            app_routes::scaler_plots(path: (Namespace, AppName, ServiceName)) -> List<ScalerView>;
 
         /// Lists decisions about replicas, newest first.
         LIST_DECISIONS = GET "/decisions", Token(Viewer), Reads, NamespaceInQuery, ["get decisions", "explain"],

@@ -10,6 +10,7 @@ pub(crate) enum Kind {
     App,
     Replica,
     Run,
+    Scaler,
     Node,
     Cluster,
     Change,
@@ -30,6 +31,7 @@ const WORDS: &[(Kind, &[&str])] = &[
     (Kind::App, &["app", "apps", "codecoapp", "codecoapps"]),
     (Kind::Replica, &["replica", "replicas", "rs"]),
     (Kind::Run, &["run", "runs"]),
+    (Kind::Scaler, &["scaler", "scalers"]),
     (Kind::Node, &["node", "nodes", "no"]),
     (Kind::Source, &["source", "sources"]),
     (Kind::Cluster, &["cluster", "clusters", "cl"]),
@@ -58,7 +60,16 @@ impl Kind {
 
     /// Returns `true` if objects of this kind belong to a namespace.
     pub(crate) fn is_namespaced(self) -> bool {
-        matches!(self, Self::App | Self::Replica | Self::Run | Self::Decision | Self::Channel | Self::Usage)
+        matches!(
+            self,
+            Self::App
+                | Self::Replica
+                | Self::Run
+                | Self::Scaler
+                | Self::Decision
+                | Self::Channel
+                | Self::Usage
+        )
     }
 
     /// Returns the word for several objects of this kind.

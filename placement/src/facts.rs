@@ -61,13 +61,17 @@ impl LeadDigest {
             leased: lead.members().filter(|(_, member)| has_lease(member)).count(),
             lost: lead.members().filter(|(_, member)| member.lost).count(),
             nodes: lead.members().count(),
-            mandates: lead.mandates().count(),
+            mandates: awake_mandates(lead),
             electorate: elector.electorate().map(Electorate::version),
             braked: lead.brake().is_some(),
             resting: elector.is_resting(),
             is_private: lead.is_private(),
         }
     }
+}
+
+fn awake_mandates(lead: &Lead) -> usize {
+    lead.mandates().filter(|(_, mandate)| !mandate.is_parked()).count()
 }
 
 /// Builds the fact that a lead publishes about its cluster.
@@ -92,7 +96,7 @@ pub fn cluster_fact(
         nodes_lost: lead.members().filter(|(_, m)| m.lost).map(|(_, m)| m.name.clone()).collect(),
         capacity: capacities.fold(Resources::default(), |sum, capacity| sum.plus(capacity)),
         free: free.fold(Resources::default(), |sum, free| sum.plus(&free)),
-        mandates: count(lead.mandates().count()),
+        mandates: count(awake_mandates(lead)),
         labels: labels.to_vec(),
         traits,
     }

@@ -176,6 +176,16 @@ pub struct FlowRequest {
     pub rate: Option<BitsPerSecond>,
 }
 
+impl FlowRequest {
+    /// Returns `true` if the port is open to the sender. The receiver has these `ends`, and its pod spec the
+    /// `declared` ports, which are open to the namespace as those of a Kubernetes Service are.
+    #[must_use]
+    pub fn is_admitted_by(&self, ends: &ChannelEnds, declared: &BTreeSet<u16>) -> bool {
+        let is_own_channel = self.from.app == self.to.app && ends.ports.contains(&self.port);
+        self.from.namespace == self.to.namespace && (is_own_channel || declared.contains(&self.port))
+    }
+}
+
 /// An agent's word on the residency of the copy at its end of a flow. The default stands for an agent that says
 /// nothing, as one of 0.2.0.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Encode, Decode)]
@@ -214,6 +224,8 @@ pub enum Answer {
     AcceptedBy(Standing),
     /// Residency forbids an [`Opening::StatedFlow`], for this reason.
     Forbidden(String),
+    /// The receiver is scaled to zero, and this agent, its lead, has ordered a copy.
+    Waking,
 }
 
 macro_rules! wire_messages {

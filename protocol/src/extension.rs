@@ -92,6 +92,8 @@ pub mod numbers {
         RANGE_REPORT = 201;
         /// Field of `BidRequest`: [`crate::scaling::Spares`].
         SPARES = 202;
+        /// Fact of a lead that scales services: [`crate::scaling::ScalersFact`].
+        SCALERS = 210;
         /// Fact: [`crate::privacy::PrivacyFact`].
         PRIVACY = 240;
 

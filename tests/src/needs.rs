@@ -52,6 +52,9 @@ pub static NOTED_CALLS: Need = Need::without_preparation(|| {
 /// The version of Lua that Argo CD has.
 pub static LUA: Need = Need::without_preparation(|| missing_program("lua5.1"));
 
+/// Python, which plays services and their callers.
+pub static PYTHON: Need = Need::without_preparation(|| missing_program("python3"));
+
 /// Debian's broker of MQTT.
 pub static MOSQUITTO: Need = Need::without_preparation(missing_mosquitto);
 

@@ -63,6 +63,7 @@ mod restart;
 mod rollout;
 mod rules;
 mod runs;
+mod scaling;
 mod second_hub;
 mod sign_in;
 mod sites;
@@ -91,7 +92,9 @@ fn main() -> ExitCode {
             kubernetes_bed::nodes::STORIES,
             kubernetes_bed::objects::STORIES,
             kubernetes_bed::releases::STORIES,
+            kubernetes_bed::scaling::STORIES,
             kubernetes_bed::STORIES,
+            scaling::ahead::STORIES,
             changes::STORIES,
             classes::STORIES,
             kubernetes_install::ocm::STORIES,
@@ -132,6 +135,8 @@ fn main() -> ExitCode {
             learning::STORIES,
             usage::STORIES,
             privacy::STORIES,
+            scaling::zero::STORIES,
+            scaling::STORIES,
             kubernetes_examples::STORIES,
             kubernetes_guard::STORIES,
             kubernetes_scheduler::STORIES,

@@ -58,14 +58,14 @@ fn prometheus_rules_pass_their_tests_and_match_the_operator_manifest() {
 }
 
 /// A Prometheus that scrapes once a second.
-struct Prometheus {
+pub(crate) struct Prometheus {
     process: Child,
-    address: SocketAddr,
+    pub(crate) address: SocketAddr,
     log: PathBuf,
 }
 
 impl Prometheus {
-    fn start(folder: &Path, targets: &[SocketAddr]) -> Self {
+    pub(crate) fn start(folder: &Path, targets: &[SocketAddr]) -> Self {
         let rules = std::fs::read_to_string(monitoring("rules.yaml")).unwrap();
         // Shorten the alerts' waiting times.
         let rules = ["1m", "5m", "10m"]

@@ -58,7 +58,8 @@ pub use connection::{ConnectionEnd, DatagramError, PeerConnection, StreamError};
 pub use endpoint::{BindError, ConnectError, Transport};
 pub use frames::{read_frame, write_frame};
 pub use hello::{
-    PROTOCOL_CHANNELS, PROTOCOL_CONSOLE, PROTOCOL_EXTENSIONS, PROTOCOL_FRUGAL, PROTOCOL_MAX, PROTOCOL_MIN,
+    PROTOCOL_CHANNELS, PROTOCOL_CONSOLE, PROTOCOL_EXTENSIONS, PROTOCOL_FRUGAL, PROTOCOL_LEARNING,
+    PROTOCOL_MAX, PROTOCOL_MIN,
 };
 pub use impair::{DELAY_MAX, ImpairError, Impairment, Peers, RULE_LIFE_MAX};
 pub use join::{JoinConfig, JoinError, join_fleet, join_or_found};

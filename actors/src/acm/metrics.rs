@@ -125,6 +125,18 @@ struct AppFigures {
     is_rolled_back: bool,
 }
 
+/// Returns the number of replicas that are being added for the load. An alert on missing ones must not count them.
+fn count_added(app: &App) -> u32 {
+    let added = app.replicas.iter().filter(|((service, index), replica)| {
+        let phase = replica.mandate.as_ref().and_then(|held| held.phase);
+        replica.is_spare()
+            && !replica.is_parked()
+            && app.wants(service, *index)
+            && !matches!(phase, Some(RunPhase::Ready | RunPhase::Failed))
+    });
+    u32::try_from(added.count()).unwrap_or(0)
+}
+
 /// Returns the figures of each application, by namespace and name.
 fn counts(home: &Home) -> BTreeMap<(String, String), AppFigures> {
     let ready = |app: &App| {
@@ -139,7 +151,7 @@ fn counts(home: &Home) -> BTreeMap<(String, String), AppFigures> {
         .map(|(_, app)| {
             let context = &app.spec.context;
             let wanted: u32 = app.spec.services.iter().map(|service| app.count_wanted(service)).sum();
-            let wanted = wanted.saturating_sub(app.count_idle_jobs());
+            let wanted = wanted.saturating_sub(app.count_idle_jobs() + count_added(app));
             let counts = AppFigures {
                 wanted,
                 ready: ready(app),

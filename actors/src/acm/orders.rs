@@ -22,6 +22,7 @@ use super::home_orders::obey;
 use super::parcels::answer_parcel;
 use super::passing::pass_on;
 use super::privacy::Exit;
+use crate::pdlc::scaling::{self, Scalers};
 use crate::pdlc::usage::{Learner, receive_profiles};
 use crate::swm::keep_events;
 use crate::swm::reasons::answer_choices;
@@ -52,6 +53,7 @@ fn classify(request: &InspectRequest) -> Option<(&'static str, Sender, bool)> {
         R::Measure(_) => ("measure", Person(ApiRole::Operator), false),
         R::Channels | R::Runs(..) | R::Usage(..) | R::Profiles { .. } | R::ShareProfiles(_) => return None,
         R::Changes(_) => return None,
+        R::Scalers(_) | R::Scaling(_) => return None,
         // No role gives a right to a parcel: only a member's part in the application does.
         R::Parcel(_) => return None,
         // The hub records the tokens that it makes, and not each question.
@@ -229,6 +231,8 @@ impl<I: Inspector> OrderGate<I> {
             InspectRequest::Profiles { namespace, app, after } => Ok(Learner::of(&self.member)
                 .page(namespace.as_ref(), app.as_ref(), after.as_ref())
                 .to_bytes()),
+            InspectRequest::Scalers(query) => Scalers::of(&self.member).answer(&self.member, &query),
+            InspectRequest::Scaling(request) => scaling::answer(&self.member, from, request).await,
             InspectRequest::Choices(request) => answer_choices(&self.member, from, request).await,
             InspectRequest::Parcel(request) => answer_parcel(&self.member, from, request).await,
             InspectRequest::ShareProfiles(batch) => receive_profiles(&self.member, from, &batch),

@@ -56,6 +56,7 @@ fn topic(request: &InspectRequest) -> Topic {
         R::Decisions(_) | R::Choices(_) => Topic::Decisions,
         R::Events | R::SelectEvents(_) => Topic::Events,
         R::Channels => Topic::Channels,
+        R::Scalers(_) | R::Scaling(_) => Topic::Scaling,
         R::Doctor => Topic::Health,
         R::Usage(..) => Topic::Use,
         R::Profiles { .. } | R::ShareProfiles(_) => Topic::Profiles,

@@ -10,7 +10,7 @@ use codeco_protocol::usage::Reading;
 pub trait MeasuredNode: Send + Sync {
     /// Returns a reading of each running copy that can be measured now. The use of any other copy is unknown.
     ///
-    /// A call starts the span of the next [`Reading::memory_peak`], so one actor makes all calls. It has a deadline.
+    /// A call starts the span of the next [`Reading::memory_peak`], so all calls go through one place. It has a deadline.
     ///
     /// # Errors
     /// The reason why this node cannot measure.

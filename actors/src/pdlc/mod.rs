@@ -1,9 +1,11 @@
 //! Privacy-preserving Decentralised Learning and Context-awareness: samples a node's load, stores its history
-//! and the model, and shows both; [`usage`] learns what each service uses. The decisions themselves are made in [`codeco_learning`].
+//! and the model, and shows both; [`usage`] learns what each service uses, and [`scaling`] follows its load.
+//! The decisions themselves are made in [`codeco_learning`].
 
 mod machine;
 mod node;
 pub mod sampler;
+pub mod scaling;
 pub mod store;
 pub mod usage;
 pub mod views;

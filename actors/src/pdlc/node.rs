@@ -23,6 +23,7 @@ use codeco_protocol::ids::{ClusterName, MemberId};
 use codeco_protocol::units::{Micros, WallTime};
 
 use super::sampler::Sampler;
+use super::scaling::{self, ScaledNode, ScalingConfig};
 use super::store::{HistoryFile, load_model, save_model};
 use super::{MeasuredNode, usage};
 use crate::acm::home::HomeRef;
@@ -52,25 +53,30 @@ pub struct NodeConfig {
     pub usage_hour_ms: u32,
     /// A file from which the load is read in place of measuring it.
     pub load_replay: Option<PathBuf>,
+    /// The surroundings of its scalers.
+    pub scaling: ScalingConfig,
 }
 
 /// Returns the subtree `pdlc` of a node: `load` measures the machine, `forecasts` advises while this node is the
-/// lead, and `usage` learns what the copies use.
+/// lead, `usage` learns what the copies use, and `scaling` follows the load of services.
 #[must_use]
 pub fn node_subtree(
     config: &NodeConfig,
     member: &Arc<Member>,
     swm: &Swm,
     home: &HomeRef,
-    node: Arc<dyn MeasuredNode>,
+    node: (Arc<dyn MeasuredNode>, Arc<dyn ScaledNode>),
 ) -> ChildSpec {
+    let (scaling, node) = scaling::node_subtree(&config.scaling, config.usage_hour_ms, member, swm, node);
     let pace = Pace { hour_ms: config.usage_hour_ms };
     let usage = usage::node_subtree(config.learning, pace, member, swm, home, node);
     // Without learning, `forecasts` only publishes that it is off.
     let load = (config.learning != Learning::Off).then(|| load_child(config.clone(), Arc::clone(member)));
     subtree(
         "pdlc",
-        load.into_iter().chain([forecasts_child(config.clone(), Arc::clone(member), swm), usage]).collect(),
+        load.into_iter()
+            .chain([forecasts_child(config.clone(), Arc::clone(member), swm), usage, scaling])
+            .collect(),
     )
 }
 

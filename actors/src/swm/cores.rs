@@ -40,6 +40,7 @@ use super::watch::ElectorStatus;
 use crate::acm::parcels::Deliveries;
 use crate::mdm::OwnLabels;
 use crate::mdm::sources::OwnSources;
+use crate::pdlc::scaling::Scalers;
 
 /// Restores the ledger from its journal, the node's capacity and the runtime's list of replicas.
 pub(super) fn restore_ledger(
@@ -311,6 +312,7 @@ pub(super) struct ElectorEffects {
     pub(super) labels: Vec<(String, String)>,
     pub(super) elector_status: Arc<ElectorStatus>,
     pub(super) deliveries: Arc<Deliveries>,
+    pub(super) scalers: Arc<Scalers>,
     /// Boot time and wall time at which the current brake engaged.
     pub(super) braked: Mutex<Option<(BootTime, WallTime)>>,
     pub(super) node: Arc<dyn LocalNode>,
@@ -364,6 +366,10 @@ impl Effects<Elector> for ElectorEffects {
                 let mut published = self.published.lock();
                 let is_up_to_date = published
                     .is_some_and(|(at, known)| known == digest && now.since(at) < FULL_PUBLISH_INTERVAL);
+                // The digest does not tell when a replica gets ready.
+                if !is_up_to_date || self.scalers.has_ranges() {
+                    self.scalers.observe(Some(lead));
+                }
                 if !is_up_to_date {
                     *published = Some((now, digest));
                     self.publish(lead, elector, now);
@@ -376,6 +382,7 @@ impl Effects<Elector> for ElectorEffects {
             None => {
                 *self.published.lock() = None;
                 self.node.on_not_leading();
+                self.scalers.observe(None);
                 FollowingFigures::of(&self.member).observe(None);
                 self.member.shared_state.publish(|state| {
                     for key in &FactKey::OF_A_LEAD {

@@ -191,6 +191,7 @@ impl Swm {
             labels: config.cluster_labels.clone(),
             elector_status: watcher.elector_status(),
             deliveries: Deliveries::of(member),
+            scalers: crate::pdlc::scaling::Scalers::of(member),
             braked: Mutex::default(),
             node: Arc::clone(node),
             drained,

@@ -66,6 +66,7 @@ impl DescribeArgs {
                 return super::actors::describe(session, &name, self.member, self.output.unwrap_or_default());
             }
             Kind::Run
+            | Kind::Scaler
             | Kind::Event
             | Kind::Decision
             | Kind::Link
@@ -168,6 +169,7 @@ impl Describer {
                 service.name, service.resources, service.partition_policy
             );
         }
+        text.push_str(&super::explain::scaling(&self.client, &filter, std::slice::from_ref(&app), None));
         if !app.channels.is_empty() {
             text.push_str("\nChannels:\n");
         }

@@ -11,7 +11,7 @@ use codeco_api::reasons::is_placed_by;
 use codeco_hub::fleet::Filter;
 use codeco_protocol::api::{
     AppPhase, AppView, DecisionLevel, DecisionView, Each, IntentView, Profile, RESIDENCY_INHERITED,
-    RecommendationView, ReplicaPhase, ReplicaView, RunView, ServiceView,
+    RecommendationView, ReplicaPhase, ReplicaView, RunView, ScalerView, ServiceView,
 };
 use codeco_protocol::ids::ServiceName;
 
@@ -76,8 +76,9 @@ impl ExplainArgs {
         let replicas = replicas.unwrap_or_default();
         if list.items.is_empty() && replicas.is_empty() {
             let apps = client.list::<AppView>("apps", &filter).map(|it| it.items).unwrap_or_default();
-            let text: String =
-                apps.iter().map(|app| without_replicas(app, self.service.as_deref())).collect();
+            let only = self.service.as_deref();
+            let mut text: String = apps.iter().map(|app| without_replicas(app, only)).collect();
+            text += &scaling(&client, &filter, &apps, only);
             if !text.is_empty() {
                 return match self.output.yaml() {
                     Some(as_yaml) => session.write_value(&list, as_yaml),
@@ -104,7 +105,7 @@ impl ExplainArgs {
         }
         // The default output is the current state. Scores follow only if a filter or `-o wide` asks for them.
         if !replicas.is_empty() {
-            write_state(&client, &filter, &replicas, &list.items, session)?;
+            write_state(&client, (&filter, self.service.as_deref()), &replicas, &list.items, session)?;
             if self.service.is_none() && self.index.is_none() && self.output != Output::Wide {
                 return Ok(writeln!(
                     session.stdout,
@@ -144,7 +145,7 @@ impl ExplainArgs {
 /// Writes the replicas with their reasons, and what is known of them now.
 fn write_state(
     client: &Client,
-    of_app: &Filter,
+    (of_app, only): (&Filter, Option<&str>),
     replicas: &[ReplicaView],
     decisions: &[DecisionView],
     session: &mut Session<'_>,
@@ -154,6 +155,7 @@ fn write_state(
     let mut text: String = apps.iter().map(rollback_line).collect();
     let name = of_app.app.as_ref().map_or("", |app| app.as_str());
     text += &present::render(name, replicas, decisions, session.paint);
+    text += &scaling(client, of_app, &apps, only);
     text += &inherited_regions(&apps);
     text.extend(apps.iter().map(|app| forbidden_channels(client, of_app, app)));
     text += &present_weeks(client, of_app, decisions);
@@ -166,10 +168,26 @@ fn write_state(
     Ok(session.stdout.write_all(text.as_bytes())?)
 }
 
+/// Renders the reasons for the numbers of replicas of scaled services, or of `only` that one.
+pub(super) fn scaling(client: &Client, of_app: &Filter, apps: &[AppView], only: Option<&str>) -> String {
+    let is_shown = |name: &ServiceName| only.is_none_or(|only| only == name.as_str());
+    if !apps.iter().flat_map(|app| &app.services).any(|it| it.autoscale.is_some() && is_shown(&it.name)) {
+        return String::new();
+    }
+    match client.list::<ScalerView>(ScalerView::PATH, of_app) {
+        Ok(mut list) => {
+            list.items.retain(|view| is_shown(&view.service));
+            crate::render::scalers::explained(&list)
+        }
+        Err(_) => "\nScaling: unknown; `codeco get scalers` says why\n".to_owned(),
+    }
+}
+
 /// Renders a line for each service that wants no replica, or for `only` that one.
 fn without_replicas(app: &AppView, only: Option<&str>) -> String {
     let line = |service: &ServiceView| {
         let why = match service.each {
+            _ if service.autoscale.is_some_and(|limits| limits.min == 0) => "its load needs none".to_owned(),
             Some(Each::Source) => format!(
                 "no node that may run it has a fresh source of the class {} that meets its need; \
                  see `codeco get sources`",

@@ -9,8 +9,8 @@ use codeco_api::feed::ChangesQuery;
 use codeco_hub::fleet::Filter;
 use codeco_protocol::api::{
     ActorView, AppView, CertView, ClassDocument, ClusterView, DecisionView, EventView, LinkView, List,
-    ModelView, NAMESPACE_DEFAULT, NodeUsageView, NodeView, ReplicaUsageView, ReplicaView, RunView, Selector,
-    ServiceUsageView, SourceView, TrafficView,
+    ModelView, NAMESPACE_DEFAULT, NodeUsageView, NodeView, ReplicaUsageView, ReplicaView, RunView,
+    ScalerView, Selector, ServiceUsageView, SourceView, TrafficView,
 };
 
 use super::changes::ChangeList;
@@ -68,9 +68,9 @@ enum UsageBy {
 /// Arguments of `get`.
 #[derive(Debug, Args)]
 pub(crate) struct GetArgs {
-    /// Kind of object, optionally followed by a name: apps, replicas, usage, runs, nodes, sources, clusters, changes,
-    /// events, decisions, actors, links, channels, sourceclasses, certs or models. Runs and usage take app/NAME, and
-    /// sources take CLASS or CLASS/ID.
+    /// Kind of object, optionally followed by a name: apps, replicas, usage, runs, scalers, nodes, sources, clusters,
+    /// changes, events, decisions, actors, links, channels, sourceclasses, certs or models. Runs, scalers and
+    /// usage take app/NAME, and sources take CLASS or CLASS/ID.
     #[arg(num_args = 1..=2, required = true, value_name = "KIND [NAME]")]
     object: Vec<String>,
     /// Namespace of the applications [default: default]. The events of nodes and clusters are in `default`.
@@ -176,6 +176,15 @@ impl GetArgs {
             Kind::Run => match name.as_deref().and_then(|name| name.strip_prefix("app/")) {
                 Some(app) => self.print_runs_of(session, app, filter),
                 None => self.print::<RunView>(session, kind, name.as_deref(), &filter),
+            },
+            Kind::Scaler => match name.as_deref().and_then(|name| name.strip_prefix("app/")) {
+                Some(app) => self.print::<ScalerView>(
+                    session,
+                    kind,
+                    None,
+                    &Filter { app: Some(parse_arg(app)?), ..filter },
+                ),
+                None => self.print::<ScalerView>(session, kind, name.as_deref(), &filter),
             },
             Kind::Node => self.print::<NodeView>(session, kind, name.as_deref(), &filter),
             Kind::Source => self.print_sources(session, name, filter),
@@ -337,7 +346,10 @@ impl GetArgs {
                 Failure::not_found(format!("{kind}/{name}")).next(format!("codeco get {}", kind.plural()))
             );
         }
-        if matches!(kind, Kind::Run | Kind::Usage) && list.items.is_empty() && list.warnings.is_empty() {
+        if matches!(kind, Kind::Run | Kind::Scaler | Kind::Usage)
+            && list.items.is_empty()
+            && list.warnings.is_empty()
+        {
             ensure_app_exists(&client, filter)?;
         }
         if let GetFormat::Common(output) = self.output
@@ -345,7 +357,9 @@ impl GetArgs {
         {
             // A single object that was requested by name is printed without the list around it.
             return match (name, list.items.as_slice()) {
-                (Some(_), [only]) if !matches!(kind, Kind::Run | Kind::Usage | Kind::Source) => {
+                (Some(_), [only])
+                    if !matches!(kind, Kind::Run | Kind::Scaler | Kind::Usage | Kind::Source) =>
+                {
                     session.write_value(only, as_yaml)
                 }
                 _ => session.write_value(&list, as_yaml),

@@ -125,7 +125,7 @@ pub(crate) struct RollbackArgs {
     #[command(flatten)]
     app: AppArg,
     /// Generation to roll back to, as listed by `codeco history` [default: the last one that differs in more
-    /// than its number of replicas, and was not rolled back automatically].
+    /// than its number of replicas or its autoscale, and was not rolled back automatically].
     #[arg(long, value_name = "GENERATION")]
     to: Option<u64>,
     #[command(flatten)]
@@ -218,7 +218,7 @@ fn nothing_found(name: &AppName, versions: &[RevisionView], to: Option<u64>) -> 
         ),
         None => Failure::not_found(format!("an earlier version of app/{name}")).next(format!(
             "nothing was changed: without --to, a rollback passes over versions that were rolled back \
-             automatically, or differ only in their numbers of replicas; {kept}"
+             automatically, or differ only in their numbers of replicas or their autoscale; {kept}"
         )),
     }
 }

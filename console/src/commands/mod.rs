@@ -78,7 +78,7 @@ pub(crate) enum Command {
     ///
     /// It needs no fleet. The result goes to standard output, and all that could not be carried over to standard error.
     Convert(convert::ConvertArgs),
-    /// Change the number of replicas of a service.
+    /// Change the number of replicas of a service, or the limits between which it follows its load.
     Scale(scale::ScaleArgs),
     /// Restart the replicas of an application one at a time, or an actor of a member. A job stops its run, and begins anew.
     Restart(restart::RestartArgs),

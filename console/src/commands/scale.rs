@@ -1,8 +1,11 @@
-//! `codeco scale`: changes the number of replicas of a service.
+//! `codeco scale`: changes the number of replicas of a service, or the limits of a scaled one.
 
 use clap::Args;
 use codeco_hub::fleet::Filter;
-use codeco_protocol::api::{CodecoApp, Placement, REPLICAS_PER_SERVICE_MAX, load_manifests};
+use codeco_protocol::api::{
+    AUTOSCALE_MIN_DEFAULT, Autoscale, CodecoApp, Placement, PlacementRules, REPLICAS_PER_SERVICE_MAX,
+    load_manifests,
+};
 use codeco_protocol::ids::{AppName, Namespace};
 use serde_json::Value;
 
@@ -17,13 +20,20 @@ use crate::session::Session;
 
 /// Arguments of `scale`.
 #[derive(Debug, Args)]
+#[command(group = clap::ArgGroup::new("count").required(true).multiple(true))]
 pub(crate) struct ScaleArgs {
     /// Application to scale: app/NAME or app NAME.
     #[arg(num_args = 1..=2, required = true, value_name = "app/NAME")]
     object: Vec<String>,
     /// Desired number of replicas. Applying a manifest with a different number overrides it.
-    #[arg(long, value_parser = clap::value_parser!(u32).range(..=i64::from(REPLICAS_PER_SERVICE_MAX)))]
-    replicas: u32,
+    #[arg(long, value_parser = up_to_most(0), group = "count", conflicts_with_all = ["min", "max"])]
+    replicas: Option<u32>,
+    /// Fewest replicas of a service that has `autoscale`.
+    #[arg(long, value_parser = up_to_most(0), group = "count")]
+    min: Option<u32>,
+    /// Most replicas of a service that has `autoscale`.
+    #[arg(long, value_parser = up_to_most(1), group = "count")]
+    max: Option<u32>,
     /// Service to scale. Required if the application has more than one.
     #[arg(long)]
     service: Option<String>,
@@ -35,23 +45,35 @@ pub(crate) struct ScaleArgs {
     bypass: BypassArg,
 }
 
+fn up_to_most(least: i64) -> clap::builder::RangedI64ValueParser<u32> {
+    clap::value_parser!(u32).range(least..=i64::from(REPLICAS_PER_SERVICE_MAX))
+}
+
+/// The change that `scale` makes.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Count {
+    Replicas(u32),
+    Limits { min: Option<u32>, max: Option<u32> },
+}
+
 impl ScaleArgs {
     pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
         let name = parse_arg(&name_of(&self.object, Kind::App)?)?;
         let client = session.client()?;
         let namespace = parse_arg(&self.namespace.namespace)?;
-        let apps = scaled(&client, &namespace, &name, self.service.as_deref(), self.replicas)?;
+        let count = self.replicas.map_or(Count::Limits { min: self.min, max: self.max }, Count::Replicas);
+        let apps = scaled(&client, &namespace, &name, self.service.as_deref(), count)?;
         apply_all(session, &apps, &[], &self.wait, &self.bypass)
     }
 }
 
-/// Returns the stored manifest of an application, with a new number of replicas for one service.
+/// Returns the stored manifest of an application, with a new count for one service.
 pub(crate) fn scaled(
     client: &Client,
     namespace: &Namespace,
     name: &AppName,
     service: Option<&str>,
-    replicas: u32,
+    count: Count,
 ) -> Result<Vec<CodecoApp>, Failure> {
     let object = format!("app/{name}");
     let filter = Filter { namespace: Some(namespace.clone()), app: Some(name.clone()), ..Filter::default() };
@@ -62,16 +84,53 @@ pub(crate) fn scaled(
     for app in &mut apps {
         let service = service_of(app, service)?;
         let placement = app.spec.placement.get_or_insert_with(Placement::default);
-        // `each` makes a service run one replica per node or cluster, so it has no count to set.
-        if let Some(each) = placement.rules_for(&service).each {
-            let message = format!("service {service} of {object} has one replica for each {each}");
-            return Err(
-                Failure::usage(message).next("change its selectors, or the labels of the nodes or clusters")
-            );
-        }
-        placement.services.entry(service).or_default().replicas = Some(replicas);
+        let present = placement.rules_for(&service);
+        let own = placement.services.entry(service.clone()).or_default();
+        set_count(own, present, count, &format!("service {service} of {object}"))?;
     }
     Ok(apps)
+}
+
+/// Changes a service's `own` rules. `present` are the effective ones, and `subject` names it.
+fn set_count(
+    own: &mut PlacementRules,
+    present: PlacementRules,
+    count: Count,
+    subject: &str,
+) -> Result<(), Failure> {
+    match (count, present.autoscale, present.each) {
+        (Count::Limits { min, max }, Some(autoscale), _) => {
+            let changed =
+                Autoscale { min: min.or(autoscale.min), max: max.unwrap_or(autoscale.max), ..autoscale };
+            let least = changed.min.unwrap_or(AUTOSCALE_MIN_DEFAULT);
+            if least > changed.max {
+                let message =
+                    format!("{subject} would have a minimum of {least} above its maximum of {}", changed.max);
+                return Err(Failure::usage(message).next("give both --min and --max"));
+            }
+            own.autoscale = Some(changed);
+        }
+        (Count::Limits { .. }, None, _) => {
+            return Err(Failure::usage(format!("{subject} has no autoscale, so it has no limits"))
+                .next("give --replicas, or add placement.autoscale to its manifest"));
+        }
+        (Count::Replicas(replicas), Some(autoscale), _) => {
+            let (min, max) = (autoscale.min.unwrap_or(AUTOSCALE_MIN_DEFAULT), autoscale.max);
+            let next = match replicas {
+                0 => "change its limits with --min and --max; to stop it, put replicas: 0 in place of autoscale".to_owned(),
+                _ => format!("change its limits with --min and --max; --min {replicas} --max {replicas} holds that number"),
+            };
+            return Err(Failure::usage(format!("{subject} follows its load, with {min} to {max} replicas"))
+                .next(next));
+        }
+        // `each` makes a service run one replica per node or cluster, so it has no count to set.
+        (Count::Replicas(_), None, Some(each)) => {
+            return Err(Failure::usage(format!("{subject} has one replica for each {each}"))
+                .next("change its selectors, or the labels of the nodes or clusters"));
+        }
+        (Count::Replicas(replicas), None, None) => own.replicas = Some(replicas),
+    }
+    Ok(())
 }
 
 /// Returns the service to scale: the one named by `--service`, or the only one.

@@ -1,6 +1,7 @@
 //! Turns Kubernetes' workloads, with their Services and configuration, into applications. It reads no file and asks
 //! no cluster.
 
+mod autoscalers;
 mod objects;
 mod services;
 #[cfg(test)]
@@ -83,6 +84,7 @@ fn convert_namespace(documents: &[&Value], names: Names<'_>, losses: &mut Losses
         return None;
     };
     let app = names.app.unwrap_or(&first.name).to_owned();
+    others.retain(|object| !autoscalers::attach(object, &mut workloads, losses));
     others.retain_mut(|object| {
         services::attach(object, &app, &mut workloads, losses) == services::Fate::Travels
     });

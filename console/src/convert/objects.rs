@@ -74,7 +74,7 @@ pub(super) fn leave_out(object: &Value, losses: &mut Losses) {
     let advice = match kind_of(object) {
         "Namespace" => "agents create the namespace, without its labels",
         "PodDisruptionBudget" => "set placement.disruptionBudget",
-        "HorizontalPodAutoscaler" => "the number of replicas is fixed",
+        "HorizontalPodAutoscaler" => "the number of replicas is fixed until you set placement.autoscale",
         "CodecoApp" => "it is an application already",
         _ => "apply it to each cluster that needs it",
     };

@@ -14,6 +14,8 @@ const BACKOFF_LIMIT_DEFAULT: u64 = 6;
 #[derive(Debug)]
 pub(super) struct Workload {
     pub(super) name: String,
+    /// The kind and the name of its document.
+    pub(super) origin: (String, String),
     pub(super) pod: Value,
     /// The labels of its pods in Kubernetes, by which Services select it.
     pub(super) labels: Value,
@@ -109,6 +111,7 @@ impl Workload {
         Self {
             // A workload's name may have dots, and a service's may not.
             name: name_of(document).replace('.', "-"),
+            origin: (kind_of(document).to_owned(), name_of(document).to_owned()),
             pod: entries(&template["spec"]).map(|(key, value)| (key.clone(), value.clone())).collect(),
             labels,
             annotations,

@@ -26,6 +26,7 @@ pub(crate) mod recommendations;
 pub(crate) mod replicas;
 pub(crate) mod rollout;
 pub(crate) mod runs;
+pub(crate) mod scalers;
 mod shadow;
 pub(crate) mod sources;
 mod summary;

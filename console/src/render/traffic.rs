@@ -7,7 +7,7 @@ use super::numbers::{millis, number};
 use super::{Cell, Column, Row, Table, Tone};
 
 /// Formats an amount with a decimal prefix: `1.5 MB`.
-fn scaled(amount: f64, unit: &str) -> String {
+pub(super) fn scaled(amount: f64, unit: &str) -> String {
     let prefixes = [(1e12, "T"), (1e9, "G"), (1e6, "M"), (1e3, "k")];
     let (size, prefix) = prefixes.into_iter().find(|(size, _)| amount >= *size).unwrap_or((1.0, ""));
     format!("{} {prefix}{unit}", number((amount / size * 10.0).round() / 10.0))

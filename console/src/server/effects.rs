@@ -170,6 +170,12 @@ impl Preview {
             Action::Drain(place) => self.tell_drain(place, client)?,
             Action::Scale { namespace, app, service, replicas: wanted } => {
                 for view in chosen(self.app_to_change(client, namespace, app)?, Some(service))? {
+                    if view.autoscale.is_some() {
+                        return Err(Obstacle::Refusal(format!(
+                            "The service {service} follows its load, so it has no number to set. Change its limits \
+                             with `codeco scale --min --max`, or in the manifest."
+                        )));
+                    }
                     if let Some(each) = view.each {
                         return Err(Obstacle::Refusal(format!(
                             "The service {service} has one replica for each {each}, so it has no number to set. \
@@ -181,7 +187,13 @@ impl Preview {
                 }
                 // Manifests and plans need the role of the action itself.
                 if self.allowed {
-                    let apps = scale::scaled(client, namespace, app, Some(service.as_str()), *wanted)?;
+                    let apps = scale::scaled(
+                        client,
+                        namespace,
+                        app,
+                        Some(service.as_str()),
+                        scale::Count::Replicas(*wanted),
+                    )?;
                     plans_of(client, &apps)?.into_iter().for_each(|plan| self.tell_plan(plan));
                 }
             }

@@ -36,6 +36,8 @@ const RELEASED: &[(&str, &str, ApiRole, Confined, Trail)] = &[
     ("POST", "apps/NS/web/run", Operator, InOwnNamespace, Recorded),
     ("GET", "graph?namespace=NS", Viewer, InOwnNamespace, Unrecorded),
     ("GET", "runs?namespace=NS", Viewer, InOwnNamespace, Unrecorded),
+    ("GET", "scalers?namespace=NS", Viewer, InOwnNamespace, Unrecorded),
+    ("GET", "scalers/NS/web/origin", Viewer, InOwnNamespace, Unrecorded),
     ("GET", "manifests?namespace=NS", Operator, InOwnNamespace, Recorded),
     ("HEAD", "manifests?namespace=NS", Operator, InOwnNamespace, Recorded),
     ("GET", "history/NS/web", Operator, InOwnNamespace, Recorded),

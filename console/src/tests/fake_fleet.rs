@@ -220,6 +220,16 @@ impl Fleet for FakeFleet {
         Ok(List::new("Run", runs.collect()))
     }
 
+    async fn scalers(
+        &self,
+        filter: Filter,
+        _: Option<ServiceName>,
+    ) -> Result<List<codeco_protocol::api::ScalerView>, ApiError> {
+        let views =
+            [super::fleet::scaler()].into_iter().filter(|it| filter.includes_app(&it.namespace, &it.app));
+        Ok(List::new("Scaler", views.collect()))
+    }
+
     async fn restart(
         &self,
         namespace: Namespace,

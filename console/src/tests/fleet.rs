@@ -269,6 +269,15 @@ pub(super) fn planned() -> Vec<PlannedReplica> {
     vec![web, waiting]
 }
 
+pub(crate) fn scaler() -> codeco_protocol::api::ScalerView {
+    let view = serde_json::json!({
+        "namespace": "default", "app": "media", "service": "origin", "cluster": "edge-1", "signal": "traffic",
+        "mode": "ahead", "limits": {"min": 1, "max": 20}, "replicas": 9, "ready": 4, "load": 6.1e7, "perReplica": 2e7,
+        "targetPercent": 80, "reason": "load rises at this time on weekdays, and a start takes 4 min",
+    });
+    serde_json::from_value(view).unwrap()
+}
+
 /// Returns a run of a job that has used up its retries.
 pub(crate) fn run() -> codeco_protocol::api::RunView {
     let run = json!({

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `access` | the files with authorities and credentials |
 //! | `server` | the HTTP client, and queries |
+//! | `exposition` | one metric of those that a program serves |
 //! | `backlog` | samples on disk that are not sent yet |
 //! | `request` | the body of a remote write |
 //! | `pace` | the time and the size of the next request |
@@ -15,6 +16,7 @@ mod access;
 mod backlog;
 #[cfg(test)]
 mod dashboards;
+mod exposition;
 mod health;
 mod pace;
 mod remote_write;
@@ -23,5 +25,6 @@ mod server;
 
 pub use access::Access;
 pub(crate) use access::authorities;
+pub use exposition::{Exposed, ExpositionError, read_metric, scrape};
 pub use remote_write::{RemoteWrite, RemoteWriteConfig};
 pub use server::{Series, Server};

@@ -8,7 +8,9 @@ use codeco_protocol::api::{ExecStep, LogMark};
 use codeco_protocol::ids::{AppName, ClusterName, Identity, MemberId, Namespace, ReplicaId};
 use codeco_protocol::usage::ServiceKey;
 use codeco_protocol::wire::{Opaque, WireError, WireMessage};
-use codeco_transport::{PROTOCOL_CONSOLE, PROTOCOL_EXTENSIONS, PROTOCOL_MIN, PeerConnection, StreamKind};
+use codeco_transport::{
+    PROTOCOL_CONSOLE, PROTOCOL_EXTENSIONS, PROTOCOL_LEARNING, PROTOCOL_MIN, PeerConnection, StreamKind,
+};
 
 use crate::process::Fault;
 
@@ -181,6 +183,21 @@ pub enum InspectRequest {
     LostNodes,
     /// Returns the classes of sources as the authority signed them. Any member of protocol 6 may ask.
     Classes,
+    /// Lists a lead's scalers, as JSON. Only members of protocol 7 can read it.
+    Scalers(ScalersQuery),
+    /// A request of a scaler within its cluster. Only members of protocol 7 can read it.
+    Scaling(codeco_protocol::scaling::ScalingRequest),
+}
+
+/// A selection of a lead's scalers.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct ScalersQuery {
+    /// Only those of this namespace.
+    pub namespace: Option<Namespace>,
+    /// Only those of applications with this name.
+    pub app: Option<AppName>,
+    /// Only that of this service, with its plot.
+    pub plotted: Option<codeco_protocol::ids::ServiceName>,
 }
 
 /// A hub's answer about a standing join token. It has no `Debug`, because a token is a secret.
@@ -238,6 +255,7 @@ impl InspectRequest {
                 | Self::Actors
                 | Self::Actor(ActorRequest::Digest | ActorRequest::Tree)
                 | Self::Channels
+                | Self::Scalers(_)
                 | Self::Runs(..)
         )
     }
@@ -277,6 +295,7 @@ impl InspectRequest {
             R::Home(_) | R::Runs(..) | R::Usage(..) | R::Profiles { .. } | R::ShareProfiles(_) => {
                 PROTOCOL_EXTENSIONS
             }
+            R::Scalers(_) | R::Scaling(_) => PROTOCOL_LEARNING,
             _ => PROTOCOL_CONSOLE,
         }
     }

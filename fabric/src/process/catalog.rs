@@ -146,6 +146,20 @@ catalog! {
         "CPU that a copy requests.";
     REPLICA_MEMORY_REQUESTED_BYTES: Gauge "replica_memory_requested_bytes" ["app_namespace", "app", "app_replica"], "agents",
         "Memory that a copy requests.";
+    SCALER_REPLICAS: Gauge "scaler_replicas" ["app_namespace", "app", "app_service"], "leads",
+        "Replicas of a scaled service that run or start in the cluster.";
+    SCALER_REPLICAS_READY: Gauge "scaler_replicas_ready" ["app_namespace", "app", "app_service"], "leads",
+        "Those of them that are ready.";
+    SCALER_REPLICAS_MAX: Gauge "scaler_replicas_max" ["app_namespace", "app", "app_service"], "leads",
+        "The most replicas that a scaled service may have in the cluster.";
+    SCALER_LOAD_REPLICAS: Gauge "scaler_load_replicas" ["app_namespace", "app", "app_service"], "leads",
+        "The load of a scaled service, as the number of replicas that it would use fully. Absent while it is unknown.";
+    SCALER_START_SECONDS: Gauge "scaler_start_seconds" ["app_namespace", "app", "app_service"], "leads",
+        "The usual time from the order for a replica until it is ready.";
+    SCALER_PROBLEM: Gauge "scaler_problem" ["app_namespace", "app", "app_service", "reason"], "leads",
+        "1 while a scaled service cannot follow its load; the reason is that of the condition `ScalingActive`.";
+    SCALER_CHANGES: Counter "scaler_changes" ["app_namespace", "app", "app_service", "direction"], "leads",
+        "Changes of the number of replicas under this lead: `up`, `down`, or `wake` for a channel.";
     USAGE_PROFILES: Gauge "usage_profiles" ["history"], "members that learn",
         "Services whose use the member knows: for less than a day (short), less than a week (partial), or a week (whole).";
     USAGE_PEAK_CPU_CORES: Gauge "usage_peak_cpu_cores" ["app_namespace", "app", "app_service"], "leads",

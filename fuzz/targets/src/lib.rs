@@ -86,6 +86,7 @@ targets! {
     queries in crate::text, 300;
     intensities in crate::text, 20_000;
     features in crate::text, 20_000;
+    served_metrics in crate::text, 50_000;
     identity_texts in crate::identity, 60_000;
     certificates in crate::identity, 6_000;
     private_files in crate::files, 20_000;

@@ -387,6 +387,14 @@ pub(crate) fn inspect_requests() -> Vec<InspectRequest> {
         InspectRequest::Profiles { namespace: None, app: Some(app_name("shop")), after: Some(usage::key()) },
         InspectRequest::ShareProfiles(vec![1, 2, 3].into()),
         InspectRequest::Site(Some(OTHER)),
+        InspectRequest::Scalers(codeco_fabric::peers::ScalersQuery {
+            namespace: Some(namespace("default")),
+            app: None,
+            plotted: Some(service("front")),
+        }),
+        InspectRequest::Scaling(codeco_protocol::scaling::ScalingRequest::Keep(
+            codeco_protocol::scaling::HistoryName { app: APP, service: service("front"), signal: 7 },
+        )),
         InspectRequest::PassOn { route: vec![OTHER], request: vec![1, 2, 3] },
     ]
 }

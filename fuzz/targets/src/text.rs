@@ -189,3 +189,30 @@ pub(crate) mod queries {
         .to_vec()
     }
 }
+
+/// Reads one metric from the page that a copy serves.
+pub(crate) mod served_metrics {
+    use codeco_fabric::monitoring::read_metric;
+
+    pub(crate) fn run(data: &[u8]) {
+        let page = String::from_utf8_lossy(data);
+        for name in ["hits_total", "queue"] {
+            let read = read_metric(&page, name);
+            assert!(read.as_ref().map_or(true, |exposed| exposed.value.is_finite()), "{read:?}");
+            assert_eq!(
+                read_metric(&format!("{page}\n{name}_other 7\n"), name),
+                read,
+                "another name adds nothing"
+            );
+        }
+    }
+
+    pub(crate) fn seeds() -> Vec<Vec<u8>> {
+        [
+            "# TYPE hits_total counter\nhits_total{a=\"} \\\"é\\\\\",b=\"c\"} 1e3 1700000000000\nhits_total 2\n",
+            "# TYPE queue gauge\r\nqueue{} -0.5 1700000000.5 # {id=\"7\"} 1\r\nqueue NaN\r\n# EOF\r\n",
+        ]
+        .map(|text| text.as_bytes().to_vec())
+        .to_vec()
+    }
+}

@@ -113,6 +113,7 @@ tests! {
     arbitrary_queries_are_answered_or_refused: "queries";
     arbitrary_tables_of_intensities_are_read_or_refused: "intensities";
     arbitrary_files_of_features_are_read_or_refused: "features";
+    arbitrary_pages_of_metrics_are_read_or_refused: "served_metrics";
     arbitrary_identities_are_read_or_refused: "identity_texts";
     arbitrary_certificates_are_read_or_refused: "certificates";
     arbitrary_private_files_are_read_or_refused: "private_files";

@@ -8,8 +8,8 @@
 use std::collections::BTreeSet;
 
 use codeco_protocol::api::{
-    AppPhase, AppView, ConditionStatus, EnergyView, ReplicaPhase, ReplicaView, SOURCES_AVAILABLE,
-    StatusCondition,
+    AppPhase, AppView, ConditionStatus, EnergyView, ReplicaPhase, ReplicaView, SCALING_ACTIVE,
+    SOURCES_AVAILABLE, StatusCondition,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -187,7 +187,8 @@ impl AppStatus {
             })
         };
         self.placements = replicas.iter().filter_map(placed).take(PLACEMENTS_MAX).collect();
-        self.add_sources_condition(app);
+        self.repeat_condition(app, SOURCES_AVAILABLE);
+        self.repeat_condition(app, SCALING_ACTIVE);
         // The failed run of a scheduled job holds up no change, as with a CronJob, but it deserves a warning.
         let failed_run = replicas.iter().find(|replica| replica.phase == ReplicaPhase::Failed);
         if let Some(run) =
@@ -199,20 +200,20 @@ impl AppStatus {
         self
     }
 
-    /// Repeats the application's condition on its sources. A copy without one may be ready, but deserves a warning.
-    fn add_sources_condition(&mut self, app: &AppView) {
-        let of_sources = app.conditions.iter().find(|condition| condition.kind == SOURCES_AVAILABLE);
+    /// Repeats a condition of the application. One that is false leaves it ready, but deserves a warning.
+    fn repeat_condition(&mut self, app: &AppView, kind: &str) {
+        let repeated = app.conditions.iter().find(|condition| condition.kind == kind);
         // All conditions of a status have the same time and generation.
-        let Some((of_sources, other)) = of_sources.zip(self.conditions.first().cloned()) else { return };
-        if of_sources.status == ConditionStatus::False && self.status == AppHealth::OK {
+        let Some((repeated, other)) = repeated.zip(self.conditions.first().cloned()) else { return };
+        if repeated.status == ConditionStatus::False && self.status == AppHealth::OK {
             self.status = AppHealth::Warning;
-            self.error_msg.clone_from(&of_sources.message);
+            self.error_msg.clone_from(&repeated.message);
         }
         self.conditions.push(StatusCondition {
-            kind: SOURCES_AVAILABLE.to_owned(),
-            status: format!("{:?}", of_sources.status),
-            reason: of_sources.reason.clone(),
-            message: of_sources.message.clone(),
+            kind: kind.to_owned(),
+            status: format!("{:?}", repeated.status),
+            reason: repeated.reason.clone(),
+            message: repeated.message.clone(),
             ..other
         });
     }

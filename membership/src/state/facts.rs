@@ -9,6 +9,7 @@ use codeco_protocol::gossip;
 use codeco_protocol::gossip::{Fact, FactKey};
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::privacy::{Grounds, PrivacyFact};
+use codeco_protocol::scaling::ScalersFact;
 use codeco_protocol::sources::{BoundSource, BoundSources, ClassesVersion, NodeSources};
 
 use super::View;
@@ -205,6 +206,12 @@ impl View {
     #[must_use]
     pub fn forgotten_nodes(&self) -> Option<gossip::ForgottenNodes> {
         self.extensions(&FactKey::Forgotten)?.get().ok()?
+    }
+
+    /// Returns the services at zero and the problems of the member's scalers, if it leads and has any.
+    #[must_use]
+    pub fn scalers(&self) -> Option<ScalersFact> {
+        self.extensions(&FactKey::Scalers)?.get().ok()?
     }
 
     /// Returns the member's use of its cluster's uplink, if it has any to tell.

@@ -151,6 +151,8 @@ impl Inspector for AgentInspector {
             | InspectRequest::Usage(..)
             | InspectRequest::Profiles { .. }
             | InspectRequest::ShareProfiles(_)
+            | InspectRequest::Scalers(_)
+            | InspectRequest::Scaling(_)
             | InspectRequest::Site(_)
             | InspectRequest::Parcel(_)
             | InspectRequest::PassOn { .. }

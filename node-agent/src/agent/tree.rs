@@ -104,7 +104,7 @@ pub(super) async fn build(
         member,
         &swm,
         &acm.home,
-        measured::node(&workloads),
+        (measured::node(&workloads), Arc::clone(&carrier) as _),
     );
     let refusals = add_api(&mut acm, config, member, faults.clone()).await?;
 
@@ -235,6 +235,10 @@ fn pdlc_config(config: &AgentConfig, cluster: &ClusterName) -> pdlc::NodeConfig 
         load_step_ms: config.load_step_ms,
         usage_hour_ms: config.usage_hour_ms,
         load_replay: config.load_replay.clone(),
+        scaling: pdlc::scaling::ScalingConfig {
+            prometheus: config.prometheus.clone(),
+            has_direct_callers: config.runtime == RuntimeKind::Kubernetes,
+        },
     }
 }
 

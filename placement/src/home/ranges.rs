@@ -73,6 +73,12 @@ impl HomeMandate {
 }
 
 impl HomeReplica {
+    /// Returns `true` for a replica beyond the minimum of a scaled service.
+    #[must_use]
+    pub fn is_spare(&self) -> bool {
+        self.part.is_spare
+    }
+
     /// Returns `true` for a spare that is not known to run.
     #[must_use]
     pub fn is_idle_spare(&self) -> bool {

@@ -99,7 +99,7 @@ pub struct ClusterFact {
     pub capacity: Resources,
     /// Total free resources of the nodes that hold a lease.
     pub free: Resources,
-    /// Number of the cluster's mandates.
+    /// Number of the cluster's mandates, but for the parked ones.
     pub mandates: u32,
     /// Labels of the cluster.
     pub labels: Vec<(String, String)>,

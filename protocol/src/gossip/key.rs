@@ -129,6 +129,8 @@ fact_keys! {
     Brake = "brake", Fleet;
     /// The nodes that a lead's cluster has removed lately, if there are any.
     Forgotten = "forgotten", Fleet;
+    /// The services at zero and the problems of a lead's scalers, if there are any.
+    Scalers = "scalers", Fleet;
     /// State of a lead's gate, which decides if load forecasts are used.
     Gate = "gate", Member;
     /// The forecast model that a hub has published.

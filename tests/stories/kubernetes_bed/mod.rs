@@ -6,12 +6,14 @@
 //! | `releases` | Helm waits for a good version, and takes a bad one back |
 //! | `nodes` | nodes are replaced and die, and the agents are upgraded |
 //! | `objects` | a ConfigMap and Secrets travel with their application |
+//! | `scaling` | pods follow their load, and a channel wakes them |
 //! | `faults` | the troubles of daily work, case by case |
 
 pub(crate) mod faults;
 pub(crate) mod nodes;
 pub(crate) mod objects;
 pub(crate) mod releases;
+pub(crate) mod scaling;
 
 use std::net::SocketAddr;
 

@@ -66,6 +66,7 @@ impl MemberFleet {
         warnings.extend(self.unprivileged_nodes_warning(&resolved.namespace));
         warnings.extend(self.device_warnings(resolved));
         warnings.extend(self.job_warnings(resolved));
+        warnings.extend(self.scaling_warnings(resolved));
         warnings.extend(self.need_warnings(resolved));
         warnings.extend(self.object_warnings(resolved));
         warnings.extend(self.override_warnings(app));

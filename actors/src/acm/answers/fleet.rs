@@ -23,8 +23,8 @@ use codeco_protocol::api::{
     ActorView, AppView, BandwidthView, CaView, CertView, ClassDocument, ClusterView, CodecoApp, DecisionView,
     DoctorView, ErrorBody, ErrorCode, EventView, ExecStep, ExecView, FleetRules, LinkView, List, LogMark,
     ModelView, NodeUsageView, NodeView, PlanView, RecommendationView, ReplicaUsageView, ReplicaView,
-    RevisionView, RevokedView, RunView, Selector, SelectorError, ServiceUsageView, ShadowView, SilentSite,
-    SourceView, TrafficView, ValuesView, codes,
+    RevisionView, RevokedView, RunView, ScalerView, Selector, SelectorError, ServiceUsageView, ShadowView,
+    SilentSite, SourceView, TrafficView, ValuesView, codes,
 };
 use codeco_protocol::ids::{
     AppName, ClusterName, DecisionId, Identity, Namespace, NodeName, Role, ServiceName,
@@ -509,6 +509,14 @@ impl Fleet for MemberFleet {
 
     async fn runs(&self, filter: Filter) -> Result<List<RunView>, ApiError> {
         self.list_runs(&filter).await
+    }
+
+    async fn scalers(
+        &self,
+        filter: Filter,
+        plotted: Option<ServiceName>,
+    ) -> Result<List<ScalerView>, ApiError> {
+        self.list_scalers(&filter, plotted).await
     }
 
     async fn forget_cluster(&self, cluster: ClusterName) -> Result<Vec<String>, ApiError> {

@@ -8,8 +8,8 @@ use std::fmt::Display;
 
 use codeco_placement::spec::demands_of;
 use codeco_protocol::api::{
-    AdmitBy, CodecoApp, DataPolicy, Each, IntentView, ResolvedApp, ResolvedService, ignored_by_processes,
-    needs_kubernetes,
+    AdmitBy, CodecoApp, DataPolicy, Each, IntentView, ResolvedApp, ResolvedService, ScalingMode,
+    ignored_by_processes, needs_kubernetes,
 };
 use codeco_protocol::demands::{Level, SpreadPreference};
 use codeco_protocol::objects::{Need, ObjectName};
@@ -102,8 +102,27 @@ fn service_intents(service: &ResolvedService) -> Vec<IntentView> {
             intents.push(view(field_path(field), &pairs.join(","), "only places with these labels"));
         }
     }
+    let scaling = service.workload.scaling();
+    if let Some(scaling) = &scaling {
+        let signal = scaling.signal_kind().map(|kind| format!(" by {kind}")).unwrap_or_default();
+        let effect = format!(
+            "the number of replicas follows the load, {}, and aims at {} % of what they can serve",
+            if scaling.mode() == ScalingMode::Ahead {
+                "ahead of it where that has paid"
+            } else {
+                "never ahead of it"
+            },
+            scaling.target_percent
+        );
+        intents.push(view(
+            field_path("autoscale"),
+            &format_args!("{} to {}{signal}", scaling.min, scaling.max),
+            effect,
+        ));
+    }
     if let Some(each) = service.workload.each() {
         let effect = match each {
+            Each::Cluster if scaling.is_some() => "the limits hold in each cluster that has the labels",
             Each::Node | Each::Cluster => "one replica for each such place that has the labels",
             Each::Source => "one replica for each source that meets the first need",
         };

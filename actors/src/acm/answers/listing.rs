@@ -151,6 +151,7 @@ impl MemberFleet {
         let copies = self.copies_of(&apps).await;
         let closure = self.closure_around(filter, &apps).await;
         let borders = borders_of(&self.member);
+        let scaler_news = self.scaler_news();
         let views = apps.iter().map(|snapshot| {
             let mut view = app_view(snapshot, &replica_views(snapshot, &copies), &copies);
             view.intents = effective_intents(&snapshot.app.spec.manifest_json);
@@ -164,6 +165,7 @@ impl MemberFleet {
             view.conditions.extend(
                 self.member.components.get::<DuplicateReplicas>().condition(&view.namespace, &view.name),
             );
+            view.conditions.extend(scaler_news.condition(&snapshot.app));
             view.energy.last_day =
                 self.member.components.get::<LastDay>().of(view.namespace.as_str(), view.name.as_str());
             view

@@ -22,6 +22,7 @@
 //! | `homes` | the home of a name, and taking an application over |
 //! | `copies` | the copies that nodes report |
 //! | `views`, `replica_views` | the API views of applications, and of their replicas |
+//! | `scalers`, `parked` | scalers and their condition; the replicas that the load does not need, or just now |
 //! | `conditions` | the conditions of an application |
 //! | `reasons` | the decisions about one replica, and the filters that nodes fail now |
 //! | `planning` | dry runs, and taking nodes out of use |
@@ -72,6 +73,7 @@ mod needs;
 mod network;
 mod node_views;
 mod overrides;
+mod parked;
 mod pinning;
 mod planning;
 mod privacy;
@@ -87,6 +89,7 @@ mod residency;
 mod restoring;
 mod rules;
 mod runs;
+mod scalers;
 mod silence;
 mod site_report;
 mod slips;

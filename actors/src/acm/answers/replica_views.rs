@@ -16,6 +16,7 @@ use codeco_protocol::units::{BootTime, WallTime};
 
 use super::copies::{Copies, Copy, tracking_failure};
 use super::node_views::liveness;
+use super::parked::{is_parked, is_scaling_up};
 use super::views::AppSnapshot;
 
 /// Status message of a replica for which no cluster has bid yet.
@@ -30,11 +31,12 @@ const STALE_MS: u64 = 3_500;
 const CLOCK_SKEW_MS: u64 = 10_000;
 
 /// Returns the rows of an application's replicas: one for each replica that is wanted or still has a mandate,
-/// and one for every further copy.
+/// unless it is parked, and one for every further copy.
 pub(super) fn replica_views(snapshot: &AppSnapshot, copies: &Copies) -> Vec<ReplicaView> {
     let mut rows = Vec::new();
-    for ((service, index), replica) in &snapshot.app.replicas {
-        if replica.mandate.is_none() && !snapshot.app.wants(service, *index) {
+    for (key @ (service, index), replica) in &snapshot.app.replicas {
+        let is_gone = replica.mandate.is_none() && !snapshot.app.wants(service, *index);
+        if is_gone || is_parked(snapshot, copies, key, replica) {
             continue;
         }
         let id = ReplicaId { app: snapshot.uid, service: service.clone(), index: *index };
@@ -71,6 +73,7 @@ pub(super) fn replica_views(snapshot: &AppSnapshot, copies: &Copies) -> Vec<Repl
             mark_unknown_cluster(copies, &mut row);
         }
         mark_sources(snapshot, replica, &mut row);
+        row.scaling_up = is_scaling_up(snapshot, replica, &row);
         rows.push(row);
         for copy in
             replica_copies.iter().filter(|copy| main.is_none_or(|main| main.fact.token != copy.fact.token))
@@ -274,6 +277,7 @@ fn empty_row(snapshot: &AppSnapshot, service: &ServiceName, index: u32) -> Repli
         node: None,
         phase: ReplicaPhase::Pending,
         ready: false,
+        scaling_up: false,
         token: None,
         decision: None,
         since: snapshot.app.created,

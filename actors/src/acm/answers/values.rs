@@ -97,8 +97,10 @@ impl MemberFleet {
         let context = &app.spec.context;
         let replica = (context.namespace.clone(), context.name.clone(), service.clone(), *index);
         let mandates = replicas().filter_map(|(_, replica)| replica.mandate.as_ref());
-        let running: BTreeSet<ClusterName> =
-            mandates.filter(|held| held.accepted.is_some()).map(|held| held.cluster.clone()).collect();
+        let running: BTreeSet<ClusterName> = mandates
+            .filter(|held| held.accepted.is_some() && !held.is_parked())
+            .map(|held| held.cluster.clone())
+            .collect();
         match self.judge_places(replica, None).await {
             Ok(survey) => {
                 let portability = survey.portability(&running);
@@ -154,7 +156,8 @@ fn copies_in(view: &View, app: &App) -> Vec<ReportedCopy> {
 fn unreported(app: &App, reports: &Reports) -> Option<String> {
     let reported: BTreeSet<&ClusterName> = reports.copies.iter().map(|copy| &copy.cluster).collect();
     let mandates = app.replicas.iter().filter_map(|(_, replica)| replica.mandate.as_ref());
-    let running = mandates.filter(|held| held.accepted.is_some()).map(|held| &held.cluster);
+    let running =
+        mandates.filter(|held| held.accepted.is_some() && !held.is_parked()).map(|held| &held.cluster);
     let missing: BTreeSet<&ClusterName> = running.filter(|cluster| !reported.contains(cluster)).collect();
     let count = missing.len();
     (count > 0).then(|| {

@@ -1,13 +1,15 @@
 //! Snapshots of applications, and their API views.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use codeco_api::fleet::Filter;
 use codeco_fabric::clock::boot_now;
 use codeco_fabric::evidence::profile_of;
-use codeco_placement::home::{App, Home, HomeReplica, Progress};
+use codeco_placement::home::{App, Home, HomeReplica, Progress, ServiceSpec};
 use codeco_protocol::api::{
-    AppPhase, AppView, ChannelView, DataView, Each, JobKind, ReplicaPhase, ReplicaView, ServiceView,
+    AppPhase, AppView, ChannelView, DataView, Each, JobKind, ReplicaPhase, ReplicaView, ScalingLimits,
+    ServiceView,
 };
 use codeco_protocol::ids::{AppUid, ClusterName, ReplicaId, ServiceName};
 
@@ -59,25 +61,31 @@ pub(super) fn snapshot_of(home: &Home, uid: AppUid, app: &App) -> AppSnapshot {
 /// manifest, and the log of changes builds a view at each change.
 pub(super) fn app_view(snapshot: &AppSnapshot, rows: &[ReplicaView], copies: &Copies) -> AppView {
     let app = &snapshot.app;
-    let wanted: u32 = app.spec.services.iter().map(|service| app.count_wanted(service)).sum();
+    let all_rows = rows;
+    let rows = &*without_added(all_rows);
+    let count_wanted = |service: &ServiceSpec| match app.scaling(&service.name) {
+        None => app.count_wanted(service),
+        Some(_) => {
+            let own =
+                rows.iter().filter(|row| row.service == service.name && app.wants(&row.service, row.index));
+            count(own.map(|row| row.index).collect::<BTreeSet<_>>().into_iter())
+        }
+    };
+    let wanted: u32 = app.spec.services.iter().map(count_wanted).sum();
     // A replica also counts as ready while its old copy, which is about to be replaced, still serves.
     let ready_count = |service: &ServiceName| {
         let serving =
             rows.iter().filter(|row| row.service == *service && row.ready && app.wants(service, row.index));
         count(serving.map(|row| row.index).collect::<BTreeSet<_>>().into_iter())
     };
-    let ready: u32 = app
-        .spec
-        .services
-        .iter()
-        .map(|service| ready_count(&service.name).min(app.count_wanted(service)))
-        .sum();
+    let ready: u32 =
+        app.spec.services.iter().map(|service| ready_count(&service.name).min(count_wanted(service))).sum();
     let is_done = |row: &&ReplicaView| {
         row.phase == ReplicaPhase::Finished && !is_extra_copy(row) && app.wants(&row.service, row.index)
     };
     let finished = count(rows.iter().filter(is_done));
     let scheduled = count(rows.iter().filter(is_done).filter(|row| row.is_scheduled()));
-    let mut clusters: Vec<ClusterName> = rows.iter().filter_map(|row| row.cluster.clone()).collect();
+    let mut clusters: Vec<ClusterName> = all_rows.iter().filter_map(|row| row.cluster.clone()).collect();
     clusters.sort();
     clusters.dedup();
     // A replica is settled if it is unwanted, has finished, or is promised at its service's current
@@ -95,7 +103,11 @@ pub(super) fn app_view(snapshot: &AppSnapshot, rows: &[ReplicaView], copies: &Co
             Some(held) => app.is_up_to_date_in(service, &held.cluster, promised),
             None => app.is_up_to_date(service, promised),
         });
-        !app.wants(&key.0, key.1) || app.has_finished(&key.0, key.1) || is_current
+        // The first replica of a service at zero still has to try a new version, which only its home can tell.
+        let is_left_out = app.scaling(&key.0).is_some()
+            && (replica.is_spare() || (snapshot.home.is_some() && promised.is_none()))
+            && !rows.iter().any(|row| row.service == key.0 && row.index == key.1);
+        !app.wants(&key.0, key.1) || app.has_finished(&key.0, key.1) || is_current || is_left_out
     };
     let all_settled = app.replicas.iter().all(|(key, replica)| is_settled(key, replica))
         && !rows.iter().any(|row| shows_outdated_copy(app, row));
@@ -131,12 +143,13 @@ pub(super) fn app_view(snapshot: &AppSnapshot, rows: &[ReplicaView], copies: &Co
             .iter()
             .map(|service| ServiceView {
                 name: service.name.clone(),
-                replicas_wanted: app.count_wanted(service),
-                replicas_ready: ready_count(&service.name).min(app.count_wanted(service)),
+                replicas_wanted: count_wanted(service),
+                replicas_ready: ready_count(&service.name).min(count_wanted(service)),
                 resources: service.spec.resources.clone(),
                 partition_policy: service.spec.partition.into(),
                 job: JobKind::of(&service.spec),
                 each: service.spec.each(),
+                autoscale: app.scaling(&service.name).map(|it| ScalingLimits { min: it.min, max: it.max }),
                 source_classes: service.spec.needs().into_iter().map(|need| need.class).collect(),
                 bound_regions: service.spec.bound().unwrap_or_default().regions,
                 data: service.spec.local_data().map(|data| DataView {
@@ -167,6 +180,15 @@ pub(super) fn app_view(snapshot: &AppSnapshot, rows: &[ReplicaView], copies: &Co
         rollouts: snapshot.changes.iter().filter_map(|(_, progress)| progress.rollout.clone()).collect(),
         rolled_back,
         object: None,
+    }
+}
+
+/// Leaves out the replicas that are being added for the load.
+fn without_added(rows: &[ReplicaView]) -> Cow<'_, [ReplicaView]> {
+    if rows.iter().any(|row| row.scaling_up) {
+        rows.iter().filter(|row| !row.scaling_up).cloned().collect()
+    } else {
+        rows.into()
     }
 }
 

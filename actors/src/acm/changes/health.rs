@@ -314,9 +314,9 @@ fn failed_run_of(
     Some(Arc::new(run))
 }
 
-/// Returns the first row of each replica that has neither a ready copy nor finished.
+/// Returns the first row of each replica that has neither a ready copy nor finished, and is not just being added.
 fn lacking_rows(rows: &[ReplicaView]) -> Vec<&ReplicaView> {
-    let is_served = |row: &&ReplicaView| row.ready || row.phase == ReplicaPhase::Finished;
+    let is_served = |row: &&ReplicaView| row.ready || row.scaling_up || row.phase == ReplicaPhase::Finished;
     let mut seen: BTreeSet<_> = rows.iter().filter(is_served).map(|row| (&row.service, row.index)).collect();
     rows.iter().filter(|row| seen.insert((&row.service, row.index))).collect()
 }

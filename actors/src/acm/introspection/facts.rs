@@ -79,7 +79,9 @@ fn of_links(member: &Member) -> Vec<ActorFact> {
 fn of_home(home: &Home, _: BootTime) -> Vec<ActorFact> {
     let replicas = || home.apps().flat_map(|(_, app)| app.replicas.values());
     let mandates = replicas().filter(|replica| replica.mandate.is_some()).count();
-    let waiting = replicas().filter(|replica| replica.mandate.is_none() && replica.waiting.is_some()).count();
+    let waiting = replicas()
+        .filter(|replica| replica.mandate.is_none() && replica.waiting.is_some() && !replica.is_parked())
+        .count();
     let mut facts = vec![
         fact("applications", home.apps().count().to_string()),
         fact("mandates", format!("{mandates} given to clusters, {waiting} waiting for one")),

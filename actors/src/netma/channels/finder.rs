@@ -17,6 +17,7 @@ use codeco_protocol::channels::{Host, NODES_LISTED_MAX, ServiceKey, Serving};
 use codeco_protocol::gossip::{Fact, FactKey, ReplicaFact};
 use codeco_protocol::ids::{ClusterName, Identity, MemberId};
 use codeco_protocol::messages::HeldPhase;
+use codeco_protocol::scaling::ScalersFact;
 use codeco_transport::{PROTOCOL_CHANNELS, PeerConnection};
 use futures::FutureExt as _;
 use parking_lot::{Mutex, MutexGuard};
@@ -216,26 +217,38 @@ fn scan(shared_state: &SharedState, mut lists: Lists) -> Lists {
         let known = views.iter().filter(|view| own.is_hub() || view.identity.cluster() == own.cluster());
         for view in known.chain(&own_view) {
             add_copies(shared_state, view, &mut lists);
+            add_asleep(shared_state, view, &mut lists);
         }
     });
     lists
 }
 
 fn add_copies(shared_state: &SharedState, view: &View, lists: &mut Lists) {
-    let id = view.identity.id;
     for fact in view.replicas().filter(|fact| fact.state.held != HeldPhase::Reserved) {
         let ReplicaFact { namespace, app, replica, state, .. } = fact;
         let key =
             ServiceKey { namespace: namespace.clone(), app: app.clone(), service: replica.service.clone() };
         let Some(hosts) = lists.get_mut(&key) else { continue };
-        let is_heard = id == shared_state.own.id || shared_state.liveness(id) == Some(Liveness::Alive);
-        let serving =
-            Serving::of(state.held, state.run).max(if is_heard { Serving::Ready } else { Serving::Unheard });
-        if let Some(host) = hosts.last_mut().filter(|host| host.agent.identity.id == id) {
-            host.serving = host.serving.min(serving);
-        } else if hosts.len() < NODES_LISTED_MAX {
-            hosts.extend(shared_state.agent_of(view).map(|agent| Host { agent, serving }));
-        }
+        add_host(shared_state, view, Serving::of(state.held, state.run), hosts);
+    }
+}
+
+fn add_host(shared_state: &SharedState, view: &View, serving: Serving, hosts: &mut Vec<Host>) {
+    let id = view.identity.id;
+    let is_heard = id == shared_state.own.id || shared_state.liveness(id) == Some(Liveness::Alive);
+    let serving = serving.max(if is_heard { Serving::Ready } else { Serving::Unheard });
+    if let Some(host) = hosts.last_mut().filter(|host| host.agent.identity.id == id) {
+        host.serving = host.serving.min(serving);
+    } else if hosts.len() < NODES_LISTED_MAX {
+        hosts.extend(shared_state.agent_of(view).map(|agent| Host { agent, serving }));
+    }
+}
+
+/// Lists a lead as an unready host of the services that it has at zero, so that their senders come to it.
+fn add_asleep(shared_state: &SharedState, view: &View, lists: &mut Lists) {
+    let Some(fact) = view.scalers().filter(ScalersFact::has_asleep) else { return };
+    for (_, hosts) in lists.iter_mut().filter(|(key, _)| fact.is_asleep(key)) {
+        add_host(shared_state, view, Serving::Unready, hosts);
     }
 }
 

@@ -29,6 +29,23 @@ pub(super) struct Volume {
     pub(super) received: AtomicU64,
 }
 
+/// One direction of a flow within this node, in the counts of its channel and of its receiver.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct LocalCount<'a>([&'a AtomicU64; 2]);
+
+impl<'a> LocalCount<'a> {
+    /// Returns the counts of the way to the receiver, and of the way back.
+    pub(super) fn both_ways(volumes: [&'a Volume; 2]) -> (Self, Self) {
+        (Self(volumes.map(|volume| &volume.sent)), Self(volumes.map(|volume| &volume.received)))
+    }
+
+    pub(super) fn add(self, bytes: usize) {
+        for count in self.0 {
+            count.fetch_add(bytes as u64, Relaxed);
+        }
+    }
+}
+
 #[derive(Debug, Default)]
 pub(super) struct LineState {
     pub(super) flows: u32,
@@ -119,7 +136,8 @@ impl Line {
 #[derive(Debug)]
 pub(super) struct Flow {
     pub(super) line: Arc<Line>,
-    counted: Option<Arc<Volume>>,
+    /// The counts that get its bytes besides those of the line.
+    pub(super) counted: Option<Arc<Volume>>,
     udp: Option<u32>,
     /// The parts of datagrams that arrive from an agent of 0.2.0.
     pub(super) parts: Option<mpsc::Receiver<(Part, Bytes)>>,

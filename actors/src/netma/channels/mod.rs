@@ -10,6 +10,7 @@
 //! | `diagnosis` | the kernel's word on a socket |
 //! | `line`, `upkeep` | lines, and the periodic work on them |
 //! | `losses`, `tally` | the counts of a channel, and of all that it refuses or drops |
+//! | `inflow` | the counts of the flows that end here |
 //! | `room` | the limit of flows, and the UDP flows that make room |
 //! | `shares` | the division of a link |
 //! | `measuring` | bandwidth |
@@ -17,6 +18,7 @@
 mod border;
 mod diagnosis;
 mod finder;
+mod inflow;
 mod line;
 mod losses;
 mod measuring;
@@ -47,8 +49,11 @@ use parking_lot::{Mutex, MutexGuard};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::sync::{Notify, OwnedSemaphorePermit, mpsc, watch};
 
+use crate::pdlc::scaling::Scalers;
+
 pub use diagnosis::{Buffer, Diagnosis, diagnose, read_diagnosis};
 pub(super) use finder::finder_child;
+pub use inflow::Inflow;
 use line::{Line, Reservation};
 pub use losses::Loss;
 pub use receiving::Receivers;
@@ -104,6 +109,8 @@ pub struct Channels {
     room: room::Room,
     udp: udp::Shared,
     tallies: tally::Tallies,
+    inflows: inflow::Inflows,
+    scalers: Arc<Scalers>,
     /// The trunks that other agents have dialled. They wait here during a restart.
     trunks: tokio::sync::Mutex<mpsc::Receiver<Trunk>>,
     /// The tasks of lines and of the flows that arrive on them.
@@ -137,6 +144,7 @@ impl Channels {
         let flows = (descriptors.saturating_sub(DESCRIPTORS_KEPT) / 2).min(FLOWS_MAX);
         let trunks = member.shared_state.transport.accept_trunks();
         Arc::new(Self {
+            scalers: Scalers::of(&member),
             member,
             receivers,
             capacities,
@@ -146,6 +154,7 @@ impl Channels {
             room: room::Room::new(usize::try_from(flows).unwrap_or(0)),
             udp: udp::Shared::default(),
             tallies: tally::Tallies::default(),
+            inflows: inflow::Inflows::default(),
             trunks: tokio::sync::Mutex::new(trunks),
             tasks: TaskGroup::default(),
             line_opened: Notify::new(),

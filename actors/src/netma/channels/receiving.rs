@@ -65,6 +65,8 @@ pub trait Receivers: Send + Sync {
 pub(super) enum Refused {
     /// Residency forbids it.
     Forbidden(String),
+    /// The node leads a cluster in which the receiver's first copy is on its way.
+    Waking,
     Otherwise(String),
 }
 
@@ -127,11 +129,16 @@ impl Channels {
                 let answer = match refused {
                     Refused::Forbidden(why) if is_stated => Answer::Forbidden(why),
                     Refused::Forbidden(why) => Answer::Refused(why.chars().take(PLAIN_REFUSAL_MAX).collect()),
+                    // An agent that reads no records would not know that answer either.
+                    Refused::Waking if is_stated || matches!(form, tcp::Form::Records) => Answer::Waking,
+                    Refused::Waking => Answer::Refused(format!("{} starts from zero", request.to)),
                     Refused::Otherwise(why) => Answer::Refused(why),
                 };
                 return drop(write_frame(&mut send, &answer, FRAME_DEADLINE).await);
             }
         };
+        let visit = self.inflows.visit(&request.to);
+        flow.counted = Some(Arc::clone(visit.volume()));
         let FlowRequest { from, to, port, rate, .. } = request;
         line.state().reserved = rate.map(|rate| ((from, to, port), rate));
         if matches!(receiver, Receiver::Udp(_)) && !is_stated {
@@ -178,7 +185,9 @@ impl Channels {
         request: &FlowRequest,
     ) -> Result<(), String> {
         // A flow that no copy would take causes no subscription.
-        self.receivers.addresses(request)?;
+        if !self.scalers.can_wake(&request.to) {
+            self.receivers.addresses(request)?;
+        }
         let mut hosts = {
             let mut senders = senders.lock();
             if senders.len() >= SENDERS_MAX && !senders.contains_key(&request.from) {
@@ -201,12 +210,16 @@ impl Channels {
         Err(why)
     }
 
-    /// Connects to a copy of the receiver on this node, if residency allows it.
+    /// Connects to a copy of the receiver on this node, if residency allows it. A lead wakes a receiver at zero.
     pub(super) async fn connect_here(
         &self,
         request: &FlowRequest,
         sender: Side,
     ) -> Result<(Receiver, Passage), Refused> {
+        if self.scalers.can_wake(&request.to) && self.receivers.addresses(request).is_err() {
+            self.scalers.wake(&self.member, request).await?;
+            return Err(Refused::Waking);
+        }
         let bounds = self.permitted_bounds(request, &sender).map_err(|why| {
             self.report(
                 FORBIDDEN,

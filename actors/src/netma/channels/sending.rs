@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use codeco_protocol::api::{LossReason, ReceiverView, TrafficStatus, TrafficView};
@@ -26,6 +26,8 @@ use super::{Channels, Dial, Loss, tcp, udp};
 
 /// The longest wait for a receiver. A `fence` receiver that moves has no copy for a moment.
 const OPEN_DEADLINE: Duration = Duration::from_secs(15);
+/// The longest wait for a receiver that starts from zero.
+const WAKE_DEADLINE: Duration = Duration::from_secs(300);
 /// The longest wait for a node that is not heard and has no line.
 const UNHEARD_DEADLINE: Duration = Duration::from_secs(1);
 /// Pause before receivers that have refused are asked again.
@@ -129,7 +131,8 @@ impl Channels {
         let cut = self.cut(route, &passage);
         match reached {
             Reached::Here(Receiver::Tcp(receiver)) => {
-                unless(cut, tcp::join(socket, receiver, &route.tally.volume)).await;
+                let visit = self.inflows.visit(&passage.request.to);
+                unless(cut, tcp::join(socket, receiver, [&route.tally.volume, visit.volume()])).await;
             }
             Reached::There(flow, stream) => {
                 if let tcp::Ending::Lost(why) = tcp::carry(socket, &flow, stream, cut).await {
@@ -167,8 +170,18 @@ impl Channels {
         let detail = format!("no node with a copy of {} answers", route.from.receiver(&route.outlet));
         let mut why = Loss::connection(LossReason::Unreachable, detail);
         let mut is_reported = false;
-        let tries = self.try_receivers(route, kind, &mut why, &mut is_reported);
-        if let Ok(Some(reached)) = tokio::time::timeout(OPEN_DEADLINE, tries).await {
+        let is_woken = AtomicBool::new(false);
+        let deadline = async {
+            tokio::time::sleep(OPEN_DEADLINE).await;
+            if is_woken.load(Relaxed) {
+                tokio::time::sleep(WAKE_DEADLINE - OPEN_DEADLINE).await;
+            }
+        };
+        let reached = tokio::select! {
+            reached = self.try_receivers(route, kind, &mut why, &mut is_reported, &is_woken) => reached,
+            () = deadline => None,
+        };
+        if let Some(reached) = reached {
             *route.problem.lock() = None;
             return Ok(reached);
         }
@@ -188,24 +201,32 @@ impl Channels {
     }
 
     /// Tries the receivers in turn. `why` gets the latest reason for a failure. `is_reported` is set once an event
-    /// says that the flow is forbidden.
+    /// says that the flow is forbidden, and `is_woken` once a lead has ordered the receiver's first copy.
     async fn try_receivers(
         self: &Arc<Self>,
         route: &Route,
         kind: FlowKind,
         why: &mut Loss,
         is_reported: &mut bool,
+        is_woken: &AtomicBool,
     ) -> Option<(Reached, Passage)> {
         let (request, began) = (route.request(kind), Instant::now());
         let (mut hosts, mut dialled) = (route.hosts.clone(), self.dialled.subscribe());
         let mut tried = BTreeSet::new();
+        // The lead that wakes the receiver. One cluster is enough, so no other is asked unless it has a ready copy.
+        let mut waker: Option<Identity> = None;
         loop {
-            let (node, attempt) = match self.choose(route, &tried, began.elapsed(), why) {
+            let (peer, attempt) = match self.choose(route, &tried, waker.as_ref(), began.elapsed(), why) {
                 Choice::Here => {
                     let connected = self.connect_here(&request, route.side()).await;
-                    (self.shared_state().own.id, connected.map(|(it, passage)| (Reached::Here(it), passage)))
+                    (
+                        self.shared_state().own.clone(),
+                        connected.map(|(it, passage)| (Reached::Here(it), passage)),
+                    )
                 }
-                Choice::There(line) => (line.trunk.peer().id, self.open(&line, route, &request).await),
+                Choice::There(line) => (line.trunk.peer().clone(), self.open(&line, route, &request).await),
+                // The next lead of that cluster, or another cluster, may still wake it.
+                Choice::None(_) if waker.take().is_some() => continue,
                 Choice::None(reason) => {
                     *why = Loss::connection(LossReason::Unreachable, reason);
                     return None;
@@ -213,13 +234,14 @@ impl Channels {
                 Choice::Wait => {
                     // The pause grows, so that many waiting connections do not flood a receiver that starts.
                     tokio::select! {
-                        _ = hosts.changed() => {}
+                        _ = hosts.changed() => tried.retain(|_| waker.is_none()),
                         _ = dialled.changed() => {}
                         () = tokio::time::sleep(RETRY_PAUSE.max(began.elapsed() / 8)) => tried.clear(),
                     }
                     continue;
                 }
             };
+            let node = peer.id;
             match attempt {
                 Ok(reached) => {
                     route.refusals.forget(node);
@@ -237,6 +259,15 @@ impl Channels {
                         *is_reported = true;
                     }
                     *why = Loss::connection(LossReason::Refused, reason);
+                }
+                Err(Refused::Waking) => {
+                    let detail = format!("{} was woken from zero, and no copy got ready in time", request.to);
+                    *why = Loss::connection(LossReason::NoReceiver, detail);
+                    is_woken.store(true, Relaxed);
+                    waker = Some(peer);
+                    // It is not shunned, or the next connection would wake another cluster.
+                    tried.insert(node);
+                    continue;
                 }
                 Err(Refused::Otherwise(reason)) => *why = Loss::connection(LossReason::Refused, reason),
             }
@@ -267,11 +298,17 @@ impl Channels {
         self: &Arc<Self>,
         route: &Route,
         tried: &BTreeSet<MemberId>,
+        waker: Option<&Identity>,
         waited: Duration,
         why: &mut Loss,
     ) -> Choice {
         let bars = self.bars(route);
-        let (candidates, shunned) = (self.candidates(route, &bars), route.shunned().clone());
+        let (mut candidates, shunned) = (self.candidates(route, &bars), route.shunned().clone());
+        if let Some(waker) = waker.filter(|it| candidates.iter().any(|host| host.agent.identity == **it)) {
+            candidates.retain(|host| {
+                host.serving == Serving::Ready || host.agent.identity.cluster() == waker.cluster()
+            });
+        }
         if candidates.is_empty() {
             let detail = format!("no copy of {} is known", route.from.receiver(&route.outlet));
             *why = Loss::connection(LossReason::NoReceiver, detail);
@@ -401,6 +438,7 @@ impl Channels {
                 Answer::Accepted => admit(Standing::default()),
                 Answer::AcceptedBy(standing) => admit(standing),
                 Answer::Forbidden(why) => Err(Refused::Forbidden(why)),
+                Answer::Waking => Err(Refused::Waking),
                 Answer::Refused(why) => Err(why.into()),
                 Answer::Train(_) => Err("it gave the answer to another request".to_owned().into()),
             };
@@ -418,7 +456,7 @@ impl Channels {
         let name = || line.state().agent.as_ref().map(|agent| agent.name.clone()).unwrap_or_default();
         result.map_err(|refused| match refused {
             Refused::Otherwise(why) => format!("{}: {why}", name()).into(),
-            forbidden @ Refused::Forbidden(_) => forbidden,
+            other @ (Refused::Forbidden(_) | Refused::Waking) => other,
         })
     }
 }

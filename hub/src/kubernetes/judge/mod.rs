@@ -174,7 +174,9 @@ impl Sight<'_> {
     fn only_unheard(&self) -> Option<&ReplicaView> {
         let own = || self.replicas.iter().filter(|replica| !replica.is_further_copy());
         let is_lacking = |replica: &ReplicaView| {
-            !replica.ready && !matches!(replica.phase, ReplicaPhase::Finished | ReplicaPhase::Failed)
+            !replica.ready
+                && !replica.scaling_up
+                && !matches!(replica.phase, ReplicaPhase::Finished | ReplicaPhase::Failed)
         };
         let lacks_another = own().any(|replica| is_lacking(replica) && !is_unheard(replica, self.unheard));
         own().find(|replica| is_unheard(replica, self.unheard)).filter(|_| !lacks_another)

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use async_trait::async_trait;
 use codeco_actors::netma::channels::{PodCheck, Receivers};
-use codeco_protocol::channels::{ChannelEnds, FlowRequest, Outlet, ServiceKey, Serving};
+use codeco_protocol::channels::{ChannelEnds, FlowKind, FlowRequest, Outlet, ServiceKey, Serving};
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::sources::residency::CopyBound;
 use codeco_protocol::token::Token;
@@ -25,7 +25,7 @@ pub(super) struct LocalCopy {
     pub(super) service: ServiceKey,
     pub(super) bound: CopyBound,
     ends: ChannelEnds,
-    /// The ports of its pod spec, which are open to the namespace as those of a Kubernetes Service are.
+    /// The ports of its pod spec.
     declared: BTreeSet<u16>,
     serving: Serving,
 }
@@ -43,9 +43,8 @@ impl LocalCopy {
         }
     }
 
-    fn is_open_to(&self, FlowRequest { from, port, .. }: &FlowRequest) -> bool {
-        let is_own_channel = from.app == self.service.app && self.ends.ports.contains(port);
-        from.namespace == self.service.namespace && (is_own_channel || self.declared.contains(port))
+    fn is_open_to(&self, request: &FlowRequest) -> bool {
+        request.is_admitted_by(&self.ends, &self.declared)
     }
 }
 
@@ -103,6 +102,24 @@ impl Copies {
         let all = self.all();
         let copies = all.iter().filter(|(_, copy)| copy.service == *service && bounds.contains(&copy.bound));
         copies.map(|(replica, _)| replica_label(replica)).collect()
+    }
+
+    /// Returns the addresses at which a TCP port belongs to one copy, and to no other program.
+    pub(super) async fn own_port(
+        &self,
+        replica: &ReplicaId,
+        token: Token,
+        port: u16,
+    ) -> Result<Vec<SocketAddr>, String> {
+        let service =
+            self.all().get(replica).filter(|copy| copy.token == token).map(|copy| copy.service.clone());
+        let service = service.ok_or("it does not run there")?;
+        let ips = self.ground.addresses_of([(replica, token)].into_iter());
+        let addresses = ips.into_iter().map(|ip| SocketAddr::new(ip, port)).collect();
+        let Ground::Processes { listening, .. } = &*self.ground else { return Ok(addresses) };
+        let request =
+            FlowRequest { kind: FlowKind::Tcp, from: service.clone(), to: service, port, rate: None };
+        listening.keep_own(&request, addresses, &[replica_label(replica)].into()).await
     }
 
     /// Visits each channel that begins at a copy, with its position among those of the copy.
@@ -197,8 +214,6 @@ impl Receivers for Copies {
 
 #[cfg(test)]
 mod tests {
-    use codeco_protocol::channels::FlowKind;
-
     use super::*;
 
     fn service(name: &str) -> ServiceKey {

@@ -21,10 +21,13 @@ mod listening;
 mod metrics;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use codeco_actors::netma::channels::{Capacities, Channels, Loss, Route};
+use async_trait::async_trait;
+use codeco_actors::netma::channels::{Capacities, Channels, Inflow, Loss, Route};
+use codeco_actors::pdlc::scaling::ScaledNode;
 use codeco_fabric::clock::wall_now;
 use codeco_fabric::process::Member;
 use codeco_fabric::supervision::{ChildSpec, Policy, TaskGroup, task_child};
@@ -83,6 +86,22 @@ pub(super) struct Carrier {
     changed: Notify,
     /// The tasks of entrances and of their connections.
     tasks: TaskGroup,
+}
+
+#[async_trait]
+impl ScaledNode for Carrier {
+    async fn addresses(
+        &self,
+        replica: &ReplicaId,
+        token: Token,
+        port: u16,
+    ) -> Result<Vec<SocketAddr>, String> {
+        self.copies.own_port(replica, token, port).await
+    }
+
+    fn inflow(&self, service: &ServiceKey) -> Inflow {
+        self.channels.inflow(service)
+    }
 }
 
 impl Carrier {

@@ -104,6 +104,8 @@ pub struct AgentConfig {
     pub power: Option<(MilliWatts, MilliWatts)>,
     /// Configuration of energy measurement.
     pub energy: EnergyConfig,
+    /// The server for the queries of scaled services.
+    pub prometheus: Option<Server>,
     /// Source of the carbon intensity.
     pub carbon: Option<CarbonSource>,
     /// Name of the fleet, for labels of metrics.
@@ -251,6 +253,7 @@ impl AgentOptions {
             cluster_labels: cluster_labels(&self.cluster_labels)?,
             power: self.power_watts.as_deref().map(power).transpose()?,
             energy: self.energy()?,
+            prometheus: self.server("prometheus", self.prometheus.as_deref())?,
             carbon: CarbonSource::of(self, self.server("prometheus", self.prometheus.as_deref())?)?,
             fleet: fleet_name(self.fleet.as_deref())?,
             remote_write: self.remote_write()?,

@@ -248,7 +248,7 @@ pub struct AgentOptions {
     /// Query of --prometheus that gives one series: the carbon intensity in g/kWh [default: none].
     #[arg(long, env = "CODECO_CARBON_QUERY", value_name = "QUERY")]
     pub carbon_query: Option<String>,
-    /// URL of a Prometheus or Thanos Query, for --carbon-query [default: none].
+    /// URL of a Prometheus or Thanos Query, for --carbon-query and the queries of scaled services [default: none].
     #[arg(long, env = "CODECO_PROMETHEUS", value_name = "URL")]
     pub prometheus: Option<String>,
     /// PEM file with the authorities of --prometheus and --remote-write [default: the system's].
@@ -391,7 +391,7 @@ pub struct AgentOptions {
     #[arg(long, env = "CODECO_LOAD_STEP_MS", value_parser = span::millis::<u32>)]
     #[serde(deserialize_with = "span::millis_in_file")]
     pub load_step_ms: Option<u32>,
-    /// Length of an hour in usage profiles, in milliseconds. A shorter one runs the fleet in time-lapse. Must be
+    /// Length of an hour in usage profiles and for scalers, in milliseconds. A shorter one runs the fleet in time-lapse. Must be
     /// the same on all members [default: 3600000].
     #[arg(long, env = "CODECO_USAGE_HOUR_MS", value_parser = span::millis::<u32>)]
     #[serde(deserialize_with = "span::millis_in_file")]

@@ -101,7 +101,8 @@ pub(super) fn update(current: &mut Option<DesiredServices>, lead: Option<&Lead>)
         tally.copies.extend(m.generations_of_copies());
         tally.created = Some(tally.created.map_or(m.epoch.number, |known| known.min(m.epoch.number)));
         // A job ends, and a replica that belongs to its node goes with it.
-        tally.replicas += u32::from(!m.recalled && !m.spec.is_job() && m.spec.each().is_none());
+        tally.replicas +=
+            u32::from(!m.recalled && !m.is_parked() && !m.spec.is_job() && m.spec.each().is_none());
         tally.ready += usize::from(m.placed.run == RunPhase::Ready);
     }
     // Generations are compared, to avoid cloning the specifications when nothing has changed.

@@ -2,6 +2,9 @@
 //!
 //! `cpu=100m memory=200Mi; 9-17 cpu=1200m; 22-6 memory=1Gi` has three rules. A rule without hours holds all day, and
 //! a later rule overrides an earlier one. Hours count in UTC, and a range excludes its end.
+//!
+//! With `slice=500m` the CPU is that of the whole service. Replica 0 uses the first 500m of it, replica 1 the next,
+//! and so on, so that a scaled service has the same load with more replicas.
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
@@ -18,13 +21,14 @@ pub(super) const VARIABLE: &str = "SIMULATED_USE";
 pub(super) struct DailyUse([Use; DAY_HOURS]);
 
 impl DailyUse {
-    /// Returns the use of a container, or `None` if it lacks the variable.
-    pub(super) fn of(container: &ContainerSpec) -> Option<Result<Self, String>> {
+    /// Returns the use of a container in the replica `index`, or `None` if it lacks the variable.
+    pub(super) fn of(container: &ContainerSpec, index: u32) -> Option<Result<Self, String>> {
         let (_, text) = container.env.iter().rfind(|(name, _)| name == VARIABLE)?;
-        Some(Self::parse(text))
+        Some(Self::parse(text, index))
     }
 
-    fn parse(text: &str) -> Result<Self, String> {
+    fn parse(text: &str, index: u32) -> Result<Self, String> {
+        let mut slice = None;
         let mut day = [Use::default(); DAY_HOURS];
         for rule in text.split(';') {
             let mut words = rule.split([' ', ',', '\t', '\n']).filter(|word| !word.is_empty()).peekable();
@@ -41,9 +45,16 @@ impl DailyUse {
                         let memory = Bytes::parse_quantity(amount).map_err(|_| invalid())?;
                         hours.iter().for_each(|hour| day[*hour].memory = memory);
                     }
+                    Some(("slice", amount)) => {
+                        slice = Some(MilliCpu::parse_quantity(amount).map_err(|_| invalid())?)
+                    }
                     _ => return Err(invalid()),
                 }
             }
+        }
+        if let Some(slice) = slice {
+            let below = MilliCpu(slice.0.saturating_mul(index.into()));
+            day.iter_mut().for_each(|hour| hour.cpu = hour.cpu.saturating_sub(below).min(slice));
         }
         Ok(Self(day))
     }
@@ -91,7 +102,7 @@ mod tests {
 
     #[test]
     fn later_rules_override_their_hours_and_cpu_time_follows_them() {
-        let day = DailyUse::parse("cpu=100m memory=200Mi; 9-17 cpu=1200m; 22-6 memory=1Gi").unwrap();
+        let day = DailyUse::parse("cpu=100m memory=200Mi; 9-17 cpu=1200m; 22-6 memory=1Gi", 0).unwrap();
         let at = |hour: u64| {
             let used = day.at(WallTime(hour * 100), HOUR_MS);
             (used.cpu.0, used.memory.0 >> 20)
@@ -109,7 +120,7 @@ mod tests {
         for (text, word) in
             [("cpu=much", "cpu=much"), ("9-25 cpu=1", "9-25"), ("disk=1", "disk=1"), ("7", "7")]
         {
-            assert!(DailyUse::parse(text).unwrap_err().contains(word), "{text}");
+            assert!(DailyUse::parse(text, 0).unwrap_err().contains(word), "{text}");
         }
     }
 }

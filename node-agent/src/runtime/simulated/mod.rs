@@ -141,7 +141,12 @@ impl Shared {
 
     /// Returns the reading of a copy that runs, and has a container with a valid `SIMULATED_USE`.
     fn read(&self, copy: &RunningReplica, now: BootTime) -> Option<Reading> {
-        let days = copy.workload.spec.containers.iter().filter_map(DailyUse::of);
+        let days = copy
+            .workload
+            .spec
+            .containers
+            .iter()
+            .filter_map(|it| DailyUse::of(it, copy.workload.replica.index));
         let days = days.collect::<Result<Vec<_>, _>>().ok()?;
         let from = self.wall_time(copy.started_at);
         let until = self.wall_time(now);
@@ -262,7 +267,7 @@ impl Shared {
 #[async_trait]
 impl Runtime for SimulatedRuntime {
     async fn start(&self, workload: Workload) -> Result<(), StartError> {
-        if let Some(problem) = workload.spec.containers.iter().find_map(|it| DailyUse::of(it)?.err()) {
+        if let Some(problem) = workload.spec.containers.iter().find_map(|it| DailyUse::of(it, 0)?.err()) {
             let reason = format!("{}: {problem}", daily_use::VARIABLE).into();
             return Err(StartError::Rejected { replica: workload.replica, reason });
         }

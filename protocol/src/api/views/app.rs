@@ -5,7 +5,7 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::api::{DataPolicy, Each, Partition, Profile, RolledBack, RolloutView};
+use crate::api::{DataPolicy, Each, Partition, Profile, RolledBack, RolloutView, ScalingLimits};
 use crate::carbon::Consumption;
 use crate::gossip::EnergySource;
 use crate::ids::{AppName, AppUid, ClusterName, DecisionId, Namespace, NodeName, ServiceName};
@@ -77,7 +77,7 @@ pub struct AppView {
     pub phase: AppPhase,
     /// Main optimisation goal of placement.
     pub profile: Profile,
-    /// Replicas wanted.
+    /// Replicas wanted. One that is added for the load counts once it is ready, or has failed.
     pub replicas_wanted: u32,
     /// Replicas ready.
     pub replicas_ready: u32,
@@ -273,6 +273,9 @@ pub struct ServiceView {
     /// The kind of place that gets one replica each; absent for a service with a number of replicas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub each: Option<Each>,
+    /// The limits between which the number of replicas follows the load; with `each`, those of each cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub autoscale: Option<ScalingLimits>,
     /// The classes of which each copy needs or prefers a source.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub source_classes: Vec<String>,
@@ -382,6 +385,9 @@ pub struct ReplicaView {
     pub phase: ReplicaPhase,
     /// True if the replica is ready.
     pub ready: bool,
+    /// True while it is being added for the load. Its application is ready without it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub scaling_up: bool,
     /// Fencing token, `epoch.mandate.term.attempt`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token: Option<String>,

@@ -55,7 +55,7 @@ impl AppView {
             ReplicaPhase::Failed => self.job_kind(&replica.service).is_some_and(|it| !awaited.contains(&it)),
             _ => false,
         };
-        let unready = || replicas.iter().filter(|replica| !replica.ready && !has_ended(replica));
+        let unready = || replicas.iter().filter(|it| !it.ready && !it.scaling_up && !has_ended(it));
         if let Some(rollout) = self.rollouts.iter().find(|rollout| rollout.phase == RolloutPhase::Stopped) {
             let (wave, waves) = (rollout.wave, rollout.waves);
             return Readiness::Stopped(format!("has stopped in wave {wave} of {waves}: {}", rollout.message));

@@ -14,13 +14,12 @@ mod socket;
 mod stream;
 
 use std::future::pending;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use bytes::Bytes;
 use tokio::sync::SetOnce;
 
 use super::border::unless;
-use super::line::{Flow, Volume};
+use super::line::{Flow, LocalCount, Volume};
 use socket::Read;
 pub(super) use socket::Socket;
 use stream::{Arrival, Incoming, Outgoing};
@@ -145,11 +144,12 @@ async fn download(socket: &Socket, flow: &Flow, incoming: &mut Incoming, other_e
 }
 
 /// Joins a sender and a receiver on this node.
-pub(super) async fn join(sender: Socket, receiver: Socket, volume: &Volume) {
+pub(super) async fn join(sender: Socket, receiver: Socket, volumes: [&Volume; 2]) {
+    let (sent, received) = LocalCount::both_ways(volumes);
     let ends = [SetOnce::new(), SetOnce::new()];
     let ending = tokio::select! {
-        ending = pass(&sender, &receiver, &volume.sent, &ends[0], &ends[1]) => ending,
-        ending = pass(&receiver, &sender, &volume.received, &ends[1], &ends[0]) => ending,
+        ending = pass(&sender, &receiver, sent, &ends[0], &ends[1]) => ending,
+        ending = pass(&receiver, &sender, received, &ends[1], &ends[0]) => ending,
     };
     if ending == Ending::Closed {
         sender.close();
@@ -161,7 +161,7 @@ pub(super) async fn join(sender: Socket, receiver: Socket, volume: &Volume) {
 async fn pass(
     from: &Socket,
     to: &Socket,
-    count: &AtomicU64,
+    count: LocalCount<'_>,
     end: &SetOnce<()>,
     other_end: &SetOnce<()>,
 ) -> Ending {
@@ -173,7 +173,7 @@ async fn pass(
             match from.read(&mut buffer) {
                 Read::Data(len) => {
                     size = if len == size { LOCAL_READ_BYTES_MAX.min(2 * size) } else { size };
-                    count.fetch_add(len as u64, Relaxed);
+                    count.add(len);
                     if to.write(&[buffer.into()]).await.is_err() {
                         // The other direction passes that reset on, behind the program's last bytes.
                         pending::<()>().await;

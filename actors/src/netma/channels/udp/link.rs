@@ -1,7 +1,6 @@
 //! The way between the two halves of a UDP flow. Between agents it is the flow's stream, so that a datagram of any
 //! length arrives whole, once and in order.
 
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -9,7 +8,7 @@ use codeco_protocol::channels::{Notice, Part, RecordHead};
 use quinn::{ReadExactError, RecvStream, SendStream};
 use tokio::sync::mpsc;
 
-use super::super::line::{Flow, Volume};
+use super::super::line::{Flow, LocalCount, Volume};
 use super::parts::{self, Assembly};
 
 /// Maximum number of records between two halves on one node.
@@ -81,7 +80,7 @@ impl Outgoing<'_> {
 }
 
 pub(super) enum Writer<'a> {
-    Here { queue: Option<mpsc::Sender<Record>>, bytes: &'a AtomicU64 },
+    Here { queue: Option<mpsc::Sender<Record>>, bytes: LocalCount<'a> },
     There(Outgoing<'a>),
 }
 
@@ -90,7 +89,7 @@ impl Writer<'_> {
         match self {
             Self::Here { queue, bytes } => {
                 if let Record::Datagram(payload) = &record {
-                    bytes.fetch_add(payload.len() as u64, Relaxed);
+                    bytes.add(payload.len());
                 }
                 queue.as_ref().ok_or(Broken)?.send(record).await.map_err(|_| Broken)
             }
@@ -176,7 +175,8 @@ pub(super) struct Link<'a> {
 
 impl<'a> Link<'a> {
     /// Returns the ends for a sender and a receiver on this node.
-    pub(super) fn pair(volume: &'a Volume) -> (Self, Self) {
+    pub(super) fn pair(volumes: [&'a Volume; 2]) -> (Self, Self) {
+        let (sent, received) = LocalCount::both_ways(volumes);
         let (to_receiver, from_sender) = mpsc::channel(RECORDS_QUEUED_MAX);
         let (to_sender, from_receiver) = mpsc::channel(RECORDS_QUEUED_MAX);
         let end = |queue, bytes, incoming| Self {
@@ -184,7 +184,7 @@ impl<'a> Link<'a> {
             reader: Reader::Here(incoming),
             flow: None,
         };
-        (end(to_receiver, &volume.sent, from_receiver), end(to_sender, &volume.received, from_sender))
+        (end(to_receiver, sent, from_receiver), end(to_sender, received, from_sender))
     }
 
     pub(super) fn over(flow: &'a mut Flow, send: SendStream, receive: RecvStream) -> Self {

@@ -96,7 +96,8 @@ impl Channels {
         let carry = async {
             match reached {
                 Reached::Here(Receiver::Udp(receiver)) => {
-                    join(end, receiver, &place, &route.tally.volume, &count).await;
+                    let visit = self.inflows.visit(&passage.request.to);
+                    join(end, receiver, &place, [&route.tally.volume, visit.volume()], &count).await;
                 }
                 Reached::There(mut flow, super::tcp::Stream { send, receive, .. }) => {
                     sender::run(end, &place, Link::over(&mut flow, send, receive), &count).await;
@@ -129,10 +130,10 @@ async fn join(
     sender: &SenderEnd,
     receiver: ReceiverEnd,
     place: &Place,
-    volume: &Volume,
+    volumes: [&Volume; 2],
     count: &(dyn Fn(Loss) + Sync),
 ) {
-    let (near, far) = Link::pair(volume);
+    let (near, far) = Link::pair(volumes);
     let _ = tokio::join!(sender::run(sender, place, near, count), receiver::run(receiver, None, far));
 }
 

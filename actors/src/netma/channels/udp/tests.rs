@@ -119,13 +119,14 @@ impl Bench {
         let receiver =
             ReceiverEnd::connect(wanted, Arc::clone(&self.shared.refusals), addresses.to_vec()).unwrap();
         let place = Room::new(8).place().await.unwrap();
-        let volume = Volume::default();
+        let (volume, inflow) = (Volume::default(), Volume::default());
         let count = |loss: Loss| self.losses.lock().push(loss);
         let programs = async {
             programs.await;
             self.end.backlog.close();
         };
-        let both = async { tokio::join!(join(&self.end, receiver, &place, &volume, &count), programs) };
+        let both =
+            async { tokio::join!(join(&self.end, receiver, &place, [&volume, &inflow], &count), programs) };
         tokio::time::timeout(Duration::from_secs(180), both).await.expect("a datagram is missing");
     }
 

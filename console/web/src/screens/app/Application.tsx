@@ -17,6 +17,7 @@ import { Logs } from "./Logs";
 import { Overview } from "./Overview";
 import { Revisions } from "./Revisions";
 import { Runs } from "./Runs";
+import { Scaling } from "./Scaling";
 import { Use } from "./Use";
 
 function AppEvents({ app: { namespace, name } }: { app: AppView }) {
@@ -35,12 +36,14 @@ const TABS = [
   { title: "Overview", path: undefined, View: Overview },
   { title: "Logs", path: "logs", View: Logs },
   { title: "Use and energy", path: "use", View: Use },
+  { title: "Scaling", path: "scaling", View: Scaling },
   { title: "Runs", path: "runs", View: Runs },
   { title: "Revisions", path: "revisions", View: Revisions },
   { title: "Events", path: "events", View: AppEvents },
 ] as const;
 
 const hasJobs = (app: AppView | undefined) => app?.services?.some(({ job }) => job != null) ?? false;
+const isScaled = (app: AppView | undefined) => app?.services?.some((it) => it.autoscale != null) ?? false;
 
 function State({ row }: { row: AppRow }) {
   const ready = `${whole(row.replicasReady)} of ${counted(row.replicasWanted, "replica")} ready`;
@@ -104,7 +107,8 @@ export function Application({ namespace, app, tab }: { namespace: string; app: s
   const row = rows.data?.items[0];
   const view = apps.data?.items[0];
   const current = TABS.find(({ path }) => path === tab) ?? TABS[0];
-  const tabs = TABS.filter(({ path }) => path !== "runs" || hasJobs(view)).map(({ title, path }) => ({
+  const isOffered = (path?: string) => (path !== "runs" || hasJobs(view)) && (path !== "scaling" || isScaled(view));
+  const tabs = TABS.filter(({ path }) => isOffered(path)).map(({ title, path }) => ({
     title,
     href: appLink(namespace, app, path),
     isCurrent: title === current.title,

@@ -101,7 +101,7 @@ function route(from: Spot, to: Spot, laneY: number) {
 }
 
 function ServiceBox({ app, service }: { app: AppView; service: ServiceView }) {
-  const { name, replicasReady, replicasWanted, resources, job, each } = service;
+  const { name, replicasReady, replicasWanted, resources, job, each, autoscale } = service;
   const isShort = replicasReady < replicasWanted;
   const scale = {
     kind: "scale",
@@ -126,7 +126,11 @@ function ServiceBox({ app, service }: { app: AppView; service: ServiceView }) {
         <span class="muted">
           {cores(resources.cpu)}, {bytes(resources.memory)}
         </span>
-        {each == null ? (
+        {autoscale != null ? (
+          <a href={appLink(app.namespace, app.name, "scaling")}>
+            {autoscale.min} to {autoscale.max}
+          </a>
+        ) : each == null ? (
           <ActionButton
             label="Scale"
             title={`Scale ${name} of ${appName(app.namespace, app.name)}`}

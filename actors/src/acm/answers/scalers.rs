@@ -1,0 +1,165 @@
+//! The scalers of the fleet, which their leads describe, and the condition that sums them up for an application.
+
+use std::collections::BTreeSet;
+
+use codeco_api::fleet::{ApiError, Filter};
+use codeco_fabric::clock::boot_now;
+use codeco_fabric::peers::{InspectRequest, ScalersQuery};
+use codeco_membership::Liveness;
+use codeco_placement::home::App;
+use codeco_protocol::api::{
+    Condition, ConditionStatus, List, ResolvedApp, SCALING_ACTIVE, ScalerView, ScalingFault, ScalingProblem,
+    SignalKind,
+};
+use codeco_protocol::channels::ServiceKey;
+use codeco_protocol::ids::{ClusterName, ServiceName};
+use codeco_protocol::scaling::ScalersFact;
+use codeco_transport::PROTOCOL_LEARNING;
+use futures::StreamExt as _;
+
+use super::fleet::MemberFleet;
+use super::node_views::liveness;
+use crate::acm::directory::own_node_view;
+
+/// Maximum number of leads that are asked at a time.
+const LEADS_ASKED_MAX: usize = 64;
+const OLD_LEAD: &str =
+    "its lead is of an earlier release, which scales nothing and runs every replica that it is given";
+
+/// The states of the clusters' scalers, as gossip tells them.
+pub(super) struct ScalerNews(Vec<(ClusterName, News)>);
+
+enum News {
+    Told(ScalersFact),
+    OldLead,
+}
+
+/// Returns the clusters that hold mandates of an application's scaled services, each with the service.
+fn scaled_places(app: &App) -> BTreeSet<(&ServiceName, &ClusterName)> {
+    let scaled = app.replicas.iter().filter(|((service, _), _)| app.scaling(service).is_some());
+    scaled.filter_map(|((service, _), replica)| Some((service, &replica.mandate.as_ref()?.cluster))).collect()
+}
+
+impl ScalerNews {
+    /// Returns the condition `ScalingActive` of an application that has a scaled service.
+    pub(super) fn condition(&self, app: &App) -> Option<Condition> {
+        let places = scaled_places(app);
+        places.first()?;
+        let context = &app.spec.context;
+        let problem_in = |(service, cluster): &(&ServiceName, &ClusterName)| {
+            let key = ServiceKey {
+                namespace: context.namespace.clone(),
+                app: context.name.clone(),
+                service: (*service).clone(),
+            };
+            let mut news = self.0.iter().filter(|(name, _)| name == *cluster);
+            let ScalingProblem { reason, message } = news.find_map(|(_, news)| match news {
+                News::Told(fact) => fact.problem_of(&key),
+                News::OldLead => Some(ScalingFault::LeadTooOld.because(OLD_LEAD)),
+            })?;
+            Some((format!("{reason:?}"), format!("{service} in {cluster}: {message}")))
+        };
+        let mut problems = places.iter().filter_map(problem_in);
+        let (status, reason, message) = match (problems.next(), problems.count()) {
+            (None, _) => {
+                (ConditionStatus::True, "NoProblem".to_owned(), "no lead tells of a problem".to_owned())
+            }
+            (Some((reason, message)), 0) => (ConditionStatus::False, reason, message),
+            (Some((reason, message)), more) => {
+                (ConditionStatus::False, reason, format!("{message}; `codeco get scalers` has {more} more"))
+            }
+        };
+        Some(Condition {
+            kind: SCALING_ACTIVE.into(),
+            status,
+            reason,
+            message,
+            last_transition_time: app.created,
+        })
+    }
+}
+
+impl MemberFleet {
+    pub(super) fn scaler_news(&self) -> ScalerNews {
+        let shared_state = &self.member.shared_state;
+        let own = own_node_view(shared_state, boot_now());
+        let links = shared_state.links();
+        ScalerNews(shared_state.with_views(|views| {
+            let leads = views.cluster_publishers().chain([&own]).filter(|view| view.cluster().is_some());
+            let heard = leads.filter(|view| liveness(shared_state, view) != Some(Liveness::Dead));
+            let news = heard.filter_map(|view| {
+                let link = links.get(&view.identity.id);
+                let is_old = link.is_some_and(|link| link.connection.protocol() < PROTOCOL_LEARNING);
+                let news = if is_old { News::OldLead } else { News::Told(view.scalers()?) };
+                Some((view.identity.cluster()?.clone(), news))
+            });
+            news.collect()
+        }))
+    }
+
+    /// Lists the matching scalers; with `plotted`, only those of that service, each with its plot.
+    pub(super) async fn list_scalers(
+        &self,
+        filter: &Filter,
+        plotted: Option<ServiceName>,
+    ) -> Result<List<ScalerView>, ApiError> {
+        let (apps, mut warnings) = self.all_apps(filter).await?;
+        let places = apps.iter().flat_map(|snapshot| scaled_places(&snapshot.app));
+        let mut clusters: BTreeSet<ClusterName> = places.map(|(_, cluster)| cluster.clone()).collect();
+        // A site that is cut off may reach neither the home of an application nor a backup.
+        let own = self.member.shared_state.own.cluster();
+        clusters.extend(own.cloned());
+        clusters.retain(|cluster| filter.cluster.as_ref().is_none_or(|wanted| wanted == cluster));
+        let query = ScalersQuery { namespace: filter.namespace.clone(), app: filter.app.clone(), plotted };
+        let mut requests = Vec::new();
+        for cluster in clusters {
+            requests.push(self.scalers_of(cluster, query.clone()));
+        }
+        let mut views = Vec::new();
+        for answer in futures::stream::iter(requests).buffered(LEADS_ASKED_MAX).collect::<Vec<_>>().await {
+            match answer {
+                Ok(of_cluster) => views.extend(of_cluster),
+                Err(warning) => warnings.push(warning),
+            }
+        }
+        // A confined token's view must not depend on the lead's filtering.
+        views.retain(|view: &ScalerView| filter.includes_app(&view.namespace, &view.app));
+        views.sort_by(|a, b| (&a.namespace, &a.app, &a.service).cmp(&(&b.namespace, &b.app, &b.service)));
+        views.truncate(filter.limit.map_or(usize::MAX, |limit| limit as usize));
+        Ok(List { warnings, ..List::new("Scaler", views) })
+    }
+
+    async fn scalers_of(&self, cluster: ClusterName, query: ScalersQuery) -> Result<Vec<ScalerView>, String> {
+        let missing = |why: &dyn std::fmt::Display| format!("cluster {cluster} is not included: {why}");
+        let lead = self.find_lead(&cluster).await.ok_or_else(|| missing(&"it has no lead"))?;
+        if self.member.shared_state.link(lead).is_some_and(|link| link.protocol() < PROTOCOL_LEARNING) {
+            return Err(missing(&OLD_LEAD));
+        }
+        let answer = self.inspect_node(lead, InspectRequest::Scalers(query)).await;
+        let answer = answer.map_err(|error| missing(&format!("its lead: {error}")))?;
+        let mut views: Vec<ScalerView> = serde_json::from_slice(&answer).map_err(|error| missing(&error))?;
+        views.retain(|view| view.cluster == cluster);
+        Ok(views)
+    }
+
+    /// Returns the warnings about an application's `autoscale`.
+    pub(super) fn scaling_warnings(&self, app: &ResolvedApp) -> Vec<String> {
+        let scaled =
+            || app.services.iter().filter_map(|service| Some((service, service.workload.scaling()?)));
+        let effect = "as a lead, such a node runs every replica that it is given, up to the maximum";
+        let mut warnings =
+            Vec::from_iter(scaled().next().and_then(|_| self.earlier_nodes_warning("autoscale", effect)));
+        for (service, scaling) in scaled() {
+            let counts_channels =
+                matches!(scaling.signal_kind(), Some(SignalKind::Connections | SignalKind::Traffic));
+            if counts_channels && service.workload.channel_ends().ports.is_empty() {
+                warnings.push(format!(
+                    "service {} is scaled by its channels, and no channel of this application ends at it; other \
+                     callers are not counted",
+                    service.name
+                ));
+            }
+        }
+        warnings
+    }
+}

@@ -1,0 +1,156 @@
+//! The state that a member's scalers share with its elector, its channels, its API and its metrics.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock, Weak};
+
+use codeco_fabric::cores::shell::ask;
+use codeco_fabric::evidence::NewEvent;
+use codeco_fabric::process::Member;
+use codeco_placement::lead::{Lead, Range};
+use codeco_protocol::api::EventType;
+use codeco_protocol::channels::{FlowRequest, ServiceKey};
+use codeco_protocol::ids::{AppUid, ServiceName};
+use parking_lot::Mutex;
+use tokio::sync::{Notify, watch};
+
+use super::sampling::Sampler;
+use super::track::{Track, Why};
+
+pub(super) type Key = (AppUid, ServiceName);
+
+pub(super) fn key_of(range: &Range) -> Key {
+    (range.uid, range.service.clone())
+}
+
+pub(super) fn name_of(range: &Range) -> ServiceKey {
+    ServiceKey { namespace: range.namespace.clone(), app: range.app.clone(), service: range.service.clone() }
+}
+
+/// Returns `true` if a channel's connection is to wait for this cluster's first copy.
+pub(super) fn is_asleep(range: &Range) -> bool {
+    range.scaling.min == 0 && range.ready() == 0
+}
+
+/// Records an event about a scaled service.
+pub(super) fn record(member: &Member, range: &Range, kind: EventType, reason: &'static str, message: &str) {
+    let message = format!("service {}: {message}", range.service);
+    let event = NewEvent { kind, reason, object_kind: "App", object: range.app.to_string(), message };
+    member.events.record_in(Some(range.namespace.clone()), event);
+}
+
+/// A member's scalers. It has none unless it leads.
+#[derive(Default)]
+pub struct Scalers {
+    /// The ranges of the lead on this node.
+    pub(super) ranges: watch::Sender<Arc<[Range]>>,
+    pub(super) tracks: Mutex<BTreeMap<Key, Track>>,
+    /// The actor `steward` holds it. It holds the member, which must not hold it in turn.
+    pub(super) sampler: OnceLock<Weak<Sampler>>,
+    /// Asks the actor `histories` to store them all.
+    pub(super) wants_keeping: Notify,
+    /// Held while a file is written. A write may outlast the actor that began it.
+    pub(super) files: Mutex<()>,
+}
+
+impl Scalers {
+    /// Returns the scalers of `member`.
+    #[must_use]
+    pub fn of(member: &Member) -> Arc<Self> {
+        member.components.get()
+    }
+
+    /// Returns `true` if this member leads, and scales a service.
+    #[must_use]
+    pub fn has_ranges(&self) -> bool {
+        !self.ranges.borrow().is_empty()
+    }
+
+    /// Takes the ranges of the lead on this node, if there is one.
+    pub fn observe(&self, lead: Option<&Lead>) {
+        // A lead that has not heard from all nodes does not know which replicas are ready.
+        let ranges = lead.filter(|lead| lead.is_ready()).map(Lead::ranges).unwrap_or_default();
+        self.ranges.send_if_modified(|known| {
+            let has_changed = **known != *ranges;
+            if has_changed {
+                *known = ranges.into();
+            }
+            has_changed
+        });
+    }
+
+    pub(super) fn present_ranges(&self) -> Arc<[Range]> {
+        Arc::clone(&self.ranges.borrow())
+    }
+
+    fn sleeper(&self, service: &ServiceKey) -> Option<Range> {
+        let is_named = |range: &Range| {
+            range.service == service.service
+                && range.app == service.app
+                && range.namespace == service.namespace
+        };
+        self.ranges.borrow().iter().find(|range| is_named(range) && is_asleep(range)).cloned()
+    }
+
+    /// Returns `true` if this member leads a cluster in which the service is at zero, or starts its first copy.
+    #[must_use]
+    pub fn can_wake(&self, service: &ServiceKey) -> bool {
+        self.sleeper(service).is_some()
+    }
+
+    /// Orders the first copy of a flow's receiver. The caller has checked that the sender is real.
+    ///
+    /// # Errors
+    /// The reason why no copy is on its way, for the sender's user.
+    pub async fn wake(&self, member: &Member, request: &FlowRequest) -> Result<(), String> {
+        let FlowRequest { from, to, port, .. } = request;
+        let range = self.sleeper(to).ok_or_else(|| format!("{to} is not at zero here"))?;
+        if range.count() > 0 {
+            return Ok(());
+        }
+        let elector = member.shared_state.router.cores().and_then(|cores| cores.elector.clone());
+        let (uid, service) = key_of(&range);
+        let flow = request.clone();
+        let order = move |lead: &mut Lead, now, out: &mut _| {
+            let own =
+                || lead.mandates().filter(|(replica, _)| replica.app == uid && replica.service == service);
+            if !own().any(|(_, it)| flow.is_admitted_by(&it.spec.channel_ends(), &it.spec.container_ports()))
+            {
+                return Waking::PortClosed;
+            }
+            // Several connections may have seen it at zero.
+            if own().any(|(_, mandate)| !mandate.recalled && !mandate.is_parked()) {
+                return Waking::UnderWay;
+            }
+            if lead.scale(now, uid, &service, 1, out).count > 0 {
+                Waking::Ordered
+            } else {
+                Waking::NotLeading
+            }
+        };
+        let elector = elector.ok_or("its lead is still starting")?;
+        let waking = ask(&elector, |elector, now, out| elector.command(now, out, order)).await;
+        match waking.ok().flatten().unwrap_or(Waking::NotLeading) {
+            Waking::PortClosed => {
+                Err(format!("port {port} of {to} is closed to {from}: declare it as a containerPort"))
+            }
+            Waking::NotLeading => Err(format!("{to} is at zero, and its cluster's lead is taking over")),
+            Waking::UnderWay => Ok(()),
+            Waking::Ordered => {
+                if let Some(track) = self.tracks.lock().get_mut(&key_of(&range)) {
+                    track.why = Why::Woken;
+                    track.changes.wake += 1;
+                }
+                record(member, &range, EventType::Normal, "Woken", &format!("from 0 to 1: {from} calls it"));
+                Ok(())
+            }
+        }
+    }
+}
+
+/// The result of an order to wake.
+enum Waking {
+    Ordered,
+    UnderWay,
+    PortClosed,
+    NotLeading,
+}
