@@ -14,7 +14,8 @@ function hourName(hour: number): string {
 
 export function Week({ service }: { service: RecommendationView }) {
   const { week, requested, recommended, notes = [] } = service;
-  if (week == null && (service.privateIn ?? []).length > 0) return <Empty>It runs in private clusters.</Empty>;
+  if (week == null && (service.privateIn ?? []).length > 0)
+    return <Empty>It runs in private clusters.</Empty>;
   if (week == null) return <Empty>Nothing was measured in the last week.</Empty>;
   const levels = (resource: "cpu" | "memory") =>
     [

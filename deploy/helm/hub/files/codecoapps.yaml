@@ -847,6 +847,8 @@ spec:
                       x-kubernetes-validations:
                       - message: 'expected either replicas or each: with each, the matching nodes or clusters decide the number'
                         rule: '!has(self.replicas) || !has(self.each) || self.each == '''''
+                      - message: 'expected either replicas or autoscale: with autoscale, the load decides the number'
+                        rule: '!has(self.replicas) || !has(self.autoscale)'
                     description: Rules by service name.
                     maxProperties: 64
                     type: object
@@ -893,6 +895,8 @@ spec:
                 x-kubernetes-validations:
                 - message: 'expected either replicas or each: with each, the matching nodes or clusters decide the number'
                   rule: '!has(self.replicas) || !has(self.each) || self.each == '''''
+                - message: 'expected either replicas or autoscale: with autoscale, the load decides the number'
+                  rule: '!has(self.replicas) || !has(self.autoscale)'
               qosClass:
                 description: Quality of service.
                 enum:
@@ -1016,6 +1020,15 @@ spec:
                 default: ''
                 description: Ready replicas out of the desired number, such as `2/3`.
                 type: string
+              replicas:
+                description: Replicas of each service that `spec.placement.replicas` counts, ready or not. Absent without such a service.
+                minimum: 0
+                nullable: true
+                type: integer
+              selector:
+                description: Label selector of the pods of those services, for autoscalers.
+                nullable: true
+                type: string
               status:
                 description: Overall state of the application.
                 enum:
@@ -1034,4 +1047,8 @@ spec:
     served: true
     storage: true
     subresources:
+      scale:
+        labelSelectorPath: .status.selector
+        specReplicasPath: .spec.placement.replicas
+        statusReplicasPath: .status.replicas
       status: {}
