@@ -5,7 +5,7 @@ use codeco_api::reasons::NodeVerdicts;
 use codeco_fabric::peers::{ActorRequest, InspectReply, InspectRequest, SharedState};
 use codeco_fabric::privacy::Standing;
 use codeco_protocol::api::{
-    CheckUp, DecisionLevel, DecisionView, EventView, ReceiverView, TrafficStatus, TrafficView,
+    CheckUp, DecisionLevel, DecisionView, EventView, ReceiverView, ScalerView, TrafficStatus, TrafficView,
 };
 use codeco_protocol::ids::MemberId;
 use codeco_protocol::privacy::{Fate, Topic, without_figures};
@@ -21,6 +21,9 @@ const EVENTS_KEPT_INSIDE: [&str; 3] = ["PromiseLowered", "PromiseRaised", "Promi
 /// The events whose words or counts are measurements, also without their figures.
 const EVENTS_OF_MEASUREMENTS: [&str; 5] =
     ["NeedsRoom", "ChannelDropped", "ChannelFailed", "ChannelRefused", "ChannelForbidden"];
+/// The event of a scaler: the two counts, a colon, and a reason that tells of the load also in its words.
+const SCALED: &str = "Scaled";
+const PRIVATE_REASON: &str = "its load and its reason are private";
 
 /// Returns the topic of the answer to a request.
 fn topic(request: &InspectRequest) -> Topic {
@@ -56,7 +59,8 @@ fn topic(request: &InspectRequest) -> Topic {
         R::Decisions(_) | R::Choices(_) => Topic::Decisions,
         R::Events | R::SelectEvents(_) => Topic::Events,
         R::Channels => Topic::Channels,
-        R::Scalers(_) | R::Scaling(_) => Topic::Scaling,
+        R::Scalers(_) => Topic::Scalers,
+        R::Scaling(_) => Topic::Scaling,
         R::Doctor => Topic::Health,
         R::Usage(..) => Topic::Use,
         R::Profiles { .. } | R::ShareProfiles(_) => Topic::Profiles,
@@ -137,6 +141,9 @@ fn reduce(topic: Topic, answer: Vec<u8>) -> Result<Vec<u8>, String> {
         (Fate::Reduced, Topic::Channels) => {
             rewrite(&answer, |all: &mut Vec<TrafficView>| all.iter_mut().for_each(reduce_channel))
         }
+        (Fate::Reduced, Topic::Scalers) => {
+            rewrite(&answer, |all: &mut Vec<ScalerView>| all.iter_mut().for_each(reduce_scaler))
+        }
         (Fate::Reduced, Topic::Health) => rewrite(&answer, reduce_checks),
         (Fate::Reduced | Fate::Stays, _) => Err("its cluster is private".to_owned()),
     }
@@ -190,7 +197,10 @@ fn reduce_events(events: &mut Vec<EventView>) {
             event.count = 1;
             event.at = event.first_at;
         }
-        hide(&mut event.message);
+        event.message = match event.message.split_once(": ") {
+            Some((counts, _)) if event.reason == SCALED => format!("{counts}: {PRIVATE_REASON}"),
+            _ => without_figures(&event.message),
+        };
     }
 }
 
@@ -211,6 +221,15 @@ fn reduce_channel(channel: &mut TrafficView) {
         problem: channel.problem.as_deref().map(without_figures),
         ..channel.clone().without_counts()
     };
+}
+
+fn reduce_scaler(scaler: &mut ScalerView) {
+    scaler.private = true;
+    scaler.load = None;
+    scaler.rule = None;
+    scaler.plot = None;
+    PRIVATE_REASON.clone_into(&mut scaler.reason);
+    scaler.problem.iter_mut().for_each(|problem| hide(&mut problem.message));
 }
 
 fn reduce_checks(check_up: &mut CheckUp) {
@@ -242,6 +261,25 @@ mod tests {
         assert!(!left.to_string().contains("731") && !left.to_string().contains("Monday"), "{left}");
         assert_eq!(left["reason"], "new: chose node-1, by scores that are private");
         assert_eq!((&left["private"], &left["candidates"][0]["name"]), (&json!(true), &json!("node-2")));
+    }
+
+    #[test]
+    fn scaler_tells_its_count_and_not_its_reason() {
+        let scaler = json!({
+            "namespace": "a", "app": "b", "service": "c", "cluster": "d", "signal": "cpu", "mode": "ahead", "ready": 9,
+            "limits": {"min": 1, "max": 20}, "replicas": 9, "targetPercent": 80, "load": 731, "rule": "weekdays",
+            "reason": "load rises on weekdays", "problem": {"reason": "SignalAbsurd", "message": "it is 731"},
+            "plot": {"now": 0, "spanMs": 1, "load": [731], "replicas": [], "forecast": [731]},
+        });
+        let event = json!({
+            "at": 1, "firstAt": 1, "type": "Normal", "reason": "Scaled", "member": "n", "count": 1,
+            "object": {"kind": "App", "name": "b"}, "message": "from 4 to 9: load rises to 731 on weekdays",
+        });
+        let left = [(Topic::Scalers, scaler), (Topic::Events, event)].map(|(topic, it)| {
+            String::from_utf8(reduce(topic, json!([it]).to_string().into()).unwrap()).unwrap()
+        });
+        assert!(left.iter().all(|it| !it.contains("731") && !it.contains("weekdays")), "{left:?}");
+        assert!(left[0].contains("\"replicas\":9") && left[1].contains("from 4 to 9"), "{left:?}");
     }
 
     #[test]

@@ -21,6 +21,10 @@ fn amount(signal: &str, load: Option<f64>) -> String {
     }
 }
 
+fn load(view: &ScalerView) -> String {
+    if view.private { "private".to_owned() } else { amount(&view.signal, view.load) }
+}
+
 /// Renders each scaler's number with its reason, and then the figures behind it; nothing if there is no scaler.
 pub(crate) fn explained(list: &List<ScalerView>) -> String {
     let mut text = String::new();
@@ -36,7 +40,7 @@ pub(crate) fn explained(list: &List<ScalerView>) -> String {
             view.limits.min,
             view.limits.max,
             clean(&view.signal),
-            amount(&view.signal, view.load),
+            load(view),
             view.target_percent,
             amount(&view.signal, view.per_replica),
         );
@@ -78,7 +82,7 @@ impl Row for ScalerView {
             Cell::toned(format!("{}/{}", self.ready, self.replicas), tone),
             Cell::new(format!("{}-{}", self.limits.min, self.limits.max)),
             Cell::new(&self.signal),
-            Cell::new(amount(&self.signal, self.load)),
+            Cell::new(load(self)),
             Cell::new(amount(&self.signal, self.per_replica)),
             Cell::new(format!("{}%", self.target_percent)),
             Cell::new(&self.mode),

@@ -85,6 +85,8 @@ topics! {
         "Whether a channel is down or forbidden. Bytes, connections and losses stay.";
     Health = "health", Reduced,
         "The checks of `codeco doctor`, without the amounts of channels.";
+    Scalers = "scalers", Reduced,
+        "The count and the limits of a scaled service, and the kind of its problem. Load, forecast and reason stay.";
     Gate = "gate", Reduced,
         "Whether forecasts count, and with which model. Their errors and weights stay.";
     Traces = "traces", Reduced,
@@ -102,7 +104,7 @@ topics! {
     Profiles = "profiles", Stays,
         "The learned weeks of services.";
     Scaling = "scaling", Stays,
-        "The signals, histories, forecasts and reasons of scaled services.";
+        "The samples and histories of the signals of scaled services.";
     Plans = "plans", Stays,
         "Plans of rebalancing, and comparisons with another scheduler.";
     Actors = "actors", Stays,

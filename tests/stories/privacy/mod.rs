@@ -76,6 +76,7 @@ fn use_hub(stage: &Stage) -> String {
         "describe cluster/edge-1",
         "describe node/edge-1/node-2",
         "get models",
+        "explain app/scaled",
         "recommend",
     ];
     let run = |line: &&str| {
@@ -100,6 +101,9 @@ fn no_series_can_be_told_from_what_a_private_site_sends() {
     let (open, open_tap) = site(folder.path(), "open", &[]);
     for stage in [&private, &open] {
         stage.apply_and_wait(&shop("shop", &json!({"replicas": 2, "spread": {"maxPerNode": 1}})));
+        // A count follows the load, and leaves. So one replica is enough for the whole pattern.
+        let autoscale = json!({"max": 3, "signal": "memory", "perReplica": "1Gi"});
+        stage.apply_and_wait(&shop("scaled", &json!({"autoscale": autoscale})));
     }
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let mut of_private = runtime.block_on(Reader::connect(&private, private_tap, &NODES));
@@ -122,7 +126,7 @@ fn no_series_can_be_told_from_what_a_private_site_sends() {
         let is_found = ["hub: Sealed", "hub: Direct", "hub: ShareProfiles", "Profiles"]
             .iter()
             .all(|it| has(&within, it))
-            && ["Usage of node", "Usage passed on"].iter().all(|it| has(&over_time, it));
+            && ["Usage of node", "Usage passed on", "Scalers"].iter().all(|it| has(&over_time, it));
         if is_found { Ok((within, over_time)) } else { Err(format!("{within:#?} {over_time:#?}")) }
     });
     println!("the open site gives its series away in {found_in_open:#?}");
@@ -150,8 +154,13 @@ fn no_series_can_be_told_from_what_a_private_site_sends() {
 fn hub_says_private_and_site_shows_all(stage: &Stage, at_hub: &str) {
     println!("{at_hub}");
     let squeezed = at_hub.split_whitespace().collect::<Vec<_>>().join(" ");
-    for words in ["scores are private", "Energy: private", "web: private", "private: its errors and weights"]
-    {
+    for words in [
+        "scores are private",
+        "the load by memory is private",
+        "Energy: private",
+        "web: private",
+        "private: its errors and weights",
+    ] {
         assert!(squeezed.contains(words), "{words}");
     }
     for words in ["unknown on", "no node has reported", "does not answer", "nothing yet"] {
@@ -167,10 +176,10 @@ fn hub_says_private_and_site_shows_all(stage: &Stage, at_hub: &str) {
 
     let at_site = |line: &str| stage.run_at(1, &line.split(' ').collect::<Vec<_>>()).ok();
     let usage: Value = serde_json::from_str(&at_site("get usage -o json")).unwrap();
-    assert_eq!(usage["items"].as_array().unwrap().len(), 2, "{usage}");
+    assert_eq!(usage["items"].as_array().unwrap().len(), 3, "{usage}");
     let cluster: Value = serde_json::from_str(&at_site("get clusters -o json")).unwrap();
     assert_eq!(cluster["items"][0]["energy"]["nodesUnknown"], 0, "{cluster}");
-    for line in ["get models", "explain app/shop"] {
+    for line in ["get models", "get scalers", "explain app/shop"] {
         let shown = at_site(line);
         assert!(!shown.contains("private"), "{shown}");
     }

@@ -61,7 +61,9 @@ pub(super) fn received(tap: &Path, since_ms: u64) -> Vec<Message> {
 /// The requests whose answers may change from step to step.
 fn frequent() -> Vec<InspectRequest> {
     use InspectRequest as R;
-    vec![R::Usage(None, None), R::Site(None), R::Channels, R::Links, R::Actor(ActorRequest::Digest)]
+    let plotted = Some("web".parse().unwrap());
+    let scalers = R::Scalers(codeco_fabric::peers::ScalersQuery { namespace: None, app: None, plotted });
+    vec![scalers, R::Usage(None, None), R::Site(None), R::Channels, R::Links, R::Actor(ActorRequest::Digest)]
 }
 
 /// The other requests. Orders are given in a form that changes nothing; those that have none return no data. The

@@ -239,7 +239,10 @@ impl Steering {
             if is_asleep(range) {
                 fact.add_asleep(&name_of(range));
             }
-            if let Some(problem) = self.with_track(range, |track| track.problem.clone()).flatten() {
+            if let Some(mut problem) = self.with_track(range, |track| track.problem.clone()).flatten() {
+                if self.member.shared_state.privacy().is_closed() {
+                    problem.message = codeco_protocol::privacy::without_figures(&problem.message);
+                }
                 fact.add_problem(&name_of(range), &problem);
             }
         }

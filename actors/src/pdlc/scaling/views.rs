@@ -100,6 +100,7 @@ fn view(cluster: &ClusterName, range: &Range, track: Option<&Track>) -> ScalerVi
         limits: ScalingLimits { min: range.floor, max: range.ceiling },
         replicas: range.count(),
         ready: range.ready(),
+        private: false,
         load: track.and_then(|track| track.load),
         per_replica: range.scaling.per_replica(&range.request),
         target_percent: range.scaling.target_percent,

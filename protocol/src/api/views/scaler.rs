@@ -40,6 +40,9 @@ pub struct ScalerView {
     pub replicas: u32,
     /// Those that are ready.
     pub ready: u32,
+    /// True if the cluster is private, and keeps load, reason, rule and plot to itself.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub private: bool,
     /// The latest load in the unit of the signal: cores, bytes, connections, bits per second, or that of the metric.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub load: Option<f64>,

@@ -103,7 +103,7 @@ function Scaler({ view }: { view: ScalerView }) {
         <Fact name="Limits">
           {limits.min} to {limits.max}
         </Fact>
-        <Fact name={`Load by ${signal}`}>{amount(signal, view.load)}</Fact>
+        <Fact name={`Load by ${signal}`}>{view.private ? "private" : amount(signal, view.load)}</Fact>
         <Fact name="Aim for a replica">
           {view.targetPercent} % of {amount(signal, view.perReplica)}
         </Fact>
