@@ -371,6 +371,47 @@ spec:
                     minimum: 0
                     nullable: true
                     type: integer
+                  autoscale:
+                    nullable: true
+                    properties:
+                      max:
+                        minimum: 0
+                        type: integer
+                      metric:
+                        nullable: true
+                        properties:
+                          name:
+                            type: string
+                          path:
+                            nullable: true
+                            type: string
+                          port:
+                            type: integer
+                        required:
+                        - name
+                        - port
+                        type: object
+                      min:
+                        nullable: true
+                        type: integer
+                      mode:
+                        nullable: true
+                        type: string
+                      perReplica:
+                        nullable: true
+                        type: string
+                      query:
+                        nullable: true
+                        type: string
+                      signal:
+                        nullable: true
+                        type: string
+                      target:
+                        nullable: true
+                        type: integer
+                    required:
+                    - max
+                    type: object
                   clusterSelector:
                     additionalProperties:
                       type: string
@@ -618,6 +659,47 @@ spec:
                           minimum: 0
                           nullable: true
                           type: integer
+                        autoscale:
+                          nullable: true
+                          properties:
+                            max:
+                              minimum: 0
+                              type: integer
+                            metric:
+                              nullable: true
+                              properties:
+                                name:
+                                  type: string
+                                path:
+                                  nullable: true
+                                  type: string
+                                port:
+                                  type: integer
+                              required:
+                              - name
+                              - port
+                              type: object
+                            min:
+                              nullable: true
+                              type: integer
+                            mode:
+                              nullable: true
+                              type: string
+                            perReplica:
+                              nullable: true
+                              type: string
+                            query:
+                              nullable: true
+                              type: string
+                            signal:
+                              nullable: true
+                              type: string
+                            target:
+                              nullable: true
+                              type: integer
+                          required:
+                          - max
+                          type: object
                         clusterSelector:
                           additionalProperties:
                             type: string
