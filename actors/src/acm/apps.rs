@@ -79,7 +79,7 @@ pub fn page(home: &Home, after: Option<AppUid>, namespaces: &[Namespace]) -> App
         });
         let from_backup = || {
             let backup = home.backup(uid)?;
-            let AppRecords(records) = wire::decode(&backup.records).ok()?;
+            let AppRecords(records) = AppRecords::from_backup(&backup.records).ok()?;
             Some(PagedApp { uid, records, reports: Vec::new(), keepers: Vec::new() })
         };
         let Some(app) = owned.or_else(from_backup) else { continue };
@@ -89,9 +89,13 @@ pub fn page(home: &Home, after: Option<AppUid>, namespaces: &[Namespace]) -> App
             continue;
         }
         // Encoding the application alone measures its size.
-        let single = AppPages { apps: vec![app], more: false };
+        let mut single = AppPages { apps: vec![app], more: false };
+        let bytes = wire::encode(&single).or_else(|_| {
+            single.apps.iter_mut().for_each(PagedApp::drop_idle_spares);
+            wire::encode(&single)
+        });
         // An application that alone exceeds the size of a response is skipped.
-        let Ok(bytes) = wire::encode(&single) else { continue };
+        let Ok(bytes) = bytes else { continue };
         if !pages.apps.is_empty() && size + bytes.len() > PAGE_BYTES {
             pages.more = true;
             break;
@@ -103,6 +107,16 @@ pub fn page(home: &Home, after: Option<AppUid>, namespaces: &[Namespace]) -> App
 }
 
 impl PagedApp {
+    /// Leaves out the spares that are not known to run. They are most of a scaled service in many clusters.
+    fn drop_idle_spares(&mut self) {
+        let Some(app) = self.app() else { return };
+        let is_idle = |key| app.replicas.get(&key).is_some_and(|entry| entry.is_idle_spare());
+        self.records.retain_mut(|record| {
+            !record.replica_mut().is_some_and(|it| is_idle((it.service.clone(), it.index)))
+        });
+        self.reports.retain(|(service, index, ..)| !is_idle((service.clone(), *index)));
+    }
+
     /// Rebuilds the application; `None` if the records do not describe one.
     #[must_use]
     pub fn app(&self) -> Option<App> {

@@ -18,7 +18,6 @@ use codeco_protocol::ids::{AppUid, MemberId, ReplicaId};
 use codeco_protocol::splitmix;
 use codeco_protocol::token::{Epoch, MandateId};
 use codeco_protocol::units::{BootTime, Micros};
-use codeco_protocol::wire;
 use codeco_protocol::workload::PartitionPolicy;
 
 use super::{App, AppRecords, Home, HomeMandate, HomeNote, HomeOutput, HomeRecord};
@@ -130,7 +129,7 @@ impl Home {
                 && !local.retired
         };
         let Some(local) = self.app(app).filter(is_superseded) else { return };
-        let Ok(AppRecords(records)) = wire::decode(records) else { return };
+        let Ok(AppRecords(records)) = AppRecords::from_backup(records) else { return };
         let Some(theirs) = Home::app_of(app, &records, &[]) else { return };
         let name = local.spec.context.name.clone();
         // Collect the mandates that both homes know, whether current or `lost` (given up on a silent
@@ -248,7 +247,7 @@ impl Home {
     }
 
     pub(super) fn replay_adoption(&mut self, app: AppUid, epoch: Epoch, former: MemberId, records: &[u8]) {
-        let Ok(AppRecords(records)) = wire::decode(records) else { return };
+        let Ok(AppRecords(records)) = AppRecords::from_backup(records) else { return };
         // The records come from another member, so check that they concern only this application.
         if !super::validation::are_valid_for(app, &records) {
             return;

@@ -87,7 +87,7 @@ impl AppBackup {
     /// Decodes the application from the backup.
     #[must_use]
     pub fn app(&self, uid: AppUid) -> Option<App> {
-        let AppRecords(records) = wire::decode(&self.records).ok()?;
+        let AppRecords(records) = AppRecords::from_backup(&self.records).ok()?;
         Home::app_of(uid, &records, &[])
     }
 }
@@ -133,7 +133,7 @@ impl Home {
             }
             let (epoch, revision) = (app.epoch, app.backup.revision);
             // An application too large to send gets no backup; it is reported as durable only on its home.
-            let Ok(records) = wire::encode(&AppRecords(self.records_of(uid))).map(Opaque) else { continue };
+            let Ok(records) = AppRecords(self.records_of(uid)).into_backup() else { continue };
             for to in members {
                 // Such a member is sent a backup only to learn that the application is deleted, or no longer its own.
                 let plain =
@@ -305,7 +305,7 @@ impl Home {
         let has_room = (replaced_bytes > 0 || self.backups.len() < BACKUPS_MAX)
             && bytes - replaced_bytes + records.len() <= BACKUP_BYTES_MAX;
         has_room
-            && wire::decode::<AppRecords>(records)
+            && AppRecords::from_backup(records)
                 .is_ok_and(|AppRecords(records)| Home::app_of(app, &records, &[]).is_some())
     }
 

@@ -12,7 +12,7 @@ use codeco_protocol::ids::{AppUid, MemberId};
 use codeco_protocol::messages::{BackupAnswer, ControlMessage};
 use codeco_protocol::token::{Epoch, Term};
 use codeco_protocol::units::{BootTime, Micros};
-use codeco_protocol::wire::{self, Opaque};
+use codeco_protocol::wire::Opaque;
 
 use super::{APPS_MAX, App, AppRecords, Home, HomeNote, HomeOutput, HomeRecord, HomeReplica};
 use crate::rules::Rule;
@@ -76,7 +76,7 @@ impl App {
     fn is_backed_up_by(&self, uid: AppUid, records: &[u8]) -> bool {
         self.possible_adopters.is_empty()
             && self.former_home.is_none()
-            && wire::encode(&AppRecords(self.records(uid))).is_ok_and(|own| own == records)
+            && AppRecords(self.records(uid)).into_backup().is_ok_and(|own| *own == *records)
     }
 
     /// Returns `true` if `other` is a later state of the same application. Compares only monotonic values.
@@ -204,7 +204,7 @@ impl Home {
 
     /// Replaces the application's state with a keeper's backup, if that is later.
     fn catch_up(&mut self, uid: AppUid, records: Opaque, out: &mut Vec<HomeOutput>) {
-        let Ok(AppRecords(list)) = wire::decode(&records) else { return };
+        let Ok(AppRecords(list)) = AppRecords::from_backup(&records) else { return };
         let Some(theirs) = Home::app_of(uid, &list, &[]).filter(|app| app.epoch.owner == self.config.id)
         else {
             return;
@@ -261,7 +261,7 @@ impl Home {
     }
 
     pub(super) fn replay_restored(&mut self, uid: AppUid, epoch: Epoch, records: &[u8]) {
-        let Ok(AppRecords(records)) = wire::decode(records) else { return };
+        let Ok(AppRecords(records)) = AppRecords::from_backup(records) else { return };
         let Some(mut app) = Home::app_of(uid, &records, &[]) else { return };
         (app.backup.revision, app.backup.spec_revision) =
             (self.config.first_revision, self.config.first_revision);

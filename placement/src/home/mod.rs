@@ -43,6 +43,7 @@ mod note;
 mod ordered_runs;
 mod overrides;
 mod pacing;
+mod packed_backups;
 mod passes;
 mod peers;
 mod pins;

@@ -6,7 +6,6 @@ use codeco_protocol::ids::AppUid;
 use codeco_protocol::messages::ControlMessage;
 use codeco_protocol::token::Epoch;
 use codeco_protocol::units::{BootTime, Micros};
-use codeco_protocol::wire::{self, Opaque};
 
 use super::inquiry::Inquiry;
 use super::{APPS_MAX, App, AppRecords, Home, HomeNote, HomeOutput, HomeRecord};
@@ -48,8 +47,8 @@ impl Home {
             return Err(TakeOverError::NameTaken);
         }
         let records =
-            wire::encode(&AppRecords(backup.records(uid))).ok().filter(|_| self.apps.len() < APPS_MAX);
-        let records = Opaque(records.ok_or(TakeOverError::Full)?);
+            AppRecords(backup.records(uid)).into_backup().ok().filter(|_| self.apps.len() < APPS_MAX);
+        let records = records.ok_or(TakeOverError::Full)?;
         let epoch = Epoch { number: backup.epoch.number.saturating_add(1), owner: self.config.id };
         self.record(HomeRecord::Restored { app: uid, epoch, records }, out);
         self.note_likely_keepers(uid, out);
