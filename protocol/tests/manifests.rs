@@ -3,6 +3,8 @@
 
 #[path = "manifests/as_saved.rs"]
 mod as_saved;
+#[path = "manifests/autoscale.rs"]
+mod autoscale;
 #[path = "manifests/joined.rs"]
 mod joined;
 #[path = "manifests/rules.rs"]

@@ -3,6 +3,7 @@
 mod control;
 mod identity;
 mod records;
+mod scaling;
 pub(crate) mod usage;
 
 use std::sync::Arc;
@@ -46,6 +47,7 @@ pub(crate) use identity::{
 pub(crate) use records::{
     app_records, app_spec, elector_records, home_records, lead_records, ledger_records, nested_backups,
 };
+pub(crate) use scaling::packed_backup;
 
 /// The member under test, which receives all messages.
 pub(crate) const OWN: MemberId = MemberId(1);

@@ -240,7 +240,7 @@ impl Home {
             || replica.pin.as_ref().is_some_and(|pin| pin.excludes(held))
             || (app.source_of(key).is_some() && self.is_left_out_by_override(app, service, &held.cluster))
             || self.is_move_abandoned(app, key, held)
-            || self.is_spare_misplaced(app, key, replica, held)
+            || self.is_spare_drained(app, key, replica, held)
             // A finished job can leave a drained cluster without finding another one.
             || (self.drained.contains(&held.cluster) && app.has_finished(service, *index))
             // It has no use for a copy in a lost cluster, whose lead may never report one.
@@ -257,12 +257,14 @@ impl Home {
                 let is_unwanted = |held: &&HomeMandate| self.is_unwanted(app, key, replica, held);
                 for held in mandates.filter(|held| !held.recalling).filter(is_unwanted) {
                     let id = ReplicaId { app: *uid, service: service.clone(), index: *index };
-                    unwanted.push((app.deleting, HomeRecord::Recalling { replica: id, mandate: held.id }));
+                    // A parked replica has no copy to lose.
+                    let is_unlimited = app.deleting || held.is_parked();
+                    unwanted.push((is_unlimited, HomeRecord::Recalling { replica: id, mandate: held.id }));
                 }
             }
         }
-        for (deleting, record) in unwanted {
-            if deleting || self.brake.rate_limit.try_step(now) {
+        for (is_unlimited, record) in unwanted {
+            if is_unlimited || self.brake.rate_limit.try_step(now) {
                 self.record(record, out);
             }
         }
@@ -310,6 +312,7 @@ impl App {
     pub(super) fn sync_replica_entries(&mut self) {
         if self.deleting {
             self.replicas.retain(|_, replica| replica.mandate.is_some() || !replica.lost.is_empty());
+            self.mark_spares();
         } else {
             self.add_wanted();
         }

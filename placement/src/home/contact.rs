@@ -107,7 +107,9 @@ impl Home {
             if !lost.contains(&cluster) {
                 continue;
             }
-            if !self.brake.rate_limit.try_step(now) {
+            // A cluster has many parked spares for each copy, and no copy starts for them.
+            let is_parked = self.mandate_mut(&replica, mandate).is_some_and(|held| held.is_parked());
+            if !is_parked && !self.brake.rate_limit.try_step(now) {
                 break;
             }
             self.mark_lost(now, replica, mandate, cluster, fenced, out);

@@ -87,6 +87,15 @@ impl HomeReplica {
         }
     }
 
+    /// Follows the word of the lead of a parked replica, whose copies the home may never have seen.
+    pub(super) fn note_data_of_parked(&mut self, cluster: ClusterName, has_data: bool) {
+        if has_data {
+            self.data = DataCluster::In(cluster);
+        } else if self.data == DataCluster::Unknown {
+            self.data = DataCluster::Nowhere;
+        }
+    }
+
     /// Lets the replica go elsewhere, after `cluster` has given it back.
     pub(super) fn release_data(&mut self, cluster: &ClusterName) {
         if self.data_cluster() == Some(cluster) {

@@ -74,8 +74,9 @@ impl Home {
     pub(super) fn must_unpin_at_once(&self, app: &App, service: &ServiceSpec, entry: &HomeReplica) -> bool {
         let Some(owner) = self.mismatch(service, entry) else { return false };
         let Some(held) = entry.mandate.as_ref().filter(|held| !held.recalling) else { return true };
-        if entry.is_idle_spare() {
-            return owner == LabelOwner::Place;
+        // A spare goes with the other replicas of its cluster, so a slip leaves it its range.
+        if app.is_left_behind(&service.name, entry) {
+            return true;
         }
         // A lead may not move this copy to another node, so keeping it would block the drain of its own.
         let is_pinned_to_cluster = entry.pin.as_ref().is_some_and(|pin| pin.node.is_none());

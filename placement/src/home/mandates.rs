@@ -219,6 +219,7 @@ impl Home {
         }
         let entry = app.replica(&replica.service, replica.index);
         spec.set_run_progress(entry.and_then(|entry| entry.progress_for(mandate, &service.spec)).as_ref());
+        let terms = app.range_terms(&key, mandate, spec.generation);
         let message = ControlMessage::Offer {
             term,
             epoch,
@@ -232,7 +233,7 @@ impl Home {
             rules: self.rules_for(app, &key, service, facts),
         };
         let mut fields = rollback.as_ref().map_or(Extensions::NONE, Extensions::of);
-        if let Some(terms) = app.range_terms(&key) {
+        if let Some(terms) = terms {
             // An offer has far fewer fields than a list can hold.
             let _ = fields.set(&terms);
         }

@@ -167,6 +167,8 @@ impl App {
     pub(super) fn workload_in(&self, service: &ServiceSpec, cluster: &ClusterName) -> WorkloadSpec {
         match self.overrides.get(&service.name) {
             Some(overrides) => service.spec.overridden_by(overrides.matching(cluster.as_str())),
+            // Limits change within a generation, so a lead gets them beside the workload.
+            None if self.scaling(&service.name).is_some() => service.spec.overridden_by([]),
             None => service.spec.clone(),
         }
     }

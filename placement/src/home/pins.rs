@@ -22,6 +22,7 @@ use codeco_protocol::api::Each;
 use codeco_protocol::demands::{HOSTNAME_LABEL, REGION_LABEL};
 use codeco_protocol::ids::{AppUid, ClusterName, MemberId, NodeName, ReplicaId, ServiceName};
 use codeco_protocol::messages::NodeFacts;
+use codeco_protocol::scaling::Scaling;
 use codeco_protocol::sources::SOURCES_LABEL;
 use codeco_protocol::units::BootTime;
 use codeco_protocol::workload::{PartitionPolicy, WorkloadSpec};
@@ -30,7 +31,7 @@ use super::{App, ClusterFacts, Home, HomeMandate, HomeOutput, HomeRecord, HomeRe
 use crate::lead::is_eligible_for_demand;
 use crate::rules::Rule;
 
-/// Maximum number of pins per service.
+/// Maximum number of pins per service. A scaled service may have as many again, for the minimum of further clusters.
 const PINS_MAX: usize = 10_000;
 /// Number of idle pins per service above which new places take the indices of places that are gone. An
 /// autoscaler may name each node differently, and backups hold every idle pin.
@@ -313,7 +314,8 @@ impl Home {
             let Some(each) = service.spec.each().filter(|each| *each != Each::Source) else { continue };
             let covered = pinned.remove(&service.name).unwrap_or_default();
             let mut new_pins = self.unpinned_targets(app, service, each, &covered);
-            new_pins.truncate(PINS_MAX.saturating_sub(covered.values().sum::<u32>() as usize));
+            let pins_max = if app.scaling(&service.name).is_some() { 2 * PINS_MAX } else { PINS_MAX };
+            new_pins.truncate(pins_max.saturating_sub(covered.values().sum::<u32>() as usize));
             if !new_pins.is_empty() {
                 self.assign_indices(app, &service.name, new_pins, &mut changes);
             }
@@ -388,12 +390,17 @@ impl Home {
                 && !self.written_off.clusters.contains(&facts.name)
         };
         if each == Each::Cluster {
+            let base = app.scaling(&service.name).map(Scaling::base);
+            let mut total = covered.values().sum::<u32>() as usize;
             let lacking = |facts: &ClusterFacts| {
                 let present = covered.get(&(&facts.name, None)).copied().unwrap_or(0);
-                let count = app.count_in(service, facts).saturating_sub(present);
+                // The spares of some clusters must not cost others their minimum.
+                let most = base.filter(|_| total >= PINS_MAX).unwrap_or(u32::MAX);
+                let count = app.count_in(service, facts).min(most).saturating_sub(present);
+                total += count as usize;
                 std::iter::repeat_n(Pin { cluster: facts.name.clone(), node: None }, count as usize)
             };
-            return self.clusters.values().filter(is_open).flat_map(lacking).take(PINS_MAX).collect();
+            return self.clusters.values().filter(is_open).flat_map(lacking).take(2 * PINS_MAX).collect();
         }
         // The index `u32::MAX` stands for a new replica that has no pin.
         let key = (service.name.clone(), u32::MAX);
@@ -430,13 +437,13 @@ impl Home {
             .filter_map(|(index, entry)| Some((*index, entry.mandate.as_ref()?)))
             .filter(|(_, held)| !held.recalling)
             .collect();
+        // A place's last copy may still be stopping, and only its own index waits for that.
+        let stopping = unpinned.values().filter(|it| it.mandate.as_ref().is_some_and(|held| held.recalling));
+        let occupied: BTreeSet<Place<'_>> =
+            stopping.filter_map(|entry| Some(HomeReplica::idle_pin(entry)?.target())).collect();
         let mut without_copy = Vec::new();
         for pin in new_pins {
-            // The place's last copy may still be stopping, and only its own index waits for that.
-            let is_occupied = unpinned.values().any(|entry| {
-                entry.idle_pin().is_some_and(|idle| idle.target() == pin.target())
-                    && entry.mandate.as_ref().is_some_and(|held| held.recalling)
-            });
+            let is_occupied = occupied.contains(&pin.target());
             // The replica that had the place before has its data, even if it has no copy now.
             let had_place =
                 |index: &u32| unpinned[index].idle_pin().is_some_and(|idle| idle.target() == pin.target());

@@ -18,6 +18,7 @@ use codeco_protocol::scaling::{RangeReport, RangeTerms, Role, Scaling, Spares};
 use codeco_protocol::token::MandateId;
 use codeco_protocol::units::{BootTime, Micros};
 
+use super::waves::KEEP_VERSION;
 use super::{App, Home, HomeMandate, HomeOutput, HomeRecord, HomeReplica, ServiceSpec};
 use crate::ranking::score::{Candidate, Ranking};
 
@@ -25,6 +26,8 @@ use crate::ranking::score::{Candidate, Ranking};
 const ROOM_WAIT_MAX: Micros = Micros::from_secs(60);
 /// Minimum time between two moves of a service's parked spares.
 const SHARING_PAUSE: Micros = Micros::from_secs(30);
+/// Pause before spares move again for the same hosts, which may be unable to take any.
+const VAIN_SHARING_PAUSE: Micros = Micros::from_secs(900);
 /// Pause before an idle spare that no host has taken asks again.
 pub(super) const SPARE_RETRY: Micros = Micros::from_secs(10);
 /// Pause before an offer is repeated to a lead whose terms or spares are behind.
@@ -36,9 +39,23 @@ type Key = (ServiceName, u32);
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Range {
     scaling: Scaling,
-    /// The clusters that may be given idle spares, as of the last pass.
+    /// The clusters in which the newest workload serves, as of the last pass.
+    proven: BTreeSet<ClusterName>,
+    /// Those of them that may be given idle spares.
     hosts: BTreeSet<ClusterName>,
-    next_sharing: BootTime,
+    /// The clusters in which only idle spares are pinned.
+    vacated: BTreeSet<ClusterName>,
+    sharing: Sharing,
+}
+
+/// The pace of the moves of a service's parked spares.
+#[derive(Debug, Clone, PartialEq, Default)]
+struct Sharing {
+    last_at: Option<BootTime>,
+    /// The hosts that were without a spare at that time, and still are.
+    unserved: BTreeSet<ClusterName>,
+    /// The time for which a move waits, if one does.
+    due_at: Option<BootTime>,
 }
 
 /// A replica's part in the range of its service. None of it is journalled.
@@ -61,6 +78,7 @@ struct Holding {
     unsettled: u32,
     /// True if its lead has shown that it parks spares.
     is_scaling: bool,
+    /// The parked spares that may go elsewhere.
     parked_spares: Vec<(u32, MandateId)>,
 }
 
@@ -69,6 +87,10 @@ impl HomeMandate {
     #[must_use]
     pub fn is_parked(&self) -> bool {
         self.range.is_some_and(|report| report.is_parked) && self.phase == Some(RunPhase::Finished)
+    }
+
+    fn terms_version(&self) -> u64 {
+        self.range.map_or(0, |report| report.version)
     }
 }
 
@@ -125,17 +147,27 @@ impl App {
     pub(super) fn read_ranges(&mut self) {
         let read = |service: &ServiceSpec| {
             let scaling = service.spec.scaling()?;
-            Some((service.name.clone(), Range { scaling, hosts: BTreeSet::new(), next_sharing: BootTime(0) }))
+            let range = Range {
+                scaling,
+                proven: BTreeSet::new(),
+                hosts: BTreeSet::new(),
+                vacated: BTreeSet::new(),
+                sharing: Sharing::default(),
+            };
+            Some((service.name.clone(), range))
         };
         let before =
             std::mem::replace(&mut self.ranges, self.spec.services.iter().filter_map(read).collect());
         for (key, entry) in &mut self.replicas {
             if before.contains_key(&key.0) || self.ranges.contains_key(&key.0) {
+                // Only a spare that is on its way to another cluster is awake without a mandate.
+                entry.part.is_awake &= entry.mandate.is_some() || entry.part.homeless_since.is_some();
                 entry.part.is_spare = false;
                 // The terms have a new version.
                 entry.mandate.iter_mut().for_each(|held| held.ask_again = BootTime(0));
             }
         }
+        self.mark_spares();
     }
 
     /// Works out which replicas are spares: those beyond the base, in the order of the indices of each place.
@@ -146,18 +178,35 @@ impl App {
             let mut ranks: BTreeMap<ClusterName, u32> = BTreeMap::new();
             let all = (service.name.clone(), 0)..=(service.name.clone(), u32::MAX);
             for ((_, index), entry) in self.replicas.range_mut(all) {
-                let rank = match entry.pin.as_ref().filter(|_| is_per_cluster) {
+                // A replica that the rollout has taken keeps its rank, or a spare would start in its stead.
+                let is_ranked = entry.pin.is_some() || entry.was_deselected(service);
+                let rank = match entry.place().filter(|_| is_ranked) {
+                    _ if !is_per_cluster => Some(*index).filter(|index| *index < range.scaling.max),
                     Some(pin) => {
                         let next = ranks.entry(pin.cluster.clone()).or_default();
-                        std::mem::replace(next, *next + 1)
+                        Some(std::mem::replace(next, *next + 1))
                     }
-                    // A replica that has lost its pin stays what it was.
-                    None if is_per_cluster => continue,
-                    None => *index,
+                    None => None,
                 };
-                entry.part.is_spare = rank >= range.scaling.base();
+                let is_spare = rank.is_some_and(|rank| rank >= range.scaling.base());
+                if std::mem::replace(&mut entry.part.is_spare, is_spare) != is_spare {
+                    entry.mandate.iter_mut().for_each(|held| held.ask_again = BootTime(0));
+                }
+                // A spare that is pinned, or no longer wanted, has no load to take to another cluster.
+                entry.part.is_awake &= entry.mandate.is_some() || (rank.is_some() && !is_per_cluster);
             }
         }
+    }
+
+    /// Returns `true` for a parked spare whose cluster has lost all other replicas of the service.
+    pub(super) fn is_left_behind(&self, service: &ServiceName, entry: &HomeReplica) -> bool {
+        let held = entry.mandate.as_ref().filter(|held| held.is_parked());
+        held.zip(self.ranges.get(service)).is_some_and(|(held, range)| range.vacated.contains(&held.cluster))
+    }
+
+    /// Returns the time at which parked spares are to move next.
+    pub(super) fn next_sharing(&self) -> Option<BootTime> {
+        self.ranges.values().filter_map(|range| range.sharing.due_at).min()
     }
 
     /// Returns `true` for an idle spare that no cluster may be given now.
@@ -211,20 +260,25 @@ impl App {
         fields
     }
 
-    /// Returns the terms for a replica's offer, if its service is scaled.
-    pub(super) fn range_terms(&self, key: &Key) -> Option<RangeTerms> {
-        let scaling = self.scaling(&key.0)?.clone();
+    /// Returns the terms for the offer of a mandate and a generation, if the service is scaled.
+    pub(super) fn range_terms(&self, key: &Key, mandate: MandateId, generation: u64) -> Option<RangeTerms> {
+        let range = self.ranges.get(&key.0)?;
         let entry = self.replicas.get(key)?;
-        let role = match scaling.min {
-            _ if entry.part.is_spare => Role::Spare,
+        let held = entry.mandate.iter().chain(&entry.lost).find(|held| held.id == mandate)?;
+        // The recall of a replica that is no longer wanted may have to wait, and nothing must wake it meanwhile.
+        let is_wanted = self.wants(&key.0, key.1);
+        let role = match range.scaling.min {
+            _ if entry.part.is_spare || !is_wanted => Role::Spare,
             0 => Role::First,
             _ => Role::Floor,
         };
         Some(RangeTerms {
-            version: self.generation,
-            scaling,
+            // A journal that was restored, or a backup that was adopted, may be behind the lead.
+            version: self.generation.max(held.terms_version()),
+            scaling: range.scaling.clone(),
             role: role.into(),
-            arrives_parked: entry.is_idle_spare(),
+            arrives_parked: entry.is_idle_spare() || !is_wanted,
+            is_workload_proven: generation != KEEP_VERSION && range.proven.contains(&held.cluster),
         })
     }
 
@@ -234,7 +288,7 @@ impl App {
         for (_, entry) in self.replicas.iter_mut().filter(|(key, _)| self.ranges.contains_key(&key.0)) {
             let Some(held) = entry.mandate.as_mut().filter(|held| held.phase.is_some()) else { continue };
             let is_parked = held.phase == Some(RunPhase::Finished);
-            held.range = Some(RangeReport { version, is_parked });
+            held.range = Some(RangeReport { version, is_parked, has_data: false });
             entry.part.is_awake = !is_parked;
         }
     }
@@ -252,19 +306,28 @@ impl Home {
         let app = self.app(replica.app);
         let version = app.and_then(|app| app.scaling(&replica.service).map(|_| app.generation));
         let Some(held) = self.mandate_mut(replica, mandate) else { return };
-        held.range = report;
-        // A lead without the field may be of an earlier release, and would never catch up.
-        if report.is_some_and(|report| Some(report.version) < version || version.is_none()) {
+        let had_terms = std::mem::replace(&mut held.range, report).is_some();
+        let is_behind = match report {
+            Some(report) => version.is_none_or(|version| report.version < version),
+            // A late offer has ended the terms. A lead that never had any may be of an earlier release.
+            None => had_terms && version.is_some(),
+        };
+        let is_parked = held.is_parked();
+        let cluster = held.cluster.clone();
+        let Some(entry) = self.replica_mut(replica) else { return };
+        let Some(held) = entry.mandate.as_mut().filter(|held| held.id == mandate) else { return };
+        if is_behind {
             held.ask_again = held.ask_again.min(now + CATCH_UP);
         }
-        let Some(entry) = self.replica_mut(replica) else { return };
-        if let Some(held) = entry.mandate.as_ref().filter(|held| held.id == mandate) {
-            entry.part.is_awake = !held.is_parked();
+        entry.part.is_awake = !is_parked;
+        if is_parked {
+            entry.note_data_of_parked(cluster, report.is_some_and(|report| report.has_data));
         }
     }
 
-    /// Returns `true` for a parked spare that must leave its cluster. It has no copy, so it needs no rollout.
-    pub(super) fn is_spare_misplaced(
+    /// Returns `true` for a parked spare that must leave a drained cluster. It has no copy, so it needs no rollout. After
+    /// any other change it follows the replicas that run.
+    pub(super) fn is_spare_drained(
         &self,
         app: &App,
         key: &Key,
@@ -274,7 +337,8 @@ impl Home {
         entry.is_idle_spare()
             && entry.pin.is_none()
             && held.is_parked()
-            && (self.drained.contains(&held.cluster) || self.is_misplaced(app, key, held))
+            && self.drained.contains(&held.cluster)
+            && self.tied_cluster(app, key).is_none()
     }
 
     /// Brings the ranges up to date, and moves parked spares to the clusters that can use them.
@@ -299,13 +363,18 @@ impl Home {
             .filter(|(_, it)| it.anchors > it.unsettled)
             .map(|(name, _)| (*name).clone())
             .collect();
-        let has_place = |cluster: &&ClusterName| {
-            let is_full = service.spread.per_cluster.is_some_and(|max| holdings[cluster].mandates >= max);
-            !is_full && !self.drained.contains(*cluster)
+        let is_open = |cluster: &&ClusterName| {
+            !self.drained.contains(*cluster)
+                && self.clusters.get(*cluster).is_some_and(|facts| facts.suits(service))
         };
-        let hosts: BTreeSet<ClusterName> = proven.iter().filter(has_place).cloned().collect();
-        let may_share = service.spec.each().is_none() && now >= range.next_sharing;
-        let moving = if may_share { spares_to_move(&holdings, &hosts) } else { Vec::new() };
+        let hosts: BTreeSet<ClusterName> = proven.iter().filter(is_open).cloned().collect();
+        let vacated = vacated_clusters(app, name);
+        let mut sharing = range.sharing.clone();
+        let moving = if service.spec.each().is_none() {
+            sharing.next_moves(now, &holdings, &hosts)
+        } else {
+            Vec::new()
+        };
         let is_behind = |held: &HomeMandate| {
             held.is_parked()
                 && proven.contains(&held.cluster)
@@ -323,6 +392,8 @@ impl Home {
         for ((_, index), entry) in app.replicas.range_mut((name.clone(), 0)..=(name.clone(), u32::MAX)) {
             entry.end_long_wait_for_room(now);
             let is_idle = entry.is_idle_spare();
+            // A restarted home hears nothing more of a spare that it moves, and knows it only by its pick.
+            entry.part.is_awake |= entry.part.is_spare && !is_idle;
             let Some(held) = entry.mandate.as_mut().filter(|_| is_idle) else { continue };
             if held.rolling.is_some() {
                 records.push(HomeRecord::Rolling { replica: id(*index), mandate: held.id, pick: None });
@@ -332,17 +403,18 @@ impl Home {
             }
         }
         if let Some(range) = app.ranges.get_mut(name) {
+            range.proven = proven;
             range.hosts = hosts;
-            if !moving.is_empty() {
-                range.next_sharing = now + SHARING_PAUSE;
-            }
+            range.vacated = vacated;
+            range.sharing = sharing;
         }
         records.into_iter().for_each(|record| self.record(record, out));
     }
 
     fn holdings<'a>(&self, app: &'a App, service: &ServiceSpec) -> BTreeMap<&'a ClusterName, Holding> {
         let mut holdings: BTreeMap<&ClusterName, Holding> = BTreeMap::new();
-        for (index, entry) in app.entries(&service.name) {
+        for (index, entry) in app.entries(&service.name).filter(|(index, _)| app.wants(&service.name, *index))
+        {
             let Some(held) = &entry.mandate else { continue };
             let holding = holdings.entry(&held.cluster).or_default();
             holding.mandates += 1;
@@ -354,7 +426,11 @@ impl Home {
                 let is_newest = app.running_generation(service, held) >= Some(service.spec.generation);
                 holding.anchors += 1;
                 holding.unsettled += u32::from(!(is_newest && self.is_serving(held)));
-            } else if held.is_parked() && self.is_reachable(&held.cluster) {
+            } else if entry.pin.is_none()
+                && held.is_parked()
+                && self.is_reachable(&held.cluster)
+                && self.tied_cluster(app, &(service.name.clone(), index)).is_none()
+            {
                 holding.parked_spares.push((index, held.id));
             }
         }
@@ -362,24 +438,55 @@ impl Home {
     }
 }
 
-/// Returns the parked spares to recall, so that other clusters get them: those of a cluster where nothing would wake
-/// them, or else half of the largest stock if a host has none left.
-fn spares_to_move(
-    holdings: &BTreeMap<&ClusterName, Holding>,
-    hosts: &BTreeSet<ClusterName>,
-) -> Vec<(u32, MandateId)> {
-    let stranded = holdings.values().filter(|holding| holding.anchors == 0 && !hosts.is_empty());
-    let stranded: Vec<_> = stranded.flat_map(|holding| holding.parked_spares.iter().copied()).collect();
-    // A spare that is on its way, or has not been reported, counts among the mandates and not among the anchors.
-    let is_short = |holding: &Holding| {
-        holding.is_scaling && holding.unsettled == 0 && holding.mandates == holding.anchors
-    };
-    if !stranded.is_empty() || !hosts.iter().filter_map(|host| holdings.get(host)).any(is_short) {
-        return stranded;
+/// Returns the clusters in which only idle spares of a service are pinned.
+fn vacated_clusters(app: &App, service: &ServiceName) -> BTreeSet<ClusterName> {
+    let mut is_vacated: BTreeMap<&ClusterName, bool> = BTreeMap::new();
+    for (pin, entry) in app.entries(service).filter_map(|(_, entry)| Some((entry.pin.as_ref()?, entry))) {
+        *is_vacated.entry(&pin.cluster).or_insert(true) &= entry.is_idle_spare();
     }
-    let stock = holdings.values().map(|holding| holding.parked_spares.as_slice()).max_by_key(|it| it.len());
-    // A lead wakes the lowest indices first, so the highest are the least likely to have started since.
-    stock.map(|stock| stock[stock.len().div_ceil(2)..].to_vec()).unwrap_or_default()
+    is_vacated.into_iter().filter(|(_, it)| *it).map(|(cluster, _)| cluster.clone()).collect()
+}
+
+impl Holding {
+    /// Returns `true` if the cluster could use a spare and has none. One that is on its way, or has not been reported,
+    /// counts among the mandates and not among the anchors.
+    fn is_short(&self) -> bool {
+        self.is_scaling && self.unsettled == 0 && self.mandates == self.anchors
+    }
+}
+
+impl Sharing {
+    /// Returns the parked spares to recall now, so that other clusters get them: those of a cluster where nothing would
+    /// wake them, or else half of the largest stock if a host has none left.
+    fn next_moves(
+        &mut self,
+        now: BootTime,
+        holdings: &BTreeMap<&ClusterName, Holding>,
+        hosts: &BTreeSet<ClusterName>,
+    ) -> Vec<(u32, MandateId)> {
+        let is_short = |host: &&ClusterName| holdings.get(*host).is_some_and(Holding::is_short);
+        let short: BTreeSet<ClusterName> = hosts.iter().filter(is_short).cloned().collect();
+        self.unserved.retain(|host| short.contains(host));
+        let stranded = holdings.values().filter(|holding| holding.anchors == 0 && !hosts.is_empty());
+        let mut moving: Vec<_> = stranded.flat_map(|holding| holding.parked_spares.iter().copied()).collect();
+        let mut pause = SHARING_PAUSE;
+        if moving.is_empty() && !short.is_empty() {
+            let stocks = holdings.values().map(|holding| holding.parked_spares.as_slice());
+            let stock = stocks.max_by_key(|stock| stock.len()).unwrap_or_default();
+            // A lead wakes the lowest indices first, so the highest are the least likely to have started since.
+            moving = stock[stock.len().div_ceil(2)..].to_vec();
+            if short == self.unserved {
+                pause = VAIN_SHARING_PAUSE;
+            }
+        }
+        self.due_at = self.last_at.map(|last| last + pause).filter(|due| now < *due && !moving.is_empty());
+        if self.due_at.is_some() || moving.is_empty() {
+            return Vec::new();
+        }
+        self.last_at = Some(now);
+        self.unserved = short;
+        moving
+    }
 }
 
 impl HomeReplica {

@@ -45,7 +45,7 @@ impl Home {
         if !self.outdated_keepers(uid, app).is_empty() {
             return None;
         }
-        let mut rest = Rest::default();
+        let mut rest = Rest { until: app.next_sharing() };
         for (key, replica) in self.needy_replicas(app) {
             let stranded = self.stranded_reason(app, key);
             if stranded.is_none() || stranded != replica.waiting {
@@ -109,7 +109,8 @@ impl Home {
             .service(&key.0)
             .zip(running)
             .is_some_and(|(service, it)| !app.is_up_to_date_in(service, &held.cluster, it));
-        if (is_outdated || self.is_leaving(held)) && !app.deleting {
+        // No rollout picks an idle spare.
+        if (is_outdated || self.is_leaving(held)) && !app.deleting && !replica.is_idle_spare() {
             if self.is_reachable(&held.cluster) {
                 return None;
             }

@@ -310,7 +310,8 @@ impl Planner<'_> {
                 pick,
                 generation,
                 is_serving,
-                has_ended: held.phase == Some(RunPhase::Finished)
+                // A parked replica may be woken before its lead hears of the pick.
+                has_ended: (held.phase == Some(RunPhase::Finished) && !held.is_parked())
                     || (held.phase == Some(RunPhase::Failed) && service.spec.is_job()),
                 is_outdated: is_to_update,
             });

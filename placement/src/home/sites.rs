@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use codeco_protocol::ids::{ClusterName, ReplicaId, ServiceName};
 use codeco_protocol::messages::{BidLine, FilterReason, Refusal};
+use codeco_protocol::resources::Resources;
 use codeco_protocol::units::BootTime;
 use codeco_protocol::usage::Use;
 use codeco_protocol::workload::ChannelSpec;
@@ -53,7 +54,11 @@ impl Home {
         bidding: &Bidding,
     ) -> Ranking {
         let sites = self.sites(now, app, key, service, replica, bidding);
-        let wanted: Vec<_> = sites.iter().map(|site| app.requests_in(service, &site.name)).collect();
+        // An idle spare needs no room until it is woken.
+        let nothing = Resources::default();
+        let is_spare = app.is_idle_spare(&key.0, key.1);
+        let wanted_in = |site: &Site| if is_spare { &nothing } else { app.requests_in(service, &site.name) };
+        let wanted: Vec<_> = sites.iter().map(wanted_in).collect();
         let mut ranking = score::rank_clusters(&sites, &wanted, score_weights(app));
         if let Some(entry) = app.replicas.get(key) {
             entry.prefer_untried_clusters(&mut ranking);
@@ -85,7 +90,8 @@ impl Home {
             *copies.entry(&held.cluster).or_default() += 1;
         }
         let tied_to = self.tied_cluster(app, key);
-        let is_admitted_by_use = service.spec.admission().allows_trimming();
+        let is_admitted_by_use =
+            service.spec.admission().allows_trimming() && !app.is_idle_spare(&key.0, key.1);
         let preferred_sources = self.preferred_sources(app, key);
         let (candidates, unasked) = self.candidates(pinned, service, bidding);
         candidates

@@ -586,6 +586,7 @@ mod lifecycle;
 mod name_conflicts;
 mod places;
 mod plan;
+mod ranges;
 mod residency;
 mod roll_call;
 mod rollouts;

@@ -177,7 +177,8 @@ impl Lead {
         }
         let replica = offer.replica.clone();
         // A mandate that is refused is journalled too, and then handed back like any other.
-        let refusal = offer.lack_of_version().or_else(|| self.reason_against_offer(&offer));
+        let refusal = offer.lack_of_version().or_else(|| offer.lack_of_proof());
+        let refusal = refusal.or_else(|| self.reason_against_offer(&offer));
         let refusal = refusal.map(Refusal::Other).or_else(|| {
             self.name_taken(&replica, &offer.context, offer.spec.partition == PartitionPolicy::Fence)
         });

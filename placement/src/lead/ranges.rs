@@ -4,10 +4,11 @@
 //! as ever, so a `fence` replica stays single. The flag is journalled, so a new lead keeps the count. It is a field
 //! of the specification in the record `Mandated`, which voters of 0.2.0 can store.
 //!
-//! A parked mandate keeps its version until the new one has served in this cluster. Otherwise each night would
-//! trade good copies for those of a rollout that has stalled.
+//! A parked mandate always has a version that has served in this cluster. Otherwise each night would trade good
+//! copies for those of a rollout that has stalled. Only the home knows which generations have the same workload, so
+//! its offer says when a new one has served.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use codeco_protocol::api::Each;
@@ -130,7 +131,9 @@ impl Mandate {
         self.has_ended() || self.is_parked()
     }
 
-    fn role(&self) -> Option<Role> {
+    /// Returns its part in the range of a scaled service, unless it is recalled.
+    #[must_use]
+    pub fn role(&self) -> Option<Role> {
         self.range.as_ref().filter(|_| !self.recalled).map(|range| range.terms.role())
     }
 
@@ -144,9 +147,9 @@ impl Mandate {
 
     /// Returns the field that tells the home of this mandate's terms.
     pub(super) fn range_report(&self) -> Option<RangeReport> {
-        self.range
-            .as_ref()
-            .map(|range| RangeReport { version: range.terms.version, is_parked: range.is_parked })
+        let has_data = self.data_node().is_some_and(|node| node.has_served);
+        let range = self.range.as_ref()?;
+        Some(RangeReport { version: range.terms.version, is_parked: range.is_parked, has_data })
     }
 
     /// Returns the report to the home for a parked replica. It is given while the last copy still stops, because
@@ -191,7 +194,20 @@ impl Offer {
     pub(super) fn first_range_state(&self) -> Option<RangeState> {
         let terms = self.range.clone()?;
         let is_parked = terms.arrives_parked && terms.role() == Role::Spare;
-        Some(RangeState { terms: RangeTerms { arrives_parked: false, ..terms }, is_parked })
+        let terms = RangeTerms { arrives_parked: false, is_workload_proven: false, ..terms };
+        Some(RangeState { terms, is_parked, proven_generation: 0 })
+    }
+
+    /// Returns the reason to decline a first offer of a spare. A new version may have come since its cluster was chosen.
+    pub(super) fn lack_of_proof(&self) -> Option<String> {
+        let is_parked = self.first_range_state().is_some_and(|state| state.is_parked);
+        (is_parked && !self.is_workload_proven())
+            .then(|| "it is a spare, and its version has not served here yet".to_owned())
+    }
+
+    fn is_workload_proven(&self) -> bool {
+        self.range.as_ref().is_some_and(|terms| terms.is_workload_proven)
+            || !Rule::SparesAwaitProof.is_enabled()
     }
 }
 
@@ -201,7 +217,7 @@ impl Lead {
     pub fn ranges(&self) -> Vec<Range> {
         let mut ranges: BTreeMap<(AppUid, &ServiceName), (u64, Range)> = BTreeMap::new();
         for (replica, m) in self.mandates.iter().filter(|(_, m)| !m.recalled) {
-            let Some(RangeState { terms, is_parked }) = m.range.as_deref() else { continue };
+            let Some(RangeState { terms, is_parked, .. }) = m.range.as_deref() else { continue };
             let empty = || Range {
                 uid: replica.app,
                 namespace: m.context.namespace.clone(),
@@ -283,11 +299,8 @@ impl Lead {
 
     fn next_to_park(&self, app: AppUid, service: &ServiceName, wanted: u32) -> Result<ReplicaId, ScaleHold> {
         let awake: Vec<_> = self.range_of(app, service).filter(|(_, m)| !m.is_parked()).collect();
-        let role = if awake.len() == 1 && awake[0].1.role() == Some(Role::First) {
-            Role::First
-        } else {
-            Role::Spare
-        };
+        let has_spare = awake.iter().any(|(_, m)| m.role() == Some(Role::Spare));
+        let role = if has_spare { Role::Spare } else { Role::First };
         let mut candidates: Vec<_> = awake.iter().filter(|(_, m)| m.role() == Some(role)).collect();
         if candidates.is_empty() {
             return Err(ScaleHold::Floor);
@@ -295,13 +308,17 @@ impl Lead {
         if self.brake.is_engaged() && Rule::BrakeParksNothing.is_enabled() {
             return Err(ScaleHold::Brake);
         }
-        let proven = self.proven_generation(app, service);
+        let ready = awake.iter().filter(|(_, m)| m.has_ready_copy());
+        let proven: BTreeSet<u64> = ready.map(|(_, m)| m.placed.generation).collect();
         // A copy that has failed must stay in the home's sight, or the rollout would go on to the next.
         let is_settled = |m: &Mandate| {
+            let proven_generation = m.range.as_ref().map(|range| range.proven_generation);
             m.change.outgoing.is_none()
                 && !m.is_outdated()
-                && (m.has_ready_copy() || Some(m.spec.generation) <= proven)
+                && (proven.contains(&m.spec.generation) || proven_generation == Some(m.spec.generation))
         };
+        // A service that was a job until now has runs, and those are never cut short.
+        candidates.retain(|(_, m)| !m.spec.is_job());
         candidates.retain(|(_, m)| is_settled(m) || !Rule::UnprovenCopyIsNotParked.is_enabled());
         let best = candidates.iter().max_by_key(|(replica, m)| (!m.is_serving(), replica.index));
         let (replica, m) = best.ok_or(ScaleHold::Rollout)?;
@@ -312,18 +329,11 @@ impl Lead {
         Ok((*replica).clone())
     }
 
-    /// Returns the highest generation of a service that serves here, or did until the last replica was parked.
-    fn proven_generation(&self, app: AppUid, service: &ServiceName) -> Option<u64> {
-        let proof = |(_, m): (_, &Mandate)| match m.role() {
-            Some(Role::First) if m.is_parked() => Some(m.spec.generation),
-            _ => m.has_ready_copy().then_some(m.placed.generation),
-        };
-        self.range_of(app, service).filter_map(proof).max()
-    }
-
     fn set_parked(&mut self, now: BootTime, replica: &ReplicaId, is_parked: bool, out: &mut Vec<LeadOutput>) {
-        let state = self.mandates.get(replica).and_then(|m| m.range.as_deref());
-        let state = state.map(|state| RangeState { is_parked, ..state.clone() });
+        let Some(m) = self.mandates.get(replica) else { return };
+        let proven_generation = m.spec.generation;
+        let state =
+            m.range.as_deref().map(|state| RangeState { is_parked, proven_generation, ..state.clone() });
         self.set_range_state(now, replica, state, out);
     }
 
@@ -363,30 +373,31 @@ impl Lead {
         let state = match offer.first_range_state() {
             Some(offered) if known.is_some_and(|known| offered.terms.version < known.terms.version) => return,
             Some(RangeState { terms, .. }) => {
-                let is_parked = m.is_parked() && terms.role() == m.role().unwrap_or(Role::Floor);
-                Some(RangeState { terms, is_parked })
+                let is_parked = m.is_parked() && terms.role() != Role::Floor;
+                let proven_generation = known.map_or(0, |known| known.proven_generation);
+                Some(RangeState { terms, is_parked, proven_generation })
             }
             // The home is about to recall such a replica, so it must not start.
             None if offer.spec.generation == KEEP_VERSION => return,
             None => None,
         };
+        let wakes = m.is_parked() && !state.as_ref().is_some_and(|state| state.is_parked);
+        let is_outdated = m.spec.generation < offer.spec.generation;
         if state.as_ref() != known {
             self.set_range_state(now, &offer.replica, state, out);
+        }
+        // It starts the version that has served, and takes the offered one only if that fits nowhere.
+        if wakes && is_outdated {
+            self.place_all(now, out);
         }
     }
 
     /// Returns `true` if a replica is parked, and must not take the version of an offer yet.
     pub(super) fn is_version_untried(&self, offer: &Offer) -> bool {
         let Some(m) = self.mandates.get(&offer.replica).filter(|m| m.is_parked()) else { return false };
-        if offer.spec.generation <= m.spec.generation || !Rule::SparesAwaitProof.is_enabled() {
-            return false;
-        }
         match m.role() {
             Some(Role::First) => offer.permission.0 == ReplacePolicy::Keep,
-            _ => {
-                self.proven_generation(offer.replica.app, &offer.replica.service)
-                    < Some(offer.spec.generation)
-            }
+            _ => !offer.is_workload_proven(),
         }
     }
 

@@ -305,6 +305,7 @@ mod leaving;
 mod links;
 mod ports;
 mod preempt;
+mod ranges;
 mod replacing;
 mod retries;
 mod returns;

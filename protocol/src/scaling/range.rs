@@ -34,6 +34,9 @@ pub struct RangeTerms {
     /// True if a lead that does not have the mandate yet is to take it as parked.
     #[prost(bool, tag = "4")]
     pub arrives_parked: bool,
+    /// True if the offered workload has served in the lead's cluster, so that a parked spare may take it.
+    #[prost(bool, tag = "5")]
+    pub is_workload_proven: bool,
 }
 
 impl Content for RangeTerms {
@@ -49,6 +52,9 @@ pub struct RangeState {
     /// True if the replica is to have no copy.
     #[prost(bool, tag = "2")]
     pub is_parked: bool,
+    /// The generation with which the replica was last parked or woken, or zero. That one is known to have served.
+    #[prost(uint64, tag = "3")]
+    pub proven_generation: u64,
 }
 
 impl Content for RangeState {
@@ -64,6 +70,9 @@ pub struct RangeReport {
     /// True if the replica is parked. The report's phase is then `Finished`: the copy has ended, and needs no successor.
     #[prost(bool, tag = "2")]
     pub is_parked: bool,
+    /// True if a copy with data has served. The home may have missed its whole life.
+    #[prost(bool, tag = "3")]
+    pub has_data: bool,
 }
 
 impl Content for RangeReport {

@@ -181,7 +181,8 @@ pub(crate) mod play_home {
         let scaled = wait(wait(all_messages.clone()).byte(5).byte(1)).byte(5).byte(3);
         // A backup that nests 400 others.
         let nested = send(Seed::default(), &samples::store_backup(samples::nested_backups(400)));
-        [all_messages, adopted, scaled, nested].map(|seed| seed.0).to_vec()
+        let packed = send(Seed::default(), &samples::packed_backup());
+        [all_messages, adopted, scaled, nested, packed].map(|seed| seed.0).to_vec()
     }
 
     pub(crate) fn extremes() -> Vec<Vec<u8>> {

@@ -182,6 +182,8 @@ pub(crate) fn control() -> Vec<ControlMessage> {
     messages.extend(lease.map(|lease| lease.with_fields(Extensions::of(&super::usage::promises()))));
     let bid = messages.iter().find(|message| matches!(message, M::BidRequest { .. })).cloned();
     messages.extend(bid.map(|bid| bid.with_fields(Extensions::of(&super::usage::bid_usage()))));
+    let with_ranges: Vec<M> = messages.iter().filter_map(super::scaling::with_field).collect();
+    messages.extend(with_ranges);
     messages.extend(election().into_iter().map(M::Election));
     messages
 }

@@ -158,6 +158,7 @@ pub(crate) fn lead_records() -> Vec<LeadRecord> {
             context: context(),
             rules: rules(),
         },
+        super::scaling::parked(),
         LeadRecord::Amended { replica: replica(0), context: context(), rules: rules() },
         LeadRecord::Rehomed { replica: replica(0), home: epoch(2, MemberId(3)) },
         LeadRecord::Owed { node: OTHER, replica: replica(0), token: token(1, term(1, OWN), 1) },

@@ -133,9 +133,7 @@ fn check_signal(fields: &Fields<'_>, autoscale: &Autoscale) {
 pub(super) fn check_autoscale(report: &Report, path: &Path, placement: &Placement, service: &ServiceSpec) {
     let name = &service.service_name;
     let rules = placement.rules_for(name);
-    if rules.autoscale.is_none() {
-        return;
-    }
+    let Some(autoscale) = &rules.autoscale else { return };
     let is_own = placement.services.get(name).is_some_and(|own| own.autoscale.is_some());
     let path = if is_own { path.key("services").key(name) } else { path.clone() }.key("autoscale");
     if !matches!(service.pod_spec.restart_policy, None | Some(Restart::Always)) {
@@ -146,6 +144,13 @@ pub(super) fn check_autoscale(report: &Report, path: &Path, placement: &Placemen
     if let Some(each @ (Each::Node | Each::Source)) = rules.each {
         let expected = "each: cluster, or no each: a node or a source has exactly one replica";
         report.add(&path, format!("each: {each} for {name}"), expected, None);
+    }
+    // A spare is given only to a cluster in which its service serves, and holds its share there while it is parked.
+    let per_cluster = rules.spread.as_ref().and_then(|spread| spread.max_per_cluster);
+    if let Some(limit) = per_cluster.filter(|limit| *limit < autoscale.max) {
+        let found = format!("max: {} and spread.maxPerCluster: {limit} for {name}", autoscale.max);
+        let hint = "with each: cluster, max is the limit of each cluster".to_owned();
+        report.add(&path, found, "no maxPerCluster below max: the service could not reach max", Some(hint));
     }
     if rules.overrides.iter().any(|entry| entry.replicas.is_some_and(|count| count > 0)) {
         let found = format!("an override with a number of replicas for {name}");

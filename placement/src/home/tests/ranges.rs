@@ -1,0 +1,350 @@
+//! Tests of the ranges of scaled services. The leads answer at once, and park what they are told to.
+
+use std::collections::BTreeSet;
+
+use codeco_protocol::api::{Autoscale, Each};
+use codeco_protocol::extension::Extensions;
+use codeco_protocol::scaling::{RangeReport, RangeTerms, Role, Scaling};
+use codeco_protocol::wire;
+
+use super::*;
+use crate::testing::{CLAIM, pod_with};
+
+const FIRST_LEAD: u128 = 100;
+
+fn scaled(min: u32, max: u32) -> AppSpec {
+    let mut spec = app(min.max(1), 100);
+    let scaling = Scaling::of(&Autoscale { min: Some(min), max, ..Autoscale::default() }).unwrap();
+    spec.services[0].spec.extensions.set(&scaling).unwrap();
+    spec
+}
+
+fn per_cluster(min: u32, max: u32) -> AppSpec {
+    let mut spec = scaled(min, max);
+    spec.services[0].replicas = 0;
+    spec.services[0].spec.settings_mut().each = Some(Each::Cluster);
+    spec
+}
+
+fn changed(mut spec: AppSpec) -> AppSpec {
+    spec.services[0].spec.resources.cpu = MilliCpu(200);
+    spec
+}
+
+/// A mandate at its lead.
+#[derive(Debug, Clone)]
+struct Held {
+    site: usize,
+    mandate: MandateId,
+    generation: u64,
+    terms: Option<RangeTerms>,
+    is_parked: bool,
+    has_data: bool,
+}
+
+struct Sites {
+    home: Home,
+    now: BootTime,
+    clusters: Vec<ClusterFacts>,
+    held: BTreeMap<u32, Held>,
+    /// The generation whose copies never become ready.
+    broken: Option<u64>,
+    /// The sites that refuse every further replica.
+    refusing: BTreeSet<usize>,
+    recalls: usize,
+    messages: usize,
+}
+
+impl Sites {
+    fn with(count: u128, spec: AppSpec) -> Self {
+        let describe = |number| {
+            let name = ClusterName::new(format!("site-{number:03}")).unwrap();
+            facts(name, term(1, MemberId(FIRST_LEAD + number)), true)
+        };
+        let mut sites = Self {
+            home: Home::recover(HomeConfig::new(HOME, 1), &[]),
+            now: BootTime(1_000_000),
+            clusters: (0..count).map(describe).collect(),
+            held: BTreeMap::new(),
+            broken: None,
+            refusing: BTreeSet::new(),
+            recalls: 0,
+            messages: 0,
+        };
+        sites.feed(HomeInput::Clusters(sites.clusters.clone()));
+        sites.apply(spec);
+        sites
+    }
+
+    fn report(&self, index: u32) -> M {
+        let Held { site, mandate, generation, ref terms, is_parked, has_data } = self.held[&index];
+        let term = self.clusters[site].term;
+        let (token, run) = match is_parked {
+            true => (Token { mandate, ..Token::default() }, RunPhase::Finished),
+            false => (
+                Token { mandate, term, attempt: Attempt(1), ..Token::default() },
+                if self.broken == Some(generation) { RunPhase::Starting } else { RunPhase::Ready },
+            ),
+        };
+        let report = terms.as_ref().map(|terms| RangeReport { version: terms.version, is_parked, has_data });
+        let message = M::Accepted {
+            term,
+            mandate,
+            replica: replica(index),
+            generation,
+            node: NodeName::new("n").unwrap(),
+            token,
+            run,
+            leaving: DrainOutlook::NotDraining,
+            number: 0,
+            uplink: Default::default(),
+        };
+        message.with_fields(report.as_ref().map_or(Extensions::NONE, Extensions::of))
+    }
+
+    fn input(&self, site: usize, message: M) -> HomeInput {
+        let facts = &self.clusters[site];
+        HomeInput::Message { from: facts.lead, cluster: facts.name.clone(), message }
+    }
+
+    fn answer(&mut self, site: usize, message: M) -> Option<M> {
+        let ClusterFacts { term, name: cluster, .. } = self.clusters[site].clone();
+        let (message, fields) = message.into_parts();
+        self.messages += 1;
+        match message {
+            M::BidRequest { request, demands, .. } => {
+                let answer = (!self.refusing.contains(&site)).then(|| (1.0, NodeName::new("n").unwrap()));
+                let answer = answer.ok_or_else(|| "a rule".into());
+                let lines = demands.iter().map(|it| BidLine { answer: answer.clone(), ..no_room(it) });
+                Some(M::Bid { request, term, cluster, lines: lines.collect() })
+            }
+            M::Offer { mandate, replica, spec, replace, .. } => {
+                let terms: Option<RangeTerms> = fields.get().unwrap();
+                let is_parked = terms.as_ref().is_some_and(|terms| terms.arrives_parked);
+                assert_eq!(spec.scaling(), None, "one generation has one workload");
+                let generation = spec.generation;
+                let first = Held { site, mandate, generation, terms: None, is_parked, has_data: false };
+                let held = self.held.entry(replica.index).or_insert(first);
+                held.is_parked &= terms.as_ref().is_some_and(|terms| terms.role() != Role::Floor);
+                let is_proven = held.is_parked && terms.as_ref().is_some_and(|it| it.is_workload_proven);
+                if is_proven || replace != ReplacePolicy::Keep {
+                    held.generation = held.generation.max(generation);
+                }
+                held.terms = terms;
+                Some(self.report(replica.index))
+            }
+            M::Recall { epoch, mandate, replica } => {
+                self.recalls += usize::from(self.held.remove(&replica.index).is_some());
+                Some(M::Returned { term, epoch, mandate, replica })
+            }
+            _ => None,
+        }
+    }
+
+    fn deliver(&mut self, mut out: Vec<HomeOutput>) {
+        while !out.is_empty() {
+            let mut inputs = Vec::new();
+            for output in std::mem::take(&mut out) {
+                let HomeOutput::Send { to, message } = output else { continue };
+                let site = usize::try_from(to.0 - FIRST_LEAD).unwrap();
+                inputs.extend(self.answer(site, message).map(|answer| self.input(site, answer)));
+            }
+            if !inputs.is_empty() {
+                self.home.handle_all(self.now, inputs, &mut out);
+            }
+        }
+    }
+
+    fn feed(&mut self, input: HomeInput) {
+        let mut out = Vec::new();
+        self.home.handle(self.now, input, &mut out);
+        self.deliver(out);
+    }
+
+    fn apply(&mut self, spec: AppSpec) {
+        let mut out = Vec::new();
+        self.home.apply(self.now, WallTime(0), spec, &mut out).unwrap();
+        self.deliver(out);
+        self.run(5);
+    }
+
+    fn run(&mut self, seconds: u64) {
+        let end = self.now + Micros::from_secs(seconds);
+        while self.home.next_tick(self.now) < end {
+            self.now = self.home.next_tick(self.now);
+            self.feed(HomeInput::Tick);
+        }
+        self.now = end;
+    }
+
+    fn restart_home(&mut self) {
+        self.home = Home::recover(HomeConfig::new(HOME, 1), &self.home.snapshot());
+        self.feed(HomeInput::Clusters(self.clusters.clone()));
+    }
+
+    fn drain(&mut self, site: usize) {
+        let mut out = Vec::new();
+        self.home.drain_cluster(self.now, &self.clusters[site].name, true, &mut out);
+        self.deliver(out);
+        self.run(40);
+    }
+
+    fn set_parked(&mut self, index: u32, is_parked: bool) {
+        self.held.get_mut(&index).unwrap().is_parked = is_parked;
+        self.feed(self.input(self.held[&index].site, self.report(index)));
+    }
+
+    /// Returns the replicas that are awake and the mandates of each site.
+    fn ranges(&self) -> Vec<(usize, usize)> {
+        let of = |site| self.held.values().filter(move |held| held.site == site);
+        let range = |site| (of(site).filter(|held| !held.is_parked).count(), of(site).count());
+        (0..self.clusters.len()).map(range).collect()
+    }
+
+    fn generations(&self) -> Vec<u64> {
+        self.held.values().map(|held| held.generation).collect()
+    }
+
+    fn spares_in(&self, site: usize) -> Vec<u32> {
+        self.held.iter().filter(|(_, held)| held.site == site && held.is_parked).map(|it| *it.0).collect()
+    }
+
+    fn app(&self) -> &App {
+        self.home.app(AppUid(1)).unwrap()
+    }
+
+    fn is_at_rest(&self) -> bool {
+        !self.home.agenda.is_awake(AppUid(1))
+    }
+}
+
+#[test]
+fn spares_are_shared_among_the_clusters_that_serve_and_count_only_while_awake() {
+    let mut sites = Sites::with(2, scaled(2, 8));
+    assert_eq!(sites.ranges(), [(1, 4), (1, 4)]);
+    let wanted = |sites: &Sites| sites.app().count_wanted(&sites.app().spec.services[0]);
+    assert_eq!(wanted(&sites), 2);
+    sites.set_parked(5, false);
+    assert_eq!((wanted(&sites), sites.app().generation), (3, 1));
+}
+
+#[test]
+fn apply_keeps_the_count_and_other_limits_replace_no_copy() {
+    let mut sites = Sites::with(1, scaled(1, 4));
+    sites.set_parked(1, false);
+    sites.apply(scaled(1, 6));
+    assert_eq!((sites.ranges(), sites.generations()), (vec![(2, 6)], vec![1; 6]));
+    sites.apply(changed(scaled(1, 6)));
+    assert_eq!((sites.ranges(), sites.generations()), (vec![(2, 6)], vec![3; 6]));
+}
+
+#[test]
+fn replicas_that_were_scaled_away_come_back_as_parked_spares() {
+    let mut sites = Sites::with(1, app(4, 100));
+    sites.apply(app(1, 100));
+    sites.apply(scaled(1, 4));
+    assert_eq!(sites.ranges(), [(1, 4)]);
+}
+
+#[test]
+fn spares_keep_their_version_while_the_new_one_does_not_serve() {
+    let mut sites = Sites::with(1, scaled(1, 3));
+    sites.broken = Some(2);
+    sites.apply(changed(scaled(1, 4)));
+    assert_eq!(sites.generations(), [2, 1, 1], "nor is a new spare given");
+    sites.broken = None;
+    sites.run(5);
+    assert_eq!(sites.generations(), [2; 4]);
+}
+
+#[test]
+fn selector_that_matches_nothing_leaves_the_ranges_also_to_a_restarted_home() {
+    let mut sites = Sites::with(2, per_cluster(1, 3));
+    sites.set_parked(1, false);
+    let mut slip = per_cluster(1, 3);
+    slip.services[0].cluster_selector = vec![("dsik".to_owned(), "ssd".to_owned())];
+    sites.apply(slip);
+    sites.restart_home();
+    sites.run(60);
+    assert_eq!((sites.ranges(), sites.recalls), (vec![(2, 3), (1, 3)], 0));
+}
+
+#[test]
+fn deselected_cluster_loses_its_spares_without_starting_one() {
+    let mut sites = Sites::with(2, per_cluster(1, 3));
+    sites.clusters[0].labels.insert("tier".to_owned(), "edge".to_owned());
+    sites.feed(HomeInput::Clusters(sites.clusters.clone()));
+    let mut narrowed = per_cluster(1, 3);
+    narrowed.services[0].cluster_selector = vec![("tier".to_owned(), "edge".to_owned())];
+    sites.apply(narrowed);
+    assert_eq!(sites.ranges(), [(1, 3), (0, 0)]);
+    let was_deselected = |entry: &&HomeReplica| entry.was_deselected(&sites.app().spec.services[0]);
+    assert_eq!(sites.app().replicas.values().map(Box::as_ref).filter(was_deselected).count(), 1);
+}
+
+#[test]
+fn host_without_spares_gets_half_of_the_largest_stock() {
+    let mut sites = Sites::with(2, scaled(2, 10));
+    sites.spares_in(0).into_iter().for_each(|index| sites.set_parked(index, false));
+    sites.run(40);
+    assert_eq!(sites.ranges(), [(5, 7), (1, 3)]);
+}
+
+#[test]
+fn host_that_takes_no_spare_causes_few_moves() {
+    let mut sites = Sites::with(2, scaled(2, 10));
+    sites.refusing.insert(0);
+    sites.spares_in(0).into_iter().for_each(|index| sites.set_parked(index, false));
+    sites.run(600);
+    assert_eq!((sites.ranges(), sites.recalls), (vec![(5, 5), (1, 5)], 2));
+}
+
+#[test]
+fn parked_spare_leaves_a_drained_cluster_unless_it_has_data_there() {
+    let mut spec = scaled(2, 6);
+    spec.services[0].spec.pod_spec_json = pod_with(CLAIM);
+    let mut sites = Sites::with(2, spec);
+    let with_data = sites.spares_in(0)[0];
+    sites.held.get_mut(&with_data).unwrap().has_data = true;
+    sites.set_parked(with_data, true);
+    sites.drain(0);
+    assert_eq!((sites.spares_in(0), sites.spares_in(1).len()), (vec![with_data], 3));
+}
+
+#[test]
+fn home_whose_journal_is_behind_the_leads_still_sets_the_terms() {
+    let mut sites = Sites::with(1, scaled(1, 3));
+    sites.held.get_mut(&1).unwrap().terms.as_mut().unwrap().version = 7;
+    sites.set_parked(1, true);
+    sites.apply(scaled(2, 3));
+    let terms = sites.held[&1].terms.as_ref().unwrap();
+    assert_eq!((terms.version, terms.role()), (7, Role::Floor));
+}
+
+#[test]
+fn three_hundred_ranges_of_twenty_come_to_rest_have_a_backup_and_shrink_at_once() {
+    let mut sites = Sites::with(300, per_cluster(1, 20));
+    sites.run(20);
+    assert_eq!(sites.ranges(), [(1, 20); 300]);
+    let records = AppRecords(sites.home.records_of(AppUid(1)));
+    assert!(wire::encode(&records).is_err(), "this size needs packing");
+    let backup = records.clone().into_backup().unwrap();
+    assert_eq!(AppRecords::from_backup(&backup).unwrap(), records);
+    println!("{} records in {} bytes", records.0.len(), backup.len());
+
+    sites.messages = 0;
+    sites.run(10);
+    assert!(sites.messages <= 50, "only the polls of all mandates go on: {}", sites.messages);
+    sites.apply(per_cluster(1, 10));
+    assert_eq!(sites.ranges(), [(1, 10); 300]);
+}
+
+#[test]
+fn application_with_parked_spares_is_at_rest() {
+    for spec in [scaled(1, 4), scaled(0, 4), per_cluster(1, 4)] {
+        let mut sites = Sites::with(2, spec);
+        sites.run(60);
+        assert!(sites.is_at_rest());
+        assert_eq!(sites.recalls, 0);
+    }
+}

@@ -1,0 +1,239 @@
+//! Tests of scaling within a range. Nodes answer every order at once.
+
+use codeco_protocol::extension::Extensions;
+use codeco_protocol::scaling::{RangeReport, RangeTerms, Role, Scaling};
+
+use super::*;
+
+fn terms(version: u64, role: Role) -> RangeTerms {
+    RangeTerms {
+        version,
+        scaling: Scaling::default(),
+        role: role.into(),
+        arrives_parked: role == Role::Spare,
+        is_workload_proven: true,
+    }
+}
+
+fn unproven(role: Role) -> RangeTerms {
+    RangeTerms { is_workload_proven: false, ..terms(1, role) }
+}
+
+/// A lead with a range, and the phase that its next copies reach.
+struct Site {
+    harness: Harness,
+    phase: RunPhase,
+}
+
+impl Site {
+    fn with(roles: &[Role]) -> Self {
+        let mut site = Self { harness: Harness::with_nodes(), phase: RunPhase::Ready };
+        for (index, role) in (0..).zip(roles) {
+            site.offer(index, 1, ReplacePolicy::Keep, Some(terms(1, *role)));
+        }
+        site
+    }
+
+    /// Lets the nodes obey. Returns all that the lead has sent.
+    fn obey(&mut self, mut sent: Vec<(MemberId, M)>) -> Vec<(MemberId, M)> {
+        let mut position = 0;
+        while let Some((node, order)) = sent.get(position).cloned() {
+            position += 1;
+            let answers = match order.plain().clone() {
+                M::Reserve { replica, token, .. } => vec![M::Reserved { replica, token }],
+                M::Commit { replica, token, .. } => vec![
+                    M::Committed { replica: replica.clone(), token },
+                    M::Status { replica, token, run: self.phase, order: ReportOrder::default() },
+                ],
+                M::Close { replica, token, .. } => {
+                    vec![M::Closed { replica, token, reason: ClosedReason::Stopped, free: size(800) }]
+                }
+                _ => vec![],
+            };
+            answers.into_iter().for_each(|answer| sent.extend(self.harness.receive(node, answer)));
+        }
+        sent
+    }
+
+    fn offer(
+        &mut self,
+        index: u32,
+        generation: u64,
+        permission: ReplacePolicy,
+        terms: Option<RangeTerms>,
+    ) -> Vec<(MemberId, M)> {
+        let mut offer = self.harness.offer(1, generation, PartitionPolicy::Fence);
+        let M::Offer { replica, replace, replaces, .. } = &mut offer else { unreachable!() };
+        replica.index = index;
+        *replace = permission;
+        *replaces = self.harness.lead.mandates.get(replica).and_then(|m| m.current_copy()).map(|it| it.token);
+        let fields = terms.as_ref().map_or(Extensions::NONE, Extensions::of);
+        let sent = self.harness.receive(HOME, offer.with_fields(fields));
+        self.obey(sent)
+    }
+
+    fn scale(&mut self, wanted: u32) -> (u32, Option<ScaleHold>) {
+        let mut out = vec![];
+        let scaled =
+            self.harness.lead.scale(self.harness.now, AppUid(1), &replica().service, wanted, &mut out);
+        let mut sent = vec![];
+        for output in out {
+            match output {
+                LeadOutput::Journal(record) => self.harness.journal.push(record),
+                LeadOutput::Send { to, message } => sent.push((to, message)),
+                _ => {}
+            }
+        }
+        self.obey(sent);
+        (scaled.count, scaled.hold)
+    }
+
+    /// Returns the index and the generation of each copy.
+    fn copies(&self) -> Vec<(u32, u64)> {
+        let held = self.harness.lead.mandates().filter(|(_, m)| m.stage.may_run());
+        held.map(|(replica, m)| (replica.index, m.placed.generation)).collect()
+    }
+}
+
+fn last_report(sent: &[(MemberId, M)]) -> Option<RangeReport> {
+    let (_, report) = sent.iter().rfind(|(_, message)| matches!(message.plain(), M::Accepted { .. }))?;
+    report.clone().into_parts().1.get().unwrap()
+}
+
+#[test]
+fn lead_reaches_every_count_of_its_range_without_its_home() {
+    let mut site = Site::with(&[Role::Floor, Role::Spare, Role::Spare]);
+    assert_eq!(site.copies(), [(0, 1)], "spares arrive parked");
+    assert_eq!(site.scale(9), (3, Some(ScaleHold::Ceiling)));
+    assert_eq!(site.copies(), [(0, 1), (1, 1), (2, 1)]);
+    assert_eq!(site.scale(2), (2, None));
+    assert_eq!(site.copies(), [(0, 1), (1, 1)]);
+    assert_eq!(site.scale(0), (1, Some(ScaleHold::Floor)));
+    let range = site.harness.lead.ranges().remove(0);
+    assert_eq!((range.floor, range.count(), range.ready(), range.ceiling), (1, 1, 1, 3));
+}
+
+#[test]
+fn parked_replicas_are_at_rest_and_reported_as_parked() {
+    let mut site = Site::with(&[Role::Floor, Role::Spare]);
+    assert!(!site.harness.lead.mandates.is_awake(&ReplicaId { index: 1, ..replica() }));
+    let sent = site.offer(1, 1, ReplacePolicy::Keep, Some(terms(1, Role::Spare)));
+    assert_eq!(last_report(&sent), Some(RangeReport { version: 1, is_parked: true, has_data: false }));
+}
+
+#[test]
+fn next_lead_keeps_the_count() {
+    let mut site = Site::with(&[Role::Floor, Role::Spare, Role::Spare]);
+    site.scale(3);
+    site.scale(2);
+    for journal in [site.harness.journal.clone(), site.harness.lead.snapshot()] {
+        let range = Harness::from_journal(journal).lead.ranges().remove(0);
+        assert_eq!((range.floor, range.count(), range.ceiling), (1, 2, 3));
+    }
+}
+
+#[test]
+fn other_limits_keep_the_count_unless_the_minimum_rises() {
+    let mut site = Site::with(&[Role::Floor, Role::Spare, Role::Spare]);
+    site.scale(2);
+    for index in [1, 2] {
+        site.offer(index, 1, ReplacePolicy::Keep, Some(terms(2, Role::Spare)));
+    }
+    assert_eq!(site.copies(), [(0, 1), (1, 1)]);
+    site.offer(2, 1, ReplacePolicy::Keep, Some(terms(3, Role::Floor)));
+    site.offer(2, 1, ReplacePolicy::Keep, Some(terms(2, Role::Spare)));
+    assert_eq!(site.scale(0), (2, Some(ScaleHold::Floor)), "the late offer is ignored");
+    assert_eq!(site.copies(), [(0, 1), (2, 1)]);
+}
+
+#[test]
+fn end_of_scaling_wakes_the_replicas_that_stay() {
+    let mut site = Site::with(&[Role::Floor, Role::Spare]);
+    let sent = site.offer(1, 1, ReplacePolicy::Keep, None);
+    assert_eq!((site.copies(), last_report(&sent)), (vec![(0, 1), (1, 1)], None));
+}
+
+#[test]
+fn spare_takes_a_version_only_once_it_has_served() {
+    let mut site = Site::with(&[Role::Floor, Role::Spare, Role::Spare]);
+    site.offer(1, 2, ReplacePolicy::Keep, Some(unproven(Role::Spare)));
+    site.offer(2, 2, ReplacePolicy::Keep, Some(terms(1, Role::Spare)));
+    assert_eq!(site.copies(), [(0, 1)]);
+    site.scale(3);
+    assert_eq!(site.copies(), [(0, 1), (1, 1), (2, 2)]);
+}
+
+#[test]
+fn new_spare_with_a_version_that_has_not_served_is_declined() {
+    let mut site = Site::with(&[Role::Floor]);
+    let sent = site.offer(1, 2, ReplacePolicy::Keep, Some(unproven(Role::Spare)));
+    assert!(any_sent(&sent, |message| matches!(message, M::Declined { .. })), "{sent:?}");
+    assert_eq!(site.scale(2), (1, Some(ScaleHold::Ceiling)));
+}
+
+#[test]
+fn copy_of_a_version_that_has_not_served_is_not_parked() {
+    let mut site = Site::with(&[Role::Floor, Role::Spare]);
+    site.scale(2);
+    site.phase = RunPhase::Starting;
+    site.offer(1, 2, ReplacePolicy::StopFirst, Some(unproven(Role::Spare)));
+    assert_eq!(site.copies(), [(0, 1), (1, 2)]);
+    assert_eq!(site.scale(1), (2, Some(ScaleHold::Rollout)));
+}
+
+#[test]
+fn woken_spare_is_parked_again_although_no_copy_has_its_generation() {
+    // After a rollback the first copy has the same workload under an earlier generation.
+    let mut site = Site::with(&[Role::Floor, Role::Spare]);
+    site.offer(1, 3, ReplacePolicy::Keep, Some(terms(3, Role::Spare)));
+    site.phase = RunPhase::Starting;
+    site.scale(2);
+    assert_eq!(site.scale(1), (1, None));
+}
+
+#[test]
+fn last_ready_copy_stays_while_the_minimum_is_not_ready() {
+    let mut site = Site::with(&[Role::Floor, Role::Spare]);
+    site.scale(2);
+    site.phase = RunPhase::Starting;
+    site.offer(0, 2, ReplacePolicy::StopFirst, Some(unproven(Role::Floor)));
+    assert_eq!(site.scale(1), (2, Some(ScaleHold::Unready)));
+}
+
+#[test]
+fn first_replica_is_parked_last_and_wakes_to_try_a_version_in_its_turn() {
+    let mut site = Site::with(&[Role::First, Role::Spare]);
+    site.scale(2);
+    site.scale(1);
+    assert_eq!(site.copies(), [(0, 1)]);
+    assert_eq!(site.scale(0), (0, None));
+    site.offer(0, 2, ReplacePolicy::Keep, Some(unproven(Role::First)));
+    assert_eq!(site.copies(), []);
+    site.offer(0, 2, ReplacePolicy::StopFirst, Some(unproven(Role::First)));
+    assert_eq!(site.copies(), [(0, 2)]);
+}
+
+#[test]
+fn braked_lead_wakes_replicas_and_parks_none() {
+    let mut site = Site::with(&[Role::Floor, Role::Spare, Role::Spare]);
+    site.scale(2);
+    let third = MemberId(3);
+    site.harness.join_node(third, 800);
+    site.harness.advance(Micros::from_secs(8), third, &[]);
+    assert!(site.harness.lead.brake().is_some());
+    assert_eq!(site.scale(1), (2, Some(ScaleHold::Brake)));
+    assert_eq!(site.scale(3), (3, None));
+}
+
+#[test]
+fn run_of_a_job_that_is_to_become_a_scaled_server_is_not_parked() {
+    let mut site = Site::with(&[Role::Floor]);
+    let mut offer = site.harness.offer(1, 1, PartitionPolicy::Fence);
+    let M::Offer { replica, spec, .. } = &mut offer else { unreachable!() };
+    replica.index = 1;
+    spec.restart = RestartPolicy::Never;
+    let sent = site.harness.receive(HOME, offer);
+    site.obey(sent);
+    site.offer(1, 2, ReplacePolicy::Keep, Some(unproven(Role::Spare)));
+    assert_eq!(site.scale(1), (2, Some(ScaleHold::Rollout)));
+}
