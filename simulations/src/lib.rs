@@ -18,6 +18,7 @@ pub mod fleet;
 mod generator;
 pub mod membership;
 mod places;
+mod ranges;
 pub mod schedules;
 mod sources;
 mod usage;

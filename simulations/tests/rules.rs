@@ -237,7 +237,10 @@ fn blip_ends_a_replica_unless_a_source_that_is_gone_keeps_it() {
 
 /// Like `assert_manifests_need`, for the schedules with sources: `first` and every seventh from there.
 fn assert_sources_need(rule: Rule, invariant: Invariant, first: u64) {
-    let seeds = (first..1_000).step_by(7);
+    assert_some_seed_needs(rule, invariant, (first..1_000).step_by(7));
+}
+
+fn assert_some_seed_needs(rule: Rule, invariant: Invariant, seeds: impl Iterator<Item = u64>) {
     let mut failures = seeds.filter_map(|seed| rule.with_disabled(|| Draw::Manifests.search(seed)).err());
     let failure = failures
         .find(|failure| {
@@ -245,4 +248,24 @@ fn assert_sources_need(rule: Rule, invariant: Invariant, first: u64) {
         })
         .expect("a violation without the rule");
     println!("without {rule:?}: seed {}: {}", failure.seed, failure.violation);
+}
+
+#[test]
+fn failed_copy_is_parked_unless_its_version_must_have_served() {
+    assert_scaling_needs(Rule::UnprovenCopyIsNotParked, Invariant::Proven, 48);
+}
+
+#[test]
+fn spare_takes_an_untried_version_unless_it_awaits_proof() {
+    assert_scaling_needs(Rule::SparesAwaitProof, Invariant::Proven, 9);
+}
+
+#[test]
+fn lead_that_misses_most_nodes_scales_down_unless_its_brake_parks_nothing() {
+    assert_scaling_needs(Rule::BrakeParksNothing, Invariant::Brakes, 1_595);
+}
+
+/// Like `assert_manifests_need`, for the schedules that scale: `first` and every thirteenth from there.
+fn assert_scaling_needs(rule: Rule, invariant: Invariant, first: u64) {
+    assert_some_seed_needs(rule, invariant, (first..).step_by(13).take(1_000));
 }

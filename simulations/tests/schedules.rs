@@ -57,6 +57,23 @@ fn schedules_with_bound_sources_keep_their_bytes_in_their_regions() {
     panic!("nothing is proven about what never happened: {unseen:?}");
 }
 
+/// Every thirteenth seed scales. They are played until each effect of scaling has occurred.
+#[test]
+fn schedules_that_scale_keep_invariants_and_park_wake_update_and_move_spares() {
+    let is_of_scaling = |label: &str| {
+        ["seen ReplicaParked", "seen Scal", "seen Spare"].iter().any(|it| label.starts_with(it))
+    };
+    let mut drawn = codeco_simulations::Drawn::default();
+    for seed in (9..1_300).step_by(13) {
+        drawn.add(&Draw::Manifests.search(seed).unwrap_or_else(|failure| panic!("{failure}")).drawn);
+        if !drawn.missing().iter().any(|label| is_of_scaling(label)) {
+            println!("the last was seen with seed {seed}");
+            return;
+        }
+    }
+    panic!("nothing is proven about what never happened: {:?}", drawn.missing());
+}
+
 /// Each of these seeds has exposed a bug that shows in fewer than one schedule in a thousand.
 #[test]
 fn schedules_of_regression_seeds_keep_invariants() {
@@ -118,7 +135,7 @@ fn sources(folder: &Path) -> String {
 /// An order reaches a core as a public method that changes it and has outputs.
 #[test]
 fn schedules_call_every_command_of_the_cores() {
-    let schedules = sources(Path::new("src/schedules"));
+    let schedules = sources(Path::new("src/schedules")) + &sources(Path::new("src/ranges"));
     let cores =
         ["home", "lead", "ledger", "election"].map(|core| sources(&Path::new("../placement/src").join(core)));
     let mut commands = Vec::new();

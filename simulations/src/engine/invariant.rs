@@ -90,7 +90,11 @@ pub enum Invariant {
     LostAfter,
     /// Once faults and orders stop, no copy is started again and again.
     Rest,
-    /// No replica of a missing node is moved while most nodes are missing.
+    /// A scaled service keeps to its range and can use all of it, and only orders change its number of replicas.
+    Ranges,
+    /// A parked replica has a version that has served in its cluster.
+    Proven,
+    /// No replica of a missing node is moved while most nodes are missing, and none is parked under a brake.
     Brakes,
     /// A view of a member matches that member's facts in its current life.
     Views,
@@ -154,7 +158,9 @@ impl fmt::Display for Invariant {
             Self::Repeated => "rollbacks: a manifest that is applied again changes nothing",
             Self::LostAfter => "I2: a fence copy that is cut off ends after the lostAfter that it started with",
             Self::Rest => "I8: once faults and orders stop, no copy is started again and again",
-            Self::Brakes => "brakes: of what a lead misses nothing is moved while most of it is missing",
+            Self::Ranges => "scaling: the number of replicas is within its range, and follows only the orders",
+            Self::Proven => "scaling: a parked replica has a version that has served in its cluster",
+            Self::Brakes => "brakes: nothing is parked, and nothing missing is moved, while most of a cluster is missing",
             Self::Views => "views: what is known of a member is what it says in its present life",
             Self::Bounded => "bounds: no queue and no journal grows without end",
             Self::Never => "what the scenario says may not happen has not",

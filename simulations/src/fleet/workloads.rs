@@ -88,11 +88,13 @@ impl World {
 
     pub(crate) fn process_ready(&mut self, host: usize, id: u64) -> Result<(), Violation> {
         let Some(node) = &mut self.machines[host].node else { return Ok(()) };
+        let cluster = node.cluster;
         let Some(process) = node.runtime.by_id(id).filter(|process| process.runs()) else { return Ok(()) };
         if is_broken(&process.workload.spec) {
             return Ok(());
         }
         process.state = State::Ready;
+        self.history.ranges.iter_mut().for_each(|ranges| ranges.note_ready(cluster, &process.workload));
         let (replica, token) = (process.workload.replica.clone(), process.workload.token);
         self.feed_ledger(host, LedgerInput::Runtime { replica, token, fact: RuntimeFact::Ready })
     }

@@ -11,6 +11,7 @@ use codeco_protocol::ids::AppUid;
 use codeco_protocol::workload::WorkloadSpec;
 
 use super::overrides::{Counts, Variety};
+use super::scaling::{change_counting, change_limits};
 use super::sites::TIER_LABEL;
 use super::{Dice, Focus, Generator, listed};
 
@@ -36,6 +37,10 @@ listed! {
         Override,
         /// Another content of an object that travels, or a first such object.
         Content,
+        /// Other limits of `autoscale`, or the first.
+        Limits,
+        /// `each: cluster` in place of a count for the fleet, or the other way round.
+        Counting,
         /// A manifest that has only the name in common with the last one.
         Rewrite,
     }
@@ -43,12 +48,14 @@ listed! {
 
 /// The changes that only runs with [`Variety::Overridden`] make, each as often as its weight.
 const OF_VARIETY: [Change; 3] = [Change::Override, Change::Override, Change::Content];
+/// The changes that only runs with scaling make.
+const OF_SCALING: [Change; 3] = [Change::Limits, Change::Limits, Change::Counting];
 
-fn placement(manifest: &mut CodecoApp) -> &mut Placement {
+pub(super) fn placement(manifest: &mut CodecoApp) -> &mut Placement {
     manifest.spec.placement.get_or_insert_with(Placement::default)
 }
 
-fn rules(manifest: &mut CodecoApp, service: usize) -> &mut PlacementRules {
+pub(super) fn rules(manifest: &mut CodecoApp, service: usize) -> &mut PlacementRules {
     let name = manifest.spec.services[service].service_name.clone();
     placement(manifest).services.entry(name).or_default()
 }
@@ -83,8 +90,11 @@ fn selector(label: &str, value: &str) -> BTreeMap<String, String> {
 impl Generator {
     /// Changes a manifest at random. The result may break a rule of the reader, as a user's edit may.
     pub(crate) fn change(&self, manifest: &mut CodecoApp, rng: &mut fastrand::Rng) -> Change {
-        let common: Vec<Change> = Change::ALL.iter().copied().filter(|it| !OF_VARIETY.contains(it)).collect();
-        let change = if self.variety == Variety::Overridden && rng.bool() {
+        let is_common = |it: &Change| !OF_VARIETY.contains(it) && !OF_SCALING.contains(it);
+        let common: Vec<Change> = Change::ALL.iter().copied().filter(is_common).collect();
+        let change = if self.sizing.chance(30, rng) {
+            rng.pick(&OF_SCALING)
+        } else if self.variety == Variety::Overridden && rng.bool() {
             rng.pick(&OF_VARIETY)
         } else if rng.chance(20) {
             Change::Version
@@ -138,6 +148,8 @@ impl Generator {
             }
             Change::Override => self.change_an_override(manifest, service, rng),
             Change::Content => change_a_content(manifest, rng),
+            Change::Limits => change_limits(manifest, service, rng),
+            Change::Counting => change_counting(manifest, service, rng),
             Change::Rewrite => *manifest = self.manifest(&manifest.metadata.name, rng),
         }
     }
@@ -181,7 +193,9 @@ pub(crate) fn scale(manifest: &mut CodecoApp, rng: &mut fastrand::Rng) {
     let service = rng.usize(..manifest.spec.services.len());
     let name = manifest.spec.services[service].service_name.clone();
     if placement(manifest).rules_for(&name).each.is_none() {
-        rules(manifest, service).replicas = Some(rng.u32(0..=4));
+        let rules = rules(manifest, service);
+        rules.replicas = Some(rng.u32(0..=4));
+        rules.autoscale = None;
     }
 }
 

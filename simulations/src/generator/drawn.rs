@@ -39,6 +39,13 @@ listed! {
         SourceFollowed,
         SourceFollowedToCluster,
         SourceGotReplica,
+        ReplicaParked,
+        ScaledToZero,
+        /// A replica that was woken in a cluster without a way to its home has got a node.
+        ScaledUpWhileCutOff,
+        ScalingHeldByRollout,
+        SpareTookNewVersion,
+        SpareMoved,
     }
 }
 

@@ -6,7 +6,7 @@ use codeco_protocol::api::{API_VERSION, CodecoApp, KIND, load_manifests};
 
 use super::overrides::{Counts, Variety};
 use super::sites::{CLAIM, OCM_PLACEMENT, TIER_LABEL};
-use super::{Dice, Sourcing, listed};
+use super::{Dice, Sizing, Sourcing, listed, scaling};
 
 /// The namespace of all drawn applications.
 pub(crate) const NAMESPACE: &str = "default";
@@ -95,6 +95,7 @@ impl Display for Mapping {
 
 /// The choices for a service on which several of its fields depend.
 struct Shape {
+    is_scaled: bool,
     is_job: bool,
     has_data: bool,
     is_green: bool,
@@ -108,6 +109,7 @@ pub(crate) struct Generator {
     pub(crate) requests: Requests,
     pub(crate) variety: Variety,
     pub(crate) sourcing: Sourcing,
+    pub(crate) sizing: Sizing,
     /// A cluster and one of its nodes, which `values` and `overrides` name.
     pub(crate) cluster: String,
     pub(crate) node: String,
@@ -153,11 +155,14 @@ impl Generator {
         let mut placement = Mapping::default();
         let mut rules_by_service = Mapping::default();
         for service_name in names {
+            let is_scaled = self.sizing.chance(if self.focus == Focus::Jobs { 50 } else { 80 }, rng);
+            let kinds: &[&str] = if is_scaled { &["cluster"] } else { &["node", "cluster"] };
             let shape = Shape {
-                is_job: rng.chance(self.chance_of(Focus::Jobs)),
+                is_scaled,
+                is_job: rng.chance(self.chance_of(Focus::Jobs)) && !is_scaled,
                 has_data: rng.chance(self.chance_of(Focus::Data)),
                 is_green,
-                each: rng.chance(self.chance_of(Focus::Places)).then(|| rng.pick(&["node", "cluster"])),
+                each: rng.chance(self.chance_of(Focus::Places)).then(|| rng.pick(kinds)),
             };
             let mut service = Mapping::default();
             service.set("serviceName", service_name);
@@ -194,8 +199,12 @@ impl Generator {
         let mut rules = Mapping::default();
         match shape.each {
             Some(each) => rules.set("each", each),
+            None if shape.is_scaled => {}
             None if self.requests == Requests::Generous => rules.set("replicas", rng.pick(&[1, 3, 4, 6])),
             None => rules.draw(rng, 85, "replicas", &["1", "2", "3", "3"]),
+        }
+        if shape.is_scaled {
+            rules.set("autoscale", scaling::written(&scaling::draw_autoscale(rng)));
         }
         if rng.chance(15) {
             let mut values = Mapping::default();
@@ -249,7 +258,7 @@ impl Generator {
         let own_rng = &mut fastrand::Rng::with_seed(!rng.get_seed());
         if let Some(needs) = self.sourcing.draw_needs(own_rng) {
             rules.set("needs", needs);
-            if own_rng.chance(40) {
+            if own_rng.chance(40) && !shape.is_scaled {
                 rules.0.retain(|entry| !entry.starts_with("replicas:") && !entry.starts_with("each:"));
                 rules.set("each", "source");
             }
@@ -391,10 +400,11 @@ mod tests {
             requests: Requests::Generous,
             variety: Variety::Overridden,
             sourcing: Sourcing::Needed,
+            sizing: Sizing::Scaled,
             cluster: "east".into(),
             node: "n10".into(),
         };
-        for _ in 0..400 {
+        for _ in 0..1_000 {
             drawn.count_fields(&generator.manifest("alpha", &mut rng));
         }
         let mut missing = drawn.missing();

@@ -12,6 +12,7 @@ mod manifest;
 mod orders;
 mod overrides;
 mod residency;
+mod scaling;
 pub(crate) mod sites;
 pub(crate) mod sources;
 
@@ -24,6 +25,7 @@ pub use manifest::Focus;
 pub(crate) use manifest::{Generator, NAMESPACE, Requests, SERVICE_NAMES};
 pub(crate) use orders::Order;
 pub(crate) use residency::Charter;
+pub(crate) use scaling::Sizing;
 pub(crate) use sources::Sourcing;
 
 /// Declares an enum together with the list `ALL`, which thus cannot miss a variant.

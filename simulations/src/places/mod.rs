@@ -3,6 +3,7 @@
 //! Schedules and fleets with drawn manifests share these judgements. Each world describes itself as a [`Scene`]. A
 //! `host` is the index of a machine.
 
+mod ranges;
 mod rest;
 mod room;
 mod sources;
@@ -19,6 +20,7 @@ use codeco_protocol::token::MandateId;
 use codeco_protocol::workload::{Workload, WorkloadSpec};
 
 use crate::engine::runtime::{Process, Runtime};
+use crate::ranges::Ranges;
 use crate::sources::Sources;
 
 pub(crate) use rest::{Judged, is_same_version};
@@ -29,6 +31,8 @@ pub(crate) use room::{Room, beyond_promises};
 pub(crate) enum Spot {
     Index(u32),
     Cluster(usize),
+    /// The cluster and the index, for a service that has had a range in each cluster.
+    Share(usize, u32),
     Node(usize),
     /// The class and the id.
     Source(&'static str, &'static str),
@@ -100,6 +104,13 @@ pub(crate) trait Scene {
         None
     }
 
+    /// Returns the history of the ranges, if the run scales.
+    fn ranges(&self) -> Option<&Ranges>;
+
+    fn shares_clusters(&self, app: AppUid, service: &ServiceName) -> bool {
+        self.ranges().is_some_and(|ranges| ranges.shares_clusters(app, service))
+    }
+
     /// Returns the cluster of a node.
     fn cluster_of(&self, host: usize) -> usize {
         self.node(host).map_or(0, |node| node.cluster)
@@ -109,6 +120,9 @@ pub(crate) trait Scene {
         let spot = match workload.spec.each() {
             None => Spot::Index(workload.replica.index),
             Some(Each::Source) => sources::spot_of(&workload.spec),
+            Some(Each::Cluster) if self.shares_clusters(workload.replica.app, &workload.replica.service) => {
+                Spot::Share(self.cluster_of(host), workload.replica.index)
+            }
             Some(Each::Cluster) => Spot::Cluster(self.cluster_of(host)),
             Some(Each::Node) => Spot::Node(host),
         };

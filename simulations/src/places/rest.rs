@@ -16,8 +16,10 @@ use crate::generator::sites::CANARY;
 
 /// The state of a wanted place.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Standing {
+pub(super) enum Standing {
     Settled,
+    /// It is a spare without a copy, which is parked or has yet to be given to a cluster.
+    Spare,
     /// No node can run its next copy, or its home cannot know of one.
     Blocked,
     /// Its copy is pinned to a cordoned node, where it keeps its version and holds up no other.
@@ -75,15 +77,16 @@ impl<S: Scene> Judged<'_, S> {
     fn check_places(&self, check_owed_runs: impl FnOnce() -> Result<(), Violation>) -> Result<(), Violation> {
         let Self { scene, home, app, service, .. } = *self;
         let uid = app.spec.context.uid;
-        let spots = scene.wanted_spots(service);
+        let spots = scene.wanted_spots(uid, service);
         let mut standings = Vec::new();
         for spot in &spots {
             let place = Place { app: uid, service: service.name.clone(), spot: *spot };
             standings.push((self.standing(&place)?, place));
         }
         if has_unjudged_demands(app, service) || self.has_share_of_earlier_job() {
-            return Ok(());
+            return self.check_last_orders(false);
         }
+        self.check_ranges(&standings)?;
         let is_blocked = standings.iter().any(|(standing, _)| *standing == Standing::Blocked);
         if service.spec.schedule().is_some() {
             return if is_blocked { Ok(()) } else { check_owed_runs() };
@@ -105,7 +108,8 @@ impl<S: Scene> Judged<'_, S> {
         // A wave needs one healthy cluster, so a group without any waits.
         let awaits_group = rollout.as_ref().is_some_and(|view| view.phase == RolloutPhase::Waiting)
             && app.spec.manifest_json.contains("\"group\"")
-            && !current.any(|copy| scene.cluster_of(copy.0) == CANARY && is_wanted(copy));
+            && !current.any(|copy| scene.cluster_of(copy.0) == CANARY && is_wanted(copy))
+            && !self.has_parked_first(CANARY);
         // A blocked place uses up the budget or fails its wave, and so holds up the others.
         let is_held_up = awaits_group
             || is_blocked
@@ -122,7 +126,7 @@ impl<S: Scene> Judged<'_, S> {
         };
         for (standing, place) in &standings {
             let is_excused = match standing {
-                Standing::Settled | Standing::Blocked | Standing::Cordoned => true,
+                Standing::Settled | Standing::Spare | Standing::Blocked | Standing::Cordoned => true,
                 // An earlier run that has ended waits for its turn like an outdated copy.
                 Standing::Missing => {
                     awaits_its_turn
@@ -159,6 +163,9 @@ impl<S: Scene> Judged<'_, S> {
             && scene.count_in(cluster, service) > 1
         {
             return self.standing_of_several(place, cluster, &copies);
+        }
+        if let Some(standing) = self.standing_if_parked(place, &copies) {
+            return Ok(standing);
         }
         let has_run =
             || scene.past_runs().any(|run| run.place == place && app.is_up_to_date(service, run.generation));
@@ -201,7 +208,7 @@ impl<S: Scene> Judged<'_, S> {
     }
 
     /// Returns `true` if the home counts a workload in a cluster as the newest.
-    fn is_up_to_date(&self, cluster: usize, spec: &WorkloadSpec) -> bool {
+    pub(super) fn is_up_to_date(&self, cluster: usize, spec: &WorkloadSpec) -> bool {
         self.app.is_up_to_date_in(self.service, self.scene.cluster_name(cluster), spec.generation)
     }
 
@@ -255,7 +262,9 @@ impl<S: Scene> Judged<'_, S> {
             Spot::Source(..) => (0..self.scene.cluster_count())
                 .flat_map(|cluster| self.outdated_mandates(cluster))
                 .any(|mandate| super::sources::spot_of(&mandate.spec) == place.spot),
-            Spot::Cluster(cluster) => self.outdated_mandates(cluster).next().is_some(),
+            Spot::Cluster(cluster) | Spot::Share(cluster, _) => {
+                self.outdated_mandates(cluster).next().is_some()
+            }
             Spot::Node(host) => {
                 let id = self.scene.node(host).map(|node| node.config.id);
                 let mut mandates = self.outdated_mandates(self.scene.cluster_of(host));
@@ -293,8 +302,8 @@ impl<S: Scene> Judged<'_, S> {
     fn converting_copy(&self, place: &Place) -> Option<(usize, &Process)> {
         self.scene.copies().find(|(_, process)| {
             let replica = &process.workload.replica;
-            (replica.app, &replica.service, Spot::Index(replica.index))
-                == (place.app, &place.service, place.spot)
+            (replica.app, &replica.service) == (place.app, &place.service)
+                && matches!(place.spot, Spot::Index(index) | Spot::Share(_, index) if index == replica.index)
         })
     }
 

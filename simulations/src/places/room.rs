@@ -78,10 +78,28 @@ pub(crate) trait Room: Scene {
         })
     }
 
-    /// Returns the spots at which a service should have a replica.
-    fn wanted_spots(&self, service: &ServiceSpec) -> Vec<Spot> {
+    /// Returns the spots of a service with `each: cluster` in a cluster that it selects. Only its home knows the
+    /// indices, and the cluster as a whole stands for those that the home lacks.
+    fn spots_in(&self, cluster: usize, app: AppUid, service: &ServiceSpec) -> Vec<Spot> {
+        let Some((_, app)) = self.home_of(app).filter(|_| self.shares_clusters(app, &service.name)) else {
+            return vec![Spot::Cluster(cluster)];
+        };
+        let count =
+            service.spec.scaling().map_or_else(|| self.count_in(cluster, service), |it| it.max) as usize;
+        let pinned = app.replicas.iter().filter(|((name, _), entry)| {
+            *name == service.name
+                && entry.pin.as_ref().is_some_and(|pin| pin.cluster == *self.cluster_name(cluster))
+        });
+        let mut spots: Vec<Spot> =
+            pinned.map(|((_, index), _)| Spot::Share(cluster, *index)).take(count).collect();
+        spots.extend((spots.len() < count).then_some(Spot::Cluster(cluster)));
+        spots
+    }
+
+    /// Returns the spots at which a service should have a replica, which may be parked.
+    fn wanted_spots(&self, app: AppUid, service: &ServiceSpec) -> Vec<Spot> {
         match service.spec.each() {
-            None => (0..service.replicas).map(Spot::Index).collect(),
+            None => (0..service.replicas_max()).map(Spot::Index).collect(),
             Some(Each::Source) => {
                 let is_open = |host: &usize| {
                     !self.stays_drained(self.cluster_of(*host)) && self.is_selected(*host, service)
@@ -92,7 +110,7 @@ pub(crate) trait Room: Scene {
                 .filter(|cluster| {
                     !self.stays_drained(*cluster) && self.is_cluster_selected(*cluster, service)
                 })
-                .map(Spot::Cluster)
+                .flat_map(|cluster| self.spots_in(cluster, app, service))
                 .collect(),
             Some(Each::Node) => self
                 .hosts()
@@ -106,14 +124,14 @@ pub(crate) trait Room: Scene {
 
     fn is_wanted(&self, place: &Place) -> bool {
         self.service(place.app, &place.service)
-            .is_some_and(|service| self.wanted_spots(service).contains(&place.spot))
+            .is_some_and(|service| self.wanted_spots(place.app, service).contains(&place.spot))
     }
 
     /// Returns `true` if a copy on `host` would belong to `spot`.
     fn covers(&self, spot: Spot, host: usize) -> bool {
         match spot {
             Spot::Index(_) | Spot::Source(..) => true,
-            Spot::Cluster(cluster) => self.cluster_of(host) == cluster,
+            Spot::Cluster(cluster) | Spot::Share(cluster, _) => self.cluster_of(host) == cluster,
             Spot::Node(pinned) => pinned == host,
         }
     }

@@ -39,7 +39,7 @@ impl<S: Scene> Judged<'_, S> {
             {
                 let _ = write!(
                     text,
-                    "\n  lead {} {}: {} generation {}, copy of {} {:?} on {:?}",
+                    "\n  lead {} {}: {} generation {}, copy of {} {:?} on {:?}; {:?}, parked {}",
                     lead.term().owner,
                     replica.index,
                     m.mandate.0,
@@ -47,6 +47,8 @@ impl<S: Scene> Judged<'_, S> {
                     m.placed.generation,
                     m.placed.run,
                     m.stage.placement().map(|copy| copy.node),
+                    m.role(),
+                    m.is_parked(),
                 );
             }
         }

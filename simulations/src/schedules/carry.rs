@@ -249,6 +249,7 @@ impl World {
         out: Vec<ElectorOutput>,
     ) -> Result<(), Violation> {
         let (own_id, cluster) = (self.nodes[node].config.id, self.nodes[node].cluster);
+        self.check_ranges_of(node)?;
         for output in out {
             match output {
                 ElectorOutput::Journal(record) => {

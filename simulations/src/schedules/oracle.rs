@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use codeco_placement::election::elector::Elector;
 use codeco_placement::home::HomeRecord;
-use codeco_placement::lead::Lead;
+use codeco_placement::lead::{Lead, Mandate};
 use codeco_placement::ledger::LedgerRecord;
 use codeco_placement::rules::attempt::Stage;
 use codeco_protocol::checkpoint::Checkpoint;
@@ -92,7 +92,7 @@ impl Oracle {
                 for service in &spec.services {
                     self.generations.insert((*app, service.name.clone()), service.spec.generation);
                     let (replicas, budget) = self.wanted.entry((*app, service.name.clone())).or_default();
-                    *replicas = service.replicas;
+                    *replicas = service.replicas_max();
                     if service.spec.is_job() {
                         self.stopped_while_serving.retain(|id| id.app != *app || id.service != service.name);
                     }
@@ -203,7 +203,12 @@ impl Oracle {
         }
     }
 
-    /// Records that a copy of a replica is ready.
+    /// Records the recall of a spare that its lead had reported as parked.
+    pub(crate) fn on_spare_recalled(&mut self, replica: &ReplicaId, mandate: MandateId) {
+        self.unwanted.insert((replica.clone(), mandate));
+    }
+
+    /// Records that a replica is not missed any more: a copy of it is ready, or it is parked.
     pub(crate) fn on_serving(&mut self, replica: &ReplicaId) {
         self.stopped_while_serving.remove(replica);
     }
@@ -479,7 +484,9 @@ impl World {
             let copy = (replica.clone(), token);
             let already_ordered = self.oracle.ordered.contains(&copy)
                 || self.oracle.preempted.contains(&copy)
-                || self.oracle.left_sources.contains(&copy);
+                || self.oracle.left_sources.contains(&copy)
+                || self.is_parked_copy(&replica, token)
+                || mandate.is_some_and(Mandate::is_parked);
             check(
                 !runs
                     || already_ordered
@@ -517,6 +524,7 @@ impl World {
             || self.service_of(replica).is_some_and(|service| service.spec.is_job());
         if !by_choice
             || unwanted
+            || self.is_parked_copy(replica, token)
             || self.oracle.left_sources.contains(&(replica.clone(), token))
             || self.oracle.permitted_in_place.contains(replica)
             || is_now_a_job

@@ -108,6 +108,7 @@ fn run_with(draw: Draw, seed: u64, log: EventLog) -> Result<Outcome, Box<Failure
             world.draw_setting(Focus::for_seed(seed), Requests::for_seed(seed), Variety::for_seed(seed));
             world.draw_sources(seed);
             world.draw_residency(seed);
+            world.draw_scaling(seed);
         }
     }
     let result = catch_unwind(AssertUnwindSafe(|| run_to_convergence(&mut world)));

@@ -351,6 +351,7 @@ impl World {
     }
 
     fn process_ready(&mut self, node: usize, id: u64) -> Result<(), Violation> {
+        let cluster = self.nodes[node].cluster;
         let Some(process) = self.nodes[node].runtime.by_id(id).filter(|process| process.runs()) else {
             return Ok(());
         };
@@ -358,6 +359,7 @@ impl World {
             return Ok(());
         }
         process.state = State::Ready;
+        self.history.ranges.iter_mut().for_each(|ranges| ranges.note_ready(cluster, &process.workload));
         self.oracle.on_serving(&process.workload.replica);
         let (replica, token) = (process.workload.replica.clone(), process.workload.token);
         self.feed_ledger(node, LedgerInput::Runtime { replica, token, fact: RuntimeFact::Ready })

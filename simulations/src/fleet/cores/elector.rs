@@ -103,6 +103,7 @@ impl World {
         out: Vec<ElectorOutput>,
         is_plain_renewal: bool,
     ) -> Result<(), Violation> {
+        self.check_ranges_of(host)?;
         let classify = |output, records: &mut Vec<_>, others: &mut Vec<_>| match output {
             ElectorOutput::Journal(record) => records.push(record),
             other => others.push(other),

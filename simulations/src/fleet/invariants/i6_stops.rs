@@ -259,7 +259,8 @@ impl World {
             let stops_for_silence = silent && limit.is_some();
             let stops = &self.oracles.stops;
             let already_ordered = stops.ordered.contains(&(replica.clone(), token));
-            let is_excused = self.may_stop_unasked(&replica, token);
+            let is_excused =
+                self.may_stop_unasked(&replica, token) || mandate.is_some_and(|(_, m)| m.is_parked());
             let returned = self.oracles.single.is_returned(&replica, token.mandate);
             let newer = stops.has_newer_decision(&replica, token, returned);
             // The order is fine if the copy does not run, was ordered to stop before, was replaced, is on a

@@ -15,10 +15,13 @@ use super::every_home::Word;
 use super::runs::{EndedRun, OwedRun};
 use crate::engine::invariant::Violation;
 use crate::places::{Place, Room, Spot, has_data};
+use crate::ranges::Ranges;
 
 /// The history of one run. Without `users.manifests` it is empty.
 #[derive(Debug, Default)]
 pub(crate) struct History {
+    /// `None` unless the run scales.
+    pub(crate) ranges: Option<Ranges>,
     /// The highest token with which a `fence` copy has started.
     pub(super) tokens: BTreeMap<Place, Token>,
     /// The node on which a replica with data was ready last.
@@ -60,6 +63,7 @@ pub(crate) struct History {
 impl World {
     /// Notes a home's decision, and checks that it places nothing in a drained cluster.
     pub(crate) fn note_home_record(&mut self, host: usize, record: &HomeRecord) -> Result<(), Violation> {
+        self.note_record_for_ranges(record)?;
         if let HomeRecord::Mandated { replica, .. } = record
             && self.service_of(replica).is_some_and(|service| !has_data(&service.spec))
         {
@@ -118,8 +122,8 @@ impl World {
         let remains = |place: &Place| {
             place.app != app
                 || service_of(&place.service).is_some_and(|service| match place.spot {
-                    Spot::Index(index) => index < service.replicas,
-                    Spot::Cluster(_) => service.spec.each() == Some(Each::Cluster),
+                    Spot::Index(index) => index < service.replicas_max(),
+                    Spot::Cluster(_) | Spot::Share(..) => service.spec.each() == Some(Each::Cluster),
                     Spot::Node(_) => service.spec.each() == Some(Each::Node),
                     Spot::Source(..) => service.spec.each() == Some(Each::Source),
                 })
@@ -138,6 +142,9 @@ impl World {
 
     /// Notes an event of a lead.
     pub(crate) fn note_lead_event(&mut self, note: &LeadNote) {
+        if let (LeadNote::AwaitsHome(replica), Some(ranges)) = (note, &mut self.history.ranges) {
+            ranges.unconfirmed.insert(replica.clone());
+        }
         if let LeadNote::HomeLost(replica) | LeadNote::AwaitsHome(replica) = note {
             self.history.suspended.insert(replica.clone());
         }
@@ -162,5 +169,6 @@ impl World {
         self.oracles.excused.contains(&replica.app)
             || self.history.suspended.contains(replica)
             || self.history.preempted.contains(&(replica.clone(), token))
+            || self.history.ranges.as_ref().is_some_and(|ranges| ranges.is_parked_copy(replica, token))
     }
 }

@@ -10,6 +10,7 @@
 //! | `every_home` | orders that every home must hear, and the invariant about drains |
 //! | `history`, `copies`, `runs` | the invariants about places, data and the runs of jobs |
 //! | `learning` | the use of copies, and the profiles of leads and homes |
+//! | `scaling` | the orders to scale |
 //! | `scene`, `rest` | what must run in the end |
 
 mod copies;
@@ -22,6 +23,7 @@ mod rest;
 
 mod routines;
 mod runs;
+mod scaling;
 mod scene;
 mod setting;
 

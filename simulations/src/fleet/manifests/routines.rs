@@ -61,6 +61,9 @@ impl World {
             self.tell_claims(host)?;
             self.plan_for_drained_nodes(host)?;
         }
+        if self.now.is_multiple_of(2 * PERIOD) {
+            self.scale_ranges()?;
+        }
         self.note_reported_runs();
         self.note_data_nodes();
         Ok(())

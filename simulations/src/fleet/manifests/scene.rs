@@ -9,6 +9,7 @@ use codeco_protocol::ids::{AppUid, ClusterName};
 use super::super::world::World;
 
 use crate::places::{PastRun, Place, Scene, SceneNode};
+use crate::ranges::Ranges;
 
 impl Scene for World {
     fn host_count(&self) -> usize {
@@ -49,6 +50,10 @@ impl Scene for World {
 
     fn lead(&self, cluster: usize) -> Option<&Lead> {
         self.lead_of(cluster).map(|(_, lead)| lead)
+    }
+
+    fn ranges(&self) -> Option<&Ranges> {
+        self.history.ranges.as_ref()
     }
 
     fn has_held_data(&self, place: &Place, host: usize) -> bool {

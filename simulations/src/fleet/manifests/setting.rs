@@ -11,7 +11,8 @@ use codeco_protocol::units::{Bytes, MilliWatts, WallTime};
 use super::super::acts::micros;
 use super::super::world::{Event, World};
 use crate::engine::ports::host_network_label;
-use crate::generator::{Dice, Focus, Generator, Order, Requests, Sourcing, Variety, sites};
+use crate::generator::{Dice, Focus, Generator, Order, Requests, Sizing, Sourcing, Variety, sites};
+use crate::ranges::Ranges;
 use crate::schedules::manifests::{CLOCK_ERROR_MAX_MS, UNSET_CLOCK_MS};
 
 /// The surroundings of one run. Without `users.manifests` they are empty.
@@ -77,6 +78,7 @@ impl World {
         }
         self.after(0, Event::Routines);
         self.setting.variety = Variety::for_seed(seed);
+        self.history.ranges = Ranges::for_seed(seed);
         if Requests::for_seed(seed) == Requests::Generous {
             self.draw_learning(rng);
         }
@@ -88,6 +90,7 @@ impl World {
             requests: if self.learning.is_some() { Requests::Generous } else { Requests::Modest },
             variety: self.setting.variety,
             sourcing: Sourcing::None,
+            sizing: if self.history.ranges.is_some() { Sizing::Scaled } else { Sizing::Fixed },
             cluster: self.clusters[0].to_string(),
             node: self.machines[self.nodes_of(0).start].name.clone(),
         }

@@ -10,6 +10,8 @@ pub(super) enum Scope {
     Manifests,
     /// Those of them that learn.
     Learning,
+    /// Those of them that scale.
+    Scaling,
     /// Those with `ends.never`.
     Forbidding,
     /// Those with KPIs.
@@ -249,6 +251,20 @@ pub(super) const ENTRIES: &[Entry] = &[
         number: Some(8),
         title: "Promises are known",
         meaning: "In the end, a copy's lead and runtime know the promise of its ledger.",
+    },
+    Entry {
+        invariant: Invariant::Ranges,
+        scope: Scope::Scaling,
+        number: None,
+        title: "Ranges hold",
+        meaning: "A scaled service keeps to its limits, and only the orders of its leads change its number of replicas.",
+    },
+    Entry {
+        invariant: Invariant::Proven,
+        scope: Scope::Scaling,
+        number: None,
+        title: "Spares are proven",
+        meaning: "A parked replica has a version that has served in its cluster.",
     },
     Entry {
         invariant: Invariant::Never,

@@ -104,6 +104,7 @@ pub(super) fn invariants(world: &World, violated: Option<Invariant>) -> Vec<Inva
         Scope::Always => true,
         Scope::Manifests => world.draws_manifests(),
         Scope::Learning => world.learning.is_some(),
+        Scope::Scaling => world.history.ranges.is_some(),
         Scope::Forbidding => !world.scenario.ends.never.is_empty(),
         Scope::Judged => !world.scenario.kpis.is_empty(),
     };

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use codeco_placement::home::ServiceSpec;
 use codeco_placement::ledger::Maintenance;
 use codeco_protocol::api::{CodecoApp, Quantity as _, SOAK_DEFAULT, WINDOW_LABEL, Wave, Window};
-use codeco_protocol::ids::AppUid;
+use codeco_protocol::ids::{AppUid, ReplicaId};
 use codeco_protocol::units::{Micros, WallTime};
 use codeco_protocol::workload::{Workload, WorkloadSpec};
 
@@ -61,6 +61,14 @@ impl World {
         self.history.disturbed_at = Some(self.now);
     }
 
+    /// Takes a replica out of the watch of its service, because the load does not need it.
+    pub(super) fn end_watch_of(&mut self, cluster: usize, replica: &ReplicaId) {
+        if let Some(watch) = self.history.watches.get_mut(&(replica.app, replica.service.clone())) {
+            let spots = [Spot::Index(replica.index), Spot::Share(cluster, replica.index)];
+            watch.serving.retain(|(spot, _)| !spots.contains(spot));
+        }
+    }
+
     fn is_undisturbed(&self) -> bool {
         self.setting.weather == Weather::Calm
             && self.history.disturbed_at.is_none_or(|at| at + MOVES_BEGIN_WITHIN < self.now)
@@ -80,7 +88,10 @@ impl World {
             let is_at_rest = !progress.is_under_way()
                 && progress.current == progress.wanted
                 && copies.len() == progress.wanted as usize
-                && copies.iter().all(|(_, process)| process.serves(&process.workload.replica));
+                && copies.iter().all(|(_, process)| {
+                    let Workload { replica, token, .. } = &process.workload;
+                    process.serves(replica) && !self.is_parked_copy(replica, *token)
+                });
             let serving = copies.iter().map(|(node, process)| {
                 (self.place_of(*node, &process.workload).spot, self.nodes[*node].cluster)
             });
@@ -105,7 +116,10 @@ impl World {
                 services.filter(|after| !after.spec.is_job() && after.spec.each() == before.spec.each());
             let Some(after) = same_kind.find(|after| after.name == before.name) else { continue };
             let mut serving = serving.clone();
-            serving.retain(|(spot, _)| !matches!(spot, Spot::Index(index) if *index >= after.replicas));
+            serving.retain(|(spot, _)| !matches!(spot, Spot::Index(index) if *index >= after.replicas_max()));
+            let range_of = |service: &ServiceSpec| service.spec.scaling().map_or(0, |scaling| scaling.max);
+            serving
+                .retain(|(spot, _)| !matches!(spot, Spot::Share(..)) || range_of(after) >= range_of(before));
             // Fewer replicas by an override are a scaling too.
             serving.retain(|(_, cluster)| self.count_in(*cluster, after) >= self.count_in(*cluster, before));
             let is_changed = after.spec.generation != before.spec.generation;

@@ -18,11 +18,14 @@ use super::runs::{EndedRun, OwedRun};
 use crate::engine::invariant::{Invariant, Violation, check};
 use crate::generator::Sight;
 use crate::places::{Place, Room, Spot, has_data};
+use crate::ranges::Ranges;
 use crate::schedules::world::World;
 
 /// The history of one schedule.
 #[derive(Debug, Default)]
 pub(crate) struct History {
+    /// `None` unless the run scales.
+    pub(crate) ranges: Option<Ranges>,
     /// The true time at which each application was first applied.
     pub(super) created: BTreeMap<AppUid, WallTime>,
     /// The highest token with which a `fence` copy has started.
@@ -80,6 +83,7 @@ pub(crate) struct History {
 impl World {
     /// Notes a home's decision, and checks that it places nothing in a cluster that it drains.
     pub(crate) fn note_home_record(&mut self, seat: Seat, record: &HomeRecord) -> Result<(), Violation> {
+        self.note_record_for_ranges(record)?;
         if let HomeRecord::Mandated { replica, .. } = record
             && self.service_of(replica).is_some_and(|service| !has_data(&service.spec))
         {
@@ -161,8 +165,8 @@ impl World {
         let remains = |place: &Place| {
             place.app != app
                 || service_of(&place.service).is_some_and(|service| match place.spot {
-                    Spot::Index(index) => index < service.replicas,
-                    Spot::Cluster(_) => service.spec.each() == Some(Each::Cluster),
+                    Spot::Index(index) => index < service.replicas_max(),
+                    Spot::Cluster(_) | Spot::Share(..) => service.spec.each() == Some(Each::Cluster),
                     Spot::Node(_) => service.spec.each() == Some(Each::Node),
                     Spot::Source(..) => service.spec.each() == Some(Each::Source),
                 })
@@ -192,6 +196,9 @@ impl World {
 
     /// Notes an event of a lead.
     pub(crate) fn note_lead_event(&mut self, note: &LeadNote) {
+        if let (LeadNote::AwaitsHome(replica), Some(ranges)) = (note, &mut self.history.ranges) {
+            ranges.unconfirmed.insert(replica.clone());
+        }
         if let LeadNote::HomeLost(replica) | LeadNote::AwaitsHome(replica) = note {
             self.oracle.suspended.insert(replica.clone());
         }

@@ -15,6 +15,7 @@ mod rest;
 mod rollbacks;
 mod run_lists;
 mod runs;
+mod scaling;
 mod scene;
 mod setting;
 mod sources;

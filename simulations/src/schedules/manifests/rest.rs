@@ -71,7 +71,7 @@ impl World {
             held.and_then(|held| held.accepted.as_ref()).is_some_and(|(it, ..)| *it < service.spec.generation)
         };
         // A source that is lost keeps its replica, which no node can run.
-        let spots = self.wanted_spots(service);
+        let spots = self.wanted_spots(uid, service);
         let lacks_its_source = |index: u32| {
             let tie = app.source_of(&(service.name.clone(), index));
             tie.is_some_and(|tie| {
@@ -80,7 +80,8 @@ impl World {
                 )
             })
         };
-        let is_change_stopped = self.has_failed_run(uid, service) || self.wanted_spots(service).is_empty();
+        let is_change_stopped =
+            self.has_failed_run(uid, service) || self.wanted_spots(uid, service).is_empty();
         if !(is_change_stopped && app.wanted(service).any(is_behind)) {
             self.check_ordered_runs(uid, &service.name, lacks_its_source)?;
         }
@@ -91,7 +92,7 @@ impl World {
                 && !lacks_its_source(replica.index)
                 && Some(owed.due) <= self.setting.ended_at
                 // The demands of a version that has no place hold for the copies of earlier ones too.
-                && !(is_behind(replica.index) && self.wanted_spots(service).is_empty())
+                && !(is_behind(replica.index) && self.wanted_spots(uid, service).is_empty())
         });
         check(missed.is_none() || self.oracle.excused.contains(&uid), Invariant::Owed, || {
             format!("{:?} has not run", missed.map(|(replica, owed)| (replica.to_string(), owed.due)))

@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 
 use codeco_placement::home::{AppSpec, ServiceSpec};
+use codeco_placement::lead::Mandate;
 use codeco_protocol::api::{RolledBack, RolloutPhase};
 use codeco_protocol::ids::{AppUid, ReplicaId};
+use codeco_protocol::scaling::Role;
 
 use super::Weather;
 use super::changes::AtRest;
@@ -52,7 +54,13 @@ impl World {
         let keeps_count = |service: &ServiceSpec| {
             let mut counted = failed.services.iter().filter(|it| it.spec.each().is_none());
             let before = counted.find(|it| it.name == service.name && service.spec.each().is_none());
-            before.is_none_or(|before| before.replicas == service.replicas)
+            // The earlier version may be one that cannot be scaled.
+            let is_unscalable = |before: &ServiceSpec| {
+                before.spec.scaling().is_some()
+                    && (service.spec.is_job() || service.spread.per_cluster.is_some())
+            };
+            let count = |it: &ServiceSpec| (it.replicas, it.spec.scaling());
+            before.is_none_or(|before| count(before) == count(service) || is_unscalable(before))
         };
         // A service without replicas is complete whatever its version is, and so may be one without places.
         let was_ever_empty = |service: &ServiceSpec| {
@@ -123,7 +131,12 @@ impl World {
                 else {
                     continue;
                 };
-                if !self.counts_as_up_to_date(replica) {
+                // A spare keeps its version in a cluster where no other has served.
+                let is_in_use = |(other, m): (&ReplicaId, &Mandate)| {
+                    (other.app, &other.service) == (replica.app, &replica.service)
+                        && !(m.is_parked() && m.role() == Some(Role::Spare))
+                };
+                if !self.counts_as_up_to_date(replica) || !lead.mandates().any(is_in_use) {
                     continue;
                 }
                 let key = (replica.clone(), service.spec.generation);

@@ -7,6 +7,7 @@ use codeco_placement::lead::Lead;
 use codeco_protocol::ids::{AppUid, ClusterName};
 
 use crate::places::{PastRun, Place, Scene, SceneNode};
+use crate::ranges::Ranges;
 use crate::schedules::world::World;
 use crate::sources::Sources;
 
@@ -53,6 +54,10 @@ impl Scene for World {
 
     fn sources(&self) -> Option<&Sources> {
         self.setting.sources.as_ref()
+    }
+
+    fn ranges(&self) -> Option<&Ranges> {
+        self.history.ranges.as_ref()
     }
 
     fn has_held_data(&self, place: &Place, host: usize) -> bool {

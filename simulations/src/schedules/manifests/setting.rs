@@ -14,7 +14,9 @@ use codeco_protocol::units::{Bytes, MilliWatts, WallTime};
 
 use crate::engine::invariant::Violation;
 use crate::engine::ports::host_network_label;
-use crate::generator::{Dice, Focus, Generator, Habit, Order, Requests, Sight, Sourcing, Variety, sites};
+use crate::generator::{
+    Dice, Focus, Generator, Habit, Order, Requests, Sight, Sizing, Sourcing, Variety, sites,
+};
 use crate::schedules::event::Event;
 use crate::schedules::world::World;
 use crate::sources::Sources;
@@ -83,6 +85,7 @@ impl Default for Setting {
                 requests: Requests::Modest,
                 variety: Variety::Uniform,
                 sourcing: Sourcing::None,
+                sizing: Sizing::Fixed,
                 cluster: String::new(),
                 node: String::new(),
             },
@@ -127,6 +130,7 @@ impl World {
                 requests,
                 variety,
                 sourcing: Sourcing::None,
+                sizing: Sizing::Fixed,
                 cluster: self.clusters[0].name.to_string(),
                 node: self.nodes[0].config.name.to_string(),
             },
@@ -217,6 +221,7 @@ impl World {
         self.play_sources()?;
         self.play_residency()?;
         self.inform_homes()?;
+        self.scale_ranges()?;
         self.note_reported_runs();
         self.note_data_nodes();
         self.check_owed_rollbacks()?;
