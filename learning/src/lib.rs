@@ -5,6 +5,8 @@
 //! with those of several simple baselines, each by its past errors ([`gate`]). The mixture is part of the
 //! placement score only once it has a record ([`evaluator`]).
 //!
+//! The [`scaling`] of a service chooses among simple rules and a small model in the same way, by their record.
+//!
 //! All of it is pure: no clock, no files, no tensor library. PDLC in `codeco-actors` is the shell.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 

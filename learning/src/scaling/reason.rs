@@ -98,16 +98,16 @@ impl fmt::Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
             Self::Load { load, used } => {
-                write!(f, "load would fill {load:.1} replicas, and uses {:.0} % of these", used * 100.0)
+                write!(f, "load is that of {load:.1} full replicas, a use of {:.0} %", used * 100.0)
             }
             Self::Held { peak, steps } => {
-                write!(f, "load would have filled {peak:.1} replicas within the last {steps} min")
+                write!(f, "load reached that of {peak:.1} full replicas within the last {steps} min")
             }
             Self::UsualRise { days, start, .. } => {
                 write!(f, "load rises at this time {days}{}", Start(start))
             }
             Self::Forecast { peak, start } => {
-                write!(f, "the model expects a load of up to {peak:.1} replicas{}", Start(start))
+                write!(f, "the model expects the load of up to {peak:.1} full replicas{}", Start(start))
             }
             Self::Settling => f.write_str("load has been measured too briefly to scale down"),
             Self::Lingering { steps_left } => {

@@ -148,6 +148,8 @@ impl Scaler {
             Verdict { count: 0, reason: Reason::Idle }
         } else if load == 0.0 && wanted == 1 && situation.floor == 0 {
             Verdict { count: 1, reason: Reason::Lingering { steps_left: IDLE_STEPS - self.idle_steps } }
+        } else if wanted.max(advice.for_rise) <= replicas(load / situation.target) {
+            for_load(load, wanted.max(advice.for_rise))
         } else {
             self.explain(step, load, &advice, wanted.max(advice.for_rise))
         }

@@ -14,8 +14,8 @@ const SLACK: f64 = 0.15;
 const SLACK_STEPS: u32 = 15;
 /// A replica is surplus only if a need that is higher by this factor would do without it.
 const DOUBT: f64 = 1.03;
-/// A step begins to count as short at this use, or half-way from the target to 100 % if that is lower. It counts fully
-/// as far above 100 %. Shortages are rare, and near ones tell candidates apart sooner.
+/// A step begins to count as short half-way from the target to a use of 100 %, and at this use at the latest. It counts
+/// fully as far above 100 %. Shortages are rare, and near ones tell candidates apart sooner.
 const NEARLY_SHORT: f64 = 0.98;
 /// Bounds on the factor that makes a hold spend as much as the HPA's rule.
 const THRIFT_MIN: f64 = 0.05;

@@ -230,6 +230,19 @@ fn scaler_without_a_past_does_not_scale_down_on_its_first_loads() {
 }
 
 #[test]
+fn shipped_model_leaves_more_room_for_a_noisy_load_than_for_a_calm_one() {
+    let [calm, noisy] = [0.01, 0.3].map(|share| {
+        let mut random = fastrand::Rng::with_seed(1);
+        let mut history = History::default();
+        history.note_start(5.0);
+        (MONDAY..MONDAY + 3 * DAY).for_each(|step| history.record(step, 10.0 * noise(&mut random, share)));
+        model::Inputs::latest(&history).unwrap().forecast()
+    });
+    assert!(calm.is_sorted() && (9.8..10.3).contains(&calm[0]) && calm[2] < 12.0, "{calm:?}");
+    assert!(noisy.is_sorted() && noisy[0] > 11.0 && (13.0..20.0).contains(&noisy[2]), "{noisy:?}");
+}
+
+#[test]
 fn single_slow_start_is_not_planned_for() {
     let mut scaler = Scaler::new();
     [9.0, 3.0, f64::NAN, -1.0].into_iter().for_each(|steps| scaler.note_start(steps));
