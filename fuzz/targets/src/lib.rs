@@ -16,6 +16,7 @@ mod mutate;
 mod network;
 mod objects;
 mod samples;
+mod scaling;
 mod session;
 mod state;
 mod streams;
@@ -72,6 +73,7 @@ targets! {
     wire_learning in crate::wire, 100_000;
     usage_profiles in crate::usage, 20_000;
     wire_channels in crate::network, 100_000;
+    load_history in crate::scaling, 4_000;
     alto_requests in crate::network, 30_000;
     relay_packets in crate::session, 100_000;
     pulses in crate::session, 100_000;

@@ -99,6 +99,7 @@ tests! {
     arbitrary_models_are_read_or_refused: "wire_learning";
     arbitrary_profiles_are_joined_or_refused: "usage_profiles";
     arbitrary_messages_of_channels_are_read_or_refused: "wire_channels";
+    arbitrary_histories_of_loads_are_replayed_or_refused: "load_history";
     arbitrary_alto_requests_are_answered_or_refused: "alto_requests";
     arbitrary_relayed_packets_are_forwarded_or_dropped: "relay_packets";
     arbitrary_pulses_are_refused: "pulses";
