@@ -11,6 +11,7 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub mod baseline;
+pub mod dataset;
 pub mod evaluator;
 pub mod forecaster;
 pub mod gate;

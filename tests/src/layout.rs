@@ -11,7 +11,7 @@ const LAYERS: [&[&str]; 9] = [
     &["membership", "transport"],
     &["placement", "session"],
     &["learning", "fabric", "workloads"],
-    &["api", "simulations"],
+    &["api", "simulations", "training"],
     &["actors"],
     &["node-agent", "hub"],
     &["console"],

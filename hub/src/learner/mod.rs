@@ -6,28 +6,21 @@
 //! its actor.
 
 mod actor;
-mod dataset;
-#[cfg(feature = "training")]
-mod gradients;
 mod past;
-mod training;
 
 use std::sync::Arc;
 
-use codeco_learning::baseline::{BASELINES, BaselineLosses, baseline_losses};
+use codeco_learning::dataset::{mean_baseline_losses, mean_loss};
 use codeco_learning::evaluator::losses;
 use codeco_learning::forecaster::Forecaster;
-use codeco_learning::loss::loss;
 use codeco_protocol::gossip::{LearnerFact, ModelFact};
 use codeco_protocol::units::WallTime;
 
 pub use actor::{LearnerMessage, learner_child};
-pub use dataset::{Dataset, EXAMPLES_MAX, Example};
+pub use codeco_learning::dataset::{Dataset, EXAMPLES_MAX, Example};
+pub use codeco_training::{CAN_TRAIN, Training, TrainingConfig};
 pub use past::{PastLoad, read_past_load};
-pub use training::{Training, TrainingConfig};
 
-/// False in a build without burn, which a first start leaves out. Its learner only collects examples.
-pub const CAN_TRAIN: bool = cfg!(feature = "training");
 /// Minimum number of examples before training starts.
 pub const EXAMPLES_MIN: usize = 300;
 /// The newest examples, one in this many, are held out for validation.
@@ -169,30 +162,4 @@ impl Learner {
         let no_model = ModelFact { step_ms: self.config.step_ms, ..ModelFact::NONE };
         LearnerFact::new(self.published.as_ref().unwrap_or(&no_model), self.activity.clone())
     }
-}
-
-/// Returns the mean loss (forecast error) of a model.
-fn mean_loss(model: &Forecaster, examples: &[Example]) -> f64 {
-    #[allow(clippy::cast_precision_loss)]
-    let count = examples.len().max(1) as f64;
-    // The first value that `loss` returns is the loss itself.
-    let total_loss: f64 = examples
-        .iter()
-        .map(|example| model.forecast(&example.past).map_or(f64::NAN, |f| loss(&f, &example.actual).0))
-        .sum();
-    total_loss / count
-}
-
-/// Returns the mean loss of each baseline: a simple forecast such as the last value. It is `None` for one that
-/// cannot forecast every example.
-fn mean_baseline_losses(examples: &[Example]) -> BaselineLosses {
-    #[allow(clippy::cast_precision_loss)]
-    let count = examples.len().max(1) as f64;
-    let mut means = [Some(0.0); BASELINES.len()];
-    for example in examples {
-        for (mean, loss) in means.iter_mut().zip(baseline_losses(&example.past, &example.actual)) {
-            *mean = mean.zip(loss).map(|(mean, loss)| mean + loss / count);
-        }
-    }
-    means
 }

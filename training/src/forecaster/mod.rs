@@ -1,25 +1,24 @@
 //! The training loop of the load forecaster, which predicts the median (P50) and the 95th percentile (P95).
-//! It minimises their pinball loss, with gradients from `burn` and the Adam optimiser with decoupled weight
-//! decay (Loshchilov and Hutter, «Decoupled weight decay regularization», 2019).
-//!
-//! Weights are stored in plain vectors between steps. No part of a step's graph outlives it, so memory does
-//! not grow during long training.
+//! It minimises their pinball loss.
+
+#[cfg(feature = "training")]
+mod gradients;
 
 use std::sync::Arc;
 
+use codeco_learning::dataset::{Example, mean_loss};
 use codeco_learning::forecaster::{self, Forecaster, HIDDEN, OUTPUTS, PARTS};
 use codeco_learning::input::INPUTS;
 use codeco_learning::loss::quantile;
 use codeco_protocol::gossip::HORIZON;
 
-use super::dataset::Example;
+use crate::adam::{Adam, cosine_rate, glorot};
 #[cfg(feature = "training")]
-use super::gradients::gradients;
-use super::mean_loss;
+use gradients::gradients;
 
 /// Shapes of the trained parts, in the order of [`PARTS`]: linear layer, its bias, hidden layer, its bias,
 /// output layer. The sixth part, the calibration, holds offsets of the P95 that `finish` computes.
-pub(super) const SHAPES: [[usize; 2]; 5] =
+const SHAPES: [[usize; 2]; 5] =
     [[INPUTS, OUTPUTS], [1, OUTPUTS], [INPUTS, HIDDEN], [1, HIDDEN], [HIDDEN, OUTPUTS]];
 /// Maximum number of examples on which progress is measured.
 const VALIDATION_SAMPLE_MAX: usize = 600;
@@ -57,8 +56,7 @@ pub struct Training {
     validation: Arc<[Example]>,
     // The weights: linear layer, its bias, hidden layer, its bias, output layer.
     parts: [Vec<f32>; 5],
-    // Adam's first and second moments for each part.
-    moments: [(Vec<f32>, Vec<f32>); 5],
+    adam: Adam,
     steps_done: u32,
     // The lowest validation loss so far, with its weights.
     best: Option<(f64, [Vec<f32>; 5])>,
@@ -71,19 +69,15 @@ impl Training {
         let mut rng = fastrand::Rng::with_seed(config.seed);
         let lens: [usize; 5] = std::array::from_fn(|part| PARTS[part]);
         let mut parts = lens.map(|len| vec![0.0; len]);
-        // Only the hidden layer, part 2, starts with random weights (Glorot's uniform initialisation). All
-        // others are zero, so the untrained model is the moving average.
-        #[allow(clippy::cast_precision_loss)]
-        let limit = (6.0 / (INPUTS + HIDDEN) as f32).sqrt();
-        for weight in &mut parts[2] {
-            *weight = (rng.f32() * 2.0 - 1.0) * limit;
-        }
+        // Only the hidden layer, part 2, starts with random weights. All others are zero,
+        // so the untrained model is the moving average.
+        parts[2] = glorot(SHAPES[2], &mut rng);
         Self {
             inputs: train.iter().map(|example| example.past.inputs()).collect(),
             targets: train.iter().map(target).collect(),
             validation,
             parts,
-            moments: lens.map(|len| (vec![0.0; len], vec![0.0; len])),
+            adam: Adam::new(&SHAPES, config.decay),
             steps_done: 0,
             best: None,
             rng,
@@ -116,36 +110,9 @@ impl Training {
             (0..self.config.batch).map(|_| self.rng.usize(..self.inputs.len())).collect();
         let inputs = picked.iter().flat_map(|index| self.inputs[*index]).collect();
         let targets = picked.iter().flat_map(|index| self.targets[*index]).collect();
-        let rate = self.rate();
-        for (part, gradient) in gradients(&self.parts, inputs, targets).into_iter().enumerate() {
-            if let Some(gradient) = gradient {
-                self.adam(part, &gradient, rate);
-            }
-        }
-    }
-
-    fn rate(&self) -> f32 {
-        #[allow(clippy::cast_precision_loss)]
-        let progress = self.steps_done as f32 / self.config.steps.max(1) as f32;
-        self.config.rate * (0.1 + 0.9 * 0.5 * (1.0 + (std::f32::consts::PI * progress).cos()))
-    }
-
-    fn adam(&mut self, part: usize, gradient: &[f32], rate: f32) {
-        const BETA_1: f32 = 0.9;
-        const BETA_2: f32 = 0.999;
-        let step_number = i32::try_from(self.steps_done + 1).unwrap_or(i32::MAX);
-        let (unbias_first, unbias_second) = (1.0 - BETA_1.powi(step_number), 1.0 - BETA_2.powi(step_number));
-        // Biases, the parts with one row, do not decay.
-        let decay = if SHAPES[part][0] > 1 { rate * self.config.decay } else { 0.0 };
-        let (first, second) = &mut self.moments[part];
-        for (((weight, slope), first), second) in
-            self.parts[part].iter_mut().zip(gradient).zip(first).zip(second)
-        {
-            *first = BETA_1 * *first + (1.0 - BETA_1) * slope;
-            *second = BETA_2 * *second + (1.0 - BETA_2) * slope * slope;
-            *weight -=
-                decay * *weight + rate * (*first / unbias_first) / ((*second / unbias_second).sqrt() + 1e-8);
-        }
+        let rate = cosine_rate(self.config.rate, self.steps_done, self.config.steps);
+        let gradients = gradients(&self.parts, inputs, targets);
+        self.adam.step(&mut self.parts, &gradients, rate);
     }
 
     /// Evaluates the current weights on the validation set, and keeps them if they are the best so far.
@@ -182,7 +149,7 @@ impl Training {
     }
 }
 
-/// A build without burn has no gradients, so its weights stay as they are; see [`super::CAN_TRAIN`].
+/// A build without burn has no gradients, so its weights stay as they are; see [`crate::CAN_TRAIN`].
 #[cfg(not(feature = "training"))]
 fn gradients(_: &[Vec<f32>; 5], _: Vec<f32>, _: Vec<f32>) -> [Option<Vec<f32>>; 5] {
     Default::default()

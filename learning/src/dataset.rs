@@ -5,9 +5,13 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use codeco_learning::input::ForecastInput;
 use codeco_protocol::gossip::{HORIZON, LoadFact, WINDOW};
 use codeco_protocol::ids::MemberId;
+
+use crate::baseline::{BASELINES, BaselineLosses, baseline_losses};
+use crate::forecaster::Forecaster;
+use crate::input::ForecastInput;
+use crate::loss::loss;
 
 /// Maximum number of examples; the oldest are dropped first. About 4 MiB.
 pub const EXAMPLES_MAX: usize = 20_000;
@@ -136,4 +140,32 @@ fn actual_after(latest: &ForecastInput, last_step: u64, newest: u64) -> Option<[
     let steps_before_newest = usize::try_from(newest.checked_sub(last_step + 1)?).ok()?;
     let first = (WINDOW - 1).checked_sub(steps_before_newest)?;
     latest.window.get(first..first + HORIZON)?.try_into().ok()
+}
+
+/// Returns the mean loss (forecast error) of a model.
+#[must_use]
+pub fn mean_loss(model: &Forecaster, examples: &[Example]) -> f64 {
+    #[allow(clippy::cast_precision_loss)]
+    let count = examples.len().max(1) as f64;
+    // The first value that `loss` returns is the loss itself.
+    let total_loss: f64 = examples
+        .iter()
+        .map(|example| model.forecast(&example.past).map_or(f64::NAN, |f| loss(&f, &example.actual).0))
+        .sum();
+    total_loss / count
+}
+
+/// Returns the mean loss of each baseline: a simple forecast such as the last value. It is `None` for one that
+/// cannot forecast every example.
+#[must_use]
+pub fn mean_baseline_losses(examples: &[Example]) -> BaselineLosses {
+    #[allow(clippy::cast_precision_loss)]
+    let count = examples.len().max(1) as f64;
+    let mut means = [Some(0.0); BASELINES.len()];
+    for example in examples {
+        for (mean, loss) in means.iter_mut().zip(baseline_losses(&example.past, &example.actual)) {
+            *mean = mean.zip(loss).map(|(mean, loss)| mean + loss / count);
+        }
+    }
+    means
 }
