@@ -6,14 +6,15 @@
 //!
 //! A build without burn gives only the rows without a model.
 
-mod data;
-mod replay;
+pub(crate) mod data;
+pub(crate) mod replay;
 mod ridge;
 
 use std::path::PathBuf;
 
-use codeco_hub::learner::{CAN_TRAIN, EXAMPLES_MAX, Training, TrainingConfig};
+use codeco_learning::dataset::EXAMPLES_MAX;
 use codeco_learning::forecaster::Forecaster;
+use codeco_training::{CAN_TRAIN, Training, TrainingConfig};
 
 use crate::bars::Bars;
 use crate::public_data::data_folder;

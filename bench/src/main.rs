@@ -13,6 +13,8 @@ mod churn;
 mod coordinates;
 mod energy;
 mod failover;
+mod federated;
+mod first_model;
 mod forecast;
 mod gossip;
 mod hub;
@@ -94,6 +96,10 @@ enum Bench {
     Energy(energy::Options),
     /// Kill a node with SIGKILL and measure the time until its lead notices and its replicas run elsewhere.
     Failover(failover::Options),
+    /// Train load forecasters at many sites with masked updates, against training in one place and alone.
+    Federated(federated::Options),
+    /// Train the load forecaster that ships with the program.
+    FirstModel(first_model::Options),
     /// Measure the gate's load forecasts on public traces, against the best simple forecast for each node.
     Forecast(forecast::Options),
     /// Measure joining, failure detection, false deaths, idle cost and partitions of real agents, against
@@ -195,6 +201,8 @@ fn run(arguments: &Arguments) -> Result<Option<Report>, Box<dyn std::error::Erro
         Bench::Churn(options) => Ok(Some(churn::run(options, arguments.seed, bars)?)),
         Bench::Energy(options) => Ok(Some(energy::run(options, arguments.seed, bars)?)),
         Bench::Failover(options) => Ok(Some(failover::run(options, arguments.seed, bars)?)),
+        Bench::Federated(options) => Ok(Some(federated::run(options, arguments.seed, bars)?)),
+        Bench::FirstModel(options) => Ok(Some(first_model::run(options, arguments.seed, bars)?)),
         Bench::Forecast(options) => Ok(Some(forecast::run(options, arguments.seed, bars)?)),
         Bench::Gossip(options) => Ok(Some(gossip::run(options, arguments.seed, bars)?)),
         Bench::Hub(options) => Ok(Some(hub::run(options, arguments.seed, bars)?)),

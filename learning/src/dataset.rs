@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use codeco_protocol::gossip::{HORIZON, LoadFact, WINDOW};
 use codeco_protocol::ids::MemberId;
+use codeco_protocol::units::WallTime;
 
 use crate::baseline::{BASELINES, BaselineLosses, baseline_losses};
 use crate::forecaster::Forecaster;
@@ -15,11 +16,13 @@ use crate::loss::loss;
 
 /// Maximum number of examples; the oldest are dropped first. About 4 MiB.
 pub const EXAMPLES_MAX: usize = 20_000;
+/// Minimum number of examples before training starts.
+pub const EXAMPLES_MIN: usize = 300;
 /// Maximum number of nodes whose summaries are used.
 const NODES_MAX: usize = 4_096;
 
 /// One example.
-#[derive(Debug, Clone, Copy, PartialEq)]
+#[derive(Debug, Clone, Copy, PartialEq, bincode::Encode, bincode::Decode)]
 pub struct Example {
     /// The load history that the forecast starts from.
     pub past: ForecastInput,
@@ -42,7 +45,8 @@ struct NodeHistory {
 pub struct Dataset {
     step_ms: u32,
     nodes: BTreeMap<MemberId, NodeHistory>,
-    examples: VecDeque<Example>,
+    /// Oldest first, each with the last step of its window.
+    examples: VecDeque<(u64, Example)>,
     total_added: u64,
 }
 
@@ -70,6 +74,7 @@ impl Dataset {
         }
         history.newest = fact.newest;
         let latest = [cpu, memory];
+        let mut complete = Vec::new();
         // A pending window becomes an example once the `HORIZON` steps after it have been reported.
         while let Some((last_step, pasts)) = history.pending.front().copied() {
             if last_step + HORIZON as u64 > fact.newest {
@@ -79,8 +84,7 @@ impl Dataset {
             // Pair each pending window with the latest one of the same resource.
             for (past, latest) in pasts.into_iter().zip(&latest) {
                 if let Some(actual) = actual_after(latest, last_step, fact.newest) {
-                    self.examples.push_back(Example { past, actual });
-                    self.total_added += 1;
+                    complete.push((last_step, Example { past, actual }));
                 }
             }
         }
@@ -88,9 +92,53 @@ impl Dataset {
         if history.pending.len() > HORIZON + 1 {
             history.pending.pop_front();
         }
-        while self.examples.len() > EXAMPLES_MAX {
+        complete.into_iter().for_each(|(step, example)| self.add(step, example));
+    }
+
+    /// Adds an example whose window ends with `step`.
+    pub fn add(&mut self, step: u64, example: Example) {
+        if self.examples.len() == EXAMPLES_MAX {
             self.examples.pop_front();
         }
+        self.examples.push_back((step, example));
+        self.total_added += 1;
+    }
+
+    /// Returns `true` if there are enough examples, and half of them have come since `total_added` was `earlier`.
+    #[must_use]
+    pub fn is_worth_training(&self, earlier: u64) -> bool {
+        self.total_added - earlier >= (self.len() / 2).max(EXAMPLES_MIN) as u64
+    }
+
+    /// Returns the time from the first load in the examples to the last; `None` without examples.
+    #[must_use]
+    pub fn window(&self) -> Option<(WallTime, WallTime)> {
+        let steps = || self.examples.iter().map(|(step, _)| *step);
+        let start_of = |step: u64| WallTime(step.saturating_mul(self.step_ms.into()));
+        let first = steps().min()?.saturating_sub(WINDOW as u64 - 1);
+        Some((start_of(first), start_of(steps().max()?.saturating_add(HORIZON as u64 + 1))))
+    }
+
+    /// Returns at most `count` examples with their steps, spread evenly over those from the index `from` on. Each is
+    /// drawn from its own stretch, because a fixed stride could meet only one node or resource.
+    pub fn dated_sample(&self, from: usize, count: usize) -> impl Iterator<Item = (u64, Example)> {
+        let len = self.len().saturating_sub(from);
+        let count = count.min(len);
+        let mut rng = fastrand::Rng::with_seed(0);
+        (0..count).map(move |it| self.examples[from + rng.usize(it * len / count..(it + 1) * len / count)])
+    }
+
+    /// Like [`Self::dated_sample`], without the steps.
+    #[must_use]
+    pub fn sample(&self, from: usize, count: usize) -> Vec<Example> {
+        self.dated_sample(from, count).map(|(_, example)| example).collect()
+    }
+
+    /// Draws `count` examples at random, with repetition; none if there are none.
+    #[must_use]
+    pub fn draw(&self, count: usize, seed: u64) -> Vec<Example> {
+        let mut rng = fastrand::Rng::with_seed(seed);
+        (0..count).filter_map(|_| Some(self.examples[rng.choice(0..self.len())?].1)).collect()
     }
 
     /// Drops the histories of nodes that are gone. Their examples stay.
@@ -127,8 +175,8 @@ impl Dataset {
     #[must_use]
     pub fn split(&self, one_in: usize) -> (Vec<Example>, Vec<Example>) {
         let boundary = self.examples.len() - self.examples.len() / one_in.max(1);
-        let all: Vec<Example> = self.examples.iter().copied().collect();
-        (all[..boundary].to_vec(), all[boundary..].to_vec())
+        let mut examples = self.examples.iter().map(|(_, example)| *example);
+        (examples.by_ref().take(boundary).collect(), examples.collect())
     }
 }
 

@@ -25,7 +25,7 @@ const SCALE_MIN: f32 = 0.01;
 const CLIP: f32 = 6.0;
 
 /// The recent past of a load series, in shares of capacity.
-#[derive(Debug, Clone, Copy, PartialEq)]
+#[derive(Debug, Clone, Copy, PartialEq, bincode::Encode, bincode::Decode)]
 pub struct ForecastInput {
     /// The latest values, oldest first.
     pub window: [f32; WINDOW],

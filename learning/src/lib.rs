@@ -17,6 +17,7 @@ pub mod forecaster;
 pub mod gate;
 pub mod history;
 pub mod input;
+pub mod job;
 pub mod loss;
 pub mod recommend;
 mod record;

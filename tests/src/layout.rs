@@ -11,7 +11,7 @@ const LAYERS: [&[&str]; 9] = [
     &["membership", "transport"],
     &["placement", "session"],
     &["learning", "fabric", "workloads"],
-    &["api", "simulations", "training"],
+    &["api", "simulations", "training", "federation"],
     &["actors"],
     &["node-agent", "hub"],
     &["console"],
@@ -83,9 +83,24 @@ fn cores_and_simulator_depend_on_no_runtime_and_no_socket_library() {
         input_and_output.into_iter().filter(|name| tree.contains(*name)).collect::<Vec<_>>()
     };
     assert!(used_by("codeco-transport").contains(&"tokio"), "the check finds a runtime where there is one");
-    for package in ["codeco-placement", "codeco-membership", "codeco-learning", "codeco-simulations"] {
+    for package in [
+        "codeco-placement",
+        "codeco-membership",
+        "codeco-learning",
+        "codeco-federation",
+        "codeco-simulations",
+    ] {
         assert_eq!(used_by(package), [""; 0], "{package}");
     }
+}
+
+#[test]
+fn standalone_agent_links_no_tensor_library() {
+    assert!(
+        cargo_tree(&["--package", "codeco-hub"]).contains("burn-tensor"),
+        "the check finds it in the hub"
+    );
+    assert!(!cargo_tree(&["--package", "codeco-node-agent"]).contains("codeco-training"));
 }
 
 #[test]
@@ -93,7 +108,7 @@ fn cores_use_no_clock_socket_file_or_thread_of_the_standard_library() {
     let forbidden = ["Instant", "SystemTime", "TcpStream", "TcpListener", "UdpSocket", "std::fs", "thread::"];
     let uses_one = |line: &str| !line.starts_with("//") && forbidden.iter().any(|name| line.contains(name));
     assert!(!lines_where(&root().join("transport"), uses_one).is_empty(), "the check finds them in a shell");
-    for folder in ["placement", "membership", "learning"] {
+    for folder in ["placement", "membership", "learning", "federation"] {
         assert_eq!(lines_where(&root().join(folder), uses_one), [""; 0]);
     }
 }

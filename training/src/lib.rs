@@ -8,9 +8,11 @@ mod adam;
 mod forecaster;
 #[cfg(feature = "training")]
 mod tensors;
+mod trainer;
 
 pub use adam::{Adam, cosine_rate, glorot};
-pub use forecaster::{Training, TrainingConfig};
+pub use forecaster::{Training, TrainingConfig, run_job};
+pub use trainer::trainer;
 
 /// False in a build without burn, which a first start leaves out.
 pub const CAN_TRAIN: bool = cfg!(feature = "training");

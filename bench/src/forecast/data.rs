@@ -24,7 +24,7 @@ const STEPS_MIN: usize = 4 * 288;
 
 /// The origin of a set of series.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(crate) enum Kind {
     /// Nodes made of the services of a trace. The bars judge these.
     Trace,
     /// The files of the folder `series`, not all of which are loads of nodes.
@@ -33,15 +33,15 @@ pub(super) enum Kind {
 
 /// Series that share one model.
 #[derive(Debug)]
-pub(super) struct Set {
-    pub(super) name: String,
-    pub(super) kind: Kind,
+pub(crate) struct Set {
+    pub(crate) name: String,
+    pub(crate) kind: Kind,
     /// Loads in shares of a node's capacity.
-    pub(super) series: Vec<Vec<f32>>,
+    pub(crate) series: Vec<Vec<f32>>,
 }
 
 /// Reads the traces, and the folder `series` if there is one. `seed` decides which services share a node.
-pub(super) fn read_sets(data: &Path, seed: u64) -> Result<Vec<Set>, String> {
+pub(crate) fn read_sets(data: &Path, seed: u64) -> Result<Vec<Set>, String> {
     let mut sets = Vec::new();
     for path in TRACE_FOLDERS.iter().flat_map(|folder| files(&data.join(folder), TRACE_SUFFIX)) {
         let file_name = path.file_name().unwrap_or_default().to_string_lossy();

@@ -2,8 +2,8 @@
 
 use std::ops::Range;
 
-use codeco_hub::learner::Example;
 use codeco_learning::baseline::{BASELINES, baselines};
+use codeco_learning::dataset::Example;
 use codeco_learning::forecaster::Forecaster;
 use codeco_learning::gate::Gate;
 use codeco_learning::history::SEASON;
@@ -76,7 +76,7 @@ pub(super) fn first_half(values: &[f32]) -> Range<usize> {
 }
 
 /// Builds the example whose first forecast step is `at`.
-pub(super) fn example(values: &[f32], at: usize) -> Example {
+pub(crate) fn example(values: &[f32], at: usize) -> Example {
     let history = &values[at.saturating_sub(SEASON_STEPS)..at];
     #[allow(clippy::cast_precision_loss)]
     let mean = history.iter().sum::<f32>() / history.len() as f32;

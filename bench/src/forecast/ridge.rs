@@ -1,6 +1,6 @@
 //! Ridge autoregression: the strongest of the simple models.
 
-use codeco_hub::learner::Example;
+use codeco_learning::dataset::Example;
 use codeco_learning::input::ForecastInput;
 use codeco_learning::{HORIZON, WINDOW};
 

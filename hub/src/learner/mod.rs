@@ -17,12 +17,10 @@ use codeco_protocol::gossip::{LearnerFact, ModelFact};
 use codeco_protocol::units::WallTime;
 
 pub use actor::{LearnerMessage, learner_child};
-pub use codeco_learning::dataset::{Dataset, EXAMPLES_MAX, Example};
+pub use codeco_learning::dataset::{Dataset, EXAMPLES_MAX, EXAMPLES_MIN, Example};
 pub use codeco_training::{CAN_TRAIN, Training, TrainingConfig};
 pub use past::{PastLoad, read_past_load};
 
-/// Minimum number of examples before training starts.
-pub const EXAMPLES_MIN: usize = 300;
 /// The newest examples, one in this many, are held out for validation.
 const VALIDATION_ONE_IN: usize = 5;
 /// Training steps in one slice of work. The actor checks its mailbox between slices.
@@ -105,9 +103,7 @@ impl Learner {
             self.activity = format!("collects: fewer than {rounded} of {EXAMPLES_MIN} examples");
             return;
         }
-        let new_examples = total_added - self.added_at_last_run;
-        // Train again only when half of the stored examples, and at least `EXAMPLES_MIN`, are new.
-        if self.added_at_last_run > 0 && new_examples < (stored as u64 / 2).max(EXAMPLES_MIN as u64) {
+        if !self.dataset.is_worth_training(self.added_at_last_run) {
             return;
         }
         self.added_at_last_run = total_added;

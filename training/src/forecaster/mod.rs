@@ -9,6 +9,7 @@ use std::sync::Arc;
 use codeco_learning::dataset::{Example, mean_loss};
 use codeco_learning::forecaster::{self, Forecaster, HIDDEN, OUTPUTS, PARTS};
 use codeco_learning::input::INPUTS;
+use codeco_learning::job::{BATCH, Job};
 use codeco_learning::loss::quantile;
 use codeco_protocol::gossip::HORIZON;
 
@@ -42,7 +43,7 @@ pub struct TrainingConfig {
 
 impl Default for TrainingConfig {
     fn default() -> Self {
-        Self { seed: 1, steps: 600, batch: 64, rate: 0.005, decay: 0.02 }
+        Self { seed: 1, steps: 600, batch: BATCH, rate: 0.005, decay: 0.02 }
     }
 }
 
@@ -146,6 +147,31 @@ impl Training {
         #[allow(clippy::cast_precision_loss)]
         let rank = |list: &Vec<f32>| 0.95 * (1.0 + 1.0 / list.len().max(1) as f32);
         model(&parts, &residuals.map(|list| quantile(&list, rank(&list))))
+    }
+}
+
+/// Runs a job to its end. Returns `None` if it gives no valid weights.
+#[must_use]
+pub fn run_job(job: Job) -> Option<Forecaster> {
+    match job {
+        Job::Anew { train, validation, seed } => {
+            let config = TrainingConfig { seed, ..TrainingConfig::default() };
+            let mut training = Training::new(config, &train, validation.into());
+            training.run(u32::MAX);
+            training.finish()
+        }
+        Job::Continue { weights, examples, rate } => {
+            let start = Forecaster::new(weights).ok()?;
+            let mut values = start.values().iter().copied();
+            let mut parts = SHAPES.map(|[rows, columns]| values.by_ref().take(rows * columns).collect());
+            let mut adam = Adam::new(&SHAPES, TrainingConfig::default().decay);
+            for batch in examples.chunks(BATCH) {
+                let inputs = batch.iter().flat_map(|example| example.past.inputs()).collect();
+                let gradients = gradients(&parts, inputs, batch.iter().flat_map(target).collect());
+                adam.step(&mut parts, &gradients, rate);
+            }
+            model(&parts, &[0.0; HORIZON])
+        }
     }
 }
 

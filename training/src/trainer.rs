@@ -1,0 +1,39 @@
+//! The process that runs one [`Job`] for an agent, and ends.
+
+use std::io::{self, Read as _, Write as _};
+use std::process::ExitCode;
+
+use codeco_learning::job::{JOB_BYTES_MAX, Job, model_to_bytes};
+
+use crate::{CAN_TRAIN, run_job};
+
+/// The lowest priority of setpriority(2). The node's workloads come first.
+const NICENESS: i32 = 19;
+
+/// Reads a job from standard input, and writes its model to standard output or one line to standard error.
+#[must_use]
+pub fn trainer() -> ExitCode {
+    // A refusal leaves the priority as it is, which does no harm.
+    let _ = rustix::process::setpriority_process(None, NICENESS);
+    match train() {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("{error}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn train() -> Result<(), String> {
+    let mut bytes = Vec::new();
+    io::stdin().take(JOB_BYTES_MAX as u64).read_to_end(&mut bytes).map_err(|error| error.to_string())?;
+    if !CAN_TRAIN {
+        return Err("this build lacks the feature `training`".to_owned());
+    }
+    let job = Job::from_bytes(&bytes)
+        .map_err(|error| format!("standard input holds no job of an agent: {error}"))?;
+    drop(bytes);
+    let model = run_job(job).ok_or("the training gave no valid weights")?;
+    let mut output = io::stdout();
+    output.write_all(&model_to_bytes(&model)).and_then(|()| output.flush()).map_err(|error| error.to_string())
+}
