@@ -5,9 +5,10 @@ use async_trait::async_trait;
 use codeco_placement::ledger::Maintenance;
 use codeco_protocol::api::{
     ActorView, AppView, BandwidthView, CaView, CertView, ClassDocument, ClusterView, CodecoApp, DecisionView,
-    DoctorView, ErrorBody, EventView, ExecStep, ExecView, LinkView, List, LogMark, ModelView, NodeUsageView,
-    NodeView, PlanView, RecommendationView, ReplicaUsageView, ReplicaView, RevisionView, RevokedView,
-    RunView, ScalerView, ServiceUsageView, ShadowView, SilentSite, SourceView, TrafficView, ValuesView,
+    DoctorView, ErrorBody, EventView, ExecStep, ExecView, LinkView, List, LogMark, ModelExport,
+    ModelVersionView, ModelView, NodeUsageView, NodeView, PlanView, RecommendationView, ReplicaUsageView,
+    ReplicaView, RevisionView, RevokedView, RunView, ScalerView, ServiceUsageView, ShadowView, SilentSite,
+    SourceView, TrafficView, ValuesView,
 };
 use codeco_protocol::ids::{AppName, ClusterName, DecisionId, Namespace, NodeName, Role, ServiceName};
 use codeco_protocol::objects::GivenObject;
@@ -250,6 +251,20 @@ pub trait Fleet: crate::feed::Feed {
     async fn restart_actor(&self, member: String, actor: String) -> Result<(), ApiError>;
     /// Lists forecast models, and each cluster's gate, which decides whether their forecasts are used.
     async fn models(&self, filter: Filter) -> Result<List<ModelView>, ApiError>;
+    /// Lists the versions of the load model at the lead of a cluster, or else at this hub or this node's lead.
+    async fn model_versions(&self, cluster: Option<ClusterName>) -> Result<Vec<ModelVersionView>, ApiError>;
+    /// Returns one of them, by default the current one, with its weights.
+    async fn export_model(
+        &self,
+        cluster: Option<ClusterName>,
+        version: Option<u64>,
+    ) -> Result<ModelExport, ApiError>;
+    /// Makes the weights of one of them active under a new version, by default those of the current one's parent.
+    async fn restore_model(
+        &self,
+        cluster: Option<ClusterName>,
+        version: Option<u64>,
+    ) -> Result<ModelVersionView, ApiError>;
     /// Lists the placements that leads would have chosen for pods that other schedulers place.
     async fn shadows(&self, filter: Filter) -> Result<List<ShadowView>, ApiError>;
     /// A log, as raw bytes.

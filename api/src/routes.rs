@@ -12,9 +12,9 @@ use codeco_fabric::evidence::{AuditEntry, AuditQuery};
 use codeco_protocol::api::ApiRole::{Admin, Operator, Viewer};
 use codeco_protocol::api::{
     ActorView, AppView, BandwidthView, CaView, CertView, ClassDocument, ClusterView, DecisionView,
-    DoctorView, EventView, ExecStep, ExecView, LinkView, List, ModelView, NodeUsageView, NodeView, PlanView,
-    RecommendationView, ReplicaUsageView, ReplicaView, RevisionView, RevokedView, RunView, ScalerView,
-    ServiceUsageView, ShadowView, SourceView, TrafficView, ValuesView,
+    DoctorView, EventView, ExecStep, ExecView, LinkView, List, ModelExport, ModelVersionView, ModelView,
+    NodeUsageView, NodeView, PlanView, RecommendationView, ReplicaUsageView, ReplicaView, RevisionView,
+    RevokedView, RunView, ScalerView, ServiceUsageView, ShadowView, SourceView, TrafficView, ValuesView,
 };
 use codeco_protocol::ids::{AppName, ClusterName, DecisionId, Namespace, NodeName, ServiceName};
 
@@ -40,9 +40,9 @@ use crate::{
     Accepted, AltoDocument, AltoUpdates, ApiAuthorityView, ApiTokenRequest, BrakeView, ClassesChanged,
     ClassesRequest, DevicePoll, DeviceProgress, DevicePrompt, Done, ElectorateRequest, EndpointView,
     FaultRequest, ForgetRequest, ForgetResponse, LogBytes, LostView, MaintenanceRequest, MaintenanceView,
-    MeasureRequest, NewApiToken, OpenApi, PanicRequest, RebalanceQuery, RebalanceView, RestartRequest,
-    RevokeRequest, RulesRequest, RulesView, RunRequest, Selection, SignInView, TailQuery, TokenRequest,
-    TokenView, VersionView,
+    MeasureRequest, ModelVersionQuery, ModelsQuery, NewApiToken, OpenApi, PanicRequest, RebalanceQuery,
+    RebalanceView, RestartRequest, RevokeRequest, RulesRequest, RulesView, RunRequest, Selection, SignInView,
+    TailQuery, TokenRequest, TokenView, VersionView,
 };
 
 table! {
@@ -375,6 +375,22 @@ table! {
         /// Lists forecast models, and whether each cluster uses them.
         LIST_MODELS = GET "/models", Token(Viewer), Reads, WholeFleet, ["get models"],
             diagnostic_routes::models(query: Filter) -> List<ModelView>;
+
+        /// Lists the versions of the load model that a hub keeps, or the lead of a `cluster`.
+        LIST_MODEL_VERSIONS = GET "/models/versions", Token(Viewer), Reads, WholeFleet, ["models show"],
+            model_routes::versions(query: ModelsQuery) -> List<ModelVersionView>;
+
+        /// Returns a version with its weights and its signature.
+        EXPORT_MODEL = GET "/models/export", Token(Operator), Reveals, WholeFleet, ["models export"],
+            model_routes::export(query: ModelVersionQuery) -> ModelExport;
+
+        /// Makes the weights of a `version` active without a trial, under a new version.
+        PROMOTE_MODEL = POST "/models/promote", Token(Operator), Changes, WholeFleet, ["models promote"],
+            model_routes::promote(query: ModelVersionQuery) -> ModelVersionView;
+
+        /// Promotes the version that the current one has replaced.
+        ROLL_BACK_MODEL = POST "/models/rollback", Token(Operator), Changes, WholeFleet, ["models rollback"],
+            model_routes::roll_back(query: ModelsQuery) -> ModelVersionView;
 
         /// Compares the placements of another scheduler with those that leads would choose.
         LIST_SHADOWS = GET "/shadows", Token(Viewer), Reads, WholeFleet, ["report shadow"],

@@ -130,7 +130,7 @@ fn print_config<T: serde::Serialize>(options: &T, session: &mut Session<'_>) -> 
     Ok(session.stdout.write_all(text.as_bytes())?)
 }
 
-/// Builds the command lines that run this executable as guard and as shim.
+/// Builds the command lines that run this executable as guard, as shim and as trainer.
 fn helpers() -> Result<Helpers, String> {
     let mut base_command =
         crate::own_command().map_err(|e| format!("cannot find the path of this program: {e}"))?;
@@ -140,16 +140,18 @@ fn helpers() -> Result<Helpers, String> {
         command
     };
     let (guard, shim) = (subcommand("guard"), subcommand("shim"));
+    let trainer = subcommand("trainer");
     base_command.clear();
-    Ok(Helpers { guard, shim })
+    Ok(Helpers { guard, shim, trainer })
 }
 
-/// Runs one of the agent's helper programs: `codeco guard`, `shim` or `give`. They take raw arguments and
-/// must start before any thread does. Returns `None` for any other command.
+/// Runs one of the agent's helper programs: `codeco guard`, `shim`, `give` or `trainer`. They take raw arguments
+/// and must start before any thread does. Returns `None` for any other command.
 pub(crate) fn run_helper(arguments: &[OsString]) -> Option<ExitCode> {
     let (name, rest) = arguments.split_first()?;
     match name.to_str()? {
         "shim" => Some(guard::shim(rest.to_vec())),
+        "trainer" => Some(codeco_training::trainer()),
         "give" => Some(codeco_node_agent::give::run(rest)),
         "guard" => Some(match GuardOptions::parse(rest.to_vec()) {
             Ok(options) => guard::run(options),

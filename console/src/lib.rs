@@ -108,7 +108,12 @@ pub(crate) fn own_command() -> io::Result<Vec<OsString>> {
 pub fn program() -> ExitCode {
     let invoked_as = std::env::args_os().next().map(PathBuf::from).unwrap_or_default();
     match invoked_as.file_name().and_then(|name| name.to_str()) {
-        Some("codeco-agent") => codeco_node_agent::program::main(),
+        Some("codeco-agent") if std::env::args_os().nth(1).is_some_and(|first| first == "trainer") => {
+            codeco_training::trainer()
+        }
+        Some("codeco-agent") => {
+            codeco_node_agent::program::main(codeco_node_agent::program::Trainer::Subcommand)
+        }
         Some("codeco-hub") => codeco_hub::program::main(),
         _ => main_after(&[]),
     }

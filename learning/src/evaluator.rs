@@ -76,6 +76,15 @@ pub enum EvaluatorNote {
     InvalidSummary,
 }
 
+/// The way in which a model comes before the gate.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Entrance {
+    /// It must win a trial.
+    Trial,
+    /// An operator has ordered it, so it is active at once. It is rolled back like any other.
+    Order,
+}
+
 /// Events, each with its kind and message.
 type Notes = Vec<(EvaluatorNote, String)>;
 
@@ -123,6 +132,8 @@ pub struct ForecastEvaluator {
     is_proven: bool,
     /// Highest model version accepted or rejected so far.
     highest_tried: u64,
+    /// The entrance of the next model.
+    entrance: Entrance,
     nodes: BTreeMap<MemberId, Node>,
     /// Nodes whose latest summary was invalid.
     distrusted: BTreeSet<MemberId>,
@@ -149,11 +160,19 @@ impl ForecastEvaluator {
             record: TrackRecord::default(),
             is_proven: false,
             highest_tried: 0,
+            entrance: Entrance::Trial,
             nodes: BTreeMap::new(),
             distrusted: BTreeSet::new(),
             since: now,
             reason: reason.into(),
         }
+    }
+
+    /// Announces the model that the next calls of [`Self::observe`] bring. Its version may be below one that was
+    /// tried: a lead and a hub that are apart both go on counting.
+    pub fn expect_model(&mut self, version: u64, entrance: Entrance) {
+        self.highest_tried = version.saturating_sub(1);
+        self.entrance = entrance;
     }
 
     /// Processes the current summaries and the latest model. Returns events for operators, in order.
@@ -184,12 +203,14 @@ impl ForecastEvaluator {
 
     fn handle_model(&mut self, now: WallTime, step: u64, fact: &ModelFact, notes: &mut Notes) {
         // A newer model replaces the one on trial only after that one has had enough rounds.
-        let is_trial_evaluated = self.trial.as_ref().is_none_or(|trial| trial.record.len() >= ROUNDS_MIN);
+        let is_trial_evaluated = self.entrance == Entrance::Order
+            || self.trial.as_ref().is_none_or(|trial| trial.record.len() >= ROUNDS_MIN);
         // Ignore a model that was already tried, has no weights (`artefact`), or must wait for the trial.
         if fact.version <= self.highest_tried || fact.artefact.is_empty() || !is_trial_evaluated {
             return;
         }
         self.highest_tried = fact.version;
+        let entrance = std::mem::replace(&mut self.entrance, Entrance::Trial);
         if fact.step_ms != self.step_ms {
             let (theirs, ours) = (fact.step_ms, self.step_ms);
             let message =
@@ -202,7 +223,12 @@ impl ForecastEvaluator {
                 let version = fact.version;
                 self.trial =
                     Some(TrackedModel { version, model, after: step, record: TrackRecord::default() });
-                if self.active.is_none() {
+                if entrance == Entrance::Order && self.learning == Learning::On {
+                    self.active = self.trial.take();
+                    let reason = format!("model {version} is active: an operator has ordered it");
+                    notes.push((EvaluatorNote::Active, reason.clone()));
+                    self.set_reason(now, reason);
+                } else if self.active.is_none() {
                     self.set_reason(now, format!("model {version} is on trial"));
                 }
             }
@@ -302,7 +328,9 @@ impl ForecastEvaluator {
 
     /// Rolls back an active model that fails, and promotes a trial model that wins.
     fn judge_models(&mut self, now: WallTime, notes: &mut Notes) {
-        if let Some(why) = self.active.as_ref().and_then(|active| active.record.failure()) {
+        // An ordered model has no record yet, and a few rounds are too few to condemn it.
+        let judged = self.active.as_ref().filter(|active| active.record.len() >= ROUNDS_MIN);
+        if let Some(why) = judged.and_then(|active| active.record.failure()) {
             self.roll_back(now, &why, notes);
         }
         let Some(trial) = &self.trial else { return };

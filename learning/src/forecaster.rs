@@ -98,6 +98,17 @@ impl Forecaster {
         &self.values
     }
 
+    /// Returns each part of the weights with its name and its number of columns.
+    #[must_use]
+    pub fn tensors(&self) -> [(&'static str, usize, &[f32]); PARTS.len()] {
+        let names = ["linear", "bias", "hidden", "hiddenBias", "output", "calibration"];
+        let columns = [OUTPUTS, OUTPUTS, HIDDEN, HIDDEN, OUTPUTS, HORIZON];
+        std::array::from_fn(|part| {
+            let start: usize = PARTS[..part].iter().sum();
+            (names[part], columns[part], &self.values[start..start + PARTS[part]])
+        })
+    }
+
     /// Returns a non-negative forecast, in shares of capacity, or `None` if the input has a non-finite value.
     #[must_use]
     pub fn forecast(&self, input: &ForecastInput) -> Option<Forecast> {

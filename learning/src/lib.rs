@@ -22,6 +22,7 @@ pub mod loss;
 pub mod recommend;
 mod record;
 pub mod scaling;
+pub mod shipped;
 pub mod usage;
 
 pub use codeco_protocol::gossip::{HORIZON, WINDOW};

@@ -20,9 +20,18 @@ struct Program {
     daemon: DaemonOptions,
 }
 
+/// The place of the trainer. The standalone agent does not link it, because every agent would pay for its pages.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Trainer {
+    /// It is the program `codeco-trainer` in the same folder.
+    Beside,
+    /// It is a subcommand of this program.
+    Subcommand,
+}
+
 /// Runs the agent with the arguments of this process.
 #[must_use]
-pub fn main() -> ExitCode {
+pub fn main(trainer: Trainer) -> ExitCode {
     let arguments: Vec<OsString> = std::env::args_os().skip(1).collect();
     // Guard and shim take raw arguments, and must start before any thread does.
     match arguments.split_first() {
@@ -38,11 +47,11 @@ pub fn main() -> ExitCode {
     }
     let Program { options, daemon } =
         parse_arguments(std::env::args_os()).unwrap_or_else(|error| error.exit());
-    let result = start(&options, &daemon);
+    let result = start(&options, &daemon, trainer);
     result.map_or_else(|error| fail(&error), |()| ExitCode::SUCCESS)
 }
 
-fn start(options: &AgentOptions, daemon: &DaemonOptions) -> Result<(), String> {
+fn start(options: &AgentOptions, daemon: &DaemonOptions, trainer: Trainer) -> Result<(), String> {
     // `layered` merges the configuration file with flags and environment variables.
     let layered = options.layered().map_err(|e| e.to_string())?;
     let config = layered.resolve().map_err(|e| e.to_string())?;
@@ -52,7 +61,11 @@ fn start(options: &AgentOptions, daemon: &DaemonOptions) -> Result<(), String> {
     }
     let executable = std::env::current_exe().map_err(|e| format!("cannot locate this executable: {e}"))?;
     let helper = |subcommand: &str| vec![executable.clone().into_os_string(), subcommand.into()];
-    let helpers = Helpers { guard: helper("guard"), shim: helper("shim") };
+    let trainer = match trainer {
+        Trainer::Beside => vec![executable.with_file_name("codeco-trainer").into_os_string()],
+        Trainer::Subcommand => helper("trainer"),
+    };
+    let helpers = Helpers { guard: helper("guard"), shim: helper("shim"), trainer };
     // The file's log settings apply where no flag sets them.
     run_daemon(&daemon.or(layered.log.as_deref(), layered.log_format), |stop| async move {
         run(config, helpers, stop).await.map_err(|e| e.to_string())

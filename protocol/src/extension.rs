@@ -94,6 +94,10 @@ pub mod numbers {
         SPARES = 202;
         /// Fact of a lead that scales services: [`crate::scaling::ScalersFact`].
         SCALERS = 210;
+        /// Fact: [`crate::gossip::Federating`].
+        FEDERATING = 220;
+        /// Field of the fact `Model`: [`crate::gossip::SignedCard`].
+        MODEL_CARD = 221;
         /// Fact: [`crate::privacy::PrivacyFact`].
         PRIVACY = 240;
 

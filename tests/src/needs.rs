@@ -16,6 +16,12 @@ use crate::{AGENT_OF_0_1_0, CODECO_OF_0_2_0, outside};
 /// Network namespaces with packet filters, queues and TUN devices.
 pub static NETWORKS: Need = Need::without_preparation(missing);
 
+/// A program that is built with burn.
+pub static TRAINING: Need = Need::without_preparation(|| {
+    (!codeco_hub::learner::CAN_TRAIN)
+        .then(|| "a build with the feature `training`, as `cargo test` makes".to_owned())
+});
+
 /// Network namespaces, and libfaketime to give a process its own wall clock.
 pub static FAKETIME: Need = Need::without_preparation(|| missing().or_else(missing_faketime));
 

@@ -21,6 +21,7 @@ mod election;
 mod energy;
 mod examples;
 mod features;
+mod federation;
 mod gitops;
 mod handover;
 mod homes;
@@ -133,6 +134,7 @@ fn main() -> ExitCode {
             addresses::STORIES,
             relay::STORIES,
             learning::STORIES,
+            federation::STORIES,
             usage::STORIES,
             privacy::STORIES,
             scaling::zero::STORIES,

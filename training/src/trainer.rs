@@ -13,7 +13,8 @@ const NICENESS: i32 = 19;
 /// Reads a job from standard input, and writes its model to standard output or one line to standard error.
 #[must_use]
 pub fn trainer() -> ExitCode {
-    // A refusal leaves the priority as it is, which does no harm.
+    // A refusal of either does no harm: every job ends by itself.
+    let _ = rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL));
     let _ = rustix::process::setpriority_process(None, NICENESS);
     match train() {
         Ok(()) => ExitCode::SUCCESS,

@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use codeco_api::{ApiRole, ApiTokens, AuditEntry, AuditQuery, Bearer};
 use codeco_fabric::cores::shell::ask;
 use codeco_fabric::evidence::Poll;
-use codeco_fabric::peers::{ActorRequest, HomeOrder, InspectRequest, Inspector, SharedState};
+use codeco_fabric::peers::{ActorRequest, HomeOrder, InspectRequest, Inspector, ModelsRequest, SharedState};
 use codeco_fabric::process::Member;
 use codeco_protocol::gossip::{Fact, FactKey};
 use codeco_protocol::ids::{Identity, MemberId, Namespace};
@@ -22,6 +22,8 @@ use super::home_orders::obey;
 use super::parcels::answer_parcel;
 use super::passing::pass_on;
 use super::privacy::Exit;
+use crate::pdlc::federation::answer_summer;
+use crate::pdlc::models::answer_models;
 use crate::pdlc::scaling::{self, Scalers};
 use crate::pdlc::usage::{Learner, receive_profiles};
 use crate::swm::keep_events;
@@ -54,6 +56,10 @@ fn classify(request: &InspectRequest) -> Option<(&'static str, Sender, bool)> {
         R::Channels | R::Runs(..) | R::Usage(..) | R::Profiles { .. } | R::ShareProfiles(_) => return None,
         R::Changes(_) => return None,
         R::Scalers(_) | R::Scaling(_) => return None,
+        R::Federate(_) | R::Models(ModelsRequest::List) => return None,
+        R::Models(ModelsRequest::Export(_)) => ("export model", Person(ApiRole::Operator), false),
+        R::Models(ModelsRequest::Promote(_)) => ("promote model", Person(ApiRole::Operator), true),
+        R::Models(ModelsRequest::RollBack) => ("roll back model", Person(ApiRole::Operator), true),
         // No role gives a right to a parcel: only a member's part in the application does.
         R::Parcel(_) => return None,
         // The hub records the tokens that it makes, and not each question.
@@ -84,7 +90,10 @@ fn classify(request: &InspectRequest) -> Option<(&'static str, Sender, bool)> {
 fn always_needs_person(request: &InspectRequest) -> bool {
     matches!(
         request,
-        InspectRequest::Audit(_) | InspectRequest::Home(_) | InspectRequest::Actor(ActorRequest::Restart(_))
+        InspectRequest::Audit(_)
+            | InspectRequest::Home(_)
+            | InspectRequest::Actor(ActorRequest::Restart(_))
+            | InspectRequest::Models(ModelsRequest::Promote(_) | ModelsRequest::RollBack)
     )
 }
 
@@ -236,6 +245,8 @@ impl<I: Inspector> OrderGate<I> {
             InspectRequest::Choices(request) => answer_choices(&self.member, from, request).await,
             InspectRequest::Parcel(request) => answer_parcel(&self.member, from, request).await,
             InspectRequest::ShareProfiles(batch) => receive_profiles(&self.member, from, &batch),
+            InspectRequest::Federate(call) => answer_summer(&self.member, from.id, &call).await,
+            InspectRequest::Models(request) => answer_models(&self.member, from, request).await,
             InspectRequest::Changes(query) => super::answers::answer_changes(&self.member, &query).await,
             InspectRequest::Site(after) => site_page(&self.member.shared_state, after),
             InspectRequest::PassOn { route, request } => {

@@ -50,6 +50,7 @@ fn topic(request: &InspectRequest) -> Topic {
         | R::Home(_)
         | R::StandingToken { .. }
         | R::KeepEvents(_)
+        | R::Models(_)
         | R::Actor(ActorRequest::Restart(_)) => Topic::Orders,
         // The requests inside these two count by themselves.
         R::ForPerson { .. } | R::PassOn { .. } => Topic::Orders,
@@ -62,6 +63,7 @@ fn topic(request: &InspectRequest) -> Topic {
         R::Scalers(_) => Topic::Scalers,
         R::Scaling(_) => Topic::Scaling,
         R::Doctor => Topic::Health,
+        R::Federate(_) => Topic::Updates,
         R::Usage(..) => Topic::Use,
         R::Profiles { .. } | R::ShareProfiles(_) => Topic::Profiles,
         R::Shadow | R::Rebalance { .. } => Topic::Plans,

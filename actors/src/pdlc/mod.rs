@@ -2,7 +2,9 @@
 //! and the model, and shows both; [`usage`] learns what each service uses, and [`scaling`] follows its load.
 //! The decisions themselves are made in [`codeco_learning`].
 
+pub mod federation;
 mod machine;
+pub mod models;
 mod node;
 pub mod sampler;
 pub mod scaling;
@@ -20,10 +22,12 @@ pub use node::{NodeConfig, node_subtree};
 #[must_use]
 pub fn hub_subtree(
     usage: Option<ChildSpec>,
+    federation: Option<ChildSpec>,
     learner: Option<ChildSpec>,
     history: Option<ChildSpec>,
 ) -> Option<ChildSpec> {
-    let children: Vec<ChildSpec> = usage.into_iter().chain(learner).chain(history).collect();
+    let children: Vec<ChildSpec> =
+        usage.into_iter().chain(federation).chain(learner).chain(history).collect();
     (!children.is_empty())
         .then(|| SupervisorSpec::new("pdlc", Strategy::RestForOne, children).into_child(Policy::default()))
 }

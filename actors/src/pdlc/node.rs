@@ -2,7 +2,7 @@
 //! the lead, it also makes and evaluates forecasts. The forecast peaks go to the lead as advice, which
 //! expires.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use codeco_fabric::cores::shell::CoreMessage;
 use codeco_fabric::evidence::NewEvent;
 use codeco_fabric::process::{Cadence, Member, Routine, routine_child};
 use codeco_fabric::supervision::{ChildSpec, Policy, subtree};
-use codeco_learning::evaluator::{EvaluatorNote, ForecastEvaluator, Learning, NodeLoadSummary};
+use codeco_learning::evaluator::{Entrance, EvaluatorNote, ForecastEvaluator, Learning, NodeLoadSummary};
 use codeco_learning::history::{FINE_PER_STEP, History, LoadSample, SlotWrite, thousandths};
 use codeco_learning::usage::Pace;
 use codeco_placement::election::elector::ElectorInput;
@@ -22,9 +22,11 @@ use codeco_protocol::gossip::{Fact, FactKey, LoadFact, ModelFact};
 use codeco_protocol::ids::{ClusterName, MemberId};
 use codeco_protocol::units::{Micros, WallTime};
 
+use super::federation::{self, FederationConfig};
+use super::models::{Shelf, Version};
 use super::sampler::Sampler;
 use super::scaling::{self, ScaledNode, ScalingConfig};
-use super::store::{HistoryFile, load_model, save_model};
+use super::store::HistoryFile;
 use super::{MeasuredNode, usage};
 use crate::acm::home::HomeRef;
 use crate::swm::{ElectorRef, ElectorStatus, Swm};
@@ -55,6 +57,8 @@ pub struct NodeConfig {
     pub load_replay: Option<PathBuf>,
     /// The surroundings of its scalers.
     pub scaling: ScalingConfig,
+    /// The settings of federated learning, if the node takes part in it while it leads.
+    pub federation: Option<FederationConfig>,
 }
 
 /// Returns the subtree `pdlc` of a node: `load` measures the machine, `forecasts` advises while this node is the
@@ -72,10 +76,13 @@ pub fn node_subtree(
     let usage = usage::node_subtree(config.learning, pace, member, swm, home, node);
     // Without learning, `forecasts` only publishes that it is off.
     let load = (config.learning != Learning::Off).then(|| load_child(config.clone(), Arc::clone(member)));
+    let federation =
+        config.federation.as_ref().map(|it| federation::node_subtree(it, config.load_step_ms, member));
     subtree(
         "pdlc",
         load.into_iter()
             .chain([forecasts_child(config.clone(), Arc::clone(member), swm), usage, scaling])
+            .chain(federation)
             .collect(),
     )
 }
@@ -162,44 +169,16 @@ fn load_child(config: NodeConfig, member: Arc<Member>) -> ChildSpec {
     routine_child("load", Policy::default(), Cadence::Every(period), make)
 }
 
-/// The newest model known to this node, either published by a hub or loaded from disk.
-struct ModelStore {
-    path: PathBuf,
-    newest: Option<ModelFact>,
-}
-
-impl ModelStore {
-    fn open(path: &Path) -> Self {
-        let best = load_model(path).unwrap_or_else(|why| {
-            tracing::warn!(%why, "the model kept on disk is not used");
-            None
-        });
-        Self { path: path.to_owned(), newest: best }
-    }
-
-    /// Returns the newest model; only hubs publish models. A corrupt model is returned, so that the evaluator
-    /// reports it, but is not stored.
-    fn refresh(&mut self, member: &Member) -> Option<ModelFact> {
-        let stored_version = self.newest.as_ref().map_or(0, |fact| fact.version);
-        let newer = member.shared_state.with_views(|views| {
-            let hubs = views.iter().filter(|view| view.identity.is_hub());
-            let newest = hubs.filter_map(|view| view.model()).max_by_key(|model| model.version);
-            newest.filter(|model| model.version > stored_version).cloned()
-        });
-        let Some(newer) = newer else { return self.newest.clone() };
-        if codeco_learning::forecaster::Forecaster::decode(&newer).is_ok() {
-            if let Err(error) = save_model(&self.path, &newer) {
-                tracing::warn!(%error, "the model is not saved to disk");
-            }
-            self.newest = Some(newer.clone());
-        }
-        Some(newer)
-    }
+/// Returns the interval between two looks at the nodes' load summaries.
+pub(super) fn poll_period(step_ms: u32) -> Duration {
+    (Duration::from_millis(step_ms.into()) / 4).clamp(POLL_MIN, POLL_MAX)
 }
 
 fn forecasts_child(config: NodeConfig, member: Arc<Member>, swm: &Swm) -> ChildSpec {
-    let step = Duration::from_millis(config.load_step_ms.into());
-    let period = (step / 4).clamp(POLL_MIN, POLL_MAX);
+    let period = poll_period(config.load_step_ms);
+    if config.learning != Learning::Off {
+        Shelf::of(&member).open(&member, config.load_step_ms);
+    }
     let elector = swm.elector.clone();
     let elector_status = swm.watcher.elector_status();
     routine_child("forecasts", Policy::default(), Cadence::Every(period), move || Forecasts {
@@ -209,7 +188,9 @@ fn forecasts_child(config: NodeConfig, member: Arc<Member>, swm: &Swm) -> ChildS
             config.load_step_ms,
             wall_now(),
         ),
-        store: (config.learning != Learning::Off).then(|| ModelStore::open(&member.state.join("model"))),
+        shelf: Shelf::of(&member),
+        model: None,
+        refused_version: 0,
         validity_us: (Micros::from(period).0 * ADVICE_POLLS).max(ADVICE_MIN.0),
         told_booted: None,
         member: Arc::clone(&member),
@@ -224,14 +205,27 @@ struct Forecasts {
     elector: ElectorRef,
     elector_status: Arc<ElectorStatus>,
     evaluator: ForecastEvaluator,
-    /// `None` if learning is off.
-    store: Option<ModelStore>,
+    shelf: Arc<Shelf>,
+    /// The model that the evaluator has been told of.
+    model: Option<Arc<Version>>,
+    /// The last version of a hub whose refusal has raised an event.
+    refused_version: u64,
     validity_us: u64,
     /// The wall-clock time of boot, as the elector was last told it.
     told_booted: Option<WallTime>,
 }
 
 impl Forecasts {
+    /// Tells the evaluator of a new model on the shelf.
+    fn follow_shelf(&mut self) {
+        let Some(current) = self.shelf.current() else { return };
+        if self.model.as_ref().is_none_or(|known| !Arc::ptr_eq(known, &current)) {
+            let entrance = if current.card.restores.is_some() { Entrance::Order } else { Entrance::Trial };
+            self.evaluator.expect_model(current.card.version, entrance);
+            self.model = Some(current);
+        }
+    }
+
     /// Tells the elector of a node that does not lead that the clock was set, so that it is right at an election.
     /// Other readings would only wake it.
     fn tell_clock_if_set(&mut self) {
@@ -247,9 +241,21 @@ impl Forecasts {
 #[async_trait]
 impl Routine for Forecasts {
     async fn run(&mut self) -> Result<(), String> {
-        let model = self.store.as_mut().and_then(|store| store.refresh(&self.member));
+        // Blocking is acceptable: a new model is rare, and its files are small.
+        let taken = self.shelf.take_from_hubs(&self.member);
         if self.elector_status.leading_term().is_some() {
-            let advice = advise(&mut self.evaluator, model.as_ref(), &self.member, self.validity_us);
+            if let Err((version, why)) = taken
+                && std::mem::replace(&mut self.refused_version, version) != version
+            {
+                record_event(
+                    &self.member,
+                    EvaluatorNote::Refused,
+                    format!("model {version} is refused: {why}"),
+                );
+            }
+            self.follow_shelf();
+            let model = self.model.as_ref().map(|model| &model.fact);
+            let advice = advise(&mut self.evaluator, model, &self.member, self.validity_us);
             // A restarting elector decides without advice until the next poll.
             let _ = self.elector.try_send(CoreMessage::Input(ElectorInput::Advice(advice)));
             let _ = self.elector.try_send(CoreMessage::Input(ElectorInput::Clock(wall_now())));
@@ -292,7 +298,7 @@ fn advise(
 
 /// Collects the load summaries that the nodes of this cluster have published, including this node's. Each
 /// comes with the node's id and name.
-fn summaries(member: &Member) -> Vec<(MemberId, String, LoadFact)> {
+pub(super) fn summaries(member: &Member) -> Vec<(MemberId, String, LoadFact)> {
     let shared_state = &member.shared_state;
     let mut loads: Vec<_> = shared_state.with_views(|views| {
         let in_cluster = views.iter().filter(|view| view.identity.cluster() == shared_state.own.cluster());

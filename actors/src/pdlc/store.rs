@@ -61,6 +61,13 @@ impl HistoryFile {
     }
 }
 
+/// Reads a file up to `limit` bytes. A longer one is cut, and so fails to decode.
+pub(super) fn read_at_most(path: &Path, limit: usize) -> std::io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    File::open(path)?.take(limit as u64).read_to_end(&mut bytes)?;
+    Ok(bytes)
+}
+
 /// Saves a model for use while no hub is reachable.
 ///
 /// # Errors

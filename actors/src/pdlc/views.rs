@@ -5,23 +5,35 @@
 
 use codeco_fabric::peers::SharedState;
 use codeco_protocol::api::{LossView, ModelState, ModelView};
-use codeco_protocol::gossip::{FULL_LOAD, Fact, FactKey, GateFact, GateState, LearnerFact, LossPpm};
-use codeco_protocol::units::BootTime;
+use codeco_protocol::gossip::{
+    FULL_LOAD, Fact, FactKey, Federating, GateFact, GateState, LearnerFact, LossPpm,
+};
+use codeco_protocol::ids::ClusterName;
+use codeco_protocol::units::{BootTime, WallTime};
 
 /// Name of the learner.
 const MODEL: &str = "load-forecast";
+/// Name of the learners that federate. A hub may have a row of each kind.
+const FEDERATED_MODEL: &str = "federated-forecast";
 
 /// Returns the gates sorted by cluster, then the learners sorted by name. `name` is this member's name.
 #[must_use]
 pub fn model_views(shared_state: &SharedState, name: &str, now: BootTime) -> Vec<ModelView> {
     let (mut gates, mut learners) = (Vec::new(), Vec::new());
     // This member's own facts are not among the views; their age is zero.
-    for fact in [FactKey::Gate, FactKey::Learner].iter().filter_map(|key| shared_state.own_fact(key)) {
+    for fact in [FactKey::Gate, FactKey::Learner, FactKey::Federation]
+        .iter()
+        .filter_map(|key| shared_state.own_fact(key))
+    {
         match fact {
             Fact::Gate(gate) if shared_state.own.cluster() == Some(&gate.cluster) => {
                 gates.push(gate_view(&gate, 0));
             }
             Fact::Learner(learner) => learners.push(learner_view(&learner, name, 0)),
+            Fact::Extensions(content) => {
+                let own = content.get().ok().flatten();
+                learners.extend(own.map(|own| federation_view(&own, shared_state.own.cluster(), name, 0)));
+            }
             _ => {}
         }
     }
@@ -41,6 +53,9 @@ pub fn model_views(shared_state: &SharedState, name: &str, now: BootTime) -> Vec
                 let hub = view.member().map_or("hub", |member| member.name.as_str());
                 learners.push(learner_view(learner, hub, age_ms));
             }
+            if let Some((fact, member)) = view.federating().zip(view.member()) {
+                learners.push(federation_view(&fact, view.identity.cluster(), &member.name, age_ms));
+            }
         }
     });
     // If two members report the same cluster's gate, keep the newer report: the older is from a former lead.
@@ -52,7 +67,7 @@ pub fn model_views(shared_state: &SharedState, name: &str, now: BootTime) -> Vec
 }
 
 /// Converts named forecast errors from millionths to fractions.
-fn losses(losses: &[LossPpm]) -> Vec<LossView> {
+pub(super) fn losses(losses: &[LossPpm]) -> Vec<LossView> {
     losses.iter().map(|(name, ppm)| LossView { name: name.clone(), loss: f64::from(*ppm) / 1e6 }).collect()
 }
 
@@ -98,6 +113,26 @@ fn learner_view(learner: &LearnerFact, name: &str, age_ms: u64) -> ModelView {
         nodes: has_published.then_some(learner.nodes),
         step_ms: Some(learner.step_ms),
         losses: losses(&learner.losses),
+        age_ms,
+    }
+}
+
+fn federation_view(fact: &Federating, cluster: Option<&ClusterName>, name: &str, age_ms: u64) -> ModelView {
+    ModelView {
+        place: cluster.map_or_else(|| name.to_owned(), |cluster| format!("{cluster}/{name}")),
+        cluster: None,
+        model: FEDERATED_MODEL.into(),
+        version: 0,
+        trial: None,
+        state: ModelState::Learner,
+        since: WallTime(0),
+        reason: fact.activity.clone(),
+        rounds: cluster.map(|_| fact.rounds),
+        coverage: None,
+        windows: None,
+        nodes: None,
+        step_ms: Some(fact.step_ms),
+        losses: Vec::new(),
         age_ms,
     }
 }

@@ -11,13 +11,13 @@ use codeco_api::{
     ActorTreeQuery, ActorTreeView, ApiTokenRequest, AuditEntry, AuditQuery, BrakeView, ClassesChanged,
     ClassesRequest, DevicePoll, DeviceProgress, DevicePrompt, ElectorateRequest, FaultRequest, ForgetRequest,
     ForgetResponse, LogFraming, LogTail, LostView, MaintenanceRequest, MaintenanceView, MeasureRequest,
-    NewApiToken, PanicRequest, RebalanceQuery, RebalanceView, RestartActorRequest, RestartRequest,
-    RevokeRequest, Route, RulesRequest, RulesView, RunRequest, SignInView, TailQuery, TailReader,
-    TokenRequest, VersionView, routes,
+    ModelVersionQuery, ModelsQuery, NewApiToken, PanicRequest, RebalanceQuery, RebalanceView,
+    RestartActorRequest, RestartRequest, RevokeRequest, Route, RulesRequest, RulesView, RunRequest,
+    SignInView, TailQuery, TailReader, TokenRequest, VersionView, routes,
 };
 use codeco_protocol::api::{
-    BandwidthView, CaView, ClassDocument, DoctorView, Documents, ExecStep, ExecView, List, PlanView,
-    ReplicaView, RevisionView, RevokedView, ValuesView,
+    BandwidthView, CaView, ClassDocument, DoctorView, Documents, ExecStep, ExecView, List, ModelExport,
+    ModelVersionView, PlanView, ReplicaView, RevisionView, RevokedView, ValuesView,
 };
 use codeco_protocol::ids::{AppName, ClusterName, Namespace, NodeName};
 use serde::Serialize;
@@ -223,6 +223,22 @@ impl Client {
     ) -> Result<RebalanceView, Failure> {
         let route = if apply { routes::REBALANCE } else { routes::PLAN_REBALANCE };
         self.ask_with(&route, &[cluster], &RebalanceQuery { moves: Some(moves) })
+    }
+
+    pub(crate) fn model_versions(&self, query: &ModelsQuery) -> Result<List<ModelVersionView>, Failure> {
+        self.ask_with(&routes::LIST_MODEL_VERSIONS, &[], query)
+    }
+
+    pub(crate) fn export_model(&self, query: &ModelVersionQuery) -> Result<ModelExport, Failure> {
+        self.ask_with(&routes::EXPORT_MODEL, &[], query)
+    }
+
+    pub(crate) fn promote_model(&self, query: &ModelVersionQuery) -> Result<ModelVersionView, Failure> {
+        self.ask_with(&routes::PROMOTE_MODEL, &[], query)
+    }
+
+    pub(crate) fn roll_back_model(&self, query: &ModelsQuery) -> Result<ModelVersionView, Failure> {
+        self.ask_with(&routes::ROLL_BACK_MODEL, &[], query)
     }
 
     pub(crate) fn create_token(&self, request: &TokenRequest) -> Result<NewToken, Failure> {

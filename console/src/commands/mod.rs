@@ -28,6 +28,7 @@ mod login;
 mod logs;
 mod manifests;
 mod measure;
+mod models;
 mod node;
 mod plan;
 mod privacy;
@@ -118,6 +119,9 @@ pub(crate) enum Command {
     Graph(graph::GraphArgs),
     /// Recommend requests for services, from a week of their measured use.
     Recommend(recommend::RecommendArgs),
+    /// Show, promote, roll back and export the versions of the load model.
+    #[command(subcommand)]
+    Models(models::ModelsCommand),
     /// Remove nodes from the fleet.
     #[command(subcommand)]
     Node(node::NodeCommand),
@@ -218,6 +222,7 @@ impl Command {
             Self::Version(args) => args.run(session),
             Self::Context(command) => command.run(session),
             Self::Cluster(command) => command.run(session),
+            Self::Models(command) => command.run(session),
             Self::Brake(command) => command.run(session),
             Self::Rebalance(args) => args.run(session),
             Self::Report(command) => command.run(session),

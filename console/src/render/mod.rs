@@ -16,6 +16,7 @@ mod fields;
 mod footprints;
 pub(crate) mod graph;
 mod links;
+pub(crate) mod model_versions;
 mod models;
 pub(crate) mod nodes;
 pub(crate) mod numbers;

@@ -47,7 +47,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ),
     (
         "Maintain nodes and clusters",
-        &["cordon", "uncordon", "drain", "rebalance", "node", "cluster", "brake", "electorate"],
+        &["cordon", "uncordon", "drain", "rebalance", "node", "cluster", "brake", "electorate", "models"],
     ),
     (
         "Control access",

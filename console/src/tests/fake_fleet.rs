@@ -11,9 +11,9 @@ use codeco_placement::ledger::Maintenance;
 use codeco_protocol::api::{
     ActorView, AppView, BandwidthView, CaView, CertState, CertView, ClassDocument, ClusterView, CodecoApp,
     DecisionLevel, DecisionView, DoctorView, ErrorBody, EventView, ExecStep, ExecView, LinkView, List,
-    LogMark, ModelView, NodeUsageView, NodeView, PlanView, RecommendationView, ReplicaUsageView, ReplicaView,
-    RevisionView, RevokedView, ServiceUsageView, ShadowView, SilentSite, SourceView, TrafficView, ValuesView,
-    Verdict,
+    LogMark, ModelExport, ModelVersionView, ModelView, NodeUsageView, NodeView, PlanView, RecommendationView,
+    ReplicaUsageView, ReplicaView, RevisionView, RevokedView, ServiceUsageView, ShadowView, SilentSite,
+    SourceView, TrafficView, ValuesView, Verdict,
 };
 use codeco_protocol::ids::{AppName, ClusterName, MemberId, Namespace, NodeName, Role, ServiceName};
 use codeco_protocol::objects::GivenObject;
@@ -471,6 +471,22 @@ impl Fleet for FakeFleet {
 
     async fn models(&self, _: Filter) -> Result<List<ModelView>, ApiError> {
         Ok(List::new("Model", models()))
+    }
+
+    async fn model_versions(&self, _: Option<ClusterName>) -> Result<Vec<ModelVersionView>, ApiError> {
+        Ok(super::models::versions())
+    }
+
+    async fn export_model(&self, _: Option<ClusterName>, _: Option<u64>) -> Result<ModelExport, ApiError> {
+        Ok(super::models::export())
+    }
+
+    async fn restore_model(
+        &self,
+        _: Option<ClusterName>,
+        version: Option<u64>,
+    ) -> Result<ModelVersionView, ApiError> {
+        Ok(super::models::restored(version))
     }
 
     async fn shadows(&self, _: Filter) -> Result<List<ShadowView>, ApiError> {

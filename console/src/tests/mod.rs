@@ -16,6 +16,7 @@ pub(crate) mod fleet;
 mod graph;
 mod hostile;
 mod inputs;
+mod models;
 mod openapi;
 mod queries;
 mod receivers;

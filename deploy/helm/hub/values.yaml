@@ -61,6 +61,10 @@ persistence:
 # restarts the hub, which then applies them. One that is removed here stays until `codeco delete sourceclass`.
 sourceClasses: {}
 
+# Whether the hub sums the masked updates of the sites that federate (docs/federation.md).
+federation:
+  enabled: false
+
 # Further settings of the hub, by the names that `codeco hub --help` lists, such as CODECO_TRUST_DOMAIN: fleet.example.
 settings: {}
 

@@ -49,6 +49,11 @@ placeholders: true
 # ends it. The fleet's rules can make the cluster private too, and cannot open it.
 privacy: ""
 
+# Whether the lead trains the load model together with other sites, and in which group (docs/federation.md).
+federation:
+  enabled: false
+  group: fleet
+
 # Further settings of the agents, by the names that `codeco agent --help` lists, such as CODECO_CLUSTER_LABELS: tier=edge.
 # The chart has its own defaults for CODECO_LEASE_MS, CODECO_FAILOVER_MS and CODECO_RESTART_GRACE_MS (docs/install.md).
 settings: {}

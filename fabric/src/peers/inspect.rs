@@ -187,6 +187,24 @@ pub enum InspectRequest {
     Scalers(ScalersQuery),
     /// A request of a scaler within its cluster. Only members of protocol 7 can read it.
     Scaling(codeco_protocol::scaling::ScalingRequest),
+    /// A summer's call in a federated round, and the site's answer, both as `codeco-federation` encodes them. Only
+    /// members of protocol 7 can read it.
+    Federate(Opaque),
+    /// Looks at a lead's versions of the load model, or restores one. Only members of protocol 7 can read it.
+    Models(ModelsRequest),
+}
+
+/// A request about the versions of the load model. Each is answered in JSON.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+pub enum ModelsRequest {
+    /// Lists them, the current one first.
+    List,
+    /// Returns this version, or the current one, with its weights.
+    Export(Option<u64>),
+    /// An operator's order to make the weights of this version active.
+    Promote(u64),
+    /// The same for the parent of the current version.
+    RollBack,
 }
 
 /// A selection of a lead's scalers.
@@ -295,7 +313,7 @@ impl InspectRequest {
             R::Home(_) | R::Runs(..) | R::Usage(..) | R::Profiles { .. } | R::ShareProfiles(_) => {
                 PROTOCOL_EXTENSIONS
             }
-            R::Scalers(_) | R::Scaling(_) => PROTOCOL_LEARNING,
+            R::Scalers(_) | R::Scaling(_) | R::Federate(_) | R::Models(_) => PROTOCOL_LEARNING,
             _ => PROTOCOL_CONSOLE,
         }
     }

@@ -29,7 +29,7 @@ mod touched;
 pub use components::Components;
 pub use inspect::{
     ActorRequest, ChoicesRequest, HomeOrder, InspectError, InspectReply, InspectRequest, Inspector,
-    ParcelRequest, PlacedCopy, ScalersQuery, StandingAnswer, inspect,
+    ModelsRequest, ParcelRequest, PlacedCopy, ScalersQuery, StandingAnswer, inspect,
 };
 pub use links::{LinksConfig, LinksMessage, LinksObserver, links_child};
 pub use routes::RouteKind;

@@ -160,6 +160,12 @@ catalog! {
         "1 while a scaled service cannot follow its load; the reason is that of the condition `ScalingActive`.";
     SCALER_CHANGES: Counter "scaler_changes" ["app_namespace", "app", "app_service", "direction"], "leads",
         "Changes of the number of replicas under this lead: `up`, `down`, or `wake` for a channel.";
+    FEDERATION_ROUNDS: Counter "federation_rounds" ["result"], "hubs and leads that sum",
+        "Federated rounds that the member has begun, by their end: summed, too_few_sites, dropped_out, implausible or voted_down.";
+    FEDERATION_TRAININGS: Counter "federation_trainings" ["result"], "leads that federate",
+        "Runs of the trainer's process: done or failed.";
+    FEDERATION_BYTES: Counter "federation_bytes" ["direction"], "members that federate",
+        "Bytes of the calls and answers of federated rounds, sent or received.";
     USAGE_PROFILES: Gauge "usage_profiles" ["history"], "members that learn",
         "Services whose use the member knows: for less than a day (short), less than a week (partial), or a week (whole).";
     USAGE_PEAK_CPU_CORES: Gauge "usage_peak_cpu_cores" ["app_namespace", "app", "app_service"], "leads",

@@ -11,6 +11,7 @@ mod floods;
 mod guard;
 mod identity;
 mod input;
+mod learners;
 mod membership;
 mod mutate;
 mod network;
@@ -71,6 +72,7 @@ targets! {
     wire_control in crate::wire, 50_000 extremes;
     wire_inspection in crate::wire, 50_000 extremes;
     wire_learning in crate::wire, 100_000;
+    federation in crate::learners, 1_000;
     usage_profiles in crate::usage, 20_000;
     wire_channels in crate::network, 100_000;
     load_history in crate::scaling, 4_000;

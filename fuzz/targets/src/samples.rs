@@ -388,6 +388,8 @@ pub(crate) fn inspect_requests() -> Vec<InspectRequest> {
         InspectRequest::Usage(Some(namespace("default")), None),
         InspectRequest::Profiles { namespace: None, app: Some(app_name("shop")), after: Some(usage::key()) },
         InspectRequest::ShareProfiles(vec![1, 2, 3].into()),
+        InspectRequest::Federate(vec![1, 2, 3].into()),
+        InspectRequest::Models(codeco_fabric::peers::ModelsRequest::Promote(3)),
         InspectRequest::Site(Some(OTHER)),
         InspectRequest::Scalers(codeco_fabric::peers::ScalersQuery {
             namespace: Some(namespace("default")),

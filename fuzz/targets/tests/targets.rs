@@ -97,6 +97,7 @@ tests! {
     arbitrary_control_messages_are_read_or_refused: "wire_control";
     arbitrary_inspections_are_read_or_refused: "wire_inspection";
     arbitrary_models_are_read_or_refused: "wire_learning";
+    arbitrary_answers_end_their_round: "federation";
     arbitrary_profiles_are_joined_or_refused: "usage_profiles";
     arbitrary_messages_of_channels_are_read_or_refused: "wire_channels";
     arbitrary_histories_of_loads_are_replayed_or_refused: "load_history";

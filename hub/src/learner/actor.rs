@@ -2,17 +2,16 @@
 //! models that it trains. The learner works in *slices*: a few training steps per tick.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use codeco_actors::pdlc::store::{load_model, save_model};
+use codeco_actors::pdlc::models::{Lineage, Shelf};
 use codeco_fabric::clock::wall_now;
 use codeco_fabric::evidence::NewEvent;
 use codeco_fabric::mailbox::{MessageKind, Tracked};
 use codeco_fabric::process::Member;
 use codeco_fabric::supervision::{ChildRef, ChildSpec, OwnedTask, Policy};
-use codeco_protocol::api::EventType;
+use codeco_protocol::api::{EventType, ModelOrigin};
 use codeco_protocol::gossip::{Fact, FactKey, LoadFact, ModelFact};
 use codeco_protocol::ids::MemberId;
 use parking_lot::Mutex;
@@ -46,9 +45,8 @@ impl MessageKind for LearnerMessage {
 struct LearnerActor {
     config: LearnerConfig,
     member: Arc<Member>,
-    model_path: PathBuf,
-    /// The time of the next poll, and the highest model version at the last.
-    polled: Mutex<(Instant, u64)>,
+    /// The time of the next poll.
+    next_poll: Mutex<Instant>,
 }
 
 impl Actor for LearnerActor {
@@ -62,16 +60,8 @@ impl Actor for LearnerActor {
         myself: ActorRef<Self::Msg>,
         own_ref: Self::Arguments,
     ) -> Result<Self::State, ActorProcessingErr> {
-        let saved = load_model(&self.model_path).unwrap_or_else(|error| {
-            // Models are only advisory, so continue: a new one will be trained.
-            tracing::warn!(%error, "ignoring the saved model");
-            None
-        });
-        if let Some(fact) = &saved {
-            self.publish_model(fact.clone());
-        }
         let timer = OwnedTask::spawn(myself.get_cell(), "timer", tick(own_ref, self.config.step_ms));
-        Ok((Some(Box::new(Learner::new(self.config.clone(), saved))), timer))
+        Ok((Some(Box::new(Learner::new(self.config.clone(), None))), timer))
     }
 
     async fn handle(
@@ -89,16 +79,19 @@ impl Actor for LearnerActor {
         for (node, summaries) in (0..).map(MemberId).zip(&past) {
             summaries.iter().for_each(|summary| learner.dataset().add_summary(node, summary));
         }
-        let highest_version = self.feed_if_due(&mut learner);
+        self.feed_if_due(&mut learner);
+        let member = Arc::clone(&self.member);
         // Training is CPU-bound, so run it on a blocking thread.
-        let (learner, new_model) = tokio::task::spawn_blocking(move || {
-            let new_model = learner.work(wall_now(), highest_version);
-            (learner, new_model)
+        let learner = tokio::task::spawn_blocking(move || {
+            follow_shelf(&member, &mut learner);
+            // The shelf gives the model its version.
+            if let Some(fact) = learner.work(wall_now(), 0) {
+                publish(&member, &learner, fact);
+                follow_shelf(&member, &mut learner);
+            }
+            learner
         })
         .await?;
-        if let Some(fact) = new_model {
-            self.publish_and_save(fact).await;
-        }
         self.member.shared_state.publish_fact(&FactKey::Learner, Fact::Learner(Box::new(learner.status())));
         *state = Some(learner);
         Ok(())
@@ -106,84 +99,77 @@ impl Actor for LearnerActor {
 }
 
 impl LearnerActor {
-    /// Gives the learner the nodes' summaries, if a poll is due. Returns the highest model version known.
-    fn feed_if_due(&self, learner: &mut Learner) -> u64 {
-        let mut polled = self.polled.lock();
-        if Instant::now() >= polled.0 {
-            let (summaries, highest_version) = self.poll_fleet();
-            learner.dataset().retain_nodes(|node| summaries.contains_key(&node));
-            for (node, fact) in &summaries {
-                learner.dataset().add_summary(*node, fact);
-            }
-            let members = self.member.shared_state.links().len();
-            let pause = POLL_PAUSE_PER_NODE * u32::try_from(members).unwrap_or(u32::MAX);
-            // Half, because the next tick may come a whole period after this time.
-            let pause_max = Duration::from_millis((self.config.step_ms / POLLS_PER_STEP / 2).into());
-            *polled = (Instant::now() + pause.min(pause_max), highest_version);
+    /// Gives the learner the nodes' summaries, if a poll is due.
+    fn feed_if_due(&self, learner: &mut Learner) {
+        let mut next_poll = self.next_poll.lock();
+        if Instant::now() < *next_poll {
+            return;
         }
-        polled.1
-    }
-
-    /// Returns the load summary that each node has published, and the highest model version known in the
-    /// fleet.
-    fn poll_fleet(&self) -> (BTreeMap<MemberId, LoadFact>, u64) {
-        self.member.shared_state.with_views(|views| {
+        let summaries: BTreeMap<MemberId, LoadFact> = self.member.shared_state.with_views(|views| {
             let nodes = views.iter().filter(|view| view.identity.cluster().is_some());
-            let summaries = nodes.filter_map(|view| Some((view.identity.id, view.load()?.clone()))).collect();
-            // Each lead publishes a *gate*: the model version that it uses, and the one that it has on trial.
-            let gates = views.iter().filter_map(|view| view.gate());
-            let at_leads = gates.map(|gate| gate.version.max(gate.trial.unwrap_or(0)));
-            let published = views.iter().filter_map(|view| view.model()).map(|model| model.version);
-            (summaries, at_leads.chain(published).max().unwrap_or(0))
-        })
-    }
-
-    fn publish_model(&self, fact: ModelFact) {
-        self.member.shared_state.publish_fact(&FactKey::Model, Fact::Model(Box::new(fact)));
-    }
-
-    async fn publish_and_save(&self, fact: ModelFact) {
-        self.publish_model(fact.clone());
-        // A loss is a forecast's error, in millionths. The first is the model's; the others are those of the
-        // baselines, simple forecasts such as the mean.
-        let losses_from = |skip| fact.losses.iter().skip(skip).map(|(_, loss)| f64::from(*loss) / 1e6);
-        let (model_loss, baseline_loss) =
-            (losses_from(0).next().unwrap_or(0.0), losses_from(1).fold(f64::INFINITY, f64::min));
-        self.member.events.record(NewEvent {
-            kind: EventType::Normal,
-            reason: "ModelPublished",
-            object_kind: "Model",
-            object: format!("load-forecast/{}", fact.version),
-            message: format!(
-                "trained on {} windows of {} nodes; loss {model_loss:.4} against {baseline_loss:.4} of the best baseline on windows \
-                 it was not trained on",
-                fact.windows, fact.nodes
-            ),
+            nodes.filter_map(|view| Some((view.identity.id, view.load()?.clone()))).collect()
         });
-        let path = self.model_path.clone();
-        let saved = tokio::task::spawn_blocking(move || save_model(&path, &fact)).await;
-        if let Ok(Err(error)) = saved {
-            tracing::warn!(%error, "could not save the model");
+        learner.dataset().retain_nodes(|node| summaries.contains_key(&node));
+        for (node, fact) in &summaries {
+            learner.dataset().add_summary(*node, fact);
         }
+        let members = self.member.shared_state.links().len();
+        let pause = POLL_PAUSE_PER_NODE * u32::try_from(members).unwrap_or(u32::MAX);
+        // Half, because the next tick may come a whole period after this time.
+        let pause_max = Duration::from_millis((self.config.step_ms / POLLS_PER_STEP / 2).into());
+        *next_poll = Instant::now() + pause.min(pause_max);
     }
 }
 
-/// Returns the learner as a supervised child. It saves its latest model at `model_path`.
+/// Tells the learner of the current model, which may be an operator's choice. Older leads lack the shipped one, so
+/// the first trained model need not beat that.
+fn follow_shelf(member: &Member, learner: &mut Learner) {
+    let shelf = Shelf::of(member);
+    shelf.renew_signature(member);
+    if let Some(current) = shelf.current().filter(|current| !current.is_shipped()) {
+        learner.set_published(&current.fact);
+    }
+}
+
+fn publish(member: &Member, learner: &Learner, fact: ModelFact) {
+    let lineage = Lineage { origin: ModelOrigin::Hub, federation: None, data: learner.data_of_last_run() };
+    let added = Shelf::of(member).add(member, fact, lineage);
+    let Ok(Some(version)) = added.inspect_err(|error| tracing::warn!(%error, "the model is not published"))
+    else {
+        return;
+    };
+    // The first loss is the model's, and the others are those of the baselines.
+    let card = &version.card;
+    let model_loss = card.losses.first().map_or(0.0, |it| it.loss);
+    let baseline_loss = card.losses.iter().skip(1).map(|it| it.loss).fold(f64::INFINITY, f64::min);
+    member.events.record(NewEvent {
+        kind: EventType::Normal,
+        reason: "ModelPublished",
+        object_kind: "Model",
+        object: format!("load-forecast/{}", card.version),
+        message: format!(
+            "trained on {} windows of {} nodes; loss {model_loss:.4} against {baseline_loss:.4} of the best baseline on windows \
+             it was not trained on",
+            card.windows, card.nodes
+        ),
+    });
+}
+
+/// Opens the hub's shelf of models, and returns the learner as a supervised child.
 #[must_use]
 pub fn learner_child(
     config: LearnerConfig,
     member: &Arc<Member>,
-    model_path: PathBuf,
     policy: Policy,
 ) -> (ChildSpec, ChildRef<LearnerMessage>) {
+    Shelf::of(member).open(member, config.step_ms);
     let member = Arc::clone(member);
     // The mailbox holds at most 4 messages.
     let (spec, child) = ChildSpec::tracked_with_ref("learner", policy, 4, move |own_ref| {
         let actor = LearnerActor {
             config: config.clone(),
             member: Arc::clone(&member),
-            model_path: model_path.clone(),
-            polled: Mutex::new((Instant::now(), 0)),
+            next_poll: Mutex::new(Instant::now()),
         };
         (actor, own_ref)
     });

@@ -44,6 +44,7 @@ pub struct Learner {
     published: Option<ModelFact>,
     /// Total number of examples ever added when the last training began.
     added_at_last_run: u64,
+    data_of_last_run: Option<(WallTime, WallTime)>,
     runs: u64,
     // A description of the learner's current work, for its status.
     activity: String,
@@ -65,12 +66,34 @@ impl Learner {
     pub fn new(config: LearnerConfig, published: Option<ModelFact>) -> Self {
         let dataset = Dataset::new(config.step_ms);
         let activity = String::from("waits for the first summaries");
-        Self { config, dataset, current_run: None, published, added_at_last_run: 0, runs: 0, activity }
+        Self {
+            config,
+            dataset,
+            current_run: None,
+            published,
+            added_at_last_run: 0,
+            data_of_last_run: None,
+            runs: 0,
+            activity,
+        }
     }
 
     /// Returns the examples collected from the nodes.
     pub fn dataset(&mut self) -> &mut Dataset {
         &mut self.dataset
+    }
+
+    /// Tells the learner of the model that the hub publishes now, which the next must beat.
+    pub fn set_published(&mut self, fact: &ModelFact) {
+        if self.published.as_ref() != Some(fact) {
+            self.published = Some(fact.clone());
+        }
+    }
+
+    /// Returns the times of the first and the last load on which the last training began.
+    #[must_use]
+    pub fn data_of_last_run(&self) -> Option<(WallTime, WallTime)> {
+        self.data_of_last_run
     }
 
     /// Does a slice of work. Returns a new model if one is worth publishing; its version is above
@@ -107,6 +130,7 @@ impl Learner {
             return;
         }
         self.added_at_last_run = total_added;
+        self.data_of_last_run = self.dataset.window();
         self.runs += 1;
         let (train, validation) = self.dataset.split(VALIDATION_ONE_IN);
         self.activity = format!("trains on {} examples of {} nodes", train.len(), self.dataset.nodes());

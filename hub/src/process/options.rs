@@ -113,6 +113,9 @@ pub struct HubOptions {
     /// [default: on].
     #[arg(long, env = "CODECO_LEARNING")]
     pub learning: Option<Learning>,
+    /// Sum the masked updates of the sites that federate. Without it, their leads do that among themselves.
+    #[arg(long, env = "CODECO_FEDERATE")]
+    pub federate: bool,
     /// Length of a load step in milliseconds. Must be a multiple of 60 and the same on all members [default:
     /// 300000].
     #[arg(long, env = "CODECO_LOAD_STEP_MS", value_parser = span::millis::<u32>)]
@@ -225,6 +228,8 @@ pub struct HubConfig {
     pub relay_rate: Option<BitsPerSecond>,
     /// The learning mode; the hub trains models unless it is off.
     pub learning: Learning,
+    /// True if the hub sums for the sites that federate.
+    pub federate: bool,
     /// Interval that one value of a node's load history covers, in milliseconds.
     pub load_step_ms: u32,
     /// Length of an hour in usage profiles, in milliseconds.
@@ -362,6 +367,7 @@ impl HubOptions {
             membership: self.profile.unwrap_or_default().config(),
             relay_rate: self.relay_rate.as_deref().map(rate).transpose()?,
             learning: self.learning.unwrap_or_default(),
+            federate: self.federate,
             load_step_ms: load_step,
             usage_hour_ms: usage_hour_ms(self.usage_hour_ms)?,
             kubeconfig: self.kubeconfig.clone(),

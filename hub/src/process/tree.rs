@@ -145,10 +145,11 @@ fn pdlc_subtree(config: &HubConfig, member: &Arc<Member>, home: &HomeRef) -> Opt
     let learner = (config.learning != Learning::Off).then(|| {
         let training = TrainingConfig { seed: member.seed(), ..TrainingConfig::default() };
         let learner_config = LearnerConfig { step_ms: config.load_step_ms, training };
-        learner_child(learner_config, member, config.state.join("model"), Policy::default())
+        learner_child(learner_config, member, Policy::default())
     });
     let (learner, learner_ref) = learner.unzip();
-    pdlc::hub_subtree(usage, learner, history::child(config, member, learner_ref))
+    let federation = config.federate.then(|| pdlc::federation::hub_subtree(config.load_step_ms, member));
+    pdlc::hub_subtree(usage, federation, learner, history::child(config, member, learner_ref))
 }
 
 /// A hub is given no addresses to dial.
@@ -202,6 +203,7 @@ fn samples(member: Arc<Member>, home: HomeRef, refusals: Arc<Refusals>) -> Sampl
         metrics.extend(codeco_actors::acm::changes::change_metrics(&member));
         metrics.extend(codeco_actors::acm::parcels::Deliveries::of(&member).metrics());
         metrics.extend(pdlc::usage::usage_metrics(&member));
+        metrics.extend(pdlc::federation::federation_metrics(&member));
         metrics.extend(app_metrics(&runtime, &home));
         metrics.extend(crate::ocm::Findings::of(&member).metrics());
         metrics.push(member.components.get::<DuplicateReplicas>().metric());

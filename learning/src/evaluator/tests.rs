@@ -282,3 +282,23 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn ordered_model_is_active_at_once_whatever_its_version_and_is_rolled_back_if_it_fails() {
+    let mut fixture = Fixture::new(Learning::On);
+    fixture.run(40, Some(&model_fact(9, repeating_weights())), wave);
+    assert!(fixture.evaluator.label().contains("load-forecast/9, active"));
+    let poor = model_fact(4, vec![0.0; WEIGHTS]);
+    fixture.evaluator.expect_model(4, Entrance::Order);
+    fixture.run(1, Some(&poor), wave);
+    assert!(fixture.evaluator.label().contains("load-forecast/4, active"));
+    fixture.run(20, Some(&poor), wave);
+    assert_eq!(fixture.state(), GateState::Active, "its first rounds do not condemn it");
+    fixture.run(20, Some(&poor), wave);
+    assert!(fixture.notes.last().unwrap().starts_with("model 4 is rolled back"), "{:?}", fixture.notes);
+
+    let mut shadow = Fixture::new(Learning::Shadow);
+    shadow.evaluator.expect_model(4, Entrance::Order);
+    shadow.run(1, Some(&poor), wave);
+    assert_eq!(shadow.state(), GateState::Shadow);
+}

@@ -124,6 +124,18 @@ impl View {
         }
     }
 
+    /// Returns the card of a hub's model; `None` for an older hub. One that cannot be decoded is empty.
+    #[must_use]
+    pub fn model_card(&self) -> Option<gossip::SignedCard> {
+        self.fields(&FactKey::Model)?.get().unwrap_or_else(|_| Some(gossip::SignedCard::default()))
+    }
+
+    /// Returns the member's part in federated rounds, if it has one.
+    #[must_use]
+    pub fn federating(&self) -> Option<gossip::Federating> {
+        self.extensions(&FactKey::Federation)?.get().ok()?.filter(gossip::Federating::is_valid)
+    }
+
     /// Returns the cluster's gate, if the member is the lead. The gate decides if the model for load
     /// forecasts is used.
     #[must_use]

@@ -153,6 +153,8 @@ impl Inspector for AgentInspector {
             | InspectRequest::ShareProfiles(_)
             | InspectRequest::Scalers(_)
             | InspectRequest::Scaling(_)
+            | InspectRequest::Federate(_)
+            | InspectRequest::Models(_)
             | InspectRequest::Site(_)
             | InspectRequest::Parcel(_)
             | InspectRequest::PassOn { .. }

@@ -91,6 +91,7 @@ impl Exporter {
             metrics.extend(codeco_actors::mdm::sources::metrics(member));
             metrics.extend(usage_metrics(member));
             metrics.extend(codeco_actors::pdlc::scaling::Scalers::of(member).metrics());
+            metrics.extend(codeco_actors::pdlc::federation::federation_metrics(member));
             metrics.extend(member.traces.get().into_iter().flat_map(|exporter| exporter.metrics()));
             metrics.extend(remote_write.iter().flat_map(|writer| writer.metrics()));
             metrics

@@ -100,13 +100,15 @@ pub enum AgentError {
     Tree(String),
 }
 
-/// Command lines of the helper programs that the process runtime needs.
+/// Command lines of the helper programs that the process runtime and the learner need.
 #[derive(Debug, Clone)]
 pub struct Helpers {
     /// Command line that runs [`crate::guard::run`].
     pub guard: Vec<OsString>,
     /// Command line that runs [`crate::guard::shim`], the helper that starts a container's program.
     pub shim: Vec<OsString>,
+    /// Command line that runs one training.
+    pub trainer: Vec<OsString>,
 }
 
 /// Runs the agent until `shutdown` resolves, then stops it gracefully. Both futures are boxed, so that this
@@ -160,6 +162,7 @@ async fn run_until(
         renew: Some(Arc::clone(&renewals) as Arc<dyn RenewHandler>),
     };
     let member = Member::start(member_config, &credentials, clock.clone(), None).await?;
+    let trainer = helpers.trainer.clone();
     let (runtime, events) = RuntimeHandle::connect(&config, helpers, &member.parcels).await?;
     runtime.describe_node(&mut config, &member);
     let external_guard = ExternalGuard::of(&config, &runtime);
@@ -167,7 +170,7 @@ async fn run_until(
         codeco_actors::acm::doctor::set_guard_check(&member, move || guard.check());
     }
     config.power = config.power.or_else(|| energy::power_from_labels(&config.labels));
-    let tree = tree::build(&config, &cluster, &member, &runtime, events, &renewals).await?;
+    let tree = tree::build(&config, &cluster, &member, &runtime, events, &renewals, trainer).await?;
     let root = member.supervise(tree.root).await.map_err(|e| AgentError::Tree(e.to_string()))?;
     tracing::info!(name = %config.name, %cluster, address = ?member.shared_state.address(), "agent is running");
     let guard_change = async {

@@ -1,6 +1,7 @@
 //! The agent's tree of actors. Each component builds its own subtree; this file hands it its part of the
 //! configuration and of the node.
 
+use std::ffi::OsString;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -55,6 +56,7 @@ pub(super) async fn build(
     runtime: &RuntimeHandle,
     events: mpsc::Receiver<RuntimeEvent>,
     renewals: &Arc<Renewals>,
+    trainer: Vec<OsString>,
 ) -> Result<AgentTree, AgentError> {
     let http = TcpListener::bind(config.http)
         .await
@@ -100,7 +102,7 @@ pub(super) async fn build(
 
     let mut acm = Acm::new(member, &tokens);
     let pdlc = pdlc::node_subtree(
-        &pdlc_config(config, cluster),
+        &pdlc_config(config, cluster, trainer),
         member,
         &swm,
         &acm.home,
@@ -228,7 +230,7 @@ fn host_config(config: &AgentConfig, workloads: &Workloads, runtime: &RuntimeHan
     }
 }
 
-fn pdlc_config(config: &AgentConfig, cluster: &ClusterName) -> pdlc::NodeConfig {
+fn pdlc_config(config: &AgentConfig, cluster: &ClusterName, trainer: Vec<OsString>) -> pdlc::NodeConfig {
     pdlc::NodeConfig {
         cluster: cluster.clone(),
         learning: config.learning,
@@ -239,6 +241,10 @@ fn pdlc_config(config: &AgentConfig, cluster: &ClusterName) -> pdlc::NodeConfig 
             prometheus: config.prometheus.clone(),
             has_direct_callers: config.runtime == RuntimeKind::Kubernetes,
         },
+        federation: config
+            .federation_group
+            .clone()
+            .map(|group| pdlc::federation::FederationConfig { group, trainer }),
     }
 }
 

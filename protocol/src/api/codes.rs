@@ -189,6 +189,9 @@ codes! {
     QUERY_TOO_COSTLY = "query-too-costly", exit 1: "A query has passed a limit on time or memory";
         aftermath: "nothing was changed";
         remedy: "simplify the expression, or ask about less, as with `--cluster`".
+    MODEL_REFUSED = "model-refused", exit 1: "A hub or a lead does not have that model, or does not give it out";
+        aftermath: "nothing was changed";
+        remedy: "`codeco models show` lists the versions that are kept".
     REBALANCE_REFUSED = "rebalance-refused", exit 1: "A cluster's lead could not look for better places";
         aftermath: "nothing was moved";
         remedy: "retry in a moment: the lead may have just been elected, or be carrying out an earlier plan".

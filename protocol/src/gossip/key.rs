@@ -133,6 +133,8 @@ fact_keys! {
     Scalers = "scalers", Fleet;
     /// State of a lead's gate, which decides if load forecasts are used.
     Gate = "gate", Member;
+    /// Set by a lead that takes part in federated rounds, and by a hub that sums them.
+    Federation = "federation", Member;
     /// The forecast model that a hub has published.
     Model = "model", Fleet;
     /// Status of a hub's learner, which trains that model.

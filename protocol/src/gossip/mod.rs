@@ -12,6 +12,7 @@ mod homes;
 mod key;
 mod learning;
 mod message;
+mod models;
 
 pub use addresses::{NODE_ADDRESSES_MAX, NodeAddresses, Prefix};
 pub use delta::{Delta, DirectDelta, MapVersion, Seal, SealedDelta};
@@ -31,3 +32,4 @@ pub use learning::{
     LossPpm, ModelFact, WINDOW, Weights,
 };
 pub use message::{GossipMessage, Hint, LIST_MAX, Life, NOWHERE, Probe, Rumor};
+pub use models::{Federating, SignedCard, StoredModel};

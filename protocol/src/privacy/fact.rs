@@ -38,6 +38,7 @@ impl FactKey {
             | Self::Dialable
             | Self::Frugal
             | Self::Privacy
+            | Self::Federation
             | Self::Host
             | Self::Claims
             | Self::Carbon

@@ -16,15 +16,15 @@ use codeco_api::{
 };
 use codeco_fabric::clock::{boot_now, wall_now};
 use codeco_fabric::cores::shell::ask;
-use codeco_fabric::peers::{InspectRequest, inspect};
+use codeco_fabric::peers::{InspectRequest, ModelsRequest, inspect};
 use codeco_fabric::process::{Faults, Member, RelayStatus};
 use codeco_placement::ledger::Maintenance;
 use codeco_protocol::api::{
     ActorView, AppView, BandwidthView, CaView, CertView, ClassDocument, ClusterView, CodecoApp, DecisionView,
     DoctorView, ErrorBody, ErrorCode, EventView, ExecStep, ExecView, FleetRules, LinkView, List, LogMark,
-    ModelView, NodeUsageView, NodeView, PlanView, RecommendationView, ReplicaUsageView, ReplicaView,
-    RevisionView, RevokedView, RunView, ScalerView, Selector, SelectorError, ServiceUsageView, ShadowView,
-    SilentSite, SourceView, TrafficView, ValuesView, codes,
+    ModelExport, ModelVersionView, ModelView, NodeUsageView, NodeView, PlanView, RecommendationView,
+    ReplicaUsageView, ReplicaView, RevisionView, RevokedView, RunView, ScalerView, Selector, SelectorError,
+    ServiceUsageView, ShadowView, SilentSite, SourceView, TrafficView, ValuesView, codes,
 };
 use codeco_protocol::ids::{
     AppName, ClusterName, DecisionId, Identity, Namespace, NodeName, Role, ServiceName,
@@ -452,6 +452,26 @@ impl Fleet for MemberFleet {
         rows.retain(|row| filter.cluster.is_none() || row.cluster == filter.cluster);
         keep_newest(&mut rows, filter.limit, false);
         Ok(List::new("Model", rows))
+    }
+
+    async fn model_versions(&self, cluster: Option<ClusterName>) -> Result<Vec<ModelVersionView>, ApiError> {
+        self.ask_about_models(cluster, ModelsRequest::List).await
+    }
+
+    async fn export_model(
+        &self,
+        cluster: Option<ClusterName>,
+        version: Option<u64>,
+    ) -> Result<ModelExport, ApiError> {
+        self.ask_about_models(cluster, ModelsRequest::Export(version)).await
+    }
+
+    async fn restore_model(
+        &self,
+        cluster: Option<ClusterName>,
+        version: Option<u64>,
+    ) -> Result<ModelVersionView, ApiError> {
+        self.ask_about_models(cluster, version.map_or(ModelsRequest::RollBack, ModelsRequest::Promote)).await
     }
 
     async fn shadows(&self, filter: Filter) -> Result<List<ShadowView>, ApiError> {

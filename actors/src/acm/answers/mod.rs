@@ -68,6 +68,7 @@ mod homes;
 mod intents;
 mod listing;
 mod lost_nodes;
+mod models;
 mod naming;
 mod needs;
 mod network;

@@ -1,6 +1,6 @@
 // The weeks that services were seen to use, and the record of the load forecast.
 import { api } from "../api/client";
-import type { ModelState, ModelView, RecommendationView } from "../api/schema";
+import type { ModelCard, ModelState, ModelView, RecommendationView } from "../api/schema";
 import { sum } from "../collections";
 import { bytes, cores, counted, percent, short, whole } from "../format";
 import { useResource } from "../live/resource";
@@ -12,7 +12,7 @@ import { Loaded, NeedsWholeFleet } from "../ui/Notice";
 import { Bars, Sparkline } from "../ui/Plots";
 import { Status } from "../ui/Status";
 import { Table } from "../ui/Table";
-import { Absent, Prose } from "../ui/Text";
+import { Absent, Ago, Prose, Time } from "../ui/Text";
 import type { Tone } from "../ui/tone";
 import { PresentOnly } from "./Changes";
 import { Pages } from "./fleet/Lists";
@@ -100,7 +100,7 @@ function Services({ services }: { services: RecommendationView[] }) {
   );
 }
 
-function Errors({ model }: { model: ModelView }) {
+function Errors({ model }: { model: Pick<ModelView, "losses"> }) {
   const losses = model.losses ?? [];
   if (losses.length === 0) return <Absent meaning="not measured yet" />;
   const rows = losses.map(({ name, loss }) => ({
@@ -148,6 +148,82 @@ function Forecasts() {
   );
 }
 
+function training({ origin, federation }: ModelCard): string {
+  if (federation) {
+    const { group, rounds, sites } = federation;
+    return `by group ${group}: ${counted(rounds, "round")}, ${counted(sites, "site")}`;
+  }
+  if (origin === "Shipped") return "on public data, and shipped";
+  if (origin === "Hub") return "by a hub";
+  return origin === "Site" ? "by the site alone" : "in another way";
+}
+
+function lineage({ parent, restores }: ModelCard): string {
+  if (restores != null) return `restores ${restores} by order`;
+  return parent == null ? "the first" : `follows ${parent}`;
+}
+
+function Data({ card }: { card: ModelCard }) {
+  return (
+    <>
+      {counted(card.windows, "window")} of {counted(card.nodes, "node")}
+      {card.dataFrom != null && card.dataTo != null && (
+        <>
+          , <Time at={card.dataFrom} /> to <Time at={card.dataTo} />
+        </>
+      )}
+    </>
+  );
+}
+
+function Versions() {
+  const cluster = address.value.query.cluster || undefined;
+  const models = useResource(api("/models", {}), { everyMs: 15_000 });
+  const versions = useResource(api("/models/versions", { cluster }), { everyMs: 15_000 });
+  const clusters = (models.data?.items ?? []).flatMap((row) => (row.cluster ? [row.cluster] : []));
+  const options = [
+    { value: "", title: "The member that answers" },
+    ...clusters.map((name) => ({ value: name, title: name })),
+  ];
+  return (
+    <Panel
+      title="Versions of the load model"
+      tools={<Choice label="Kept by" parameter="cluster" options={options} />}
+    >
+      <Loaded resource={versions}>
+        {({ items }) => (
+          <Table
+            label="Versions"
+            rows={items}
+            keyOf={({ card }) => `${card.version} ${card.maker}`}
+            empty="There is no model yet."
+            columns={[
+              {
+                title: "Version",
+                cell: ({ card, current }) => (current ? `${card.version}, current` : card.version),
+              },
+              { title: "Trained", cell: ({ card }) => training(card) },
+              { title: "Lineage", cell: ({ card }) => lineage(card) },
+              { title: "Data", cell: ({ card }) => <Data card={card} />, kind: "prose", rank: "minor" },
+              { title: "Error, as a share of capacity", cell: ({ card }) => <Errors model={card} /> },
+              {
+                title: "Signed by",
+                cell: ({ card, signedBy }) => (signedBy ? card.maker : <Absent meaning="not signed" />),
+                rank: "minor",
+              },
+              {
+                title: "Made",
+                cell: ({ card }) => (card.at > 0 ? <Ago at={card.at} /> : <Absent />),
+                rank: "minor",
+              },
+            ]}
+          />
+        )}
+      </Loaded>
+    </Panel>
+  );
+}
+
 export function Learning() {
   const namespaces = person.value?.namespaces ?? [];
   const { namespace = namespaces[0], page } = address.value.query;
@@ -183,6 +259,7 @@ export function Learning() {
       >
         {isConfined() ? <NeedsWholeFleet what="the forecasts of clusters" /> : <Forecasts />}
       </Panel>
+      {!isConfined() && <Versions />}
     </>
   );
 }

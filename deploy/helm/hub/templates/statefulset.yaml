@@ -85,6 +85,10 @@ spec:
             - name: CODECO_SOURCE_CLASSES
               value: /etc/codeco-classes/classes.yaml
             {{- end }}
+            {{- if (.Values.federation).enabled }}
+            - name: CODECO_FEDERATE
+              value: "true"
+            {{- end }}
             {{- range $name, $value := .Values.settings }}
             {{- if has $name (list "CODECO_API" "CODECO_HTTP" "CODECO_HUB_NAME" "CODECO_LISTEN" "CODECO_STATE") }}
             {{- fail (printf "settings.%s: the chart sets this itself" $name) }}

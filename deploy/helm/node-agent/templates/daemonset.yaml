@@ -136,6 +136,10 @@ spec:
             {{- if $sources.credentials }}
             {{- $_ := set $defaults "CODECO_SOURCE_CREDENTIALS" "/run/codeco/source-credentials" }}
             {{- end }}
+            {{- if (.Values.federation).enabled }}
+            {{- $_ := set $defaults "CODECO_FEDERATE" "true" }}
+            {{- $_ := set $defaults "CODECO_FEDERATION_GROUP" (.Values.federation.group | default "fleet") }}
+            {{- end }}
             {{- range $key, $value := .Values.carbon }}
             {{- if $value }}
             {{- $_ := set $defaults (printf "CODECO_CARBON_%s" (snakecase $key | upper)) $value }}

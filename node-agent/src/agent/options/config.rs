@@ -142,6 +142,8 @@ pub struct AgentConfig {
     pub learning: Learning,
     /// The site's own setting of privacy.
     pub privacy: Option<codeco_fabric::privacy::Setting>,
+    /// The group with which the cluster federates, if it does.
+    pub federation_group: Option<String>,
     /// Length of one step of the load history, in milliseconds.
     pub load_step_ms: u32,
     /// Length of an hour in usage profiles, in milliseconds.
@@ -165,6 +167,21 @@ impl AgentConfig {
 }
 
 impl AgentOptions {
+    fn resolve_federation(&self) -> Result<Option<String>, ConfigError> {
+        let group =
+            self.federation_group.as_deref().unwrap_or(codeco_actors::pdlc::federation::GROUP_DEFAULT);
+        if codeco_protocol::ids::ClusterName::new(group).is_err() {
+            return Err(invalid_value("federation-group", group, "a name like that of a cluster"));
+        }
+        if self.federation_group.is_some() && !self.federate {
+            return Err(invalid_value("federation-group", group, "none, unless --federate is given"));
+        }
+        if self.federate && self.learning == Some(Learning::Off) {
+            return Err(invalid_value("learning", "off", "on or shadow, because --federate is given"));
+        }
+        Ok(self.federate.then(|| group.to_owned()))
+    }
+
     fn api_names(&self) -> Result<ApiNames, ConfigError> {
         if !self.api_names.is_empty() && api(self.api.as_deref())?.is_none() {
             return Err(invalid_value("api", "none", "an address, because api-names is set"));
@@ -275,6 +292,7 @@ impl AgentOptions {
             membership: self.profile.unwrap_or_default().config(),
             learning: self.learning.unwrap_or_default(),
             privacy: self.privacy,
+            federation_group: self.resolve_federation()?,
             load_step_ms: load_step_ms(self.load_step_ms)?,
             usage_hour_ms: codeco_fabric::process::usage_hour_ms(self.usage_hour_ms)?,
             warnings: self.warnings(load_replay.as_deref()),

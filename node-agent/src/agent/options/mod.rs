@@ -386,6 +386,13 @@ pub struct AgentOptions {
     /// is enough: the others take it over, until all have `open` [default: as the cluster's other agents].
     #[arg(long, env = "CODECO_PRIVACY")]
     pub privacy: Option<codeco_fabric::privacy::Setting>,
+    /// While this node leads, train the load model together with other sites, whose updates are masked. Use the same
+    /// on all nodes of a cluster.
+    #[arg(long, env = "CODECO_FEDERATE")]
+    pub federate: bool,
+    /// The group of clusters with which this one federates. Each group has a model of its own [default: fleet].
+    #[arg(long, env = "CODECO_FEDERATION_GROUP", value_name = "NAME")]
+    pub federation_group: Option<String>,
     /// Length of one step of the load history, in milliseconds. Must be a multiple of 60 and the same on all
     /// members [default: 300000].
     #[arg(long, env = "CODECO_LOAD_STEP_MS", value_parser = span::millis::<u32>)]

@@ -48,7 +48,10 @@ pub use line::JsonLine;
 pub use links::{LinkSource, LinkStatus, LinkView};
 pub use list::{ErrorBody, List, Referral, ReferredAgent};
 pub use loss::{ChannelLossView, LossReason};
-pub use model::{LossView, ModelState, ModelView};
+pub use model::{
+    LossView, ModelCard, ModelExport, ModelOrigin, ModelRounds, ModelState, ModelTensor, ModelVersionView,
+    ModelView,
+};
 pub use output::{ExecStep, ExecView, LogMark};
 pub use plan::{PlanView, PlannedAction, PlannedReplica};
 pub use privacy::{ClusterPrivacy, PRIVATE, PrivacyView, TopicView};
