@@ -33,6 +33,7 @@ mod rebalance;
 mod rejoin;
 mod report;
 mod scale;
+mod scaling;
 mod simulator;
 mod sites;
 mod streams;
@@ -129,6 +130,10 @@ enum Bench {
     Rejoin(rejoin::Options),
     /// Simulate fleets of 10 to 1,000 clusters under faults, and measure how each cost grows with their size.
     Scale(scale::Options),
+    /// Play real demand to the scaler, against Kubernetes' autoscaler and simple holds.
+    Scaling(scaling::Options),
+    /// Train the scaler's model that ships with the program.
+    ScalingModel(scaling::model::Options),
     /// Measure the simulator's speed relative to real time on one core, and profile it.
     Simulator(simulator::Options),
     /// Measure the traffic, CPU and memory of a site at rest in fleets of 10 to 200 sites.
@@ -216,6 +221,8 @@ fn run(arguments: &Arguments) -> Result<Option<Report>, Box<dyn std::error::Erro
         Bench::Rebalance(options) => Ok(Some(rebalance::run(options, arguments.seed, bars)?)),
         Bench::Rejoin(options) => Ok(Some(rejoin::run(options, arguments.seed, bars)?)),
         Bench::Scale(options) => Ok(Some(scale::run(options, arguments.seed, bars)?)),
+        Bench::Scaling(options) => Ok(Some(scaling::run(options, arguments.seed, bars)?)),
+        Bench::ScalingModel(options) => scaling::model::run(options, arguments.seed).map(|()| None),
         Bench::Simulator(options) => Ok(Some(simulator::run(options, arguments.seed, bars)?)),
         Bench::Sites(options) => Ok(Some(sites::run(options, arguments.seed, bars)?)),
         Bench::Streams(options) => Ok(Some(streams::run(options, arguments.seed, bars)?)),
