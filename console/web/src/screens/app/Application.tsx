@@ -107,7 +107,8 @@ export function Application({ namespace, app, tab }: { namespace: string; app: s
   const row = rows.data?.items[0];
   const view = apps.data?.items[0];
   const current = TABS.find(({ path }) => path === tab) ?? TABS[0];
-  const isOffered = (path?: string) => (path !== "runs" || hasJobs(view)) && (path !== "scaling" || isScaled(view));
+  const isOffered = (path?: string) =>
+    (path !== "runs" || hasJobs(view)) && (path !== "scaling" || isScaled(view));
   const tabs = TABS.filter(({ path }) => isOffered(path)).map(({ title, path }) => ({
     title,
     href: appLink(namespace, app, path),

@@ -43,7 +43,8 @@ function Plot({ view, plot }: { view: ScalerView; plot: ScalerPlot }) {
   const top = 1.12 * peak || 1;
   const timeOf = (index: number) => clockTime(plot.now + (index - past) * plot.spanMs, plot.now);
   const describe = (index: number) => {
-    if (index >= past) return `${timeOf(index)}: ${amount(view.signal, plot.forecast[index - past])} expected`;
+    if (index >= past)
+      return `${timeOf(index)}: ${amount(view.signal, plot.forecast[index - past])} expected`;
     const count = plot.replicas[index];
     const replicas = count == null ? "" : `, ${counted(count, "replica")}`;
     return `${timeOf(index)}: ${amount(view.signal, plot.load[index])}${replicas}`;
@@ -115,10 +116,13 @@ function Scaler({ view }: { view: ScalerView }) {
 }
 
 function OfService({ app: { namespace, name }, service }: { app: AppView; service: string }) {
-  const scalers = useResource(api("/scalers/{namespace}/{app}/{service}", { namespace, app: name, service }), {
-    after: ofApp(namespace, name),
-    everyMs: 5_000,
-  });
+  const scalers = useResource(
+    api("/scalers/{namespace}/{app}/{service}", { namespace, app: name, service }),
+    {
+      after: ofApp(namespace, name),
+      everyMs: 5_000,
+    },
+  );
   return (
     <Loaded resource={scalers}>
       {({ items }) =>
