@@ -44,7 +44,7 @@ fn site(group: &str, step_ms: u32, examples: usize) -> Site {
     site
 }
 
-fn write_checkpoint(fleet: &LocalFleet, agent: usize, site: &Site) {
+pub(crate) fn write_checkpoint(fleet: &LocalFleet, agent: usize, site: &Site) {
     let state = &fleet.agents()[agent].state;
     std::fs::create_dir_all(state).unwrap();
     std::fs::write(state.join("learner"), site.checkpoint()).unwrap();
@@ -74,7 +74,7 @@ fn rounds_at(stage: &Stage, agent: usize) -> u64 {
     rows.iter().find(|row| row["place"] == name.as_str()).and_then(|row| row["rounds"].as_u64()).unwrap_or(0)
 }
 
-fn await_rounds(stage: &Stage, least: u64) {
+pub(crate) fn await_rounds(stage: &Stage, least: u64) {
     until(&format!("three sites to have {least} rounds"), || {
         let rounds = [0, 1, 2].map(|agent| rounds_at(stage, agent));
         let table = || stage.run_at(0, &["get", "models"]).ok();

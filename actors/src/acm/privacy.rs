@@ -50,11 +50,11 @@ fn topic(request: &InspectRequest) -> Topic {
         | R::Home(_)
         | R::StandingToken { .. }
         | R::KeepEvents(_)
-        | R::Models(_)
         | R::Actor(ActorRequest::Restart(_)) => Topic::Orders,
         // The requests inside these two count by themselves.
         R::ForPerson { .. } | R::PassOn { .. } => Topic::Orders,
         R::Logs { .. } | R::FollowLogs { .. } | R::Exec(..) => Topic::Output,
+        R::Models(_) => Topic::Models,
         R::Site(_) => Topic::Room,
         R::JudgeNodes(_) => Topic::Bids,
         R::Decisions(_) | R::Choices(_) => Topic::Decisions,

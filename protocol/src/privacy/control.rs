@@ -19,8 +19,8 @@ const fn topic_of_extension(number: u16) -> Option<Topic> {
             Topic::Members
         }
         n::NODE_SOURCES | n::NEEDED_SOURCES | n::WITHOUT_SOURCE | n::SERVED_SOURCE => Topic::Sources,
-        n::DRAINS | n::CLASSES_VERSION | n::MODEL_CARD => Topic::Orders,
-        n::FEDERATING => Topic::Members,
+        n::DRAINS | n::CLASSES_VERSION => Topic::Orders,
+        n::MODEL_CARD | n::FEDERATING => Topic::Models,
         n::WAITS_FOR | n::BID_USAGE => Topic::Bids,
         n::PROMISES => Topic::Use,
         n::VOTE_SPAN | n::RESIGNED => Topic::Leases,

@@ -38,7 +38,6 @@ impl FactKey {
             | Self::Dialable
             | Self::Frugal
             | Self::Privacy
-            | Self::Federation
             | Self::Host
             | Self::Claims
             | Self::Carbon
@@ -46,7 +45,7 @@ impl FactKey {
             | Self::Brake
             | Self::Forgotten => Topic::Members,
             Self::Certificate | Self::ApiTokens | Self::Rules | Self::Classes | Self::Drains => Topic::Orders,
-            Self::Model | Self::Learner => Topic::Orders,
+            Self::Model | Self::Learner | Self::Federation => Topic::Models,
             Self::Sources => Topic::Sources,
             Self::Uplink => Topic::Links,
             Self::App(_) => Topic::Applications,

@@ -71,6 +71,8 @@ topics! {
         "Round trips, and for an uplink with reservations whether they are in use and whether a node wants more.";
     Orders = "orders", Leaves,
         "Answers to an operator's orders, the audit trail, certificates and the fleet's signed documents.";
+    Models = "models", Leaves,
+        "The cards of model versions, and the count of rounds. Weights and errors from this cluster's load alone stay.";
     Output = "output", Leaves,
         "Logs and the output of `codeco exec`, when somebody asks. They hold whatever the program prints.";
     Room = "room", Reduced,

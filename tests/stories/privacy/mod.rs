@@ -1,6 +1,7 @@
 //! A private site and an open one run the same load in time-lapse. One reader searches all that each of them sends.
 
 mod reader;
+mod rounds;
 mod search;
 
 use std::collections::BTreeSet;
@@ -8,41 +9,54 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use codeco_console::local::RuntimeKind;
+use codeco_console::local::{LocalFleet, RuntimeKind};
 use codeco_fabric::clock::wall_now;
-use codeco_tests::{Story, story};
+use codeco_tests::{Story, needs, story};
 use serde_json::{Value, json};
 
 use crate::stage::{Stage, until};
 use reader::{Reader, received};
+use rounds::private_sites_contribute_to_rounds_and_tell_no_series;
 use search::{MOMENTS_MIN, PATTERN, STEP_MS, over_time, within_messages};
 
 pub(crate) const STORIES: &[Story] = &[
     story!(no_series_can_be_told_from_what_a_private_site_sends, members: 6),
+    story!(private_sites_contribute_to_rounds_and_tell_no_series, members: 4).needs(&needs::TRAINING),
     story!(rules_close_a_site_and_only_its_own_agents_open_its_own_setting, members: 3),
 ];
 
 const NODES: [&str; 2] = ["edge-1/node-1", "edge-1/node-2"];
 const RULES: &str = "{apiVersion: codeco.he-codeco.eu/v1alpha1, kind: FleetRules, private: true}";
 
-/// A hub and one cluster of two nodes whose load is the pattern. Returns them with the hub's tap.
-fn site(folder: &Path, name: &str, option_of_first_node: &[&str]) -> (Stage, PathBuf) {
+/// Returns a folder with the pattern as the load of each node.
+fn write_loads(folder: &Path) -> PathBuf {
     let loads = folder.join("loads");
     std::fs::create_dir_all(&loads).unwrap();
     let lines: String = PATTERN.iter().map(|percent| format!("{percent}% {percent}%\n")).collect();
     for node in ["node-1", "node-2"] {
         std::fs::write(loads.join(node), &lines).unwrap();
     }
+    loads
+}
+
+/// Starts the hub anew, so that it writes each frame that it receives to `tap`.
+fn tap_hub(fleet: &mut LocalFleet, tap: &Path) {
+    fleet.kill_hub();
+    fleet.set_hub_launcher(vec!["env".into(), format!("CODECO_TEST_TAP={}", tap.display()).into()]);
+    fleet.start_hub().unwrap();
+    fleet.wait_hub().unwrap();
+}
+
+/// A hub and one cluster of two nodes whose load is the pattern. Returns them with the hub's tap.
+fn site(folder: &Path, name: &str, option_of_first_node: &[&str]) -> (Stage, PathBuf) {
+    let loads = write_loads(folder);
     let step = STEP_MS.to_string();
     let of_all: Vec<OsString> = ["--load-step-ms", &step, "--usage-hour-ms", &step].map(Into::into).into();
     let of_agents = ["--energy-ms", &step, "--load-replay", loads.to_str().unwrap()].map(Into::into);
     let tap = folder.join(name);
     let agents = [&of_all[..], &of_agents].concat();
     let stage = Stage::with_hub(1, 2, RuntimeKind::Simulated, agents, of_all, |fleet| {
-        fleet.kill_hub();
-        fleet.set_hub_launcher(vec!["env".into(), format!("CODECO_TEST_TAP={}", tap.display()).into()]);
-        fleet.start_hub().unwrap();
-        fleet.wait_hub().unwrap();
+        tap_hub(fleet, &tap);
         fleet.add_agent_args(0, option_of_first_node.iter().copied());
     });
     (stage, tap)
@@ -116,10 +130,11 @@ fn no_series_can_be_told_from_what_a_private_site_sends() {
                 pace.tick().await;
                 tokio::join!(of_private.ask_round(), of_open.ask_round());
             }
+            tokio::join!(of_private.ask_the_rest(), of_open.ask_the_rest());
         });
         findings(&of_open, 0)
     };
-    let mut rounds = MOMENTS_MIN + 1;
+    let mut rounds = MOMENTS_MIN + 10;
     let found_in_open = until("the reader to find the open site's series", || {
         let (within, over_time) = ask(std::mem::replace(&mut rounds, 20));
         let has = |found: &BTreeSet<String>, label: &str| found.iter().any(|it| it.starts_with(label));
@@ -142,6 +157,7 @@ fn no_series_can_be_told_from_what_a_private_site_sends() {
     );
     assert!(["hub: Sealed", "hub: ControlBatch", "hub: answer"].iter().all(|kind| kinds.contains(kind)));
     assert!(of_private.count("Site passed on") >= MOMENTS_MIN, "the private site has answered too seldom");
+    println!("without an answer in time: {:?}", of_private.unanswered());
     assert_eq!(findings(&of_private, 0), Default::default());
     // The first moments are too short for a series, so these facts must be missing altogether.
     let has_fact = |tap: &Path, fact: &str| received(tap, 0).iter().any(|frame| frame.text.contains(fact));

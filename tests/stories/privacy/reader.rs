@@ -4,21 +4,23 @@ use std::path::{Path, PathBuf};
 
 use codeco_fabric::clock::wall_now;
 use codeco_fabric::peers::{
-    ActorRequest, ChoicesRequest, HomeOrder, InspectError, InspectReply, InspectRequest, inspect,
+    ActorRequest, ChoicesRequest, HomeOrder, InspectError, InspectReply, InspectRequest, ModelsRequest,
+    inspect,
 };
 use codeco_placement::ledger::Maintenance;
 use codeco_protocol::gossip::GossipMessage;
 use codeco_protocol::ids::{DecisionId, MemberId, Role};
 use codeco_protocol::messages::ControlBatch;
 use codeco_protocol::wire::{self, WireMessage};
-use codeco_transport::{PeerConnection, Transport};
+use codeco_transport::{ExpectedPeer, PeerConnection, Transport};
+use tokio::task::JoinSet;
 
 use super::search::Message;
 use crate::attacker;
 use crate::stage::Stage;
 
-/// The rounds of questions after which the seldom ones are asked again.
-const SELDOM_EVERY: usize = 20;
+/// The number of seldom requests that are under way together.
+const ASKED_AT_ONCE: usize = 6;
 
 fn message(at_ms: u64, label: String, decoded: &str, bytes: Vec<u8>) -> Message {
     Message { at_ms, label, text: format!("{decoded} {}", String::from_utf8_lossy(&bytes)), bytes }
@@ -88,6 +90,10 @@ fn seldom() -> Vec<InspectRequest> {
         R::Changes(r#"{"States":null}"#.to_owned()),
         R::Apps(None),
         R::Runs(None, None),
+        R::Models(ModelsRequest::List),
+        R::Models(ModelsRequest::Export(None)),
+        R::Federate(Vec::new().into()),
+        R::Scaling(codeco_protocol::scaling::ScalingRequest::Sample(Vec::new())),
         R::Doctor,
         R::Shadow,
         R::Rebalance { apply: false, moves: 1 },
@@ -115,51 +121,76 @@ pub(super) struct Reader {
     nodes: Vec<(Transport, PeerConnection)>,
     pub(super) tap: PathBuf,
     pub(super) answers: Vec<Message>,
-    rounds: usize,
 }
 
 impl Reader {
     pub(super) async fn connect(stage: &Stage, tap: PathBuf, nodes: &[&str]) -> Self {
         let credentials = attacker::credentials(&attacker::authority(&stage.fleet.hub_state()), Role::Hub);
-        let mut reader = Self { nodes: Vec::new(), tap, answers: Vec::new(), rounds: 0 };
+        let mut reader = Self { nodes: Vec::new(), tap, answers: Vec::new() };
         for node in nodes {
             reader.nodes.push(attacker::connected(&credentials, stage.udp(node)).await);
         }
         reader
     }
 
-    /// Asks each node by itself, and has the first one pass the requests on to the last.
+    /// Asks for all that may change from step to step.
     pub(super) async fn ask_round(&mut self) {
-        let mut requests = frequent();
-        if self.rounds.is_multiple_of(SELDOM_EVERY) {
-            requests.extend(seldom());
-        }
-        self.rounds += 1;
-        let route = vec![self.nodes[self.nodes.len() - 1].1.identity().id];
-        for request in requests {
-            let name = variant(&format!("{request:?}")).to_owned();
-            for node in 0..self.nodes.len() {
-                self.ask(node, format!("{name} of node {node}"), &request).await;
-            }
-            if request.crosses_clusters() {
-                let passed =
-                    InspectRequest::PassOn { route: route.clone(), request: wire::encode(&request).unwrap() };
-                self.ask(0, format!("{name} passed on"), &passed).await;
-            }
+        self.ask(&frequent()).await;
+    }
+
+    /// Asks all other requests.
+    pub(super) async fn ask_the_rest(&mut self) {
+        for requests in seldom().chunks(ASKED_AT_ONCE) {
+            self.ask(requests).await;
         }
     }
 
-    async fn ask(&mut self, node: usize, label: String, request: &InspectRequest) {
-        let bytes = match inspect(&self.nodes[node].1, request).await {
-            Ok(bytes) => bytes,
-            Err(InspectError::Refused(why)) => why.into_bytes(),
-            Err(InspectError::Unreachable(_)) => return,
-        };
-        self.answers.push(message(wall_now().0, label, "", bytes));
+    /// Asks each node by itself, and has the first one pass the requests on to the last.
+    async fn ask(&mut self, requests: &[InspectRequest]) {
+        // The reader does not gossip, so the nodes take it for dead after a while.
+        for (transport, connection) in &mut self.nodes {
+            if connection.end().is_some()
+                && let Ok(anew) = transport.connect(connection.remote_addr(), ExpectedPeer::Any).await
+            {
+                *connection = anew;
+            }
+        }
+        let route = vec![self.nodes[self.nodes.len() - 1].1.identity().id];
+        let mut asked = JoinSet::new();
+        for request in requests {
+            let (name, encoded) =
+                (variant(&format!("{request:?}")).to_owned(), wire::encode(request).unwrap());
+            for (node, (_, connection)) in self.nodes.iter().enumerate() {
+                let copy = wire::decode(&encoded).unwrap();
+                asked.spawn(answer(connection.clone(), format!("{name} of node {node}"), copy));
+            }
+            if request.crosses_clusters() {
+                let passed = InspectRequest::PassOn { route: route.clone(), request: encoded };
+                asked.spawn(answer(self.nodes[0].1.clone(), format!("{name} passed on"), passed));
+            }
+        }
+        self.answers.extend(asked.join_all().await.into_iter().flatten());
     }
 
     /// Returns the number of answers with this label.
     pub(super) fn count(&self, label: &str) -> usize {
         self.answers.iter().filter(|answer| answer.label == label).count()
     }
+
+    /// Returns the requests that a node has never answered, not even with a refusal.
+    pub(super) fn unanswered(&self) -> Vec<String> {
+        let names = frequent().into_iter().chain(seldom()).map(|it| variant(&format!("{it:?}")).to_owned());
+        let labels =
+            names.flat_map(|name| (0..self.nodes.len()).map(move |it| format!("{name} of node {it}")));
+        labels.filter(|label| self.count(label) == 0).collect()
+    }
+}
+
+async fn answer(connection: PeerConnection, label: String, request: InspectRequest) -> Option<Message> {
+    let bytes = match inspect(&connection, &request).await {
+        Ok(bytes) => bytes,
+        Err(InspectError::Refused(why)) => why.into_bytes(),
+        Err(InspectError::Unreachable(_)) => return None,
+    };
+    Some(message(wall_now().0, label, "", bytes))
 }

@@ -93,29 +93,31 @@ fn readings(message: &Message) -> Vec<Vec<f64>> {
     all
 }
 
-/// Returns the shifts of the pattern by their rises and falls, also with two of them wrong, and upside down. Only
-/// runs with such a course are worth a correlation.
-fn courses() -> HashMap<u32, usize> {
+/// Marks the rises and falls of each shift of the pattern, also with two of them wrong, and upside down. Only runs
+/// with such a course are worth a correlation.
+fn courses() -> Vec<bool> {
     let bits = PATTERN.len() - 1;
-    let mut courses = HashMap::new();
+    let mut courses = vec![false; 1 << bits];
     for shift in 0..PATTERN.len() {
         let rises = (shift..shift + bits).map(|step| pattern_at(step + 1) > pattern_at(step));
-        let course = rises.fold(0, |course, rises| (course << 1) | u32::from(rises));
+        let course = rises.fold(0_usize, |course, rises| (course << 1) | usize::from(rises));
         let flips = (0..=bits).flat_map(|one| (0..=one).map(move |other| (1 << one) | (1 << other)));
         for flip in flips.chain([0]) {
-            courses.extend([course ^ flip, !(course ^ flip)].map(|it| (it & ((1 << bits) - 1), shift)));
+            for variant in [course ^ flip, !(course ^ flip)] {
+                courses[variant & ((1 << bits) - 1)] = true;
+            }
         }
     }
     courses
 }
 
-fn holds_pattern(values: &[f64], courses: &HashMap<u32, usize>) -> bool {
+fn holds_pattern(values: &[f64], courses: &[bool]) -> bool {
     let len = PATTERN.len();
-    let mut course = 0_u32;
+    let mut course = 0;
     (1..values.len()).any(|end| {
-        course = ((course << 1) | u32::from(values[end] > values[end - 1])) & ((1 << (len - 1)) - 1);
+        course = ((course << 1) | usize::from(values[end] > values[end - 1])) & ((1 << (len - 1)) - 1);
         end + 1 >= len
-            && courses.contains_key(&course)
+            && courses[course]
             && (0..len).any(|shift| {
                 let run = values[end + 1 - len..=end].iter().zip(shift..);
                 correlation(run.map(|(value, step)| (*value, pattern_at(step)))) >= IN_ONE_MESSAGE
