@@ -59,8 +59,8 @@ pub(crate) fn packed_backup() -> ControlMessage {
     if let HomeRecord::Applied { spec, .. } = &mut records[0] {
         let _ = spec.services[0].spec.extensions.set(&scaling());
     }
-    let pin = Some(Pin { cluster: cluster("c"), node: None });
-    records.extend((0..20_000).map(|index| HomeRecord::Pinned { replica: replica(index), pin: pin.clone() }));
+    let pin = Some(Pin { cluster: cluster(&"c".repeat(63)), node: None });
+    records.extend((0..8_000).map(|index| HomeRecord::Pinned { replica: replica(index), pin: pin.clone() }));
     let records = AppRecords(records).into_backup().unwrap_or_default();
     ControlMessage::StoreBackup { app: APP, epoch: epoch(1, OTHER), revision: 1, records }
 }

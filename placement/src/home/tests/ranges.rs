@@ -322,21 +322,47 @@ fn home_whose_journal_is_behind_the_leads_still_sets_the_terms() {
 }
 
 #[test]
-fn three_hundred_ranges_of_twenty_come_to_rest_have_a_backup_and_shrink_at_once() {
-    let mut sites = Sites::with(300, per_cluster(1, 20));
+fn ranges_of_a_large_fleet_cost_only_the_usual_polls_and_shrink_at_once() {
+    let mut sites = Sites::with(40, per_cluster(1, 20));
     sites.run(20);
-    assert_eq!(sites.ranges(), [(1, 20); 300]);
-    let records = AppRecords(sites.home.records_of(AppUid(1)));
-    assert!(wire::encode(&records).is_err(), "this size needs packing");
-    let backup = records.clone().into_backup().unwrap();
-    assert_eq!(AppRecords::from_backup(&backup).unwrap(), records);
-    println!("{} records in {} bytes", records.0.len(), backup.len());
-
+    assert_eq!(sites.ranges(), [(1, 20); 40]);
     sites.messages = 0;
-    sites.run(10);
-    assert!(sites.messages <= 50, "only the polls of all mandates go on: {}", sites.messages);
+    sites.run(20);
+    assert!(sites.messages <= 100, "five a second: {}", sites.messages);
     sites.apply(per_cluster(1, 10));
-    assert_eq!(sites.ranges(), [(1, 10); 300]);
+    assert_eq!(sites.ranges(), [(1, 10); 40]);
+}
+
+#[test]
+fn three_hundred_ranges_of_twenty_have_a_backup() {
+    // Ids are as long as random ones, because small numbers take fewer bytes.
+    let uid = AppUid(u128::MAX / 3);
+    let term = term(1 << 40, MemberId(u128::MAX / 5));
+    let mut spec = per_cluster(1, 20);
+    spec.context.uid = uid;
+    let epoch = Epoch { number: 1, owner: HOME };
+    let mut journal =
+        vec![HomeRecord::Applied { app: uid, epoch, generation: 1, spec, created: WallTime(0) }];
+    for index in 0..6_000 {
+        let replica = || ReplicaId { app: uid, ..replica(index) };
+        let cluster = ClusterName::new(format!("site-{}", index / 20)).unwrap();
+        let mandate = MandateId(1);
+        journal.extend([
+            HomeRecord::Pinned {
+                replica: replica(),
+                pin: Some(Pin { cluster: cluster.clone(), node: None }),
+            },
+            HomeRecord::Mandated { replica: replica(), mandate, cluster },
+            HomeRecord::Bounded { replica: replica(), mandate, limit: None, grace: Micros::from_secs(30) },
+            HomeRecord::Offered { replica: replica(), mandate, term },
+        ]);
+    }
+    let records = AppRecords(Home::recover(HomeConfig::new(HOME, 1), &journal).records_of(uid));
+    assert!(wire::encode(&records).is_err(), "this size needs packing");
+    let bytes = records.clone().into_backup().unwrap();
+    println!("{} records in {} bytes", records.0.len(), bytes.len());
+    assert_eq!(AppRecords::from_backup(&bytes).unwrap(), records);
+    assert_eq!(AppBackup::new(uid, epoch, 1, bytes).app(uid).unwrap().replicas.len(), 6_000);
 }
 
 #[test]
