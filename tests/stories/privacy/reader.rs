@@ -12,7 +12,8 @@ use codeco_protocol::gossip::GossipMessage;
 use codeco_protocol::ids::{DecisionId, MemberId, Role};
 use codeco_protocol::messages::ControlBatch;
 use codeco_protocol::wire::{self, WireMessage};
-use codeco_transport::{ExpectedPeer, PeerConnection, Transport};
+use codeco_transport::identity::ExpectedPeer;
+use codeco_transport::{PeerConnection, Transport};
 use tokio::task::JoinSet;
 
 use super::search::Message;
