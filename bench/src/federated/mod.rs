@@ -63,13 +63,14 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
     }
     let most = options.sites.iter().copied().max().map_or(0, usize::from);
     let all = read_sites(data_folder(options.data.as_deref())?, seed, most + YOUNG_SITES)?;
-    let (old, young) = all.split_at(most);
+    let old = &all[..most];
     let alone = in_parallel(old, |data| {
         run_job(site_with(data, WEEK, &mut fastrand::Rng::with_seed(seed)).poll_job()?.1)
     });
     let mut report = Report::new("federated", seed, options.rounds, "sites of four nodes", bars);
     for count in options.sites.iter().copied().map(usize::from) {
         let fleet = Fleet { old: &old[..count], alone: &alone[..count], young: &[] };
+        let young = &all[count..count + YOUNG_SITES];
         let cases = [Case::Hub, Case::NoHub, Case::Reversing, Case::Random];
         let runs = in_parallel(&cases, |case| {
             let young = if *case == Case::Hub { young } else { &[] };
