@@ -109,7 +109,7 @@ pub(crate) enum Command {
     TakeOver(take_over::TakeOverArgs),
     /// Show the fleet at a glance: its counts, what needs attention with the next step, and the last changes.
     Status(status::StatusArgs),
-    /// List apps, replicas, usage, runs, nodes, clusters, changes, events, decisions, actors, links, channels, certs or models.
+    /// List apps, replicas, usage, runs, scalers, nodes, clusters, changes, events, decisions, actors, links, channels, certs or models.
     Get(get::GetArgs),
     /// Show the details of an app, replica, node or cluster.
     Describe(describe::DescribeArgs),

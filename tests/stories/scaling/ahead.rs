@@ -5,8 +5,7 @@ use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
-use codeco_console::local::RuntimeKind;
-use codeco_protocol::api::ScalerView;
+use codeco_console::local::{self, RuntimeKind};
 use codeco_tests::{PYTHON, Story, story};
 use serde_json::json;
 
@@ -81,18 +80,28 @@ impl Balancer {
     }
 }
 
-/// Returns the scalers, in the order of `MODES`, from the last answer that arrives before `deadline`.
-fn last_look_before(site: &Site, deadline: Instant) -> Vec<ScalerView> {
-    std::thread::sleep((deadline - HOUR / 4).saturating_duration_since(Instant::now()));
-    let mut last = Vec::new();
+/// Reads a metric of both services from the lead, which answers as fast without a hub as with one.
+#[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)]
+fn read(lead: SocketAddr, metric: &str) -> [u32; 2] {
+    let (_, page) = local::get(lead, "/metrics").unwrap();
+    let series = || page.lines().filter(|line| line.starts_with(&format!("{metric}{{")));
+    MODES.map(|mode| {
+        let line = series().find(|line| line.contains(&format!("app_service=\"{mode}\"")));
+        line.and_then(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).map_or(0, |count| count as u32)
+    })
+}
+
+/// Returns the numbers of ready replicas in the last answer that arrives before `deadline`; zeros if none does.
+fn ready_before(lead: SocketAddr, deadline: Instant) -> [u32; 2] {
+    std::thread::sleep((deadline - HOUR / 2).saturating_duration_since(Instant::now()));
+    let mut last = [0; 2];
     loop {
-        let answer = site.api.list("scalers").unwrap();
+        let answer = read(lead, "codeco_scaler_replicas_ready");
         if Instant::now() >= deadline {
-            assert_eq!(last.len(), MODES.len(), "no answer came in time");
             return last;
         }
         last = answer;
-        std::thread::sleep(Duration::from_millis(20));
+        std::thread::sleep(Duration::from_millis(30));
     }
 }
 
@@ -109,6 +118,7 @@ fn long_replicas_are_ready_before_each_rise_with_and_without_a_hub() {
     }
     site.stage.apply_and_wait(&application(&services, &json!({"minReady": "1s", "services": rules})));
 
+    let lead = site.stage.fleet.agents()[site.lead()].http();
     let began = Instant::now();
     let loads = ports.map(|port| {
         let backends =
@@ -121,8 +131,9 @@ fn long_replicas_are_ready_before_each_rise_with_and_without_a_hub() {
         if day == DAYS_WITH_HUB {
             site.kill_hub(0);
         }
-        let night = last_look_before(&site, began + time_of(day, 1));
-        looks.push((night, last_look_before(&site, began + time_of(day, BUSY_HOURS.start))));
+        std::thread::sleep(time_of(day, 1).saturating_sub(began.elapsed()));
+        let night = read(lead, "codeco_scaler_replicas");
+        looks.push((night, ready_before(lead, began + time_of(day, BUSY_HOURS.start))));
     }
     let [ahead, reactive] = loads.map(|load| load.join().unwrap());
 
@@ -131,20 +142,21 @@ fn long_replicas_are_ready_before_each_rise_with_and_without_a_hub() {
     for (day, (night, dawn)) in looks.iter().enumerate() {
         let hub = if day < DAYS_WITH_HUB { "hub" } else { "no hub" };
         println!(
-            "figure: day {}, {hub}: replicas at night {}, {}; ready before the rise {}, {}; failed requests {}, {}; {}",
+            "figure: day {}, {hub}: replicas at night {}, {}; ready before the rise {}, {}; failed requests {}, {}",
             day + 1,
-            night[0].replicas,
-            night[1].replicas,
-            dawn[0].ready,
-            dawn[1].ready,
+            night[0],
+            night[1],
+            dawn[0],
+            dawn[1],
             ahead[day],
             reactive[day],
-            dawn[0].sentence(),
         );
     }
     for (day, (night, dawn)) in looks.iter().enumerate().skip(1) {
-        assert!(dawn[0].ready >= needed, "day {}: {:?}", day + 1, dawn[0]);
+        assert!(dawn[0] >= needed, "day {}: too few are ready before the rise", day + 1);
         assert!(ahead[day] < reactive[day], "day {}", day + 1);
-        assert!(night[0].replicas < needed, "day {}: replicas that never go are not ahead", day + 1);
+        assert!(night[0] < needed, "day {}: replicas that never go are not ahead", day + 1);
     }
+    let events = site.stage.run_at(0, &["get", "events"]).ok();
+    assert!(events.contains("load rises at this time"), "{events}");
 }

@@ -62,6 +62,12 @@ impl Site {
         self.stage.fleet.kill_hub();
     }
 
+    /// Returns the number of the agent that leads the first cluster.
+    fn lead(&self) -> usize {
+        let name = self.stage.list(&["get", "clusters"])[0]["lead"].as_str().unwrap().to_owned();
+        self.stage.fleet.agents().iter().position(|agent| agent.full_name().ends_with(&name)).unwrap()
+    }
+
     fn queue_file(&self) -> PathBuf {
         self.stage.folder().join("queue")
     }
@@ -174,6 +180,11 @@ fn process_follows_its_metric_without_a_hub_and_is_held_without_a_signal() {
     fs::remove_file(site.queue_file()).unwrap();
     site.await_condition("SignalMissing");
     site.stage.await_output(&["get", "events"], "queue at /metrics: the page lacks it");
+    let problem = r#"codeco_scaler_problem{app_namespace="default",app="shop",app_service="web",reason="SignalMissing"}"#;
+    until("the metric of the problem", || {
+        let value = site.stage.metric(&format!("edge-1/node-{}", site.lead() + 1), problem);
+        if value == 1.0 { Ok(()) } else { Err(value.to_string()) }
+    });
     site.set_queue("NaN");
     site.await_condition("SignalAbsurd");
     // Only replica 0 serves that, so the others show a load of zero. Twenty steps of it would remove them.
@@ -200,8 +211,7 @@ fn example_follows_its_cpu_and_the_next_lead_has_its_history() {
     site.scaler("the replicas for lunch", |it| it.ready >= 6);
     let lunch_by = site.plotted("lunch-orders").unwrap().plot.unwrap().now;
 
-    let lead = site.stage.list(&["get", "clusters"])[0]["lead"].as_str().unwrap().to_owned();
-    let lead = site.stage.fleet.agents().iter().position(|it| it.full_name().ends_with(&lead)).unwrap();
+    let lead = site.lead();
     let folders: Vec<PathBuf> = (1..=3)
         .map(|node| site.stage.folder().join(format!("fleet/agents/edge-1-node-{node}/scaling")))
         .collect();

@@ -169,7 +169,10 @@ impl Track {
         for replica in &range.replicas {
             let life = match (before.get(&replica.index).copied(), replica.is_ready) {
                 (Some(Life::Ordered(at)), true) => {
-                    self.core.note_start(now.since(at).as_f64() / self.steps.span(1).as_f64());
+                    // A fast time-lapse dates a rise and gives an order only at a reading, and each may be late by it.
+                    let coarseness = 2 * (self.steps.per_reading() - 1);
+                    let start = now.since(at) + self.steps.span(coarseness);
+                    self.core.note_start(start.as_f64() / self.steps.span(1).as_f64());
                     Life::Ready
                 }
                 (_, true) => Life::Ready,
