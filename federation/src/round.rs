@@ -19,7 +19,7 @@ const KEYS_BYTES_MAX: usize = 2_000;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Failure {
     /// Fewer than [`MEMBERS_MIN`] sites had an update.
-    #[error("{0} sites had an update, and a sum needs {MEMBERS_MIN}")]
+    #[error("a sum needs the updates of {MEMBERS_MIN} sites, and had {0}")]
     TooFewSites(usize),
     /// No cohort kept enough members.
     #[error("too many sites dropped out")]
@@ -28,7 +28,7 @@ pub enum Failure {
     #[error("the sum was larger than clipped updates allow, so a site is faulty or hostile")]
     Implausible,
     /// The result had no majority.
-    #[error("{0} sites voted for the result and {1} against it")]
+    #[error("the vote on its result was {0} for and {1} against")]
     VotedDown(usize, usize),
 }
 

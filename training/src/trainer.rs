@@ -7,8 +7,8 @@ use codeco_learning::job::{JOB_BYTES_MAX, Job, model_to_bytes};
 
 use crate::{CAN_TRAIN, run_job};
 
-/// The lowest priority of setpriority(2). The node's workloads come first.
-const NICENESS: i32 = 19;
+/// The node's workloads come first (setpriority(2)). At the lowest priority a busy node would miss its rounds.
+const NICENESS: i32 = 10;
 
 /// Reads a job from standard input, and writes its model to standard output or one line to standard error.
 #[must_use]

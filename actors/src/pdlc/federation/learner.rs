@@ -103,7 +103,7 @@ impl Tending {
         match restored {
             Some(Ok(())) => {
                 let message =
-                    format!("the learner goes on from its checkpoint, after {} rounds", progress(&site));
+                    format!("the learner goes on from its checkpoint, at round {}", progress(&site));
                 record_event(&self.member, EventType::Normal, "LearnerRestored", message);
             }
             Some(Err(why)) => {
@@ -157,7 +157,7 @@ impl Tending {
         let group = self.config.group.clone();
         let (origin, federation, how) = match choice.source {
             Source::Shared { rounds, sites } => {
-                let how = format!("by the group {group} in {rounds} rounds");
+                let how = format!("by the group {group} up to round {rounds}");
                 (ModelOrigin::Federated, Some(ModelRounds { group, rounds, sites }), how)
             }
             Source::Alone => (ModelOrigin::Site, None, "by this site alone".to_owned()),
@@ -175,7 +175,7 @@ impl Tending {
         let mut parts = vec![match site.shared() {
             Some(shared) => {
                 format!(
-                    "federates in group {}: {} rounds, the last of {} sites",
+                    "federates in group {}: has round {}, of {} sites",
                     self.config.group, shared.rounds, shared.sites
                 )
             }

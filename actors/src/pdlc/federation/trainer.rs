@@ -16,7 +16,7 @@ use tokio::process::Command;
 
 use super::state::{Federation, record_event};
 
-/// The longest job takes seconds, but the trainer gets only the time that workloads leave.
+/// The longest job takes seconds, but the trainer has a low priority.
 const DEADLINE: Duration = Duration::from_secs(600);
 /// A trainer that was killed, as for lack of memory, gets the same job again.
 const ATTEMPTS_MAX: usize = 3;
