@@ -257,6 +257,8 @@ mod tests {
             error_msg: message.into(),
             observed_generation: 1,
             ready: String::new(),
+            replicas: None,
+            selector: None,
             clusters: String::new(),
             conditions: vec![],
             placements: placed.collect(),
