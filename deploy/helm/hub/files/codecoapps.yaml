@@ -366,52 +366,80 @@ spec:
                     description: Time for which the application's home may be unreachable before another member adopts the application. Defaults to never. Only allowed if no service uses `fence`.
                     nullable: true
                     type: string
-                  backoffLimit:
-                    description: Number of times that a failed run of a job is retried, 0 to 1000. Defaults to none with the restart policy `Never`, and to no limit with `OnFailure`.
-                    minimum: 0
-                    nullable: true
-                    type: integer
                   autoscale:
+                    description: Limits between which the number of replicas follows the load, in place of `replicas`.
                     nullable: true
                     properties:
                       max:
+                        description: Most replicas, 1 to 256.
                         minimum: 0
                         type: integer
                       metric:
+                        description: A metric that each copy serves in Prometheus' text format.
                         nullable: true
                         properties:
                           name:
+                            description: Name, such as `http_requests_total`.
                             type: string
                           path:
+                            description: Path. Defaults to `/metrics`.
                             nullable: true
                             type: string
                           port:
+                            description: Port of the copy.
+                            maximum: 65535
+                            minimum: 0
                             type: integer
                         required:
                         - name
                         - port
                         type: object
                       min:
+                        description: 'Fewest replicas. Defaults to 1. Zero needs a signal that can be read without a copy: `connections`, `traffic` or `prometheus`.'
+                        minimum: 0
                         nullable: true
                         type: integer
                       mode:
+                        description: The rules on offer. Defaults to `ahead`.
+                        enum:
+                        - ahead
+                        - reactive
+                        - ''
                         nullable: true
                         type: string
                       perReplica:
+                        description: The load that one replica can serve, in the unit of the signal. Defaults to the request for `cpu` and `memory`.
                         nullable: true
                         type: string
                       query:
+                        description: A query of Prometheus that gives the total load. `$cluster` stands for the name of the cluster.
                         nullable: true
                         type: string
                       signal:
+                        description: The measure of load. Defaults to `prometheus` with a `query`, to `metric` with a `metric`, and else to `cpu`.
+                        enum:
+                        - cpu
+                        - memory
+                        - connections
+                        - traffic
+                        - prometheus
+                        - metric
+                        - ''
                         nullable: true
                         type: string
                       target:
+                        description: The share of `perReplica` to aim for, in per cent, 10 to 100. Defaults to 80.
+                        minimum: 0
                         nullable: true
                         type: integer
                     required:
                     - max
                     type: object
+                  backoffLimit:
+                    description: Number of times that a failed run of a job is retried, 0 to 1000. Defaults to none with the restart policy `Never`, and to no limit with `OnFailure`.
+                    minimum: 0
+                    nullable: true
+                    type: integer
                   clusterSelector:
                     additionalProperties:
                       type: string
@@ -654,52 +682,80 @@ spec:
                               nullable: true
                               type: string
                           type: object
-                        backoffLimit:
-                          description: Number of times that a failed run of a job is retried, 0 to 1000. Defaults to none with the restart policy `Never`, and to no limit with `OnFailure`.
-                          minimum: 0
-                          nullable: true
-                          type: integer
                         autoscale:
+                          description: Limits between which the number of replicas follows the load, in place of `replicas`.
                           nullable: true
                           properties:
                             max:
+                              description: Most replicas, 1 to 256.
                               minimum: 0
                               type: integer
                             metric:
+                              description: A metric that each copy serves in Prometheus' text format.
                               nullable: true
                               properties:
                                 name:
+                                  description: Name, such as `http_requests_total`.
                                   type: string
                                 path:
+                                  description: Path. Defaults to `/metrics`.
                                   nullable: true
                                   type: string
                                 port:
+                                  description: Port of the copy.
+                                  maximum: 65535
+                                  minimum: 0
                                   type: integer
                               required:
                               - name
                               - port
                               type: object
                             min:
+                              description: 'Fewest replicas. Defaults to 1. Zero needs a signal that can be read without a copy: `connections`, `traffic` or `prometheus`.'
+                              minimum: 0
                               nullable: true
                               type: integer
                             mode:
+                              description: The rules on offer. Defaults to `ahead`.
+                              enum:
+                              - ahead
+                              - reactive
+                              - ''
                               nullable: true
                               type: string
                             perReplica:
+                              description: The load that one replica can serve, in the unit of the signal. Defaults to the request for `cpu` and `memory`.
                               nullable: true
                               type: string
                             query:
+                              description: A query of Prometheus that gives the total load. `$cluster` stands for the name of the cluster.
                               nullable: true
                               type: string
                             signal:
+                              description: The measure of load. Defaults to `prometheus` with a `query`, to `metric` with a `metric`, and else to `cpu`.
+                              enum:
+                              - cpu
+                              - memory
+                              - connections
+                              - traffic
+                              - prometheus
+                              - metric
+                              - ''
                               nullable: true
                               type: string
                             target:
+                              description: The share of `perReplica` to aim for, in per cent, 10 to 100. Defaults to 80.
+                              minimum: 0
                               nullable: true
                               type: integer
                           required:
                           - max
                           type: object
+                        backoffLimit:
+                          description: Number of times that a failed run of a job is retried, 0 to 1000. Defaults to none with the restart policy `Never`, and to no limit with `OnFailure`.
+                          minimum: 0
+                          nullable: true
+                          type: integer
                         clusterSelector:
                           additionalProperties:
                             type: string
