@@ -7,6 +7,7 @@ use codeco_protocol::extension::Extensions;
 use codeco_protocol::messages::ControlMessage;
 use codeco_protocol::scaling::{RangeReport, RangeState, RangeTerms, Role, Scaling, Spares};
 use codeco_protocol::token::MandateId;
+use codeco_protocol::wire::WireMessage as _;
 
 use super::records::app_records;
 use super::{APP, OTHER, cluster, context, epoch, replica, rules, workload_spec};
@@ -53,14 +54,22 @@ pub(super) fn parked() -> LeadRecord {
     }
 }
 
-/// The backup of a scaled service, with so many pins that it is packed.
+/// The packed backup of a scaled service with three pins. A home packs only large ones, so this is written by hand.
 pub(crate) fn packed_backup() -> ControlMessage {
-    let mut records = app_records()[..1].to_vec();
-    if let HomeRecord::Applied { spec, .. } = &mut records[0] {
+    const KIND: u16 = 38;
+    let mut applied = app_records().remove(0);
+    if let HomeRecord::Applied { spec, .. } = &mut applied {
         let _ = spec.services[0].spec.extensions.set(&scaling());
     }
-    let pin = Some(Pin { cluster: cluster(&"c".repeat(63)), node: None });
-    records.extend((0..8_000).map(|index| HomeRecord::Pinned { replica: replica(index), pin: pin.clone() }));
-    let records = AppRecords(records).into_backup().unwrap_or_default();
-    ControlMessage::StoreBackup { app: APP, epoch: epoch(1, OTHER), revision: 1, records }
+    let pin = Some(Pin { cluster: cluster("c"), node: None });
+    // The number of stretches, and then the records and the repeats of each.
+    let mut body = vec![2];
+    for (record, repeats) in [(applied, 0), (HomeRecord::Pinned { replica: replica(0), pin }, 2)] {
+        body.extend(AppRecords(vec![record]).to_body().unwrap_or_default());
+        body.push(repeats);
+    }
+    let len = u32::try_from(body.len()).unwrap_or_default();
+    let records = [&KIND.to_le_bytes()[..], &[0, 0], &len.to_le_bytes(), &body].concat();
+    assert!(AppRecords::from_backup(&records).is_ok_and(|AppRecords(all)| all.len() == 4));
+    ControlMessage::StoreBackup { app: APP, epoch: epoch(1, OTHER), revision: 1, records: records.into() }
 }
