@@ -288,7 +288,9 @@ fn ordered_model_is_active_at_once_whatever_its_version_and_is_rolled_back_if_it
     let mut fixture = Fixture::new(Learning::On);
     fixture.run(40, Some(&model_fact(9, repeating_weights())), wave);
     assert!(fixture.evaluator.label().contains("load-forecast/9, active"));
-    let poor = model_fact(4, vec![0.0; WEIGHTS]);
+    let mut too_high = vec![0.0; WEIGHTS];
+    too_high[INPUTS * OUTPUTS..][..HORIZON].fill(50.0);
+    let poor = model_fact(4, too_high);
     fixture.evaluator.expect_model(4, Entrance::Order);
     fixture.run(1, Some(&poor), wave);
     assert!(fixture.evaluator.label().contains("load-forecast/4, active"));

@@ -20,6 +20,8 @@ use super::{answer_summer, step_length};
 const CALLS_MAX: usize = 64;
 /// Sites have this many steps to train, which is half of the interval.
 const TRAINING_STEPS: u32 = 3;
+/// The least time for that. With short steps a busy site would else be late for every round.
+const TRAINING_MIN: Duration = Duration::from_secs(60);
 /// The least and the longest pause between two questions to a site that trains.
 const POLL_PAUSE: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(5));
 
@@ -43,7 +45,7 @@ impl Rounds {
     ) -> Option<SharedModel> {
         let terms = Terms { id: fastrand::u128(..), group: group.to_owned(), step_ms, model };
         let mut round = Round::new(terms, leads.keys().cloned().collect());
-        let trained_by = Instant::now() + step_length(step_ms) * TRAINING_STEPS;
+        let trained_by = Instant::now() + (step_length(step_ms) * TRAINING_STEPS).max(TRAINING_MIN);
         let outcome = loop {
             if round.is_waiting() {
                 tokio::time::sleep((step_length(step_ms) / 4).clamp(POLL_PAUSE.0, POLL_PAUSE.1)).await;
