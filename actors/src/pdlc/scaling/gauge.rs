@@ -1,10 +1,11 @@
 //! Turns the samples of a service's copies into its load. It uses no clock and no socket.
 //!
-//! Only ready copies count, because one that starts burns CPU for no caller. A sum that lacks a part is a lower bound.
+//! A copy that starts burns CPU for no caller, so of an unready one only a served counter counts: it may get requests
+//! before it is ready. A sum that lacks a part is a lower bound.
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use codeco_protocol::api::{ScalingFault, ScalingProblem};
 use codeco_protocol::ids::NodeId;
@@ -95,6 +96,8 @@ pub(super) struct Gauge {
     /// `None` for a source that was asked, and has never answered.
     known: BTreeMap<Source, Option<Known>>,
     read_at: Option<BootTime>,
+    /// The sources that are not ready, and need not answer.
+    pub(super) unready: BTreeSet<Source>,
 }
 
 impl Gauge {
@@ -113,6 +116,8 @@ impl Gauge {
     pub(super) fn read(&mut self, now: BootTime, answers: Vec<(Source, Sampled)>) -> Load {
         let interval = self.read_at.replace(now).map(|before| now.since(before));
         self.known.retain(|known, _| answers.iter().any(|(source, _)| source == known));
+        let (unready, answers): (Vec<_>, Vec<_>) =
+            answers.into_iter().partition(|(source, _)| self.unready.contains(source));
         let count = answers.len();
         let mut load = Load { is_whole: count > 0, ..Load::default() };
         let mut problems = Vec::new();
@@ -123,6 +128,14 @@ impl Gauge {
                 Ok(None) => load.is_whole = false,
                 Err(problem) => problems.push(problem),
             }
+        }
+        for (source, answer) in unready {
+            let Some(sample) = answer.ok().filter(|sample| sample.amount.is_counter()) else {
+                self.known.remove(&source);
+                continue;
+            };
+            let part = self.load_of(now, interval, source, sample).ok().flatten();
+            load.amount = load.amount.map(|amount| amount + part.unwrap_or(0.0));
         }
         load.is_whole &= problems.is_empty();
         let failed = problems.len();
@@ -233,6 +246,16 @@ mod tests {
         gauge.begin(at(30), source(1), Some(counter(30, 5_000.0)));
         assert_eq!(read(&mut gauge, 60, &[450.0, 5_150.0]), Load::whole(10.0));
         assert_eq!(read(&mut gauge, 120, &[750.0, 5_450.0]), Load::whole(10.0));
+    }
+
+    #[test]
+    fn requests_that_an_unready_copy_serves_count_and_its_silence_does_not() {
+        let mut gauge = Gauge { unready: [source(1)].into(), ..Gauge::default() };
+        read(&mut gauge, 0, &[0.0, 0.0]);
+        assert_eq!(read(&mut gauge, 60, &[300.0, 300.0]), Load::whole(10.0));
+        let silent = Err(ScalingFault::SignalMissing.because("no answer"));
+        let answers = vec![(source(0), Ok(counter(120, 900.0))), (source(1), silent)];
+        assert_eq!(gauge.read(at(120), answers), Load::whole(10.0));
     }
 
     #[test]

@@ -37,7 +37,9 @@ pub(super) fn probes_of(range: &Range) -> BTreeMap<Source, Probe> {
             Signal::Cpu => of_copy(Probe::Cpu(replica, token)),
             Signal::Memory => of_copy(Probe::Memory(replica, token)),
             Signal::Metric { name, port, path } => {
-                of_copy(Probe::Metric { replica, token, name: name.to_owned(), port, path: path.to_owned() })
+                let probe =
+                    Probe::Metric { replica, token, name: name.to_owned(), port, path: path.to_owned() };
+                Some((Source { node, copy: Some((awake.index, token)) }, probe))
             }
             Signal::Connections => of_node(Probe::Connections(name_of(range))),
             Signal::Traffic => of_node(Probe::Traffic(name_of(range))),
@@ -45,6 +47,14 @@ pub(super) fn probes_of(range: &Range) -> BTreeMap<Source, Probe> {
         }
     });
     probes.collect()
+}
+
+/// Returns the copies that are not ready.
+pub(super) fn unready_sources(range: &Range) -> BTreeSet<Source> {
+    let unready = range.replicas.iter().filter(|awake| !awake.is_ready);
+    unready
+        .filter_map(|awake| awake.copy.map(|(node, token)| Source { node, copy: Some((awake.index, token)) }))
+        .collect()
 }
 
 /// Asks all nodes at once. Each probe comes with the position of its range, and so does each answer.

@@ -18,7 +18,7 @@ use futures::future::{join, join_all};
 use super::callers::{counts_channels, unseen_callers};
 use super::gauge::Load;
 use super::scalers::{Scalers, is_asleep, key_of, name_of, record};
-use super::signals::{Queries, probes_of, sample};
+use super::signals::{Queries, probes_of, sample, unready_sources};
 use super::steps::Steps;
 use super::track::{Surroundings, Track, Why, history_name};
 use super::{ScalingConfig, keeping};
@@ -99,7 +99,10 @@ impl Steering {
             }
             self.with_track(range, |track| {
                 track.follow(now, range);
-                let lacking = probes_of(range).into_iter().filter(|(source, _)| track.gauge.lacks(source));
+                let unready = unready_sources(range);
+                let lacking = probes_of(range)
+                    .into_iter()
+                    .filter(|(source, _)| track.gauge.lacks(source) && !unready.contains(source));
                 probes.extend(lacking.map(|(source, probe)| (position, source, probe)));
             });
         }
@@ -148,7 +151,10 @@ impl Steering {
         }
         let (answers, results) = join(sample(&self.member, ranges, probes), join_all(queries)).await;
         let load = |((range, answers), result): ((&Range, _), Option<Load>)| {
-            let sampled = self.with_track(range, |track| track.gauge.read(boot_now(), answers));
+            let sampled = self.with_track(range, |track| {
+                track.gauge.unready = unready_sources(range);
+                track.gauge.read(boot_now(), answers)
+            });
             if range.scaling.per_replica(&range.request).is_none() || range.scaling.signal().is_none() {
                 let message =
                     "the load of one replica is unknown; give the service a request, or set perReplica";

@@ -34,6 +34,7 @@ pub(super) enum Why {
     /// The rule wants fewer, and the lead keeps them.
     Kept(u32, ScaleHold),
     Faulty,
+    Starting,
     Woken,
     Connected,
     CannotWake,
@@ -46,6 +47,7 @@ impl fmt::Display for Why {
             Self::Rule(reason) => reason.fmt(f),
             Self::Kept(wanted, hold) => write!(f, "the load asks for {wanted}, but {hold}"),
             Self::Faulty => f.write_str("the number is held, because the load is not known in full"),
+            Self::Starting => f.write_str("a replica that starts may have a part of the load already"),
             Self::Woken => f.write_str("a channel's connection waits for it"),
             Self::Connected => f.write_str("a channel's connection is still open"),
             Self::CannotWake => f.write_str("no channel could wake it from zero"),
@@ -223,6 +225,7 @@ impl Track {
         self.why = if usable.is_some() { Why::Rule(verdict.reason) } else { held };
         for (applies, least, why) in [
             (!is_whole, situation.count.min(situation.ceiling), held),
+            (self.has_starting_copy(now, range), situation.count.min(situation.ceiling), Why::Starting),
             (load.has_connections, 1, Why::Connected),
             (is_blind || surroundings.is_unlisted, 1, Why::CannotWake),
         ] {
@@ -235,6 +238,12 @@ impl Track {
         self.note_problem(fault.or_else(|| self.shortage(now, range)));
         self.counts.note(step, situation.count);
         wanted
+    }
+
+    /// Returns `true` while an ordered copy starts. It may serve before it is ready, and the others then look idle.
+    fn has_starting_copy(&self, now: BootTime, range: &Range) -> bool {
+        let is_recent = |life: &Life| matches!(life, Life::Ordered(at) if now.since(*at) < START_MAX);
+        range.replicas.iter().any(|it| it.copy.is_some() && self.lives.get(&it.index).is_some_and(is_recent))
     }
 
     /// Returns the problem of a copy that has just ceased to be ready, as an overloaded one does.
