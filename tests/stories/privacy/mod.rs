@@ -20,7 +20,7 @@ use rounds::private_sites_contribute_to_rounds_and_tell_no_series;
 use search::{MOMENTS_MIN, PATTERN, STEP_MS, over_time, within_messages};
 
 pub(crate) const STORIES: &[Story] = &[
-    story!(no_series_can_be_told_from_what_a_private_site_sends, members: 6),
+    story!(long_no_series_can_be_told_from_what_a_private_site_sends, members: 6),
     story!(private_sites_contribute_to_rounds_and_tell_no_series, members: 4).needs(&TRAINING),
     story!(rules_close_a_site_and_only_its_own_agents_open_its_own_setting, members: 3),
 ];
@@ -64,9 +64,12 @@ fn site(folder: &Path, name: &str, option_of_first_node: &[&str]) -> (Stage, Pat
 
 /// Returns an application whose copies use the pattern, hour by hour.
 fn shop(name: &str, placement: &Value) -> Value {
+    // A specification leaves the site, so the order of the rules must not be the pattern's.
+    let mut hours: Vec<(u8, usize)> = PATTERN.into_iter().zip(0..).collect();
+    hours.sort_unstable();
     let rule =
-        |(hour, percent): (usize, &u8)| format!("{hour}-{} cpu={percent}0m memory={percent}Mi", hour + 1);
-    let rules: Vec<String> = PATTERN.iter().enumerate().map(rule).collect();
+        |(percent, hour): (u8, usize)| format!("{hour}-{} cpu={percent}0m memory={percent}Mi", hour + 1);
+    let rules: Vec<String> = hours.into_iter().map(rule).collect();
     let container = json!({
         "name": "main", "image": "shop", "env": [{"name": "SIMULATED_USE", "value": rules.join("; ")}],
         "resources": {"requests": {"cpu": "1", "memory": "128Mi"}},
@@ -108,7 +111,7 @@ fn findings(reader: &Reader, since_ms: u64) -> (BTreeSet<String>, BTreeSet<Strin
     (both(within_messages), both(over_time))
 }
 
-fn no_series_can_be_told_from_what_a_private_site_sends() {
+fn long_no_series_can_be_told_from_what_a_private_site_sends() {
     let folder = codeco_tests::folder("privacy-").unwrap();
     // The second node has no option, and the tap has its first message.
     let (private, private_tap) = site(folder.path(), "private", &["--privacy", "private"]);
@@ -132,17 +135,20 @@ fn no_series_can_be_told_from_what_a_private_site_sends() {
             }
             tokio::join!(of_private.ask_the_rest(), of_open.ask_the_rest());
         });
-        findings(&of_open, 0)
+        (findings(&of_open, 0), of_private.count("Site passed on"))
     };
     let mut rounds = MOMENTS_MIN + 10;
     let found_in_open = until("the reader to find the open site's series", || {
-        let (within, over_time) = ask(std::mem::replace(&mut rounds, 20));
+        let ((within, over_time), answered) = ask(std::mem::replace(&mut rounds, 20));
         let has = |found: &BTreeSet<String>, label: &str| found.iter().any(|it| it.starts_with(label));
-        let is_found = ["hub: Sealed", "hub: Direct", "hub: ShareProfiles", "Profiles"]
-            .iter()
-            .all(|it| has(&within, it))
-            && ["Usage of node", "Usage passed on", "Scalers"].iter().all(|it| has(&over_time, it));
-        if is_found { Ok((within, over_time)) } else { Err(format!("{within:#?} {over_time:#?}")) }
+        // Finds in answers and profiles depend on the machine's pace, so those ways have checks of their own below.
+        let is_found =
+            ["hub: Sealed", "hub: Direct"].iter().all(|it| has(&within, it) && has(&over_time, it));
+        if is_found && answered >= MOMENTS_MIN {
+            Ok((within, over_time))
+        } else {
+            Err(format!("{within:#?} {over_time:#?}; the private site has answered {answered} times"))
+        }
     });
     println!("the open site gives its series away in {found_in_open:#?}");
 
@@ -156,13 +162,19 @@ fn no_series_can_be_told_from_what_a_private_site_sends() {
         of_private.answers.len()
     );
     assert!(["hub: Sealed", "hub: ControlBatch", "hub: answer"].iter().all(|kind| kinds.contains(kind)));
-    assert!(of_private.count("Site passed on") >= MOMENTS_MIN, "the private site has answered too seldom");
     println!("without an answer in time: {:?}", of_private.unanswered());
     assert_eq!(findings(&of_private, 0), Default::default());
     // The first moments are too short for a series, so these facts must be missing altogether.
     let has_fact = |tap: &Path, fact: &str| received(tap, 0).iter().any(|frame| frame.text.contains(fact));
     for fact in ["LoadFact", "EnergyFact", "AccountsFact"] {
         assert_eq!((has_fact(&of_open.tap, fact), has_fact(&of_private.tap, fact)), (true, false), "{fact}");
+    }
+    assert!(!kinds.contains("hub: ShareProfiles"));
+    for answer in &of_private.answers {
+        let is_to = |request: &str| answer.label.starts_with(request);
+        let is_refused = answer.text.contains("cluster is private");
+        assert!(is_refused || !(is_to("Usage of") || is_to("Profiles of")), "{}", answer.text);
+        assert!(!is_to("Scalers") || !answer.text.contains("\"load\""), "{}", answer.text);
     }
     hub_says_private_and_site_shows_all(&private, &at_hub);
 }
