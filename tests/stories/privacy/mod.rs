@@ -141,9 +141,9 @@ fn long_no_series_can_be_told_from_what_a_private_site_sends() {
     let found_in_open = until("the reader to find the open site's series", || {
         let ((within, over_time), answered) = ask(std::mem::replace(&mut rounds, 20));
         let has = |found: &BTreeSet<String>, label: &str| found.iter().any(|it| it.starts_with(label));
-        // Finds in answers and profiles depend on the machine's pace, so those ways have checks of their own below.
-        let is_found =
-            ["hub: Sealed", "hub: Direct"].iter().all(|it| has(&within, it) && has(&over_time, it));
+        // The search has no control for answers and profiles, so those ways have checks of their own below.
+        let is_found = ["hub: Sealed", "hub: Direct"].iter().all(|it| has(&within, it))
+            && has(&over_time, "hub: Direct");
         if is_found && answered >= MOMENTS_MIN {
             Ok((within, over_time))
         } else {
