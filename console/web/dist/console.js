@@ -1654,13 +1654,13 @@ function counted(count, noun, plural = `${noun}s`) {
 }
 function scaled(value, step, units) {
   if (value == null) return UNKNOWN;
-  let amount = value;
+  let amount2 = value;
   let index = 0;
-  while (amount >= 999.5 && index < units.length - 1) {
-    amount /= step;
+  while (amount2 >= 999.5 && index < units.length - 1) {
+    amount2 /= step;
     index += 1;
   }
-  return `${short(amount)} ${units[index]}`;
+  return `${short(amount2)} ${units[index]}`;
 }
 var bytes = (value) => scaled(value, 1024, ["B", "KiB", "MiB", "GiB", "TiB", "PiB"]);
 var bitRate = (value) => scaled(value, 1e3, ["bit/s", "kbit/s", "Mbit/s", "Gbit/s"]);
@@ -2042,6 +2042,9 @@ function maintenanceOf(node) {
   if (has("Draining")) return "draining";
   return has("Cordoned") ? "cordoned" : void 0;
 }
+function isPrivate({ conditions = [] }) {
+  return conditions.some(({ type }) => type === "Private");
+}
 
 // src/screens/place/replicaState.ts
 function replicaState(phase) {
@@ -2296,17 +2299,17 @@ function Meter({ share }) {
 }
 var SHADES = 8;
 function StackedBar({ segments, total }) {
-  const shown = segments.filter(({ amount }) => amount > 0);
+  const shown = segments.filter(({ amount: amount2 }) => amount2 > 0);
   const whole2 = Math.max(
     total,
-    sum(shown, ({ amount }) => amount)
+    sum(shown, ({ amount: amount2 }) => amount2)
   );
-  return /* @__PURE__ */ a4("span", { class: "stack", role: "img", "aria-label": shown.map(({ title }) => title).join("; ") || "empty", children: shown.map(({ name, amount, shade, title }) => /* @__PURE__ */ a4(
+  return /* @__PURE__ */ a4("span", { class: "stack", role: "img", "aria-label": shown.map(({ title }) => title).join("; ") || "empty", children: shown.map(({ name, amount: amount2, shade, title }) => /* @__PURE__ */ a4(
     "span",
     {
       class: `shade-${shade % SHADES}`,
       title,
-      style: { width: length(amount / whole2) }
+      style: { width: length(amount2 / whole2) }
     },
     name
   )) });
@@ -2362,11 +2365,11 @@ function Series({ title, values, format, nameOf: nameOf3, ticks, levels = [] }) 
   ] });
 }
 function Bars({ rows }) {
-  const top2 = highest(rows, ({ amount }) => amount);
-  return /* @__PURE__ */ a4("dl", { class: "bars", children: rows.map(({ name, amount, text, isMain }) => /* @__PURE__ */ a4("div", { class: isMain ? "main" : void 0, children: [
+  const top2 = highest(rows, ({ amount: amount2 }) => amount2);
+  return /* @__PURE__ */ a4("dl", { class: "bars", children: rows.map(({ name, amount: amount2, text, isMain }) => /* @__PURE__ */ a4("div", { class: isMain ? "main" : void 0, children: [
     /* @__PURE__ */ a4("dt", { children: name }),
     /* @__PURE__ */ a4("dd", { children: [
-      /* @__PURE__ */ a4(Meter, { share: amount / top2 }),
+      /* @__PURE__ */ a4(Meter, { share: amount2 / top2 }),
       /* @__PURE__ */ a4("span", { children: text })
     ] })
   ] }, name)) });
@@ -3133,8 +3136,8 @@ function rampScale(amountOf, top2, unit) {
     paint: `level-${level}`
   }));
   const classOf = (cell) => {
-    const amount = amountOf(cell);
-    return amount == null ? "unknown" : `level-${Math.min(LEVELS - 1, Math.max(0, Math.ceil(amount / step) - 1))}`;
+    const amount2 = amountOf(cell);
+    return amount2 == null ? "unknown" : `level-${Math.min(LEVELS - 1, Math.max(0, Math.ceil(amount2 / step) - 1))}`;
   };
   return { classOf, legend: [...legend, NOT_KNOWN] };
 }
@@ -3631,6 +3634,9 @@ function flowOf(channel, reports) {
   }
   const isLate = delayUs !== void 0 && channel.delayMax != null && delayUs > channel.delayMax;
   if (isLate && status !== "Down") return { ...flow, tone: "warning", state: "too slow" };
+  if (status === "Idle" && traffic.some((report) => report.private)) {
+    return { ...flow, tone: TRAFFIC_TONE[status], state: "up or idle" };
+  }
   return { ...flow, tone: TRAFFIC_TONE[status], state: words(status) };
 }
 function delayText({ delayUs, channel }) {
@@ -3667,7 +3673,7 @@ function route(from, to, laneY) {
   return { path, x: middleX, y: laneY - 6 };
 }
 function ServiceBox({ app, service }) {
-  const { name, replicasReady, replicasWanted, resources, job, each } = service;
+  const { name, replicasReady, replicasWanted, resources, job, each, autoscale } = service;
   const isShort = replicasReady < replicasWanted;
   const scale = {
     kind: "scale",
@@ -3690,7 +3696,11 @@ function ServiceBox({ app, service }) {
         ", ",
         bytes(resources.memory)
       ] }),
-      each == null ? /* @__PURE__ */ a4(
+      autoscale != null ? /* @__PURE__ */ a4("a", { href: appLink(app.namespace, app.name, "scaling"), children: [
+        autoscale.min,
+        " to ",
+        autoscale.max
+      ] }) : each == null ? /* @__PURE__ */ a4(
         ActionButton,
         {
           label: "Scale",
@@ -3746,7 +3756,11 @@ function lossText({ traffic }) {
   return parts.length === 0 ? void 0 : parts.join(", ");
 }
 function Channels({ flows }) {
-  const total = (flow, amountOf, format) => flow.traffic.length === 0 ? /* @__PURE__ */ a4(Absent, {}) : format(sum(flow.traffic, amountOf));
+  const total = (flow, amountOf, format) => {
+    const open = flow.traffic.filter((report) => !report.private);
+    if (open.length === 0) return flow.traffic.length === 0 ? /* @__PURE__ */ a4(Absent, {}) : "private";
+    return `${open.length < flow.traffic.length ? "at least " : ""}${format(sum(open, amountOf))}`;
+  };
   return /* @__PURE__ */ a4(
     Table,
     {
@@ -4296,6 +4310,120 @@ function Runs({ app: { namespace, name } }) {
   ) }) });
 }
 
+// src/screens/app/Scaling.tsx
+var TICKS = 5;
+var LINES = [
+  { name: "Load", shade: 0 },
+  { name: "Forecast", shade: 2 },
+  { name: "What the replicas can serve", shade: 1 }
+];
+function amount(signal, load) {
+  if (load == null) return UNKNOWN;
+  if (signal === "cpu") return cores(load * 1e3);
+  if (signal === "memory") return bytes(load);
+  return signal === "traffic" ? bitRate(load) : short(load);
+}
+function steps2(values, first, top2) {
+  return values.map((value, index) => {
+    if (value == null) return "";
+    return `${values[index - 1] == null ? `M${first + index} ` : "V"}${(1 - value / top2).toFixed(4)}h1`;
+  }).join("");
+}
+function Plot({ view, plot }) {
+  const [pointed, setPointed] = s2();
+  const past = plot.load.length;
+  const width = past + plot.forecast.length;
+  const capacity = plot.replicas.map((count) => count == null ? null : count * (view.perReplica ?? 1));
+  const peak = highest([...plot.load, ...plot.forecast, ...capacity], (value) => value ?? 0);
+  const top2 = 1.12 * peak || 1;
+  const timeOf2 = (index) => clockTime(plot.now + (index - past) * plot.spanMs, plot.now);
+  const describe = (index) => {
+    if (index >= past)
+      return `${timeOf2(index)}: ${amount(view.signal, plot.forecast[index - past])} expected`;
+    const count = plot.replicas[index];
+    const replicas = count == null ? "" : `, ${counted(count, "replica")}`;
+    return `${timeOf2(index)}: ${amount(view.signal, plot.load[index])}${replicas}`;
+  };
+  const point = (event) => {
+    const box = event.currentTarget.getBoundingClientRect();
+    const at = Math.floor(width * (event.clientX - box.left) / box.width);
+    setPointed(Math.min(width - 1, Math.max(0, at)));
+  };
+  const most = highest(plot.replicas, (count) => count ?? 0);
+  return /* @__PURE__ */ a4("figure", { class: "series scaling", children: [
+    /* @__PURE__ */ a4("figcaption", { children: [
+      /* @__PURE__ */ a4(Legend, { entries: LINES }),
+      /* @__PURE__ */ a4("span", { children: pointed === void 0 ? "The forecast begins at the dotted line" : describe(pointed) })
+    ] }),
+    /* @__PURE__ */ a4("div", { class: "canvas", onPointerMove: point, onPointerLeave: () => setPointed(void 0), children: [
+      /* @__PURE__ */ a4("svg", { class: "area", viewBox: `0 0 ${width} 1`, preserveAspectRatio: "none", "aria-hidden": "true", children: [
+        /* @__PURE__ */ a4("path", { class: "line shade-1", d: steps2(capacity, 0, top2) }),
+        /* @__PURE__ */ a4("path", { class: "line shade-0", d: steps2(plot.load, 0, top2) }),
+        /* @__PURE__ */ a4("path", { class: "line shade-2", d: steps2(plot.forecast, past, top2) })
+      ] }),
+      most > 0 && /* @__PURE__ */ a4("div", { class: "level", style: { bottom: length(most * (view.perReplica ?? 1) / top2) }, children: /* @__PURE__ */ a4("span", { children: [
+        counted(most, "replica"),
+        ", ",
+        amount(view.signal, most * (view.perReplica ?? 1))
+      ] }) }),
+      /* @__PURE__ */ a4("div", { class: "cursor present", style: { left: length(past / width) } }),
+      pointed !== void 0 && /* @__PURE__ */ a4("div", { class: "cursor", style: { left: length((pointed + 0.5) / width) } })
+    ] }),
+    /* @__PURE__ */ a4("div", { class: "ticks", "aria-hidden": "true", children: Array.from({ length: TICKS }, (_5, tick2) => /* @__PURE__ */ a4("span", { children: timeOf2(tick2 * width / TICKS) }, tick2)) })
+  ] });
+}
+function Scaler({ view }) {
+  const { limits, problem, signal } = view;
+  return /* @__PURE__ */ a4(Panel, { title: `${view.service} in ${view.cluster}`, children: [
+    /* @__PURE__ */ a4("p", { children: [
+      /* @__PURE__ */ a4("strong", { children: [
+        counted(view.replicas, "replica"),
+        ":"
+      ] }),
+      " ",
+      /* @__PURE__ */ a4(Prose, { text: view.reason }),
+      "."
+    ] }),
+    problem && /* @__PURE__ */ a4(Notice, { tone: "warning", children: /* @__PURE__ */ a4(Prose, { text: problem.message }) }),
+    view.plot && /* @__PURE__ */ a4(Plot, { view, plot: view.plot }),
+    /* @__PURE__ */ a4(Facts, { children: [
+      /* @__PURE__ */ a4(Fact, { name: "Ready", children: view.ready }),
+      /* @__PURE__ */ a4(Fact, { name: "Limits", children: [
+        limits.min,
+        " to ",
+        limits.max
+      ] }),
+      /* @__PURE__ */ a4(Fact, { name: `Load by ${signal}`, children: view.private ? "private" : amount(signal, view.load) }),
+      /* @__PURE__ */ a4(Fact, { name: "Aim for a replica", children: [
+        view.targetPercent,
+        " % of ",
+        amount(signal, view.perReplica)
+      ] }),
+      /* @__PURE__ */ a4(Fact, { name: "A start takes", children: view.startMs == null ? UNKNOWN : span(view.startMs) }),
+      /* @__PURE__ */ a4(Fact, { name: "Mode", children: view.rule == null ? view.mode : `${view.mode}, by the rule ${view.rule}` })
+    ] })
+  ] });
+}
+function OfService({ app: { namespace, name }, service }) {
+  const scalers = useResource(
+    api("/scalers/{namespace}/{app}/{service}", { namespace, app: name, service }),
+    {
+      after: ofApp(namespace, name),
+      everyMs: 5e3
+    }
+  );
+  return /* @__PURE__ */ a4(Loaded, { resource: scalers, children: ({ items }) => items.length === 0 ? /* @__PURE__ */ a4(Empty, { children: [
+    "No cluster scales ",
+    service,
+    " now."
+  ] }) : items.map((view) => /* @__PURE__ */ a4(Scaler, { view }, view.cluster)) });
+}
+function Scaling({ app }) {
+  const scaled2 = (app.services ?? []).filter(({ autoscale }) => autoscale != null);
+  if (scaled2.length === 0) return /* @__PURE__ */ a4(Empty, { children: "No service of this application has autoscale." });
+  return /* @__PURE__ */ a4($, { children: scaled2.map(({ name }) => /* @__PURE__ */ a4(OfService, { app, service: name }, name)) });
+}
+
 // src/screens/Weeks.tsx
 var DAYS = ["Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun"];
 var MEBIBYTE = 1 << 20;
@@ -4304,6 +4432,8 @@ function hourName(hour) {
 }
 function Week({ service }) {
   const { week, requested, recommended, notes = [] } = service;
+  if (week == null && (service.privateIn ?? []).length > 0)
+    return /* @__PURE__ */ a4(Empty, { children: "It runs in private clusters." });
   if (week == null) return /* @__PURE__ */ a4(Empty, { children: "Nothing was measured in the last week." });
   const levels = (resource) => [
     { name: "requested", value: requested[resource] },
@@ -4342,7 +4472,7 @@ function Week({ service }) {
 }
 
 // src/screens/app/Use.tsx
-function Live({ copies }) {
+function Live({ copies, isPrivate: isPrivate2 }) {
   const against = (resource) => {
     const format = resource === "cpu" ? cores : bytes;
     const top2 = highest(
@@ -4381,7 +4511,7 @@ function Live({ copies }) {
       label: "Use of replicas",
       rows: copies,
       keyOf: (_5, index) => index,
-      empty: "No node reports a replica of it.",
+      empty: isPrivate2 ? "It runs in private clusters." : "No node reports a replica of it.",
       columns: [
         { title: "Replica", cell: ({ service, index }) => `${service}-${index}` },
         { title: "Node", cell: (copy) => /* @__PURE__ */ a4(Place, { cluster: copy.cluster, node: copy.node }), rank: "minor" },
@@ -4398,7 +4528,8 @@ function consumed({ microjoules, micrograms, microjoulesWithoutIntensity }) {
   return `${energy(microjoules)}, ${microjoulesWithoutIntensity > 0 ? "at least " : ""}${carbon(micrograms)} CO\u2082e`;
 }
 function Energy({ app }) {
-  const { used = [], unknownOn = [], services = {}, lastDay } = app.energy ?? {};
+  const { used = [], unknownOn = [], privateIn = [], services = {}, lastDay } = app.energy ?? {};
+  if (used.length === 0 && privateIn.length > 0) return /* @__PURE__ */ a4(Empty, { children: "It runs in private clusters." });
   if (used.length === 0) return /* @__PURE__ */ a4(Empty, { children: "No node has reported energy for it." });
   const rows = Object.entries(services).map(([name, it]) => ({
     name,
@@ -4409,11 +4540,12 @@ function Energy({ app }) {
   return /* @__PURE__ */ a4("div", { class: "halves", children: [
     /* @__PURE__ */ a4(Facts, { children: [
       /* @__PURE__ */ a4(Fact, { name: "Since it was applied", children: [
-        unknownOn.length > 0 && "at least ",
+        unknownOn.length + privateIn.length > 0 && "at least ",
         energy(sum(used, ({ microjoules }) => microjoules))
       ] }),
       lastDay && /* @__PURE__ */ a4(Fact, { name: "In the last day", children: consumed(lastDay) }),
       /* @__PURE__ */ a4(Fact, { name: "Source", children: used.map(({ source }) => source === "curve" ? "estimated from load" : source).join(", ") }),
+      privateIn.length > 0 && /* @__PURE__ */ a4(Fact, { name: "Private in", children: /* @__PURE__ */ a4(Names, { names: privateIn.map((name) => ({ name })) }) }),
       unknownOn.length > 0 && /* @__PURE__ */ a4(Fact, { name: "Unknown on", children: /* @__PURE__ */ a4(Names, { names: unknownOn.map((name) => ({ name })) }) })
     ] }),
     /* @__PURE__ */ a4(Bars, { rows })
@@ -4423,8 +4555,9 @@ function Use({ app }) {
   const about = { namespace: app.namespace, app: app.name };
   const usage = useResource(api("/usage", about), { everyMs: 5e3 });
   const weeks = useResource(api("/recommendations", about), { everyMs: 15e3 });
+  const isPrivate2 = (app.energy?.privateIn ?? []).length > 0;
   return /* @__PURE__ */ a4($, { children: [
-    /* @__PURE__ */ a4(Panel, { title: "Use now", note: "The thin bar is what a replica uses, and the wide one what it requests.", children: /* @__PURE__ */ a4(Loaded, { resource: usage, children: ({ items }) => /* @__PURE__ */ a4(Live, { copies: items }) }) }),
+    /* @__PURE__ */ a4(Panel, { title: "Use now", note: "The thin bar is what a replica uses, and the wide one what it requests.", children: /* @__PURE__ */ a4(Loaded, { resource: usage, children: ({ items }) => /* @__PURE__ */ a4(Live, { copies: items, isPrivate: isPrivate2 }) }) }),
     /* @__PURE__ */ a4(Panel, { title: "Energy", children: /* @__PURE__ */ a4(Energy, { app }) }),
     /* @__PURE__ */ a4(Panel, { title: "Learned weeks", note: "The peak of one replica in each hour.", children: /* @__PURE__ */ a4(Loaded, { resource: weeks, children: ({ items }) => items.map((service) => /* @__PURE__ */ a4("div", { class: "inset", children: [
       /* @__PURE__ */ a4("h3", { children: service.service }),
@@ -4445,11 +4578,13 @@ var TABS = [
   { title: "Overview", path: void 0, View: Overview },
   { title: "Logs", path: "logs", View: Logs },
   { title: "Use and energy", path: "use", View: Use },
+  { title: "Scaling", path: "scaling", View: Scaling },
   { title: "Runs", path: "runs", View: Runs },
   { title: "Revisions", path: "revisions", View: Revisions },
   { title: "Events", path: "events", View: AppEvents }
 ];
 var hasJobs = (app) => app?.services?.some(({ job }) => job != null) ?? false;
+var isScaled = (app) => app?.services?.some((it) => it.autoscale != null) ?? false;
 function State({ row }) {
   const ready = `${whole(row.replicasReady)} of ${counted(row.replicasWanted, "replica")} ready`;
   return /* @__PURE__ */ a4($, { children: [
@@ -4508,7 +4643,8 @@ function Application({ namespace, app, tab }) {
   const row = rows.data?.items[0];
   const view = apps.data?.items[0];
   const current = TABS.find(({ path }) => path === tab) ?? TABS[0];
-  const tabs = TABS.filter(({ path }) => path !== "runs" || hasJobs(view)).map(({ title, path }) => ({
+  const isOffered = (path) => (path !== "runs" || hasJobs(view)) && (path !== "scaling" || isScaled(view));
+  const tabs = TABS.filter(({ path }) => isOffered(path)).map(({ title, path }) => ({
     title,
     href: appLink(namespace, app, path),
     isCurrent: title === current.title
@@ -4725,10 +4861,10 @@ function Verdict({ sentence }) {
     "."
   ] });
 }
-function Steps({ steps: steps2 }) {
-  const first = steps2[0]?.at;
-  if (first === void 0 || steps2.length < 2) return null;
-  return /* @__PURE__ */ a4("ol", { class: "steps", "aria-label": "Steps of the placement", children: steps2.map(({ name, at, member }, index) => /* @__PURE__ */ a4("li", { children: [
+function Steps({ steps: steps3 }) {
+  const first = steps3[0]?.at;
+  if (first === void 0 || steps3.length < 2) return null;
+  return /* @__PURE__ */ a4("ol", { class: "steps", "aria-label": "Steps of the placement", children: steps3.map(({ name, at, member }, index) => /* @__PURE__ */ a4("li", { children: [
     /* @__PURE__ */ a4("strong", { children: STEP_NAMES[name] }),
     /* @__PURE__ */ a4("span", { children: index === 0 ? /* @__PURE__ */ a4(Time, { at }) : `after ${span(at - first)}` }),
     member && /* @__PURE__ */ a4("span", { class: "muted", children: [
@@ -4737,10 +4873,10 @@ function Steps({ steps: steps2 }) {
     ] })
   ] }, name)) });
 }
-function Funnel({ steps: steps2, chosen: chosen2 }) {
-  const widest = highest(steps2, ({ count }) => count);
+function Funnel({ steps: steps3, chosen: chosen2 }) {
+  const widest = highest(steps3, ({ count }) => count);
   return /* @__PURE__ */ a4("ol", { class: "funnel", children: [
-    steps2.map(({ label, count }) => /* @__PURE__ */ a4("li", { children: [
+    steps3.map(({ label, count }) => /* @__PURE__ */ a4("li", { children: [
       /* @__PURE__ */ a4("span", { class: "column", "aria-hidden": "true", children: /* @__PURE__ */ a4("span", { style: { height: length(count / widest) } }) }),
       /* @__PURE__ */ a4("span", { children: [
         /* @__PURE__ */ a4("strong", { children: whole(count) }),
@@ -5271,6 +5407,78 @@ function Forecasts() {
     }
   ) });
 }
+function training({ origin, federation }) {
+  if (federation) {
+    const { group, rounds, sites } = federation;
+    return `by group ${group}: ${counted(rounds, "round")}, ${counted(sites, "site")}`;
+  }
+  if (origin === "Shipped") return "on public data, and shipped";
+  if (origin === "Hub") return "by a hub";
+  return origin === "Site" ? "by the site alone" : "in another way";
+}
+function lineage({ parent, restores }) {
+  if (restores != null) return `restores ${restores} by order`;
+  return parent == null ? "the first" : `follows ${parent}`;
+}
+function Data({ card }) {
+  return /* @__PURE__ */ a4($, { children: [
+    counted(card.windows, "window"),
+    " of ",
+    counted(card.nodes, "node"),
+    card.dataFrom != null && card.dataTo != null && /* @__PURE__ */ a4($, { children: [
+      ", ",
+      /* @__PURE__ */ a4(Time, { at: card.dataFrom }),
+      " to ",
+      /* @__PURE__ */ a4(Time, { at: card.dataTo })
+    ] })
+  ] });
+}
+function Versions() {
+  const cluster = address.value.query.cluster || void 0;
+  const models = useResource(api("/models", {}), { everyMs: 15e3 });
+  const versions = useResource(api("/models/versions", { cluster }), { everyMs: 15e3 });
+  const clusters = (models.data?.items ?? []).flatMap((row) => row.cluster ? [row.cluster] : []);
+  const options = [
+    { value: "", title: "The member that answers" },
+    ...clusters.map((name) => ({ value: name, title: name }))
+  ];
+  return /* @__PURE__ */ a4(
+    Panel,
+    {
+      title: "Versions of the load model",
+      tools: /* @__PURE__ */ a4(Choice, { label: "Kept by", parameter: "cluster", options }),
+      children: /* @__PURE__ */ a4(Loaded, { resource: versions, children: ({ items }) => /* @__PURE__ */ a4(
+        Table,
+        {
+          label: "Versions",
+          rows: items,
+          keyOf: ({ card }) => `${card.version} ${card.maker}`,
+          empty: "There is no model yet.",
+          columns: [
+            {
+              title: "Version",
+              cell: ({ card, current }) => current ? `${card.version}, current` : card.version
+            },
+            { title: "Trained", cell: ({ card }) => training(card) },
+            { title: "Lineage", cell: ({ card }) => lineage(card) },
+            { title: "Data", cell: ({ card }) => /* @__PURE__ */ a4(Data, { card }), kind: "prose", rank: "minor" },
+            { title: "Error, as a share of capacity", cell: ({ card }) => /* @__PURE__ */ a4(Errors, { model: card }) },
+            {
+              title: "Signed by",
+              cell: ({ card, signedBy }) => signedBy ? card.maker : /* @__PURE__ */ a4(Absent, { meaning: "not signed" }),
+              rank: "minor"
+            },
+            {
+              title: "Made",
+              cell: ({ card }) => card.at > 0 ? /* @__PURE__ */ a4(Ago, { at: card.at }) : /* @__PURE__ */ a4(Absent, {}),
+              rank: "minor"
+            }
+          ]
+        }
+      ) })
+    }
+  );
+}
 function Learning() {
   const namespaces = person.value?.namespaces ?? [];
   const { namespace = namespaces[0], page } = address.value.query;
@@ -5302,18 +5510,21 @@ function Learning() {
         note: "A cluster uses a forecast only while it errs less than the simple rules.",
         children: isConfined() ? /* @__PURE__ */ a4(NeedsWholeFleet, { what: "the forecasts of clusters" }) : /* @__PURE__ */ a4(Forecasts, {})
       }
-    )
+    ),
+    !isConfined() && /* @__PURE__ */ a4(Versions, {})
   ] });
 }
 
 // src/screens/place/Conditions.tsx
 function Conditions({ conditions = [] }) {
-  return /* @__PURE__ */ a4($, { children: conditions.filter(({ type, status }) => type !== "Ready" && status === "True").map(({ type, message, lastTransitionTime }) => /* @__PURE__ */ a4(Notice, { tone: "warning", children: [
+  return /* @__PURE__ */ a4($, { children: conditions.filter(({ type, status }) => type !== "Ready" && status === "True").map(({ type, message, lastTransitionTime }) => /* @__PURE__ */ a4(Notice, { tone: type === "Private" ? "idle" : "warning", children: [
     /* @__PURE__ */ a4("strong", { children: capitalised(words(type)) }),
-    " since ",
-    /* @__PURE__ */ a4(Since, { at: lastTransitionTime }),
-    ":",
-    " ",
+    type !== "Private" && /* @__PURE__ */ a4($, { children: [
+      " ",
+      "since ",
+      /* @__PURE__ */ a4(Since, { at: lastTransitionTime })
+    ] }),
+    ": ",
     /* @__PURE__ */ a4(Prose, { text: message })
   ] }, type)) });
 }
@@ -5410,7 +5621,7 @@ function Room({ node, copies, apps, resource }) {
     shade: apps.includes(ownerOf(copy)) ? apps.indexOf(ownerOf(copy)) : OTHER,
     title: `${ownerOf(copy)}/${copy.service}-${copy.index}: ${format(copy.promised[resource])}`
   }));
-  const rest = node.used[resource] - sum(segments, ({ amount }) => amount);
+  const rest = node.used[resource] - sum(segments, ({ amount: amount2 }) => amount2);
   segments.sort((a5, b4) => a5.shade - b4.shade);
   segments.push({ name: "other", amount: rest, shade: OTHER, title: `other: ${format(Math.max(0, rest))}` });
   const capacity = node.capacity[resource];
@@ -5499,6 +5710,7 @@ function Voters({ cluster }) {
 function About({ cluster }) {
   const { lead, capacity, free, energy: used } = cluster;
   const hasLead = lead != null && (cluster.status === "Ready" || cluster.status === "Degraded");
+  const withoutEnergy = isPrivate(cluster) ? "private" : /* @__PURE__ */ a4(Absent, {});
   return /* @__PURE__ */ a4($, { children: [
     /* @__PURE__ */ a4(Conditions, { conditions: cluster.conditions }),
     /* @__PURE__ */ a4(Facts, { children: [
@@ -5507,7 +5719,7 @@ function About({ cluster }) {
       /* @__PURE__ */ a4(Fact, { name: "Free CPU", children: hasLead ? `${cores(free.cpu)} of ${cores(capacity.cpu)}` : /* @__PURE__ */ a4(Absent, {}) }),
       /* @__PURE__ */ a4(Fact, { name: "Free memory", children: hasLead ? `${bytes(free.memory)} of ${bytes(capacity.memory)}` : /* @__PURE__ */ a4(Absent, {}) }),
       /* @__PURE__ */ a4(Fact, { name: "Energy", children: [
-        used == null ? /* @__PURE__ */ a4(Absent, {}) : `${used.nodesUnknown > 0 ? "at least " : ""}${energy(used.total.microjoules)}`,
+        used == null ? withoutEnergy : `${used.nodesUnknown > 0 ? "at least " : ""}${energy(used.total.microjoules)}`,
         used != null && used.nodesEstimated > 0 && /* @__PURE__ */ a4("span", { class: "muted", children: [
           " estimated on ",
           counted(used.nodesEstimated, "node")
@@ -5638,15 +5850,16 @@ function Resources({ node }) {
   const copies = useResource(path, whileLive(inCluster(node.cluster), 5e3)).data?.items ?? [];
   const apps = shadedApps(copies);
   const measured = copies.flatMap(({ used }) => used ?? []);
+  const withoutUse = isPrivate(node) && copies.length === 0 ? "private" : /* @__PURE__ */ a4(Absent, { meaning: "not measured" });
   return /* @__PURE__ */ a4(Panel, { title: "Room", children: [
     /* @__PURE__ */ a4(Facts, { children: [
       /* @__PURE__ */ a4(Fact, { name: "CPU reserved", children: /* @__PURE__ */ a4(Room, { node, copies, apps, resource: "cpu" }) }),
       /* @__PURE__ */ a4(Fact, { name: "Memory reserved", children: /* @__PURE__ */ a4(Room, { node, copies, apps, resource: "memory" }) }),
-      /* @__PURE__ */ a4(Fact, { name: "Used by replicas", children: measured.length === 0 ? /* @__PURE__ */ a4(Absent, { meaning: "not measured" }) : `${measured.length < copies.length ? "at least " : ""}${cores(sum(measured, ({ cpu }) => cpu))}, ${bytes(sum(measured, ({ memory }) => memory))}` }),
-      Object.entries(node.capacity.extended ?? {}).map(([name, amount]) => /* @__PURE__ */ a4(Fact, { name, children: [
+      /* @__PURE__ */ a4(Fact, { name: "Used by replicas", children: measured.length === 0 ? withoutUse : `${measured.length < copies.length ? "at least " : ""}${cores(sum(measured, ({ cpu }) => cpu))}, ${bytes(sum(measured, ({ memory }) => memory))}` }),
+      Object.entries(node.capacity.extended ?? {}).map(([name, amount2]) => /* @__PURE__ */ a4(Fact, { name, children: [
         node.free.extended?.[name] ?? 0,
         " of ",
-        amount,
+        amount2,
         " free"
       ] }, name))
     ] }),

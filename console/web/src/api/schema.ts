@@ -162,6 +162,10 @@ export type LinkStatus = "Up" | "Silent" | "Down" | "Idle" | "Unmeasured";
  */
 export type ModelState = "Off" | "NoModel" | "Shadow" | "Active" | "Learner";
 /**
+ * The way in which a model was trained.
+ */
+export type ModelOrigin = "Shipped" | "Hub" | "Federated" | "Site" | "Other";
+/**
  * Origin of a fact.
  */
 export type FactSource = "Discovered" | "Declared";
@@ -173,6 +177,10 @@ export type NodeStatus = "Ready" | "NotReady" | "Joining" | "CutOff" | "Unknown"
  * A moment of a placement.
  */
 export type PlacementStepName = "Bid" | "Offer" | "Reserve" | "Commit" | "Ready";
+/**
+ * The treatment of a topic at the border of a private cluster.
+ */
+export type Fate = "Leaves" | "Reduced" | "Masked" | "Stays";
 /**
  * Phase of a replica.
  */
@@ -199,6 +207,19 @@ export type StopCause = "Ordered" | "Restart" | "LeaseExpired" | "Evicted" | "Lo
  * The cause of a run.
  */
 export type RunTrigger = "Schedule" | "Apply" | "Restart" | "Run";
+/**
+ * The kind of a scaler's problem, and the reason of the condition `ScalingActive`.
+ */
+export type ScalingFault =
+  | "SignalMissing"
+  | "SignalPartial"
+  | "SignalStale"
+  | "SignalAbsurd"
+  | "CallersUnseen"
+  | "NoRoom"
+  | "ReplicaNotReady"
+  | "LeadTooOld"
+  | "Other";
 /**
  * Authority of the fleet over pods that it does not manage. Each level includes the previous ones.
  */
@@ -530,6 +551,19 @@ export interface Routes {
     };
     answer: ModelViewList;
   };
+  "/models/export": {
+    parameters: {
+      cluster?: string;
+      version?: number;
+    };
+    answer: ModelExport;
+  };
+  "/models/versions": {
+    parameters: {
+      cluster?: string;
+    };
+    answer: ModelVersionViewList;
+  };
   "/nodes": {
     parameters: {
       app?: string;
@@ -584,6 +618,23 @@ export interface Routes {
       node?: string;
     };
     answer: WhyNotView;
+  };
+  "/privacy": {
+    parameters: {
+      app?: string;
+      cluster?: string;
+      continue?: string;
+      limit?: number;
+      namespace?: string;
+      node?: string;
+      replica?: string;
+      search?: string;
+      selector?: string;
+      since?: number;
+      source?: string;
+      state?: string;
+    };
+    answer: PrivacyView;
   };
   "/recommendations": {
     parameters: {
@@ -642,6 +693,31 @@ export interface Routes {
       state?: string;
     };
     answer: RunViewList;
+  };
+  "/scalers": {
+    parameters: {
+      app?: string;
+      cluster?: string;
+      continue?: string;
+      limit?: number;
+      namespace?: string;
+      node?: string;
+      replica?: string;
+      search?: string;
+      selector?: string;
+      since?: number;
+      source?: string;
+      state?: string;
+    };
+    answer: ScalerViewList;
+  };
+  "/scalers/{namespace}/{app}/{service}": {
+    parameters: {
+      namespace: string;
+      app: string;
+      service: string;
+    };
+    answer: ScalerViewList;
   };
   "/shadows": {
     parameters: {
@@ -1252,7 +1328,7 @@ export interface AppView {
    */
   replicasScheduled?: number;
   /**
-   * Replicas wanted.
+   * Replicas wanted. One that is added for the load counts once it is ready, or has failed.
    */
   replicasWanted: number;
   /**
@@ -1336,6 +1412,10 @@ export interface EnergyView {
    * Energy and carbon of the last 24 hours, if the hub reads a Prometheus.
    */
   lastDay?: Consumption | null;
+  /**
+   * Private clusters that run the application. If there are any, the total is a lower bound.
+   */
+  privateIn?: string[];
   /**
    * Energy and carbon by service.
    */
@@ -1491,6 +1571,10 @@ export interface SiteView {
  */
 export interface ServiceView {
   /**
+   * The limits between which the number of replicas follows the load; with `each`, those of each cluster.
+   */
+  autoscale?: ScalingLimits | null;
+  /**
    * The regions that it has inherited from sources, by its own needs or over channels.
    */
   boundRegions?: string[];
@@ -1524,6 +1608,19 @@ export interface ServiceView {
    * The classes of which each copy needs or prefers a source.
    */
   sourceClasses?: string[];
+}
+/**
+ * The limits of a scaled service.
+ */
+export interface ScalingLimits {
+  /**
+   * Most replicas.
+   */
+  max: number;
+  /**
+   * Fewest replicas.
+   */
+  min: number;
 }
 /**
  * The data that a replica keeps on its node.
@@ -2039,6 +2136,10 @@ export interface TrafficView {
    */
   node: string;
   /**
+   * True if the sender's cluster is private. The counts are then unknown, and `Idle` also stands for `Up`.
+   */
+  private?: boolean;
+  /**
    * The reason for the latest loss, unless a connection has been opened since.
    */
   problem?: string | null;
@@ -2518,6 +2619,10 @@ export interface DecisionView {
    * Policy and its version.
    */
   policy: string;
+  /**
+   * True if the cluster is private, and has kept the candidates with scores to itself.
+   */
+  private?: boolean;
   profile: Profile;
   /**
    * For a choice of node: the time at which the copy was first ready, by the node's clock.
@@ -3172,7 +3277,8 @@ export interface ModelView {
    */
   reason: string;
   /**
-   * Number of retained steps whose forecasts could be compared with the actual load.
+   * Number of retained steps whose forecasts could be compared with the actual load. For a lead that federates,
+   * the number of rounds behind its shared model.
    */
   rounds?: number | null;
   since: WallTime;
@@ -3206,6 +3312,156 @@ export interface LossView {
    * `model`, or a baseline.
    */
   name: string;
+}
+/**
+ * A model with all that is needed to use and to verify it elsewhere.
+ */
+export interface ModelExport {
+  card: ModelCard;
+  /**
+   * The signer's certificates in PEM, its own first.
+   */
+  certificates: string[];
+  /**
+   * The Ed25519 signature in Base64; empty if there is none.
+   */
+  signature: string;
+  /**
+   * The text that was signed, which holds the card.
+   */
+  signedText: string;
+  /**
+   * The parts of its weights, in the order of the digest.
+   */
+  tensors: ModelTensor[];
+}
+/**
+ * One version of a model: its lineage, its data and its figures. Its maker signs it.
+ */
+export interface ModelCard {
+  at: WallTime;
+  /**
+   * The time of the first load in the maker's examples.
+   */
+  dataFrom?: WallTime | null;
+  /**
+   * The time of the last.
+   */
+  dataTo?: WallTime | null;
+  /**
+   * SHA-256 of the weights, each as four bytes of IEEE 754 in little-endian order.
+   */
+  digest: string;
+  /**
+   * The rounds behind a federated model.
+   */
+  federation?: ModelRounds | null;
+  /**
+   * Loss of the model and of each baseline on the maker's newest examples.
+   */
+  losses: LossView[];
+  /**
+   * The member that has made this version, or the source of a shipped model's data.
+   */
+  maker: string;
+  /**
+   * Number of nodes that supplied them.
+   */
+  nodes: number;
+  origin: ModelOrigin;
+  /**
+   * The version that it has replaced, and to which a rollback returns.
+   */
+  parent?: number | null;
+  /**
+   * The version whose weights an operator has ordered back with this one.
+   */
+  restores?: number | null;
+  /**
+   * Length of a step, in milliseconds.
+   */
+  stepMs: number;
+  /**
+   * The version.
+   */
+  version: number;
+  /**
+   * Number of the maker's examples.
+   */
+  windows: number;
+}
+/**
+ * The rounds behind a federated model.
+ */
+export interface ModelRounds {
+  /**
+   * The group of clusters.
+   */
+  group: string;
+  /**
+   * Number of rounds.
+   */
+  rounds: number;
+  /**
+   * Number of sites in the sums of the last.
+   */
+  sites: number;
+}
+/**
+ * A matrix of weights.
+ */
+export interface ModelTensor {
+  /**
+   * Number of its columns.
+   */
+  columns: number;
+  /**
+   * Its name.
+   */
+  name: string;
+  /**
+   * Its values, row by row.
+   */
+  values: number[];
+}
+/**
+ * A list returned by the API.
+ */
+export interface ModelVersionViewList {
+  /**
+   * Set if more elements may follow: the value of `continue` in the request for the next page.
+   */
+  continue?: string | null;
+  /**
+   * Elements.
+   */
+  items: ModelVersionView[];
+  /**
+   * Kind of the elements, followed by `List`.
+   */
+  kind: string;
+  /**
+   * The result of `where`, `columns` and `countBy`, if the request had any.
+   */
+  query?: QueryView | null;
+  /**
+   * Members that did not answer. If there are any, the list is incomplete.
+   */
+  warnings?: string[];
+}
+/**
+ * A version of the model that a hub or a lead keeps.
+ */
+export interface ModelVersionView {
+  card: ModelCard;
+  /**
+   * True for the version that the member puts before the gates now.
+   */
+  current: boolean;
+  /**
+   * The identity that has signed the card. A shipped model has none, nor has that of an older hub.
+   */
+  signedBy?: string | null;
 }
 /**
  * A list returned by the API.
@@ -3477,6 +3733,58 @@ export interface WhyNotView {
   standing: Standing;
 }
 /**
+ * The private clusters of a fleet, and what leaves them.
+ */
+export interface PrivacyView {
+  /**
+   * The known clusters.
+   */
+  clusters: ClusterPrivacy[];
+  /**
+   * All that an agent can send, with what becomes of it in a private cluster.
+   */
+  topics: TopicView[];
+  /**
+   * Clusters that could not be asked.
+   */
+  warnings?: string[];
+}
+/**
+ * The privacy of one cluster.
+ */
+export interface ClusterPrivacy {
+  /**
+   * True if the fleet's rules make it private.
+   */
+  byRules: boolean;
+  /**
+   * True if its own agents do.
+   */
+  bySite: boolean;
+  /**
+   * The cluster.
+   */
+  cluster: string;
+  /**
+   * The nodes of a private cluster that do not say that they are private, as those of an earlier version.
+   */
+  openNodes: string[];
+}
+/**
+ * One kind of information.
+ */
+export interface TopicView {
+  /**
+   * Description of what it holds.
+   */
+  content: string;
+  fate: Fate;
+  /**
+   * Name.
+   */
+  name: string;
+}
+/**
  * A list returned by the API.
  */
 export interface RecommendationViewList {
@@ -3523,6 +3831,10 @@ export interface RecommendationView {
    * Sentences that qualify the advice, or say why there is none.
    */
   notes?: string[];
+  /**
+   * Private clusters that run the service. Their measurements are not in the week.
+   */
+  privateIn?: string[];
   /**
    * The requests that one replica should have. Absent without a whole week.
    */
@@ -3684,6 +3996,10 @@ export interface ReplicaView {
    */
   restarts: number;
   /**
+   * True while it is being added for the load. Its application is ready without it.
+   */
+  scalingUp?: boolean;
+  /**
    * Service.
    */
   service: string;
@@ -3742,6 +4058,10 @@ export interface FleetRules {
    */
   namespaces?: NamespaceRule[];
   /**
+   * True to make every cluster private: no series, summary or profile leaves it.
+   */
+  private?: boolean;
+  /**
    * The channels that may lead out of the regions to which sources bind their services.
    */
   releasedChannels?: ReleasedChannel[];
@@ -3757,6 +4077,10 @@ export interface ClusterRule {
     [k: string]: string;
   };
   names: Patterns;
+  /**
+   * True to make these clusters private.
+   */
+  private?: boolean;
   security?: string | null;
 }
 /**
@@ -3997,6 +4321,137 @@ export interface RunView {
    * Unique id of the application.
    */
   uid: string;
+}
+/**
+ * A list returned by the API.
+ */
+export interface ScalerViewList {
+  /**
+   * Set if more elements may follow: the value of `continue` in the request for the next page.
+   */
+  continue?: string | null;
+  /**
+   * Elements.
+   */
+  items: ScalerView[];
+  /**
+   * Kind of the elements, followed by `List`.
+   */
+  kind: string;
+  /**
+   * The result of `where`, `columns` and `countBy`, if the request had any.
+   */
+  query?: QueryView | null;
+  /**
+   * Members that did not answer. If there are any, the list is incomplete.
+   */
+  warnings?: string[];
+}
+/**
+ * The scaler of one service in one cluster.
+ */
+export interface ScalerView {
+  /**
+   * Application.
+   */
+  app: string;
+  /**
+   * The cluster whose lead runs the scaler.
+   */
+  cluster: string;
+  limits: ScalingLimits;
+  /**
+   * The latest load in the unit of the signal: cores, bytes, connections, bits per second, or that of the metric.
+   */
+  load?: number | null;
+  /**
+   * `ahead` or `reactive`.
+   */
+  mode: string;
+  /**
+   * Namespace.
+   */
+  namespace: string;
+  /**
+   * The load that one replica can serve.
+   */
+  perReplica?: number | null;
+  /**
+   * The past and the forecast. Only the route of one service has them.
+   */
+  plot?: ScalerPlot | null;
+  /**
+   * True if the cluster is private, and keeps load, reason, rule and plot to itself.
+   */
+  private?: boolean;
+  /**
+   * The problem that keeps it from following the load, if it has one.
+   */
+  problem?: ScalingProblem | null;
+  /**
+   * Those that are ready.
+   */
+  ready: number;
+  /**
+   * The reason for the number of replicas, as a clause.
+   */
+  reason: string;
+  /**
+   * Replicas that run or start.
+   */
+  replicas: number;
+  /**
+   * The rule that has the best record on this service.
+   */
+  rule?: string | null;
+  /**
+   * Service.
+   */
+  service: string;
+  /**
+   * The measure of load, as the manifest names it.
+   */
+  signal: string;
+  /**
+   * The usual time from the order for a replica until it is ready, once that is measured.
+   */
+  startMs?: number | null;
+  /**
+   * The share of that load to aim for, in per cent.
+   */
+  targetPercent: number;
+}
+/**
+ * Load, forecast and number of replicas over time.
+ */
+export interface ScalerPlot {
+  /**
+   * The highest load that is expected in each coming span.
+   */
+  forecast: (number | null)[];
+  /**
+   * The highest load of each span, oldest first; `null` if it is unknown.
+   */
+  load: (number | null)[];
+  now: WallTime;
+  /**
+   * The most replicas in each of those spans; `null` if that is unknown.
+   */
+  replicas: (number | null)[];
+  /**
+   * The time that each value covers.
+   */
+  spanMs: number;
+}
+/**
+ * A problem of a scaler.
+ */
+export interface ScalingProblem {
+  /**
+   * The cause, and the remedy if there is one.
+   */
+  message: string;
+  reason: ScalingFault;
 }
 /**
  * A list returned by the API.
