@@ -482,6 +482,84 @@ spec:
                       Only allowed if no service uses `fence`.
                     nullable: true
                     type: string
+                  autoscale:
+                    description: Limits between which the number of replicas follows
+                      the load, in place of `replicas`.
+                    nullable: true
+                    properties:
+                      max:
+                        description: Most replicas, 1 to 256.
+                        minimum: 0
+                        type: integer
+                      metric:
+                        description: A metric that each copy serves in Prometheus'
+                          text format.
+                        nullable: true
+                        properties:
+                          name:
+                            description: Name, such as `http_requests_total`.
+                            type: string
+                          path:
+                            description: Path. Defaults to `/metrics`.
+                            nullable: true
+                            type: string
+                          port:
+                            description: Port of the copy.
+                            maximum: 65535
+                            minimum: 0
+                            type: integer
+                        required:
+                        - name
+                        - port
+                        type: object
+                      min:
+                        description: 'Fewest replicas. Defaults to 1. Zero needs a
+                          signal that can be read without a copy: `connections`, `traffic`
+                          or `prometheus`.'
+                        minimum: 0
+                        nullable: true
+                        type: integer
+                      mode:
+                        description: The rules on offer. Defaults to `ahead`.
+                        enum:
+                        - ahead
+                        - reactive
+                        - ""
+                        nullable: true
+                        type: string
+                      perReplica:
+                        description: The load that one replica can serve, in the unit
+                          of the signal. Defaults to the request for `cpu` and `memory`.
+                        nullable: true
+                        type: string
+                      query:
+                        description: A query of Prometheus that gives the total load.
+                          `$cluster` stands for the name of the cluster.
+                        nullable: true
+                        type: string
+                      signal:
+                        description: The measure of load. Defaults to `prometheus`
+                          with a `query`, to `metric` with a `metric`, and else to
+                          `cpu`.
+                        enum:
+                        - cpu
+                        - memory
+                        - connections
+                        - traffic
+                        - prometheus
+                        - metric
+                        - ""
+                        nullable: true
+                        type: string
+                      target:
+                        description: The share of `perReplica` to aim for, in per
+                          cent, 10 to 100. Defaults to 80.
+                        minimum: 0
+                        nullable: true
+                        type: integer
+                    required:
+                    - max
+                    type: object
                   backoffLimit:
                     description: Number of times that a failed run of a job is retried,
                       0 to 1000. Defaults to none with the restart policy `Never`,
@@ -777,6 +855,85 @@ spec:
                               nullable: true
                               type: string
                           type: object
+                        autoscale:
+                          description: Limits between which the number of replicas
+                            follows the load, in place of `replicas`.
+                          nullable: true
+                          properties:
+                            max:
+                              description: Most replicas, 1 to 256.
+                              minimum: 0
+                              type: integer
+                            metric:
+                              description: A metric that each copy serves in Prometheus'
+                                text format.
+                              nullable: true
+                              properties:
+                                name:
+                                  description: Name, such as `http_requests_total`.
+                                  type: string
+                                path:
+                                  description: Path. Defaults to `/metrics`.
+                                  nullable: true
+                                  type: string
+                                port:
+                                  description: Port of the copy.
+                                  maximum: 65535
+                                  minimum: 0
+                                  type: integer
+                              required:
+                              - name
+                              - port
+                              type: object
+                            min:
+                              description: 'Fewest replicas. Defaults to 1. Zero needs
+                                a signal that can be read without a copy: `connections`,
+                                `traffic` or `prometheus`.'
+                              minimum: 0
+                              nullable: true
+                              type: integer
+                            mode:
+                              description: The rules on offer. Defaults to `ahead`.
+                              enum:
+                              - ahead
+                              - reactive
+                              - ""
+                              nullable: true
+                              type: string
+                            perReplica:
+                              description: The load that one replica can serve, in
+                                the unit of the signal. Defaults to the request for
+                                `cpu` and `memory`.
+                              nullable: true
+                              type: string
+                            query:
+                              description: A query of Prometheus that gives the total
+                                load. `$cluster` stands for the name of the cluster.
+                              nullable: true
+                              type: string
+                            signal:
+                              description: The measure of load. Defaults to `prometheus`
+                                with a `query`, to `metric` with a `metric`, and else
+                                to `cpu`.
+                              enum:
+                              - cpu
+                              - memory
+                              - connections
+                              - traffic
+                              - prometheus
+                              - metric
+                              - ""
+                              nullable: true
+                              type: string
+                            target:
+                              description: The share of `perReplica` to aim for, in
+                                per cent, 10 to 100. Defaults to 80.
+                              minimum: 0
+                              nullable: true
+                              type: integer
+                          required:
+                          - max
+                          type: object
                         backoffLimit:
                           description: Number of times that a failed run of a job
                             is retried, 0 to 1000. Defaults to none with the restart
@@ -1055,6 +1212,9 @@ spec:
                           matching nodes or clusters decide the number'
                         rule: '!has(self.replicas) || !has(self.each) || self.each
                           == '''''
+                      - message: 'expected either replicas or autoscale: with autoscale,
+                          the load decides the number'
+                        rule: '!has(self.replicas) || !has(self.autoscale)'
                     description: Rules by service name.
                     maxProperties: 64
                     type: object
@@ -1106,6 +1266,9 @@ spec:
                 - message: 'expected either replicas or each: with each, the matching
                     nodes or clusters decide the number'
                   rule: '!has(self.replicas) || !has(self.each) || self.each == '''''
+                - message: 'expected either replicas or autoscale: with autoscale,
+                    the load decides the number'
+                  rule: '!has(self.replicas) || !has(self.autoscale)'
               qosClass:
                 description: Quality of service.
                 enum:
@@ -1237,6 +1400,16 @@ spec:
                 default: ""
                 description: Ready replicas out of the desired number, such as `2/3`.
                 type: string
+              replicas:
+                description: Replicas of each service that `spec.placement.replicas`
+                  counts, ready or not. Absent without such a service.
+                minimum: 0
+                nullable: true
+                type: integer
+              selector:
+                description: Label selector of the pods of those services, for autoscalers.
+                nullable: true
+                type: string
               status:
                 description: Overall state of the application.
                 enum:
@@ -1255,6 +1428,10 @@ spec:
     served: true
     storage: true
     subresources:
+      scale:
+        labelSelectorPath: .status.selector
+        specReplicasPath: .spec.placement.replicas
+        statusReplicasPath: .status.replicas
       status: {}
 ---
 # Source: codeco-hub/templates/rbac.yaml
