@@ -2,7 +2,7 @@
 //! refuses what the hub accepts.
 
 use codeco_protocol::api::{
-    CHANNELS_PER_SERVICE_MAX, CONTAINERS_MAX, REPLICAS_PER_SERVICE_MAX, SERVICES_MAX,
+    CHANNELS_PER_SERVICE_MAX, CONTAINERS_MAX, REPLICAS_PER_SERVICE_MAX, SERVICES_MAX, TARGET_PERCENT_MIN,
 };
 use serde_json::{Value, json};
 
@@ -70,6 +70,7 @@ fn constrain_rules(rules: &mut Value) {
     }]);
     let fields = &mut rules["properties"];
     fields["replicas"]["maximum"] = REPLICAS_PER_SERVICE_MAX.into();
+    constrain_autoscale(&mut fields["autoscale"]["properties"]);
     fields["disruptionBudget"]["properties"]["maxUnavailable"]["maximum"] = REPLICAS_PER_SERVICE_MAX.into();
     for limit in ["maxPerNode", "maxPerCluster", "maxPerZone"] {
         let limit = &mut fields["spread"]["properties"][limit];
@@ -81,6 +82,23 @@ fn constrain_rules(rules: &mut Value) {
         "rule": format!("self.matches(r'{}')", schedule_pattern()),
         "message": "expected five fields as in a crontab (\"30 2 * * mon-fri\"), @daily, or @every 10min",
     }]);
+}
+
+fn constrain_autoscale(fields: &mut Value) {
+    fields["min"]["maximum"] = REPLICAS_PER_SERVICE_MAX.into();
+    fields["max"]["minimum"] = 1.into();
+    fields["max"]["maximum"] = REPLICAS_PER_SERVICE_MAX.into();
+    fields["target"]["minimum"] = TARGET_PERCENT_MIN.into();
+    fields["target"]["maximum"] = 100.into();
+    // The amount may be a number or a quantity such as `500m`, and a schema can name only one type.
+    let description = fields["perReplica"]["description"].take();
+    fields["perReplica"] =
+        json!({ "description": description, "x-kubernetes-preserve-unknown-fields": true });
+    fields["metric"]["properties"]["name"] = json!({
+        "type": "string",
+        "description": "Name of the metric, without labels.",
+        "pattern": "^[a-zA-Z_:][a-zA-Z0-9_:]*$",
+    });
 }
 
 /// Returns a regular expression that every valid schedule matches. It checks the number of fields and their values,

@@ -66,8 +66,7 @@ pub(super) async fn sample(
     let nodes: BTreeSet<NodeId> = probes.iter().map(|(_, source, _)| source.node).collect();
     let of_node =
         |node: NodeId| probes.iter().filter(|(_, source, _)| source.node == node).cloned().collect();
-    let by_node: Vec<(NodeId, Vec<(usize, Source, Probe)>)> =
-        nodes.into_iter().map(|node| (node, of_node(node))).collect();
+    let by_node: Vec<(NodeId, Vec<_>)> = nodes.into_iter().map(|node| (node, of_node(node))).collect();
     let mut batches = Vec::new();
     for (node, probes) in &by_node {
         batches.extend(probes.chunks(PROBES_MAX).map(|batch| (*node, batch)));

@@ -46,7 +46,7 @@ impl DailyUse {
                         hours.iter().for_each(|hour| day[*hour].memory = memory);
                     }
                     Some(("slice", amount)) => {
-                        slice = Some(MilliCpu::parse_quantity(amount).map_err(|_| invalid())?)
+                        slice = Some(MilliCpu::parse_quantity(amount).map_err(|_| invalid())?);
                     }
                     _ => return Err(invalid()),
                 }

@@ -66,8 +66,9 @@ impl Site {
         let M::Offer { replica, replace, replaces, .. } = &mut offer else { unreachable!() };
         replica.index = index;
         *replace = permission;
-        *replaces = self.harness.lead.mandates.get(replica).and_then(|m| m.current_copy()).map(|it| it.token);
-        let fields = terms.as_ref().map_or(Extensions::NONE, Extensions::of);
+        *replaces =
+            self.harness.lead.mandates.get(replica).and_then(Mandate::current_copy).map(|it| it.token);
+        let fields = terms.map_or(Extensions::NONE, |terms| Extensions::of(&terms));
         let sent = self.harness.receive(HOME, offer.with_fields(fields));
         self.obey(sent)
     }
