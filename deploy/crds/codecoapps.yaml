@@ -372,14 +372,16 @@ spec:
                     properties:
                       max:
                         description: Most replicas, 1 to 256.
-                        minimum: 0
+                        maximum: 256
+                        minimum: 1
                         type: integer
                       metric:
                         description: A metric that each copy serves in Prometheus' text format.
                         nullable: true
                         properties:
                           name:
-                            description: Name, such as `http_requests_total`.
+                            description: Name of the metric, without labels.
+                            pattern: ^[a-zA-Z_:][a-zA-Z0-9_:]*$
                             type: string
                           path:
                             description: Path. Defaults to `/metrics`.
@@ -396,6 +398,7 @@ spec:
                         type: object
                       min:
                         description: 'Fewest replicas. Defaults to 1. Zero needs a signal that can be read without a copy: `connections`, `traffic` or `prometheus`.'
+                        maximum: 256
                         minimum: 0
                         nullable: true
                         type: integer
@@ -409,8 +412,7 @@ spec:
                         type: string
                       perReplica:
                         description: The load that one replica can serve, in the unit of the signal. Defaults to the request for `cpu` and `memory`.
-                        nullable: true
-                        type: string
+                        x-kubernetes-preserve-unknown-fields: true
                       query:
                         description: A query of Prometheus that gives the total load. `$cluster` stands for the name of the cluster.
                         nullable: true
@@ -429,7 +431,8 @@ spec:
                         type: string
                       target:
                         description: The share of `perReplica` to aim for, in per cent, 10 to 100. Defaults to 80.
-                        minimum: 0
+                        maximum: 100
+                        minimum: 10
                         nullable: true
                         type: integer
                     required:
@@ -688,14 +691,16 @@ spec:
                           properties:
                             max:
                               description: Most replicas, 1 to 256.
-                              minimum: 0
+                              maximum: 256
+                              minimum: 1
                               type: integer
                             metric:
                               description: A metric that each copy serves in Prometheus' text format.
                               nullable: true
                               properties:
                                 name:
-                                  description: Name, such as `http_requests_total`.
+                                  description: Name of the metric, without labels.
+                                  pattern: ^[a-zA-Z_:][a-zA-Z0-9_:]*$
                                   type: string
                                 path:
                                   description: Path. Defaults to `/metrics`.
@@ -712,6 +717,7 @@ spec:
                               type: object
                             min:
                               description: 'Fewest replicas. Defaults to 1. Zero needs a signal that can be read without a copy: `connections`, `traffic` or `prometheus`.'
+                              maximum: 256
                               minimum: 0
                               nullable: true
                               type: integer
@@ -725,8 +731,7 @@ spec:
                               type: string
                             perReplica:
                               description: The load that one replica can serve, in the unit of the signal. Defaults to the request for `cpu` and `memory`.
-                              nullable: true
-                              type: string
+                              x-kubernetes-preserve-unknown-fields: true
                             query:
                               description: A query of Prometheus that gives the total load. `$cluster` stands for the name of the cluster.
                               nullable: true
@@ -745,7 +750,8 @@ spec:
                               type: string
                             target:
                               description: The share of `perReplica` to aim for, in per cent, 10 to 100. Defaults to 80.
-                              minimum: 0
+                              maximum: 100
+                              minimum: 10
                               nullable: true
                               type: integer
                           required:
