@@ -42,7 +42,11 @@ fn write_loads(folder: &Path) -> PathBuf {
 /// Starts the hub anew, so that it writes each frame that it receives to `tap`.
 fn tap_hub(fleet: &mut LocalFleet, tap: &Path) {
     fleet.kill_hub();
-    fleet.set_hub_launcher(vec!["env".into(), format!("CODECO_TEST_TAP={}", tap.display()).into()]);
+    // Only the program that is built with the stories has a tap. The agents stay those under test.
+    let variable = format!("CODECO_TEST_TAP={}", tap.display());
+    let tapped = env!("CARGO_BIN_EXE_codeco-under-test");
+    let launcher = ["env", &variable, "sh", "-c", r#"shift; exec "$0" "$@""#, tapped];
+    fleet.set_hub_launcher(launcher.map(Into::into).into());
     fleet.start_hub().unwrap();
     fleet.wait_hub().unwrap();
 }
