@@ -8,12 +8,12 @@ use codeco_fabric::peers::{InspectRequest, ScalersQuery};
 use codeco_membership::Liveness;
 use codeco_placement::home::App;
 use codeco_protocol::api::{
-    Condition, ConditionStatus, List, ResolvedApp, SCALING_ACTIVE, ScalerView, ScalingFault, ScalingProblem,
-    SignalKind,
+    Condition, ConditionStatus, List, ResolvedApp, ResolvedService, SCALING_ACTIVE, ScalerView, ScalingFault,
+    ScalingProblem, SignalKind,
 };
 use codeco_protocol::channels::ServiceKey;
 use codeco_protocol::ids::{ClusterName, ServiceName};
-use codeco_protocol::scaling::ScalersFact;
+use codeco_protocol::scaling::{ScalersFact, Scaling};
 use codeco_transport::PROTOCOL_LEARNING;
 use futures::StreamExt as _;
 
@@ -23,6 +23,9 @@ use crate::acm::directory::own_node_view;
 
 /// Maximum number of leads that are asked at a time.
 const LEADS_ASKED_MAX: usize = 64;
+/// More cores, or fewer bytes, are not meant as the load of one replica.
+const PLAUSIBLE_CORES_MAX: f64 = 64.0;
+const PLAUSIBLE_BYTES_MIN: f64 = 65_536.0;
 const OLD_LEAD: &str =
     "its lead is of an earlier release, which scales nothing and runs every replica that it is given";
 
@@ -150,16 +153,69 @@ impl MemberFleet {
         let mut warnings =
             Vec::from_iter(scaled().next().and_then(|_| self.earlier_nodes_warning("autoscale", effect)));
         for (service, scaling) in scaled() {
-            let counts_channels =
-                matches!(scaling.signal_kind(), Some(SignalKind::Connections | SignalKind::Traffic));
-            if counts_channels && service.workload.channel_ends().ports.is_empty() {
-                warnings.push(format!(
-                    "service {} is scaled by its channels, and no channel of this application ends at it; other \
-                     callers are not counted",
-                    service.name
-                ));
-            }
+            warnings.extend(lack_of_channel(app, service, &scaling));
+            warnings.extend(slip_of_unit(service, &scaling));
         }
         warnings
+    }
+}
+
+fn lack_of_channel(app: &ResolvedApp, service: &ResolvedService, scaling: &Scaling) -> Option<String> {
+    let counts_channels =
+        matches!(scaling.signal_kind(), Some(SignalKind::Connections | SignalKind::Traffic));
+    let has_channel =
+        app.channels.iter().any(|channel| channel.to_app.is_none() && channel.to == service.name);
+    (counts_channels && !has_channel).then(|| {
+        format!(
+            "service {} is scaled by its channels, and no channel of this application ends at it; other callers are \
+             not counted",
+            service.name
+        )
+    })
+}
+
+/// Returns a warning for an amount that has most likely lost its suffix.
+fn slip_of_unit(service: &ResolvedService, scaling: &Scaling) -> Option<String> {
+    let amount = scaling.per_replica(&service.workload.resources)?;
+    let (unit, suffix) = match scaling.signal_kind()? {
+        SignalKind::Cpu if amount > PLAUSIBLE_CORES_MAX => ("cores", "m"),
+        SignalKind::Memory if amount < PLAUSIBLE_BYTES_MIN => ("bytes", "Mi"),
+        _ => return None,
+    };
+    Some(format!("perReplica of service {} is {amount} {unit}; did you mean {amount}{suffix}?", service.name))
+}
+
+#[cfg(test)]
+mod tests {
+    use codeco_protocol::api::load_manifests;
+
+    use super::*;
+
+    /// Returns the warnings about the service `db`, to which the service `web` has these channels.
+    fn warnings(channels: &str, autoscale: &str) -> Vec<String> {
+        let pod = "podspec: {containers: [{name: c, image: i}]}";
+        let text = format!(
+            "{{apiVersion: codeco.he-codeco.eu/v1alpha1, kind: CodecoApp, metadata: {{name: a}}, spec: {{\
+             placement: {{services: {{db: {{autoscale: {{max: 3, {autoscale}}}}}}}}}, codecoapp-msspec: \
+             [{{serviceName: db, {pod}}}, {{serviceName: web, {pod}, serviceChannels: [{channels}]}}]}}}}"
+        );
+        let app = load_manifests("a.yaml", &text).unwrap().remove(0).resolve(1).unwrap();
+        let service = &app.services[0];
+        let scaling = service.workload.scaling().unwrap();
+        lack_of_channel(&app, service, &scaling).into_iter().chain(slip_of_unit(service, &scaling)).collect()
+    }
+
+    #[test]
+    fn signal_of_channels_gets_a_warning_only_without_a_channel() {
+        let by_connections = "signal: connections, perReplica: 10";
+        assert_eq!(warnings("{otherService: {serviceName: db, port: 80}}", by_connections), [""; 0]);
+        assert!(warnings("", by_connections)[0].contains("no channel"));
+    }
+
+    #[test]
+    fn amount_without_its_suffix_gets_a_warning() {
+        assert_eq!(warnings("", "perReplica: 500m"), [""; 0]);
+        assert!(warnings("", "perReplica: 500")[0].ends_with("did you mean 500m?"));
+        assert!(warnings("", "signal: memory, perReplica: 256")[0].ends_with("did you mean 256Mi?"));
     }
 }
