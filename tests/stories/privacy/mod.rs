@@ -145,9 +145,11 @@ fn long_no_series_can_be_told_from_what_a_private_site_sends() {
     let found_in_open = until("the reader to find the open site's series", || {
         let ((within, over_time), answered) = ask(std::mem::replace(&mut rounds, 20));
         let has = |found: &BTreeSet<String>, label: &str| found.iter().any(|it| it.starts_with(label));
-        // The search has no control for answers and profiles, so those ways have checks of their own below.
+        // The search has no control for profiles, so those have a check of their own below.
         let is_found = ["hub: Sealed", "hub: Direct"].iter().all(|it| has(&within, it))
-            && has(&over_time, "hub: Direct");
+            && ["hub: Direct", "Usage of node", "Usage passed on", "Scalers"]
+                .iter()
+                .all(|it| has(&over_time, it));
         if is_found && answered >= MOMENTS_MIN {
             Ok((within, over_time))
         } else {
@@ -173,7 +175,8 @@ fn long_no_series_can_be_told_from_what_a_private_site_sends() {
     for fact in ["LoadFact", "EnergyFact", "AccountsFact"] {
         assert_eq!((has_fact(&of_open.tap, fact), has_fact(&of_private.tap, fact)), (true, false), "{fact}");
     }
-    assert!(!kinds.contains("hub: ShareProfiles"));
+    let has_profiles = |tap: &Path| received(tap, 0).iter().any(|frame| frame.label == reader::PROFILES);
+    assert_eq!((has_profiles(&of_open.tap), has_profiles(&of_private.tap)), (true, false));
     for answer in &of_private.answers {
         let is_to = |request: &str| answer.label.starts_with(request);
         let is_refused = answer.text.contains("cluster is private");

@@ -11,6 +11,7 @@ use codeco_placement::ledger::Maintenance;
 use codeco_protocol::gossip::GossipMessage;
 use codeco_protocol::ids::{DecisionId, MemberId, Role};
 use codeco_protocol::messages::ControlBatch;
+use codeco_protocol::usage::ProfileBatch;
 use codeco_protocol::wire::{self, WireMessage};
 use codeco_transport::identity::ExpectedPeer;
 use codeco_transport::{PeerConnection, Transport};
@@ -20,6 +21,8 @@ use super::search::Message;
 use crate::attacker;
 use crate::stage::Stage;
 
+/// The label of a frame that has profiles.
+pub(super) const PROFILES: &str = "hub: profiles";
 /// The number of seldom requests that are under way together.
 const ASKED_AT_ONCE: usize = 6;
 
@@ -30,6 +33,12 @@ fn message(at_ms: u64, label: String, decoded: &str, bytes: Vec<u8>) -> Message 
 /// Returns the first word of a value's debug form: the name of its variant.
 fn variant(decoded: &str) -> &str {
     decoded.split(|c: char| !c.is_alphanumeric()).next().unwrap_or_default()
+}
+
+/// Returns `true` for a call that brings profiles. The same call may also just ask for the fleet's.
+fn has_profiles(frame: &[u8]) -> bool {
+    let Ok(InspectRequest::ShareProfiles(batch)) = wire::decode(frame) else { return false };
+    !ProfileBatch::from_bytes(&batch).unwrap().profiles.is_empty()
 }
 
 /// Returns the frames that a process has received since `since_ms`.
@@ -53,6 +62,9 @@ pub(super) fn received(tap: &Path, since_ms: u64) -> Vec<Message> {
             .or_else(|| decoded::<ControlBatch>(frame))
             .or_else(|| decoded::<InspectRequest>(frame));
         messages.push(match (known, wire::decode(frame)) {
+            (Some(known), _) if has_profiles(frame) => {
+                message(at_ms, PROFILES.to_owned(), &known, frame.to_vec())
+            }
             (Some(known), _) => message(at_ms, format!("hub: {}", variant(&known)), &known, frame.to_vec()),
             (None, Ok(InspectReply(Ok(answer)))) => message(at_ms, "hub: answer".to_owned(), "", answer),
             (None, _) => message(at_ms, "hub: other".to_owned(), "", frame.to_vec()),
