@@ -489,7 +489,8 @@ spec:
                     properties:
                       max:
                         description: Most replicas, 1 to 256.
-                        minimum: 0
+                        maximum: 256
+                        minimum: 1
                         type: integer
                       metric:
                         description: A metric that each copy serves in Prometheus'
@@ -497,7 +498,8 @@ spec:
                         nullable: true
                         properties:
                           name:
-                            description: Name, such as `http_requests_total`.
+                            description: Name of the metric, without labels.
+                            pattern: ^[a-zA-Z_:][a-zA-Z0-9_:]*$
                             type: string
                           path:
                             description: Path. Defaults to `/metrics`.
@@ -516,6 +518,7 @@ spec:
                         description: 'Fewest replicas. Defaults to 1. Zero needs a
                           signal that can be read without a copy: `connections`, `traffic`
                           or `prometheus`.'
+                        maximum: 256
                         minimum: 0
                         nullable: true
                         type: integer
@@ -530,8 +533,7 @@ spec:
                       perReplica:
                         description: The load that one replica can serve, in the unit
                           of the signal. Defaults to the request for `cpu` and `memory`.
-                        nullable: true
-                        type: string
+                        x-kubernetes-preserve-unknown-fields: true
                       query:
                         description: A query of Prometheus that gives the total load.
                           `$cluster` stands for the name of the cluster.
@@ -554,7 +556,8 @@ spec:
                       target:
                         description: The share of `perReplica` to aim for, in per
                           cent, 10 to 100. Defaults to 80.
-                        minimum: 0
+                        maximum: 100
+                        minimum: 10
                         nullable: true
                         type: integer
                     required:
@@ -862,7 +865,8 @@ spec:
                           properties:
                             max:
                               description: Most replicas, 1 to 256.
-                              minimum: 0
+                              maximum: 256
+                              minimum: 1
                               type: integer
                             metric:
                               description: A metric that each copy serves in Prometheus'
@@ -870,7 +874,8 @@ spec:
                               nullable: true
                               properties:
                                 name:
-                                  description: Name, such as `http_requests_total`.
+                                  description: Name of the metric, without labels.
+                                  pattern: ^[a-zA-Z_:][a-zA-Z0-9_:]*$
                                   type: string
                                 path:
                                   description: Path. Defaults to `/metrics`.
@@ -889,6 +894,7 @@ spec:
                               description: 'Fewest replicas. Defaults to 1. Zero needs
                                 a signal that can be read without a copy: `connections`,
                                 `traffic` or `prometheus`.'
+                              maximum: 256
                               minimum: 0
                               nullable: true
                               type: integer
@@ -904,8 +910,7 @@ spec:
                               description: The load that one replica can serve, in
                                 the unit of the signal. Defaults to the request for
                                 `cpu` and `memory`.
-                              nullable: true
-                              type: string
+                              x-kubernetes-preserve-unknown-fields: true
                             query:
                               description: A query of Prometheus that gives the total
                                 load. `$cluster` stands for the name of the cluster.
@@ -928,7 +933,8 @@ spec:
                             target:
                               description: The share of `perReplica` to aim for, in
                                 per cent, 10 to 100. Defaults to 80.
-                              minimum: 0
+                              maximum: 100
+                              minimum: 10
                               nullable: true
                               type: integer
                           required:
