@@ -153,6 +153,9 @@ codes! {
     METHOD_NOT_ALLOWED = "method-not-allowed", exit 2: "The path does not support this HTTP method";
         aftermath: "nothing was changed";
         remedy: "compare the versions of client and hub: `codeco version`".
+    MODEL_REFUSED = "model-refused", exit 1: "A hub or a lead does not have that model, or does not give it out";
+        aftermath: "nothing was changed";
+        remedy: "`codeco models show` lists the versions that are kept".
     NO_CONTEXT = "no-context", exit 2: "No context is in use";
         aftermath: "nothing was sent";
         remedy: "start a fleet with `codeco dev`, or pick a context with `codeco context use NAME`".
@@ -189,9 +192,6 @@ codes! {
     QUERY_TOO_COSTLY = "query-too-costly", exit 1: "A query has passed a limit on time or memory";
         aftermath: "nothing was changed";
         remedy: "simplify the expression, or ask about less, as with `--cluster`".
-    MODEL_REFUSED = "model-refused", exit 1: "A hub or a lead does not have that model, or does not give it out";
-        aftermath: "nothing was changed";
-        remedy: "`codeco models show` lists the versions that are kept".
     REBALANCE_REFUSED = "rebalance-refused", exit 1: "A cluster's lead could not look for better places";
         aftermath: "nothing was moved";
         remedy: "retry in a moment: the lead may have just been elected, or be carrying out an earlier plan".
