@@ -112,7 +112,10 @@ fn describe_group(wanted: &Resources, list: &[&(String, FilterReason)]) -> Strin
             format!("{count} {} label {key}={value}", verb("lacks", "lack"))
         }
         FilterReason::Insufficient(shortages) => {
-            let Some(shortage) = shortages.first() else { return String::new() };
+            // A private cluster leaves out the amounts.
+            let Some(shortage) = shortages.first() else {
+                return format!("{count} {} too little room", verb("has", "have"));
+            };
             // The node with the most free; the first by name among equals.
             let largest = list
                 .iter()
@@ -181,7 +184,7 @@ fn remedies(wanted: &Resources, reasons: &[(String, FilterReason)]) -> Vec<Strin
     let nearest = reasons
         .iter()
         .filter_map(|(name, reason)| match reason {
-            FilterReason::Insufficient(list) => Some((missing_ppm(list), name, list)),
+            FilterReason::Insufficient(list) if !list.is_empty() => Some((missing_ppm(list), name, list)),
             _ => None,
         })
         .min_by(|a, b| (a.0, a.1).cmp(&(b.0, b.1)));
@@ -255,6 +258,12 @@ mod tests {
     /// Returns the filter reason of a node with `cpu` millicores and 1 GiB free.
     fn short(wanted: &Resources, cpu: u64) -> FilterReason {
         FilterReason::Insufficient(shortages(wanted, &Resources::new(MilliCpu(cpu), Bytes(1 << 30))))
+    }
+
+    #[test]
+    fn sentence_about_nodes_that_tell_no_amounts_names_no_remedy() {
+        let found = [("edge-1/node-1".to_owned(), FilterReason::Insufficient(Vec::new()))];
+        assert_eq!(explain(&Resources::default(), &found), "1 candidate: 1 has too little room");
     }
 
     #[test]
