@@ -171,8 +171,7 @@ fn process_follows_its_metric_without_a_hub_and_is_held_without_a_signal() {
         (generation, tokens),
         "apply changes nothing"
     );
-    site.stage
-        .await_output(&["explain", "app/shop"], "web in edge-1: 3 replicas: load would fill 2.3 replicas");
+    site.stage.await_output(&["explain", "app/shop"], "web in edge-1: 3 replicas: load is that of 2.3 full");
     site.stage.await_output(&["get", "events"], "service web: from 1 to 3");
     let refusal = site.stage.run(&["scale", "app/shop", "--replicas", "2"]).failed_with_exit_code(2);
     assert!(refusal.contains("--min 2 --max 2"), "{refusal}");
