@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Subcommand;
 use codeco_hub::api::RulesRequest;
-use codeco_protocol::api::{FleetRules, codes};
+use codeco_protocol::api::{Documents, FleetRules, codes};
 
 use crate::failure::{ExitClass, Failure};
 use crate::session::{Output, Session};
@@ -59,12 +59,18 @@ impl RulesCommand {
             Self::Apply { filename, dry_run, output } => {
                 let text = super::manifests::read_text(&filename, session)?;
                 FleetRules::parse(&text).map_err(|why| {
+                    let next = match Documents::load("", &text) {
+                        Ok(_) => {
+                            "this is a manifest, which `codeco apply -f FILE` takes; nothing was changed"
+                        }
+                        Err(_) => "correct the rules; nothing was changed",
+                    };
                     Failure::new(
                         ExitClass::InvalidManifest,
                         codes::INVALID_MANIFEST,
                         format!("{}: {why}", filename.display()),
                     )
-                    .next("correct the rules; nothing was changed")
+                    .next(next)
                 })?;
                 let view = client.replace_rules(&RulesRequest { text: Some(text), dry_run })?;
                 session.warn(&view.warnings)?;

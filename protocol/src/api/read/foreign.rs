@@ -4,6 +4,7 @@
 use serde_json::Value;
 
 use super::{Node, quoted};
+use crate::api::RULES_KIND;
 use crate::api::manifest::KIND;
 
 const GUIDE: &str = "docs/manifests.md shows how";
@@ -12,14 +13,19 @@ const CONVERT: &str = ", which `codeco convert` does";
 /// Reports a document written for another tool. Returns `false` if the format is not recognised.
 pub(super) fn report_if_foreign(node: &Node<'_>) -> bool {
     let foreign = || recognise(node.value).map(|(found, advice)| (found, format!("{advice}; {GUIDE}")));
-    let Some((found, advice)) = recognise_view(node.value).or_else(foreign) else { return false };
+    let Some((found, advice)) = recognise_own(node.value).or_else(foreign) else { return false };
     let path = if node.value["kind"].is_string() { node.path.key("kind") } else { node.path.clone() };
     node.report.add(&path, found, KIND, Some(advice));
     true
 }
 
-/// Recognises the output of `codeco get apps -o yaml`, which kubectl's users expect to be a manifest.
-fn recognise_view(document: &Value) -> Option<(String, String)> {
+/// Recognises the fleet's rules, and the output of `codeco get apps -o yaml`. Users of kubectl expect `apply` to take
+/// both.
+fn recognise_own(document: &Value) -> Option<(String, String)> {
+    if document["kind"] == RULES_KIND {
+        let advice = "`codeco rules apply -f FILE` sets the fleet's rules, from a file of their own";
+        return Some((quoted(RULES_KIND), advice.to_owned()));
+    }
     let is_view = document["kind"] == "AppList" || document.get("replicasWanted").is_some();
     let advice = "`codeco get app NAME -o manifest` prints a manifest";
     is_view.then(|| ("the state of an application".to_owned(), advice.to_owned()))
