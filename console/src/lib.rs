@@ -50,6 +50,9 @@ struct Cli {
     /// Context to use instead of the current one.
     #[arg(long, global = true, env = "CODECO_CONTEXT", value_name = "NAME")]
     context: Option<String>,
+    /// Ask an agent in place of the hub, such as for the figures of a private cluster.
+    #[arg(long, global = true, env = "CODECO_AGENT", value_name = "CLUSTER|https://HOST:PORT")]
+    agent: Option<String>,
     /// Path of the contexts file [default: ~/.config/codeco/contexts.yaml].
     #[arg(long, global = true, env = "CODECO_CONFIG", value_name = "FILE")]
     // Not a `PathBuf`: clap rejects an empty path, but an empty variable should mean unset.
@@ -136,6 +139,7 @@ pub fn main_after(prefix: &[&str]) -> ExitCode {
     let session = Session {
         contexts: contexts::default_path(),
         context: None,
+        agent: None,
         gateway: None,
         stdin: &mut stdin,
         stdout: &mut stdout,
@@ -165,25 +169,33 @@ fn run(arguments: impl IntoIterator<Item = OsString>, mut session: Session<'_>) 
     if let Some(path) = cli.contexts.filter(|path| !path.is_empty()) {
         session.contexts = path.into();
     }
-    let result = match cli.command {
-        Command::Dev(command) => command.run(&mut session),
-        Command::Hub(command) => command.run(&mut session),
-        Command::Agent(command) => command.run(&mut session),
-        Command::Scheduler(command) => command.run(&mut session),
-        Command::Install(command) => command.run(&mut session),
-        Command::Join(command) => command.run(&mut session),
-        Command::Console(command) => command.run(&mut session),
-        Command::Top(command) => command.run(&mut session),
-        Command::Ask(command) => command.run(&mut session),
-        Command::Completion { shell } => completion(shell, &mut session),
-        Command::Manual { folder } => manual::write_pages(Cli::command(), &folder),
-    };
+    let agent = cli.agent.filter(|text| !text.is_empty());
+    let result = agent.as_deref().map(str::parse).transpose().and_then(|agent| {
+        session.agent = agent;
+        dispatch(cli.command, &mut session)
+    });
     let Err(failure) = result else { return ExitClass::Done };
     if !failure.class.is_silent() {
         // If standard error is closed too, only the exit code reports the failure.
         let _ = session.stderr.write_all(failure.to_text().as_bytes());
     }
     failure.class
+}
+
+fn dispatch(command: Command, session: &mut Session<'_>) -> Result<(), Failure> {
+    match command {
+        Command::Dev(command) => command.run(session),
+        Command::Hub(command) => command.run(session),
+        Command::Agent(command) => command.run(session),
+        Command::Scheduler(command) => command.run(session),
+        Command::Install(command) => command.run(session),
+        Command::Join(command) => command.run(session),
+        Command::Console(command) => command.run(session),
+        Command::Top(command) => command.run(session),
+        Command::Ask(command) => command.run(session),
+        Command::Completion { shell } => completion(shell, session),
+        Command::Manual { folder } => manual::write_pages(Cli::command(), &folder),
+    }
 }
 
 /// Prints a clap error. Help and version output count as success; anything else is a usage error.

@@ -8,7 +8,7 @@ use clap::ValueEnum;
 use codeco_protocol::api::codes;
 use serde::Serialize;
 
-use crate::client::{Client, LearnedMembers};
+use crate::client::{ChosenAgent, Client, LearnedMembers};
 use crate::contexts::Contexts;
 use crate::failure::{ExitClass, Failure};
 use crate::server::Gateway;
@@ -19,6 +19,8 @@ pub(crate) struct Session<'a> {
     pub(crate) contexts: PathBuf,
     /// Context to use instead of the current one.
     pub(crate) context: Option<String>,
+    /// The agent to ask in place of the hub.
+    pub(crate) agent: Option<ChosenAgent>,
     /// The session of the console for which the command runs. It takes the place of the contexts.
     pub(crate) gateway: Option<&'a Gateway>,
     /// Standard input.
@@ -41,7 +43,11 @@ impl Session<'_> {
         }
         let contexts = Contexts::load(&self.contexts)?;
         let context = contexts.pick(self.context.as_deref(), &self.contexts)?;
-        Client::with_learned(context, LearnedMembers::load(&self.contexts, context))
+        let learned = LearnedMembers::load(&self.contexts, context);
+        match &self.agent {
+            Some(agent) => Client::at_agent(context, &learned, agent),
+            None => Client::with_learned(context, learned),
+        }
     }
 
     /// Replaces the trusted certificate authorities of the current context with `authorities` (PEM). Does

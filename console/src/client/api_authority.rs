@@ -23,7 +23,7 @@ impl Client {
 
     /// Asks the hub, and no other member in its place.
     pub(crate) fn api_authority_of_hub(&self) -> Result<ApiAuthorityView, Failure> {
-        self.api_authority_at(&self.endpoints[0])
+        self.ask_hub(&routes::SHOW_API_CA.path(&[]))
     }
 
     /// Asks an agent, which must show the certificate of its id, and gets a proof in place of the token.

@@ -3,6 +3,7 @@
 //! A context is a saved set of a hub's address, its credentials, and the addresses of other members.
 
 mod api_authority;
+mod chosen_agent;
 mod learned;
 mod queries;
 mod referral;
@@ -28,6 +29,7 @@ use ureq::http::{HeaderValue, Method, Request, Response};
 use ureq::unversioned::resolver::DefaultResolver;
 use ureq::unversioned::transport::{Connector, TcpConnector};
 
+pub(crate) use chosen_agent::ChosenAgent;
 pub(crate) use learned::LearnedMembers;
 pub(crate) use relay::Stream;
 
@@ -52,8 +54,10 @@ const PAGED: [&str; 6] = ["apps", "recommendations", "manifests", "replicas", "n
 
 /// API client for the hub of one context. Falls back to the context's other members.
 pub(crate) struct Client {
-    /// The hub, then the members that the context lists, then the learned ones.
+    /// The hub, then the members that the context lists, then the learned ones. With `chosen`, only its agents.
     endpoints: Vec<ApiEndpoint>,
+    /// The agent that is asked in place of the hub.
+    chosen: Option<ChosenAgent>,
     /// Number of endpoints that are tried in turn. The others are asked only as the home of an application.
     fallbacks: usize,
     learned: Option<LearnedMembers>,
@@ -109,6 +113,15 @@ impl Client {
     }
 
     fn build(context: &Context, call_max: Duration, agents: &[EndpointView]) -> Result<Self, Failure> {
+        Self::build_for(context, call_max, agents, None)
+    }
+
+    fn build_for(
+        context: &Context,
+        call_max: Duration,
+        agents: &[EndpointView],
+        chosen: Option<&ChosenAgent>,
+    ) -> Result<Self, Failure> {
         let invalid_context = |message: String| {
             Failure::new(ExitClass::Error, codes::CONTEXTS, message)
                 .about(format!("context/{}", context.name))
@@ -118,12 +131,14 @@ impl Client {
             tls::client_config(&context.ca, expected)
                 .map_err(|e| invalid_context(format!("its ca is not usable: {e}")))
         };
-        let mut servers = vec![(&context.server, ExpectedPeer::Hub, context.token.clone())];
-        servers
-            .extend(context.members.iter().map(|server| (server, ExpectedPeer::Any, context.token.clone())));
+        let servers =
+            chosen.map_or_else(|| hub_and_members(context), |chosen| chosen.listed(context, agents));
+        let mut servers: Vec<_> =
+            servers.into_iter().map(|(server, expected)| (server, expected, context.token.clone())).collect();
         let listed = servers.len();
         let referrals = referral::Referrals { context: context.clone(), call_max, agents: agents.to_vec() };
-        let agents: Vec<_> = agents.iter().filter(|agent| agent.server.starts_with("https://")).collect();
+        let agents = agents.iter().filter(|agent| chosen.is_none_or(|chosen| chosen.includes(agent)));
+        let agents: Vec<_> = agents.filter(|agent| agent.server.starts_with("https://")).collect();
         if let Some(key) =
             Some(&context.token).filter(|_| !agents.is_empty()).and_then(|token| TokenKey::of(token))
         {
@@ -152,7 +167,11 @@ impl Client {
             let (server, is_learned) = (server.trim_end_matches('/').to_owned(), endpoints.len() >= listed);
             endpoints.push(ApiEndpoint { agent, server, authorization, is_learned, writes });
         }
+        if let Some(chosen) = chosen.filter(|_| endpoints.is_empty()) {
+            return Err(chosen.unknown_to(context));
+        }
         Ok(Self {
+            chosen: chosen.cloned(),
             fallbacks: endpoints.len().min(listed + FALLBACKS_MAX),
             should_learn: AtomicBool::new(false),
             learned: None,
@@ -236,7 +255,15 @@ impl Client {
 
     /// Returns `true` if the hub gave the last answer.
     pub(crate) fn is_at_hub(&self) -> bool {
-        self.last_endpoint.load(Ordering::Relaxed) == 0
+        self.chosen.is_none() && self.last_endpoint.load(Ordering::Relaxed) == 0
+    }
+
+    /// Sends a GET request to the hub, and to no other member.
+    fn ask_hub<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
+        if self.chosen.is_some() {
+            return Self::new(&self.referrals.context)?.ask_hub(path);
+        }
+        self.parse(path, &self.call_at(&self.endpoints[0], &Method::GET, path, &[], None)?.bytes)
     }
 
     /// Returns the URL of the current endpoint.
@@ -301,9 +328,12 @@ impl Client {
                     failure.get_or_insert(error);
                 }
                 // A machine that is off answers nothing at all, and another may have taken a learned address.
+                // The context does not say which of its members belong to a chosen cluster.
                 Err(error)
                     if endpoint.writes.load(Ordering::Relaxed) == writes_before
-                        && (error.class == ExitClass::Timeout || endpoint.is_learned) =>
+                        && (error.class == ExitClass::Timeout
+                            || endpoint.is_learned
+                            || self.chosen.is_some()) =>
                 {
                     failure.get_or_insert(error);
                 }
@@ -395,15 +425,27 @@ impl Client {
     }
 
     fn hub_description(&self) -> String {
-        format!("the hub of context {:?}", self.context)
+        match &self.chosen {
+            Some(agent) => format!("{agent} in context {:?}", self.context),
+            None => format!("the hub of context {:?}", self.context),
+        }
     }
 
     fn transport_failure(&self, endpoint: &ApiEndpoint, error: &ureq::Error) -> Failure {
+        let failure = self.failure_of_call(endpoint, error);
+        if self.chosen.is_some() && failure.class != ExitClass::Error {
+            return failure.next(chosen_agent::WAYS_TO_AN_AGENT);
+        }
+        failure
+    }
+
+    fn failure_of_call(&self, endpoint: &ApiEndpoint, error: &ureq::Error) -> Failure {
         let (hub, server) = (self.hub_description(), &endpoint.server);
         if let Some(tls) = tls_error(error) {
             let message = format!("the server at {server} is not {hub}: {tls}");
             return Failure::new(ExitClass::Unreachable, codes::WRONG_SERVER, message).next(
-                "nothing was sent. Is another fleet running there? `codeco context list` shows your contexts",
+                "nothing was sent. Is another fleet running there? `codeco context list` shows your contexts. An agent is \
+                 asked with `--agent https://HOST:PORT`",
             );
         }
         let (class, code, message) = match error {
@@ -425,6 +467,12 @@ impl Client {
              with --context NAME or CODECO_CONTEXT",
         )
     }
+}
+
+/// Returns the servers that a context lists, each with the member that it must be.
+fn hub_and_members(context: &Context) -> Vec<(&String, ExpectedPeer)> {
+    let members = context.members.iter().map(|server| (server, ExpectedPeer::Any));
+    std::iter::once((&context.server, ExpectedPeer::Hub)).chain(members).collect()
 }
 
 fn member_of(response: &Response<ureq::Body>) -> Option<String> {

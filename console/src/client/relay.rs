@@ -39,9 +39,7 @@ impl Client {
 
     /// Asks the hub, and no other member, for the agents that serve the API.
     pub(crate) fn agents_of_hub(&self) -> Result<Vec<EndpointView>, Failure> {
-        let path = routes::LIST_ENDPOINTS.path(&[]);
-        let answer = self.call_at(&self.endpoints[0], &routes::LIST_ENDPOINTS.method, &path, &[], None)?;
-        Ok(self.parse::<List<_>>(&path, &answer.bytes)?.items)
+        Ok(self.ask_hub::<List<_>>(&routes::LIST_ENDPOINTS.path(&[]))?.items)
     }
 
     /// Opens a stream at the first endpoint that answers. A read fails after `silence_max` without a byte.

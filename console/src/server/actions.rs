@@ -278,6 +278,7 @@ impl Action {
         command.run(&mut Session {
             contexts: std::path::PathBuf::new(),
             context: None,
+            agent: None,
             gateway: Some(gateway.as_ref()),
             stdin: &mut std::io::empty(),
             stdout: &mut stdout,

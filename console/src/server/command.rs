@@ -89,6 +89,10 @@ impl ConsoleCommand {
                  one, use `ssh -L 7480:127.0.0.1:7480`",
             ));
         }
+        if session.agent.is_some() {
+            // This learns the agent's address, or says why there is none.
+            session.client()?;
+        }
         let upstream = Upstream::new(saved_context(session)?)?;
         Console::start(
             Door::plain(listen(self.listen)?),
@@ -99,6 +103,10 @@ impl ConsoleCommand {
     }
 
     fn start_for_team(&self, session: &Session<'_>) -> Result<Console, Failure> {
+        if session.agent.is_some() {
+            return Err(Failure::usage("--agent does not go with --team, because people sign in at the hub")
+                .next("each person runs `codeco console --agent CLUSTER`"));
+        }
         let url = self.public_url.clone().ok_or_else(|| {
             Failure::usage("--team needs --public-url")
                 .next("name the address that people open, such as https://console.example.org")
@@ -156,7 +164,7 @@ impl ConsoleCommand {
 fn saved_context(session: &Session<'_>) -> Result<Source, Failure> {
     let contexts = Contexts::load(&session.contexts)?;
     let name = contexts.pick(session.context.as_deref(), &session.contexts)?.name.clone();
-    Ok(Source::Saved { contexts: session.contexts.clone(), name })
+    Ok(Source::Saved { contexts: session.contexts.clone(), name, agent: session.agent.clone() })
 }
 
 fn print_link(console: &Console, session: &mut Session<'_>) -> Result<(), Failure> {

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::{busy, failed, turn};
-use crate::client::{Client, LearnedMembers};
+use crate::client::{ChosenAgent, Client, LearnedMembers};
 use crate::contexts::{Context, Contexts};
 use crate::failure::{ExitClass, Failure};
 
@@ -42,7 +42,7 @@ pub(super) const HUB: usize = 0;
 #[derive(Debug)]
 pub(super) enum Source {
     Fixed(Context),
-    Saved { contexts: PathBuf, name: String },
+    Saved { contexts: PathBuf, name: String, agent: Option<ChosenAgent> },
     Address { server: String, ca: PathBuf },
 }
 
@@ -50,7 +50,9 @@ impl Source {
     fn read(&self) -> Result<Context, Failure> {
         match self {
             Self::Fixed(context) => Ok(context.clone()),
-            Self::Saved { contexts, name } => Contexts::load(contexts)?.pick(Some(name), contexts).cloned(),
+            Self::Saved { contexts, name, .. } => {
+                Contexts::load(contexts)?.pick(Some(name), contexts).cloned()
+            }
             Self::Address { server, ca } => Ok(Context {
                 name: "console".to_owned(),
                 server: server.clone(),
@@ -59,6 +61,14 @@ impl Source {
                 token: String::new(),
                 members: Vec::new(),
             }),
+        }
+    }
+
+    /// Returns the agent that is asked in place of the hub.
+    fn agent(&self) -> Option<&ChosenAgent> {
+        match self {
+            Self::Saved { agent, .. } => agent.as_ref(),
+            Self::Fixed(_) | Self::Address { .. } => None,
         }
     }
 
@@ -225,12 +235,15 @@ impl Gateway {
         if let Credential::Token(token) = &self.credential {
             context.token.clone_from(token);
         }
-        Client::with_agents(&context, &members.agents)
+        match self.upstream.source.agent() {
+            Some(agent) => Client::at_known_agent(&context, &members.agents, agent),
+            None => Client::with_agents(&context, &members.agents),
+        }
     }
 
     /// Returns the context that a command must name to reach the same fleet, if that is not the current one.
     pub(super) fn context_to_name(&self) -> Option<String> {
-        let (Credential::Context, Source::Saved { contexts, name }) =
+        let (Credential::Context, Source::Saved { contexts, name, .. }) =
             (&self.credential, &self.upstream.source)
         else {
             return None;
@@ -317,6 +330,9 @@ impl Gateway {
     }
 
     fn ask_hub_every(self: &Arc<Self>, interval: Duration) {
+        if self.upstream.source.agent().is_some() {
+            return;
+        }
         let mut state = self.upstream.state.lock();
         let interval = if state.endpoint == HUB { interval } else { RETURN_INTERVAL };
         if state.hub_asked_at.is_some_and(|at| at.elapsed() < interval) {

@@ -50,6 +50,46 @@ fn untrusted_server_or_fake_hub_receives_no_request() {
 }
 
 #[test]
+fn chosen_agent_is_asked_in_place_of_a_hub_that_is_up() {
+    let hub = Fixture::new();
+    let agent = Fixture::with(Limits::default(), Role::Node(ClusterName::new("edge-1").unwrap()));
+    let at_agent = agent.context("site", &agent.token_of(codeco_hub::api::ApiRole::Admin));
+    let address = at_agent.server.clone();
+    let ca = format!("{}{}", hub.ca_pem, agent.ca_pem);
+    let server = format!("https://{}", hub.address);
+    let mut context = Context { ca, server: server.clone(), ..at_agent };
+    save_and_use(&hub.contexts(), context.clone()).unwrap();
+    let ask = |choice: &str| hub.run(&["get", "apps", "--agent", choice]);
+    let unknown = ask("edge-1");
+    assert!(unknown.stderr.contains("`--agent https://127.0.0.1:7402`"), "{}", unknown.stderr);
+    assert_eq!(ask("192.0.2.7:7402").class, ExitClass::Usage);
+
+    context.members = vec![server, address.clone()];
+    save_and_use(&hub.contexts(), context).unwrap();
+    assert!(ask("edge-2").stderr.contains("[wrong-server]"));
+    assert!(agent.fleet.calls().is_empty());
+    for choice in ["edge-1", &address] {
+        let output = ask(choice);
+        assert_eq!((output.class, output.stderr.as_str()), (ExitClass::Done, ""));
+    }
+    assert!(hub.fleet.calls().is_empty() && !agent.fleet.calls().is_empty());
+}
+
+#[test]
+fn file_for_the_other_apply_names_that_command() {
+    let fixture = Fixture::new();
+    let head = "apiVersion: codeco.he-codeco.eu/v1alpha1\nkind:";
+    let rules = format!("{head} FleetRules\nprivate: true\n");
+    for command in ["apply", "plan"] {
+        let output = fixture.run_with(&[command, "-f", "-"], &rules);
+        assert!(output.stderr.contains("`codeco rules apply -f FILE`"), "{}", output.stderr);
+    }
+    let class = format!("{head} SourceClass\nmetadata: {{name: a}}\nspec: {{folder: {{}}}}\n");
+    let output = fixture.run_with(&["rules", "apply", "-f", "-"], class);
+    assert!(output.stderr.contains("`codeco apply -f FILE`"), "{}", output.stderr);
+}
+
+#[test]
 fn timeout_at_the_hub_is_reported_as_a_timeout() {
     let limits = Limits { request: Duration::from_millis(300), ..Limits::default() };
     let fixture = Fixture::with(limits, Role::Hub);

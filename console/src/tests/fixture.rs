@@ -169,6 +169,7 @@ impl Fixture {
         let session = Session {
             contexts,
             context: None,
+            agent: None,
             gateway: None,
             stdin,
             stdout,
@@ -177,7 +178,8 @@ impl Fixture {
             is_terminal: false,
         };
         // Empty options override the variables of the shell that runs the tests.
-        let unset = ["--contexts", "--context"].into_iter().filter(|option| !arguments.contains(option));
+        let unset =
+            ["--contexts", "--context", "--agent"].into_iter().filter(|option| !arguments.contains(option));
         let unset = unset.flat_map(|option| [option, ""]);
         let arguments = ["codeco"].into_iter().chain(unset).chain(arguments.iter().copied());
         let arguments = arguments.map(OsString::from);

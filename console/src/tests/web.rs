@@ -53,6 +53,7 @@ fn start(fixture: &Fixture, options: &[&str]) -> Result<Console, Failure> {
     command.start(&Session {
         contexts: fixture.contexts(),
         context: None,
+        agent: None,
         gateway: None,
         stdin: &mut std::io::empty(),
         stdout: &mut std::io::sink(),
