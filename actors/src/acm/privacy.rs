@@ -5,9 +5,10 @@ use codeco_api::reasons::NodeVerdicts;
 use codeco_fabric::peers::{ActorRequest, InspectReply, InspectRequest, SharedState};
 use codeco_fabric::privacy::Standing;
 use codeco_protocol::api::{
-    CheckUp, DecisionLevel, DecisionView, EventView, ReceiverView, ScalerView, TrafficStatus, TrafficView,
+    CheckUp, DecisionLevel, DecisionView, EventView, ReceiverView, RunView, ScalerView, TrafficStatus,
+    TrafficView,
 };
-use codeco_protocol::ids::MemberId;
+use codeco_protocol::ids::{ClusterName, MemberId};
 use codeco_protocol::privacy::{Fate, Topic, without_figures};
 use codeco_protocol::wire;
 use serde::Serialize;
@@ -21,15 +22,21 @@ const EVENTS_KEPT_INSIDE: [&str; 3] = ["PromiseLowered", "PromiseRaised", "Promi
 /// The events whose words or counts are measurements, also without their figures.
 const EVENTS_OF_MEASUREMENTS: [&str; 5] =
     ["NeedsRoom", "ChannelDropped", "ChannelFailed", "ChannelRefused", "ChannelForbidden"];
-/// The event of a scaler: the two counts, a colon, and a reason that tells of the load also in its words.
+/// The event of a scaler: `service NAME: from COUNT to COUNT: REASON`. The reason tells of the load also in its words.
 const SCALED: &str = "Scaled";
 const PRIVATE_REASON: &str = "its load and its reason are private";
+
+/// Returns the advice for somebody who misses the figures of a private cluster.
+pub(super) fn way_to_ask(cluster: &str) -> String {
+    format!("add `--agent {cluster}` to the command")
+}
 
 /// Returns the topic of the answer to a request.
 fn topic(request: &InspectRequest) -> Topic {
     use InspectRequest as R;
     match request {
-        R::Runs(..) | R::Changes(_) => Topic::Placement,
+        R::Changes(_) => Topic::Placement,
+        R::Runs(..) => Topic::Runs,
         R::Apps(_) | R::Parcel(_) => Topic::Applications,
         R::LostNodes | R::Life | R::Actor(ActorRequest::Hubs) => Topic::Members,
         R::Links | R::Measure(_) => Topic::Links,
@@ -106,11 +113,14 @@ impl Exit {
         }
         let why = match shared_state.privacy().standing() {
             Standing::Undecided => {
-                "it has just started, and does not know yet whether its cluster is private"
+                "it has just started, and does not know yet whether its cluster is private".to_owned()
             }
-            _ => "its cluster is private, and shows this only through the API of its own agents",
+            _ => {
+                let way = way_to_ask(shared_state.own.cluster().map_or("CLUSTER", ClusterName::as_str));
+                format!("its cluster is private, so only an agent there shows this: {way}")
+            }
         };
-        Some(self.wrap(Err(why.to_owned())))
+        Some(self.wrap(Err(why)))
     }
 
     /// Returns the part of an answer that may leave.
@@ -140,6 +150,9 @@ fn reduce(topic: Topic, answer: Vec<u8>) -> Result<Vec<u8>, String> {
             rewrite(&answer, |all: &mut Vec<DecisionView>| all.iter_mut().for_each(reduce_decision))
         }
         (Fate::Reduced, Topic::Events) => rewrite(&answer, reduce_events),
+        (Fate::Reduced, Topic::Runs) => {
+            rewrite(&answer, |all: &mut Vec<RunView>| all.iter_mut().for_each(|run| hide(&mut run.message)))
+        }
         (Fate::Reduced, Topic::Channels) => {
             rewrite(&answer, |all: &mut Vec<TrafficView>| all.iter_mut().for_each(reduce_channel))
         }
@@ -199,10 +212,18 @@ fn reduce_events(events: &mut Vec<EventView>) {
             event.count = 1;
             event.at = event.first_at;
         }
-        event.message = match event.message.split_once(": ") {
-            Some((counts, _)) if event.reason == SCALED => format!("{counts}: {PRIVATE_REASON}"),
+        event.message = match event.reason.as_str() {
+            SCALED => without_reason(&event.message),
             _ => without_figures(&event.message),
         };
+    }
+}
+
+/// Returns the message of a [`SCALED`] event with its service and its counts alone.
+fn without_reason(message: &str) -> String {
+    match message.splitn(3, ": ").collect::<Vec<_>>()[..] {
+        [service, counts, _] => format!("{service}: {counts}: {PRIVATE_REASON}"),
+        _ => PRIVATE_REASON.to_owned(),
     }
 }
 
@@ -230,7 +251,7 @@ fn reduce_scaler(scaler: &mut ScalerView) {
     scaler.load = None;
     scaler.rule = None;
     scaler.plot = None;
-    PRIVATE_REASON.clone_into(&mut scaler.reason);
+    scaler.reason = format!("{PRIVATE_REASON}: {}", way_to_ask(scaler.cluster.as_str()));
     scaler.problem.iter_mut().for_each(|problem| hide(&mut problem.message));
 }
 
@@ -275,13 +296,26 @@ mod tests {
         });
         let event = json!({
             "at": 1, "firstAt": 1, "type": "Normal", "reason": "Scaled", "member": "n", "count": 1,
-            "object": {"kind": "App", "name": "b"}, "message": "from 4 to 9: load rises to 731 on weekdays",
+            "object": {"kind": "App", "name": "b"}, "message": "service c: from 4 to 9: load: 731 on weekdays",
         });
         let left = [(Topic::Scalers, scaler), (Topic::Events, event)].map(|(topic, it)| {
             String::from_utf8(reduce(topic, json!([it]).to_string().into()).unwrap()).unwrap()
         });
         assert!(left.iter().all(|it| !it.contains("731") && !it.contains("weekdays")), "{left:?}");
-        assert!(left[0].contains("\"replicas\":9") && left[1].contains("from 4 to 9"), "{left:?}");
+        assert!(left[0].contains("\"replicas\":9") && left[1].contains("c: from 4 to 9"), "{left:?}");
+        assert!(left[0].contains("`--agent d`"), "{left:?}");
+    }
+
+    #[test]
+    fn failed_run_keeps_its_result_and_no_amount() {
+        let run = json!({
+            "name": "g1", "namespace": "a", "app": "b", "uid": codeco_protocol::ids::AppUid(1), "service": "c",
+            "index": 0, "trigger": codeco_protocol::api::RunTrigger::Schedule, "generation": 1, "token": "t",
+            "startedAt": 1, "tries": 1, "result": "Failed", "exitCode": 137, "message": "exit code 137: it used 731Mi",
+        });
+        let left = &reduced(&InspectRequest::Runs(None, None), &json!([run]))[0];
+        assert_eq!(left["message"], "exit code 137: it used [private]");
+        assert_eq!(left["exitCode"], 137);
     }
 
     #[test]

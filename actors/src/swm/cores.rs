@@ -213,10 +213,7 @@ impl Effects<Ledger> for LedgerEffects {
             fact.not_ready = (!reasons.is_empty()).then(|| reasons.join("; "));
         });
         let mut published = self.published.lock();
-        let mut updates = published.updates(ledger, |replica, token| self.node.run_details(replica, token));
-        if is_closed {
-            hide_evictions(&mut updates);
-        }
+        let updates = published.updates(ledger, |replica, token| self.node.run_details(replica, token));
         self.reasons.observe(&updates);
         self.deliveries.observe_ledger(ledger, !updates.is_empty());
         self.room.send_if_modified(|known| std::mem::replace(known, room) != room || !updates.is_empty());
@@ -231,14 +228,6 @@ impl Effects<Ledger> for LedgerEffects {
         if has_changed {
             self.member.shared_state.flush_facts_soon();
         }
-    }
-}
-
-/// Takes the amounts out of the reasons for evictions, which quote what a copy uses.
-fn hide_evictions(updates: &mut codeco_placement::facts::CopyUpdates) {
-    let states = updates.iter_mut().filter_map(|(_, fact)| Some(&mut fact.as_mut()?.state));
-    for state in states.filter(|state| state.run == codeco_protocol::messages::RunPhase::Leaving) {
-        state.message = state.message.as_deref().map(codeco_protocol::privacy::without_figures);
     }
 }
 

@@ -7,6 +7,7 @@ use codeco_protocol::ids::Identity;
 use codeco_protocol::privacy::{Grounds, PrivacyFact};
 
 use super::shared_state::SharedState;
+use crate::clock::wall_now;
 use crate::privacy::{Heard, Privacy, Standing};
 
 impl SharedState {
@@ -69,11 +70,18 @@ impl SharedState {
         })
     }
 
+    /// Returns the time in this agent's own fact, which a change of grounds must keep.
+    fn private_since_ms(&self) -> Option<u64> {
+        let Fact::Extensions(fact) = self.signed_fact(&FactKey::Privacy)? else { return None };
+        fact.get::<PrivacyFact>().ok().flatten()?.since_ms
+    }
+
     fn change_standing(&self, standing: Standing) {
+        let since_ms = self.private_since_ms().unwrap_or_else(|| wall_now().0);
         self.follow_standing(standing);
         self.publish(|state| match standing {
             Standing::Private(grounds) => {
-                let fact = PrivacyFact { grounds: grounds.into() };
+                let fact = PrivacyFact { grounds: grounds.into(), since_ms: Some(since_ms) };
                 state.set(&FactKey::Privacy, Fact::Extensions(Extensions::of(&fact)));
             }
             Standing::Open | Standing::Undecided => drop(state.remove(&FactKey::Privacy)),

@@ -11,6 +11,7 @@ use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::privacy::{Grounds, PrivacyFact};
 use codeco_protocol::scaling::ScalersFact;
 use codeco_protocol::sources::{BoundSource, BoundSources, ClassesVersion, NodeSources};
+use codeco_protocol::units::WallTime;
 
 use super::View;
 
@@ -59,6 +60,13 @@ impl View {
     pub fn privacy(&self) -> Option<Grounds> {
         let fact: PrivacyFact = self.extensions(&FactKey::Privacy)?.get().ok().flatten().unwrap_or_default();
         Some(fact.grounds())
+    }
+
+    /// Returns the time since which the member is private, if it tells that.
+    #[must_use]
+    pub fn private_since(&self) -> Option<WallTime> {
+        let fact: PrivacyFact = self.extensions(&FactKey::Privacy)?.get().ok().flatten()?;
+        fact.since_ms.map(WallTime)
     }
 
     /// Returns the cluster's summary, if the member is the lead.

@@ -24,6 +24,7 @@ use codeco_fabric::clock::{boot_now, wall_now};
 use codeco_fabric::cores::shell::{CoreMessage, InputBatcher};
 use codeco_fabric::evidence::NewEvent;
 use codeco_fabric::mailbox::{MessageKind, Tracked};
+use codeco_fabric::privacy::Privacy;
 use codeco_fabric::process::Member;
 use codeco_fabric::supervision::{ChildRef, ChildSpec, OwnedTask, Policy, TaskGroup};
 use codeco_placement::ledger::{Ledger, LedgerInput, RuntimeFact};
@@ -31,6 +32,7 @@ use codeco_placement::run_list::RunEvent;
 use codeco_protocol::api::{EventType, StopCause};
 use codeco_protocol::checkpoint::Reference;
 use codeco_protocol::ids::ReplicaId;
+use codeco_protocol::privacy::without_figures;
 use codeco_protocol::token::Token;
 use codeco_protocol::units::{BootTime, Micros, WallTime};
 use codeco_protocol::workload::{Workload, WorkloadSpec};
@@ -113,8 +115,10 @@ impl RunStatus {
     }
 
     /// Returns the message that users see.
-    pub(super) fn shown_message(&self) -> Option<String> {
-        self.lease_stops.added_to(self.message.as_deref())
+    pub(super) fn shown_message(&self, privacy: &Privacy) -> Option<String> {
+        // The message reaches every member, and a runtime's words may quote what the copy uses.
+        let reduced = self.message.as_deref().filter(|_| privacy.is_closed()).map(without_figures);
+        self.lease_stops.added_to(reduced.as_deref().or(self.message.as_deref()))
     }
 
     /// Returns the time that counts against a job's deadline.

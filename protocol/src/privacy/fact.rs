@@ -22,6 +22,9 @@ pub struct PrivacyFact {
     /// The [`Grounds`]. Those of a later version count as `Site`.
     #[prost(enumeration = "Grounds", tag = "1")]
     pub grounds: i32,
+    /// The time at which the agent became private, or started as such, in milliseconds since 1970.
+    #[prost(uint64, optional, tag = "2")]
+    pub since_ms: Option<u64>,
 }
 
 impl Content for PrivacyFact {

@@ -12,6 +12,10 @@ const COUNTED: [&str; 13] = [
     "node", "nodes", "cluster", "clusters", "replica", "replicas", "copy", "copies", "voters", "has", "have",
     "lacks", "lack",
 ];
+/// A whole number before one of these phrases, and then a count, is a part of that count.
+const PART_OF: [&[&str]; 2] = [&["of"], &["of", "at", "most"]];
+/// A whole number after this phrase is the limit in a manifest.
+const SPREAD: [&str; 2] = ["spread", "above"];
 
 fn bare(word: &str) -> &str {
     word.trim_matches(|c: char| !c.is_alphanumeric())
@@ -24,10 +28,19 @@ pub fn without_figures(text: &str) -> String {
     let is_among = |list: &[&str], index: Option<usize>| {
         index.and_then(|index| words.get(index)).is_some_and(|word| list.contains(&bare(word)))
     };
+    let is_whole = |word: &str| bare(word).bytes().all(|byte| byte.is_ascii_digit());
+    let is_count = |index: usize| {
+        words.get(index).is_some_and(|word| is_whole(word) && word.ends_with(|c: char| c.is_ascii_digit()))
+            && is_among(&COUNTED, Some(index + 1))
+    };
+    let is_part_of_count = |index: usize| {
+        PART_OF
+            .iter()
+            .any(|phrase| words[index + 1..].starts_with(phrase) && is_count(index + 1 + phrase.len()))
+    };
     let reduce = |(index, word): (usize, &&str)| {
-        let is_whole = bare(word).bytes().all(|byte| byte.is_ascii_digit());
-        let is_count = word.ends_with(|c: char| c.is_ascii_digit()) && is_among(&COUNTED, Some(index + 1));
-        if is_whole && (is_count || is_among(&IDENTIFIED, index.checked_sub(1))) {
+        let is_named = is_among(&IDENTIFIED, index.checked_sub(1)) || words[..index].ends_with(&SPREAD);
+        if is_whole(word) && (is_named || is_count(index) || is_part_of_count(index)) {
             (*word).to_owned()
         } else {
             hide_numbers(word)
@@ -59,6 +72,11 @@ mod tests {
                 "3 nodes: 2 have less than 1.5Gi memory free (largest free: 12Mi on edge-1/node-2).",
                 "3 nodes: 2 have less than # memory free (largest free: # on edge-1/node-2).",
             ),
+            (
+                "node has 1 of at most 1 copies; it would fit with a spread above 1",
+                "node has 1 of at most 1 copies; it would fit with a spread above 1",
+            ),
+            ("2 of 3 nodes use 5 of 8 cores, 7 of", "2 of 3 nodes use # of # cores, # of"),
             ("exit code 3 on port 8080", "exit code 3 on port 8080"),
             ("cpu=0.5,memory=-3 at 14:00; 62 %", "cpu=#,memory=# at #:#; # %"),
             ("it needs 7.2 replicas, or 9, nodes say", "it needs # replicas, or #, nodes say"),

@@ -60,7 +60,7 @@ macro_rules! topics {
 
 topics! {
     Placement = "placement", Leaves,
-        "Each copy with its node, state and restarts, and the runs of jobs. The count of a scaled service follows its load.";
+        "Each copy with its node, state and restarts. Its message loses its amounts. The count of a scaled service follows its load.";
     Applications = "applications", Leaves,
         "Specifications, backups and travelling objects.";
     Members = "members", Leaves,
@@ -83,6 +83,8 @@ topics! {
         "The chosen node, the cause, and the filters that others failed. Scores and learned use stay.";
     Events = "events", Reduced,
         "Events without their amounts. Those about promises stay.";
+    Runs = "runs", Reduced,
+        "The runs of jobs with their times and results, without the amounts in their messages.";
     Channels = "channels", Reduced,
         "Whether a channel is down or forbidden. Bytes, connections and losses stay.";
     Health = "health", Reduced,

@@ -23,6 +23,8 @@ pub(crate) const STORIES: &[Story] = &[
     story!(long_no_series_can_be_told_from_what_a_private_site_sends, members: 6),
     story!(private_sites_contribute_to_rounds_and_tell_no_series, members: 4).needs(&TRAINING),
     story!(rules_close_a_site_and_only_its_own_agents_open_its_own_setting, members: 3),
+    story!(hub_tells_the_counts_of_a_private_site_and_how_to_ask_for_the_rest, members: 3),
+    story!(failed_job_keeps_its_amounts_at_a_private_site, members: 2),
 ];
 
 const NODES: [&str; 2] = ["edge-1/node-1", "edge-1/node-2"];
@@ -267,4 +269,53 @@ fn rules_close_a_site_and_only_its_own_agents_open_its_own_setting() {
     assert!(!frames.iter().any(|frame| frame.text.contains("EnergyFact") || frame.text.contains("LoadFact")));
     restart(&mut stage, 0, Some("open"));
     await_privacy(&stage, false, false);
+}
+
+fn hub_tells_the_counts_of_a_private_site_and_how_to_ask_for_the_rest() {
+    let folder = codeco_tests::folder("privacy-").unwrap();
+    let (stage, _) = site(folder.path(), "tap", &[]);
+    let open_at = wall_now().0;
+    stage.run_with(&["rules", "apply", "-f", "-"], RULES).ok();
+    await_privacy(&stage, false, true);
+    for place in [stage.list(&["get", "clusters"]), stage.list(&["get", "nodes"])].concat() {
+        let condition = place["conditions"].as_array().unwrap().iter().find(|it| it["type"] == "Private");
+        assert!(condition.unwrap()["lastTransitionTime"].as_u64().unwrap() >= open_at, "{place}");
+    }
+
+    let autoscale = json!({"max": 2, "signal": "memory", "perReplica": "1Mi"});
+    stage.apply_and_wait(&shop("shop", &json!({"autoscale": autoscale})));
+    let message = until("the scaler's event", || {
+        let events = stage.list(&["get", "events"]);
+        let scaled = events.iter().find(|event| event["reason"] == "Scaled");
+        scaled.map(|event| event["message"].clone()).ok_or_else(|| format!("{events:?}"))
+    });
+    assert_eq!(message, "service web: from 1 to 2: its load and its reason are private");
+
+    let address = format!("https://{}", stage.fleet.agents()[1].api());
+    for kind in ["usage", "scalers"] {
+        let at_hub = stage.run(&["get", kind]);
+        assert!(format!("{}{}", at_hub.stdout, at_hub.stderr).contains("`--agent edge-1`"), "{at_hub:?}");
+        let at_site = stage.list(&["get", kind, "--agent", &address]);
+        assert!(!at_site.is_empty() && !json!(at_site).to_string().contains("private"), "{at_site:?}");
+    }
+}
+
+fn failed_job_keeps_its_amounts_at_a_private_site() {
+    let private = ["--privacy", "private"].map(Into::into).into();
+    let stage = Stage::with_hub(1, 1, RuntimeKind::Process, private, Vec::new(), |_| {});
+    let mut job = shop("job", &json!({}));
+    let container = json!({"name": "main", "image": "job", "command": ["/missing/731Mi"]});
+    job["spec"]["codecoapp-msspec"][0]["podspec"] =
+        json!({"restartPolicy": "Never", "containers": [container]});
+    stage.run_with(&["apply", "-f", "-"], &job.to_string()).ok();
+    for kind in ["runs", "replicas"] {
+        until("the job's message without its amount", || {
+            let shown = json!(stage.list(&["get", kind])).to_string();
+            assert!(!shown.contains("731Mi"), "{shown}");
+            if shown.contains("/missing/[private]") { Ok(()) } else { Err(shown) }
+        });
+    }
+    let address = format!("https://{}", stage.fleet.agents()[0].api());
+    let at_site = json!(stage.list(&["get", "runs", "--agent", &address])).to_string();
+    assert!(at_site.contains("731Mi"), "{at_site}");
 }

@@ -12,6 +12,7 @@ use codeco_protocol::privacy::{Grounds, Topic};
 
 use super::fleet::MemberFleet;
 use super::survey::clusters_are;
+use crate::acm::privacy::way_to_ask;
 
 // The reasons of the condition.
 const BY_SITE: &str = "SetBySite";
@@ -23,14 +24,15 @@ pub(super) fn private_condition(view: &View) -> Option<Condition> {
         Grounds::Site | Grounds::Neighbour => (BY_SITE, "its own setting"),
         Grounds::Rules => (BY_RULES, "the fleet's rules"),
     };
+    let way = way_to_ask(view.identity.cluster()?.as_str());
     Some(Condition {
         kind: PRIVATE.to_owned(),
         status: ConditionStatus::True,
         reason: reason.to_owned(),
         message: format!(
-            "by {author}, load, energy and use stay in the cluster; `codeco privacy` lists what leaves"
+            "by {author}, load, energy and use stay in the cluster; {way} to see them; `codeco privacy` lists what leaves"
         ),
-        last_transition_time: view.member()?.started,
+        last_transition_time: view.private_since().unwrap_or(view.member()?.started),
     })
 }
 
@@ -38,8 +40,8 @@ pub(super) fn private_condition(view: &View) -> Option<Condition> {
 pub(super) fn private_warning<'a>(clusters: impl IntoIterator<Item = &'a ClusterName>) -> Option<String> {
     let names: BTreeSet<&str> = clusters.into_iter().map(ClusterName::as_str).collect();
     let names = Vec::from_iter(names);
-    (!names.is_empty())
-        .then(|| format!("{} private: only the API of an agent there shows this", clusters_are(&names)))
+    let way = way_to_ask(names.first()?);
+    Some(format!("{} private, so only an agent there shows this: {way}", clusters_are(&names)))
 }
 
 impl MemberFleet {
