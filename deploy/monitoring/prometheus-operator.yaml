@@ -96,6 +96,16 @@ spec:
         summary: "{{ $value }} replicas of {{ $labels.app_namespace }}/{{ $labels.app }} do not run."
         description: >-
           codeco explain app/{{ $labels.app }} -n {{ $labels.app_namespace }} says why.
+    - alert: CodecoScalingImpaired
+      expr: max by (app_namespace, app, app_service) (codeco_scaler_problem) > 0
+      for: 5m
+      labels:
+        severity: warning
+      annotations:
+        runbook: docs/runbooks.md#codecoscalingimpaired
+        summary: Service {{ $labels.app_namespace }}/{{ $labels.app }}/{{ $labels.app_service }} cannot follow its load.
+        description: >-
+          codeco explain app/{{ $labels.app }} -n {{ $labels.app_namespace }} says why.
     - alert: CodecoRunFailed
       expr: time() - max by (app_namespace, app, app_service) (codeco_app_last_failure_timestamp_seconds) < 3600
       labels:

@@ -245,3 +245,23 @@ tests:
     exp_samples:
     - labels: codeco_cluster_nodes_ready{cluster="edge-1", member="next"}
       value: 2
+# A scaler's problem is one alert, also when its reason and its lead change.
+- interval: 1m
+  input_series:
+  - series: codeco_scaler_problem{app_namespace="shop", app="a", app_service="web", reason="SignalPartial", instance="one"}
+    values: 1 1 1 stale
+  - series: codeco_scaler_problem{app_namespace="shop", app="a", app_service="web", reason="SignalMissing", instance="two"}
+    values: _ _ _ 1 1 1 1 stale
+  alert_rule_test:
+  - eval_time: 4m
+    alertname: CodecoScalingImpaired
+  - eval_time: 6m
+    alertname: CodecoScalingImpaired
+    exp_alerts:
+    - exp_labels: {severity: warning, app_namespace: shop, app: a, app_service: web}
+      exp_annotations:
+        runbook: docs/runbooks.md#codecoscalingimpaired
+        summary: Service shop/a/web cannot follow its load.
+        description: codeco explain app/a -n shop says why.
+  - eval_time: 8m
+    alertname: CodecoScalingImpaired

@@ -93,6 +93,7 @@ pub async fn check_up(member: &Arc<Member>) -> CheckUp {
     checks.extend(crate::mdm::sources::checks(member));
     checks.extend(member.components.get::<CarbonCheck>().0.get().and_then(|check| check()));
     checks.extend(check_classes(member));
+    checks.extend(crate::pdlc::scaling::Scalers::of(member).check());
     checks.extend(codeco_fabric::monitoring::RemoteWrite::check_of(member));
     checks.extend(member.components.get::<super::history::HistoryCheck>().latest());
     checks.extend(member.components.get::<AddonChecks>().0.get().into_iter().flat_map(|checks| checks()));

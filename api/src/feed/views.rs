@@ -243,6 +243,8 @@ pub enum AttentionCause {
     AppsWaiting,
     /// Replicas wait for the nodes that have their data.
     AppsAwaitData,
+    /// Scaled services cannot follow their load.
+    ScalingImpaired,
     /// Residency forbids channels. Only `codeco status` adds this cause, from the list of channels.
     ChannelsForbidden,
     /// Clusters are not heard.

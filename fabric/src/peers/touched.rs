@@ -10,7 +10,7 @@ use tokio::sync::watch;
 /// Maximum number of members that wait for the reader. Beyond it, all count as touched.
 const TOUCHED_MAX: usize = 8_192;
 
-/// The members whose liveness, readiness, cluster or copies have changed. It has one reader.
+/// The members whose liveness, readiness, cluster, scalers or copies have changed. It has one reader.
 #[derive(Debug, Default)]
 pub struct TouchedMembers {
     /// `None` stands for all, as before the first read.
@@ -23,7 +23,7 @@ impl TouchedMembers {
     pub(super) fn is_state(key: &str) -> bool {
         FactKey::is_replica(key)
             || FactKey::is_app(key)
-            || [FactKey::Member, FactKey::Cluster, FactKey::Brake, FactKey::Electorate]
+            || [FactKey::Member, FactKey::Cluster, FactKey::Brake, FactKey::Electorate, FactKey::Scalers]
                 .iter()
                 .any(|it| it.text() == key)
     }

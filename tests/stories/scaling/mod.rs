@@ -179,6 +179,8 @@ fn process_follows_its_metric_without_a_hub_and_is_held_without_a_signal() {
     fs::remove_file(site.queue_file()).unwrap();
     site.await_condition("SignalMissing");
     site.stage.await_output(&["get", "events"], "queue at /metrics: the page lacks it");
+    site.stage.await_output(&["status"], "app shop cannot follow its load: SignalMissing: web in edge-1");
+    site.stage.await_output(&["doctor"], "web of app default/shop: SignalMissing");
     let problem = r#"codeco_scaler_problem{app_namespace="default",app="shop",app_service="web",reason="SignalMissing"}"#;
     until("the metric of the problem", || {
         let value = site.stage.metric(&format!("edge-1/node-{}", site.lead() + 1), problem);
@@ -198,6 +200,10 @@ fn process_follows_its_metric_without_a_hub_and_is_held_without_a_signal() {
     site.set_queue("1");
     site.settles_at(1);
     site.await_condition("NoProblem");
+    until("the problem to need no attention", || {
+        let status = site.stage.run_at(2, &["status"]).ok();
+        if status.contains("cannot follow") { Err(status) } else { Ok(()) }
+    });
     site.set_queue("15");
     site.settles_at(2);
     let table = site.stage.run_at(2, &["get", "scalers"]).ok();

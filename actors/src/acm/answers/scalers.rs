@@ -30,8 +30,10 @@ const OLD_LEAD: &str =
     "its lead is of an earlier release, which scales nothing and runs every replica that it is given";
 
 /// The states of the clusters' scalers, as gossip tells them.
+#[derive(PartialEq)]
 pub(super) struct ScalerNews(Vec<(ClusterName, News)>);
 
+#[derive(PartialEq)]
 enum News {
     Told(ScalersFact),
     OldLead,
@@ -43,33 +45,34 @@ fn scaled_places(app: &App) -> BTreeSet<(&ServiceName, &ClusterName)> {
     scaled.filter_map(|((service, _), replica)| Some((service, &replica.mandate.as_ref()?.cluster))).collect()
 }
 
-impl ScalerNews {
-    /// Returns the condition `ScalingActive` of an application that has a scaled service.
-    pub(super) fn condition(&self, app: &App) -> Option<Condition> {
-        let places = scaled_places(app);
-        places.first()?;
+/// The scaled services of an application, each with a cluster in which it has a scaler.
+pub(super) struct ScaledPlaces(Vec<(ServiceKey, ClusterName)>);
+
+impl ScaledPlaces {
+    /// Returns `None` if the application has no scaler.
+    pub(super) fn of(app: &App) -> Option<Self> {
         let context = &app.spec.context;
-        let problem_in = |(service, cluster): &(&ServiceName, &ClusterName)| {
+        let place = |(service, cluster): (&ServiceName, &ClusterName)| {
             let key = ServiceKey {
                 namespace: context.namespace.clone(),
                 app: context.name.clone(),
-                service: (*service).clone(),
+                service: service.clone(),
             };
-            let mut news = self.0.iter().filter(|(name, _)| name == *cluster);
-            let ScalingProblem { reason, message } = news.find_map(|(_, news)| match news {
-                News::Told(fact) => fact.problem_of(&key),
-                News::OldLead => Some(ScalingFault::LeadTooOld.because(OLD_LEAD)),
-            })?;
-            Some((format!("{reason:?}"), format!("{service} in {cluster}: {message}")))
+            (key, cluster.clone())
         };
-        let mut problems = places.iter().filter_map(problem_in);
-        let (status, reason, message) = match (problems.next(), problems.count()) {
-            (None, _) => {
-                (ConditionStatus::True, "NoProblem".to_owned(), "no lead tells of a problem".to_owned())
-            }
-            (Some((reason, message)), 0) => (ConditionStatus::False, reason, message),
-            (Some((reason, message)), more) => {
-                (ConditionStatus::False, reason, format!("{message}; `codeco get scalers` has {more} more"))
+        let places: Vec<_> = scaled_places(app).into_iter().map(place).collect();
+        (!places.is_empty()).then_some(Self(places))
+    }
+}
+
+impl ScalerNews {
+    /// Returns the condition `ScalingActive` of an application that has a scaled service.
+    pub(super) fn condition(&self, app: &App) -> Option<Condition> {
+        let places = ScaledPlaces::of(app)?;
+        let (status, reason, message) = match self.problem_in(&places) {
+            None => (ConditionStatus::True, "NoProblem".to_owned(), "no lead tells of a problem".to_owned()),
+            Some(ScalingProblem { reason, message }) => {
+                (ConditionStatus::False, format!("{reason:?}"), message)
             }
         };
         Some(Condition {
@@ -78,6 +81,24 @@ impl ScalerNews {
             reason,
             message,
             last_transition_time: app.created,
+        })
+    }
+
+    /// Returns the first problem of an application. Its message names the place, and counts the other problems.
+    pub(super) fn problem_in(&self, places: &ScaledPlaces) -> Option<ScalingProblem> {
+        let problem_at = |(key, cluster): &(ServiceKey, ClusterName)| {
+            let mut news = self.0.iter().filter(|(name, _)| name == cluster);
+            let ScalingProblem { reason, message } = news.find_map(|(_, news)| match news {
+                News::Told(fact) => fact.problem_of(key),
+                News::OldLead => Some(ScalingFault::LeadTooOld.because(OLD_LEAD)),
+            })?;
+            Some(reason.because(format!("{} in {cluster}: {message}", key.service)))
+        };
+        let mut problems = places.0.iter().filter_map(problem_at);
+        let first = problems.next()?;
+        Some(match problems.count() {
+            0 => first,
+            more => first.reason.because(format!("{}; `codeco get scalers` has {more} more", first.message)),
         })
     }
 }

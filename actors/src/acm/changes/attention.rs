@@ -71,6 +71,7 @@ pub(super) fn attention(scene: &Scene<'_>) -> Vec<Attention> {
     all.extend(waiting_apps(&waiting, tense));
     all.extend(apps_with_taken_names(&nameless, tense));
     all.extend(apps_without_data(&apps_with(AppTrouble::AwaitsData), tense));
+    all.extend(impaired_scaling(scene));
     all.extend(silent_clusters(scene));
     all.extend(unknown_clusters(scene));
     all.extend(leaderless_clusters(scene));
@@ -229,6 +230,19 @@ fn apps_without_data(rows: &[&Row<'_, AppState>], tense: Tense) -> Option<Attent
                 replica start elsewhere without its data";
     let words = Words::new(message, next, app_command("describe", first.key));
     Some(app_entry(AttentionCause::AppsAwaitData, rows, words))
+}
+
+fn impaired_scaling(scene: &Scene<'_>) -> Option<Attention> {
+    let rows: Vec<_> = scene.apps.iter().filter(|row| row.state.impairment.is_some()).collect();
+    let first = rows.first()?;
+    let why = first.state.impairment.as_ref()?.explanation.text(scene.tense);
+    let message = match rows.len() {
+        1 => format!("app {} cannot follow its load: {why}", app_name(first.key)),
+        count => format!("{count} apps cannot follow their load"),
+    };
+    let next = "see the problem of each scaler; then mend its signal, or make room for its replicas";
+    let words = Words::new(message, next, app_command("explain", first.key));
+    Some(entry(AttentionCause::ScalingImpaired, &rows, |state| state.impairment.as_ref()?.since, words))
 }
 
 /// Returns the entry for the clusters that `is_concerned`. `one` and `many` continue their name or number.

@@ -9,12 +9,13 @@ use std::sync::Arc;
 use codeco_api::feed::AppHealth;
 use codeco_placement::home::{App, HomeReplica};
 use codeco_protocol::api::{
-    AppPhase, AppView, ConditionStatus, ReplicaPhase, ReplicaView, RolloutPhase, SOURCES_AVAILABLE, SiteState,
+    AppPhase, AppView, ConditionStatus, ReplicaPhase, ReplicaView, RolloutPhase, SCALING_ACTIVE,
+    SOURCES_AVAILABLE, SiteState,
 };
 use codeco_protocol::ids::{ClusterName, ServiceName};
 use codeco_protocol::units::{Micros, WallTime};
 
-use super::states::{AppState, AppTrouble, Dated, Explanation, FailedRun, Rollback};
+use super::states::{AppState, AppTrouble, Dated, Explanation, FailedRun, Impairment, Rollback};
 use super::wording::counted;
 use crate::acm::answers::ASKING_FOR_BIDS;
 
@@ -237,9 +238,17 @@ pub(in crate::acm) fn judge_app(
         explanation: explanation.map(Arc::new),
         rollback: rollback_of(view, circumstances).map(Arc::new),
         failed_run,
+        impairment: impairment_of(view, now).filter(|_| !is_deleting).map(Arc::new),
         home: None,
     };
     (state, patience.or(search))
+}
+
+fn impairment_of(view: &AppView, now: WallTime) -> Option<Impairment> {
+    let condition =
+        view.conditions.iter().find(|it| it.kind == SCALING_ACTIVE && it.status == ConditionStatus::False)?;
+    let explanation = Explanation { detail: detail(&condition.message), ..plain(condition.reason.clone()) };
+    Some(Impairment { explanation, since: Some(now) })
 }
 
 fn explain_sources(view: &AppView) -> Option<Explanation> {

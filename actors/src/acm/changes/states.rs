@@ -265,6 +265,15 @@ pub(in crate::acm) struct Rollback {
     pub(in crate::acm) at: Option<WallTime>,
 }
 
+/// A problem that keeps a scaled service from following its load. The application may be well meanwhile.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::acm) struct Impairment {
+    /// The reason of the condition `ScalingActive`, with its message as the detail.
+    pub(super) explanation: Explanation,
+    /// `None` if it has begun before this member looked.
+    pub(super) since: Option<WallTime>,
+}
+
 /// The status of one of an application's conditions, and the time since which it has it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::acm) struct Dated(pub(in crate::acm) bool, pub(in crate::acm) WallTime);
@@ -306,6 +315,8 @@ pub(in crate::acm) struct AppState {
     pub(in crate::acm) rollback: Option<Arc<Rollback>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) failed_run: Option<Arc<FailedRun>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) impairment: Option<Arc<Impairment>>,
     /// Its home, if that is another member. It is boxed because few applications have one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(in crate::acm) home: Option<Box<MemberId>>,
@@ -324,6 +335,9 @@ impl AppState {
         if let Some(rollback) = &mut self.rollback {
             Arc::make_mut(rollback).at = None;
         }
+        if let Some(impairment) = &mut self.impairment {
+            Arc::make_mut(impairment).since = None;
+        }
     }
 
     /// Returns this state for a time in which the application's home, another member, gives no answer.
@@ -337,6 +351,7 @@ impl AppState {
             is_found: false,
             ready: 0,
             explanation: Some(Arc::new(explanation)),
+            impairment: None,
             ..self.clone()
         }
     }
@@ -385,14 +400,26 @@ impl State for AppState {
         if self.rollback.as_ref().zip(before.rollback.as_ref()).is_some_and(is_same_rollback) {
             self.rollback.clone_from(&before.rollback);
         }
+        if let Some((new, old)) = self.impairment.as_mut().zip(before.impairment.as_ref()) {
+            Arc::make_mut(new).since = old.since;
+        }
     }
 
     fn is_reworded(&self, before: &Self) -> bool {
         let is_same_but_for_detail = |(new, old): (&Arc<Explanation>, &Arc<Explanation>)| {
             new.message == old.message && new.replica == old.replica
         };
-        self.explanation.as_ref().zip(before.explanation.as_ref()).is_some_and(is_same_but_for_detail)
-            && Self { explanation: before.explanation.clone(), ..self.clone() } == *before
+        let has_same_reason = |(new, old): (&Arc<Impairment>, &Arc<Impairment>)| {
+            new.explanation.message == old.explanation.message
+        };
+        let mut as_before = self.clone();
+        if self.explanation.as_ref().zip(before.explanation.as_ref()).is_some_and(is_same_but_for_detail) {
+            as_before.explanation.clone_from(&before.explanation);
+        }
+        if self.impairment.as_ref().zip(before.impairment.as_ref()).is_some_and(has_same_reason) {
+            as_before.impairment.clone_from(&before.impairment);
+        }
+        as_before == *before
     }
 
     fn is_ordered(&self, before: &Self) -> bool {

@@ -5,7 +5,7 @@ use codeco_fabric::peers::ScalersQuery;
 use codeco_fabric::process::{Member, Metric, MetricSpec, catalog};
 use codeco_learning::scaling::STEPS_PER_DAY;
 use codeco_placement::lead::Range;
-use codeco_protocol::api::{ScalerPlot, ScalerView, ScalingLimits};
+use codeco_protocol::api::{CheckView, ScalerPlot, ScalerView, ScalingLimits, Verdict};
 use codeco_protocol::ids::ClusterName;
 
 use super::scalers::{Scalers, key_of};
@@ -15,6 +15,8 @@ use super::track::{Track, Why};
 const SPANS: (u64, u64) = (288, 72);
 /// Maximum number of steps in the past of a plot.
 const PAST_STEPS_MAX: u64 = 2 * STEPS_PER_DAY;
+/// Maximum number of services that the check of `doctor` names.
+const NAMED_MAX: usize = 8;
 
 impl Scalers {
     /// Returns the matching scalers as JSON. It is the only way by which their loads reach another member's API.
@@ -40,6 +42,27 @@ impl Scalers {
             ScalerView { plot, ..view(cluster, range, track) }
         };
         ranges.iter().filter(is_selected).map(shown).collect()
+    }
+
+    /// Returns the check of `codeco doctor`, if a service is scaled. It has no figures, which may be private.
+    #[must_use]
+    pub fn check(&self) -> Option<CheckView> {
+        let ranges = self.present_ranges();
+        ranges.first()?;
+        let tracks = self.tracks.lock();
+        let mut problems = ranges.iter().filter_map(|range| {
+            let reason = tracks.get(&key_of(range))?.problem.as_ref()?.reason;
+            Some(format!("{} of app {}/{}: {reason:?}", range.service, range.namespace, range.app))
+        });
+        let mut found: Vec<String> = problems.by_ref().take(NAMED_MAX).collect();
+        let unnamed = problems.count();
+        found.extend((unnamed > 0).then(|| format!("and {unnamed} more")));
+        let method = "looked at the scalers of this lead";
+        if found.is_empty() {
+            return Some(CheckView::new("scalers", Verdict::Ok, method, "none has a problem".to_owned()));
+        }
+        let check = CheckView::new("scalers", Verdict::Warning, method, found.join("; "));
+        Some(check.with_fix("`codeco explain app/NAME` has the cause; mend the signal, or make room"))
     }
 
     /// Returns the metrics of all scalers.

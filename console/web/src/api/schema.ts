@@ -234,6 +234,7 @@ export type AttentionCause =
   | "AppsShort"
   | "AppsWaiting"
   | "AppsAwaitData"
+  | "ScalingImpaired"
   | "ChannelsForbidden"
   | "ClustersSilent"
   | "NoLead"

@@ -20,6 +20,7 @@ use super::look::{AppsSeen, Lookout};
 use super::other_homes::{HomeAnswer, OtherHomes};
 use super::places::UNHEARD_FOR_MS;
 use super::recorder::RETRY;
+use super::scaled::ScaledApps;
 use crate::acm::changes::{
     AppKey, AppState, ChangeLog, Changes, Circumstances, ClusterTrouble, Dated, Hearing, HomeNews, HomeWatch,
     Lineage, Outcome, REFUSED, ReplicaKey, ReplicaState, Source, Voice, judge_app,
@@ -86,6 +87,7 @@ pub(super) struct Apps {
     /// The names that the home may no longer have.
     maybe_gone: BTreeSet<AppKey>,
     unsettled: BTreeMap<AppUid, Unsettled>,
+    scaled: ScaledApps,
     /// The time before which the home is not asked again, after it has not answered.
     paused_until: BootTime,
     /// True once an application that is new to the log has been left out, because its cluster is not heard yet.
@@ -124,6 +126,7 @@ impl Apps {
             deferred: BTreeSet::new(),
             maybe_gone: BTreeSet::new(),
             unsettled: BTreeMap::new(),
+            scaled: ScaledApps::default(),
             paused_until: BootTime(0),
             has_skipped: false,
         }
@@ -147,6 +150,11 @@ impl Apps {
 
     pub(super) fn touch(&mut self, apps: BTreeSet<AppUid>) {
         self.queue.extend(apps);
+    }
+
+    /// Queues the applications whose scalers tell of another problem.
+    pub(super) fn touch_scaled(&mut self) {
+        self.queue.extend(self.scaled.changed(&self.fleet));
     }
 
     /// Queues the applications that lack replicas in clusters whose contact has changed. Their patience begins anew.
@@ -183,6 +191,7 @@ impl Apps {
         let old: Vec<_> =
             log.apps.iter().filter(|row| is_old(row.state)).map(|row| row.key.clone()).collect();
         for key in old {
+            self.scaled.forget(&key);
             log.set_app(now, &key, None, Voice::Quiet, None);
             self.set_replicas(log, &key, self.foreign_rows(), &[], Voice::Quiet);
         }
@@ -360,6 +369,7 @@ impl Apps {
             self.set_replicas(log, key, rows, &[], voice);
             log.set_app(wall_now(), key, None, voice, order);
         }
+        self.scaled.forget(key);
         // Namesakes of other namespaces only begin their patience anew.
         let namesakes = self.unsettled.extract_if(.., |_, app| app.name == key.name);
         self.queue.extend(namesakes.map(|(uid, _)| uid));
@@ -395,7 +405,8 @@ impl Apps {
         let wall = wall_now();
         let key = key_of(snapshot);
         let rows = replica_views(snapshot, round.copies);
-        let view = app_view(snapshot, &rows, round.copies);
+        let mut view = app_view(snapshot, &rows, round.copies);
+        view.conditions.extend(self.scaled.enter(&self.fleet, &key, snapshot));
         let repeated = self.watch.repeated_by(snapshot.uid, view.generation);
         let lineage = Lineage::of(&snapshot.app, &view, &rows, repeated);
         let progress =

@@ -13,6 +13,7 @@ mod look;
 mod other_homes;
 mod places;
 mod recorder;
+mod scaled;
 mod times;
 
 use std::sync::Arc;

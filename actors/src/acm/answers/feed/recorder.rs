@@ -227,6 +227,9 @@ impl Keeping {
             self.take_news(all);
         }
 
+        if touched.as_ref().is_none_or(|members| !members.is_empty()) {
+            self.apps.touch_scaled();
+        }
         let effects = self.places.update(&member, &mut self.changes.log(), touched);
         self.apps.touch(effects.apps);
         self.apps.touch_clusters(&effects.hearing);

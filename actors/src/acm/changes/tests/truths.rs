@@ -254,3 +254,34 @@ fn lack_of_a_source_needs_attention_although_every_replica_is_ready() {
     case.member.log.set_app(WallTime(2), &app_key("a", 0), Some(state), Voice::Told, None);
     assert_eq!(case.trouble(None).message, "app a/app-0 is short of sources: press/2 is stale");
 }
+
+#[test]
+fn app_that_cannot_follow_its_load_is_well_and_needs_attention_since_its_first_problem() {
+    let mut case = Case::new();
+    let mut enter = |at, status: &str, reason: &str| {
+        let condition = serde_json::json!({
+            "type": "ScalingActive", "status": status, "reason": reason, "message": "web in east: no series",
+            "lastTransitionTime": 1,
+        });
+        let view =
+            AppView { conditions: vec![serde_json::from_value(condition).unwrap()], ..view(P::Running) };
+        let circumstances = Circumstances {
+            now: WallTime(at),
+            lineage: &Lineage::default(),
+            source: Source::OwnHome,
+            hearing: &|_| Hearing::Led,
+            waited: Micros(0),
+            before: None,
+        };
+        let (state, _) = judge_app(&view, &[replica(P::Running)], &circumstances);
+        assert_eq!(state.health, AppHealth::Well);
+        case.member.log.set_app(WallTime(at), &app_key("a", 0), Some(state), Voice::Told, None);
+        case.member.summary_at(None).attention
+    };
+    assert_eq!(enter(2, "True", "NoProblem"), []);
+    enter(3, "False", "SignalPartial");
+    let trouble = enter(4, "False", "SignalMissing").remove(0);
+    assert_eq!((trouble.cause, trouble.since), (AttentionCause::ScalingImpaired, Some(WallTime(3))));
+    assert_eq!(trouble.message, "app a/app-0 cannot follow its load: SignalMissing: web in east: no series");
+    assert_eq!(enter(5, "True", "NoProblem"), []);
+}
