@@ -271,6 +271,9 @@ impl Routine for LeadFollower {
             member.update(|fact| fact.lead = lead);
         }
         let gossiped = self.watcher.electorate();
+        if let Some((_, electorate)) = &gossiped {
+            member.shared_state.router.set_voters(electorate.voters().map(|(voter, _)| voter.member));
+        }
         if self.sent_electorate != gossiped
             && let Some((term, electorate)) = gossiped.clone()
             && tell_elector(ElectorInput::GossipedElectorate { term, electorate })

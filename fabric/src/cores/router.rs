@@ -20,9 +20,11 @@ use codeco_protocol::messages::{Addressee, BATCH_MAX, ControlBatch, ControlMessa
 use codeco_protocol::wire;
 use codeco_session::Sessions;
 use codeco_transport::PROTOCOL_EXTENSIONS;
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 
+use super::early_orders::EarlyOrders;
 use super::shell::CoreMessage;
+use crate::clock::boot_now;
 use crate::privacy::Privacy;
 use crate::rules::RulesStore;
 use crate::supervision::{ChildRef, spawn_bounded};
@@ -88,6 +90,7 @@ impl std::fmt::Debug for RefusalHandler {
 pub struct ControlRouter {
     own: Identity,
     lead: RwLock<Option<MemberId>>,
+    early_orders: Mutex<EarlyOrders>,
     /// The other clusters whose nodes may give this one work; unset for all.
     accepted_homes: OnceLock<Vec<ClusterName>>,
     /// The fleet's rules.
@@ -118,6 +121,7 @@ impl ControlRouter {
         Arc::new_cyclic(|myself| Self {
             own,
             lead: RwLock::new(None),
+            early_orders: Mutex::default(),
             accepted_homes: OnceLock::new(),
             rules,
             privacy,
@@ -183,6 +187,11 @@ impl ControlRouter {
         *self.lead.write() = Some(lead);
     }
 
+    /// Sets the voters of this node's cluster, one of which is its next lead.
+    pub fn set_voters(&self, voters: impl Iterator<Item = MemberId>) {
+        self.early_orders.lock().set_voters(voters);
+    }
+
     /// Stops delivering lease grants, because a later process has the same identity. Returns `true` the first
     /// time. This cannot be undone: the later process may give replicas away, and only a restart checks with
     /// their homes.
@@ -202,6 +211,20 @@ impl ControlRouter {
         if let Some(RefusalHandler(callback)) = self.on_refusal.get() {
             callback(from, description);
         }
+    }
+
+    /// Refuses a message that `from` may not send.
+    fn refuse_sender(&self, from: &Identity, addressee: Addressee) {
+        let is_neighbour = from.cluster().is_some() && from.cluster() == self.own.cluster();
+        if addressee == Addressee::Ledger
+            && is_neighbour
+            && self.early_orders.lock().excuse(boot_now(), from.id)
+        {
+            self.counters.refused.fetch_add(1, Ordering::Relaxed);
+            return;
+        }
+        let to = format!("{addressee:?}").to_lowercase();
+        self.refuse(from, &format!("a message for the {to} that is not the sender's to send"));
     }
 
     /// Registers a connected member, so that messages addressed to its id can be routed.
@@ -335,11 +358,10 @@ impl ControlRouter {
         for message in messages.into_iter().take(BATCH_MAX) {
             let Some(message) = message.known_part(&mut skipped) else { continue };
             if !may_send(&self.own, lead, from, &message) {
-                let to = format!("{:?}", message.addressee()).to_lowercase();
                 // A new lead's first order to its own node may arrive before `set_lead`; the order will be
                 // resent.
                 if from.id != self.own.id {
-                    self.refuse(from, &format!("a message for the {to} that is not the sender's to send"));
+                    self.refuse_sender(from, message.addressee());
                 }
                 continue;
             }
@@ -416,7 +438,6 @@ fn split_into_batches(messages: Vec<ControlMessage>) -> Vec<Vec<ControlMessage>>
 #[cfg(test)]
 mod tests {
     use codeco_transport::PROTOCOL_EXTENSIONS;
-    use parking_lot::Mutex;
     use std::marker::PhantomData;
 
     use codeco_protocol::extension::{Extension, Extensions, numbers};

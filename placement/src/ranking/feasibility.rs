@@ -145,7 +145,7 @@ fn describe_group(wanted: &Resources, list: &[&(String, FilterReason)]) -> Strin
             });
             match silences.max() {
                 Some(age) => format!("{count} not heard for {age}"),
-                None => format!("{count} never heard from"),
+                None => format!("{count} not heard since this lead took over"),
             }
         }
         FilterReason::Cordoned => format!("{count} {} cordoned ({})", verb("is", "are"), names(list)),
@@ -295,7 +295,7 @@ mod tests {
     #[test]
     fn sentence_about_a_node_that_never_reported_has_no_age() {
         let sentence = explain(&Resources::default(), &[("a/n".to_owned(), FilterReason::Silent(None))]);
-        assert!(sentence.starts_with("1 candidate: 1 never heard from"), "{sentence}");
+        assert!(sentence.starts_with("1 candidate: 1 not heard since this lead took over"), "{sentence}");
     }
 
     #[test]

@@ -19,7 +19,7 @@ pub struct Shortage {
 /// The reason why a node or cluster cannot take a replica.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub enum FilterReason {
-    /// The node has not answered for this long; `None` if it never has.
+    /// The node has not answered for this long; `None` if it has not answered this lead at all.
     Silent(Option<Micros>),
     /// The node has not reported to this lead yet.
     NotReported,
@@ -100,7 +100,7 @@ impl std::fmt::Display for FilterReason {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Silent(Some(age)) => write!(f, "node does not answer (for {age})"),
-            Self::Silent(None) => f.write_str("node does not answer (never has)"),
+            Self::Silent(None) => f.write_str("node has not answered since this lead took over"),
             Self::NotReported => f.write_str("node has not reported to this lead yet"),
             Self::Cordoned => f.write_str("node is cordoned"),
             Self::Refused => f.write_str("node refused it a moment ago"),

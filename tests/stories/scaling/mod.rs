@@ -231,6 +231,11 @@ fn example_follows_its_cpu_and_the_next_lead_has_its_history() {
     }
     site.stage.fleet.kill_agent(lead);
     until("the next lead to know that lunch", || {
+        let list: List<ScalerView> = site.api.request("scalers", None)?;
+        never(
+            "a cluster is left out in silence",
+            (list.items.is_empty() && list.warnings.is_empty()).then_some(&list),
+        );
         let plot = site.plotted("lunch-orders")?.plot.unwrap();
         let ages = (0..).map(|spans| f64::from(spans) * plot.span_ms);
         let earlier =
@@ -240,6 +245,8 @@ fn example_follows_its_cpu_and_the_next_lead_has_its_history() {
     });
     site.stage.run(&["scale", "app/lunch-orders", "--min", "2", "--max", "3"]).ok();
     site.scaler("the new limits", |it| (it.limits.min, it.limits.max) == (2, 3) && it.load.is_some());
+    let events = site.stage.list(&["get", "events"]);
+    assert!(events.iter().all(|event| event["reason"] != "MessageRefused"), "{events:#?}");
 }
 
 fn query_of_prometheus_scales_to_zero_and_back() {

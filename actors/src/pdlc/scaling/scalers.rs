@@ -1,6 +1,7 @@
 //! The state that a member's scalers share with its elector, its channels, its API and its metrics.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
 use codeco_fabric::cores::shell::ask;
@@ -43,6 +44,8 @@ pub(super) fn record(member: &Member, range: &Range, kind: EventType, reason: &'
 pub struct Scalers {
     /// The ranges of the lead on this node.
     pub(super) ranges: watch::Sender<Arc<[Range]>>,
+    /// True while those are all ranges of the cluster: this node leads, and has heard from all nodes.
+    is_complete: AtomicBool,
     pub(super) tracks: Mutex<BTreeMap<Key, Track>>,
     /// The actor `steward` holds it. It holds the member, which must not hold it in turn.
     pub(super) sampler: OnceLock<Weak<Sampler>>,
@@ -68,8 +71,10 @@ impl Scalers {
     /// Takes the ranges of the lead on this node, if there is one.
     pub fn observe(&self, lead: Option<&Lead>) {
         // A lead that has not heard from all nodes does not know which replicas are ready.
-        let ranges = lead.filter(|lead| lead.is_ready()).map(Lead::ranges).unwrap_or_default();
+        let lead = lead.filter(|lead| lead.is_ready());
+        let ranges = lead.map(Lead::ranges).unwrap_or_default();
         self.ranges.send_if_modified(|known| {
+            self.is_complete.store(lead.is_some(), Ordering::Relaxed);
             let has_changed = **known != *ranges;
             if has_changed {
                 *known = ranges.into();
@@ -80,6 +85,12 @@ impl Scalers {
 
     pub(super) fn present_ranges(&self) -> Arc<[Range]> {
         Arc::clone(&self.ranges.borrow())
+    }
+
+    /// Returns the ranges, unless an empty list would only mean that the lead changes.
+    pub(super) fn complete_ranges(&self) -> Option<Arc<[Range]>> {
+        let ranges = self.ranges.borrow();
+        self.is_complete.load(Ordering::Relaxed).then(|| Arc::clone(&ranges))
     }
 
     fn sleeper(&self, service: &ServiceKey) -> Option<Range> {

@@ -22,19 +22,19 @@ impl Scalers {
     /// Returns the matching scalers as JSON. It is the only way by which their loads reach another member's API.
     ///
     /// # Errors
-    /// This member has no cluster.
+    /// This member has no cluster, or is not in charge of it.
     pub fn answer(&self, member: &Member, query: &ScalersQuery) -> Result<Vec<u8>, String> {
         let cluster = member.shared_state.own.cluster().ok_or("a hub scales nothing")?;
-        serde_json::to_vec(&self.views(cluster, query)).map_err(|error| error.to_string())
+        let ranges = self.complete_ranges().ok_or("it is still taking over, or no longer leads")?;
+        serde_json::to_vec(&self.views(cluster, &ranges, query)).map_err(|error| error.to_string())
     }
 
-    fn views(&self, cluster: &ClusterName, query: &ScalersQuery) -> Vec<ScalerView> {
+    fn views(&self, cluster: &ClusterName, ranges: &[Range], query: &ScalersQuery) -> Vec<ScalerView> {
         let is_selected = |range: &&Range| {
             query.namespace.as_ref().is_none_or(|it| *it == range.namespace)
                 && query.app.as_ref().is_none_or(|it| *it == range.app)
                 && query.plotted.as_ref().is_none_or(|it| *it == range.service)
         };
-        let ranges = self.present_ranges();
         let tracks = self.tracks.lock();
         let shown = |range: &Range| {
             let track = tracks.get(&key_of(range));
