@@ -236,4 +236,9 @@ fn models_are_signed_shown_rolled_back_promoted_and_exported() {
     stage.fleet.start_agent(0).unwrap();
     stage.fleet.wait_agent(0).unwrap();
     await_gate(&stage, "Active", 7);
+
+    // A rollback undoes the promotion. Before that there was the shipped model, which has no parent.
+    let undone = stage.run_at(0, &["models", "rollback"]).ok();
+    assert!(undone.starts_with("load-forecast/8 has the weights of version 6"), "{undone}");
+    stage.run_at(0, &["models", "rollback"]).failed_with_exit_code(1);
 }

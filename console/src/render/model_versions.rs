@@ -26,6 +26,11 @@ fn data(card: &ModelCard, now: WallTime) -> String {
     }
 }
 
+/// Returns `true` for the shipped model itself. A version that restores its weights is signed like any other.
+fn is_built_in(card: &ModelCard) -> bool {
+    card.origin == ModelOrigin::Shipped && card.restores.is_none()
+}
+
 /// A time of 0 stands for no value.
 fn age(card: &ModelCard, now: WallTime) -> Option<String> {
     (card.at.0 > 0).then(|| since(card.at, now))
@@ -57,7 +62,11 @@ impl Row for ModelVersionView {
             Cell::maybe(card.restores.as_ref()),
             Cell::maybe(own.first().map(|own| score(own.loss)).as_ref()),
             Cell::maybe(best.map(|best| format!("{} {}", best.name, score(best.loss))).as_ref()),
-            Cell::new(if self.signed_by.is_some() { "yes" } else { "no" }),
+            Cell::new(match self.signed_by {
+                Some(_) => "yes",
+                None if is_built_in(card) => "built in",
+                None => "no",
+            }),
             Cell::maybe(age(card, now).as_ref()),
             Cell::new(&card.maker),
             Cell::new(data(card, now)),
@@ -74,6 +83,11 @@ pub(crate) fn details(version: &ModelVersionView, now: WallTime) -> String {
     let card = &version.card;
     let losses: Vec<String> =
         card.losses.iter().map(|it| format!("{} {}", it.name, score(it.loss))).collect();
+    let unsigned = if is_built_in(card) {
+        "it is part of the program, and needs no signature"
+    } else {
+        "nobody whom the fleet trusts"
+    };
     let fields = [
         (
             "Model",
@@ -88,10 +102,7 @@ pub(crate) fn details(version: &ModelVersionView, now: WallTime) -> String {
         ("Step", Some(Micros::from_millis(card.step_ms.into()).to_string())),
         ("Losses", (!losses.is_empty()).then(|| losses.join(", "))),
         ("Digest", Some(card.digest.clone())),
-        (
-            "Signed by",
-            Some(version.signed_by.clone().unwrap_or_else(|| "nobody whom the fleet trusts".to_owned())),
-        ),
+        ("Signed by", Some(version.signed_by.as_deref().unwrap_or(unsigned).to_owned())),
     ];
     let line = |(name, value): (&str, Option<String>)| {
         Some(format!("{:<11}{}\n", format!("{name}:"), clean(&value?)))

@@ -66,6 +66,8 @@ fn versions_are_listed_and_one_is_shown_with_its_lineage() {
     assert!(rows[2].starts_with("1 shipped ") && rows[2].contains(" ewma "), "{table}");
     let details = fixture.run(&["models", "show", "2"]).stdout;
     assert!(details.contains("Parent:    version 1\n") && !details.contains('\u{1b}'), "{details}");
+    let shipped = fixture.run(&["models", "show", "1"]).stdout;
+    assert!(rows[2].contains(" built in") && shipped.contains("part of the program"), "{table}{shipped}");
     assert_eq!(fixture.run(&["models", "show", "9"]).class, ExitClass::NotFound);
 }
 

@@ -1,5 +1,6 @@
 //! A member's versions of the model. Only the current one is in memory. Calls that change the shelf write small files.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use codeco_fabric::clock::wall_now;
@@ -166,9 +167,9 @@ impl Shelf {
         self.state.lock().as_ref()?.current.clone()
     }
 
-    /// Returns all versions, the current one first.
+    /// Returns the versions that an operator can name, the current one first.
     pub(super) fn versions(&self) -> Result<Vec<Version>, String> {
-        Ok(self.state.lock().as_ref().ok_or(LEARNING_IS_OFF)?.versions())
+        Ok(last_of_each_number(self.state.lock().as_ref().ok_or(LEARNING_IS_OFF)?.versions()))
     }
 
     /// Takes the newest model that a hub has published, if it is new.
@@ -198,7 +199,7 @@ impl Shelf {
             }
             // An older hub makes no card. Its gossip vouches for the model, as it always has.
             None => {
-                let parent = self.current().map(|current| current.card.version);
+                let parent = self.current().map(|current| current.card.version).filter(|it| *it != number);
                 let maker = member.shared_state.name_of(hub);
                 Version::new(fact, maker, Lineage::of(ModelOrigin::Hub), parent).map_err(refused)?
             }
@@ -234,8 +235,10 @@ impl Shelf {
     pub(super) fn restore(&self, member: &Member, wanted: Option<u64>) -> Result<Arc<Version>, String> {
         let mut guard = self.state.lock();
         let state = guard.as_mut().ok_or(LEARNING_IS_OFF)?;
-        let parent = state.current.as_ref().and_then(|current| current.card.parent);
-        let wanted = wanted.or(parent).ok_or("no earlier version of the model is known")?;
+        let current = state.current.as_ref().map(|current| &current.card);
+        let replaced = wanted.and(current.map(|card| card.version));
+        let wanted = wanted.or(current.and_then(|card| card.parent));
+        let wanted = wanted.ok_or("no earlier version of the model is known")?;
         let earlier = find(state.versions(), Some(wanted))?;
         if earlier.card.step_ms != state.step_ms {
             return Err(format!(
@@ -243,7 +246,10 @@ impl Shelf {
                 earlier.card.step_ms, state.step_ms
             ));
         }
-        let restored = earlier.restored_as(state.next_version(member), member.full_name(), wall_now());
+        // A rollback undoes a promotion, and a second rollback goes further back.
+        let parent = replaced.or(earlier.card.parent);
+        let restored =
+            earlier.restored_as(state.next_version(member), parent, member.full_name(), wall_now());
         let restored = state.put_own(member, restored)?;
         member.events.record(NewEvent {
             kind: EventType::Normal,
@@ -256,10 +262,31 @@ impl Shelf {
     }
 }
 
+/// Leaves out each version whose number a later arrival has taken. Hubs and leads count apart, and earlier releases
+/// begin at the number of the shipped model.
+fn last_of_each_number(mut versions: Vec<Version>) -> Vec<Version> {
+    let mut seen = BTreeSet::new();
+    versions.retain(|it| seen.insert(it.card.version));
+    versions
+}
+
 /// Returns the version with this number that has arrived last, or the current one.
 pub(super) fn find(versions: Vec<Version>, wanted: Option<u64>) -> Result<Version, String> {
     let found = versions.into_iter().find(|it| wanted.is_none_or(|wanted| it.card.version == wanted));
     found.ok_or_else(|| {
         wanted.map_or_else(|| "there is no model yet".into(), |it| format!("version {it} is not kept"))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::version::tests::version;
+    use super::*;
+
+    #[test]
+    fn number_is_listed_once_with_the_weights_that_an_order_would_take() {
+        let arrived = vec![version(1, 0.5), version(2, 0.25), version(1, 0.75)];
+        let listed = last_of_each_number(arrived.clone());
+        assert_eq!(listed, [find(arrived, Some(1)).unwrap(), version(2, 0.25)]);
+    }
 }

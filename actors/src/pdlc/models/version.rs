@@ -79,9 +79,10 @@ impl Version {
         Ok(Self { fact, card, signed })
     }
 
-    /// Returns these weights as a later version, which keeps their parent: a second rollback goes further back.
-    pub(super) fn restored_as(&self, version: u64, maker: String, at: WallTime) -> Self {
-        let card = ModelCard { version, maker, at, restores: Some(self.card.version), ..self.card.clone() };
+    /// Returns these weights as a later version. A rollback from that one returns to `parent`.
+    pub(super) fn restored_as(&self, version: u64, parent: Option<u64>, maker: String, at: WallTime) -> Self {
+        let card =
+            ModelCard { version, parent, maker, at, restores: Some(self.card.version), ..self.card.clone() };
         Self {
             fact: ModelFact { version, at, ..self.fact.clone() },
             signed: SignedCard::unsigned(&card),

@@ -208,7 +208,11 @@ function Versions() {
               { title: "Error, as a share of capacity", cell: ({ card }) => <Errors model={card} /> },
               {
                 title: "Signed by",
-                cell: ({ card, signedBy }) => (signedBy ? card.maker : <Absent meaning="not signed" />),
+                cell: ({ card, signedBy }) => {
+                  if (signedBy) return card.maker;
+                  const isBuiltIn = card.origin === "Shipped" && card.restores == null;
+                  return isBuiltIn ? "built in" : <Absent meaning="not signed" />;
+                },
                 rank: "minor",
               },
               {
