@@ -16,10 +16,11 @@ use codeco_protocol::api::EventType;
 use codeco_protocol::atomic_file::{self, Durability};
 use codeco_protocol::ids::MemberId;
 use codeco_protocol::scaling::{HistoryName, ScalingRequest};
-use futures::future::join_all;
+use futures::future::{join, join_all};
 
 use super::memory::Memory;
 use super::scalers::Scalers;
+use super::steps::Steps;
 
 /// Name of the folder in the state folder.
 const FOLDER: &str = "scaling";
@@ -27,10 +28,13 @@ const FOLDER: &str = "scaling";
 const FILE_BYTES_MAX: u64 = HISTORY_BYTES_MAX as u64 + (64 << 10);
 /// Maximum number of files. The oldest make room.
 const FILES_MAX: usize = 2_048;
-/// Age at which a file is removed, when a new one is made. Its service is gone by then, or has another signal.
-const FILE_AGE_MAX: Duration = Duration::from_secs(14 * 86_400);
+/// Number of steps without a write after which a file is removed: a history reaches no further back.
+const FILE_STEPS_MAX: u64 = 14 * STEPS_PER_DAY;
+/// The least such time, so that files in use outlast an election in the fastest time-lapse.
+const FILE_AGE_MIN: Duration = Duration::from_secs(60);
 
-pub(super) fn child(member: &Arc<Member>) -> ChildSpec {
+pub(super) fn child(member: &Arc<Member>, steps: Steps) -> ChildSpec {
+    let age_max = Duration::from_micros(steps.span(FILE_STEPS_MAX).0).max(FILE_AGE_MIN);
     let member = Arc::clone(member);
     server_child("histories", Policy::default(), move |stop| {
         let member = Arc::clone(&member);
@@ -44,7 +48,7 @@ pub(super) fn child(member: &Arc<Member>) -> ChildSpec {
                         .await;
                 }
             };
-            stop.run_until_cancelled(keep).await;
+            stop.run_until_cancelled(join(keep, expire(&member, age_max))).await;
             save_all(&member).await;
             Ok(())
         }
@@ -160,7 +164,8 @@ pub(super) async fn save(member: &Arc<Member>, name: HistoryName, memory: Memory
         let _only_writer = scalers.files.lock();
         if !path.exists() {
             std::fs::create_dir_all(&folder)?;
-            remove_old(&folder)?;
+            remove_old(&folder, Duration::MAX, FILES_MAX - 1)?;
+            scalers.has_new_file.notify_one();
         }
         Ok(atomic_file::replace(&path, &memory.to_bytes(), atomic_file::PRIVATE, Durability::Synced)?)
     };
@@ -169,15 +174,45 @@ pub(super) async fn save(member: &Arc<Member>, name: HistoryName, memory: Memory
     }
 }
 
-fn remove_old(folder: &Path) -> io::Result<()> {
+/// Removes each file when it has not been written for `age_max`. It sets no timer while there is none.
+///
+/// Age decides, because a lead cannot tell a deleted application from one that has left for a drain and will need its
+/// history again. It also covers former voters, and those that were off at the time.
+async fn expire(member: &Arc<Member>, age_max: Duration) {
+    let scalers = Scalers::of(member);
+    loop {
+        let folder = member.state.join(FOLDER);
+        let shared = Arc::clone(&scalers);
+        let removal = tokio::task::spawn_blocking(move || {
+            let _only_writer = shared.files.lock();
+            remove_old(&folder, age_max, FILES_MAX)
+        });
+        match removal.await.unwrap_or_else(|error| Err(io::Error::other(error))) {
+            Ok(Some(oldest)) => tokio::time::sleep(age_max.saturating_sub(oldest)).await,
+            Ok(None) => scalers.has_new_file.notified().await,
+            Err(error) => {
+                tracing::warn!(%error, "old histories of scalers stay on disk");
+                tokio::time::sleep(age_max).await;
+            }
+        }
+    }
+}
+
+/// Keeps the newest `count_max` files that are younger than `age_max`. Returns the age of the oldest of those.
+fn remove_old(folder: &Path, age_max: Duration, count_max: usize) -> io::Result<Option<Duration>> {
+    let entries = match std::fs::read_dir(folder) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        entries => entries?,
+    };
     let mut files = Vec::new();
-    for entry in std::fs::read_dir(folder)? {
+    for entry in entries {
         let entry = entry?;
         files.push((entry.metadata()?.modified()?.elapsed().unwrap_or_default(), entry.path()));
     }
     files.sort();
-    let kept = files.partition_point(|(age, _)| *age < FILE_AGE_MAX).min(FILES_MAX - 1);
-    files[kept..].iter().try_for_each(|(_, path)| std::fs::remove_file(path))
+    let (kept, old) = files.split_at(files.partition_point(|(age, _)| *age < age_max).min(count_max));
+    old.iter().try_for_each(|(_, path)| std::fs::remove_file(path))?;
+    Ok(kept.last().map(|(age, _)| *age))
 }
 
 fn warn(member: &Member, message: String) {
@@ -190,4 +225,28 @@ fn warn(member: &Member, message: String) {
         object,
         message,
     });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn file_goes_at_its_age_or_to_make_room_and_the_oldest_that_stays_is_next() {
+        const DAY: Duration = Duration::from_secs(86_400);
+        let state = tempfile::tempdir().unwrap();
+        let folder = state.path().join(FOLDER);
+        let oldest_days = |count_max| {
+            remove_old(&folder, 14 * DAY, count_max).unwrap().map(|age| age.as_secs() / DAY.as_secs())
+        };
+        assert_eq!(oldest_days(9), None);
+        std::fs::create_dir(&folder).unwrap();
+        for days in [0, 13, 15] {
+            let file = std::fs::File::create(folder.join(days.to_string())).unwrap();
+            file.set_modified(file.metadata().unwrap().modified().unwrap() - days * DAY).unwrap();
+        }
+        let left = || ["0", "13", "15"].map(|name| folder.join(name).exists());
+        assert_eq!((oldest_days(9), left()), (Some(13), [true, true, false]));
+        assert_eq!((oldest_days(1), left()), (Some(0), [true, false, false]));
+    }
 }

@@ -61,7 +61,7 @@ pub(super) fn node_subtree(
     let sampler = Arc::new(sampling::Sampler::new(measured, scaled));
     Scalers::of(member).sampler.get_or_init(|| Arc::downgrade(&sampler));
     let steps = steps::Steps { hour_ms };
-    let children = vec![keeping::child(member), steering::child(config, steps, member, swm)];
+    let children = vec![keeping::child(member, steps), steering::child(config, steps, member, swm)];
     (subtree("scaling", children), sampler)
 }
 

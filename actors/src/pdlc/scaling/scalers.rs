@@ -51,6 +51,8 @@ pub struct Scalers {
     pub(super) sampler: OnceLock<Weak<Sampler>>,
     /// Asks the actor `histories` to store them all.
     pub(super) wants_keeping: Notify,
+    /// Tells that actor of a file that must expire in its time.
+    pub(super) has_new_file: Notify,
     /// Held while a file is written. A write may outlast the actor that began it.
     pub(super) files: Mutex<()>,
 }
