@@ -2,9 +2,7 @@
 //!
 //! Most listings return warnings beside their items, to name the members that could not be asked.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use async_trait::async_trait;
 use codeco_api::ClassesChanged;
@@ -17,7 +15,7 @@ use codeco_api::{
 use codeco_fabric::clock::{boot_now, wall_now};
 use codeco_fabric::cores::shell::ask;
 use codeco_fabric::peers::{InspectRequest, ModelsRequest, inspect};
-use codeco_fabric::process::{Faults, Member, RelayStatus};
+use codeco_fabric::process::{Faults, Member};
 use codeco_placement::ledger::Maintenance;
 use codeco_protocol::api::{
     ActorView, AppView, BandwidthView, CaView, CertView, ClassDocument, ClusterView, CodecoApp, DecisionView,
@@ -26,27 +24,20 @@ use codeco_protocol::api::{
     ReplicaUsageView, ReplicaView, RevisionView, RevokedView, RunView, ScalerView, Selector, SelectorError,
     ServiceUsageView, ShadowView, SilentSite, SourceView, TrafficView, ValuesView, codes,
 };
-use codeco_protocol::ids::{
-    AppName, ClusterName, DecisionId, Identity, Namespace, NodeName, Role, ServiceName,
-};
+use codeco_protocol::ids::{AppName, ClusterName, DecisionId, Namespace, NodeName, Role, ServiceName};
 use codeco_protocol::objects::GivenObject;
 use codeco_protocol::units::WallTime;
 use codeco_transport::identity::{Invitation, Registrar, TokenId};
 
 use super::certs::CertAuthority;
 use super::listing::page_by_key;
-use super::node_views::{cluster_views, cordon_condition, node_view};
+use super::node_views::{cluster_views, cordon_condition};
 use super::referrals::TakenFrom;
 use super::views::{AppSnapshot, snapshot};
 use crate::acm::apps::Window;
 use crate::acm::changes::Verb;
-use crate::acm::directory::own_node_view;
 use crate::acm::home::HomeRef;
 use crate::mdm::is_selected;
-use crate::swm::reasons::decisions_known_to;
-
-/// Maximum lifetime of a join token, in seconds.
-const TOKEN_TTL_MAX: u64 = 30 * 24 * 3_600;
 
 /// Answers API requests from a member's own state and by querying other members.
 #[derive(Clone)]
@@ -92,81 +83,6 @@ impl MemberFleet {
         let filter = filter.clone();
         self.read_home(move |home| snapshot(home, &filter, window)).await
     }
-
-    pub(super) fn nodes_now(&self, filter: &Filter) -> Vec<NodeView> {
-        self.nodes_among(filter, None)
-    }
-
-    /// Returns the matching nodes of the given clusters, or of all.
-    pub(super) fn nodes_among(
-        &self,
-        filter: &Filter,
-        clusters: Option<&BTreeSet<ClusterName>>,
-    ) -> Vec<NodeView> {
-        let (shared_state, now) = (&self.member.shared_state, boot_now());
-        let own = own_node_view(shared_state, now);
-        let is_selected = |cluster: &ClusterName| {
-            filter.cluster.as_ref().is_none_or(|wanted| wanted == cluster)
-                && clusters.is_none_or(|clusters| clusters.contains(cluster))
-        };
-        let mut nodes: Vec<NodeView> = shared_state.with_views(|views| {
-            let all =
-                views.iter().chain([&own]).filter(|view| view.identity.cluster().is_some_and(is_selected));
-            all.filter_map(|view| node_view(shared_state, view, now)).collect()
-        });
-        nodes.retain(|node| filter.node.as_ref().is_none_or(|name| node.name == *name));
-        nodes.sort_by(|a, b| (&a.cluster, &a.name).cmp(&(&b.cluster, &b.name)));
-        nodes
-    }
-
-    /// Maps certificate identities to display names. Other members know a newly joined member only by its
-    /// identity.
-    pub(super) fn member_names(&self) -> BTreeMap<String, String> {
-        let text_of = |identity_text: &Identity| identity_text.to_string().trim_start_matches('/').to_owned();
-        let own = [(text_of(&self.member.shared_state.own), self.member.name.clone())];
-        let names = self.member.shared_state.with_views(|views| {
-            let named = views.iter().filter_map(|view| {
-                let name = &view.member()?.name;
-                let full = view.identity.cluster().map_or(name.clone(), |c| format!("{c}/{name}"));
-                Some((text_of(&view.identity), full))
-            });
-            named.collect::<Vec<_>>()
-        });
-        own.into_iter().chain(names).collect()
-    }
-}
-
-/// Finds a node by name. A reinstalled machine is a new member with the same name, so the match with the
-/// smallest `key` is chosen.
-pub(super) fn pick_node<'a, K: Ord>(
-    nodes: &'a [NodeView],
-    member: &str,
-    key: fn(&NodeView) -> K,
-) -> Result<&'a NodeView, ApiError> {
-    let mut found: Vec<&NodeView> = nodes
-        .iter()
-        .filter(|node| format!("{}/{}", node.cluster, node.name) == member || node.name.as_str() == member)
-        .collect();
-    // Keep the best match of each cluster; matches in several clusters are ambiguous.
-    found.sort_by_key(|node| (&node.cluster, key(node)));
-    found.dedup_by_key(|node| &node.cluster);
-    match found.as_slice() {
-        [node] => Ok(node),
-        [] => Err(error(
-            404,
-            codes::MEMBER_NOT_FOUND,
-            Some(member.into()),
-            format!("member {member} is not known here"),
-            "`codeco get nodes` lists the members; write a node as CLUSTER/NAME",
-        )),
-        _ => Err(error(
-            422,
-            codes::MEMBER_AMBIGUOUS,
-            Some(member.into()),
-            format!("{} clusters have a node called {member}", found.len()),
-            "write it as CLUSTER/NAME",
-        )),
-    }
 }
 
 pub(super) fn matches(filter: &Filter, snapshot: &AppSnapshot) -> bool {
@@ -174,31 +90,8 @@ pub(super) fn matches(filter: &Filter, snapshot: &AppSnapshot) -> bool {
     filter.includes_app(&context.namespace, &context.name)
 }
 
-/// Returns `true` if a decision matches the filter. A decision concerns the cluster that it chose, or every
-/// cluster that it considered if it chose none.
-fn decision_matches(filter: &Filter, decision: &DecisionView) -> bool {
-    let namespace_matches =
-        filter.namespace.as_ref().is_none_or(|namespace| decision.namespace == *namespace);
-    let matches_replica = filter.replica.as_ref().is_none_or(|replica_matches| {
-        let short = format!("{}-{}", decision.service, decision.index);
-        *replica_matches == short || *replica_matches == format!("{}/{short}", decision.app)
-    });
-    let cluster_matches = filter.cluster.as_ref().is_none_or(|cluster| {
-        // A candidate is named `CLUSTER` or `CLUSTER/NODE`.
-        let is_in_cluster = |name: &str| name.split('/').next() == Some(cluster.as_str());
-        decision
-            .chosen
-            .as_deref()
-            .map_or_else(|| decision.candidates.iter().any(|c| is_in_cluster(&c.name)), is_in_cluster)
-    });
-    namespace_matches
-        && matches_replica
-        && cluster_matches
-        && filter.since.is_none_or(|since| decision.at.0 >= since)
-}
-
 /// Keeps at most `limit` items: the last ones if `newest_last`, else the first ones.
-fn keep_newest<T>(items: &mut Vec<T>, limit: Option<u32>, newest_last: bool) {
+pub(super) fn keep_newest<T>(items: &mut Vec<T>, limit: Option<u32>, newest_last: bool) {
     let limit = limit.and_then(|limit| usize::try_from(limit).ok()).unwrap_or(usize::MAX);
     if newest_last && items.len() > limit {
         items.drain(..items.len() - limit);
@@ -207,7 +100,7 @@ fn keep_newest<T>(items: &mut Vec<T>, limit: Option<u32>, newest_last: bool) {
     }
 }
 
-fn list_with_warnings<T>(kind: &str, items: Vec<T>, warnings: Vec<String>) -> List<T> {
+pub(super) fn list_with_warnings<T>(kind: &str, items: Vec<T>, warnings: Vec<String>) -> List<T> {
     List { warnings, ..List::new(kind, items) }
 }
 
@@ -390,24 +283,7 @@ impl Fleet for MemberFleet {
     }
 
     async fn decisions(&self, filter: Filter) -> Result<List<DecisionView>, ApiError> {
-        let app = match &filter.app {
-            Some(name) => {
-                let default = Namespace::new("default")
-                    .map_err(|e| error(500, codes::INTERNAL, None, e.to_string(), "report this"))?;
-                Some((filter.namespace.clone().unwrap_or(default), name.clone()))
-            }
-            None => None,
-        };
-        let request = InspectRequest::Decisions(app.clone());
-        let (mut decisions, mut warnings) = self.ask_nodes::<DecisionView>(&filter, request).await;
-        warnings.extend(RelayStatus::of(&self.member).isolation_warning());
-        decisions.extend(self.local_items(&filter, decisions_known_to(&self.member, app.as_ref())));
-        decisions = super::reasons::merged(decisions);
-        decisions.retain(|decision| decision_matches(&filter, decision));
-        decisions.sort_by_key(|decision| std::cmp::Reverse(decision.at));
-        keep_newest(&mut decisions, filter.limit, false);
-        decisions.iter_mut().for_each(super::reasons::put_into_words);
-        Ok(list_with_warnings("Decision", decisions, warnings))
+        self.list_decisions(filter).await
     }
 
     async fn decision(&self, namespace: Namespace, id: DecisionId) -> Result<DecisionView, ApiError> {
@@ -618,32 +494,7 @@ impl Fleet for MemberFleet {
         ttl_seconds: u64,
         invitation: Invitation,
     ) -> Result<NewToken, ApiError> {
-        if ttl_seconds == 0 || ttl_seconds > TOKEN_TTL_MAX {
-            let message = format!("ttlSeconds: found {ttl_seconds}, expected 1 to {TOKEN_TTL_MAX}");
-            return Err(error(
-                422,
-                codes::INVALID_TTL,
-                None,
-                message,
-                "choose a shorter lifetime; no token was made",
-            ));
-        }
-        // A founding token makes its node the first voter of a new electorate.
-        if invitation.founds {
-            self.ensure_can_found(&scope).await?;
-        }
-        let Some(registrar) = self.registrar.clone() else {
-            let message = format!("{} is a node: only hubs make join tokens", self.member.name);
-            return Err(error(409, codes::TOKEN_NOT_MADE, None, message, "ask a hub; no token was made"));
-        };
-        let created = tokio::task::spawn_blocking(move || {
-            registrar.invite(scope, invitation, Duration::from_secs(ttl_seconds))
-        });
-        let failed = |e: String| error(503, codes::TOKEN_NOT_MADE, None, e, "no token was made; try again");
-        let token = created.await.map_err(|e| failed(e.to_string()))?.map_err(|e| failed(e.to_string()))?;
-        let hubs =
-            self.member.shared_state.address().map(|address| address.to_string()).into_iter().collect();
-        Ok(NewToken { token: token.to_text(), expires_at: token.expires.0, hubs })
+        self.make_join_token(scope, ttl_seconds, invitation).await
     }
 
     async fn certs(&self, filter: Filter) -> Result<List<CertView>, ApiError> {

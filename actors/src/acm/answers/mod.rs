@@ -6,9 +6,10 @@
 //! | `fan_out` | querying other members and merging their answers |
 //! | `survey`, `site_report` | an agent's knowledge of other clusters, in place of a hub's |
 //! | `referrals` | finding a node, and sending the client there if only it can answer |
+//! | `known_nodes` | the nodes that gossip tells of, and their names |
 //! | `lost_nodes` | the dead nodes that only their lead still knows |
 //! | `silence` | warnings about nodes that are missing from an answer |
-//! | `events` | the list of events |
+//! | `events`, `decisions` | the lists of events and of decisions |
 //! | `feed` | the summary, its past and its stream; the actor that records changes |
 //! | `listing` | lists of applications and replicas; pages |
 //! | `sources` | the list of sources; the clusters that are silent |
@@ -36,6 +37,7 @@
 //! | `brakes` | releasing brakes |
 //! | `rebalancing` | moving running copies to better nodes |
 //! | `certs` | certificates, revocation, the authority |
+//! | `join_tokens` | making join tokens |
 //! | `rules` | the fleet's rules |
 //! | `classes` | the classes of sources |
 //! | `source_users` | warnings about the copies that use sources: a changed class, a job that must wait for them |
@@ -56,6 +58,7 @@ mod classes;
 mod conditions;
 mod confinement;
 mod copies;
+mod decisions;
 mod devices;
 mod diagnostics;
 mod electorates;
@@ -66,6 +69,8 @@ mod feed;
 mod fleet;
 mod homes;
 mod intents;
+mod join_tokens;
+mod known_nodes;
 mod listing;
 mod lost_nodes;
 mod models;

@@ -6,7 +6,8 @@ use codeco_api::fleet::{ApiError, Filter};
 use codeco_protocol::api::{NodeStatus, NodeView, Referral, ReferredAgent, codes};
 use codeco_protocol::ids::{ClusterName, MemberId};
 
-use super::fleet::{MemberFleet, error, pick_node};
+use super::fleet::{MemberFleet, error};
+use super::known_nodes::pick_node;
 use super::survey::Survey;
 use crate::acm::access::api_address;
 

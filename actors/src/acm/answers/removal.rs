@@ -6,7 +6,8 @@ use codeco_membership::Liveness;
 use codeco_protocol::api::{NodeStatus, codes};
 use codeco_protocol::ids::{ClusterName, MemberId, NodeName};
 
-use super::fleet::{MemberFleet, error, pick_node};
+use super::fleet::{MemberFleet, error};
+use super::known_nodes::pick_node;
 use super::referrals::TakenFrom;
 
 /// The refusal for a node that is silent, and not declared dead. The failure detector declares nobody dead while it
