@@ -52,6 +52,9 @@ pub(super) struct Bidding {
     // The replicas to place, by service and index.
     pub(super) wanted: Vec<(ServiceName, u32)>,
     pub(super) deadline: BootTime,
+    /// The mandates of each service of `wanted` by cluster, while the round is being decided. A count for each replica
+    /// would take quadratic time.
+    pub(super) copies: BTreeMap<ServiceName, BTreeMap<ClusterName, u32>>,
 }
 
 impl Home {
@@ -199,6 +202,7 @@ impl Home {
             may_grow: BTreeSet::new(),
             wanted,
             deadline,
+            copies: BTreeMap::new(),
         }));
         let Some(app) = self.apps.get(&uid) else { return };
         let by_pin = KeysByPin::new(app, &keys);
@@ -297,11 +301,16 @@ impl Home {
             let Some(mut bidding) = app.bidding.take() else { continue };
             self.agenda.rounds.remove(&bidding.request);
             app.note_refused_name(now, &bidding);
+            for (service, _) in &bidding.wanted {
+                bidding.copies.entry(service.clone()).or_insert_with(|| app.copies_by_cluster(service));
+            }
             for key in bidding.wanted.clone() {
+                let before = self.app(uid).and_then(|app| app.cluster_of(&key)).cloned();
                 self.note_bids_for_move(now, uid, &key, &bidding);
                 self.decide_replica(now, uid, &key, &bidding, out);
                 if let Some(app) = self.app(uid) {
                     bidding.keep_clusters_open(app, &key);
+                    bidding.count_move(&key.0, before.as_ref(), app.cluster_of(&key));
                 }
             }
         }
@@ -583,6 +592,16 @@ pub(super) fn filter_reasons(
 }
 
 impl Bidding {
+    fn count_move(&mut self, service: &ServiceName, from: Option<&ClusterName>, to: Option<&ClusterName>) {
+        let Some(copies) = self.copies.get_mut(service) else { return };
+        if let Some(count) = from.and_then(|cluster| copies.get_mut(cluster)) {
+            *count = count.saturating_sub(1);
+        }
+        if let Some(cluster) = to {
+            *copies.entry(cluster.clone()).or_default() += 1;
+        }
+    }
+
     /// Keeps a cluster in the choice for later replicas of an application whose copies belong in different clusters.
     /// Each lead has bid as if it got all replicas, so a small cluster has refused the second for the sake of the
     /// first, which may have gone elsewhere.
@@ -605,6 +624,19 @@ impl ClusterFacts {
 }
 
 impl App {
+    fn cluster_of(&self, key: &(ServiceName, u32)) -> Option<&ClusterName> {
+        Some(&self.replicas.get(key)?.mandate.as_ref()?.cluster)
+    }
+
+    /// Counts the mandates of a service in each cluster.
+    pub(super) fn copies_by_cluster(&self, service: &ServiceName) -> BTreeMap<ClusterName, u32> {
+        let mut copies = BTreeMap::<&ClusterName, u32>::new();
+        for (_, held) in self.mandates_of(service) {
+            *copies.entry(&held.cluster).or_default() += 1;
+        }
+        copies.into_iter().map(|(cluster, count)| (cluster.clone(), count)).collect()
+    }
+
     pub(super) fn demand(&self, uid: AppUid, key: &(ServiceName, u32)) -> Option<(Demand, &ServiceSpec)> {
         let service = self.spec.services.iter().find(|s| s.name == key.0)?;
         let replica = ReplicaId { app: uid, service: key.0.clone(), index: key.1 };

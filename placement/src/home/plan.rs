@@ -155,6 +155,7 @@ impl Home {
         let bidding = Bidding {
             request,
             asked: BTreeSet::new(),
+            copies: BTreeMap::new(),
             answers: BTreeMap::new(),
             may_grow: BTreeSet::new(),
             wanted,

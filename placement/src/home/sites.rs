@@ -1,5 +1,6 @@
 //! Describes clusters as candidates for the ranking of a replica.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use codeco_protocol::ids::{ClusterName, ReplicaId, ServiceName};
@@ -82,13 +83,11 @@ impl Home {
         let declined = app.replicas.get(key).map(|r| &r.declined);
         let colocation = app.colocation_cluster(&key.0, bidding);
         let veto = self.veto(now, app, replica, bidding);
-        let mut copies = BTreeMap::<&ClusterName, u32>::new();
         let pinned = app.pin(key).map(|pin| &pin.cluster);
-        for (_, held) in
-            app.mandates_of(&key.0).filter(|(_, held)| pinned.is_none_or(|pin| *pin == held.cluster))
-        {
-            *copies.entry(&held.cluster).or_default() += 1;
-        }
+        let copies = bidding
+            .copies
+            .get(&key.0)
+            .map_or_else(|| Cow::Owned(app.copies_by_cluster(&key.0)), Cow::Borrowed);
         let tied_to = self.tied_cluster(app, key);
         let is_admitted_by_use =
             service.spec.admission().allows_trimming() && !app.is_idle_spare(&key.0, key.1);
