@@ -334,6 +334,7 @@ fn learned_summary(view: &RecommendationView) -> String {
 
 fn app_fields(app: &AppView, now: WallTime) -> Fields {
     let clusters: Vec<String> = app.clusters.iter().map(ToString::to_string).collect();
+    let (ready, wanted) = app.ready_of_wanted();
     Fields::default()
         .with("Name", &app.name)
         .with("Namespace", &app.namespace)
@@ -341,7 +342,7 @@ fn app_fields(app: &AppView, now: WallTime) -> Fields {
         .if_known("Owner", app.object.as_ref().map(ToString::to_string))
         .if_known("Bypassed", app.object.as_ref().and_then(|object| object.bypass.clone()))
         .with("Status", app.status())
-        .with("Ready", format!("{}/{}", app.replicas_ready, app.replicas_wanted))
+        .with("Ready", format!("{ready}/{wanted}"))
         .with("Profile", app.profile)
         .with("Clusters", clusters.join(", "))
         .with("Generation", format!("{} ({} acted on)", app.generation, app.observed_generation))

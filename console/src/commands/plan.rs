@@ -135,12 +135,11 @@ fn print(session: &mut Session<'_>, plan: &PlanView, wide: bool) -> Result<(), F
     // The number of replicas per action: create, change, remove, keep and wait.
     let mut counts = [0_u32; 5];
     for replica in &plan.replicas {
-        let (count_index, sign, label) = action_style(replica.action);
+        let (count_index, sign) = action_style(replica.action);
         counts[count_index] += 1;
-        let place = place(replica);
         let reason =
             if replica.reason.is_empty() { String::new() } else { format!("  ({})", replica.reason) };
-        let line = format!("{sign} {}-{} {label} {place}{reason}", replica.service, replica.index);
+        let line = format!("{sign} {}-{} {}{reason}", replica.service, replica.index, action(replica));
         writeln!(session.stdout, "{}", clean(line.trim_end()))?;
         if wide {
             print_scores(session, replica)?;
@@ -157,14 +156,29 @@ fn print(session: &mut Session<'_>, plan: &PlanView, wide: bool) -> Result<(), F
     session.warn(&plan.warnings)
 }
 
-/// Returns the action's index in the summary counts, its diff sign and its label.
-fn action_style(action: PlannedAction) -> (usize, char, &'static str) {
+/// Returns the action's index in the summary counts, and its diff sign.
+fn action_style(action: PlannedAction) -> (usize, char) {
     match action {
-        PlannedAction::Create => (0, '+', "create on"),
-        PlannedAction::Change => (1, '~', "change"),
-        PlannedAction::Remove => (2, '-', "remove from"),
-        PlannedAction::Keep => (3, ' ', "keep on"),
-        PlannedAction::Wait => (4, '!', "wait"),
+        PlannedAction::Create => (0, '+'),
+        PlannedAction::Change => (1, '~'),
+        PlannedAction::Remove => (2, '-'),
+        PlannedAction::Keep => (3, ' '),
+        PlannedAction::Wait => (4, '!'),
+    }
+}
+
+/// Words the action with its place. A job that has finished has none.
+fn action(replica: &PlannedReplica) -> String {
+    let (verb, preposition) = match replica.action {
+        PlannedAction::Create => ("create", " on"),
+        PlannedAction::Change => ("change", ""),
+        PlannedAction::Remove => ("remove", " from"),
+        PlannedAction::Keep => ("keep", " on"),
+        PlannedAction::Wait => ("wait", ""),
+    };
+    match place(replica).as_str() {
+        "" => verb.to_owned(),
+        place => format!("{verb}{preposition} {place}"),
     }
 }
 
@@ -204,4 +218,20 @@ fn print_scores(session: &mut Session<'_>, replica: &PlannedReplica) -> Result<(
         writeln!(session.stdout, "    {}", clean(&format!("{}: {detail}", candidate.name)))?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn action_without_a_place_has_no_preposition() {
+        let mut kept: PlannedReplica = serde_json::from_value(
+            serde_json::json!({"service": "job", "index": 0, "action": PlannedAction::Keep}),
+        )
+        .unwrap();
+        assert_eq!(action(&kept), "keep");
+        kept.cluster = Some("edge-1".parse().unwrap());
+        assert_eq!(action(&kept), "keep on edge-1");
+    }
 }

@@ -220,10 +220,8 @@ fn readiness(app: &AppView, replicas: &[ReplicaView], generation: u64, awaited: 
             // Such a wait may last for hours, and no replica that is not ready tells of it.
             let awaited_source = app.progressing().filter(|it| it.reason == "AwaitsSource");
             let why = awaited_source.map_or(why, |it| it.message.clone());
-            State::Pending(format!(
-                "has {} of {} replicas ready; {why}",
-                app.replicas_ready, app.replicas_wanted
-            ))
+            let (ready, wanted) = app.ready_of_wanted();
+            State::Pending(format!("has {ready} of {wanted} replicas ready; {why}"))
         }
         Readiness::JobRuns(job) => State::Pending(format!("waits for the end of {job}")),
         Readiness::Stopped(why) => State::Stuck(why),

@@ -37,11 +37,12 @@ impl Row for AppView {
         } else {
             format!("{} ({} acted on)", self.generation, self.observed_generation)
         };
+        let (ready, wanted) = self.ready_of_wanted();
         vec![
             Cell::new(&self.namespace),
             Cell::new(&self.name),
             Cell::toned(self.status(), tone),
-            Cell::new(format!("{}/{}", self.replicas_ready + self.replicas_finished, self.replicas_wanted)),
+            Cell::new(format!("{ready}/{wanted}")),
             Cell::new(clusters.join(",")),
             Cell::new(self.profile),
             Cell::new(since(self.created_at, now)),

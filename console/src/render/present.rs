@@ -58,17 +58,37 @@ pub(crate) fn render(app: &str, replicas: &[ReplicaView], decisions: &[DecisionV
             Cell::new(reason),
         ]
     };
-    let ready = replicas.iter().filter(|replica| replica.ready).count();
     let table = Table { columns: COLUMNS, rows: replicas.iter().map(row).collect() };
     format!(
-        "app/{}: {ready} of {} copies are ready now\n{}{}{}{}",
+        "app/{}: {}\n{}{}{}{}",
         clean(app),
-        replicas.len(),
+        counts(replicas),
         table.render(TableOptions { paint, ..TableOptions::default() }),
         footprints::summary(decisions).unwrap_or_default(),
         sources(replicas, decisions),
         usage_reasons(decisions)
     )
+}
+
+/// Counts the copies as `get apps` does: jobs at rest and copies that start for the load are not missing.
+fn counts(replicas: &[ReplicaView]) -> String {
+    let count = |is_counted: fn(&ReplicaView) -> bool| replicas.iter().filter(|it| is_counted(it)).count();
+    let ready = count(|it| it.ready);
+    let wanted = count(|it| it.phase != ReplicaPhase::Finished && !it.scaling_up);
+    let finished = count(|it| it.phase == ReplicaPhase::Finished && !it.is_scheduled());
+    let scheduled = count(|it| it.phase == ReplicaPhase::Finished && it.is_scheduled());
+    let clause = |count: usize, one: &str, many: &str| match count {
+        0 => String::new(),
+        1 => format!(", 1 {one}"),
+        _ => format!(", {count} {many}"),
+    };
+    let mut text = match wanted {
+        0 => "no copy is ready now".to_owned(),
+        _ => format!("{ready} of {wanted} copies are ready now"),
+    };
+    text += &clause(finished, "has finished", "have finished");
+    text += &clause(scheduled, "waits for its next run", "wait for their next run");
+    text + &clause(count(|it| it.scaling_up), "starts for the load", "start for the load")
 }
 
 /// Renders the sources of each replica that has any, and the loss for which it has changed its cluster.
@@ -112,5 +132,28 @@ fn some_of(replicas: &[String]) -> String {
     match replicas.split_at_checked(REPLICAS_NAMED_MAX) {
         Some((named, others @ [_, ..])) => format!("{} and {} more", named.join(", "), others.len()),
         _ => replicas.join(", "),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::render::Row as _;
+    use crate::tests::fleet;
+
+    #[test]
+    fn explain_and_the_list_of_applications_count_a_finished_job_alike() {
+        let mut replicas = fleet::replicas();
+        replicas[1] = ReplicaView { phase: ReplicaPhase::Finished, ready: false, ..replicas[1].clone() };
+        let mut app = fleet::app();
+        app.replicas_finished = 1;
+        for ready in [1, 0] {
+            app.replicas_ready = ready;
+            replicas[0].ready = ready == 1;
+            assert_eq!(counts(&replicas), format!("{ready} of 1 copies are ready now, 1 has finished"));
+            assert_eq!(app.cells(fleet::NOW)[3].text, format!("{ready}/1"));
+        }
+        replicas[0].scaling_up = true;
+        assert_eq!(counts(&replicas), "no copy is ready now, 1 has finished, 1 starts for the load");
     }
 }

@@ -249,12 +249,13 @@ fn apps(data: &ViewData, now: WallTime) -> Vec<Line> {
     let replicas_by_app = grouped(data.replicas.iter(), |it| (&it.namespace, &it.app));
     let mut lines = Vec::new();
     for app in &data.apps {
-        let all_ready = app.replicas_ready >= app.replicas_wanted;
+        let (ready, wanted) = app.ready_of_wanted();
+        let all_ready = ready >= wanted;
         let clusters: Vec<&str> = app.clusters.iter().map(ClusterName::as_str).collect();
         let cells = vec![
             Cell::new(format!("{}/{}", app.namespace, app.name)),
             Cell::toned(words::of_name(&app.status()), if all_ready { Tone::Good } else { Tone::Busy }),
-            Cell::new(format!("{} of {}", app.replicas_ready, app.replicas_wanted)),
+            Cell::new(format!("{ready} of {wanted}")),
             Cell::new(clusters.join(",")),
             Cell::new(""),
             Cell::new(""),

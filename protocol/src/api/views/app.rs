@@ -169,6 +169,16 @@ impl AppView {
         }
     }
 
+    /// Returns the numbers of ready and of wanted replicas, as people are shown them. Jobs at rest count only in an
+    /// application that has nothing else, whose status says so.
+    #[must_use]
+    pub fn ready_of_wanted(&self) -> (u32, u32) {
+        match self.replicas_wanted.saturating_sub(self.replicas_finished) {
+            0 => (self.replicas_wanted, self.replicas_wanted),
+            wanted => (self.replicas_ready, wanted),
+        }
+    }
+
     /// Returns the kind of job that a service is, if it is one.
     #[must_use]
     pub fn job_kind(&self, service: &ServiceName) -> Option<JobKind> {
