@@ -93,13 +93,18 @@ fn is_like(earlier: &CodecoApp, later: &CodecoApp) -> bool {
     earlier.is_same_but_for_counts(later) || restores_nothing(earlier, later)
 }
 
+/// Returns `true` if the later version differs at most in the numbers that `codeco scale` sets.
+fn is_only_scaled(earlier: &CodecoApp, later: &CodecoApp) -> bool {
+    is_like(earlier, later) && earlier.scales_like(later)
+}
+
 /// Returns the revision that a rollback without `--to` goes to.
 fn previous_revision(versions: &[RevisionView]) -> Option<&RevisionView> {
     let (last, earlier) = versions.split_last()?;
     let present = manifest_of(last);
     let is_passed_over = |earlier: CodecoApp| {
         let mut rollbacks = versions.iter().filter_map(|version| version.rolled_back.as_ref());
-        present.as_ref().is_some_and(|present| is_like(&earlier, present))
+        present.as_ref().is_some_and(|present| is_only_scaled(&earlier, present))
             || rollbacks.any(|rollback| rollback.has_withdrawn(&earlier))
     };
     earlier.iter().rfind(|version| !manifest_of(version).is_some_and(is_passed_over))
@@ -125,7 +130,7 @@ pub(crate) struct RollbackArgs {
     #[command(flatten)]
     app: AppArg,
     /// Generation to roll back to, as listed by `codeco history` [default: the last one that differs in more
-    /// than its number of replicas or its autoscale, and was not rolled back automatically].
+    /// than its replicas, min or max, and was not rolled back automatically].
     #[arg(long, value_name = "GENERATION")]
     to: Option<u64>,
     #[command(flatten)]
@@ -164,19 +169,34 @@ pub(crate) fn restored(
     to: Option<u64>,
 ) -> Result<Restored, Failure> {
     let versions: Vec<RevisionView> = client.history(namespace, name)?.items;
+    restored_from(&versions, name, to)
+}
+
+fn restored_from(versions: &[RevisionView], name: &AppName, to: Option<u64>) -> Result<Restored, Failure> {
     let wanted = match to {
-        Some(generation) => revision_in(&versions, generation),
-        None => previous_revision(&versions),
+        Some(generation) => revision_in(versions, generation),
+        None => previous_revision(versions),
     };
-    let wanted = wanted.ok_or_else(|| nothing_found(name, &versions, to))?;
+    let wanted = wanted.ok_or_else(|| nothing_found(name, versions, to))?;
+    let generation = to.unwrap_or(wanted.generation);
+    let warning = trouble_with(versions, wanted).map(|trouble| format!("generation {generation} {trouble}"));
+    // A user who thinks of the last generation as the change to take back does not expect that version.
+    let passes_over = versions.iter().filter(|later| later.generation > generation).count() > 1;
+    if let Some(warning) = warning.as_ref().filter(|_| to.is_none() && passes_over) {
+        let message = format!("app/{name} does not go back to its last other version unasked: {warning}");
+        return Err(Failure::usage(message)
+            .next(format!("choose a generation from `codeco history app/{name}`, and name it with --to")));
+    }
     let present = versions.last().and_then(manifest_of);
     let mut apps =
         load_manifests(&format!("app/{name}"), &wanted.manifest.to_string()).map_err(Failure::manifests)?;
     for app in &mut apps {
         match &present {
             // The annotation stays, because it keeps a withdrawn manifest out.
-            Some(present) if restores_nothing(app, present) => app.clone_from(present),
-            Some(present) => *app = app.clone().restored_over(present),
+            Some(present) if restores_nothing(app, present) && app.scales_like(present) => {
+                app.clone_from(present)
+            }
+            Some(present) => *app = app.clone().restored_by_hand_over(present),
             None => {}
         }
         // Without the field, the home would continue the present contents.
@@ -184,8 +204,6 @@ pub(crate) fn restored(
             app.spec.contents.get_or_insert_default();
         }
     }
-    let generation = to.unwrap_or(wanted.generation);
-    let warning = trouble_with(&versions, wanted).map(|trouble| format!("generation {generation} {trouble}"));
     Ok(Restored { generation, apps, warning })
 }
 
@@ -196,14 +214,14 @@ fn trouble_with(versions: &[RevisionView], wanted: &RevisionView) -> Option<Stri
     if let Some(rollback) = rollbacks.find(|rollback| rollback.has_withdrawn(&manifest)) {
         return Some(format!("has failed, and was rolled back automatically: {}", clean(&rollback.reason)));
     }
-    // A rollback by hand leaves no note. It shows in the next version, which repeats an earlier one.
+    // A rollback by hand leaves no note, and looks like an apply of an earlier manifest.
     let (earlier, later) =
         versions.split_at(versions.iter().position(|it| it.generation == wanted.generation)?);
     let mut later = later.iter().filter_map(|version| Some((version.generation, manifest_of(version)?)));
     let (generation, next) = later.find(|(_, next)| !is_like(&manifest, next))?;
     let repeated = earlier.iter().rfind(|it| manifest_of(it).is_some_and(|it| is_like(&it, &next)))?;
     Some(format!(
-        "was left by a rollback, so it may be faulty: generation {generation} went back to generation {}",
+        "may be faulty, since generation {generation} went back from it to the version of generation {}",
         repeated.generation
     ))
 }
@@ -218,7 +236,7 @@ fn nothing_found(name: &AppName, versions: &[RevisionView], to: Option<u64>) -> 
         ),
         None => Failure::not_found(format!("an earlier version of app/{name}")).next(format!(
             "nothing was changed: without --to, a rollback passes over versions that were rolled back \
-             automatically, or differ only in their numbers of replicas or their autoscale; {kept}"
+             automatically, or differ only in their replicas, min or max; {kept}"
         )),
     }
 }
@@ -277,10 +295,63 @@ spec:
             (1..).zip(&apps).map(|(number, app)| revision(number, app)).collect();
         for left in &versions[1..3] {
             let trouble = trouble_with(&versions, left).unwrap();
-            assert!(trouble.ends_with("generation 4 went back to generation 1"), "{trouble}");
+            assert!(
+                trouble.ends_with("generation 4 went back from it to the version of generation 1"),
+                "{trouble}"
+            );
         }
         assert_eq!(trouble_with(&versions, &versions[0]), None);
         assert_eq!(trouble_with(&versions[..3], &versions[1]), None);
+    }
+
+    /// Returns the generation and the manifest to which a rollback goes after these images and placements.
+    fn rollback_after(history: &[(&str, &str)], to: Option<u64>) -> Result<(u64, CodecoApp), Failure> {
+        let versions: Vec<RevisionView> = (1..)
+            .zip(history)
+            .map(|(number, (image, rules))| revision(number, &placed(image, rules)))
+            .collect();
+        restored_from(&versions, &"shop".parse().unwrap(), to)
+            .map(|mut it| (it.generation, it.apps.remove(0)))
+    }
+
+    fn placed(image: &str, rules: &str) -> CodecoApp {
+        let text = format!(
+            "{{apiVersion: codeco.he-codeco.eu/v1alpha1, kind: CodecoApp, metadata: {{name: shop}}, \
+             spec: {{placement: {{services: {{web: {{{rules}}}}}}}, codecoapp-msspec: \
+             [{{serviceName: web, podspec: {{containers: [{{name: c, image: {image}}}]}}}}]}}}}"
+        );
+        load_manifests("shop.yaml", &text).unwrap().remove(0)
+    }
+
+    #[test]
+    fn rollback_takes_back_any_change_of_autoscale_but_that_of_its_limits() {
+        let scaled = "autoscale: {max: 8}";
+        for (before, after) in [
+            (scaled, "replicas: 2"),
+            ("replicas: 2", scaled),
+            (scaled, "autoscale: {max: 8, target: 10}"),
+            ("each: cluster, autoscale: {max: 8}", "each: cluster"),
+        ] {
+            let history = [("good", before), ("bad", before), ("good", before), ("good", after)];
+            assert_eq!(rollback_after(&history, None).unwrap(), (3, placed("good", before)), "{after}");
+        }
+        let wider = "autoscale: {max: 9}";
+        let history = [("old", scaled), ("new", scaled), ("new", wider)];
+        assert_eq!(rollback_after(&history, None).unwrap(), (1, placed("old", wider)));
+    }
+
+    #[test]
+    fn rollback_passes_over_no_generation_to_a_version_that_was_given_up() {
+        let [one, two] = ["replicas: 1", "replicas: 2"];
+        let history = [("good", one), ("bad", one), ("good", one), ("good", two)];
+        let refusal = rollback_after(&history, None).unwrap_err().to_text();
+        assert!(refusal.contains("generation 2 may be faulty"), "{refusal}");
+        assert_eq!(rollback_after(&history, Some(2)).unwrap(), (2, placed("bad", two)));
+        assert_eq!(
+            rollback_after(&history[..3], None).unwrap().0,
+            2,
+            "a second rollback takes back the first"
+        );
     }
 
     #[test]

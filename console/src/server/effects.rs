@@ -241,6 +241,9 @@ impl Preview {
         to: Option<u64>,
     ) -> Result<(), Obstacle> {
         let restored = history::restored(client, namespace, app, to).map_err(|failure| match to {
+            None if failure.class == ExitClass::Usage && failure.status.is_none() => {
+                Obstacle::Refusal(format!("{}. Choose one of the listed revisions.", failure.body.message))
+            }
             _ if failure.class != ExitClass::NotFound || failure.status.is_some() => failure.into(),
             Some(to) => Obstacle::Refusal(format!(
                 "The home of {app} does not keep generation {to}. Choose one of the listed revisions."

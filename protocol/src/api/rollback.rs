@@ -19,7 +19,7 @@ pub const ROLLED_BACK_ANNOTATION: &str = "codeco.he-codeco.eu/rolled-back";
 const CONTENTS_MARK: char = '-';
 
 /// The source of a service's number of replicas.
-#[derive(PartialEq)]
+#[derive(Clone, PartialEq)]
 enum Count {
     Fixed(u32),
     Scaled(Autoscale),
@@ -81,21 +81,52 @@ impl CodecoApp {
     /// goes back no faster than the change came. It has no emergency, which is over,
     /// and no `autoRollback`, so that a rollback is never rolled back.
     #[must_use]
-    pub fn restored_over(mut self, present: &Self) -> Self {
+    pub fn restored_over(self, present: &Self) -> Self {
+        self.with_rollout_back_from(present).with_counts_of(present)
+    }
+
+    /// Like [`Self::restored_over`], for a rollback by hand. It keeps only the numbers that `codeco scale` sets, and so
+    /// also takes back a change between `replicas` and `autoscale`, or of the signal.
+    #[must_use]
+    pub fn restored_by_hand_over(self, present: &Self) -> Self {
+        self.with_rollout_back_from(present).with_counts_by(present, |own, present| match (own, present) {
+            (Count::Fixed(_), Count::Fixed(replicas)) => Count::Fixed(replicas),
+            (Count::Scaled(own), Count::Scaled(Autoscale { min, max, .. })) => {
+                Count::Scaled(Autoscale { min, max, ..own })
+            }
+            (own, _) => own,
+        })
+    }
+
+    /// Returns `true` if each service has the same `autoscale` in both manifests but for its limits, or has none.
+    #[must_use]
+    pub fn scales_like(&self, other: &Self) -> bool {
+        let rule = |app: &Self, service: &str| {
+            app.rules_of(service).autoscale.map(|autoscale| Autoscale { min: None, max: 0, ..autoscale })
+        };
+        self.service_names().iter().all(|service| rule(self, service) == rule(other, service))
+    }
+
+    fn with_rollout_back_from(mut self, present: &Self) -> Self {
         let in_waves = [&self, present].into_iter().filter_map(Self::rollout).find(|it| !it.waves.is_empty());
         let rollout = in_waves.map(|it| Rollout { emergency: None, auto_rollback: None, ..it.clone() });
         if rollout.is_some() || self.rollout().is_some() {
             self.placement_mut().rollout = rollout;
         }
         self.metadata.annotations.remove(ROLLED_BACK_ANNOTATION);
-        self.with_counts_of(present)
+        self
     }
 
     /// Gives each service the number of replicas or the `autoscale` that it has in `other`, if both manifests count it.
     #[must_use]
-    pub fn with_counts_of(mut self, other: &Self) -> Self {
+    pub fn with_counts_of(self, other: &Self) -> Self {
+        self.with_counts_by(other, |_, other| other)
+    }
+
+    fn with_counts_by(mut self, other: &Self, choose: fn(Count, Count) -> Count) -> Self {
         for service in self.service_names() {
-            let Some((own, wanted)) = self.count_of(&service).zip(other.count_of(&service)) else { continue };
+            let Some((own, others)) = self.count_of(&service).zip(other.count_of(&service)) else { continue };
+            let wanted = choose(own.clone(), others);
             if own == wanted || self.rules_of(&service).each != other.rules_of(&service).each {
                 continue;
             }
@@ -225,6 +256,25 @@ mod tests {
             ("replicas: 2", "each: node", "replicas: 2"),
         ] {
             assert_eq!(app("good", earlier).restored_over(&app("bad", present)), app("good", expected));
+        }
+    }
+
+    #[test]
+    fn rollback_by_hand_keeps_the_numbers_and_restores_the_rest_of_autoscale() {
+        for (earlier, present, expected) in [
+            ("replicas: 1", "replicas: 3", "replicas: 1, services: {s: {replicas: 3}}"),
+            ("replicas: 2", "autoscale: {max: 9}", "replicas: 2"),
+            ("autoscale: {max: 9}", "replicas: 2", "autoscale: {max: 9}"),
+            (
+                "services: {s: {autoscale: {max: 3, target: 50}}}",
+                "autoscale: {min: 2, max: 9}",
+                "services: {s: {autoscale: {min: 2, max: 9, target: 50}}}",
+            ),
+        ] {
+            assert_eq!(
+                app("good", earlier).restored_by_hand_over(&app("bad", present)),
+                app("good", expected)
+            );
         }
     }
 
