@@ -129,7 +129,7 @@ struct AppFigures {
 fn count_added(app: &App) -> u32 {
     let added = app.replicas.iter().filter(|((service, index), replica)| {
         let phase = replica.mandate.as_ref().and_then(|held| held.phase);
-        replica.is_spare()
+        replica.starts_for_load()
             && !replica.is_parked()
             && app.wants(service, *index)
             && !matches!(phase, Some(RunPhase::Ready | RunPhase::Failed))

@@ -59,6 +59,7 @@ mod rollback;
 mod rollout;
 mod sampling;
 mod service_names;
+mod sharing;
 mod shifting;
 mod sites;
 mod source_bids;
@@ -171,6 +172,8 @@ pub struct HomeMandate {
     pub uplink: UplinkShare,
     /// Its part in the range of a scaled service, as last reported by the lead.
     range: Option<RangeReport>,
+    /// The progress of its start, if the replica was parked.
+    waking: ranges::Waking,
     /// The state of moves to cleaner electricity.
     shift: shifting::Shift,
     /// Set while the lead reports that the copy lacks its source.
@@ -202,6 +205,7 @@ impl HomeMandate {
             stop_grace: Micros(0),
             token_before_loss: None,
             range: None,
+            waking: ranges::Waking::No,
             shift: shifting::Shift::default(),
             loss: None,
             supply: sources::Supply::default(),

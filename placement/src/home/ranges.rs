@@ -18,16 +18,13 @@ use codeco_protocol::scaling::{RangeReport, RangeTerms, Role, Scaling, Spares};
 use codeco_protocol::token::MandateId;
 use codeco_protocol::units::{BootTime, Micros};
 
+use super::sharing::{Holding, Sharing};
 use super::waves::KEEP_VERSION;
 use super::{App, Home, HomeMandate, HomeOutput, HomeRecord, HomeReplica, ServiceSpec};
 use crate::ranking::score::{Candidate, Ranking};
 
 /// Time for which a spare that ran asks for room. After that it is parked, and its lead wakes it if the load persists.
 const ROOM_WAIT_MAX: Micros = Micros::from_secs(60);
-/// Minimum time between two moves of a service's parked spares.
-const SHARING_PAUSE: Micros = Micros::from_secs(30);
-/// Pause before spares move again for the same hosts, which may be unable to take any.
-const VAIN_SHARING_PAUSE: Micros = Micros::from_secs(900);
 /// Pause before an idle spare that no host has taken asks again.
 pub(super) const SPARE_RETRY: Micros = Micros::from_secs(10);
 /// Pause before an offer is repeated to a lead whose terms or spares are behind.
@@ -48,38 +45,26 @@ pub(super) struct Range {
     sharing: Sharing,
 }
 
-/// The pace of the moves of a service's parked spares.
-#[derive(Debug, Clone, PartialEq, Default)]
-struct Sharing {
-    last_at: Option<BootTime>,
-    /// The hosts that were without a spare at that time, and still are.
-    unserved: BTreeSet<ClusterName>,
-    /// The time for which a move waits, if one does.
-    due_at: Option<BootTime>,
-}
-
 /// A replica's part in the range of its service. None of it is journalled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Part {
     is_spare: bool,
+    /// True for the replica that a service without a minimum parks last.
+    is_first: bool,
     /// True if the last report did not show it parked.
     is_awake: bool,
     /// The time since which it is awake and has no mandate.
     homeless_since: Option<BootTime>,
 }
 
-/// The mandates of a service in one cluster.
-#[derive(Default)]
-struct Holding {
-    mandates: u32,
-    /// Number of those that are within the minimum, or awake.
-    anchors: u32,
-    /// Number of those anchors that do not serve the newest version.
-    unsettled: u32,
-    /// True if its lead has shown that it parks spares.
-    is_scaling: bool,
-    /// The parked spares that may go elsewhere.
-    parked_spares: Vec<(u32, MandateId)>,
+/// The progress of a start that the load has asked for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Waking {
+    No,
+    /// The replica was parked with this generation, and has neither served nor failed since.
+    From(u64),
+    /// Its copy serves. The node's word on that may come later than the lead's.
+    Done,
 }
 
 impl HomeMandate {
@@ -87,6 +72,22 @@ impl HomeMandate {
     #[must_use]
     pub fn is_parked(&self) -> bool {
         self.range.is_some_and(|report| report.is_parked) && self.phase == Some(RunPhase::Finished)
+    }
+
+    fn asks_for_spares(&self) -> bool {
+        !self.recalling && self.range.is_some_and(|report| report.asks_for_spares)
+    }
+
+    /// Follows the report that was just taken. A new version is no waking, because it has yet to prove itself.
+    fn follow_waking(&mut self) {
+        let generation = self.accepted.as_ref().map_or(0, |(generation, ..)| *generation);
+        self.waking = match (self.waking, self.phase) {
+            _ if self.is_parked() => Waking::From(generation),
+            (Waking::From(parked_with), _) if parked_with != generation => Waking::No,
+            (Waking::From(_), Some(RunPhase::Waiting | RunPhase::Starting)) => self.waking,
+            (Waking::From(_) | Waking::Done, Some(RunPhase::Ready)) => Waking::Done,
+            _ => Waking::No,
+        };
     }
 
     fn terms_version(&self) -> u64 {
@@ -99,6 +100,13 @@ impl HomeReplica {
     #[must_use]
     pub fn is_spare(&self) -> bool {
         self.part.is_spare
+    }
+
+    /// Returns `true` if a start of the replica is one for the load: that of a spare, or of a service at zero.
+    #[must_use]
+    pub fn starts_for_load(&self) -> bool {
+        let may_be_woken = |held: &HomeMandate| held.range.is_some() && held.waking != Waking::No;
+        self.part.is_spare || (self.part.is_first && self.mandate.as_ref().is_some_and(may_be_woken))
     }
 
     /// Returns `true` for a spare that is not known to run.
@@ -163,6 +171,7 @@ impl App {
                 // Only a spare that is on its way to another cluster is awake without a mandate.
                 entry.part.is_awake &= entry.mandate.is_some() || entry.part.homeless_since.is_some();
                 entry.part.is_spare = false;
+                entry.part.is_first = false;
                 // The terms have a new version.
                 entry.mandate.iter_mut().for_each(|held| held.ask_again = BootTime(0));
             }
@@ -189,6 +198,7 @@ impl App {
                     None => None,
                 };
                 let is_spare = rank.is_some_and(|rank| rank >= range.scaling.base());
+                entry.part.is_first = rank == Some(0) && range.scaling.min == 0;
                 if std::mem::replace(&mut entry.part.is_spare, is_spare) != is_spare {
                     entry.mandate.iter_mut().for_each(|held| held.ask_again = BootTime(0));
                 }
@@ -232,7 +242,7 @@ impl App {
         (self.is_idle_spare(&key.0, key.1) && !is_host).then(|| FilterReason::Other(reason.to_owned()))
     }
 
-    /// Gives an idle spare to a host that has the fewest.
+    /// Gives an idle spare to a host that has the fewest, and among those to one that asks for more.
     pub(super) fn prefer_host_short_of_spares(&self, key: &Key, ranking: &mut Ranking) {
         if !self.is_idle_spare(&key.0, key.1) || self.pin(key).is_some() {
             return;
@@ -243,10 +253,15 @@ impl App {
                 *spares.entry(held.cluster.as_str()).or_default() += 1;
             }
         }
-        let count = |candidate: &Candidate| spares.get(candidate.name.as_str()).copied().unwrap_or(0);
-        let fewest = ranking.candidates.iter().filter(|it| it.filter_reason.is_none()).map(count).min();
-        let reason = FilterReason::Other("another cluster has fewer spares".to_owned());
-        ranking.prefer(|candidate| Some(count(candidate)) == fewest, &reason);
+        let asking = self.mandates_of(&key.0).filter(|(_, held)| held.asks_for_spares());
+        let asking: BTreeSet<&str> = asking.map(|(_, held)| held.cluster.as_str()).collect();
+        let turn = |candidate: &Candidate| {
+            let name = candidate.name.as_str();
+            (spares.get(name).copied().unwrap_or(0), !asking.contains(name))
+        };
+        let first = ranking.candidates.iter().filter(|it| it.filter_reason.is_none()).map(turn).min();
+        let reason = FilterReason::Other("another cluster is shorter of spares".to_owned());
+        ranking.prefer(|candidate| Some(turn(candidate)) == first, &reason);
     }
 
     /// Adds the idle spares among `demands` to the fields of their bid request.
@@ -288,7 +303,8 @@ impl App {
         for (_, entry) in self.replicas.iter_mut().filter(|(key, _)| self.ranges.contains_key(&key.0)) {
             let Some(held) = entry.mandate.as_mut().filter(|held| held.phase.is_some()) else { continue };
             let is_parked = held.phase == Some(RunPhase::Finished);
-            held.range = Some(RangeReport { version, is_parked, has_data: false });
+            held.range = Some(RangeReport { version, is_parked, ..RangeReport::default() });
+            held.follow_waking();
             entry.part.is_awake = !is_parked;
         }
     }
@@ -312,6 +328,7 @@ impl Home {
             // A late offer has ended the terms. A lead that never had any may be of an earlier release.
             None => had_terms && version.is_some(),
         };
+        held.follow_waking();
         let is_parked = held.is_parked();
         let cluster = held.cluster.clone();
         let Some(entry) = self.replica_mut(replica) else { return };
@@ -419,6 +436,7 @@ impl Home {
             let holding = holdings.entry(&held.cluster).or_default();
             holding.mandates += 1;
             holding.is_scaling |= held.range.is_some();
+            holding.asks_for_spares |= held.asks_for_spares();
             if held.recalling {
                 continue;
             }
@@ -445,48 +463,6 @@ fn vacated_clusters(app: &App, service: &ServiceName) -> BTreeSet<ClusterName> {
         *is_vacated.entry(&pin.cluster).or_insert(true) &= entry.is_idle_spare();
     }
     is_vacated.into_iter().filter(|(_, it)| *it).map(|(cluster, _)| cluster.clone()).collect()
-}
-
-impl Holding {
-    /// Returns `true` if the cluster could use a spare and has none. One that is on its way, or has not been reported,
-    /// counts among the mandates and not among the anchors.
-    fn is_short(&self) -> bool {
-        self.is_scaling && self.unsettled == 0 && self.mandates == self.anchors
-    }
-}
-
-impl Sharing {
-    /// Returns the parked spares to recall now, so that other clusters get them: those of a cluster where nothing would
-    /// wake them, or else half of the largest stock if a host has none left.
-    fn next_moves(
-        &mut self,
-        now: BootTime,
-        holdings: &BTreeMap<&ClusterName, Holding>,
-        hosts: &BTreeSet<ClusterName>,
-    ) -> Vec<(u32, MandateId)> {
-        let is_short = |host: &&ClusterName| holdings.get(*host).is_some_and(Holding::is_short);
-        let short: BTreeSet<ClusterName> = hosts.iter().filter(is_short).cloned().collect();
-        self.unserved.retain(|host| short.contains(host));
-        let stranded = holdings.values().filter(|holding| holding.anchors == 0 && !hosts.is_empty());
-        let mut moving: Vec<_> = stranded.flat_map(|holding| holding.parked_spares.iter().copied()).collect();
-        let mut pause = SHARING_PAUSE;
-        if moving.is_empty() && !short.is_empty() {
-            let stocks = holdings.values().map(|holding| holding.parked_spares.as_slice());
-            let stock = stocks.max_by_key(|stock| stock.len()).unwrap_or_default();
-            // A lead wakes the lowest indices first, so the highest are the least likely to have started since.
-            moving = stock[stock.len().div_ceil(2)..].to_vec();
-            if short == self.unserved {
-                pause = VAIN_SHARING_PAUSE;
-            }
-        }
-        self.due_at = self.last_at.map(|last| last + pause).filter(|due| now < *due && !moving.is_empty());
-        if self.due_at.is_some() || moving.is_empty() {
-            return Vec::new();
-        }
-        self.last_at = Some(now);
-        self.unserved = short;
-        moving
-    }
 }
 
 impl HomeReplica {

@@ -47,6 +47,8 @@ pub struct Range {
     pub floor: u32,
     /// Most replicas in this cluster.
     pub ceiling: u32,
+    /// True if the home has been told that the load needs more than the ceiling.
+    pub asks_for_spares: bool,
     /// The replicas that are not parked.
     pub replicas: Vec<AwakeReplica>,
 }
@@ -95,7 +97,7 @@ impl fmt::Display for ScaleHold {
         f.write_str(match self {
             Self::NotLeading => "the cluster's lead is taking over",
             Self::Floor => "that is the minimum",
-            Self::Ceiling => "that is the maximum",
+            Self::Ceiling => "this cluster may run no more",
             Self::Brake => "the brake is engaged, so no copy is stopped",
             Self::Rollout => {
                 "copies that are being replaced, or whose version has not served yet, are not stopped"
@@ -149,7 +151,12 @@ impl Mandate {
     pub(super) fn range_report(&self) -> Option<RangeReport> {
         let has_data = self.data_node().is_some_and(|node| node.has_served);
         let range = self.range.as_ref()?;
-        Some(RangeReport { version: range.terms.version, is_parked: range.is_parked, has_data })
+        Some(RangeReport {
+            version: range.terms.version,
+            is_parked: range.is_parked,
+            has_data,
+            asks_for_spares: self.reporting.asks_for_spares,
+        })
     }
 
     /// Returns the report to the home for a parked replica. It is given while the last copy still stops, because
@@ -228,6 +235,7 @@ impl Lead {
                 request: m.spec.resources.clone(),
                 floor: 0,
                 ceiling: 0,
+                asks_for_spares: false,
                 replicas: Vec::new(),
             };
             let (version, range) =
@@ -238,12 +246,14 @@ impl Lead {
             }
             range.floor += u32::from(terms.role() == Role::Floor);
             range.ceiling += 1;
+            range.asks_for_spares |= m.reporting.asks_for_spares;
             range.replicas.extend((!is_parked).then(|| m.awake_replica(replica.index)));
         }
         ranges.into_values().map(|(_, range)| range).collect()
     }
 
-    /// Wakes or parks replicas of a service until `wanted` are awake, as far as its range and the rules allow.
+    /// Wakes or parks replicas of a service until `wanted` are awake, as far as its range and the rules allow. After an
+    /// order above the range, the lead asks its home for more spares until the next order.
     pub fn scale(
         &mut self,
         now: BootTime,
@@ -273,10 +283,45 @@ impl Lead {
                 Err(reason) => hold = Some(reason),
             }
         }
-        if count != before {
+        let asking =
+            (hold == Some(ScaleHold::Ceiling)).then(|| self.next_to_ask(app, service, count)).flatten();
+        let has_news = self.set_asking(now, app, service, asking.as_ref(), out);
+        if count != before || has_news {
             self.reconcile(now, out);
         }
         Scaled { count, hold }
+    }
+
+    /// Returns the replica whose reports are to ask for more than `ceiling`, if the fleet's limits allow more.
+    fn next_to_ask(&self, app: AppUid, service: &ServiceName, ceiling: u32) -> Option<ReplicaId> {
+        let allows_more = |m: &Mandate| {
+            m.spec.each().is_none() && m.range.as_ref().is_some_and(|range| ceiling < range.terms.scaling.max)
+        };
+        let able = self.range_of(app, service).filter(|(_, m)| allows_more(m));
+        let best = able.min_by_key(|(replica, m)| (!m.is_serving(), replica.index));
+        best.map(|(replica, _)| replica.clone())
+    }
+
+    /// Lets only `asking` ask for spares, and tells the home. Returns `true` if that is a change.
+    fn set_asking(
+        &mut self,
+        now: BootTime,
+        app: AppUid,
+        service: &ServiceName,
+        asking: Option<&ReplicaId>,
+        out: &mut Vec<LeadOutput>,
+    ) -> bool {
+        let changed: Vec<ReplicaId> = self
+            .range_of(app, service)
+            .filter(|(replica, m)| m.reporting.asks_for_spares != (asking == Some(*replica)))
+            .map(|(replica, _)| replica.clone())
+            .collect();
+        for replica in &changed {
+            let Some(m) = self.mandates.get_mut(replica) else { continue };
+            m.reporting.asks_for_spares = asking == Some(replica);
+            self.report_to_home(now, replica, out);
+        }
+        !changed.is_empty()
     }
 
     fn range_of<'a>(

@@ -233,6 +233,8 @@ pub(super) struct HomeExchange {
     pub(super) last_report: Option<replace::HomeReport>,
     /// The latest rollback that this lead has followed.
     pub(super) rollback: Option<Rollback>,
+    /// True if its reports ask for more spares for its range. It is not journalled, because the scaler repeats its order.
+    pub(super) asks_for_spares: bool,
 }
 
 /// A mandate that was handed back to its home.

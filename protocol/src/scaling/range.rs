@@ -73,6 +73,9 @@ pub struct RangeReport {
     /// True if a copy with data has served. The home may have missed its whole life.
     #[prost(bool, tag = "3")]
     pub has_data: bool,
+    /// True if the cluster's load needs more replicas than its range has. One mandate of the range says so.
+    #[prost(bool, tag = "4")]
+    pub asks_for_spares: bool,
 }
 
 impl Content for RangeReport {

@@ -23,6 +23,7 @@ use crate::stage::{Stage, until, workspace};
 
 pub(crate) const STORIES: &[Story] = &[
     story!(process_follows_its_metric_without_a_hub_and_is_held_without_a_signal, members: 4).needs(&PYTHON),
+    story!(busy_cluster_gets_the_last_spare_of_an_idle_one, members: 7).needs(&PYTHON),
     story!(example_follows_its_cpu_and_the_next_lead_has_its_history, members: 4),
     story!(query_of_prometheus_scales_to_zero_and_back, members: 3).needs(&PROMETHEUS),
 ];
@@ -146,6 +147,28 @@ fn application(services: &[Value], placement: &Value) -> Value {
 
 fn has_fault(view: &ScalerView, fault: ScalingFault) -> bool {
     view.problem.as_ref().is_some_and(|problem| problem.reason == fault)
+}
+
+fn busy_cluster_gets_the_last_spare_of_an_idle_one() {
+    let site = Site::start(2, 3, RuntimeKind::Process, HOUR_MS, &[]);
+    site.set_queue("1");
+    let metric = json!({"name": "queue", "port": PORT});
+    let autoscale = json!({"min": 2, "max": 4, "metric": metric, "perReplica": 10, "mode": "reactive"});
+    site.stage
+        .apply_and_wait(&application(&[site.server("web", PORT, 0.0, 1)], &json!({"autoscale": autoscale})));
+    let await_ranges = |expected: [(u32, u32); 2]| {
+        until(&format!("the ready replicas and parts {expected:?}"), || {
+            let views = site.api.list::<ScalerView>("scalers")?;
+            let mut ranges: Vec<_> = views.iter().map(|view| (view.ready, view.limits.max)).collect();
+            ranges.sort_unstable();
+            if ranges == expected { Ok(()) } else { Err(format!("{views:#?}")) }
+        });
+    };
+    await_ranges([(1, 2), (1, 2)]);
+    // Only replica 0 serves that, so the other cluster stays idle.
+    site.set_queue("47");
+    await_ranges([(1, 1), (3, 3)]);
+    site.stage.await_output(&["explain", "app/shop"], "this cluster's part is 3 of the maximum of 4");
 }
 
 fn process_follows_its_metric_without_a_hub_and_is_held_without_a_signal() {

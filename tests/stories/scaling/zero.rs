@@ -6,8 +6,8 @@ use std::net::TcpStream;
 use std::path::PathBuf;
 
 use codeco_console::local::RuntimeKind;
-use codeco_protocol::api::EventView;
-use codeco_tests::{PYTHON, Story, story};
+use codeco_protocol::api::{AppPhase, AppView, EventView};
+use codeco_tests::{PYTHON, Story, never, story};
 use serde_json::{Value, json};
 
 use super::{HOUR_MS, PORT, Site, application, write_whole};
@@ -38,9 +38,17 @@ impl Caller {
 
     /// Makes one call over `tcp` or `udp`, and returns the answer or the error.
     fn call(&self, protocol: &str) -> String {
+        self.call_and_watch(protocol, || ())
+    }
+
+    /// Like [`Self::call`], and repeats `check` while the call waits.
+    fn call_and_watch(&self, protocol: &str, check: impl Fn()) -> String {
         write_whole(&self.folder.join("call"), protocol);
         let file = self.folder.join("answer");
-        let answer = until("an answer", || fs::read_to_string(&file).map_err(|error| error.to_string()));
+        let answer = until("an answer", || {
+            check();
+            fs::read_to_string(&file).map_err(|error| error.to_string())
+        });
         fs::remove_file(file).unwrap();
         answer
     }
@@ -60,6 +68,11 @@ fn at_zero(signal: &str, start_seconds: f64) -> (Site, [Caller; 2]) {
     (site, callers)
 }
 
+fn stays_ready(site: &Site) {
+    let app = site.api.list::<AppView>("apps").unwrap().remove(0);
+    never("the application is not ready while it wakes", (app.phase != AppPhase::Running).then_some(&app));
+}
+
 fn wakes(site: &Site) -> u64 {
     site.api
         .list::<EventView>("events")
@@ -77,7 +90,7 @@ fn only_real_senders_wake_a_service_also_from_another_cluster_without_a_hub() {
     assert!(stranger.read(&mut [0; 64]).is_err(), "a program that is no copy of the sender is refused");
     assert_eq!(wakes(&site), 0);
 
-    assert!(near.call("tcp").starts_with("HTTP/1.1 200"));
+    assert!(near.call_and_watch("tcp", || stays_ready(&site)).starts_with("HTTP/1.1 200"));
     site.settles_at(0);
     site.kill_hub(0);
     assert_eq!(far.call("udp"), "GET / HTTP/1.1\r\n\r\n");
@@ -98,7 +111,7 @@ fn long_first_connection_outwaits_a_slow_start() {
     container["readinessProbe"] = json!({"tcpSocket": {"port": PORT}, "periodSeconds": 1});
     site.stage.apply_and_wait(&manifest);
     site.settles_at(0);
-    let answer = far.call("tcp");
+    let answer = far.call_and_watch("tcp", || stays_ready(&site));
     assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
     assert_eq!(wakes(&site), 1);
     let has_traffic = |site: &Site| {

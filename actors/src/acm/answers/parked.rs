@@ -40,9 +40,9 @@ fn is_changing(snapshot: &AppSnapshot, service: &ServiceName) -> bool {
         || snapshot.changes.iter().any(|(name, progress)| name == service && progress.is_under_way())
 }
 
-/// Returns `true` for the row of a spare that is on its way, and shows no failure.
+/// Returns `true` for the row of a replica that starts for the load, and shows no failure.
 pub(super) fn is_scaling_up(snapshot: &AppSnapshot, replica: &HomeReplica, row: &ReplicaView) -> bool {
-    replica.is_spare()
+    replica.starts_for_load()
         && matches!(row.phase, ReplicaPhase::Pending | ReplicaPhase::Reserving | ReplicaPhase::Starting)
         && row.restarts == 0
         && !is_changing(snapshot, &row.service)

@@ -193,9 +193,9 @@ impl Steering {
             let before = track.problem.clone();
             track.follow(boot_now(), range);
             let wanted = track.decide(boot_now(), step, range, load, surroundings);
-            (wanted, track.why, before, track.problem.clone())
+            (track.order(range, wanted), track.why, before, track.problem.clone())
         });
-        let Some((wanted, why, before, problem)) = decided else { return };
+        let Some((order, why, before, problem)) = decided else { return };
         match (problem, before) {
             (Some(problem), before) if Some(&problem) != before.as_ref() => {
                 let message = format!("{:?}: {}", problem.reason, problem.message);
@@ -213,9 +213,7 @@ impl Steering {
             _ => {}
         }
         let count = range.count();
-        if wanted == count {
-            return;
-        }
+        let Some(wanted) = order else { return };
         let (uid, service) = key_of(range);
         let ordered = ask(&self.elector, move |elector, now, out| {
             elector.command(now, out, |lead, now, out| lead.scale(now, uid, &service, wanted, out))

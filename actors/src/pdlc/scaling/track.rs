@@ -31,6 +31,12 @@ pub(super) enum Why {
     /// The load has no reading yet, or a part of it has none.
     Unmeasured,
     Rule(Reason),
+    /// The load needs more than the cluster holds, and that is less than the manifest allows.
+    AbovePart {
+        needed: u32,
+        part: u32,
+        max: u32,
+    },
     /// The rule wants fewer, and the lead keeps them.
     Kept(u32, ScaleHold),
     Faulty,
@@ -45,6 +51,12 @@ impl fmt::Display for Why {
         match self {
             Self::Unmeasured => f.write_str("the number is held until the whole load is measured"),
             Self::Rule(reason) => reason.fmt(f),
+            Self::AbovePart { needed, part, max } => {
+                write!(
+                    f,
+                    "load needs {needed} replicas, but this cluster's part is {part} of the maximum of {max}"
+                )
+            }
             Self::Kept(wanted, hold) => write!(f, "the load asks for {wanted}, but {hold}"),
             Self::Faulty => f.write_str("the number is held, because the load is not known in full"),
             Self::Starting => f.write_str("a replica that starts may have a part of the load already"),
@@ -222,7 +234,13 @@ impl Track {
             _ => Why::Unmeasured,
         };
         let mut wanted = verdict.count;
-        self.why = if usable.is_some() { Why::Rule(verdict.reason) } else { held };
+        self.why = match verdict.reason {
+            _ if usable.is_none() => held,
+            Reason::Ceiling { needed } if range.ceiling < range.scaling.max => {
+                Why::AbovePart { needed, part: range.ceiling, max: range.scaling.max }
+            }
+            reason => Why::Rule(reason),
+        };
         for (applies, least, why) in [
             (!is_whole, situation.count.min(situation.ceiling), held),
             (self.has_starting_copy(now, range), situation.count.min(situation.ceiling), Why::Starting),
@@ -238,6 +256,16 @@ impl Track {
         self.note_problem(fault.or_else(|| self.shortage(now, range)));
         self.counts.note(step, situation.count);
         wanted
+    }
+
+    /// Returns the number to order from the lead after a decision for `wanted`, unless that would change nothing. An
+    /// order above the range asks the home for spares, and the next one within it ends that.
+    pub(super) fn order(&self, range: &Range, wanted: u32) -> Option<u32> {
+        let order = match self.why {
+            Why::AbovePart { needed, .. } if !range.is_per_cluster => needed,
+            _ => wanted,
+        };
+        (order != range.count() || range.asks_for_spares).then_some(order)
     }
 
     /// Returns `true` while an ordered copy starts. It may serve before it is ready, and the others then look idle.
@@ -318,6 +346,7 @@ mod tests {
                 request: Default::default(),
                 floor: 0,
                 ceiling: 20,
+                asks_for_spares: false,
                 replicas: (0..count).map(|index| replica(index, true)).collect(),
             };
             Self { track: Track::open(BootTime(0), &range, STEPS, None), range, step: 0 }
@@ -351,6 +380,29 @@ mod tests {
 
     fn replica(index: u32, is_ready: bool) -> AwakeReplica {
         AwakeReplica { index, copy: None, is_ready, lacks_room: false }
+    }
+
+    #[test]
+    fn load_above_the_part_of_a_cluster_is_told_as_such_and_asks_for_spares() {
+        let mut bench = Bench::new(2);
+        bench.range.ceiling = 2;
+        assert_eq!(bench.plainly(5, &Load::whole(31.0)), 2);
+        let why = "load needs 4 replicas, but this cluster's part is 2 of the maximum of 20";
+        assert_eq!(
+            (bench.track.why.to_string().as_str(), bench.track.order(&bench.range, 2)),
+            (why, Some(4))
+        );
+
+        assert_eq!(bench.plainly(60, &Load::whole(15.0)), 2);
+        assert_eq!(bench.track.order(&bench.range, 2), None);
+        bench.range.asks_for_spares = true;
+        assert_eq!(bench.track.order(&bench.range, 2), Some(2), "the lead must stop asking");
+
+        bench.range.ceiling = 20;
+        bench.range.asks_for_spares = false;
+        assert_eq!(bench.plainly(10, &Load::whole(200.0)), 20);
+        assert!(bench.track.why.to_string().ends_with("above the maximum"), "{}", bench.track.why);
+        assert_eq!(bench.track.order(&bench.range, 20), None);
     }
 
     #[test]

@@ -30,9 +30,12 @@ fn terms() -> RangeTerms {
 pub(super) fn with_field(message: &ControlMessage) -> Option<ControlMessage> {
     let fields = match message {
         ControlMessage::Offer { .. } => Extensions::of(&terms()),
-        ControlMessage::Accepted { .. } => {
-            Extensions::of(&RangeReport { version: 1, is_parked: true, has_data: true })
-        }
+        ControlMessage::Accepted { .. } => Extensions::of(&RangeReport {
+            version: 1,
+            is_parked: true,
+            has_data: true,
+            asks_for_spares: true,
+        }),
         ControlMessage::BidRequest { .. } => Extensions::of(&Spares::of([&replica(0)])),
         _ => return None,
     };

@@ -51,6 +51,8 @@ struct Sites {
     broken: Option<u64>,
     /// The sites that refuse every further replica.
     refusing: BTreeSet<usize>,
+    /// The sites whose load is above their range.
+    asking: BTreeSet<usize>,
     recalls: usize,
     messages: usize,
 }
@@ -68,6 +70,7 @@ impl Sites {
             held: BTreeMap::new(),
             broken: None,
             refusing: BTreeSet::new(),
+            asking: BTreeSet::new(),
             recalls: 0,
             messages: 0,
         };
@@ -86,7 +89,13 @@ impl Sites {
                 if self.broken == Some(generation) { RunPhase::Starting } else { RunPhase::Ready },
             ),
         };
-        let report = terms.as_ref().map(|terms| RangeReport { version: terms.version, is_parked, has_data });
+        let asks_for_spares = self.asking.contains(&site) && !is_parked;
+        let report = terms.as_ref().map(|terms| RangeReport {
+            version: terms.version,
+            is_parked,
+            has_data,
+            asks_for_spares,
+        });
         let message = M::Accepted {
             term,
             mandate,
@@ -194,6 +203,26 @@ impl Sites {
         self.feed(self.input(self.held[&index].site, self.report(index)));
     }
 
+    /// Lets the scaler of each site order its load once a minute.
+    fn follow_loads(&mut self, loads: &[usize], minutes: u32) {
+        for _ in 0..minutes {
+            for (site, load) in loads.iter().copied().enumerate() {
+                let own: Vec<u32> = self.held.iter().filter(|it| it.1.site == site).map(|it| *it.0).collect();
+                self.asking.remove(&site);
+                self.asking.extend((load > own.len()).then_some(site));
+                let mut reports = Vec::new();
+                for (rank, index) in own.into_iter().enumerate() {
+                    self.held.get_mut(&index).unwrap().is_parked = rank >= load;
+                    reports.push(self.input(site, self.report(index)));
+                }
+                let mut out = Vec::new();
+                self.home.handle_all(self.now, reports, &mut out);
+                self.deliver(out);
+            }
+            self.run(60);
+        }
+    }
+
     /// Returns the replicas that are awake and the mandates of each site.
     fn ranges(&self) -> Vec<(usize, usize)> {
         let of = |site| self.held.values().filter(move |held| held.site == site);
@@ -288,6 +317,65 @@ fn host_without_spares_gets_half_of_the_largest_stock() {
     sites.spares_in(0).into_iter().for_each(|index| sites.set_parked(index, false));
     sites.run(40);
     assert_eq!(sites.ranges(), [(5, 7), (1, 3)]);
+}
+
+#[test]
+fn busy_host_reaches_the_maximum_less_what_the_others_run() {
+    for (hosts, max) in [(2, 3), (2, 4), (2, 10), (3, 4), (3, 7), (4, 12)] {
+        let mut sites = Sites::with(hosts as u128, scaled(hosts, max));
+        let (hosts, max) = (hosts as usize, max as usize);
+        for busy in (0..hosts).chain([0]) {
+            let of_sites = |of_busy| (0..hosts).map(move |site| if site == busy { of_busy } else { 1 });
+            let loads: Vec<usize> = of_sites(99).collect();
+            sites.follow_loads(&loads, 12);
+            let expected: Vec<_> = of_sites(max + 1 - hosts).map(|count| (count, count)).collect();
+            assert_eq!(sites.ranges(), expected, "site {busy} of {hosts}, at most {max}");
+        }
+    }
+}
+
+#[test]
+fn last_spare_moves_only_when_a_load_asks_for_it() {
+    let mut sites = Sites::with(2, scaled(2, 3));
+    for loads in [[2, 1], [1, 2], [2, 1], [9, 9]] {
+        sites.follow_loads(&loads, 3);
+        let recalls = sites.recalls;
+        sites.follow_loads(&loads, 20);
+        assert_eq!(sites.ranges().iter().map(|(awake, _)| awake).sum::<usize>(), 3, "{loads:?}");
+        sites.follow_loads(&[1, 1], 20);
+        assert_eq!(sites.recalls, recalls, "{loads:?}");
+        assert!(sites.is_at_rest());
+    }
+}
+
+#[test]
+fn busy_host_that_takes_no_spare_does_not_keep_one_from_another() {
+    let mut sites = Sites::with(3, scaled(3, 6));
+    sites.refusing.insert(0);
+    sites.follow_loads(&[9, 1, 1], 10);
+    assert_eq!((sites.ranges()[0], sites.recalls), ((2, 2), 1));
+    sites.follow_loads(&[9, 9, 1], 5);
+    assert_eq!(sites.ranges(), [(2, 2), (3, 3), (1, 1)]);
+}
+
+#[test]
+fn start_from_zero_is_one_for_the_load_unless_the_version_is_untried_or_the_copy_has_failed() {
+    let mut sites = Sites::with(1, scaled(0, 2));
+    let starts_for_load = |sites: &Sites| sites.app().replicas.values().next().unwrap().starts_for_load();
+    let report = |sites: &mut Sites, broken, is_parked| {
+        sites.broken = broken;
+        sites.set_parked(0, is_parked);
+        starts_for_load(sites)
+    };
+    assert!(!report(&mut sites, Some(1), false), "it has never been parked");
+    report(&mut sites, None, true);
+    assert!(report(&mut sites, Some(1), false));
+    report(&mut sites, None, false);
+    assert!(!report(&mut sites, Some(1), false), "it has served since");
+    report(&mut sites, None, true);
+    sites.apply(changed(scaled(0, 2)));
+    assert!(!report(&mut sites, Some(2), false));
+    assert_eq!(sites.generations()[0], 2);
 }
 
 #[test]

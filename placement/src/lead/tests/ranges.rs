@@ -23,11 +23,13 @@ fn unproven(role: Role) -> RangeTerms {
 struct Site {
     harness: Harness,
     phase: RunPhase,
+    /// The messages that the last order has caused.
+    sent: Vec<(MemberId, M)>,
 }
 
 impl Site {
     fn with(roles: &[Role]) -> Self {
-        let mut site = Self { harness: Harness::with_nodes(), phase: RunPhase::Ready };
+        let mut site = Self { harness: Harness::with_nodes(), phase: RunPhase::Ready, sent: Vec::new() };
         for (index, role) in (0..).zip(roles) {
             site.offer(index, 1, ReplacePolicy::Keep, Some(terms(1, *role)));
         }
@@ -85,7 +87,7 @@ impl Site {
                 _ => {}
             }
         }
-        self.obey(sent);
+        self.sent = self.obey(sent);
         (scaled.count, scaled.hold)
     }
 
@@ -115,11 +117,33 @@ fn lead_reaches_every_count_of_its_range_without_its_home() {
 }
 
 #[test]
+fn lead_asks_for_spares_while_the_load_is_above_its_part_of_the_maximum() {
+    let part_of = |max| {
+        let mut site = Site::with(&[]);
+        let scaling = Scaling { max, ..Scaling::default() };
+        site.offer(0, 1, ReplacePolicy::Keep, Some(RangeTerms { scaling, ..terms(1, Role::Floor) }));
+        site
+    };
+    let told = |site: &mut Site, wanted| {
+        site.scale(wanted);
+        last_report(&site.sent).map(|report| report.asks_for_spares)
+    };
+    let mut site = part_of(4);
+    assert_eq!([1, 3, 2].map(|wanted| told(&mut site, wanted)), [None, Some(true), None]);
+    assert!(site.harness.lead.ranges()[0].asks_for_spares);
+    assert_eq!([1, 1].map(|wanted| told(&mut site, wanted)), [Some(false), None]);
+    assert_eq!(told(&mut part_of(1), 3), None, "no other cluster has any");
+}
+
+#[test]
 fn parked_replicas_are_at_rest_and_reported_as_parked() {
     let mut site = Site::with(&[Role::Floor, Role::Spare]);
     assert!(!site.harness.lead.mandates.is_awake(&ReplicaId { index: 1, ..replica() }));
     let sent = site.offer(1, 1, ReplacePolicy::Keep, Some(terms(1, Role::Spare)));
-    assert_eq!(last_report(&sent), Some(RangeReport { version: 1, is_parked: true, has_data: false }));
+    assert_eq!(
+        last_report(&sent),
+        Some(RangeReport { version: 1, is_parked: true, ..RangeReport::default() })
+    );
 }
 
 #[test]
