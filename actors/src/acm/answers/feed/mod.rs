@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `recorder` | the actor that feeds the log |
 //! | `places`, `apps` | its judgement of clusters, nodes and hubs; of applications and replicas |
+//! | `scaled` | the applications to judge again when the problem of a scaler changes |
 //! | `other_homes` | a hub's questions to the homes of applications that are not its own |
 //! | `look` | an agent's questions to other clusters, while somebody reads its log |
 //! | `times` | the true times of conditions |
