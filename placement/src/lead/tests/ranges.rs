@@ -1,5 +1,6 @@
 //! Tests of scaling within a range. Nodes answer every order at once.
 
+use codeco_protocol::api::Autoscale;
 use codeco_protocol::extension::Extensions;
 use codeco_protocol::scaling::{RangeReport, RangeTerms, Role, Scaling};
 
@@ -120,7 +121,7 @@ fn lead_reaches_every_count_of_its_range_without_its_home() {
 fn lead_asks_for_spares_while_the_load_is_above_its_part_of_the_maximum() {
     let part_of = |max| {
         let mut site = Site::with(&[]);
-        let scaling = Scaling { max, ..Scaling::default() };
+        let scaling = Scaling::of(&Autoscale { max, ..Autoscale::default() }).unwrap();
         site.offer(0, 1, ReplacePolicy::Keep, Some(RangeTerms { scaling, ..terms(1, Role::Floor) }));
         site
     };
