@@ -250,7 +250,7 @@ impl SharedState {
     /// published a name yet.
     #[must_use]
     pub fn name_of(&self, member: MemberId) -> String {
-        let view = self.view(member);
+        let view = if member == self.own.id { Some(self.own_view(boot_now())) } else { self.view(member) };
         let identity = view
             .as_ref()
             .map(|view| view.identity.clone())

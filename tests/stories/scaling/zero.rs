@@ -17,6 +17,7 @@ pub(crate) const STORIES: &[Story] = &[
     story!(only_real_senders_wake_a_service_also_from_another_cluster_without_a_hub, members: 3)
         .needs(&PYTHON),
     story!(long_first_connection_outwaits_a_slow_start, members: 3).needs(&PYTHON),
+    story!(long_first_connection_outwaits_the_takeover_of_a_new_lead, members: 4).needs(&PYTHON),
 ];
 
 /// A service of `caller.py`.
@@ -123,4 +124,28 @@ fn long_first_connection_outwaits_a_slow_start() {
         far.call("tcp");
         has_traffic(&site)
     });
+}
+
+/// The new lead waits out the lease of the dead one's node, which takes longer than a connection waits for a receiver
+/// that is not at zero.
+fn long_first_connection_outwaits_the_takeover_of_a_new_lead() {
+    let mut site = Site::start(1, 3, RuntimeKind::Process, HOUR_MS, &["--lease-ms", "25000"]);
+    let lead = site.lead();
+    let caller = Caller { name: "near", folder: site.stage.folder().join("near") };
+    let mut sender = caller.service();
+    sender["podspec"]["nodeName"] = format!("node-{}", (lead + 1) % 3 + 1).into();
+    let autoscale = json!({"min": 0, "max": 1, "signal": "connections", "perReplica": 1_000_000});
+    let services = [site.server("web", PORT, 0.0, 100), sender];
+    site.stage
+        .apply_and_wait(&application(&services, &json!({"services": {"web": {"autoscale": autoscale}}})));
+    site.settles_at(0);
+
+    let dead = site.stage.list(&["get", "clusters"])[0]["lead"].clone();
+    site.stage.fleet.kill_agent(lead);
+    until("another lead", || {
+        let cluster = site.stage.list(&["get", "clusters"]).remove(0);
+        if cluster["lead"].is_string() && cluster["lead"] != dead { Ok(()) } else { Err(cluster.to_string()) }
+    });
+    let answer = caller.call("tcp");
+    assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
 }

@@ -118,7 +118,7 @@ impl Sampler {
     ) -> Result<Reading, ScalingProblem> {
         let all = readings.get_or_init(|| self.borrow_readings()).await.as_ref().map_err(missing)?;
         let own = all.iter().find(|(other, own, _)| other == replica && *own == token);
-        own.map(|(.., reading)| *reading).ok_or_else(|| missing("its runtime does not measure it"))
+        own.map(|(.., reading)| *reading).ok_or_else(|| missing("its runtime has no sample of it yet"))
     }
 
     /// Reads the copies, and keeps their peaks for the steward: each reading starts the span of the next peak.

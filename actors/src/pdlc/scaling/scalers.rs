@@ -46,6 +46,8 @@ pub struct Scalers {
     pub(super) ranges: watch::Sender<Arc<[Range]>>,
     /// True while those are all ranges of the cluster: this node leads, and has heard from all nodes.
     is_complete: AtomicBool,
+    /// The services at zero of a lead that still takes over. Their callers wait, as that may take a whole lease.
+    pub(super) inherited_sleepers: Mutex<Vec<Range>>,
     pub(super) tracks: Mutex<BTreeMap<Key, Track>>,
     /// The actor `steward` holds it. It holds the member, which must not hold it in turn.
     pub(super) sampler: OnceLock<Weak<Sampler>>,
@@ -67,19 +69,23 @@ impl Scalers {
     /// Returns `true` if this member leads, and scales a service.
     #[must_use]
     pub fn has_ranges(&self) -> bool {
-        !self.ranges.borrow().is_empty()
+        !self.ranges.borrow().is_empty() || !self.inherited_sleepers.lock().is_empty()
     }
 
     /// Takes the ranges of the lead on this node, if there is one.
     pub fn observe(&self, lead: Option<&Lead>) {
-        // A lead that has not heard from all nodes does not know which replicas are ready.
-        let lead = lead.filter(|lead| lead.is_ready());
-        let ranges = lead.map(Lead::ranges).unwrap_or_default();
+        let mut ranges = lead.map(Lead::ranges).unwrap_or_default();
+        // A lead that has not heard from all nodes knows which replicas are parked, but not which are ready.
+        let is_complete = lead.is_some_and(Lead::is_ready);
+        let mut sleepers = if is_complete { Vec::new() } else { std::mem::take(&mut ranges) };
+        sleepers.retain(|range| range.count() == 0);
         self.ranges.send_if_modified(|known| {
-            self.is_complete.store(lead.is_some(), Ordering::Relaxed);
-            let has_changed = **known != *ranges;
+            self.is_complete.store(is_complete, Ordering::Relaxed);
+            let mut inherited = self.inherited_sleepers.lock();
+            let has_changed = **known != *ranges || *inherited != sleepers;
             if has_changed {
                 *known = ranges.into();
+                *inherited = sleepers;
             }
             has_changed
         });
@@ -101,7 +107,9 @@ impl Scalers {
                 && range.app == service.app
                 && range.namespace == service.namespace
         };
-        self.ranges.borrow().iter().find(|range| is_named(range) && is_asleep(range)).cloned()
+        let ranges = self.ranges.borrow();
+        let inherited = self.inherited_sleepers.lock();
+        ranges.iter().chain(&*inherited).find(|range| is_named(range) && is_asleep(range)).cloned()
     }
 
     /// Returns `true` if this member leads a cluster in which the service is at zero, or starts its first copy.
@@ -130,6 +138,9 @@ impl Scalers {
             {
                 return Waking::PortClosed;
             }
+            if !lead.is_ready() {
+                return Waking::AfterTakeover;
+            }
             // Several connections may have seen it at zero.
             if own().any(|(_, mandate)| !mandate.recalled && !mandate.is_parked()) {
                 return Waking::UnderWay;
@@ -147,7 +158,7 @@ impl Scalers {
                 Err(format!("port {port} of {to} is closed to {from}: declare it as a containerPort"))
             }
             Waking::NotLeading => Err(format!("{to} is at zero, and its cluster's lead is taking over")),
-            Waking::UnderWay => Ok(()),
+            Waking::UnderWay | Waking::AfterTakeover => Ok(()),
             Waking::Ordered => {
                 if let Some(track) = self.tracks.lock().get_mut(&key_of(&range)) {
                     track.why = Why::Woken;
@@ -164,6 +175,8 @@ impl Scalers {
 enum Waking {
     Ordered,
     UnderWay,
+    /// The sender's agent asks again while its connection waits.
+    AfterTakeover,
     PortClosed,
     NotLeading,
 }

@@ -239,6 +239,9 @@ impl Steering {
     /// Tells senders which services they can wake, and homes which have a problem.
     fn publish(&self, ranges: &[Range]) {
         let mut fact = ScalersFact::default();
+        for range in self.scalers.inherited_sleepers.lock().iter().filter(|range| is_asleep(range)) {
+            fact.add_asleep(&name_of(range));
+        }
         for range in ranges {
             if is_asleep(range) {
                 fact.add_asleep(&name_of(range));
