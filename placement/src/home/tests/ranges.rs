@@ -137,6 +137,8 @@ impl Sites {
                 held.is_parked &= terms.as_ref().is_some_and(|terms| terms.role() != Role::Floor);
                 let is_proven = held.is_parked && terms.as_ref().is_some_and(|it| it.is_workload_proven);
                 if is_proven || replace != ReplacePolicy::Keep {
+                    let is_first = terms.as_ref().is_some_and(|terms| terms.role() == Role::First);
+                    held.is_parked &= !(is_first && held.generation < generation);
                     held.generation = held.generation.max(generation);
                 }
                 held.terms = terms;
@@ -342,8 +344,12 @@ fn last_spare_moves_only_when_a_load_asks_for_it() {
         let recalls = sites.recalls;
         sites.follow_loads(&loads, 20);
         assert_eq!(sites.ranges().iter().map(|(awake, _)| awake).sum::<usize>(), 3, "{loads:?}");
-        sites.follow_loads(&[1, 1], 20);
         assert_eq!(sites.recalls, recalls, "{loads:?}");
+        // The first site to fall idle may still give to one that asks.
+        sites.follow_loads(&[1, 1], 1);
+        let recalls = sites.recalls;
+        sites.follow_loads(&[1, 1], 20);
+        assert_eq!(sites.recalls, recalls, "after {loads:?}");
         assert!(sites.is_at_rest());
     }
 }
@@ -373,8 +379,9 @@ fn start_from_zero_is_one_for_the_load_unless_the_version_is_untried_or_the_copy
     report(&mut sites, None, false);
     assert!(!report(&mut sites, Some(1), false), "it has served since");
     report(&mut sites, None, true);
+    sites.broken = Some(2);
     sites.apply(changed(scaled(0, 2)));
-    assert!(!report(&mut sites, Some(2), false));
+    assert!(!starts_for_load(&sites));
     assert_eq!(sites.generations()[0], 2);
 }
 
