@@ -146,6 +146,9 @@ impl MemberFleet {
                 Err(warning) => warnings.push(warning),
             }
         }
+        if views.is_empty() && !warnings.is_empty() {
+            self.refer_to_cluster(filter).await?;
+        }
         // A confined token's view must not depend on the lead's filtering.
         views.retain(|view: &ScalerView| filter.includes_app(&view.namespace, &view.app));
         views.sort_by(|a, b| (&a.namespace, &a.app, &a.service).cmp(&(&b.namespace, &b.app, &b.service)));
