@@ -40,7 +40,9 @@ pub fn without_figures(text: &str) -> String {
     };
     let reduce = |(index, word): (usize, &&str)| {
         let is_named = is_among(&IDENTIFIED, index.checked_sub(1)) || words[..index].ends_with(&SPREAD);
-        if is_whole(word) && (is_named || is_count(index) || is_part_of_count(index)) {
+        // A refusal counts the nodes of each reason so, as in `2× node is cordoned`.
+        let is_tally = word.ends_with('×');
+        if is_whole(word) && (is_named || is_tally || is_count(index) || is_part_of_count(index)) {
             (*word).to_owned()
         } else {
             hide_numbers(word)
@@ -77,6 +79,7 @@ mod tests {
                 "node has 1 of at most 1 copies; it would fit with a spread above 1",
             ),
             ("2 of 3 nodes use 5 of 8 cores, 7 of", "2 of 3 nodes use # of # cores, # of"),
+            ("2× not enough cpu: 3 free; 1.5× more", "2× not enough cpu: # free; #× more"),
             ("exit code 3 on port 8080", "exit code 3 on port 8080"),
             ("cpu=0.5,memory=-3 at 14:00; 62 %", "cpu=#,memory=# at #:#; # %"),
             ("it needs 7.2 replicas, or 9, nodes say", "it needs # replicas, or #, nodes say"),

@@ -24,7 +24,7 @@ pub(crate) const STORIES: &[Story] = &[
     story!(private_sites_contribute_to_rounds_and_tell_no_series, members: 4).needs(&TRAINING),
     story!(rules_close_a_site_and_only_its_own_agents_open_its_own_setting, members: 3),
     story!(hub_tells_the_counts_of_a_private_site_and_how_to_ask_for_the_rest, members: 3),
-    story!(failed_job_keeps_its_amounts_at_a_private_site, members: 2),
+    story!(failing_job_keeps_its_amounts_at_a_private_site, members: 2),
 ];
 
 const NODES: [&str; 2] = ["edge-1/node-1", "edge-1/node-2"];
@@ -300,7 +300,7 @@ fn hub_tells_the_counts_of_a_private_site_and_how_to_ask_for_the_rest() {
     }
 }
 
-fn failed_job_keeps_its_amounts_at_a_private_site() {
+fn failing_job_keeps_its_amounts_at_a_private_site() {
     let private = ["--privacy", "private"].map(Into::into).into();
     let stage = Stage::with_hub(1, 1, RuntimeKind::Process, private, Vec::new(), |_| {});
     let mut job = shop("job", &json!({}));
@@ -308,7 +308,7 @@ fn failed_job_keeps_its_amounts_at_a_private_site() {
     job["spec"]["codecoapp-msspec"][0]["podspec"] =
         json!({"restartPolicy": "Never", "containers": [container]});
     stage.run_with(&["apply", "-f", "-"], &job.to_string()).ok();
-    for kind in ["runs", "replicas"] {
+    for kind in ["replicas", "events"] {
         until("the job's message without its amount", || {
             let shown = json!(stage.list(&["get", kind])).to_string();
             assert!(!shown.contains("731Mi"), "{shown}");
@@ -316,6 +316,6 @@ fn failed_job_keeps_its_amounts_at_a_private_site() {
         });
     }
     let address = format!("https://{}", stage.fleet.agents()[0].api());
-    let at_site = json!(stage.list(&["get", "runs", "--agent", &address])).to_string();
+    let at_site = json!(stage.list(&["get", "events", "--agent", &address])).to_string();
     assert!(at_site.contains("731Mi"), "{at_site}");
 }
