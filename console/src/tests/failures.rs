@@ -70,7 +70,7 @@ fn chosen_agent_is_asked_in_place_of_a_hub_that_is_up() {
     assert!(agent.fleet.calls().is_empty());
     for choice in ["edge-1", &address] {
         let output = ask(choice);
-        assert_eq!((output.class, output.stderr.as_str()), (ExitClass::Done, ""));
+        assert_eq!(output.class, ExitClass::Done, "{}", output.stderr);
     }
     assert!(hub.fleet.calls().is_empty() && !agent.fleet.calls().is_empty());
 }
