@@ -379,6 +379,7 @@ impl LocalFleet {
                 match self.options.runtime {
                     RuntimeKind::Simulated => "simulated".into(),
                     RuntimeKind::Process => "process".into(),
+                    RuntimeKind::Containers => "containers".into(),
                     RuntimeKind::Kubernetes => "kubernetes".into(),
                 },
             ),
@@ -597,7 +598,7 @@ impl LocalFleet {
     /// Stops the guards of agents that died, and with them the `autonomous` replicas that they still run.
     /// Adds the guards that fail to stop to `killed`.
     fn stop_guards(&self, killed: &mut Vec<String>) {
-        if self.options.runtime != RuntimeKind::Process {
+        if !matches!(self.options.runtime, RuntimeKind::Process | RuntimeKind::Containers) {
             return;
         }
         // Use a separate thread: the caller may be inside an async runtime, and runtimes cannot be nested.

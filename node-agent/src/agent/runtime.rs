@@ -17,6 +17,7 @@ use super::workloads::Workloads;
 use super::{AgentConfig, AgentError, Helpers, RuntimeKind};
 use crate::guard::note_address;
 use crate::replica::RuntimeEvent;
+use crate::runtime::containers::Containers;
 use crate::runtime::{
     GuardOrigin, GuardSettings, KubernetesRuntime, ProcessOptions, ProcessRuntime, Runtime, SimulatedOptions,
     SimulatedRuntime,
@@ -26,6 +27,7 @@ use crate::runtime::{
 pub(super) enum RuntimeHandle {
     Simulated(Arc<SimulatedRuntime>),
     Kubernetes(Arc<KubernetesRuntime>),
+    /// The runtimes `process` and `containers`.
     Process(Arc<ProcessRuntime>),
 }
 
@@ -64,7 +66,7 @@ impl RuntimeHandle {
                 .await?;
                 Ok((Self::Kubernetes(Arc::new(runtime)), events))
             }
-            RuntimeKind::Process => {
+            RuntimeKind::Process | RuntimeKind::Containers => {
                 std::fs::create_dir_all(&folder).map_err(|e| AgentError::State {
                     path: folder.display().to_string(),
                     detail: e.to_string(),
@@ -74,7 +76,10 @@ impl RuntimeHandle {
                     detail: e.to_string(),
                 })?;
                 let options = ProcessOptions::new(folder, config.name.clone(), helpers.guard, helpers.shim);
-                let (runtime, events) = ProcessRuntime::connect(options).await?;
+                let (mut runtime, events) = ProcessRuntime::connect(options).await?;
+                if config.runtime == RuntimeKind::Containers {
+                    runtime.run_images(Containers::open(config)?);
+                }
                 Ok((Self::Process(Arc::new(runtime)), events))
             }
         }
@@ -137,7 +142,10 @@ impl RuntimeHandle {
         match self {
             Self::Simulated(_) => watch::channel(Labels::new()).1,
             Self::Kubernetes(runtime) => runtime.watch_labels(),
-            Self::Process(_) => watch::channel([(HOST_NETWORK_LABEL.to_owned(), "true".to_owned())].into()).1,
+            Self::Process(runtime) => {
+                let shares_network = runtime.containers().is_none();
+                watch::channel([(HOST_NETWORK_LABEL.to_owned(), shares_network.to_string())].into()).1
+            }
         }
     }
 

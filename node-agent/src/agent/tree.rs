@@ -87,7 +87,7 @@ pub(super) async fn build(
 
     let mut connectors = vec![energy_child(config, &energy, &workloads, &swm.ledger)];
     connectors.extend(energy.carbon.child(member, &swm.elector, config.energy.period));
-    if config.runtime == RuntimeKind::Process {
+    if matches!(config.runtime, RuntimeKind::Process | RuntimeKind::Containers) {
         connectors.push(claims::child(&config.state, member, &swm.watcher, &swm.elector));
     }
     if let Some((runtime, (lost_nodes, in_touch))) = cluster_watch {

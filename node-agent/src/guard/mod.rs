@@ -64,6 +64,7 @@ pub(crate) mod ports;
 mod probes;
 mod processes;
 pub(crate) mod procfs;
+pub(crate) mod sandbox;
 mod scratch;
 mod server;
 mod setup;

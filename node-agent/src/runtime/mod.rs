@@ -4,6 +4,7 @@
 //! at most one run, a copy under one fencing token, at a time. A `fence` replica runs only while the node's
 //! lease is valid. A replica is reported as stopped only when none of its processes is left.
 
+pub(crate) mod containers;
 pub mod kubernetes;
 pub mod process;
 mod shares;

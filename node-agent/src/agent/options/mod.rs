@@ -31,6 +31,8 @@ pub enum RuntimeKind {
     Simulated,
     /// Run each container's command as a process on this machine.
     Process,
+    /// Run each container's image on this machine, with containerd and runc.
+    Containers,
     /// Run replicas as Kubernetes pods, on the node that has this agent's name.
     Kubernetes,
 }

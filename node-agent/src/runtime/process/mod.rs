@@ -40,6 +40,7 @@ use crate::replica::{
     LogsError, REPLICA_COUNT_MAX, ResizeError, RunningReplica, RuntimeEvent, StartError, StopError,
     Unavailable,
 };
+use crate::runtime::containers::Containers;
 use crate::runtime::{EVENT_QUEUE_LEN, LOG_TAIL_BYTES_MAX, Runtime};
 pub use launch::ConnectError;
 pub(crate) use launch::is_guard_present;
@@ -121,6 +122,8 @@ pub struct ProcessRuntime {
     /// `None` for the guard of pods, whose groups belong to the kubelet.
     usage: Option<Usage>,
     calls: Arc<call_log::CallLog>,
+    /// `Some` for the runtime `containers`.
+    containers: Option<Containers>,
 }
 
 impl ProcessRuntime {
@@ -151,9 +154,29 @@ impl ProcessRuntime {
             None => None,
         };
         Ok((
-            Self { state_folder, shim_command, commands, link, guard_pid, graces, usage, calls },
+            Self {
+                state_folder,
+                shim_command,
+                commands,
+                link,
+                guard_pid,
+                graces,
+                usage,
+                calls,
+                containers: None,
+            },
             event_queue,
         ))
+    }
+
+    /// Makes this the runtime `containers`.
+    pub(crate) fn run_images(&mut self, containers: Containers) {
+        self.containers = Some(containers);
+    }
+
+    /// Returns the node's images and networks, if this is the runtime `containers`.
+    pub(crate) fn containers(&self) -> Option<&Containers> {
+        self.containers.as_ref()
     }
 
     /// Returns the kernel's notes of calls at the entrances of channels.
@@ -289,6 +312,9 @@ impl Runtime for ProcessRuntime {
                     .await
                     .map_err(|error| Unavailable::new(format!("its devices cannot be noted: {error}")))?;
             }
+            if let Some(containers) = &self.containers {
+                containers.prepare(&workload).await.map_err(Unavailable::new)?;
+            }
             usage.add(&workload).await;
         }
         match self.ask(RequestBody::Start(Box::new(workload)), ANSWER_TIME_MAX).await?.answer {
@@ -321,6 +347,9 @@ impl Runtime for ProcessRuntime {
         match response.answer {
             Answer::Stopped(Ok(())) => {
                 self.graces().remove(replica);
+                if let Some(containers) = &self.containers {
+                    containers.release(replica, token).await;
+                }
                 if let Some(usage) = &self.usage {
                     usage.remove(replica, token).await;
                     let stopped = replica.clone();
