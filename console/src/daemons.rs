@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use clap::Args;
 use codeco_fabric::process::{DaemonOptions, run_daemon};
 use codeco_hub::process::HubOptions;
-use codeco_node_agent::agent::{AgentOptions, Helpers};
+use codeco_node_agent::agent::{AgentOptions, Helpers, STATE_DEFAULT};
 use codeco_node_agent::guard::{self, GuardOptions};
 use codeco_node_agent::scheduler::{self, SCHEDULER_NAMES, SchedulerOptions};
 use codeco_protocol::api::{ErrorCode, ShadowReport, codes};
@@ -31,6 +31,10 @@ pub(crate) struct HubCommand {
 pub(crate) struct AgentCommand {
     #[command(flatten)]
     options: AgentOptions,
+    /// Stop this node's replicas, each with its grace period, and then its agent, and exit. The replicas start again
+    /// with the agent. The unit codeco-work does this at a shutdown.
+    #[arg(long, conflicts_with = "print_config")]
+    stop_work: bool,
     #[command(flatten)]
     daemon: DaemonOptions,
 }
@@ -82,6 +86,9 @@ impl HubCommand {
 
 impl AgentCommand {
     pub(crate) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
+        if self.stop_work {
+            return self.stop_work(session);
+        }
         let hint = "correct the option named and start again; `codeco agent --help` lists them";
         let layered =
             self.options.layered().map_err(|e| failed(codes::INVALID_CONFIG, e.to_string(), hint))?;
@@ -101,6 +108,25 @@ impl AgentCommand {
                 "no new replica was started; correct the cause and start the agent again",
             )
         })
+    }
+
+    fn stop_work(&self, session: &mut Session<'_>) -> Result<(), Failure> {
+        // A mistake in the file, made since the agent's start, must not cost the replicas their grace periods.
+        let state = match self.options.layered() {
+            Ok(layered) => layered.state,
+            Err(error) => {
+                session.warn(&[format!("the file is ignored: {error}")])?;
+                self.options.state.clone()
+            }
+        };
+        let state = state.unwrap_or_else(|| STATE_DEFAULT.into());
+        let stopped = run_daemon(&self.daemon, |stop| async move {
+            tokio::select! {
+                stopped = codeco_node_agent::agent::stop_work(&state) => stopped.map_err(|e| e.to_string()),
+                () = stop => Err("interrupted".to_owned()),
+            }
+        });
+        stopped.map_err(|e| failed(codes::AGENT_FAILED, e, "some replicas may still run; repeat the command"))
     }
 }
 

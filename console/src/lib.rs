@@ -22,6 +22,7 @@ mod object;
 mod render;
 mod server;
 mod session;
+mod setup;
 mod shell_word;
 #[cfg(test)]
 mod tests;
@@ -71,6 +72,9 @@ enum Command {
     Agent(Box<daemons::AgentCommand>),
     /// Schedule pods in a Kubernetes cluster, or report what would change, alongside the existing scheduler.
     Scheduler(Box<daemons::SchedulerCommand>),
+    /// Set up a Linux machine as a hub or a node, with its systemd unit.
+    #[command(subcommand)]
+    Setup(setup::SetupCommand),
     /// Install a hub or agents on a Kubernetes cluster, without Helm.
     #[command(subcommand)]
     Install(install::InstallCommand),
@@ -188,6 +192,7 @@ fn dispatch(command: Command, session: &mut Session<'_>) -> Result<(), Failure> 
         Command::Hub(command) => command.run(session),
         Command::Agent(command) => command.run(session),
         Command::Scheduler(command) => command.run(session),
+        Command::Setup(command) => command.run(session),
         Command::Install(command) => command.run(session),
         Command::Join(command) => command.run(session),
         Command::Console(command) => command.run(session),

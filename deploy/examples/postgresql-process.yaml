@@ -1,4 +1,4 @@
-# Debian's PostgreSQL on the runtime `process`. docs/machines.md says how to prepare the nodes: each needs the package
+# Debian's PostgreSQL on the runtime `process`. docs/processes.md says how to prepare the nodes: each needs the package
 # postgresql, the folder claims/default/postgresql and the file secrets/default/postgresql/password in its state.
 apiVersion: codeco.he-codeco.eu/v1alpha1
 kind: CodecoApp

@@ -1,4 +1,4 @@
-# Debian's Redis on the runtime `process`. docs/machines.md says how to prepare the nodes: each needs the package
+# Debian's Redis on the runtime `process`. docs/processes.md says how to prepare the nodes: each needs the package
 # redis-server, the folder claims/default/redis and the file secrets/default/redis/password in its state.
 apiVersion: codeco.he-codeco.eu/v1alpha1
 kind: CodecoApp

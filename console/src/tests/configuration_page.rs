@@ -9,7 +9,7 @@ const MARK: &str = "<!-- Generated from the options by a test; edit their doc co
 /// The commands whose options this page has.
 pub(super) const DAEMONS: [&str; 3] = ["hub", "agent", "scheduler"];
 /// Options that the configuration file cannot set.
-const NOT_IN_FILE: [&str; 5] = ["config", "print_config", "print_access", "log", "log_format"];
+const NOT_IN_FILE: [&str; 6] = ["config", "print_config", "print_access", "stop_work", "log", "log_format"];
 
 /// Returns the help of an argument with its values and defaults, for a cell of a table.
 pub(super) fn meaning(argument: &Arg) -> Option<String> {

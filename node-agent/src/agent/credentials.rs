@@ -76,6 +76,22 @@ pub enum EnrolError {
     NotANode(String),
 }
 
+/// Returns the cluster of the node with this state folder, or `None` if it has not joined yet.
+///
+/// # Errors
+/// [`EnrolError`] if its certificate is unusable.
+pub fn joined_cluster(
+    state: &std::path::Path,
+) -> Result<Option<codeco_protocol::ids::ClusterName>, EnrolError> {
+    let certificate_path = state.join(CERTIFICATE_FILE);
+    if !certificate_path.exists() {
+        return Ok(None);
+    }
+    let credentials = Credentials::load(&state.join(KEY_FILE), &certificate_path)?;
+    let cluster = credentials.identity().cluster().cloned();
+    cluster.map(Some).ok_or_else(|| EnrolError::NotANode(certificate_path.display().to_string()))
+}
+
 /// Loads the certificate, or joins to get one.
 pub(super) async fn enrol(config: &AgentConfig, clock: &TrustClock) -> Result<Credentials, EnrolError> {
     let (key_path, certificate_path) = (config.state.join(KEY_FILE), config.state.join(CERTIFICATE_FILE));

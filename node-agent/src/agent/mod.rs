@@ -13,6 +13,7 @@ mod host_size;
 mod inspector;
 mod measured;
 mod metrics;
+mod needs;
 mod node;
 mod ocm;
 mod options;
@@ -20,6 +21,7 @@ mod rapl;
 mod renewal;
 mod runtime;
 mod standing_token;
+mod stop_work;
 mod topology;
 mod tree;
 mod workloads;
@@ -36,12 +38,14 @@ use codeco_transport::identity::{ClockFile, RenewHandler, TrustClock};
 use futures::future::BoxFuture;
 
 use crate::runtime::{ConnectError, KubernetesError};
-pub use credentials::EnrolError;
+pub use credentials::{EnrolError, joined_cluster};
 use external_guard::ExternalGuard;
-pub use options::{AgentConfig, AgentOptions, ClosedSenders, RuntimeKind};
+pub use needs::missing_for_containers;
+pub use options::{AgentConfig, AgentOptions, ClosedSenders, RuntimeKind, STATE_DEFAULT};
 pub use renewal::RenewalError;
 use renewal::Renewals;
 use runtime::RuntimeHandle;
+pub use stop_work::stop_work;
 pub use tree::TOKENS_FILE;
 
 /// An error that prevents the agent from running.
@@ -179,9 +183,18 @@ async fn run_until(
             None => std::future::pending().await,
         }
     };
+    let stop_requests = runtime.stop_requests(&config);
+    let mut stop_request = None;
+    let work_stopped = async {
+        let Some(requests) = &stop_requests else { return std::future::pending().await };
+        stop_request = Some(requests.next().await);
+        tracing::info!("this node stops its work");
+        tree.workloads.halt().await;
+    };
     let mut outcome = Ok(());
     tokio::select! {
         () = shutdown => {}
+        () = work_stopped => {}
         reason = guard_change => outcome = Err(reason),
         () = tree.leave_requested.notified() => tracing::info!("an operator is stopping this node permanently"),
     }
@@ -197,7 +210,7 @@ async fn run_until(
     tree.watcher.hand_over_lead(&tree.elector).await;
     root.stop().await;
     let last_steps = async {
-        if config.stop_workloads_on_exit {
+        if config.stop_workloads_on_exit || stop_request.is_some() {
             runtime.stop_processes().await;
         }
         member.leave().await;

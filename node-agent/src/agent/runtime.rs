@@ -13,6 +13,7 @@ use futures::FutureExt as _;
 use tokio::sync::{mpsc, watch};
 
 use super::channels::Ground;
+use super::stop_work::StopRequests;
 use super::workloads::Workloads;
 use super::{AgentConfig, AgentError, Helpers, RuntimeKind};
 use crate::guard::note_address;
@@ -184,6 +185,14 @@ impl RuntimeHandle {
                 }
             }
         }
+    }
+
+    /// Listens for `codeco agent --stop-work`, unless a kubelet stops the work.
+    pub(super) fn stop_requests(&self, config: &AgentConfig) -> Option<StopRequests> {
+        let Self::Process(_) = self else { return None };
+        StopRequests::listen(&config.guard_folder())
+            .inspect_err(|error| tracing::warn!(%error, "a shutdown will not wait for fence replicas"))
+            .ok()
     }
 
     /// Stops the replicas that are processes, and their guard. For use after the tree has stopped.

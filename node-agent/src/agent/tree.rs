@@ -46,6 +46,7 @@ pub(super) struct AgentTree {
     pub(super) leave_requested: Arc<Notify>,
     pub(super) watcher: Arc<AgentWatcher>,
     pub(super) elector: ElectorRef,
+    pub(super) workloads: Arc<Workloads>,
 }
 
 /// Binds the agent's TCP ports and builds its tree. Call it once: it fills the member's references to actors.
@@ -159,6 +160,7 @@ pub(super) async fn build(
     Ok(AgentTree {
         root: SupervisorSpec::new("agent", Strategy::OneForOne, children),
         health,
+        workloads,
         leave_requested,
         watcher: swm.watcher,
         elector: swm.elector,

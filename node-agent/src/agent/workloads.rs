@@ -5,6 +5,7 @@
 mod contents;
 mod events;
 mod eviction;
+mod halt;
 mod hosts;
 mod lease_stops;
 mod listing;
@@ -257,7 +258,7 @@ impl Workloads {
         // The gate is the copy's start lock. There is none if the copy is no longer wanted.
         let gate = self.wanted.gate_of(&replica, token)?;
         let _start_lock = gate.lock().await;
-        // The semaphore is never closed.
+        // The semaphore is closed when the node stops its work.
         let _permit = self.start_permits.acquire().await.ok()?;
         // Check again, because a stop order may have arrived while waiting.
         self.wanted.gate_of(&replica, token)?;

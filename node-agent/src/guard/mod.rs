@@ -83,6 +83,7 @@ use std::process::ExitCode;
 pub(crate) use codec::{FRAME_LEN_MAX, decode, encode};
 pub use namespace::probe as probe_namespaces;
 pub use options::{GuardOptions, OptionsError};
+pub use setup::likely_addresses;
 pub(crate) use setup::{
     HOSTS_FOLDER, grant_devices, name_contents, note_address, proposed_user, revoke_devices,
 };

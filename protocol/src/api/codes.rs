@@ -207,6 +207,9 @@ codes! {
     SCENARIO_INVALID = "scenario-invalid", exit 2: "A scenario cannot be read";
         aftermath: "nothing was simulated";
         remedy: "correct the field named; `codeco simulate --list` lists the built-in scenarios".
+    SETUP_FAILED = "setup-failed", exit 1: "`codeco setup` could not make this machine a hub or a node";
+        aftermath: "a failed check has changed nothing; after a later step the configuration file stays";
+        remedy: "correct the cause that the message names, and repeat the command".
     SIGN_IN_FAILED = "sign-in-failed", exit 4: "The identity provider or the hub did not sign the person in";
         aftermath: "no context was changed";
         remedy: "run `codeco login` again; an admin checks `signIn` in the fleet's rules".

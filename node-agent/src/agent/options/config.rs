@@ -239,7 +239,7 @@ impl AgentOptions {
         let duration = Micros::from_millis(lease_ms);
         // The lease's safety margin is a fifth of its duration.
         let margin = Micros(duration.0 / 5);
-        let state = self.state.clone().unwrap_or_else(|| "/var/lib/codeco/agent".into());
+        let state = self.state.clone().unwrap_or_else(|| super::STATE_DEFAULT.into());
         Ok(AgentConfig {
             source_folders: self.source_folders(&state)?,
             state,

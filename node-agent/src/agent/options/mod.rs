@@ -20,6 +20,8 @@ use serde::{Deserialize, Serialize};
 
 pub use config::AgentConfig;
 
+/// The state folder without `--state`.
+pub const STATE_DEFAULT: &str = "/var/lib/codeco/agent";
 /// Total time for which the agent retries joining.
 pub(super) const JOIN_DEADLINE: Duration = Duration::from_secs(30);
 

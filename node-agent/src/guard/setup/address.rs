@@ -43,10 +43,19 @@ pub(super) fn if_asked_for(pod: &Value, node_folder: &Path) -> Option<IpAddr> {
         let field = variable["valueFrom"]["fieldRef"]["fieldPath"].as_str();
         field.is_some_and(|field| ADDRESS_FIELDS.contains(&field))
     })?;
+    noted(node_folder).or_else(|| likely_addresses().first().copied())
+}
+
+/// Returns the machine's address on the interface of its default route, or without such a route all of them. An IPv6
+/// address counts only where there is none of IPv4.
+#[must_use]
+pub fn likely_addresses() -> Vec<IpAddr> {
     let table = |name: &str| fs::read_to_string(Path::new("/proc/net").join(name)).unwrap_or_default();
-    noted(node_folder)
-        .or_else(|| choose_v4(&table("route"), &table("fib_trie")).map(IpAddr::V4))
-        .or_else(|| choose_v6(&table("if_inet6")).map(IpAddr::V6))
+    let found = candidates_v4(&table("route"), &table("fib_trie"));
+    if found.is_empty() {
+        return choose_v6(&table("if_inet6")).map(IpAddr::V6).into_iter().collect();
+    }
+    found.into_iter().map(IpAddr::V4).collect()
 }
 
 /// A line of /proc/net/route (`fib_route_seq_show` in Linux's net/ipv4/fib_trie.c).
@@ -67,8 +76,8 @@ impl<'a> Route<'a> {
     }
 }
 
-/// Returns the own address in a network of the default route's interface, or else the first.
-fn choose_v4(routes: &str, trie: &str) -> Option<Ipv4Addr> {
+/// Returns the own address in a network of the default route's interface, or else all.
+fn candidates_v4(routes: &str, trie: &str) -> Vec<Ipv4Addr> {
     // In the trie, a line with an address is followed by those that tell its kinds.
     let mut own: Vec<Ipv4Addr> = Vec::new();
     let mut leaf: Option<Ipv4Addr> = None;
@@ -76,7 +85,9 @@ fn choose_v4(routes: &str, trie: &str) -> Option<Ipv4Addr> {
         if let Some(address) = line.strip_prefix("|-- ") {
             leaf = address.parse().ok();
         } else if line == "/32 host LOCAL" {
-            own.extend(leaf.filter(|address| !address.is_loopback()));
+            // Several tables may list one address.
+            let new = leaf.filter(|address| !address.is_loopback() && !own.contains(address));
+            own.extend(new);
         }
     }
     let routes: Vec<Route<'_>> = routes.lines().filter_map(Route::read).collect();
@@ -86,7 +97,8 @@ fn choose_v4(routes: &str, trie: &str) -> Option<Ipv4Addr> {
             routes.iter().filter(|route| Some(route.interface) == uplink && !route.mask.is_unspecified());
         networks.any(|route| (*address & route.mask) == route.destination)
     };
-    own.iter().copied().find(is_on_uplink).or(own.first().copied())
+    let on_uplink = own.iter().copied().find(is_on_uplink);
+    on_uplink.map_or(own, |address| vec![address])
 }
 
 /// Returns the first address of global scope (`if6_seq_show` in Linux's net/ipv6/addrconf.c).
@@ -101,6 +113,10 @@ fn choose_v6(addresses: &str) -> Option<Ipv6Addr> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn choose_v4(routes: &str, trie: &str) -> Option<Ipv4Addr> {
+        candidates_v4(routes, trie).first().copied()
+    }
 
     fn route(interface: &str, destination: [u8; 4], mask: [u8; 4]) -> String {
         let [destination, mask] = [destination, mask].map(u32::from_ne_bytes);

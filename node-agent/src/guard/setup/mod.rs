@@ -41,6 +41,7 @@ use super::groups::ContainerGroup;
 use super::groups::limits::Limit;
 use super::init::Launch;
 use super::{checkpoint_files, shim};
+pub use address::likely_addresses;
 pub(crate) use address::note_address;
 pub(crate) use devices::{grant_devices, revoke_devices};
 pub(crate) use hosts::HOSTS_FOLDER;
