@@ -7,8 +7,8 @@ use codeco_protocol::api::{
     ActorView, AppView, BandwidthView, CaView, CertView, ClassDocument, ClusterView, CodecoApp, DecisionView,
     DoctorView, ErrorBody, EventView, ExecStep, ExecView, LinkView, List, LogMark, ModelExport,
     ModelVersionView, ModelView, NodeUsageView, NodeView, PlanView, RecommendationView, ReplicaUsageView,
-    ReplicaView, RevisionView, RevokedView, RunView, ScalerView, ServiceUsageView, ShadowView, SilentSite,
-    SourceView, TrafficView, ValuesView,
+    ReplicaView, RevisionView, RevokedView, RunView, ScalerView, ServiceEndpointView, ServiceUsageView,
+    ShadowView, SilentSite, SourceView, TrafficView, ValuesView,
 };
 use codeco_protocol::ids::{AppName, ClusterName, DecisionId, Namespace, NodeName, Role, ServiceName};
 use codeco_protocol::objects::GivenObject;
@@ -333,6 +333,8 @@ pub trait Fleet: crate::feed::Feed {
     async fn links(&self, filter: Filter) -> Result<List<LinkView>, ApiError>;
     /// Lists the channels that agents carry, at each sender's node.
     async fn channels(&self, filter: Filter) -> Result<List<TrafficView>, ApiError>;
+    /// Lists the addresses of copies and of exposed ports.
+    async fn endpoints(&self, filter: Filter) -> Result<List<ServiceEndpointView>, ApiError>;
     /// Measures the bandwidth between two nodes.
     async fn measure(&self, from: String, to: String) -> Result<BandwidthView, ApiError>;
     /// Returns the network as ALTO shows it.

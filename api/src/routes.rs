@@ -14,7 +14,8 @@ use codeco_protocol::api::{
     ActorView, AppView, BandwidthView, CaView, CertView, ClassDocument, ClusterView, DecisionView,
     DoctorView, EventView, ExecStep, ExecView, LinkView, List, ModelExport, ModelVersionView, ModelView,
     NodeUsageView, NodeView, PlanView, RecommendationView, ReplicaUsageView, ReplicaView, RevisionView,
-    RevokedView, RunView, ScalerView, ServiceUsageView, ShadowView, SourceView, TrafficView, ValuesView,
+    RevokedView, RunView, ScalerView, ServiceEndpointView, ServiceUsageView, ShadowView, SourceView,
+    TrafficView, ValuesView,
 };
 use codeco_protocol::ids::{AppName, ClusterName, DecisionId, Namespace, NodeName, ServiceName};
 
@@ -42,7 +43,7 @@ use crate::{
     FaultRequest, ForgetRequest, ForgetResponse, LogBytes, LostView, MaintenanceRequest, MaintenanceView,
     MeasureRequest, ModelVersionQuery, ModelsQuery, NewApiToken, OpenApi, PanicRequest, RebalanceQuery,
     RebalanceView, RestartRequest, RevokeRequest, RulesRequest, RulesView, RunRequest, Selection, SignInView,
-    TailQuery, TokenRequest, TokenView, VersionView,
+    TailQuery, TargetGroup, TokenRequest, TokenView, VersionView,
 };
 
 table! {
@@ -120,6 +121,14 @@ table! {
         /// Lists replicas.
         LIST_REPLICAS = GET "/replicas", Token(Viewer), Reads, NamespaceInQuery, ["get replicas"],
             app_routes::replicas(query: Selection) -> List<ReplicaView>;
+
+        /// Lists the addresses and ports of replicas, and those at which services are exposed.
+        LIST_ENDPOINTS = GET "/endpoints", Token(Viewer), Reads, NamespaceInQuery, ["get endpoints"],
+            endpoint_routes::list(query: Filter) -> List<ServiceEndpointView>;
+
+        /// Lists those of TCP as targets for Prometheus' `http_sd_configs`.
+        LIST_TARGETS = GET "/endpoints/prometheus", Token(Viewer), Reads, NamespaceInQuery, [],
+            endpoint_routes::targets(query: Filter) -> Vec<TargetGroup>;
 
         /// Returns the graph of sources, services, channels and places, of a `namespace`, an `app` or a `cluster`.
         SHOW_GRAPH = GET "/graph", Token(Viewer), Reads, NamespaceInQuery, ["graph"],

@@ -19,6 +19,7 @@ pub(crate) enum Kind {
     Actor,
     Link,
     Channel,
+    Endpoint,
     Cert,
     Model,
     SourceClass,
@@ -41,6 +42,7 @@ const WORDS: &[(Kind, &[&str])] = &[
     (Kind::Actor, &["actor", "actors", "ac"]),
     (Kind::Link, &["link", "links", "ln"]),
     (Kind::Channel, &["channel", "channels", "ch"]),
+    (Kind::Endpoint, &["endpoint", "endpoints", "ep"]),
     (Kind::Cert, &["cert", "certs", "certificate", "certificates"]),
     (Kind::SourceClass, &["sourceclass", "sourceclasses"]),
     (Kind::Model, &["model", "models", "mo"]),
@@ -54,7 +56,7 @@ impl Kind {
         entry.map(|(kind, _)| *kind).ok_or_else(|| {
             let plurals: Vec<&str> = WORDS.iter().filter_map(|(_, words)| words.get(1).copied()).collect();
             Failure::usage(format!("there is no kind of object {word:?}"))
-                .next(format!("kinds: {}; short: no, rs, cl, ev, de, ac, ln, ch, mo", plurals.join(", ")))
+                .next(format!("kinds: {}; short: no, rs, cl, ev, de, ac, ln, ch, ep, mo", plurals.join(", ")))
         })
     }
 
@@ -68,6 +70,7 @@ impl Kind {
                 | Self::Scaler
                 | Self::Decision
                 | Self::Channel
+                | Self::Endpoint
                 | Self::Usage
         )
     }

@@ -100,6 +100,8 @@ pub mod numbers {
         MODEL_CARD = 221;
         /// Fact: [`crate::privacy::PrivacyFact`].
         PRIVACY = 240;
+        /// Fact of a lead: [`crate::node_ports::NodePortsFact`].
+        NODE_PORTS = 270;
 
         // 1000 to 1999: specifications and journal records.
 

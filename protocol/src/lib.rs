@@ -26,6 +26,7 @@ pub mod ids;
 pub mod job;
 pub mod journal;
 pub mod messages;
+pub mod node_ports;
 pub mod objects;
 pub mod ocm;
 pub mod overrides;

@@ -13,6 +13,7 @@ use codeco_protocol::units::WallTime;
 use std::fmt::Write as _;
 
 use super::explain::awaited_weeks;
+use super::exposed::exposed_ports;
 use super::forbidden::forbidden_channels;
 use super::{NamespaceArg, exactly_one, now};
 use crate::client::Client;
@@ -71,6 +72,7 @@ impl DescribeArgs {
             | Kind::Decision
             | Kind::Link
             | Kind::Channel
+            | Kind::Endpoint
             | Kind::Cert
             | Kind::SourceClass
             | Kind::Model
@@ -187,6 +189,7 @@ impl Describer {
             );
         }
         text.push_str(&forbidden_channels(&self.client, &filter, &app));
+        text.push_str(&exposed_ports(&self.client, &filter));
         // An intent is a field of the manifest, shown with its value and its effect.
         if !app.intents.is_empty() {
             text.push_str("\nIntents:\n");

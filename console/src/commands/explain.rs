@@ -16,6 +16,7 @@ use codeco_protocol::api::{
 use codeco_protocol::ids::ServiceName;
 
 use self::questions::Question;
+use super::exposed::exposed_ports;
 use super::forbidden::forbidden_channels;
 use super::{NamespaceArg, now};
 use crate::client::Client;
@@ -158,6 +159,7 @@ fn write_state(
     text += &scaling(client, of_app, &apps, only);
     text += &inherited_regions(&apps);
     text.extend(apps.iter().map(|app| forbidden_channels(client, of_app, app)));
+    text += &exposed_ports(client, of_app);
     text += &present_weeks(client, of_app, decisions);
     text += &awaited_weeks(client, of_app, replicas);
     text += &questions::present_refusals(client, replicas, session)?;

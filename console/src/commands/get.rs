@@ -10,7 +10,7 @@ use codeco_hub::fleet::Filter;
 use codeco_protocol::api::{
     ActorView, AppView, CertView, ClassDocument, ClusterView, DecisionView, EventView, LinkView, List,
     ModelView, NAMESPACE_DEFAULT, NodeUsageView, NodeView, ReplicaUsageView, ReplicaView, RunView,
-    ScalerView, Selector, ServiceUsageView, SourceView, TrafficView,
+    ScalerView, Selector, ServiceEndpointView, ServiceUsageView, SourceView, TrafficView,
 };
 
 use super::changes::ChangeList;
@@ -69,8 +69,8 @@ enum UsageBy {
 #[derive(Debug, Args)]
 pub(crate) struct GetArgs {
     /// Kind of object, optionally followed by a name: apps, replicas, usage, runs, scalers, nodes, sources, clusters,
-    /// changes, events, decisions, actors, links, channels, sourceclasses, certs or models. Runs, scalers and
-    /// usage take app/NAME, and sources take CLASS or CLASS/ID.
+    /// changes, events, decisions, actors, links, channels, endpoints, sourceclasses, certs or models. Runs,
+    /// scalers and usage take app/NAME, and sources take CLASS or CLASS/ID.
     #[arg(num_args = 1..=2, required = true, value_name = "KIND [NAME]")]
     object: Vec<String>,
     /// Namespace of the applications [default: default]. The events of nodes and clusters are in `default`.
@@ -199,6 +199,7 @@ impl GetArgs {
             Kind::Actor => self.print::<ActorView>(session, kind, name.as_deref(), &filter),
             Kind::Link => self.print::<LinkView>(session, kind, name.as_deref(), &filter),
             Kind::Channel => self.print::<TrafficView>(session, kind, name.as_deref(), &filter),
+            Kind::Endpoint => self.print::<ServiceEndpointView>(session, kind, name.as_deref(), &filter),
             Kind::SourceClass => self.print_classes(session, name.as_deref()),
             Kind::Cert => self.print::<CertView>(session, kind, name.as_deref(), &filter),
             Kind::Model => self.print::<ModelView>(session, kind, name.as_deref(), &filter),

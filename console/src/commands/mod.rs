@@ -18,6 +18,7 @@ pub(crate) mod drain;
 mod electorate;
 mod exec;
 mod explain;
+mod exposed;
 pub(crate) mod fates;
 mod fault;
 mod forbidden;

@@ -122,6 +122,11 @@ impl DevCommand {
         let clusters = options.clusters;
         let state = options.state.clone();
         let mut fleet = LocalFleet::prepare(options).map_err(|e| failed(&e))?;
+        // The agents share this machine, so each opens exposed ports at an address of its own.
+        for (agent, number) in (0..fleet.agents().len()).zip(1..) {
+            let address = std::net::Ipv4Addr::from_bits(0x7f00_0000 + number);
+            fleet.add_agent_args(agent, ["--node-port-addresses".to_owned(), address.to_string()]);
+        }
         if self.time_lapse {
             // The fleet's lock is held now, so no member of the earlier run is started again.
             time_lapse::forget_earlier_run(&state).map_err(|e| failed(&file(&state, "empty")(e)))?;

@@ -10,6 +10,7 @@ pub(crate) mod clusters;
 pub(crate) mod columns;
 mod decisions;
 pub(crate) mod differences;
+mod endpoints;
 mod events;
 pub(crate) mod explain;
 mod fields;

@@ -36,6 +36,8 @@ const RELEASED: &[(&str, &str, ApiRole, Confined, Trail)] = &[
     ("POST", "apps/NS/web/run", Operator, InOwnNamespace, Recorded),
     ("GET", "graph?namespace=NS", Viewer, InOwnNamespace, Unrecorded),
     ("GET", "runs?namespace=NS", Viewer, InOwnNamespace, Unrecorded),
+    ("GET", "endpoints?namespace=NS", Viewer, InOwnNamespace, Unrecorded),
+    ("GET", "endpoints/prometheus?namespace=NS", Viewer, InOwnNamespace, Unrecorded),
     ("GET", "scalers?namespace=NS", Viewer, InOwnNamespace, Unrecorded),
     ("GET", "scalers/NS/web/origin", Viewer, InOwnNamespace, Unrecorded),
     ("GET", "manifests?namespace=NS", Operator, InOwnNamespace, Recorded),

@@ -12,8 +12,8 @@ use codeco_protocol::api::{
     ActorView, AppView, BandwidthView, CaView, CertState, CertView, ClassDocument, ClusterView, CodecoApp,
     DecisionLevel, DecisionView, DoctorView, ErrorBody, EventView, ExecStep, ExecView, LinkView, List,
     LogMark, ModelExport, ModelVersionView, ModelView, NodeUsageView, NodeView, PlanView, RecommendationView,
-    ReplicaUsageView, ReplicaView, RevisionView, RevokedView, ServiceUsageView, ShadowView, SilentSite,
-    SourceView, TrafficView, ValuesView, Verdict,
+    ReplicaUsageView, ReplicaView, RevisionView, RevokedView, ServiceEndpointView, ServiceUsageView,
+    ShadowView, SilentSite, SourceView, TrafficView, ValuesView, Verdict,
 };
 use codeco_protocol::ids::{AppName, ClusterName, MemberId, Namespace, NodeName, Role, ServiceName};
 use codeco_protocol::objects::GivenObject;
@@ -535,6 +535,10 @@ impl Fleet for FakeFleet {
         let mut channels = self.channels.lock().unwrap().clone();
         channels.retain(|channel| filter.includes_app(&channel.namespace, &channel.app));
         Ok(List::new("Channel", channels))
+    }
+
+    async fn endpoints(&self, _: Filter) -> Result<List<ServiceEndpointView>, ApiError> {
+        Ok(List::new("Endpoint", Vec::new()))
     }
 
     async fn measure(&self, from: String, to: String) -> Result<BandwidthView, ApiError> {

@@ -9,7 +9,8 @@ use codeco_protocol::ids::{AppName, ClusterName, Identity, MemberId, Namespace, 
 use codeco_protocol::usage::ServiceKey;
 use codeco_protocol::wire::{Opaque, WireError, WireMessage};
 use codeco_transport::{
-    PROTOCOL_CONSOLE, PROTOCOL_EXTENSIONS, PROTOCOL_LEARNING, PROTOCOL_MIN, PeerConnection, StreamKind,
+    PROTOCOL_CONSOLE, PROTOCOL_EXTENSIONS, PROTOCOL_LEARNING, PROTOCOL_MIN, PROTOCOL_TUNNELS, PeerConnection,
+    StreamKind,
 };
 
 use crate::process::Fault;
@@ -192,6 +193,9 @@ pub enum InspectRequest {
     Federate(Opaque),
     /// Looks at a lead's versions of the load model, or restores one. Only members of protocol 7 can read it.
     Models(ModelsRequest),
+    /// Lists the addresses of the node's copies and exposed ports, of one namespace and one application or of all, as
+    /// JSON. Only members of protocol 8 can read it.
+    Endpoints(Option<Namespace>, Option<AppName>),
 }
 
 /// A request about the versions of the load model. Each is answered in JSON.
@@ -273,6 +277,7 @@ impl InspectRequest {
                 | Self::Actors
                 | Self::Actor(ActorRequest::Digest | ActorRequest::Tree)
                 | Self::Channels
+                | Self::Endpoints(..)
                 | Self::Scalers(_)
                 | Self::Runs(..)
         )
@@ -314,6 +319,7 @@ impl InspectRequest {
                 PROTOCOL_EXTENSIONS
             }
             R::Scalers(_) | R::Scaling(_) | R::Federate(_) | R::Models(_) => PROTOCOL_LEARNING,
+            R::Endpoints(..) => PROTOCOL_TUNNELS,
             _ => PROTOCOL_CONSOLE,
         }
     }

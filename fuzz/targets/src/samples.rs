@@ -391,6 +391,7 @@ pub(crate) fn inspect_requests() -> Vec<InspectRequest> {
         InspectRequest::Federate(vec![1, 2, 3].into()),
         InspectRequest::Models(codeco_fabric::peers::ModelsRequest::Promote(3)),
         InspectRequest::Site(Some(OTHER)),
+        InspectRequest::Endpoints(Some(namespace("default")), None),
         InspectRequest::Scalers(codeco_fabric::peers::ScalersQuery {
             namespace: Some(namespace("default")),
             app: None,

@@ -8,6 +8,7 @@ use codeco_protocol::extension::Extensions;
 use codeco_protocol::gossip;
 use codeco_protocol::gossip::{Fact, FactKey};
 use codeco_protocol::ids::ReplicaId;
+use codeco_protocol::node_ports::NodePortsFact;
 use codeco_protocol::privacy::{Grounds, PrivacyFact};
 use codeco_protocol::scaling::ScalersFact;
 use codeco_protocol::sources::{BoundSource, BoundSources, ClassesVersion, NodeSources};
@@ -232,6 +233,12 @@ impl View {
     #[must_use]
     pub fn scalers(&self) -> Option<ScalersFact> {
         self.extensions(&FactKey::Scalers)?.get().ok()?
+    }
+
+    /// Returns the exposed ports of the member's cluster, if it leads one that has any.
+    #[must_use]
+    pub fn node_ports(&self) -> Option<NodePortsFact> {
+        self.extensions(&FactKey::NodePorts)?.get().ok()?
     }
 
     /// Returns the member's use of its cluster's uplink, if it has any to tell.

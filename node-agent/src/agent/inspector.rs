@@ -106,6 +106,10 @@ impl Inspector for AgentInspector {
                 json(&NetworkMonitor::of(&self.member).links(&self.member.name), Keep::First)
             }
             InspectRequest::Channels => json(&self.carrier.views(), Keep::First),
+            InspectRequest::Endpoints(namespace, app) => json(
+                &self.carrier.endpoints(&self.member, namespace.as_ref(), app.as_ref()).await,
+                Keep::First,
+            ),
             InspectRequest::Runs(namespace, app) => {
                 json(&self.workloads.run_log.list(namespace.as_ref(), app.as_ref()), Keep::Last)
             }

@@ -156,6 +156,7 @@ impl LocalNode for Node {
     }
 
     fn on_leading(&self, lead: &Lead, fact: &ClusterFact) {
+        self.carrier.list_node_ports(&self.workloads.member, lead);
         if let Some(kubernetes) = &self.kubernetes {
             kubernetes.runtime.follow_lead(Some(lead));
             kubernetes.scheduler.set(Some(fact).filter(|fact| fact.ready));

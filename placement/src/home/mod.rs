@@ -39,6 +39,7 @@ mod mandates;
 mod marks;
 mod moving_out;
 mod name_conflicts;
+mod node_ports;
 mod note;
 mod ordered_runs;
 mod overrides;

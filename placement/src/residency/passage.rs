@@ -47,6 +47,13 @@ impl fmt::Display for Forbidden {
                 let allowed = regions_in_words(allowed);
                 write!(f, "residency: {service} is in {region}, and the data must stay in {allowed}")
             }
+            Self::Unequal([(clients, None), (service, Some(regions))]) if clients == service => {
+                let regions = regions_in_words(regions);
+                write!(
+                    f,
+                    "residency: {service} is bound to {regions}, but its clients outside the fleet are not"
+                )
+            }
             Self::Unequal(ends) => {
                 let [sender, receiver] = ends.each_ref().map(|(service, regions)| match regions {
                     Some(regions) => format!("{service} is bound to {}", regions_in_words(regions)),

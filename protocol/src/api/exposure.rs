@@ -75,7 +75,8 @@ pub struct ServicePort {
     /// Number or name of the container's port. Defaults to `port`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target_port: Option<TargetPort>,
-    /// Number at which every node answers, for the types `NodePort` and `LoadBalancer`. Defaults to a free one.
+    /// Number at which every node answers, for the types `NodePort` and `LoadBalancer`. Kubernetes chooses a
+    /// free one by default; other nodes open only one that is given.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node_port: Option<u16>,
     /// Protocol. Defaults to `TCP`.
@@ -222,8 +223,10 @@ impl WorkloadSpec {
     #[must_use]
     pub fn fields_for_kubernetes(&self) -> Vec<String> {
         let service = self.service_settings();
-        let has_service =
-            service != ServiceSettings::default() && service.service_type != Some(ServiceType::None);
+        // Other nodes open the ports of the types `NodePort` and `LoadBalancer` too.
+        let has_service = service != ServiceSettings::default()
+            && service.service_type != Some(ServiceType::None)
+            && self.exposed_ports().is_empty();
         let fields =
             [("podMetadata", self.pod_metadata() != PodMetadata::default()), ("service", has_service)];
         fields.into_iter().filter(|(_, is_set)| *is_set).map(|(field, _)| field.to_owned()).collect()

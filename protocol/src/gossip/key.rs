@@ -131,6 +131,8 @@ fact_keys! {
     Forgotten = "forgotten", Fleet;
     /// The services at zero and the problems of a lead's scalers, if there are any.
     Scalers = "scalers", Fleet;
+    /// The exposed ports of a lead's cluster without Kubernetes, if there are any.
+    NodePorts = "node-ports", Fleet;
     /// State of a lead's gate, which decides if load forecasts are used.
     Gate = "gate", Member;
     /// Set by a lead that takes part in federated rounds, and by a hub that sums them.
@@ -143,7 +145,8 @@ fact_keys! {
 
 impl FactKey {
     /// The facts that a member withdraws when it stops leading.
-    pub const OF_A_LEAD: [Self; 4] = [Self::Cluster, Self::Electorate, Self::Brake, Self::Forgotten];
+    pub const OF_A_LEAD: [Self; 5] =
+        [Self::Cluster, Self::Electorate, Self::Brake, Self::Forgotten, Self::NodePorts];
 
     /// The key on the wire of this fact's added fields. They are an entry of their own, so that a member of
     /// 0.2.0 reads the fact as ever, and forwards the fields as a key that it does not know.

@@ -247,11 +247,11 @@ async fn member_of_a_later_version_connects_and_loses_only_its_unknown_stream() 
     // A life announcement (kind 10) whose body of 1 byte is the start time 7.
     send.write_all(&[10, 0, 0, 0, 1, 0, 0, 0, 7]).await.unwrap();
     let welcome = soon("the welcome", receive.read_to_end(100)).await.unwrap();
-    // The hub's welcome (kind 2) chooses version 7, and its life announcement has the start time 5.
-    assert_eq!(welcome, [2, 0, 0, 0, 1, 0, 0, 0, 7, 10, 0, 0, 0, 1, 0, 0, 0, 5], "version 7, life 5");
+    // The hub's welcome (kind 2) chooses version 8, and its life announcement has the start time 5.
+    assert_eq!(welcome, [2, 0, 0, 0, 1, 0, 0, 0, 8, 10, 0, 0, 0, 1, 0, 0, 0, 5], "version 8, life 5");
 
     let far = soon("the connection", hub.transport.accept()).await.unwrap();
-    assert_eq!((far.protocol(), far.life()), (7, 7));
+    assert_eq!((far.protocol(), far.life()), (8, 7));
     let (mut unknown_stream, mut answer) = connection.open_bi().await.unwrap();
     // 0xee (238) is no stream kind.
     unknown_stream.write_all(&[0xee]).await.unwrap();

@@ -76,17 +76,20 @@ impl MemberFleet {
         warnings
     }
 
+    /// Returns `true` if a node with this runtime is known.
+    pub(super) fn has_runtime(&self, runtime: &str) -> bool {
+        let shared_state = &self.member.shared_state;
+        let has_it = |view: &View| {
+            let mut facts = view.host().into_iter().flat_map(|host| &host.discovered);
+            facts.any(|(fact, value)| fact == "runtime" && value == runtime)
+        };
+        has_it(&own_node_view(shared_state, boot_now()))
+            || shared_state.with_views(|views| views.iter().any(has_it))
+    }
+
     /// Returns warnings about Services that other applications have too, if the fleet has nodes of Kubernetes.
     async fn service_name_warnings(&self, spec: &AppSpec) -> Vec<String> {
-        let shared_state = &self.member.shared_state;
-        let is_of_kubernetes = |view: &View| {
-            let mut facts = view.host().into_iter().flat_map(|host| &host.discovered);
-            facts.any(|(fact, value)| fact == "runtime" && value == "kubernetes")
-        };
-        let own_view = own_node_view(shared_state, boot_now());
-        if !is_of_kubernetes(&own_view)
-            && !shared_state.with_views(|views| views.iter().any(is_of_kubernetes))
-        {
+        if !self.has_runtime("kubernetes") {
             return Vec::new();
         }
         let spec = spec.clone();

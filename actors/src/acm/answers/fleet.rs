@@ -22,7 +22,8 @@ use codeco_protocol::api::{
     DoctorView, ErrorBody, ErrorCode, EventView, ExecStep, ExecView, FleetRules, LinkView, List, LogMark,
     ModelExport, ModelVersionView, ModelView, NodeUsageView, NodeView, PlanView, RecommendationView,
     ReplicaUsageView, ReplicaView, RevisionView, RevokedView, RunView, ScalerView, Selector, SelectorError,
-    ServiceUsageView, ShadowView, SilentSite, SourceView, TrafficView, ValuesView, codes,
+    ServiceEndpointView, ServiceUsageView, ShadowView, SilentSite, SourceView, TrafficView, ValuesView,
+    codes,
 };
 use codeco_protocol::ids::{AppName, ClusterName, DecisionId, Namespace, NodeName, Role, ServiceName};
 use codeco_protocol::objects::GivenObject;
@@ -539,6 +540,12 @@ impl Fleet for MemberFleet {
         let (mut channels, warnings) = self.traffic_now(&filter).await;
         keep_newest(&mut channels, filter.limit, false);
         Ok(list_with_warnings("Channel", channels, warnings))
+    }
+
+    async fn endpoints(&self, filter: Filter) -> Result<List<ServiceEndpointView>, ApiError> {
+        let (mut endpoints, warnings) = self.endpoints_now(&filter).await;
+        keep_newest(&mut endpoints, filter.limit, false);
+        Ok(list_with_warnings("Endpoint", endpoints, warnings))
     }
 
     async fn measure(&self, from: String, to: String) -> Result<BandwidthView, ApiError> {

@@ -18,6 +18,7 @@
 //! | `batches` | applying several applications in one request |
 //! | `runs` | the list of the runs of jobs, and orders for them |
 //! | `usage` | the live use of copies, services and nodes |
+//! | `endpoints` | the addresses of services; warnings about exposed ports |
 //! | `privacy` | private clusters, and what leaves them |
 //! | `recommending` | learned weeks, and the requests that they suggest |
 //! | `homes` | the home of a name, and taking an application over |
@@ -62,6 +63,7 @@ mod decisions;
 mod devices;
 mod diagnostics;
 mod electorates;
+mod endpoints;
 mod events;
 mod every_home;
 mod fan_out;

@@ -3,7 +3,7 @@
 
 use codeco_membership::View;
 use codeco_protocol::api::{
-    ActorView, DecisionLevel, DecisionView, EventView, LinkView, RunView, TrafficView,
+    ActorView, DecisionLevel, DecisionView, EventView, LinkView, RunView, ServiceEndpointView, TrafficView,
 };
 use codeco_protocol::ids::ClusterName;
 
@@ -32,6 +32,12 @@ impl QualifyNames for LinkView {
 }
 
 impl QualifyNames for TrafficView {
+    fn qualify_names(&mut self, cluster: &ClusterName, node: &str) {
+        self.node = format!("{cluster}/{node}");
+    }
+}
+
+impl QualifyNames for ServiceEndpointView {
     fn qualify_names(&mut self, cluster: &ClusterName, node: &str) {
         self.node = format!("{cluster}/{node}");
     }

@@ -42,6 +42,7 @@ impl MemberFleet {
         let mut warnings = self.placeless_warnings(&resolved, &plan.replicas);
         let spec = app_spec(resolved, app, AppUid::random());
         warnings.extend(self.held_source_warnings(&spec).await);
+        warnings.extend(self.node_port_warnings(&spec).await);
         Ok(warnings)
     }
 

@@ -76,7 +76,15 @@ fn absence_of(key: &ServiceKey, apps: &[&AppSpec]) -> Option<String> {
 /// Returns a warning for each entry of `releasedChannels` that is about no channel of `apps`.
 pub(super) fn release_warnings(released: &[ReleasedChannel], apps: &[&AppSpec]) -> Vec<String> {
     let ends = apps.iter().flat_map(|app| app.context.channels.iter().map(|channel| app.ends_of(channel)));
-    let channels: BTreeSet<(ServiceKey, ServiceKey)> = ends.collect();
+    let mut channels: BTreeSet<(ServiceKey, ServiceKey)> = ends.collect();
+    // The exposed ports of a service count as a channel to itself.
+    for app in apps {
+        for service in app.services.iter().filter(|service| !service.spec.exposed_ports().is_empty()) {
+            let (namespace, app) = (app.context.namespace.clone(), app.context.name.clone());
+            let key = ServiceKey { namespace, app, service: service.name.clone() };
+            channels.insert((key.clone(), key));
+        }
+    }
     let warning = |(index, entry): (usize, &ReleasedChannel)| {
         let (from, to) = entry.ends().filter(|ends| !channels.contains(ends))?;
         let why = absence_of(&from, apps).or_else(|| absence_of(&to, apps)).unwrap_or_else(|| {

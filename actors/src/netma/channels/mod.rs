@@ -189,6 +189,12 @@ impl Channels {
         }
     }
 
+    /// Returns the number of flows that this agent can carry at once.
+    #[must_use]
+    pub fn flows_max(&self) -> usize {
+        self.room.size
+    }
+
     /// Takes the place of one connection.
     ///
     /// # Errors

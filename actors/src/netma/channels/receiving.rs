@@ -188,6 +188,10 @@ impl Channels {
         if !self.scalers.can_wake(&request.to) {
             self.receivers.addresses(request)?;
         }
+        let peer = line.trunk.peer();
+        if request.comes_from_outside() && peer.cluster() == self.shared_state().own.cluster() {
+            return Ok(());
+        }
         let mut hosts = {
             let mut senders = senders.lock();
             if senders.len() >= SENDERS_MAX && !senders.contains_key(&request.from) {
@@ -196,13 +200,18 @@ impl Channels {
             let watch = || watch_hosts(self.shared_state(), request.from.clone(), Reach::Fleet);
             senders.entry(request.from.clone()).or_insert_with(watch).clone()
         };
-        let peer = line.trunk.peer();
-        let find = |hosts: &Option<Arc<[Host]>>| {
-            hosts.as_ref()?.iter().find(|host| host.agent.identity == *peer).map(|host| host.agent.clone())
+        // Every node of a cluster that has the service takes its clients in.
+        let vouches = |host: &&Host| {
+            let identity = &host.agent.identity;
+            identity == peer || (request.comes_from_outside() && identity.cluster() == peer.cluster())
         };
+        let find =
+            |hosts: &Option<Arc<[Host]>>| hosts.as_ref()?.iter().find(vouches).map(|host| host.agent.clone());
         let listed = timeout(SENDER_DEADLINE, hosts.wait_for(|hosts| find(hosts).is_some())).await;
         if let Some(agent) = listed.ok().and_then(|hosts| find(&*hosts.ok()?)) {
-            line.state().agent = Some(agent);
+            if agent.identity == *peer {
+                line.state().agent = Some(agent);
+            }
             return Ok(());
         }
         let why = format!("{peer} is not known to run {}", request.from);

@@ -31,7 +31,7 @@ impl Order {
 
 #[derive(Debug)]
 pub(super) struct Room {
-    size: usize,
+    pub(super) size: usize,
     free: Arc<Semaphore>,
     order: Arc<Mutex<Order>>,
 }

@@ -65,6 +65,11 @@ impl Route {
         Counts(Arc::clone(&self.tally))
     }
 
+    /// Counts a loss that has an event of its own.
+    pub fn note_loss(&self, loss: &Loss) {
+        self.tally.add(loss);
+    }
+
     /// Returns `true` if both are the same channel, in two definitions or with two bounds.
     #[must_use]
     pub fn shares_counts_with(&self, other: &Self) -> bool {

@@ -11,6 +11,7 @@ use codeco_placement::lead::{Lead, Range};
 use codeco_protocol::api::EventType;
 use codeco_protocol::channels::{FlowRequest, ServiceKey};
 use codeco_protocol::ids::{AppUid, ServiceName};
+use codeco_protocol::workload::WorkloadSpec;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
@@ -134,8 +135,13 @@ impl Scalers {
         let order = move |lead: &mut Lead, now, out: &mut _| {
             let own =
                 || lead.mandates().filter(|(replica, _)| replica.app == uid && replica.service == service);
-            if !own().any(|(_, it)| flow.is_admitted_by(&it.spec.channel_ends(), &it.spec.container_ports()))
-            {
+            let admits = |spec: &WorkloadSpec| {
+                if flow.comes_from_outside() {
+                    return spec.exposed_ports().iter().any(|port| port.takes(&flow));
+                }
+                flow.is_admitted_by(&spec.channel_ends(), &spec.container_ports())
+            };
+            if !own().any(|(_, it)| admits(&it.spec)) {
                 return Waking::PortClosed;
             }
             if !lead.is_ready() {
@@ -164,7 +170,15 @@ impl Scalers {
                     track.why = Why::Woken;
                     track.changes.wake += 1;
                 }
-                record(member, &range, EventType::Normal, "Woken", &format!("from 0 to 1: {from} calls it"));
+                let caller =
+                    if request.comes_from_outside() { "a client".to_owned() } else { from.to_string() };
+                record(
+                    member,
+                    &range,
+                    EventType::Normal,
+                    "Woken",
+                    &format!("from 0 to 1: {caller} calls it"),
+                );
                 Ok(())
             }
         }

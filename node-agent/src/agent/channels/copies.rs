@@ -9,6 +9,7 @@ use async_trait::async_trait;
 use codeco_actors::netma::channels::{PodCheck, Receivers};
 use codeco_protocol::channels::{ChannelEnds, FlowKind, FlowRequest, Outlet, ServiceKey, Serving};
 use codeco_protocol::ids::ReplicaId;
+use codeco_protocol::node_ports::{DeclaredPort, ExposedPort};
 use codeco_protocol::sources::residency::CopyBound;
 use codeco_protocol::token::Token;
 use codeco_protocol::workload::WorkloadSpec;
@@ -27,7 +28,9 @@ pub(super) struct LocalCopy {
     ends: ChannelEnds,
     /// The ports of its pod spec.
     declared: BTreeSet<u16>,
-    serving: Serving,
+    pub(super) named_ports: Vec<DeclaredPort>,
+    pub(super) exposed: Vec<ExposedPort>,
+    pub(super) serving: Serving,
 }
 
 impl LocalCopy {
@@ -39,11 +42,19 @@ impl LocalCopy {
             bound: spec.copy_bound(),
             ends: spec.channel_ends(),
             declared: spec.container_ports(),
+            named_ports: spec.declared_ports(),
+            exposed: spec.exposed_ports(),
             serving: Serving::Unready,
         }
     }
 
     fn is_open_to(&self, request: &FlowRequest) -> bool {
+        if request.comes_from_outside() {
+            return self
+                .exposed
+                .iter()
+                .any(|it| it.target == request.port && it.kind() == Some(request.kind));
+        }
         request.is_admitted_by(&self.ends, &self.declared)
     }
 }
@@ -122,6 +133,24 @@ impl Copies {
         listening.keep_own(&request, addresses, &[replica_label(replica)].into()).await
     }
 
+    pub(super) fn for_each(&self, mut visit: impl FnMut(&ReplicaId, &LocalCopy)) {
+        self.all().iter().for_each(|(replica, copy)| visit(replica, copy));
+    }
+
+    /// Returns a request with the port of the copy in place of that of the node. Each version has its own.
+    fn aimed(&self, request: &FlowRequest) -> Result<FlowRequest, String> {
+        if !request.comes_from_outside() {
+            return Ok(request.clone());
+        }
+        let all = self.all();
+        let target =
+            |copy: &LocalCopy| Some((copy.serving, copy.exposed.iter().find(|it| it.takes(request))?.target));
+        let best = all.values().filter(|copy| copy.service == request.to).filter_map(target).min();
+        let (_, port) =
+            best.ok_or_else(|| format!("no copy of {} has the nodePort {} here", request.to, request.port))?;
+        Ok(FlowRequest { port, ..request.clone() })
+    }
+
     /// Visits each channel that begins at a copy, with its position among those of the copy.
     pub(super) fn for_each_outlet(&self, mut visit: impl FnMut(&ReplicaId, &LocalCopy, usize, &Outlet)) {
         for (replica, copy) in self.all().iter() {
@@ -178,7 +207,7 @@ impl Copies {
 #[async_trait]
 impl Receivers for Copies {
     fn addresses(&self, request: &FlowRequest) -> Result<Vec<SocketAddr>, String> {
-        self.addresses_of(request, |_| true)
+        self.addresses_of(&self.aimed(request)?, |_| true)
     }
 
     async fn own_addresses(
@@ -186,6 +215,7 @@ impl Receivers for Copies {
         request: &FlowRequest,
         bounds: &BTreeSet<CopyBound>,
     ) -> Result<Vec<SocketAddr>, String> {
+        let request = &self.aimed(request)?;
         let addresses = self.addresses_of(request, |bound| bounds.contains(bound))?;
         // Only processes share their addresses with other programs.
         let Ground::Processes { listening, .. } = &*self.ground else { return Ok(addresses) };
@@ -233,6 +263,8 @@ mod tests {
             bound: CopyBound::default(),
             ends: ChannelEnds { outlets: Vec::new(), ports: [1].into() },
             declared: [2].into(),
+            named_ports: Vec::new(),
+            exposed: Vec::new(),
             serving: Serving::Ready,
         };
         let open = |from: &str| {

@@ -11,6 +11,7 @@
 //! | `ground` | the differences between processes and pods |
 //! | `listening` | the sockets at which processes may be reached |
 //! | `metrics` | counts for Prometheus |
+//! | `way_in` | the exposed ports, for clients outside the fleet |
 
 mod copies;
 mod datagrams;
@@ -19,6 +20,7 @@ mod entrance;
 mod ground;
 mod listening;
 mod metrics;
+mod way_in;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -86,6 +88,7 @@ pub(super) struct Carrier {
     changed: Notify,
     /// The tasks of entrances and of their connections.
     tasks: TaskGroup,
+    way_in: way_in::WayIn,
 }
 
 #[async_trait]
@@ -122,6 +125,7 @@ impl Carrier {
             state: Mutex::default(),
             changed: Notify::new(),
             tasks: TaskGroup::default(),
+            way_in: way_in::WayIn::default(),
         })
     }
 
@@ -276,6 +280,7 @@ impl Carrier {
         let mut views: Vec<_> = routes.iter().enumerate().map(view).collect();
         let ended = self.state().ended.views(&views, wall_now());
         views.extend(ended);
+        views.extend(self.way_in_views());
         views
     }
 }

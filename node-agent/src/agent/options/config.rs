@@ -25,7 +25,7 @@ use codeco_transport::identity::JoinToken;
 
 use super::values::{
     accept_homes, api, bandwidth, cluster_labels, cost, data_sources, invalid_value, labels, level,
-    load_step_ms, parse_join, power, relays, resources,
+    load_step_ms, node_port_addresses, node_ports, parse_join, power, relays, resources,
 };
 use super::{AgentOptions, ClosedSenders, RuntimeKind};
 use crate::agent::carbon::CarbonSource;
@@ -122,6 +122,10 @@ pub struct AgentConfig {
     pub uplink: Option<BitsPerSecond>,
     /// Treatment of datagrams from closed sockets.
     pub closed_senders: ClosedSenders,
+    /// The ports that the node may open for exposed services.
+    pub node_ports: Option<std::ops::RangeInclusive<u16>>,
+    /// The addresses at which it opens them.
+    pub node_port_addresses: Vec<std::net::IpAddr>,
     /// Lease timing.
     pub lease: LeaseConfig,
     /// The base of the timers that no `fence` copy relies on, if it is shorter than the lease.
@@ -288,6 +292,8 @@ impl AgentOptions {
             neighbours,
             rebalance_every: Micros::from_millis(rebalance_ms),
             closed_senders: self.closed_senders.unwrap_or_default(),
+            node_ports: node_ports(self.node_ports.as_deref())?,
+            node_port_addresses: node_port_addresses(&self.node_port_addresses, self.listen)?,
             stop_workloads_on_exit: self.stop_workloads_on_exit,
             membership: self.profile.unwrap_or_default().config(),
             learning: self.learning.unwrap_or_default(),
@@ -462,6 +468,21 @@ mod tests {
         assert_eq!(read("hub = ['hub.example:7300']").unwrap().hubs[0].to_string(), "hub.example:7300");
         let error = read("peer = ['node.example:7400']").unwrap_err().to_string();
         assert!(error.contains("names of hosts are not looked up"), "{error}");
+    }
+
+    #[test]
+    fn exposed_ports_keep_to_a_range_and_to_addresses_that_do_not_overlap() {
+        assert_eq!(node_ports(None).unwrap(), Some(30_000..=32_767));
+        assert_eq!(node_ports(Some("none")).unwrap(), None);
+        for wrong in ["", "80", "0-80", "90-80", "1-65536"] {
+            assert!(node_ports(Some(wrong)).is_err(), "{wrong}");
+        }
+        let read = |texts: &[&str]| {
+            let given: Vec<_> = texts.iter().map(|text| text.parse().unwrap()).collect();
+            node_port_addresses(&given, "192.0.2.1:7400".parse().ok()).ok().map(|all| format!("{all:?}"))
+        };
+        assert_eq!(read(&[]).unwrap(), "[192.0.2.1]");
+        assert_eq!([read(&["::", "192.0.2.1"]), read(&["::1", "::1"])], [None, None]);
     }
 
     #[test]

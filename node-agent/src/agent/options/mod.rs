@@ -342,6 +342,13 @@ pub struct AgentOptions {
     /// but gets no answer. For the `process` runtime [default: refuse].
     #[arg(long, env = "CODECO_CLOSED_SENDERS")]
     pub closed_senders: Option<ClosedSenders>,
+    /// Ports that this node may open for exposed services, as FIRST-LAST, or `none`. For the runtimes `process` and
+    /// `containers` [default: 30000-32767].
+    #[arg(long, env = "CODECO_NODE_PORTS", value_name = "RANGE")]
+    pub node_ports: Option<String>,
+    /// IP addresses at which it opens them [default: that of --listen].
+    #[arg(long, env = "CODECO_NODE_PORT_ADDRESSES", value_delimiter = ',', value_name = "ADDRESSES")]
+    pub node_port_addresses: Vec<IpAddr>,
     /// Duration of a node lease, in milliseconds. If a node and its lead differ, the shorter value applies
     /// [default: 2000].
     #[arg(long, env = "CODECO_LEASE_MS", value_parser = span::millis::<u64>)]

@@ -1,7 +1,8 @@
 //! Parsers for the values of single options.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::ops::RangeInclusive;
 
 use codeco_fabric::process::ConfigError;
 use codeco_learning::{LOAD_STEP_MS, LOAD_STEP_MS_DEFAULT, is_load_step};
@@ -29,6 +30,41 @@ pub(super) fn relays(addresses: &[SocketAddr]) -> Result<Vec<SocketAddr>, Config
             Err(invalid_value("relay", &address.to_string(), "an address and a port that can be dialled"))
         }
         None => Ok(addresses.to_vec()),
+    }
+}
+
+/// The default is that of kube-apiserver's `--service-node-port-range`, so one manifest fits both kinds of cluster.
+pub(super) fn node_ports(text: Option<&str>) -> Result<Option<RangeInclusive<u16>>, ConfigError> {
+    let text = text.unwrap_or("30000-32767");
+    if text == "none" {
+        return Ok(None);
+    }
+    let read = || -> Option<RangeInclusive<u16>> {
+        let (first, last) = text.split_once('-')?;
+        Some(first.parse().ok()?..=last.parse().ok()?)
+    };
+    let range = read().filter(|range| !range.is_empty() && *range.start() > 0);
+    range.map(Some).ok_or_else(|| invalid_value("node-ports", text, "FIRST-LAST from 1 to 65535, or none"))
+}
+
+pub(super) fn node_port_addresses(
+    given: &[IpAddr],
+    listen: Option<SocketAddr>,
+) -> Result<Vec<IpAddr>, ConfigError> {
+    if given.is_empty() {
+        return Ok(vec![listen.map_or(Ipv4Addr::UNSPECIFIED.into(), |address| address.ip())]);
+    }
+    // The sockets of these would be in each other's way.
+    let overlaps = |(index, ip): &(usize, &IpAddr)| {
+        given[..*index].contains(*ip) || (ip.is_unspecified() && given.len() > 1)
+    };
+    match given.iter().enumerate().find(overlaps) {
+        Some((_, ip)) => Err(invalid_value(
+            "node-port-addresses",
+            &ip.to_string(),
+            "each address once, or 0.0.0.0 or :: alone",
+        )),
+        None => Ok(given.to_vec()),
     }
 }
 

@@ -27,6 +27,7 @@
 //! | `unready` | the reason why a pod is not ready |
 //! | `desired` | the services of the cluster, whose objects the lead maintains |
 //! | `names`, `ports` | their Kubernetes Services, and the ports of those |
+//! | `endpoints` | the ports that those have at nodes and load balancers |
 //! | `slices` | the endpoints of Services whose receivers are in other clusters |
 //! | `ways` | the wait of a new pod for those endpoints |
 //! | `budgets` | their disruption budgets |
@@ -36,6 +37,7 @@
 mod budgets;
 mod create;
 mod desired;
+mod endpoints;
 mod fenced;
 mod kubelet;
 mod names;

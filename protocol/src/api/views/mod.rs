@@ -7,6 +7,7 @@ mod certs;
 mod decision;
 mod difference;
 mod doctor;
+mod endpoint;
 mod fleet;
 mod line;
 mod links;
@@ -40,6 +41,7 @@ pub use decision::{
 };
 pub use difference::{DIFFERENCES_MAX, Difference, RevisionView, differences};
 pub use doctor::{CheckUp, CheckView, DoctorView, Verdict};
+pub use endpoint::{EndpointKind, ServiceEndpointView};
 pub use fleet::{
     ClusterEnergy, ClusterStatus, ClusterView, ElectorateView, EventObject, EventType, EventView, FactSource,
     FactView, NodeStatus, NodeView, VoterView,

@@ -32,6 +32,8 @@ pub enum Witness {
     Closed,
     /// The kernel does not show the socket.
     Blind,
+    /// The socket is that of a client outside the fleet.
+    Outside,
 }
 
 /// The state of a workload's socket.
@@ -56,7 +58,7 @@ impl Witness {
             },
             Self::Pod(is_there) if is_there() => Sight::Unseen,
             Self::Pod(_) | Self::Closed => Sight::Closed,
-            Self::Blind => Sight::Unseen,
+            Self::Blind | Self::Outside => Sight::Unseen,
         }
     }
 }

@@ -19,7 +19,7 @@ use super::delivery::{Delivery, Sight, Target, Witness};
 use super::link::{Broken, Link, Reader, Record, Writer, is_down, until_down};
 use super::{ANSWER_DUE, CLOSE_DEADLINE, awaits_answer};
 
-/// Time without a datagram after which the flow of a pod ends. Its Service forgets the flow then too
+/// Time without a datagram after which the flow of a pod or an outside client ends. A Service forgets the flow then too
 /// (`nf_conntrack_udp_timeout_stream` in Linux's nf_conntrack-sysctl). That of a process ends with its socket.
 const POD_IDLE_MAX: Duration = Duration::from_secs(120);
 
@@ -148,7 +148,7 @@ impl Half<'_> {
                 }
                 false
             }
-            () = idle, if matches!(self.end.witness, Witness::Pod(_)) => false,
+            () = idle, if matches!(self.end.witness, Witness::Pod(_) | Witness::Outside) => false,
         }
     }
 

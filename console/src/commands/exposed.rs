@@ -1,0 +1,45 @@
+//! The exposed ports of one application, for `describe` and `explain`.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+
+use codeco_hub::fleet::Filter;
+use codeco_protocol::api::{EndpointKind, ServiceEndpointView};
+
+use crate::client::Client;
+use crate::render::{Row as _, clean};
+
+/// Maximum number of addresses or nodes in one line.
+const NAMED_MAX: usize = 3;
+
+/// Renders the exposed ports of an application. Only the nodes know their state, so those are asked.
+pub(super) fn exposed_ports(client: &Client, of_app: &Filter) -> String {
+    match client.list::<ServiceEndpointView>(ServiceEndpointView::PATH, of_app) {
+        Ok(list) => render(&list.items),
+        // A member of an earlier release lacks the route.
+        Err(failure) if failure.status == Some(404) => String::new(),
+        Err(failure) => format!("\nExposed ports: unknown: {}\n", clean(&failure.body.message)),
+    }
+}
+
+fn render(endpoints: &[ServiceEndpointView]) -> String {
+    let mut groups: BTreeMap<_, Vec<String>> = BTreeMap::new();
+    for it in endpoints.iter().filter(|it| it.kind != EndpointKind::Replica) {
+        let place = it.host_and_port().filter(|_| it.problem.is_none()).unwrap_or_else(|| it.node.clone());
+        groups.entry((&it.service, it.kind, it.port, it.protocol, &it.problem)).or_default().push(place);
+    }
+    let mut text = String::new();
+    for ((service, _, port, protocol, problem), places) in groups {
+        let mut named = places[..places.len().min(NAMED_MAX)].join(", ");
+        if places.len() > NAMED_MAX {
+            let _ = write!(named, " and {} more", places.len() - NAMED_MAX);
+        }
+        let port = port.map_or_else(|| protocol.to_string(), |port| format!("{port}/{protocol}"));
+        let line = match problem {
+            Some(problem) => format!("{service} {port}: closed on {named}: {problem}"),
+            None => format!("{service} {port}: open at {named}"),
+        };
+        let _ = writeln!(text, "  {}", clean(&line));
+    }
+    if text.is_empty() { text } else { format!("\nExposed ports:\n{text}") }
+}

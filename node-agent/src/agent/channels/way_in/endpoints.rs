@@ -1,0 +1,123 @@
+//! The addresses of this node's copies and exposed ports, as the API lists them.
+
+use std::net::IpAddr;
+
+use codeco_fabric::process::Member;
+use codeco_protocol::api::{EndpointKind, PortProtocol, ServiceEndpointView};
+use codeco_protocol::channels::{ServiceKey, Serving};
+use codeco_protocol::ids::{AppName, Namespace};
+use codeco_protocol::node_ports::ExposedPort;
+
+use super::{Carrier, Port};
+use crate::agent::channels::Ground;
+use crate::guard::likely_addresses;
+
+/// Returns an endpoint of a service without an address or a port. The member that has asked names the node.
+fn endpoint(key: &ServiceKey, kind: EndpointKind) -> ServiceEndpointView {
+    let ServiceKey { namespace, app, service } = key.clone();
+    ServiceEndpointView {
+        namespace,
+        app,
+        service,
+        kind,
+        replica: None,
+        node: String::new(),
+        address: None,
+        port: None,
+        protocol: PortProtocol::Tcp,
+        port_name: None,
+        ready: false,
+        problem: None,
+    }
+}
+
+fn at_node(key: &ServiceKey, port: &ExposedPort, problem: Option<String>) -> ServiceEndpointView {
+    ServiceEndpointView {
+        port: port.node_port,
+        protocol: port.protocol,
+        port_name: port.name.clone(),
+        ready: problem.is_none(),
+        problem,
+        ..endpoint(key, EndpointKind::NodePort)
+    }
+}
+
+impl Carrier {
+    /// Returns the endpoints at this node, of one namespace and one application or of all.
+    pub(in crate::agent) async fn endpoints(
+        &self,
+        member: &Member,
+        namespace: Option<&Namespace>,
+        app: Option<&AppName>,
+    ) -> Vec<ServiceEndpointView> {
+        let listening = member.shared_state.address().map(|address| address.ip());
+        let node =
+            listening.filter(|ip| !ip.is_unspecified()).or_else(|| likely_addresses().first().copied());
+        let mut endpoints = self.endpoints_of_copies(node);
+        endpoints.extend(self.endpoints_of_ports(node));
+        if let Ground::Pods { runtime, .. } = &*self.ground {
+            match runtime.exposed_endpoints(namespace, app).await {
+                Ok(exposed) => {
+                    let is_lead = member.fact().lead == Some(self.own.id);
+                    endpoints.extend(
+                        exposed.into_iter().filter(|it| is_lead || it.kind == EndpointKind::NodePort),
+                    );
+                }
+                Err(why) => self.copies.for_each(|_, copy| {
+                    let problem = || Some(format!("its Service cannot be read: {why}"));
+                    endpoints.extend(copy.exposed.iter().map(|port| at_node(&copy.service, port, problem())));
+                }),
+            }
+        }
+        endpoints.retain(|it| namespace.is_none_or(|wanted| *wanted == it.namespace));
+        endpoints.retain(|it| app.is_none_or(|wanted| *wanted == it.app));
+        endpoints
+    }
+
+    fn endpoints_of_copies(&self, node: Option<IpAddr>) -> Vec<ServiceEndpointView> {
+        let mut copies = Vec::new();
+        self.copies.for_each(|replica, copy| {
+            if copy.serving != Serving::Stopping {
+                let view = ServiceEndpointView {
+                    replica: Some(format!("{}-{}", replica.service, replica.index)),
+                    ready: copy.serving == Serving::Ready,
+                    ..endpoint(&copy.service, EndpointKind::Replica)
+                };
+                copies.push((replica.clone(), copy.token, copy.named_ports.clone(), view));
+            }
+        });
+        let mut endpoints = Vec::new();
+        for (replica, token, ports, mut view) in copies {
+            let own = self.ground.addresses_of([(&replica, token)].into_iter()).first().copied();
+            // The agent reaches a copy in the node's network on loopback, and others reach it at the node.
+            view.address =
+                own.and_then(|ip| if ip.is_loopback() { node } else { Some(ip) }).map(|ip| ip.to_string());
+            if ports.is_empty() {
+                endpoints.push(view.clone());
+            }
+            endpoints.extend(ports.into_iter().map(|port| ServiceEndpointView {
+                port: Some(port.number),
+                protocol: port.protocol,
+                port_name: port.name,
+                ..view.clone()
+            }));
+        }
+        endpoints
+    }
+
+    fn endpoints_of_ports(&self, node: Option<IpAddr>) -> Vec<ServiceEndpointView> {
+        let Some(settings) = self.way_in.settings.get() else { return Vec::new() };
+        let mut endpoints = Vec::new();
+        for (entry, port) in self.way_in.ports.lock().iter() {
+            let problem = match port {
+                Port::Refused(why) | Port::Blocked { why, .. } => Some(why.clone()),
+                Port::Open { route, .. } => self.channels.view(route).forbidden,
+            };
+            endpoints.extend(settings.addresses.iter().map(|ip| ServiceEndpointView {
+                address: if ip.is_unspecified() { node } else { Some(*ip) }.map(|ip| ip.to_string()),
+                ..at_node(&entry.service, &entry.port, problem.clone())
+            }));
+        }
+        endpoints
+    }
+}
