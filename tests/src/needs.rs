@@ -6,6 +6,7 @@ use std::process::{Command, Stdio};
 use codeco_console::kubernetes::Tools;
 
 use crate::asyncua::{install_asyncua, missing_pip};
+use crate::bed::Stock;
 use crate::keycloak::{fetch_keycloak, missing_maven};
 use crate::mosquitto::missing_mosquitto;
 use crate::netlab::{faketime, missing};
@@ -106,6 +107,31 @@ pub static BED: Need = Need { missing: || (POD_NETWORKS.missing)(), prepare: bui
 /// Those, and a registry of images.
 pub static BED_AND_REGISTRY: Need =
     Need { missing: || (BED.missing)().or_else(|| missing_program("docker-registry")), prepare: build };
+
+/// Plain Linux machines with containerd, and images of busybox.
+pub static MACHINES: Need = Need { missing: missing_for_machines, prepare: || Stock::Small.make() };
+
+/// Those, images of nginx, Python and PostgreSQL, and the tools that build a Debian package.
+pub static MACHINES_AND_SERVERS: Need =
+    Need { missing: missing_for_servers, prepare: || Stock::Servers.make() };
+
+/// Those, and several real nodes in one cluster.
+pub static MACHINES_AND_BED: Need = Need {
+    missing: || (BED.missing)().or_else(missing_for_servers),
+    prepare: || build().and_then(|()| Stock::Servers.make()),
+};
+
+fn missing_for_machines() -> Option<String> {
+    let programs = || ["docker-registry", "iptables", "openssl"].into_iter().find_map(missing_program);
+    missing_for_containers().or_else(missing).or_else(missing_for_pod_networks).or_else(programs)
+}
+
+fn missing_for_servers() -> Option<String> {
+    let files = ["/usr/sbin/nginx", "/usr/bin/python3", "/usr/bin/curl", "/usr/bin/dpkg-shlibdeps"];
+    let has_all = postgresql_programs().is_some() && files.iter().all(|file| PathBuf::from(file).exists());
+    let packages = "on Debian: apt-get install nginx-light python3 postgresql curl dpkg-dev";
+    missing_for_machines().or_else(|| (!has_all).then(|| packages.to_owned()))
+}
 
 /// The Kubernetes binaries and the program of 0.2.0.
 pub static KUBERNETES_AND_RELEASE_0_2_0: Need = Need {

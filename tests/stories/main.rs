@@ -12,6 +12,7 @@ mod channels;
 mod classes;
 mod console;
 mod console_server;
+mod containers;
 mod crash;
 mod daily;
 mod databases;
@@ -95,6 +96,12 @@ fn main() -> ExitCode {
             kubernetes_bed::releases::STORIES,
             kubernetes_bed::scaling::STORIES,
             kubernetes_bed::STORIES,
+            containers::both_kinds::STORIES,
+            containers::cost::STORIES,
+            containers::guide::STORIES,
+            containers::outages::STORIES,
+            containers::prompt::STORIES,
+            containers::STORIES,
             scaling::ahead::STORIES,
             changes::STORIES,
             classes::STORIES,

@@ -1,19 +1,23 @@
 //! A test bed: Kubernetes clusters of several real nodes, on which the charts run unchanged.
 //!
 //! All of it lives in a network of the story's own, which routes between the nodes and holds the control planes.
-//! Node `N` has the address 10.99.N.2, and its pods have 10.244.N.0/24. No cluster has DNS.
+//! Node `N` has the address 10.99.N.2, and its pods have 10.244.N.0/24. A cluster has DNS only from [`Names`].
 //!
 //! | file | concept |
 //! |---|---|
 //! | `mod` | clusters, charts and commands |
 //! | `node` | a node in namespaces of its own; `boot.sh` is its first process |
 //! | `images` | the images of hub and agent, and a private registry |
+//! | `machines` | plain Linux machines, alone or beside the clusters |
+//! | `names` | DNS for the short names of Services |
 //! | `observers` | threads that watch requests, leads and copies |
 //! | `search` | a node's captured traffic, and the search for a secret |
 //! | `hold` | a bed that stays open for trials by hand |
 
 mod hold;
 mod images;
+mod machines;
+mod names;
 mod node;
 mod observers;
 mod search;
@@ -31,8 +35,10 @@ use tempfile::TempDir;
 pub(crate) use self::hold::is_held;
 use self::images::Images;
 pub use self::images::Registry;
+pub use self::machines::{Machines, Stock};
+pub use self::names::Names;
 pub use self::node::Node;
-pub use self::observers::{LeadWatch, OnceWatch, Requests, copies};
+pub use self::observers::{LeadWatch, OnceWatch, Requests, copies, request};
 pub use self::search::{Capture, Finds};
 use crate::netlab::OwnNetwork;
 use crate::{TestError, kubernetes, until};
@@ -68,16 +74,24 @@ impl Bed {
     /// # Errors
     /// [`TestError`].
     pub fn start() -> Result<Self, TestError> {
+        let mut bed = Self::empty()?;
+        bed.add_cluster(MANAGEMENT, 1)?;
+        bed.install_hub()?;
+        Ok(bed)
+    }
+
+    /// Makes a bed without any cluster. The calling thread stays in its network.
+    ///
+    /// # Errors
+    /// [`TestError`].
+    pub fn empty() -> Result<Self, TestError> {
         let began = Instant::now();
         let network = OwnNetwork::enter()?;
         network.forward()?;
         let folder = crate::folder("bed-").map_err(TestError::file(&std::env::temp_dir()))?;
         let images = Images::pack(&folder.path().join("images"))?;
         let (nodes, clusters, hub) = (Vec::new(), Vec::new(), String::new());
-        let mut bed = Self { nodes, clusters, images, tools: kubernetes(), hub, began, folder, network };
-        bed.add_cluster(MANAGEMENT, 1)?;
-        bed.install_hub()?;
-        Ok(bed)
+        Ok(Self { nodes, clusters, images, tools: kubernetes(), hub, began, folder, network })
     }
 
     /// Prints a step of the story, with the seconds since the bed's start.

@@ -100,8 +100,8 @@ impl Node {
             "authentication": {"anonymous": {"enabled": true}, "webhook": {"enabled": false}},
             "authorization": {"mode": "AlwaysAllow"},
             "resolvConf": "",
-            // Nothing answers there. Without an address, the kubelet would warn of each pod.
-            "clusterDNS": ["10.96.0.10"],
+            // The node's gateway answers only while a story serves names.
+            "clusterDNS": [format!("10.99.{}.1", self.number)],
             "makeIPTablesUtilChains": false,
             "volumePluginDir": "/var/lib/kubelet/volume-plugins",
             // The disk is the machine's. However full it is, no pod and no image may go.
@@ -172,7 +172,10 @@ impl Node {
     }
 
     /// The id of the node's first process on this machine.
-    pub(super) fn first_process(&self) -> Result<u32, TestError> {
+    ///
+    /// # Errors
+    /// If the node is off.
+    pub fn first_process(&self) -> Result<u32, TestError> {
         self.running
             .as_ref()
             .map(|running| running.first)

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 
 use super::node::POD_ADDRESSES;
-use super::{Bed, Node};
+use super::{Bed, Machines, Node};
 use crate::netlab::NamespaceGuard;
 use crate::story::record_violation;
 use crate::{TestError, processes_mentioning};
@@ -57,7 +57,10 @@ impl<T: Send + 'static> Observer<T> {
 }
 
 /// Sends an HTTP request on a new connection, and returns the body of an answer with the status 200.
-pub(super) fn request(server: SocketAddr, path: &str) -> Result<String, String> {
+///
+/// # Errors
+/// The reason why no answer came, or the other answer.
+pub fn request(server: SocketAddr, path: &str) -> Result<String, String> {
     request_within(server, path, REQUEST_DEADLINE)
 }
 
@@ -90,8 +93,18 @@ impl Requests {
     /// # Errors
     /// If the node is off.
     pub fn start(bed: &Bed, node: &str, service: SocketAddr) -> Result<Self, TestError> {
-        let entry = Arc::new(Mutex::new(bed.node(node).network()?));
-        let (shared, began) = (Arc::clone(&entry), bed.began);
+        Ok(Self::from_network(bed.node(node).network()?, bed.began, service))
+    }
+
+    /// Starts to send them from the client outside the machines.
+    #[must_use]
+    pub fn from_outside(machines: &Machines, service: SocketAddr) -> Self {
+        Self::from_network("/proc/thread-self/ns/net".into(), machines.began, service)
+    }
+
+    fn from_network(network: PathBuf, began: Instant, service: SocketAddr) -> Self {
+        let entry = Arc::new(Mutex::new(network));
+        let shared = Arc::clone(&entry);
         let step = move |(answered, failed): &mut (u32, Vec<String>)| {
             let entry = shared.lock();
             let inside = NamespaceGuard::at(&entry).map_err(|error| error.to_string());
@@ -100,7 +113,7 @@ impl Requests {
                 Err(error) => failed.push(format!("at {:.1} s: {error}", began.elapsed().as_secs_f64())),
             }
         };
-        Ok(Self { entry, observer: Observer::start(Duration::from_millis(100), (0, Vec::new()), step) })
+        Self { entry, observer: Observer::start(Duration::from_millis(100), (0, Vec::new()), step) }
     }
 
     /// Sends further requests from another node, as a load balancer does before a node goes.
