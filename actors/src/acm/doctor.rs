@@ -53,6 +53,17 @@ pub fn set_api_server_check(
     let _ = member.components.get::<ApiServerCheck>().0.set(Box::new(check));
 }
 
+#[derive(Default)]
+struct NetworkCheck(OnceLock<Box<dyn Fn() -> BoxFuture<'static, CheckView> + Send + Sync>>);
+
+/// Gives an agent that runs containers the check of their networks. Only the first call counts.
+pub fn set_network_check(
+    member: &Member,
+    check: impl Fn() -> BoxFuture<'static, CheckView> + Send + Sync + 'static,
+) {
+    let _ = member.components.get::<NetworkCheck>().0.set(Box::new(check));
+}
+
 type SignInCheckFn = dyn Fn() -> BoxFuture<'static, Option<CheckView>> + Send + Sync;
 
 #[derive(Default)]
@@ -85,6 +96,8 @@ pub async fn check_up(member: &Arc<Member>) -> CheckUp {
         check.next = Some("check the name, and the DNS servers of this node".to_owned());
         check
     }));
+    let network = member.components.get::<NetworkCheck>().0.get().map(|check| check());
+    checks.extend(OptionFuture::from(network).await);
     checks.extend(check_actors(member));
     checks.extend(own_port);
     checks.extend(check_links(member));

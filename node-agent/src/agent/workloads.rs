@@ -45,6 +45,7 @@ use crate::replica::{
     DEADLINE_EXCEEDED, ReplicaPhase, RuntimeEvent, RuntimeEventKind, StartError, StopError,
 };
 use crate::runtime::Runtime;
+use crate::runtime::entrances::NodeRedirects;
 use eviction::Evictions;
 use lease_stops::LeaseStops;
 use probation::Probation;
@@ -149,6 +150,8 @@ pub(super) struct Workloads {
     /// Notified when a copy with peers starts.
     peer_copy_started: Notify,
     hosts: tokio::sync::Mutex<hosts::HostsByApp>,
+    /// The addresses at which processes reach a channel on its receiver's own port.
+    pub(super) redirects: NodeRedirects,
     start_permits: tokio::sync::Semaphore,
     /// Stops in progress. The ledger repeats its orders, but each stop runs only once.
     stops: Mutex<BTreeSet<(ReplicaId, Token)>>,
@@ -173,6 +176,7 @@ impl Workloads {
             probation_started: Notify::new(),
             peer_copy_started: Notify::new(),
             hosts: tokio::sync::Mutex::default(),
+            redirects: NodeRedirects::default(),
             start_permits: tokio::sync::Semaphore::new(STARTS_MAX),
             stops: Mutex::default(),
             promises: Promises::default(),

@@ -46,7 +46,7 @@ fn mount_own_proc() -> io::Result<()> {
 
 /// Runs `work` on a temporary thread, because `unshare` or a change of user affects the calling thread
 /// permanently.
-pub(super) fn on_own_thread<T: Send>(work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
+pub(crate) fn on_own_thread<T: Send>(work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
     thread::scope(|scope| {
         let worker = thread::Builder::new().spawn_scoped(scope, work)?;
         worker.join().unwrap_or_else(|_| Err(io::Error::other("its thread panicked")))
@@ -54,6 +54,6 @@ pub(super) fn on_own_thread<T: Send>(work: impl FnOnce() -> io::Result<T> + Send
 }
 
 #[expect(deprecated, reason = "unsound only with `FILES`, as rustix says of `unshare_unsafe`")]
-fn unshare(flags: UnshareFlags) -> io::Result<()> {
+pub(crate) fn unshare(flags: UnshareFlags) -> io::Result<()> {
     Ok(rustix::thread::unshare(flags)?)
 }

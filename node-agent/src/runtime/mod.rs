@@ -5,6 +5,7 @@
 //! lease is valid. A replica is reported as stopped only when none of its processes is left.
 
 pub(crate) mod containers;
+pub(crate) mod entrances;
 pub mod kubernetes;
 pub mod process;
 mod shares;
@@ -25,6 +26,7 @@ use crate::replica::{
     LogsError, ReplicaPhase, ResizeError, RunningReplica, StartError, StopError, Unavailable,
 };
 
+pub use containers::network::Subnet;
 pub(crate) use kubernetes::run_of;
 pub use kubernetes::{
     ChannelSlice, ChannelSlices, GuardSettings, KubeletSettings, KubernetesError, KubernetesRuntime,

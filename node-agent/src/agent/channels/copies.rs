@@ -19,13 +19,15 @@ use tokio::sync::watch;
 use super::Ground;
 use crate::agent::workloads::{RunStatus, Workloads};
 use crate::guard::replica_label;
+use crate::runtime::containers::network::is_in_host_network;
 
 #[derive(Debug)]
 pub(super) struct LocalCopy {
     pub(super) token: Token,
     pub(super) service: ServiceKey,
     pub(super) bound: CopyBound,
-    ends: ChannelEnds,
+    pub(super) ends: ChannelEnds,
+    pub(super) is_in_host_network: bool,
     /// The ports of its pod spec.
     declared: BTreeSet<u16>,
     pub(super) named_ports: Vec<DeclaredPort>,
@@ -41,6 +43,7 @@ impl LocalCopy {
             service: ServiceKey { namespace, app, service },
             bound: spec.copy_bound(),
             ends: spec.channel_ends(),
+            is_in_host_network: is_in_host_network(spec),
             declared: spec.container_ports(),
             named_ports: spec.declared_ports(),
             exposed: spec.exposed_ports(),
@@ -127,10 +130,9 @@ impl Copies {
         let service = service.ok_or("it does not run there")?;
         let ips = self.ground.addresses_of([(replica, token)].into_iter());
         let addresses = ips.into_iter().map(|ip| SocketAddr::new(ip, port)).collect();
-        let Ground::Processes { listening, .. } = &*self.ground else { return Ok(addresses) };
         let request =
             FlowRequest { kind: FlowKind::Tcp, from: service.clone(), to: service, port, rate: None };
-        listening.keep_own(&request, addresses, &[replica_label(replica)].into()).await
+        self.ground.keep_own(&request, addresses, &[replica_label(replica)].into()).await
     }
 
     pub(super) fn for_each(&self, mut visit: impl FnMut(&ReplicaId, &LocalCopy)) {
@@ -217,13 +219,13 @@ impl Receivers for Copies {
     ) -> Result<Vec<SocketAddr>, String> {
         let request = &self.aimed(request)?;
         let addresses = self.addresses_of(request, |bound| bounds.contains(bound))?;
-        // Only processes share their addresses with other programs.
-        let Ground::Processes { listening, .. } = &*self.ground else { return Ok(addresses) };
-        listening.keep_own(request, addresses, &self.labels_of(&request.to, bounds)).await
+        self.ground.keep_own(request, addresses, &self.labels_of(&request.to, bounds)).await
     }
 
     fn pod_check(&self, service: &ServiceKey, ip: IpAddr) -> Option<PodCheck> {
-        let Ground::Pods { .. } = &*self.ground else { return None };
+        if !self.ground.is_of_one_copy(ip) {
+            return None;
+        }
         let copies: Vec<_> = {
             let all = self.all();
             let copies = all.iter().filter(|(_, copy)| copy.service == *service);
@@ -262,6 +264,7 @@ mod tests {
             service: service("shop/web/db"),
             bound: CopyBound::default(),
             ends: ChannelEnds { outlets: Vec::new(), ports: [1].into() },
+            is_in_host_network: false,
             declared: [2].into(),
             named_ports: Vec::new(),
             exposed: Vec::new(),

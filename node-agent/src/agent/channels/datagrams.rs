@@ -57,6 +57,9 @@ struct Sorter {
     carrier: Arc<Carrier>,
     door: Door,
     socket: Arc<UdpSocket>,
+    /// The socket's own address.
+    bound: SocketAddr,
+    /// The address that callers dial.
     local: SocketAddr,
     callers: BTreeMap<SocketAddr, Caller>,
     /// The number of callers at which the ended ones are forgotten next.
@@ -66,10 +69,19 @@ struct Sorter {
 }
 
 /// Reads the UDP socket of an entrance. Never returns.
-pub(super) async fn receive(carrier: Arc<Carrier>, door: Door, socket: Arc<UdpSocket>, local: SocketAddr) {
-    let drops = find_socket(local, local).map_or(0, |entrance| entrance.buffer.drops);
-    let mut sorter =
-        Sorter { carrier, door, socket, local, callers: BTreeMap::new(), forget_at: CALLERS_KEPT_MIN, drops };
+pub(super) async fn receive(carrier: Arc<Carrier>, door: Door, socket: Arc<UdpSocket>, bound: SocketAddr) {
+    let local = door.dialled().unwrap_or(bound);
+    let drops = carrier.ground.find_entrance(&door, bound).map_or(0, |entrance| entrance.buffer.drops);
+    let mut sorter = Sorter {
+        carrier,
+        door,
+        socket,
+        bound,
+        local,
+        callers: BTreeMap::new(),
+        forget_at: CALLERS_KEPT_MIN,
+        drops,
+    };
     let mut next_sweep = Instant::now();
     loop {
         let has_sockets = sorter.sees_sockets() && !sorter.callers.is_empty();
@@ -87,9 +99,9 @@ pub(super) async fn receive(carrier: Arc<Carrier>, door: Door, socket: Arc<UdpSo
 }
 
 impl Sorter {
-    /// Returns `false` for pods, whose sockets are in networks of their own.
+    /// Returns `false` for pods and containers, whose sockets are in networks of their own.
     fn sees_sockets(&self) -> bool {
-        matches!(self.door, Door::Address(_))
+        self.door.is_in_node_network()
     }
 
     fn inode_at(&self, peer: SocketAddr) -> Option<u32> {
@@ -184,7 +196,7 @@ impl Sorter {
     }
 
     fn count_overflow(&mut self) {
-        let Some(entrance) = find_socket(self.local, self.local) else { return };
+        let Some(entrance) = self.carrier.ground.find_entrance(&self.door, self.bound) else { return };
         let dropped = entrance.buffer.drops.wrapping_sub(self.drops);
         self.drops = entrance.buffer.drops;
         if dropped > 0 {
@@ -250,13 +262,14 @@ impl Call {
     async fn identify(&self) -> Result<(Sender, Witness), (LossReason, String)> {
         let ground = &self.carrier.ground;
         let senders = || self.carrier.senders_at(&self.door);
-        if self.inode.is_none() && matches!(self.door, Door::Address(_)) {
+        if self.inode.is_none() && self.door.is_in_node_network() {
             return self.take_closed();
         }
-        match (ground.identify(senders, FlowKind::Udp, (self.peer, self.local)).await, self.inode) {
+        match (ground.identify(&self.door, senders, FlowKind::Udp, (self.peer, self.local)).await, self.inode)
+        {
             (Ok(sender), Some(inode)) => Ok((sender, Witness::Socket(inode))),
             (Ok(sender), None) => {
-                let check = ground.pod_check(&sender.replica, sender.token, self.peer.ip());
+                let check = ground.sender_check(&sender, self.peer.ip());
                 Ok((sender, check.map_or(Witness::Closed, Witness::Pod)))
             }
             (Err(_), Some(inode))

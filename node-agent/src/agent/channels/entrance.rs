@@ -1,63 +1,41 @@
 //! Accepts the connections and datagrams of local senders. Connections outlive their entrance.
 
-use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use codeco_actors::netma::channels::{Loss, enlarge_buffer};
+use codeco_actors::netma::channels::Loss;
 use codeco_fabric::supervision::ScopedTask;
 use codeco_protocol::api::LossReason;
 use codeco_protocol::channels::FlowKind;
-use tokio::net::{TcpListener, TcpSocket, UdpSocket};
+use tokio::net::TcpListener;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::datagrams::receive;
 use super::{Carrier, Door, Sender};
+use crate::runtime::entrances::EntranceSockets;
 
-/// Number of connections that the kernel keeps until they are accepted.
-const BACKLOG: u32 = 4_096;
 /// Pause after a failed accept, whose usual cause is a lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// The sockets of a door. Dropping it closes them.
+/// The sockets of a door, and the tasks that read them. Dropping it closes them.
 pub(super) struct Entrance {
-    pub(super) ip: IpAddr,
-    /// The ports for TCP and for UDP.
-    pub(super) ports: (u16, u16),
-    tcp: Arc<TcpListener>,
-    udp: Arc<UdpSocket>,
+    pub(super) sockets: EntranceSockets,
     tasks: Vec<ScopedTask>,
 }
 
 impl Entrance {
-    pub(super) fn open(carrier: &Arc<Carrier>, door: &Door, address: SocketAddr) -> Result<Self, String> {
-        let open = || -> io::Result<Self> {
-            let tcp = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
-            tcp.set_reuseaddr(true)?;
-            tcp.bind(address)?;
-            let (tcp, udp) = (tcp.listen(BACKLOG)?, std::net::UdpSocket::bind(address)?);
-            udp.set_nonblocking(true)?;
-            enlarge_buffer(&udp);
-            let (tcp_at, udp_at) = (tcp.local_addr()?, udp.local_addr()?);
-            Ok(Self {
-                ip: address.ip(),
-                ports: (tcp_at.port(), udp_at.port()),
-                tcp: Arc::new(tcp),
-                udp: Arc::new(UdpSocket::from_std(udp)?),
-                tasks: Vec::new(),
-            })
-        };
-        let mut entrance = open().map_err(|error| format!("cannot listen on {address}: {error}"))?;
+    pub(super) fn open(carrier: &Arc<Carrier>, door: &Door) -> Result<Self, String> {
+        let mut entrance = Self { sockets: carrier.ground.open(door)?, tasks: Vec::new() };
         entrance.serve(carrier, door);
         Ok(entrance)
     }
 
     /// Starts the tasks that read the sockets, in place of any earlier ones.
     pub(super) fn serve(&mut self, carrier: &Arc<Carrier>, door: &Door) {
-        let at = |port| SocketAddr::new(self.ip, port);
-        let accepting = accept(Arc::clone(carrier), door.clone(), Arc::clone(&self.tcp), at(self.ports.0));
-        let receiving = receive(Arc::clone(carrier), door.clone(), Arc::clone(&self.udp), at(self.ports.1));
+        let EntranceSockets { tcp, udp, tcp_at, udp_at } = self.sockets.clone();
+        let accepting = accept(Arc::clone(carrier), door.clone(), tcp, door.dialled().unwrap_or(tcp_at));
+        let receiving = receive(Arc::clone(carrier), door.clone(), udp, udp_at);
         self.tasks = vec![carrier.tasks.spawn_scoped(accepting), carrier.tasks.spawn_scoped(receiving)];
     }
 }
@@ -73,7 +51,7 @@ impl Carrier {
         let senders = || self.senders_at(door);
         let admitted = async {
             let permit = self.channels.permit().map_err(|why| (LossReason::TooManyFlows, why))?;
-            Ok((self.ground.identify(senders, kind, ends).await?, permit))
+            Ok((self.ground.identify(door, senders, kind, ends).await?, permit))
         };
         let count = |(reason, why): &(LossReason, String)| {
             self.count_at(door, Loss::connection(*reason, format!("refused {}: {why}", ends.0.ip())));

@@ -1,20 +1,23 @@
 //! The differences between runtimes: where an entrance lies, who has come to it, and where a copy listens.
 
 use std::collections::BTreeSet;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV4};
 use std::sync::Arc;
 use std::time::Duration;
 
-use codeco_actors::netma::channels::{PodCheck, diagnose};
+use codeco_actors::netma::channels::{PodCheck, SocketState, diagnose, find_socket};
 use codeco_protocol::api::LossReason;
-use codeco_protocol::channels::{FlowKind, Outlet, ServiceKey};
+use codeco_protocol::channels::{FlowKind, FlowRequest, Outlet};
 use codeco_protocol::ids::{AppUid, Identity, Namespace, ReplicaId, ServiceName};
 use codeco_protocol::token::Token;
 use codeco_protocol::workload::Workload;
 
+use super::copies::LocalCopy;
 use super::{Listening, Sender};
 use crate::agent::options::ClosedSenders;
 use crate::agent::workloads::Workloads;
+use crate::runtime::containers::network::{Network, entrance_of, is_in_host_network};
+use crate::runtime::entrances::EntranceSockets;
 use crate::runtime::process::call_log::{CallLog, Caller, CopyId};
 use crate::runtime::process::callers::{Callers, Suspect};
 use crate::runtime::{KubernetesRuntime, ProcessRuntime};
@@ -31,15 +34,37 @@ const POD_PAUSES: [u64; 8] = [0, 100, 200, 400, 800, 1_500, 2_000, 3_000];
 pub(super) enum Door {
     /// For processes: an address on loopback.
     Address(SocketAddr),
+    /// For processes too: another address on loopback, with the receiver's own port. It is redirected to a free one.
+    OwnPort(SocketAddrV4),
+    /// For a container: the same, in the network of its copy.
+    Inside(CopyId, SocketAddrV4),
     /// For pods: a port of a Kubernetes Service.
     Service(Namespace, ServiceName, u16),
+}
+
+impl Door {
+    /// Returns the address that callers dial, if a redirect leads them to another.
+    pub(super) fn dialled(&self) -> Option<SocketAddr> {
+        match self {
+            Self::OwnPort(address) | Self::Inside(_, address) => Some((*address).into()),
+            Self::Address(_) | Self::Service(..) => None,
+        }
+    }
+
+    /// Returns `true` if the callers' sockets are in the agent's network, where the kernel shows them.
+    pub(super) fn is_in_node_network(&self) -> bool {
+        matches!(self, Self::Address(_) | Self::OwnPort(_))
+    }
 }
 
 /// The runtime, as channels need it.
 pub(in crate::agent) enum Ground {
     /// Copies have no sockets.
     Simulated,
+    /// Processes, and containers. One with `hostNetwork` is treated as a process.
     Processes {
+        /// The networks of containers.
+        network: Option<Arc<Network>>,
         workloads: Arc<Workloads>,
         calls: Arc<CallLog>,
         callers: Callers,
@@ -66,17 +91,29 @@ fn process_entrance(own: &Identity, app: AppUid, index: usize, outlet: &Outlet) 
     SocketAddr::from((loopback_address(own, app, outlet.to.as_str()), port))
 }
 
+/// Returns the address for the name of a receiver that the processes of `app` cannot reach straight.
+pub(in crate::agent) fn own_port_address(own: &Identity, app: AppUid, receiver: &str) -> Ipv4Addr {
+    // No service's name has a dot.
+    loopback_address(own, app, &format!("{receiver}."))
+}
+
+fn own_port_entrance(own: &Identity, app: AppUid, outlet: &Outlet) -> SocketAddrV4 {
+    SocketAddrV4::new(own_port_address(own, app, outlet.to.as_str()), outlet.port)
+}
+
 impl super::Carrier {
     /// Tells a copy where its channels begin.
     pub(in crate::agent) fn add_variables(&self, workload: &mut Workload) {
         let app = workload.replica.app;
         match &*self.ground {
             Ground::Simulated => {}
-            Ground::Processes { .. } => workload.spec.add_channel_variables(|index, outlet| {
-                let address = process_entrance(&self.own, app, index, outlet);
-                (address.ip().to_string(), address.port())
-            }),
-            Ground::Pods { .. } => {
+            Ground::Processes { network, .. } if network.is_none() || is_in_host_network(&workload.spec) => {
+                workload.spec.add_channel_variables(|index, outlet| {
+                    let address = process_entrance(&self.own, app, index, outlet);
+                    (address.ip().to_string(), address.port())
+                });
+            }
+            Ground::Processes { .. } | Ground::Pods { .. } => {
                 workload.spec.add_channel_variables(|_, outlet| (outlet.to.to_string(), outlet.port));
             }
         }
@@ -91,12 +128,25 @@ impl Ground {
     ) -> Self {
         let calls = runtime.calls();
         let own = workloads.member.shared_state.own.clone();
+        let network = runtime.containers().map(|containers| Arc::clone(&containers.network));
+        if let Some(network) = &network {
+            network.offer_check(&workloads.member);
+        }
+        let has_networks = network.is_some();
         calls.watch(Box::new(move |workload| {
-            let outlets = workload.spec.channel_ends().outlets;
-            let entrance = |(index, outlet)| process_entrance(&own, workload.replica.app, index, outlet);
-            outlets.iter().enumerate().map(entrance).collect()
+            if has_networks && !is_in_host_network(&workload.spec) {
+                return Vec::new();
+            }
+            let app = workload.replica.app;
+            let mut entrances = Vec::new();
+            for (index, outlet) in workload.spec.channel_ends().outlets.iter().enumerate() {
+                entrances.push(process_entrance(&own, app, index, outlet));
+                entrances.push(own_port_entrance(&own, app, outlet).into());
+            }
+            entrances
         }));
         Self::Processes {
+            network,
             workloads: Arc::clone(workloads),
             calls,
             callers: Callers::default(),
@@ -105,31 +155,94 @@ impl Ground {
         }
     }
 
-    pub(super) fn door(
-        &self,
-        own: &Identity,
-        replica: &ReplicaId,
-        from: &ServiceKey,
-        index: usize,
-        outlet: &Outlet,
-    ) -> Option<Door> {
+    pub(super) fn network(&self) -> Option<&Arc<Network>> {
         match self {
-            Self::Simulated => None,
-            Self::Processes { .. } => Some(Door::Address(process_entrance(own, replica.app, index, outlet))),
-            Self::Pods { .. } => Some(Door::Service(from.namespace.clone(), outlet.to.clone(), outlet.port)),
+            Self::Processes { network, .. } => network.as_ref(),
+            Self::Simulated | Self::Pods { .. } => None,
         }
     }
 
-    /// Returns the address to listen on.
-    pub(super) fn address(&self, door: &Door) -> Result<SocketAddr, String> {
-        let ip = match (door, self) {
-            (Door::Address(address), _) => return Ok(*address),
-            (Door::Service(..), Self::Pods { runtime, own_address, .. }) => {
-                own_address.or(runtime.node_address())
+    /// Returns the doors at which a copy enters one of its channels, which has the position `index`.
+    pub(super) fn doors(
+        &self,
+        own: &Identity,
+        replica: &ReplicaId,
+        copy: &LocalCopy,
+        index: usize,
+        outlet: &Outlet,
+    ) -> Vec<Door> {
+        match self {
+            Self::Simulated => Vec::new(),
+            Self::Processes { network: Some(_), .. } if !copy.is_in_host_network => {
+                vec![Door::Inside((replica.clone(), copy.token), entrance_of(&copy.ends.outlets, outlet))]
             }
-            (Door::Service(..), _) => None,
+            Self::Processes { .. } => vec![
+                Door::Address(process_entrance(own, replica.app, index, outlet)),
+                Door::OwnPort(own_port_entrance(own, replica.app, outlet)),
+            ],
+            Self::Pods { .. } => {
+                vec![Door::Service(copy.service.namespace.clone(), outlet.to.clone(), outlet.port)]
+            }
+        }
+    }
+
+    /// Opens the sockets of a door. Those of a container are opened with its network, so that they precede its start.
+    pub(super) fn open(&self, door: &Door) -> Result<EntranceSockets, String> {
+        let address = match door {
+            Door::Address(address) => *address,
+            Door::OwnPort(dialled) => SocketAddr::from((*dialled.ip(), 0)),
+            Door::Inside(copy, dialled) => {
+                let opened = self.network().and_then(|network| network.entrance(copy, *dialled));
+                return opened.unwrap_or_else(|| Err("the copy has no network".to_owned()));
+            }
+            Door::Service(..) => {
+                let ip = match self {
+                    Self::Pods { runtime, own_address } => own_address.or(runtime.node_address()),
+                    Self::Simulated | Self::Processes { .. } => None,
+                };
+                SocketAddr::new(ip.ok_or("neither the agent's pod nor its node has an address")?, 0)
+            }
         };
-        Ok(SocketAddr::new(ip.ok_or("neither the agent's pod nor its node has an address")?, 0))
+        EntranceSockets::bind(address).map_err(|error| format!("cannot listen on {address}: {error}"))
+    }
+
+    /// Returns `false` for the sockets in a network that has ended. The same copy may have got a new one.
+    pub(super) fn still_has(&self, door: &Door, sockets: &EntranceSockets) -> bool {
+        !matches!(door, Door::Inside(..))
+            || self.open(door).is_ok_and(|now| Arc::ptr_eq(&now.tcp, &sockets.tcp))
+    }
+
+    /// Returns the kernel's word on the UDP socket of a door.
+    pub(super) fn find_entrance(&self, door: &Door, bound: SocketAddr) -> Option<SocketState> {
+        match door {
+            Door::Inside(copy, _) => self.network()?.inside(copy, || Ok(find_socket(bound, bound))).ok()?,
+            _ => find_socket(bound, bound),
+        }
+    }
+
+    /// Returns `true` for an address that a copy has to itself.
+    pub(super) fn is_of_one_copy(&self, ip: IpAddr) -> bool {
+        matches!(self, Self::Pods { .. }) || self.network().is_some_and(|network| network.has_address(ip))
+    }
+
+    /// Returns those of the `addresses` at which the flow ends at one of the copies with the labels `meant`.
+    pub(super) async fn keep_own(
+        &self,
+        request: &FlowRequest,
+        addresses: Vec<SocketAddr>,
+        meant: &BTreeSet<String>,
+    ) -> Result<Vec<SocketAddr>, String> {
+        // Only the node's addresses are shared with other programs.
+        let Self::Processes { listening, .. } = self else { return Ok(addresses) };
+        let (mut own, shared): (Vec<SocketAddr>, Vec<SocketAddr>) =
+            addresses.into_iter().partition(|address| self.is_of_one_copy(address.ip()));
+        if own.is_empty() {
+            return listening.keep_own(request, shared, meant).await;
+        }
+        if !shared.is_empty() {
+            own.extend(listening.keep_own(request, shared, meant).await.unwrap_or_default());
+        }
+        Ok(own)
     }
 
     /// Returns the addresses at which these copies may listen, in their order.
@@ -139,10 +252,14 @@ impl Ground {
     ) -> Vec<IpAddr> {
         match self {
             Self::Simulated => Vec::new(),
-            Self::Processes { workloads, .. } => {
+            Self::Processes { workloads, network, .. } => {
+                let of_copy = |(replica, token)| network.as_ref()?.address(replica, token);
+                let own: Vec<Option<IpAddr>> = copies.map(of_copy).collect();
                 // Agents that share a machine have addresses of their own, so that one goes first.
                 let node = workloads.member.shared_state.address().map(|address| address.ip());
-                let all = node.into_iter().chain([Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()]);
+                let shared = node.into_iter().chain([Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()]);
+                let needs_shared = network.is_none() || own.contains(&None);
+                let all = own.into_iter().flatten().chain(shared.filter(|_| needs_shared));
                 let mut seen = BTreeSet::new();
                 all.filter(|ip| !ip.is_unspecified() && seen.insert(*ip)).collect()
             }
@@ -154,23 +271,39 @@ impl Ground {
         }
     }
 
-    /// Returns the check that the pod of a copy keeps an address, if it has that now.
+    /// Returns the check that a pod or a container keeps an address, if it has that now.
     pub(super) fn pod_check(&self, replica: &ReplicaId, token: Token, ip: IpAddr) -> Option<PodCheck> {
-        let Self::Pods { runtime, .. } = self else { return None };
-        let runtime = Arc::clone(runtime);
         let replica = replica.clone();
-        let check = move || runtime.pod_of(&replica, token).is_some_and(|pod| pod.addresses.contains(&ip));
-        if check() { Some(Box::new(check)) } else { None }
+        let check: PodCheck = if let Self::Pods { runtime, .. } = self {
+            let runtime = Arc::clone(runtime);
+            Box::new(move || runtime.pod_of(&replica, token).is_some_and(|pod| pod.addresses.contains(&ip)))
+        } else {
+            let network = Arc::clone(self.network()?);
+            Box::new(move || network.address(&replica, token) == Some(ip))
+        };
+        check().then_some(check)
+    }
+
+    /// Returns the check that a sender whose socket cannot be seen is still there. It has come from `peer`.
+    pub(super) fn sender_check(&self, sender: &Sender, peer: IpAddr) -> Option<PodCheck> {
+        // A container calls from its own loopback.
+        let own = self.network().and_then(|network| network.address(&sender.replica, sender.token));
+        self.pod_check(&sender.replica, sender.token, own.unwrap_or(peer))
     }
 
     /// Returns the sender that has come from `peer` to `local`. Only the kernel and the API server are asked,
     /// because a workload can claim any name.
     pub(super) async fn identify(
         &self,
+        door: &Door,
         senders: impl Fn() -> Vec<Sender>,
         kind: FlowKind,
         (peer, local): (SocketAddr, SocketAddr),
     ) -> Result<Sender, (LossReason, String)> {
+        // Only the copy itself reaches the loopback of its network.
+        if let Door::Inside(copy, _) = door {
+            return sender_among(senders(), copy);
+        }
         let pause = |millis: u64| async move {
             if millis > 0 {
                 tokio::time::sleep(Duration::from_millis(millis)).await;

@@ -8,7 +8,7 @@
 //! | `entrance` | the sockets of an entrance; accepts connections |
 //! | `datagrams` | sorts datagrams by their sockets, and checks those |
 //! | `ended` | the channels whose senders have ended, and their losses |
-//! | `ground` | the differences between processes and pods |
+//! | `ground` | the differences between processes, containers and pods |
 //! | `listening` | the sockets at which processes may be reached |
 //! | `metrics` | counts for Prometheus |
 //! | `way_in` | the exposed ports, for clients outside the fleet |
@@ -51,7 +51,7 @@ use copies::Copies;
 use ended::Ended;
 use entrance::Entrance;
 use ground::Door;
-pub(super) use ground::{Ground, loopback_address};
+pub(super) use ground::{Ground, loopback_address, own_port_address};
 use listening::Listening;
 
 /// Interval between attempts to open the entrances that are still closed.
@@ -166,16 +166,19 @@ impl Carrier {
         let known = std::mem::take(&mut state.routes);
         state.senders.clear();
         self.copies.for_each_outlet(|replica, copy, index, outlet| {
-            let Some(door) = self.ground.door(&self.own, replica, &copy.service, index, outlet) else {
+            let doors = self.ground.doors(&self.own, replica, copy, index, outlet);
+            if doors.is_empty() {
                 return;
-            };
+            }
             let key = (copy.service.clone(), outlet.clone(), copy.bound.clone());
             let new_route =
                 || Arc::new(self.channels.route(copy.service.clone(), outlet.clone(), copy.bound.clone()));
             let route = state.routes.get(&key).or_else(|| known.get(&key)).cloned().unwrap_or_else(new_route);
             state.routes.insert(key, Arc::clone(&route));
             let sender = Sender { replica: replica.clone(), token: copy.token, route };
-            state.senders.entry(door).or_default().push(sender);
+            for door in doors {
+                state.senders.entry(door).or_default().push(sender.clone());
+            }
         });
         let gone: Vec<_> = known.into_iter().filter(|(key, _)| !state.routes.contains_key(key)).collect();
         drop(state);
@@ -187,8 +190,11 @@ impl Carrier {
         self.changed.notify_one();
     }
 
-    /// Pods of one cluster reach each other without an agent.
+    /// Pods of one cluster reach each other without an agent. A container's entrances come with its network.
     fn needs_entrance(&self, door: &Door, senders: &[Sender]) -> bool {
+        if let (Door::Inside(copy, dialled), Some(network)) = (door, self.ground.network()) {
+            return network.entrance(copy, *dialled).is_some();
+        }
         let (Door::Service(namespace, name, _), Ground::Pods { runtime, .. }) = (door, &*self.ground) else {
             return true;
         };
@@ -200,12 +206,12 @@ impl Carrier {
     fn open_entrances(self: &Arc<Self>) -> bool {
         let State { senders, entrances, blocked, .. } = &mut *self.state();
         blocked.clear();
-        entrances.retain(|door, _| senders.contains_key(door));
+        entrances.retain(|door, it| senders.contains_key(door) && self.ground.still_has(door, &it.sockets));
         for (door, senders) in senders.iter() {
             if entrances.contains_key(door) || !self.needs_entrance(door, senders) {
                 continue;
             }
-            match self.ground.address(door).and_then(|address| Entrance::open(self, door, address)) {
+            match Entrance::open(self, door) {
                 Ok(entrance) => drop(entrances.insert(door.clone(), entrance)),
                 Err(why) => {
                     blocked.insert(door.clone());
@@ -215,7 +221,20 @@ impl Carrier {
                 }
             }
         }
-        entrances.len() == senders.len()
+        self.redirect_own_ports(entrances);
+        // A new network wakes the actor, so the doors that wait for one need no timer.
+        senders.keys().all(|door| entrances.contains_key(door) || matches!(door, Door::Inside(..)))
+    }
+
+    fn redirect_own_ports(&self, entrances: &BTreeMap<Door, Entrance>) {
+        let Ground::Processes { workloads, .. } = &*self.ground else { return };
+        let redirects = entrances.iter().filter_map(|(door, entrance)| match door {
+            Door::OwnPort(dialled) => Some(entrance.sockets.redirect_from(*dialled)),
+            _ => None,
+        });
+        if let Err(error) = workloads.redirects.set(redirects.collect()) {
+            tracing::info!(%error, "nftables refuses the redirects: receivers' names lead only to processes of this cluster");
+        }
     }
 
     /// Opens the entrances that are needed later, and announces those of pods. Never returns.
@@ -227,12 +246,14 @@ impl Carrier {
             Ground::Pods { runtime, .. } => Some(runtime.watch_awaited_ways()),
             Ground::Processes { .. } | Ground::Simulated => None,
         };
+        let mut networks = self.ground.network().map(|network| network.subscribe());
         loop {
             let (are_open, is_announced) = (self.open_entrances(), self.announce());
             let pause = if is_announced { OPEN_INTERVAL_IDLE } else { OPEN_INTERVAL };
             tokio::select! {
                 () = self.changed.notified() => {}
                 Some(Ok(())) = OptionFuture::from(awaited.as_mut().map(watch::Receiver::changed)) => {}
+                Some(Ok(())) = OptionFuture::from(networks.as_mut().map(watch::Receiver::changed)) => {}
                 () = tokio::time::sleep(pause), if !(are_open && is_announced) => {}
             }
         }
@@ -244,9 +265,10 @@ impl Carrier {
         let (state, mut wanted, mut is_complete) = (self.state(), ChannelSlices::new(), true);
         for (door, entrance) in &state.entrances {
             let Door::Service(namespace, name, port) = door else { continue };
+            let (tcp_at, udp_at) = (entrance.sockets.tcp_at, entrance.sockets.udp_at);
             let slice =
-                wanted.entry((namespace.clone(), name.clone())).or_insert(ChannelSlice::at(entrance.ip));
-            slice.ports.insert(*port, entrance.ports);
+                wanted.entry((namespace.clone(), name.clone())).or_insert(ChannelSlice::at(tcp_at.ip()));
+            slice.ports.insert(*port, (tcp_at.port(), udp_at.port()));
             for sender in state.senders.get(door).into_iter().flatten() {
                 match runtime.pod_of(&sender.replica, sender.token) {
                     Some(pod) => drop(slice.owners.insert(pod.name, pod.uid)),

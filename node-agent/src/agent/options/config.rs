@@ -126,6 +126,10 @@ pub struct AgentConfig {
     pub node_ports: Option<std::ops::RangeInclusive<u16>>,
     /// The addresses at which it opens them.
     pub node_port_addresses: Vec<std::net::IpAddr>,
+    /// Addresses of the copies that have a network of their own.
+    pub container_subnet: crate::runtime::Subnet,
+    /// Folder of the CNI plugins, if it is none of the usual ones.
+    pub cni_plugins: Option<PathBuf>,
     /// Lease timing.
     pub lease: LeaseConfig,
     /// The base of the timers that no `fence` copy relies on, if it is shorter than the lease.
@@ -294,6 +298,8 @@ impl AgentOptions {
             closed_senders: self.closed_senders.unwrap_or_default(),
             node_ports: node_ports(self.node_ports.as_deref())?,
             node_port_addresses: node_port_addresses(&self.node_port_addresses, self.listen)?,
+            container_subnet: super::values::container_subnet(self.container_subnet.as_deref())?,
+            cni_plugins: self.cni_plugins.clone(),
             stop_workloads_on_exit: self.stop_workloads_on_exit,
             membership: self.profile.unwrap_or_default().config(),
             learning: self.learning.unwrap_or_default(),

@@ -349,6 +349,14 @@ pub struct AgentOptions {
     /// IP addresses at which it opens them [default: that of --listen].
     #[arg(long, env = "CODECO_NODE_PORT_ADDRESSES", value_delimiter = ',', value_name = "ADDRESSES")]
     pub node_port_addresses: Vec<IpAddr>,
+    /// Addresses for the copies of the `containers` runtime. They are used only inside this node, so all nodes may
+    /// have the same. Containers cannot reach other machines in this range [default: 10.227.128.0/20].
+    #[arg(long, env = "CODECO_CONTAINER_SUBNET")]
+    pub container_subnet: Option<String>,
+    /// Folder of the CNI plugins ptp, host-local and portmap, for the `containers` runtime [default: /usr/lib/cni,
+    /// /usr/libexec/cni or /opt/cni/bin].
+    #[arg(long, env = "CODECO_CNI_PLUGINS")]
+    pub cni_plugins: Option<PathBuf>,
     /// Duration of a node lease, in milliseconds. If a node and its lead differ, the shorter value applies
     /// [default: 2000].
     #[arg(long, env = "CODECO_LEASE_MS", value_parser = span::millis::<u64>)]

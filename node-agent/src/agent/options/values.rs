@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::ops::RangeInclusive;
 
+use crate::runtime::Subnet;
 use codeco_fabric::process::ConfigError;
 use codeco_learning::{LOAD_STEP_MS, LOAD_STEP_MS_DEFAULT, is_load_step};
 use codeco_protocol::api::{Quantity as _, parse_count};
@@ -16,6 +17,11 @@ use codeco_transport::identity::JoinToken;
 
 pub(super) fn invalid_value(field: &'static str, found: &str, expected: &str) -> ConfigError {
     ConfigError::Value { field, found: format!("{found:?}"), expected: expected.to_owned() }
+}
+
+pub(super) fn container_subnet(text: Option<&str>) -> Result<Subnet, ConfigError> {
+    let Some(text) = text else { return Ok(Subnet::default()) };
+    Subnet::parse(text).ok_or_else(|| invalid_value("container-subnet", text, Subnet::EXPECTED))
 }
 
 /// Maximum number of configured relays.

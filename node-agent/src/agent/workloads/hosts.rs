@@ -15,7 +15,7 @@ use codeco_protocol::ids::AppUid;
 use codeco_protocol::messages::{HeldPhase, RunPhase};
 
 use super::Workloads;
-use crate::agent::channels::loopback_address;
+use crate::agent::channels::{loopback_address, own_port_address};
 
 /// Refresh interval while a replica with peers is running. Its peers are the services to which it has
 /// channels.
@@ -50,10 +50,17 @@ impl Workloads {
             apps.entry(replica.app).or_default().extend(run.peers.iter().cloned());
         }
         let lines_of = |app: AppUid, peers: BTreeSet<String>| {
-            let entrance = |peer: &String| loopback_address(&self.member.shared_state.own, app, peer);
-            peers.iter().fold(self.addresses(app), |lines, peer| {
-                format!("{lines}{}\t{peer}.channel\n", entrance(peer))
-            })
+            let own = &self.member.shared_state.own;
+            let mut lines = vec![self.addresses(app)];
+            for peer in peers {
+                let is_listed = lines[0].lines().any(|line| line.split('\t').nth(1) == Some(peer.as_str()));
+                let own_port = own_port_address(own, app, &peer);
+                if !is_listed && self.redirects.has(own_port) {
+                    lines.push(format!("{own_port}\t{peer}\n"));
+                }
+                lines.push(format!("{}\t{peer}.channel\n", loopback_address(own, app, &peer)));
+            }
+            lines.concat()
         };
         let lines: HostsByApp = apps.into_iter().map(|(app, peers)| (app, lines_of(app, peers))).collect();
         if lines != *written {
@@ -67,7 +74,7 @@ impl Workloads {
     }
 
     /// Returns one line per known copy, local copies first. Lists only the ready copies of a service, or all
-    /// if none is ready.
+    /// if none is ready. A container does not listen at its node's address, so it is left to the channel.
     fn addresses(&self, app: AppUid) -> String {
         let shared_state = &self.member.shared_state;
         let own = shared_state.own_view(boot_now());
@@ -77,7 +84,7 @@ impl Workloads {
             let is_alive = |view: &&View| {
                 matches!(shared_state.liveness(view.identity.id), Some(Liveness::Alive | Liveness::Suspect))
             };
-            for view in views.iter().filter(is_alive).chain([&own]) {
+            for view in views.iter().filter(is_alive).chain([&own]).filter(|view| !runs_containers(view)) {
                 let Some(address) = view.member().and_then(|member| member.address) else { continue };
                 for fact in view
                     .replicas()
@@ -105,6 +112,11 @@ impl Workloads {
             })
             .collect()
     }
+}
+
+fn runs_containers(view: &View) -> bool {
+    let mut facts = view.host().into_iter().flat_map(|host| &host.discovered);
+    facts.any(|(name, value)| name == "runtime" && value == "containers")
 }
 
 /// Writes the files whose lines have changed, and removes obsolete ones. Each file begins with this machine's

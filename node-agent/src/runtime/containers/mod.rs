@@ -1,8 +1,11 @@
 //! The runtime `containers`: the [process runtime](super::process), with an image for each container and a network
 //! for each copy. The agent prepares both here, and hands them to the copy's inits as a [`Sandbox`].
 
+pub(crate) mod network;
+
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::token::Token;
@@ -16,6 +19,7 @@ use crate::guard::sandbox::Sandbox;
 pub(crate) struct Containers {
     /// The agent's state folder, as an absolute path.
     state: PathBuf,
+    pub(crate) network: Arc<network::Network>,
 }
 
 impl Containers {
@@ -25,7 +29,8 @@ impl Containers {
             path: config.state.display().to_string(),
             detail: error.to_string(),
         })?;
-        Ok(Self { state })
+        let network = network::Network::open(&state, config.container_subnet, config.cni_plugins.clone());
+        Ok(Self { state, network: Arc::new(network) })
     }
 
     /// Prepares the sandbox of a copy that is about to start. Idempotent.
@@ -35,7 +40,7 @@ impl Containers {
     pub(super) async fn prepare(&self, workload: &Workload) -> Result<(), String> {
         let images = std::collections::BTreeMap::new();
 
-        let network = None;
+        let network = self.network.add(workload).await?;
 
         let sandbox = Sandbox { images, network };
         let (replica, token) = (workload.replica.clone(), workload.token);
@@ -45,6 +50,7 @@ impl Containers {
 
     /// Removes the sandbox of a copy of which no process is left.
     pub(super) async fn release(&self, replica: &ReplicaId, token: Token) {
+        self.network.remove(replica, token).await;
         let stopped = replica.clone();
         // A file that stays is harmless, since it holds for this token alone.
         let _ = self.change_files(move |state| Sandbox::remove(state, &stopped, token)).await;

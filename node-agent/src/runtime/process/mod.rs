@@ -427,6 +427,9 @@ impl Runtime for ProcessRuntime {
         if let Some(usage) = &self.usage {
             usage.follow(&mut replicas, asked_at).await;
         }
+        if let Some(containers) = &self.containers {
+            containers.network.keep_only(&replicas).await;
+        }
         Ok(replicas)
     }
 

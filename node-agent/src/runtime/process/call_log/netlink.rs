@@ -22,13 +22,27 @@ const NESTED: u16 = 0x8000;
 const IPV4: u8 = 2;
 /// Bytes of `nlmsghdr` and `nfgenmsg`.
 const HEADER_LEN: usize = 20;
+/// `NFT_REG32_00`, the first of the registers of four bytes.
+pub(crate) const REGISTER: u32 = 8;
+/// The verdicts `NF_DROP` and `NF_ACCEPT`.
+pub(crate) const DROP: u32 = 0;
+pub(crate) const ACCEPT: u32 = 1;
+/// `NFT_CMP_EQ` and `NFT_CMP_NEQ`.
+pub(crate) const EQUAL: u32 = 0;
+pub(crate) const UNEQUAL: u32 = 1;
+/// `NFT_PAYLOAD_NETWORK_HEADER` and `NFT_PAYLOAD_TRANSPORT_HEADER`.
+pub(crate) const IP_HEADER: u32 = 1;
+pub(crate) const TRANSPORT_HEADER: u32 = 2;
+pub(crate) const TCP: u8 = 6;
+pub(crate) const UDP: u8 = 17;
 
 /// The message types `NFT_MSG_…`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Command {
+pub(crate) enum Command {
     NewTable = 0,
     NewChain = 3,
     NewRule = 6,
+    DeleteRules = 8,
     NewSet = 9,
     NewElements = 12,
     GetElements = 13,
@@ -36,23 +50,43 @@ pub(super) enum Command {
 }
 
 /// Returns an attribute, whose value must be shorter than 64 KiB.
-pub(super) fn attribute(kind: u16, value: &[u8]) -> Vec<u8> {
+pub(crate) fn attribute(kind: u16, value: &[u8]) -> Vec<u8> {
     let len = u16::try_from(4 + value.len()).unwrap_or(0);
     let mut attribute = [&len.to_ne_bytes()[..], &kind.to_ne_bytes(), value].concat();
     attribute.resize(attribute.len().next_multiple_of(4), 0);
     attribute
 }
 
-pub(super) fn number(kind: u16, value: u32) -> Vec<u8> {
+pub(crate) fn number(kind: u16, value: u32) -> Vec<u8> {
     attribute(kind, &value.to_be_bytes())
 }
 
-pub(super) fn text(kind: u16, value: &str) -> Vec<u8> {
+pub(crate) fn text(kind: u16, value: &str) -> Vec<u8> {
     attribute(kind, &[value.as_bytes(), &[0]].concat())
 }
 
-pub(super) fn nested(kind: u16, attributes: &[Vec<u8>]) -> Vec<u8> {
+pub(crate) fn nested(kind: u16, attributes: &[Vec<u8>]) -> Vec<u8> {
     attribute(kind | NESTED, &attributes.concat())
+}
+
+pub(crate) fn expression(name: &str, attributes: &[Vec<u8>]) -> Vec<u8> {
+    nested(1, &[text(1, name), nested(2, attributes)])
+}
+
+pub(crate) fn data(kind: u16, value: &[u8]) -> Vec<u8> {
+    nested(kind, &[attribute(1, value)])
+}
+
+pub(crate) fn payload(register: u32, header: u32, offset: u32, len: u32) -> Vec<u8> {
+    expression("payload", &[number(1, register), number(2, header), number(3, offset), number(4, len)])
+}
+
+pub(crate) fn compare(operation: u32, bytes: &[u8]) -> Vec<u8> {
+    expression("cmp", &[number(1, REGISTER), number(2, operation), data(3, bytes)])
+}
+
+pub(crate) fn verdict(code: u32) -> Vec<u8> {
+    expression("immediate", &[number(1, 0), nested(2, &[nested(2, &[number(1, code)])])])
 }
 
 /// Returns the value of the first attribute of this kind.
@@ -75,18 +109,18 @@ fn framed(message_type: u16, flags: u16, attributes: &[u8]) -> Vec<u8> {
     [&len.to_ne_bytes()[..], &message_type.to_ne_bytes(), &flags.to_ne_bytes(), &rest, attributes].concat()
 }
 
-pub(super) fn message(command: Command, attributes: &[Vec<u8>]) -> Vec<u8> {
-    let creates = !matches!(command, Command::GetElements | Command::DeleteElements);
+pub(crate) fn message(command: Command, attributes: &[Vec<u8>]) -> Vec<u8> {
+    let creates = !matches!(command, Command::GetElements | Command::DeleteElements | Command::DeleteRules);
     let flags = if creates { REQUEST | CREATE } else { REQUEST };
     framed((NFTABLES << 8) | command as u16, flags, &attributes.concat())
 }
 
 /// A socket to nftables. The kernel has answered by the time that a message is sent.
 #[derive(Debug)]
-pub(super) struct Netfilter(OwnedFd);
+pub(crate) struct Netfilter(OwnedFd);
 
 impl Netfilter {
-    pub(super) fn open() -> io::Result<Self> {
+    pub(crate) fn open() -> io::Result<Self> {
         let family = Some(netlink::NETFILTER);
         let socket = rustix::net::socket_with(
             AddressFamily::NETLINK,
@@ -98,9 +132,12 @@ impl Netfilter {
     }
 
     /// Makes all changes or none. This may block. After an error the socket may have further answers queued.
-    pub(super) fn change(&self, messages: &[Vec<u8>]) -> io::Result<()> {
+    pub(crate) fn change(&self, messages: &[Vec<u8>]) -> io::Result<()> {
         let batch = [framed(BATCH_BEGIN, REQUEST, &[]), messages.concat(), framed(BATCH_END, REQUEST, &[])];
-        match self.ask(&batch.concat()) {
+        let batch = batch.concat();
+        // A batch must fit the socket's buffer. Without the right to enlarge that, the kernel refuses the batch too.
+        let _ = rustix::net::sockopt::set_socket_send_buffer_size_force(&self.0, batch.len() + 4_096);
+        match self.ask(&batch) {
             // Only failures are answered.
             Err(error) if error.kind() != io::ErrorKind::WouldBlock => Err(error),
             _ => Ok(()),
@@ -108,7 +145,7 @@ impl Netfilter {
     }
 
     /// Returns the attributes of the answer.
-    pub(super) fn ask(&self, message: &[u8]) -> io::Result<Vec<u8>> {
+    pub(crate) fn ask(&self, message: &[u8]) -> io::Result<Vec<u8>> {
         rustix::net::send(&self.0, message, SendFlags::empty())?;
         let mut answer = [0; 512];
         let (len, _) = rustix::net::recv(&self.0, &mut answer, RecvFlags::DONTWAIT)?;

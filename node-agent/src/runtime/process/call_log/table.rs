@@ -19,7 +19,10 @@ use std::net::SocketAddrV4;
 
 use codeco_protocol::channels::FlowKind;
 
-use super::netlink::{Command, Netfilter, attribute, message, nested, number, text, value_among};
+use super::netlink::{
+    ACCEPT, Command, DROP, EQUAL, IP_HEADER, Netfilter, REGISTER, TCP, TRANSPORT_HEADER, UDP, UNEQUAL,
+    attribute, compare, data, expression, message, nested, number, payload, text, value_among, verdict,
+};
 
 const CHAIN: &str = "output";
 /// Time for which a call is kept, in milliseconds. A set holds 65,535 calls (`nft_dynset_init`).
@@ -28,19 +31,6 @@ const KEPT_MS: u64 = 30_000;
 const SWEEP_MS: u32 = 10_000;
 /// Maximum number of elements in one message, whose attributes have 16 bits for their length.
 const ELEMENTS_MAX: usize = 1_024;
-/// `NFT_REG32_00`, the first of the registers of four bytes.
-const REGISTER: u32 = 8;
-/// The verdicts `NF_DROP` and `NF_ACCEPT`.
-const DROP: u32 = 0;
-const ACCEPT: u32 = 1;
-/// `NFT_CMP_EQ` and `NFT_CMP_NEQ`.
-const EQUAL: u32 = 0;
-const UNEQUAL: u32 = 1;
-/// `NFT_PAYLOAD_NETWORK_HEADER` and `NFT_PAYLOAD_TRANSPORT_HEADER`.
-const IP_HEADER: u32 = 1;
-const TRANSPORT_HEADER: u32 = 2;
-const TCP: u8 = 6;
-const UDP: u8 = 17;
 
 /// A part of a set's key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -155,38 +145,18 @@ impl Set {
     }
 }
 
-fn expression(name: &str, attributes: &[Vec<u8>]) -> Vec<u8> {
-    nested(1, &[text(1, name), nested(2, attributes)])
-}
-
-fn data(kind: u16, value: &[u8]) -> Vec<u8> {
-    nested(kind, &[attribute(1, value)])
-}
-
-fn payload(register: u32, header: u32, offset: u32, len: u32) -> Vec<u8> {
-    expression("payload", &[number(1, register), number(2, header), number(3, offset), number(4, len)])
-}
-
-fn compare(operation: u32, byte: u8) -> Vec<u8> {
-    expression("cmp", &[number(1, REGISTER), number(2, operation), data(3, &[byte])])
-}
-
-fn verdict(code: u32) -> Vec<u8> {
-    expression("immediate", &[number(1, 0), nested(2, &[nested(2, &[number(1, code)])])])
-}
-
 /// Returns the expressions of each rule.
 fn rules(level: u32) -> [Vec<Vec<u8>>; 7] {
     let keep_syn = [number(1, REGISTER), number(2, REGISTER), number(3, 1), data(4, &[2]), data(5, &[0])];
     [
-        vec![payload(REGISTER, IP_HEADER, 16, 1), compare(UNEQUAL, 127), verdict(ACCEPT)],
+        vec![payload(REGISTER, IP_HEADER, 16, 1), compare(UNEQUAL, &[127]), verdict(ACCEPT)],
         vec![Set::Entrances.lacks(level), verdict(ACCEPT)],
         vec![
             Field::Protocol.load(REGISTER, level),
-            compare(EQUAL, TCP),
+            compare(EQUAL, &[TCP]),
             payload(REGISTER, TRANSPORT_HEADER, 13, 1),
             expression("bitwise", &keep_syn),
-            compare(EQUAL, 0),
+            compare(EQUAL, &[0]),
             verdict(ACCEPT),
         ],
         vec![Set::Senders.has(level), Set::Calls.note(level)],

@@ -1,0 +1,344 @@
+//! A network for each copy: a namespace with a link to the node, and with the entrances of the copy's channels. It
+//! outlasts the agent and the restarts of containers, and ends when the copy is stopped.
+//!
+//! | file | concept |
+//! |---|---|
+//! | `mod` | adds, takes over and removes networks |
+//! | `record` | all that a later agent must know of one |
+//! | `namespace` | the kernel's part |
+//! | `plugins`, `firewall`, `programs` | the CNI plugins and iptables |
+//! | `names` | /etc/hosts and /etc/resolv.conf |
+//! | `subnet` | the range of addresses |
+//! | `check` | the check of `doctor` |
+
+mod check;
+mod firewall;
+mod names;
+mod namespace;
+mod plugins;
+mod programs;
+mod record;
+mod subnet;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr, SocketAddrV4};
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use codeco_protocol::ids::ReplicaId;
+use codeco_protocol::token::Token;
+use codeco_protocol::workload::{Workload, WorkloadSpec};
+use futures::StreamExt as _;
+use parking_lot::Mutex;
+use serde_json::Value;
+use tokio::sync::watch;
+
+use crate::guard::sandbox::CopyNetwork;
+use crate::replica::RunningReplica;
+use crate::runtime::entrances::{EntranceSockets, redirect_in_namespace};
+use crate::runtime::process::call_log::CopyId;
+use firewall::Firewall;
+pub(crate) use names::entrance_of;
+use plugins::Plugins;
+use record::Record;
+pub use subnet::Subnet;
+
+/// The folder in the agent's state with a folder for each network.
+const FOLDER: &str = "networks";
+const HOSTS_FILE: &str = "hosts";
+const RESOLVER_FILE: &str = "resolv.conf";
+/// Maximum number of an earlier agent's networks that are taken over or removed at a time.
+const TAKE_OVERS_MAX: usize = 8;
+
+/// The sockets in a copy's network, by the address that the copy dials.
+type Entrances = BTreeMap<SocketAddrV4, EntranceSockets>;
+
+#[derive(Debug, Clone)]
+struct Attached {
+    record: Record,
+    entrances: Result<Entrances, String>,
+}
+
+/// The networks of a node's copies. The starts and stops of one copy must not overlap.
+#[derive(Debug)]
+pub(crate) struct Network {
+    folder: PathBuf,
+    subnet: Subnet,
+    plugins: Plugins,
+    firewall: Firewall,
+    attached: Mutex<BTreeMap<CopyId, Attached>>,
+    /// The records of an earlier agent, until a listing tells which copies still run.
+    inherited: tokio::sync::Mutex<Vec<Record>>,
+    /// Marked when a network has come or gone.
+    changed: watch::Sender<()>,
+}
+
+/// Returns `true` if the copies of `spec` stay in the node's network.
+pub(crate) fn is_in_host_network(spec: &WorkloadSpec) -> bool {
+    spec.pod_spec_json.contains("\"hostNetwork\"") && pod_of(spec)["hostNetwork"] == true
+}
+
+fn pod_of(spec: &WorkloadSpec) -> Value {
+    serde_json::from_str(&spec.pod_spec_json).unwrap_or_default()
+}
+
+/// Runs `work` apart from the executor. `failure` says what its error means.
+async fn blocking<T: Send + 'static>(
+    failure: &str,
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> Result<T, String> {
+    let result = tokio::task::spawn_blocking(work).await.unwrap_or_else(|error| Err(error.into()));
+    result.map_err(|error| format!("{failure}: {error}"))
+}
+
+impl Network {
+    /// Reads the records in the agent's `state`. It changes nothing on the machine before the first copy.
+    pub(crate) fn open(state: &Path, subnet: Subnet, plugins: Option<PathBuf>) -> Self {
+        let folder = state.join(FOLDER);
+        Self {
+            subnet,
+            plugins: Plugins::new(plugins),
+            firewall: Firewall::new(subnet),
+            attached: Mutex::default(),
+            inherited: tokio::sync::Mutex::new(Record::read_all(&folder)),
+            changed: watch::Sender::new(()),
+            folder,
+        }
+    }
+
+    /// Gives a copy its network, unless it has one or stays in the node's.
+    ///
+    /// # Errors
+    /// The reason why it cannot start now. The attempt leaves nothing behind.
+    pub(crate) async fn add(&self, workload: &Workload) -> Result<Option<CopyNetwork>, String> {
+        if is_in_host_network(&workload.spec) {
+            return Ok(None);
+        }
+        let copy = (workload.replica.clone(), workload.token);
+        let earlier: Vec<_> = {
+            let mut inherited = self.inherited.lock().await;
+            inherited.extract_if(.., |record| (&record.replica, record.token) == (&copy.0, copy.1)).collect()
+        };
+        let known = self.attached.lock().get(&copy).cloned();
+        if let Some(known) = &known
+            && known.entrances.is_ok()
+            && namespace::is_mounted(&known.record.namespace())
+        {
+            return Ok(Some(self.describe(&known.record)));
+        }
+        let mut record = known.map(|known| known.record).into_iter().chain(earlier).next();
+        let is_broken =
+            |record: &mut Record| record.address.is_none() || !namespace::is_mounted(&record.namespace());
+        if let Some(broken) = record.take_if(is_broken) {
+            self.attached.lock().remove(&copy);
+            self.tear_down(&broken).await;
+        }
+        let record = match record {
+            Some(record) => record,
+            None => self.create(workload).await.map_err(|why| format!("it has no network: {why}"))?,
+        };
+        let network = self.describe(&record);
+        self.attach(record, workload).await?;
+        Ok(Some(network))
+    }
+
+    /// Removes the networks of a replica up to this token. No process of it may be left.
+    pub(crate) async fn remove(&self, replica: &ReplicaId, token: Token) {
+        let is_over = |record: &Record| record.replica == *replica && record.token <= token;
+        let mut over: Vec<_> = self.inherited.lock().await.extract_if(.., |record| is_over(record)).collect();
+        self.attached.lock().retain(|_, Attached { record, .. }| {
+            over.extend(is_over(record).then(|| record.clone()));
+            !is_over(record)
+        });
+        self.changed.send_replace(());
+        for record in over {
+            self.tear_down(&record).await;
+        }
+    }
+
+    /// Takes over the networks that an earlier agent has made for the `listed` copies, and removes its others. Later
+    /// calls find nothing to do.
+    pub(crate) async fn keep_only(&self, listed: &[RunningReplica]) {
+        let mut inherited = self.inherited.lock().await;
+        if inherited.is_empty() {
+            return;
+        }
+        let settlements: Vec<_> =
+            inherited.iter().map(|record| self.settle(record.clone(), listed)).collect();
+        futures::stream::iter(settlements).buffer_unordered(TAKE_OVERS_MAX).collect::<()>().await;
+        inherited.clear();
+        let has_copies = !self.attached.lock().is_empty();
+        if has_copies && let Err(why) = self.firewall.ensure().await {
+            tracing::warn!(why, "the rules for the networks of containers are not in place");
+        }
+    }
+
+    async fn settle(&self, record: Record, listed: &[RunningReplica]) {
+        let mut workloads = listed.iter().map(|listed| &listed.workload);
+        let workload = workloads.find(|it| it.replica == record.replica && it.token == record.token);
+        let Some(workload) = workload.filter(|_| record.address.is_some()) else {
+            return self.tear_down(&record).await;
+        };
+        if let Err(why) = self.attach(record, workload).await {
+            tracing::warn!(replica = %workload.replica, why, "a copy cannot use its channels");
+        }
+    }
+
+    /// Returns the address of a copy that has a network.
+    pub(crate) fn address(&self, replica: &ReplicaId, token: Token) -> Option<IpAddr> {
+        self.attached.lock().get(&(replica.clone(), token))?.record.address
+    }
+
+    /// Returns `true` if a copy has this address.
+    pub(crate) fn has_address(&self, address: IpAddr) -> bool {
+        self.attached.lock().values().any(|attached| attached.record.address == Some(address))
+    }
+
+    /// Returns the sockets that a copy reaches at `dialled`, or the reason why they could not be opened. Returns `None`
+    /// while it has no network.
+    pub(crate) fn entrance(
+        &self,
+        copy: &CopyId,
+        dialled: SocketAddrV4,
+    ) -> Option<Result<EntranceSockets, String>> {
+        match &self.attached.lock().get(copy)?.entrances {
+            Ok(entrances) => entrances.get(&dialled).cloned().map(Ok),
+            Err(why) => Some(Err(why.clone())),
+        }
+    }
+
+    /// Returns a receiver that is marked when a network has come or gone.
+    pub(crate) fn subscribe(&self) -> watch::Receiver<()> {
+        self.changed.subscribe()
+    }
+
+    /// Runs short `work` on a thread in the network of a copy, and waits for it.
+    pub(crate) fn inside<T: Send>(
+        &self,
+        copy: &CopyId,
+        work: impl FnOnce() -> io::Result<T> + Send,
+    ) -> io::Result<T> {
+        let path = self.attached.lock().get(copy).map(|attached| attached.record.namespace());
+        namespace::inside(&path.ok_or(io::ErrorKind::NotFound)?, work)
+    }
+
+    fn describe(&self, record: &Record) -> CopyNetwork {
+        let folder = record.folder(&self.folder);
+        CopyNetwork {
+            namespace: record.namespace(),
+            addresses: record.address.into_iter().collect(),
+            hosts: folder.join(HOSTS_FILE),
+            resolv_conf: folder.join(RESOLVER_FILE),
+        }
+    }
+
+    fn check_subnet(&self) -> Result<(), String> {
+        match self.subnet.conflict_in(&fs::read_to_string("/proc/net/route").unwrap_or_default()) {
+            Some(route) => {
+                Err(format!("the subnet {} of containers overlaps the node's {route}", self.subnet))
+            }
+            None => Ok(()),
+        }
+    }
+
+    async fn create(&self, workload: &Workload) -> Result<Record, String> {
+        self.plugins.folder()?;
+        self.check_subnet()?;
+        self.firewall.ensure().await?;
+        let pod = pod_of(&workload.spec);
+        let mut record = Record::new(workload, &pod, self.subnet);
+        if let Err(why) = self.build(&mut record, workload, &pod).await {
+            self.tear_down(&record).await;
+            return Err(why);
+        }
+        Ok(record)
+    }
+
+    /// The record is written first, so that a later agent can remove whatever follows.
+    async fn build(&self, record: &mut Record, workload: &Workload, pod: &Value) -> Result<(), String> {
+        let (begun, networks) = (record.clone(), self.folder.clone());
+        let make = move || begun.write(&networks).and_then(|()| namespace::create(&begun.namespace()));
+        blocking("its namespace cannot be made", make).await?;
+        let link = self.plugins.connect(record).await?;
+        self.free_host_ports(record).await?;
+        self.plugins.open_host_ports(record, &link).await?;
+        record.address = Some(link.address);
+        let name = format!("{}-{}-{}", workload.spec.app, workload.replica.service, workload.replica.index);
+        let host =
+            names::Host { name: &name, address: link.address, namespace: workload.spec.namespace.as_str() };
+        let hosts = names::hosts(&host, &workload.spec.channel_ends().outlets, pod);
+        let (complete, networks, pod) = (record.clone(), self.folder.clone(), pod.clone());
+        let finish = move || {
+            namespace::guard_link(&link.interface, firewall::GROUP)?;
+            let folder = complete.folder(&networks);
+            names::write(&folder.join(HOSTS_FILE), &hosts)?;
+            names::write(&folder.join(RESOLVER_FILE), &names::Resolver::of_node().text_for(&pod))?;
+            complete.write(&networks)
+        };
+        blocking("its link and its files cannot be set up", finish).await
+    }
+
+    /// The lead gives a host port to a second copy only when the first has ended, as a job that is still listed has.
+    /// The older rule would go on taking the packets.
+    async fn free_host_ports(&self, wanted: &Record) -> Result<(), String> {
+        let holders: Vec<_> = {
+            let attached = self.attached.lock();
+            let records = attached.values().map(|attached| &attached.record);
+            records.filter(|record| record.shares_a_host_port_with(wanted)).cloned().collect()
+        };
+        for holder in holders {
+            self.plugins.close_host_ports(&holder).await?;
+        }
+        Ok(())
+    }
+
+    /// Opens the entrances of a complete network, and makes it known even if that fails.
+    async fn attach(&self, record: Record, workload: &Workload) -> Result<(), String> {
+        let outlets = workload.spec.channel_ends().outlets;
+        let dialled: BTreeSet<_> = outlets.iter().map(|outlet| entrance_of(&outlets, outlet)).collect();
+        let path = record.namespace();
+        let open = move || open_entrances(&path, &dialled);
+        let entrances =
+            blocking("the entrances of its channels, which need nftables, cannot be opened", open).await;
+        let outcome = entrances.as_ref().map(drop).map_err(String::clone);
+        self.attached.lock().insert((record.replica.clone(), record.token), Attached { record, entrances });
+        self.changed.send_replace(());
+        outcome
+    }
+
+    /// A network that cannot be removed keeps its record, for the next agent.
+    async fn tear_down(&self, record: &Record) {
+        let removal = async {
+            let (path, folder) = (record.namespace(), record.folder(&self.folder));
+            // The file is made first and removed last, and a reboot removes it with all the rest.
+            if path.exists() {
+                self.plugins.close_host_ports(record).await?;
+                self.plugins.disconnect(record).await?;
+                blocking("its namespace stays", move || namespace::remove(&path)).await?;
+            }
+            blocking("its folder stays", move || fs::remove_dir_all(folder)).await
+        };
+        if let Err(why) = removal.await {
+            tracing::warn!(replica = %record.replica, why, "the network of a copy was not removed");
+        }
+    }
+}
+
+/// Opens the entrances inside a namespace, where no other copy can reach them.
+fn open_entrances(path: &Path, dialled: &BTreeSet<SocketAddrV4>) -> io::Result<Entrances> {
+    if dialled.is_empty() {
+        return Ok(Entrances::new());
+    }
+    let executor = tokio::runtime::Handle::current();
+    namespace::inside(path, || {
+        let _context = executor.enter();
+        let mut entrances = Entrances::new();
+        for address in dialled {
+            entrances.insert(*address, EntranceSockets::bind(SocketAddr::from((*address.ip(), 0)))?);
+        }
+        let redirects: Vec<_> =
+            entrances.iter().map(|(address, sockets)| sockets.redirect_from(*address)).collect();
+        redirect_in_namespace(&redirects)?;
+        Ok(entrances)
+    })
+}
