@@ -19,6 +19,7 @@ pub mod parcels;
 pub mod peers;
 pub mod privacy;
 pub mod process;
+pub mod registry;
 pub mod rules;
 pub mod supervision;
 pub mod traces;

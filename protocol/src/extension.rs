@@ -151,6 +151,8 @@ pub mod numbers {
         SCALING = 1200;
         /// Field of a specification in a lead's journal: [`crate::scaling::RangeState`].
         RANGE_STATE = 1201;
+        /// Field of a specification: its `programs`, if it has any.
+        PROGRAMS = 1260;
 
         /// Never given a meaning, so that tests can play a later version.
         UNASSIGNED = 65535;

@@ -46,6 +46,10 @@ pub static CHANNELS: Need = Need::without_preparation(|| {
 /// curl, as an ordinary client of the API.
 pub static CURL: Need = Need::without_preparation(|| missing_program("curl"));
 
+/// Debian's registry of images, and curl to fill it.
+pub static REGISTRY: Need =
+    Need::without_preparation(|| missing_program("docker-registry").or_else(CURL.missing));
+
 /// Keycloak, which Maven fetches, and curl as its browser.
 pub static KEYCLOAK: Need =
     Need { missing: || missing_maven().or_else(CURL.missing), prepare: fetch_keycloak };

@@ -56,6 +56,7 @@ mod netlab;
 mod objects;
 mod once;
 mod partition;
+mod pins;
 mod privacy;
 mod reasons;
 mod rebalance;
@@ -154,6 +155,7 @@ fn main() -> ExitCode {
             kepler::STORIES,
             kubernetes::STORIES,
             objects::STORIES,
+            pins::STORIES,
             crash::STORIES,
             partition::STORIES,
             election::STORIES,

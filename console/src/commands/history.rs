@@ -203,6 +203,10 @@ fn restored_from(versions: &[RevisionView], name: &AppName, to: Option<u64>) -> 
         if present.as_ref().is_some_and(|present| present.spec.contents.is_some()) {
             app.spec.contents.get_or_insert_default();
         }
+        // The home would pin a tag that has run without a pin. A home that has never pinned one may not know the field.
+        if versions.iter().any(|version| version.manifest["spec"]["images"].is_array()) {
+            app.settle_pins();
+        }
     }
     Ok(Restored { generation, apps, warning })
 }

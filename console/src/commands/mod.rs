@@ -37,6 +37,7 @@ mod queries;
 mod rebalance;
 mod receivers;
 mod recommend;
+mod repin;
 mod replica;
 mod report;
 mod restart;
@@ -90,6 +91,8 @@ pub(crate) enum Command {
     History(history::HistoryArgs),
     /// Roll an application back to an earlier revision. Its services keep their numbers of replicas.
     Rollback(history::RollbackArgs),
+    /// Pin the images of an application to the digests that their tags have now. Only services with a moved tag are replaced.
+    Repin(repin::RepinArgs),
     /// Follow a change that goes in waves, or plan an upgrade of the agents.
     #[command(subcommand)]
     Rollout(rollout::RolloutCommand),
@@ -193,6 +196,7 @@ impl Command {
             Self::Run(args) => args.run(session),
             Self::History(args) => args.run(session),
             Self::Rollback(args) => args.run(session),
+            Self::Repin(args) => args.run(session),
             Self::Rollout(command) => command.run(session),
             Self::Exec(args) => args.run(session),
             Self::Cordon(args) => args.run(session, MaintenanceMode::Cordoned),

@@ -67,6 +67,20 @@ impl ScaleArgs {
     }
 }
 
+/// Returns the stored manifest of an application.
+pub(super) fn stored(
+    client: &Client,
+    namespace: &Namespace,
+    name: &AppName,
+) -> Result<Vec<CodecoApp>, Failure> {
+    let object = format!("app/{name}");
+    let filter = Filter { namespace: Some(namespace.clone()), app: Some(name.clone()), ..Filter::default() };
+    let manifests = client.list::<Value>("manifests", &filter)?;
+    let manifest =
+        manifests.items.first().ok_or_else(|| Failure::not_found(&object).next("codeco get apps -A"))?;
+    load_manifests(&object, &manifest.to_string()).map_err(Failure::manifests)
+}
+
 /// Returns the stored manifest of an application, with a new count for one service.
 pub(crate) fn scaled(
     client: &Client,
@@ -76,11 +90,7 @@ pub(crate) fn scaled(
     count: Count,
 ) -> Result<Vec<CodecoApp>, Failure> {
     let object = format!("app/{name}");
-    let filter = Filter { namespace: Some(namespace.clone()), app: Some(name.clone()), ..Filter::default() };
-    let manifests = client.list::<Value>("manifests", &filter)?;
-    let manifest =
-        manifests.items.first().ok_or_else(|| Failure::not_found(&object).next("codeco get apps -A"))?;
-    let mut apps = load_manifests(&object, &manifest.to_string()).map_err(Failure::manifests)?;
+    let mut apps = stored(client, namespace, name)?;
     for app in &mut apps {
         let service = service_of(app, service)?;
         let placement = app.spec.placement.get_or_insert_with(Placement::default);

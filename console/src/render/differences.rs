@@ -44,14 +44,26 @@ pub(crate) fn sentences(differences: &[Difference], count_max: usize) -> Vec<Str
     differences.iter().take(count_max).map(in_words).chain(rest).collect()
 }
 
-/// Returns the sign and the words for a change of what travels. Its digests would tell a person nothing.
+/// Returns the sign and the words for a change of a pin or of what travels. An object's digests would tell a person nothing.
 fn change_of_object(difference: &Difference) -> Option<(char, String)> {
+    if let Some(image) = difference.pinned_image() {
+        return Some(change_of_pin(image, difference));
+    }
     let object = difference.travelling_object()?;
     Some(match (&difference.from, &difference.to) {
         (Some(_), Some(_)) => ('~', format!("{object}: content changed")),
         (Some(_), None) => ('-', format!("{object}: travels no longer")),
         (None, _) => ('+', format!("{object}: begins to travel")),
     })
+}
+
+fn change_of_pin(image: &str, difference: &Difference) -> (char, String) {
+    let [from, to] = [&difference.from, &difference.to].map(|digest| digest.as_ref().and_then(Value::as_str));
+    match (from, to) {
+        (Some(from), Some(to)) => ('~', format!("image {image}: moves from {from} to {to}")),
+        (Some(from), None) => ('-', format!("image {image}: was pinned to {from}")),
+        (None, to) => ('+', format!("image {image}: pinned to {}", to.unwrap_or_default())),
+    }
 }
 
 fn truncated(value: &Value) -> String {

@@ -21,6 +21,7 @@ const GROUPS: &[(&str, &[&str])] = &[
             "run",
             "history",
             "rollback",
+            "repin",
             "rollout",
             "delete",
             "take-over",

@@ -61,6 +61,13 @@ persistence:
 # restarts the hub, which then applies them. One that is removed here stays until `codeco delete sourceclass`.
 sourceClasses: {}
 
+# The pinning of the applications' image tags to digests (docs/pinning.md).
+images:
+  # auto pins if a node has the runtime containers; always; or never.
+  pin: auto
+  # Registries that the hub asks elsewhere or without TLS, such as docker.io=https://mirror.example or http://registry:5000.
+  registries: []
+
 # Whether the hub sums the masked updates of the sites that federate (docs/federation.md).
 federation:
   enabled: false

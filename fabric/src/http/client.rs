@@ -1,12 +1,15 @@
 //! The settings that every blocking HTTP client starts from.
 
-use std::sync::Arc;
+use std::net::IpAddr;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use rustls::pki_types::CertificateDer;
 use ureq::config::ConfigBuilder;
 use ureq::tls::{Certificate, RootCerts, TlsConfig, TlsConfigBuilder};
 use ureq::typestate::AgentScope;
+
+pub(crate) const USER_AGENT: &str = concat!("codeco/", env!("CARGO_PKG_VERSION"));
 
 /// The way from a client to its server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,6 +32,26 @@ pub fn config(deadline: Duration, proxy: Proxy) -> ConfigBuilder<AgentScope> {
         Proxy::Never => config.proxy(None),
         Proxy::FromEnvironment => config,
     }
+}
+
+/// Returns `true` if `url` names this machine by `localhost` or a loopback address.
+pub(crate) fn is_loopback(url: &str) -> bool {
+    let Ok(url) = url.parse::<ureq::http::Uri>() else { return false };
+    let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
+    host.eq_ignore_ascii_case("localhost")
+        || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
+}
+
+/// Returns the way to `url`. A proxy would take a loopback address for its own.
+pub(crate) fn proxy_for(url: &str) -> Proxy {
+    if is_loopback(url) { Proxy::Never } else { Proxy::FromEnvironment }
+}
+
+/// Returns the authorities that the system has trusted at the first call.
+pub(crate) fn system_roots() -> &'static [CertificateDer<'static>] {
+    static ROOTS: LazyLock<Vec<CertificateDer<'static>>> =
+        LazyLock::new(|| rustls_native_certs::load_native_certs().certs);
+    &ROOTS
 }
 
 /// Returns TLS settings that trust only the authorities `roots`.

@@ -86,6 +86,7 @@ targets! {
     mqtt_broker in crate::streams, 20_000;
     manifest in crate::text, 400;
     parcels in crate::objects, 20_000;
+    registries in crate::objects, 20_000;
     texts in crate::text, 60_000;
     queries in crate::text, 300;
     intensities in crate::text, 20_000;

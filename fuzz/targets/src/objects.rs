@@ -41,3 +41,36 @@ pub(crate) mod parcels {
         objects.into_iter().filter_map(pack).collect()
     }
 }
+
+/// Reads the first line as the name of an image, and the rest as a pull secret and as a registry's challenge.
+pub(crate) mod registries {
+    use codeco_fabric::registry::Challenge;
+    use codeco_protocol::images::{Login, Reference};
+
+    pub(crate) fn run(data: &[u8]) {
+        let text = String::from_utf8_lossy(data);
+        let (name, rest) = text.split_once('\n').unwrap_or((&text, ""));
+        if let Some(Challenge::Bearer { realm, .. }) = Challenge::parse(rest) {
+            assert!(realm.len() < rest.len());
+        }
+        let Some(image) = Reference::parse(name) else { return };
+        let path = format!("{}/{}/{}", image.registry, image.repository, image.tag_or_latest());
+        assert!(path.bytes().all(|byte| byte.is_ascii_graphic() && !b"@?#%\\".contains(&byte)), "{path}");
+        assert!(path.split('/').all(|part| !matches!(part, "" | "." | "..")), "{path}");
+        for login in Login::all_in(&image, rest.as_bytes()) {
+            assert!(login.basic().is_ascii());
+        }
+    }
+
+    pub(crate) fn seeds() -> Vec<Vec<u8>> {
+        let digest = format!("web:1@sha256:{}", "a".repeat(64));
+        [
+            ("team/web:1", r#"{"auths":{"https://index.docker.io/v1/":{"auth":"bWU6cHc="}}}"#),
+            ("r.example:5000/a/b", r#"{"*.example:5000/a":{"username":"me","password":"pw"}}"#),
+            ("[::1]:5000/web", r#"Bearer realm="https://a.example/t",service=r,scope="a:\"b:pull""#),
+            (digest.as_str(), r#"Basic realm="r""#),
+        ]
+        .map(|(name, rest)| format!("{name}\n{rest}").into_bytes())
+        .into()
+    }
+}

@@ -111,6 +111,7 @@ tests! {
     arbitrary_bytes_of_a_broker_are_read_or_refused: "mqtt_broker";
     arbitrary_manifests_are_read_or_refused: "manifest";
     arbitrary_parcels_are_read_or_refused: "parcels";
+    arbitrary_images_logins_and_challenges_are_read_or_refused: "registries";
     arbitrary_texts_are_read_or_refused: "texts";
     arbitrary_queries_are_answered_or_refused: "queries";
     arbitrary_tables_of_intensities_are_read_or_refused: "intensities";

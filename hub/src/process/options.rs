@@ -12,6 +12,7 @@ use codeco_fabric::process::{
     ConfigError, LogFormat, MembershipProfile, fleet_name, in_family_of, load_file, path_warnings,
     resolve_options, usage_hour_ms,
 };
+use codeco_fabric::registry::{PinImages, Registries};
 use codeco_fabric::traces::{Receiver, ReceiverFiles};
 use codeco_learning::evaluator::Learning;
 use codeco_learning::{LOAD_STEP_MS, LOAD_STEP_MS_DEFAULT, is_load_step};
@@ -134,6 +135,18 @@ pub struct HubOptions {
     /// none of them travels.
     #[arg(long, env = "CODECO_SKIP_OBJECTS")]
     pub skip_objects: bool,
+    /// Pin the tags of images to digests when an application is applied: `auto` does so if a node has the runtime
+    /// `containers` [default: auto].
+    #[arg(long, env = "CODECO_PIN_IMAGES")]
+    pub pin_images: Option<PinImages>,
+    /// Place at which the hub asks a registry for digests: `NAME=URL` for a mirror, or `http://NAME` for plain HTTP.
+    /// Can be repeated [default: each registry itself, with TLS].
+    #[arg(long = "registry", env = "CODECO_REGISTRIES", value_delimiter = ',', value_name = "[NAME=]URL")]
+    #[serde(alias = "registry")]
+    pub registries: Vec<String>,
+    /// PEM file with authorities of registries, besides the system's [default: none].
+    #[arg(long, env = "CODECO_REGISTRY_CA", value_name = "FILE")]
+    pub registry_ca: Option<PathBuf>,
     /// File with `SourceClass` documents, which are applied at each start. Other classes stay [default: none].
     #[arg(long, env = "CODECO_SOURCE_CLASSES", value_name = "FILE")]
     pub source_classes: Option<PathBuf>,
@@ -238,6 +251,8 @@ pub struct HubConfig {
     pub kubeconfig: Option<String>,
     /// True if no objects travel from that cluster.
     pub skip_objects: bool,
+    /// The settings for pinning tags.
+    pub registries: Registries,
     /// File with classes of sources that are applied at the start.
     pub source_classes: Option<PathBuf>,
     /// True if this hub is the add-on of Open Cluster Management.
@@ -372,6 +387,11 @@ impl HubOptions {
             usage_hour_ms: usage_hour_ms(self.usage_hour_ms)?,
             kubeconfig: self.kubeconfig.clone(),
             skip_objects: self.skip_objects,
+            registries: Registries::new(
+                self.pin_images.unwrap_or_default(),
+                &self.registries,
+                self.registry_ca.clone(),
+            )?,
             source_classes: self.source_classes.clone(),
             ocm_addon: self.ocm_addon,
             fleet: fleet_name(self.fleet.as_deref())?,

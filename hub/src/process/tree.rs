@@ -54,6 +54,7 @@ pub(super) fn build(
     parts: HubParts,
 ) -> Result<(SupervisorSpec, HealthServer), HubError> {
     let HubParts { registrar, keys, tokens, api, http, kubernetes } = parts;
+    member.components.get_or_insert_with(|| config.registries.clone());
     let mut acm = Acm::new(member, &tokens);
     // Without a cluster to serve, no object owns an application.
     let objects = match &kubernetes {

@@ -10,6 +10,7 @@ mod hosts;
 mod lease_stops;
 mod listing;
 mod probation;
+mod programs;
 mod promises;
 mod run_log;
 mod sources;
@@ -155,6 +156,7 @@ pub(super) struct Workloads {
     start_permits: tokio::sync::Semaphore,
     /// Stops in progress. The ledger repeats its orders, but each stop runs only once.
     stops: Mutex<BTreeSet<(ReplicaId, Token)>>,
+    programs: programs::Programs,
     promises: Promises,
     evictions: Evictions,
     followed: Followed,
@@ -179,6 +181,7 @@ impl Workloads {
             redirects: NodeRedirects::default(),
             start_permits: tokio::sync::Semaphore::new(STARTS_MAX),
             stops: Mutex::default(),
+            programs: programs::Programs::default(),
             promises: Promises::default(),
             evictions: Evictions::default(),
             followed: Followed::new(dev_root),
@@ -280,6 +283,7 @@ impl Workloads {
         }
         self.prepare(&workload).await;
         let mut confined = workload.clone();
+        self.name_programs(&mut confined.spec);
         if let Some(promise) = self.promises.get(&replica, token) {
             confined.spec.set_promise(promise);
         }
@@ -463,6 +467,7 @@ impl Actor for WorkloadsActor {
                 let shared = Arc::clone(&self.shared);
                 self.shared.tasks.spawn(async move {
                     shared.await_contents(&workload).await;
+                    shared.await_programs(&workload).await;
                     shared.await_sources(&workload).await;
                     shared.runtime.await_channels(&workload).await;
                     let mut next = shared.start(workload, 0).await;

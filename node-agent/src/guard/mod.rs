@@ -86,7 +86,8 @@ pub(crate) use namespace::{on_own_thread, unshare};
 pub use options::{GuardOptions, OptionsError};
 pub use setup::likely_addresses;
 pub(crate) use setup::{
-    HOSTS_FOLDER, grant_devices, name_contents, note_address, proposed_user, revoke_devices,
+    HOSTS_FOLDER, PROGRAMS_FOLDER, grant_devices, name_contents, name_programs, note_address, proposed_user,
+    revoke_devices,
 };
 pub use shim::shim;
 pub(crate) use spawn::ENV_REPLICA;

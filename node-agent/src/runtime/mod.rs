@@ -157,6 +157,11 @@ pub trait Runtime: Send + Sync {
         false
     }
 
+    /// Returns `true` if copies run the programs of their node, and so those that their service has it fetch.
+    fn runs_programs(&self) -> bool {
+        false
+    }
+
     /// Returns `true` if the runtime itself enforces CPU and memory limits.
     fn sets_limits(&self) -> bool {
         false

@@ -383,6 +383,8 @@ impl FleetRules {
         }
         let pod = serde_json::from_str(&spec.pod_spec_json).map_err(|_| "its pod spec cannot be read")?;
         let mut fields = beyond_baseline(&pod);
+        let without_tls = spec.programs().into_iter().filter(|program| !program.url.starts_with("https://"));
+        fields.extend(without_tls.map(|program| format!("programs[{:.64}].url without https", program.name)));
         fields.truncate(FIELDS_NAMED_MAX);
         if fields.is_empty() {
             return Ok(());

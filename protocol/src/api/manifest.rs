@@ -11,9 +11,11 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use super::classes::{ComplianceClass, FailureTolerance, Profile, QosClass, SecurityClass, ServiceClass};
 use super::exposure::{PodMetadata, ServiceSettings};
+use super::images::PinnedImage;
 use super::objects::{ListedObject, PinnedObject};
 use super::placement::Placement;
 use super::pod::PodSpec;
+use super::programs::FetchedProgram;
 use super::read;
 
 /// The only supported `apiVersion`.
@@ -105,6 +107,10 @@ pub struct AppSpec {
     /// keeps its content. An empty list lets only the given objects travel.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub contents: Option<Vec<PinnedObject>>,
+    /// The digests to which the home has pinned the tags of images. If this is left out, a tag keeps the digest that it
+    /// has. If it is given, the home looks up each tag that it does not list.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub images: Option<Vec<PinnedImage>>,
 }
 
 /// One service.
@@ -116,6 +122,9 @@ pub struct ServiceSpec {
     /// Pod spec of each replica.
     #[serde(rename = "podspec")]
     pub pod_spec: PodSpec,
+    /// Programs that a node fetches by URL and checksum. Only the runtime `process` uses them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub programs: Vec<FetchedProgram>,
     /// Labels and annotations of each pod. Only Kubernetes uses them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pod_metadata: Option<PodMetadata>,

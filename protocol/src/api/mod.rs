@@ -16,6 +16,7 @@ mod error;
 mod exposure;
 mod fields;
 mod fleet_rules;
+mod images;
 mod label_slips;
 mod lifecycle;
 mod load;
@@ -30,6 +31,7 @@ mod pod_security;
 mod probe;
 mod process_fields;
 mod process_support;
+mod programs;
 mod quantity;
 mod quota;
 mod read;
@@ -72,6 +74,7 @@ pub use exposure::{
 };
 pub use fields::manifest_fields;
 pub use fleet_rules::{FleetRules, RULES_BYTES_MAX, RULES_KIND, listed_namespaces};
+pub use images::{PinnedImage, Pins};
 pub use label_slips::cluster_label_slip;
 pub use lifecycle::{Lifecycle, PreStop, StopSignal};
 pub use load::{
@@ -95,6 +98,7 @@ pub use pod::{
 pub use pod_security::beyond_baseline;
 pub use probe::{Probe, ProbeAction, ProbeKind};
 pub use process_support::{ADDRESS_FIELDS, ignored_by_processes, items, needs_kubernetes};
+pub use programs::{FetchedProgram, PROGRAMS_MAX, ProgramFile};
 pub use quantity::{
     QUANTITY_LEN_MAX, Quantity, QuantityError, QuantityProblem, milli_bandwidth_warning, parse_count,
 };

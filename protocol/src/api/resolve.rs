@@ -218,12 +218,14 @@ impl CodecoApp {
         generation: u64,
     ) -> Result<ResolvedService, ResolveError> {
         let name = self.service_name("serviceName", &service.service_name)?;
-        let rules = self
+        let mut rules = self
             .spec
             .placement
             .as_ref()
             .map_or_else(PlacementRules::default, |placement| placement.rules_for(&service.service_name));
-        let pod = &service.pod_spec;
+        let mut pod = service.pod_spec.clone();
+        self.pin_images(&mut pod, &mut rules.overrides);
+        let pod = &pod;
         let mut containers = Vec::new();
         for container in &pod.containers {
             containers.push(self.resolve_container(container, namespace, app, &name)?);
@@ -260,6 +262,9 @@ impl CodecoApp {
         workload
             .set_service_settings(service.service.as_ref())
             .map_err(|error| self.field_error("service", "room for it in the workload", &error))?;
+        workload
+            .set_programs(&service.programs)
+            .map_err(|error| self.field_error("programs", "room for them in the workload", &error))?;
         let admit_by = rules.admit_by.unwrap_or_default();
         let admission =
             Admission { cpu: admit_by.cpu.unwrap_or_default(), memory: admit_by.memory.unwrap_or_default() };

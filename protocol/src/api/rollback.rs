@@ -15,8 +15,8 @@ use crate::splitmix;
 /// The annotation of a manifest that a home has restored by itself. Its value is a [`RolledBack`] in JSON.
 pub const ROLLED_BACK_ANNOTATION: &str = "codeco.he-codeco.eu/rolled-back";
 
-/// Separates the hash of a manifest from that of its contents.
-const CONTENTS_MARK: char = '-';
+/// Separates the hash of a manifest from those of its contents and its pinned images.
+const CONTENTS_MARK: &str = "-";
 
 /// The source of a service's number of replicas.
 #[derive(Clone, PartialEq)]
@@ -56,7 +56,7 @@ impl RolledBack {
         self.failed_manifest == manifest.version_hash()
     }
 
-    /// Like [`Self::has_withdrawn`], for a manifest whose contents no home has pinned.
+    /// Like [`Self::has_withdrawn`], for a manifest whose contents and images no home has pinned.
     #[must_use]
     pub fn has_withdrawn_but_for_contents(&self, manifest: &CodecoApp) -> bool {
         self.failed_manifest.split(CONTENTS_MARK).next()
@@ -156,10 +156,10 @@ impl CodecoApp {
     #[must_use]
     pub fn version_hash(&self) -> String {
         let mut bare = self.without_counts();
-        match bare.spec.contents.take() {
-            None => hash_of(&bare),
-            Some(contents) => format!("{}{CONTENTS_MARK}{}", hash_of(&bare), hash_of(&contents)),
-        }
+        let contents = bare.spec.contents.take().map(|contents| hash_of(&contents));
+        let images = bare.spec.images.take().map(|images| hash_of(&images));
+        let parts: Vec<String> = [Some(hash_of(&bare)), contents, images].into_iter().flatten().collect();
+        parts.join(CONTENTS_MARK)
     }
 
     /// Writes the annotation of an automatic rollback.

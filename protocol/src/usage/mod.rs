@@ -123,7 +123,7 @@ impl fmt::Display for ServiceKey {
     }
 }
 
-/// A hash of the images, commands and arguments of a workload. Profiles store it, so it never changes.
+/// A hash of the images, commands, arguments and fetched programs of a workload. Profiles store it, so it never changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Encode, Decode)]
 pub struct Program(pub u64);
 
@@ -134,6 +134,8 @@ impl WorkloadSpec {
         let words = self.containers.iter().flat_map(|container| {
             std::iter::once(&container.image).chain(&container.command).chain(&container.args)
         });
+        let programs = self.programs();
+        let words = words.chain(programs.iter().map(|program| &program.sha256));
         // UTF-8 has no byte 0xff, so it keeps the words apart.
         let bytes = words.flat_map(|word| word.bytes().chain([0xff]));
         Program(bytes.fold(0, |hash, byte| mix(hash ^ u64::from(byte))))

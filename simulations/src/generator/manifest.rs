@@ -192,6 +192,7 @@ impl Generator {
         spec.set("placement", placement);
         // A generator of its own leaves the other draws of a seed as they are.
         objects(&mut spec, &mut fastrand::Rng::with_seed(!rng.get_seed()));
+        pins(&mut spec, &services[0], &mut fastrand::Rng::with_seed(rng.get_seed().rotate_left(7)));
         format!("apiVersion: {API_VERSION}\nkind: {KIND}\nmetadata: {metadata}\nspec: {spec}\n")
     }
 
@@ -366,6 +367,9 @@ fn exposure(service: &mut Mapping, name: &str, rng: &mut fastrand::Rng) {
         "service",
         &[&format!("{{name: {name}, type: NodePort, {metadata}, ports: [{port}]}}")],
     );
+    let program =
+        format!("name: serve, architecture: arm64, url: 'https://f.example/s', sha256: {}", "a".repeat(64));
+    service.draw(rng, SELDOM, "programs", &[&format!("[{{{program}}}]")]);
 }
 
 /// Lets objects travel, as a home has pinned them. To the cores another digest is another workload, and the
@@ -384,6 +388,15 @@ fn objects(spec: &mut Mapping, rng: &mut fastrand::Rng) {
             "[{{{secret}, digest: {digest}}}, {{{account}, digest: {digest}, pullSecrets: [registry]}}]"
         ),
     );
+}
+
+/// Pins the image of `service`, as a home does. To the cores another digest is another image.
+fn pins(spec: &mut Mapping, service: &str, rng: &mut fastrand::Rng) {
+    let image = service.split('\'').find(|text| text.starts_with("app:"));
+    if let Some(image) = image.filter(|_| rng.chance(20)) {
+        let digest = rng.pick(&["a", "b"]).repeat(64);
+        spec.set("images", format_args!("[{{name: '{image}', digest: 'sha256:{digest}'}}]"));
+    }
 }
 
 #[cfg(test)]

@@ -69,6 +69,9 @@ impl MemberFleet {
         warnings.extend(self.scaling_warnings(resolved));
         warnings.extend(self.need_warnings(resolved));
         warnings.extend(self.object_warnings(resolved));
+        if app.spec.services.iter().any(|service| !service.programs.is_empty()) {
+            warnings.extend(self.earlier_nodes_warning("programs", "there they must be installed"));
+        }
         warnings.extend(self.override_warnings(app));
         warnings.extend(self.place_warnings(app));
         warnings.extend(slips_in_placement(app));

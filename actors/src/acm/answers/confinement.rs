@@ -56,7 +56,7 @@ impl MemberFleet {
     }
 
     /// Returns the sorted names of the nodes that have discovered a fact, given as its name and value.
-    fn nodes_with(&self, fact: (&str, &str)) -> Vec<String> {
+    pub(super) fn nodes_with(&self, fact: (&str, &str)) -> Vec<String> {
         let shared_state = &self.member.shared_state;
         let has_fact = |view: &&View| {
             view.host().is_some_and(|host| {

@@ -24,12 +24,13 @@ const FIELDS_NAMED_MAX: usize = 16;
 pub(super) fn effective_intents(manifest_json: &str) -> Vec<IntentView> {
     let app: Option<CodecoApp> = serde_json::from_str(manifest_json).ok();
     // The generation (1) does not affect the intents.
-    let Some(resolved) = app.and_then(|app| app.resolve(1).ok()) else { return Vec::new() };
+    let Some(resolved) = app.as_ref().and_then(|app| app.resolve(1).ok()) else { return Vec::new() };
     let mut intents = app_intents(&resolved);
     for service in &resolved.services {
         intents.extend(service_intents(service));
     }
     intents.extend(super::pinning::object_intents(&resolved));
+    intents.extend(app.iter().flat_map(super::tags::image_intents));
     intents
 }
 

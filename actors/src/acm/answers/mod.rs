@@ -15,6 +15,7 @@
 //! | `sources` | the list of sources; the clusters that are silent |
 //! | `applying` | applying applications |
 //! | `pinning` | the objects that travel with an application |
+//! | `tags` | the digests of its images |
 //! | `batches` | applying several applications in one request |
 //! | `runs` | the list of the runs of jobs, and orders for them |
 //! | `usage` | the live use of copies, services and nodes |
@@ -105,6 +106,7 @@ mod source_users;
 mod sources;
 mod stuck;
 mod survey;
+mod tags;
 mod unknown_places;
 mod unmatched;
 mod usage;

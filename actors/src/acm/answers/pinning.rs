@@ -14,8 +14,14 @@ use codeco_protocol::ocm::is_placement_label;
 use super::fleet::{MemberFleet, error};
 
 impl MemberFleet {
-    /// Returns `app` with the digests of the objects that travel with it. Nothing is stored yet.
+    /// Returns `app` with the digests of its images and of the objects that travel with it. Nothing is stored yet.
     pub(super) async fn pinned(&self, app: &CodecoApp, given: &[GivenObject]) -> Result<Pinned, ApiError> {
+        let mut pinned = self.with_contents(app, given).await?;
+        self.pin_tags(&mut pinned).await?;
+        Ok(pinned)
+    }
+
+    async fn with_contents(&self, app: &CodecoApp, given: &[GivenObject]) -> Result<Pinned, ApiError> {
         if app.spec.contents.is_none() && app.wanted_objects().is_empty() {
             return Ok(Pinned { app: app.clone(), parcels: Vec::new(), warnings: Vec::new() });
         }

@@ -114,7 +114,10 @@ impl MemberFleet {
         let has_changes = existing.map(|(old_generation, _)| old_generation) != Some(generation);
         let replicas = replicas.into_iter().map(|planned| planned_view(planned, &sources)).collect();
         let before = old_manifest.and_then(|text| serde_json::from_str(&text).ok());
-        let differences = before.map(|before| differences(&before, &new_manifest)).unwrap_or_default();
+        let is_new = before.is_none();
+        let mut differences = differences(&before.unwrap_or_default(), &new_manifest);
+        // Only the pins of a new application tell its author something.
+        differences.retain(|difference| !is_new || difference.pinned_image().is_some());
         Ok(PlanView {
             namespace,
             app: name,

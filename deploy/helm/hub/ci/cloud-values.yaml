@@ -6,6 +6,7 @@ service:
   loadBalancerIP: 203.0.113.7
   annotations: {service.example/internal: "false"}
 aggregatedRoles: {editor: true}
+images: {pin: always, registries: ["docker.io=https://mirror.example"]}
 apiNames: [hub.example.org, 203.0.113.7]
 networkPolicy: {signInPorts: [8543]}
 persistence: {storageClass: fast, size: 10Gi}

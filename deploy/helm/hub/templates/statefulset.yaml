@@ -77,6 +77,14 @@ spec:
             - name: CODECO_API_NAMES
               value: {{ join "," . | quote }}
             {{- end }}
+            {{- if ne ((.Values.images).pin | default "auto") "auto" }}
+            - name: CODECO_PIN_IMAGES
+              value: {{ .Values.images.pin | quote }}
+            {{- end }}
+            {{- with (.Values.images).registries }}
+            - name: CODECO_REGISTRIES
+              value: {{ join "," . | quote }}
+            {{- end }}
             {{- if .Values.authoritySecret }}
             - name: CODECO_CA_FROM
               value: /run/codeco/authority

@@ -16,6 +16,7 @@ mod key_files;
 mod memory;
 mod mounts;
 mod namespace_user;
+mod programs;
 mod travelling;
 mod user;
 mod variables;
@@ -47,6 +48,7 @@ pub(crate) use devices::{grant_devices, revoke_devices};
 pub(crate) use hosts::HOSTS_FOLDER;
 pub(super) use memory::mount_memory_volumes;
 pub(crate) use namespace_user::proposed_user;
+pub(crate) use programs::{PROGRAMS_FOLDER, name_programs};
 pub(crate) use travelling::name_contents;
 use user::RunAs;
 pub(super) use user::User;
@@ -167,6 +169,7 @@ pub(super) fn prepare(launch: Launch, setup: &Setup) -> Result<PreparedContainer
     if let Some(user) = user {
         devices::expose_all(&base_env, files.folder, user);
     }
+    programs::expose(&pod, &files, user, &mut environment)?;
     volumes::mount_all(&pod, container, &files, path(&setup.scratch), run_as)?;
     if [container, &pod].iter().any(|spec| spec["securityContext"]["allowPrivilegeEscalation"] == false) {
         rustix::thread::set_no_new_privs(true)

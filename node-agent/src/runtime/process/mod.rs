@@ -280,6 +280,10 @@ impl Runtime for ProcessRuntime {
         spec.pod_spec_json.contains("\"runAsUser\"")
     }
 
+    fn runs_programs(&self) -> bool {
+        self.containers.is_none()
+    }
+
     fn sets_limits(&self) -> bool {
         limits::can_be_set()
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::exposure::{check_service_names, read_pod_metadata, read_service_settings};
 use super::fields::UniqueNames;
+use super::images::{read_images, read_programs};
 use super::objects::{read_contents, read_listed};
 use super::placement::{check_placement, read_placement};
 use super::pod::read_pod;
@@ -92,6 +93,7 @@ fn read_spec(fields: &Fields<'_>, metadata_name: &str) -> AppSpec {
         "placement",
         "objects",
         "contents",
+        "images",
     ];
     fields.reject_unknown(&known, &[], &[REPLICAS_HINT, ("name", "did you mean \"appName\"?")]);
     let spec = AppSpec {
@@ -106,6 +108,7 @@ fn read_spec(fields: &Fields<'_>, metadata_name: &str) -> AppSpec {
         placement: fields.get("placement").and_then(|node| node.object()).map(|f| read_placement(&f)),
         objects: read_listed(fields),
         contents: read_contents(fields),
+        images: read_images(fields),
     };
     check_channels(fields, &spec, metadata_name);
     check_service_names(fields, &spec);
@@ -139,7 +142,7 @@ fn read_service(node: &Node<'_>, names: &mut UniqueNames) -> ServiceSpec {
     let Some(fields) = node.object() else { return ServiceSpec::default() };
     // Fields of an earlier CRD version; accepted and ignored.
     let obsolete = ["nwbandwidth", "nwlatency"];
-    let known = ["serviceName", "podspec", "podMetadata", "service", "serviceChannels"];
+    let known = ["serviceName", "podspec", "programs", "podMetadata", "service", "serviceChannels"];
     fields.reject_unknown(&known, &obsolete, &[REPLICAS_HINT, ("metadata", "did you mean \"podMetadata\"?")]);
     let service_name = fields.require("serviceName", "the name of the service").and_then(|n| n.name());
     if let Some(name) = &service_name {
@@ -155,6 +158,7 @@ fn read_service(node: &Node<'_>, names: &mut UniqueNames) -> ServiceSpec {
         pod_metadata: fields.get("podMetadata").and_then(|node| read_pod_metadata(&node)),
         service: fields.get("service").and_then(|node| read_service_settings(&node, &pod_spec)),
         pod_spec,
+        programs: read_programs(&fields),
         service_channels: channels.iter().map(|n| read_channel(n, &mut channel_names)).collect(),
     }
 }

@@ -7,6 +7,7 @@ mod connectors;
 mod exposure;
 mod fields;
 mod foreign;
+mod images;
 mod job;
 mod needs;
 pub(super) mod objects;

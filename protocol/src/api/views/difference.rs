@@ -29,6 +29,12 @@ impl Difference {
     pub fn travelling_object(&self) -> Option<&str> {
         self.field.strip_prefix("spec.contents[")?.strip_suffix(']')
     }
+
+    /// Returns the image, such as `web:1`, if this is a change of its pin. The values are then digests.
+    #[must_use]
+    pub fn pinned_image(&self) -> Option<&str> {
+        self.field.strip_prefix("spec.images[")?.strip_suffix(']')
+    }
 }
 
 /// One version of an application.
@@ -58,14 +64,19 @@ pub fn differences(from: &Value, to: &Value) -> Vec<Difference> {
     found
 }
 
-/// Returns a manifest without `spec.contents`, and the digests of that list by their fields.
+/// Returns a manifest without `spec.contents` and `spec.images`, and the digests of these lists by their fields.
 fn split_contents(manifest: &Value) -> (Value, BTreeMap<String, Value>) {
     let mut rest = manifest.clone();
-    let contents =
-        rest.get_mut("spec").and_then(Value::as_object_mut).and_then(|spec| spec.remove("contents"));
-    let digest =
-        |entry: &Value| Some((format!("spec.contents{}", object_segment(entry)?), entry["digest"].clone()));
-    (rest, contents.iter().filter_map(Value::as_array).flatten().filter_map(digest).collect())
+    let mut digests = BTreeMap::new();
+    for key in ["contents", "images"] {
+        let list = rest.get_mut("spec").and_then(Value::as_object_mut).and_then(|spec| spec.remove(key));
+        let digest = |entry: &Value| {
+            let segment = object_segment(entry).or_else(|| Some(format!("[{}]", entry["name"].as_str()?)))?;
+            Some((format!("spec.{key}{segment}"), entry.get("digest")?.clone()))
+        };
+        digests.extend(list.iter().filter_map(Value::as_array).flatten().filter_map(digest));
+    }
+    (rest, digests)
 }
 
 /// Returns the path segment of an entry that names an object. Objects of two kinds may share a name.
@@ -97,9 +108,9 @@ fn compare(field: &str, from: Option<&Value>, to: Option<&Value>, found: &mut Ve
 /// Returns the fields of an object, or the items of a list if all have names, each with its path segment.
 fn named_children(value: &Value) -> Option<Vec<(String, &Value)>> {
     let name = |item: &Value| {
-        ["serviceName", "name", "channelName"]
-            .iter()
-            .find_map(|key| Some(format!("[{}]", item[key].as_str()?)))
+        let name = ["serviceName", "name", "channelName"].iter().find_map(|key| item[key].as_str())?;
+        // The entries of one program differ in their architectures.
+        Some(item["architecture"].as_str().map_or_else(|| format!("[{name}]"), |it| format!("[{name}/{it}]")))
     };
     match value {
         Value::Object(fields) => Some(fields.iter().map(|(key, value)| (format!(".{key}"), value)).collect()),

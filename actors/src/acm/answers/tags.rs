@@ -1,0 +1,170 @@
+//! Pins the tags of an application's images to digests, at its home. A tag is looked up only when it enters the
+//! application, and no answer of a registry refuses an apply: the nodes may reach one that the home does not.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use codeco_api::fleet::ApiError;
+use codeco_fabric::registry::{LookupError, PinImages, Registries};
+use codeco_protocol::api::{CodecoApp, IntentView, Pins, ResolvedApp};
+use codeco_protocol::images::{Login, Reference};
+use codeco_protocol::objects::{Parcel, Pinned};
+use futures::StreamExt as _;
+
+use super::fleet::MemberFleet;
+
+/// Deadline of all lookups for one application. It leaves room for the rest of an apply within a client's patience.
+const LOOKUP_TIME_MAX: Duration = Duration::from_secs(5);
+const LOOKUPS_AT_ONCE_MAX: usize = 8;
+const CONTAINERS_RUNTIME_FACT: (&str, &str) = ("runtime", "containers");
+
+impl MemberFleet {
+    /// Writes `spec.images` of a manifest whose contents are pinned already, and warns of the tags without a digest.
+    pub(super) async fn pin_tags(&self, pinned: &mut Pinned) -> Result<(), ApiError> {
+        let Pinned { app, parcels, warnings } = pinned;
+        let tags = app.pins();
+        if tags.is_empty() {
+            app.set_pins(tags);
+            return Ok(());
+        }
+        let resolved = self.resolved(app)?;
+        let earlier = self.versions_to_continue(&resolved, app).await?;
+        let present = earlier.first().map(CodecoApp::pins).unwrap_or_default();
+        let mut pins = app.settled_pins(&earlier.iter().collect::<Vec<_>>());
+        let open: Vec<String> = tags.into_keys().filter(|image| !pins.contains_key(image)).collect();
+        let registries = self.member.components.get::<Registries>();
+        if self.pins_tags(registries.pin_images, &present) {
+            let repin = format!("`codeco repin app/{} -n {}` asks again", resolved.name, resolved.namespace);
+            let unpinned = pins.iter().filter(|(_, digest)| digest.is_none());
+            warnings.extend(
+                unpinned.map(|(image, _)| unpinned_warning(image, "it has run without a pin", &repin)),
+            );
+            if !open.is_empty() {
+                self.ensure_owned(&resolved.namespace, &resolved.name).await?;
+            }
+            let is_confined =
+                self.member.rules().get().is_some_and(|it| !it.is_privileged(&resolved.namespace));
+            for (image, outcome) in look_up(&registries, open, &pull_secrets(app, parcels)).await {
+                let kept = present.get(&image).cloned().flatten();
+                let outcome = outcome.map_err(|why| match why {
+                    // The details would let a team explore the home's network.
+                    LookupError::Unreachable(_) | LookupError::Late if is_confined => {
+                        "its registry cannot be reached".to_owned()
+                    }
+                    why => why.to_string(),
+                });
+                warnings.extend(outcome.as_ref().err().map(|why| match kept {
+                    Some(_) => format!("image {image} keeps its digest: {why}"),
+                    None => unpinned_warning(&image, why, &repin),
+                }));
+                pins.insert(image, outcome.ok().or(kept));
+            }
+        } else {
+            if app.spec.images.as_ref().is_some_and(Vec::is_empty) {
+                warnings.push(
+                    "no image is pinned: that needs a node with the runtime containers, or --pin-images always at the hub"
+                        .to_owned(),
+                );
+            }
+            pins.extend(open.into_iter().map(|image| (image, None)));
+        }
+        app.set_pins(pins);
+        Ok(())
+    }
+
+    fn pins_tags(&self, setting: PinImages, present: &Pins) -> bool {
+        match setting {
+            PinImages::Always => true,
+            PinImages::Never => false,
+            // A hub that has just started may not have heard of its nodes yet.
+            PinImages::Auto => {
+                present.values().any(Option::is_some) || !self.nodes_with(CONTAINERS_RUNTIME_FACT).is_empty()
+            }
+        }
+    }
+
+    /// Returns the present manifest, and then the failed one if `app` repeats that. With other pins, a withdrawn
+    /// manifest would count as a new one and fail again.
+    async fn versions_to_continue(
+        &self,
+        resolved: &ResolvedApp,
+        app: &CodecoApp,
+    ) -> Result<Vec<CodecoApp>, ApiError> {
+        let (namespace, name) = (resolved.namespace.clone(), resolved.name.clone());
+        let app = app.clone();
+        let texts = self.read_home(move |home| {
+            let (uid, present) = home.find(&namespace, &name).filter(|(_, present)| !present.deleting)?;
+            let rollback = present.rolled_back().filter(|it| it.has_withdrawn_but_for_contents(&app));
+            let failed =
+                rollback.and_then(|it| home.versions(uid).find(|(last, _)| *last == it.failed_generation));
+            let mut texts = vec![present.spec.manifest_json.clone().into_bytes()];
+            texts.extend(failed.map(|(_, text)| text.to_vec()));
+            Some(texts)
+        });
+        Ok(texts.await?.iter().flatten().filter_map(|text| serde_json::from_slice(text).ok()).collect())
+    }
+}
+
+fn unpinned_warning(image: &str, why: &str, repin: &str) -> String {
+    format!("image {image} is not pinned, so each node resolves its tag itself: {why}; {repin}")
+}
+
+/// Returns the travelling Secrets that a pod spec or a service account names as `imagePullSecrets`.
+fn pull_secrets<'a>(app: &CodecoApp, parcels: &'a [Parcel]) -> Vec<&'a Parcel> {
+    let lists =
+        app.spec.services.iter().filter_map(|it| it.pod_spec.other.get("imagePullSecrets")?.as_array());
+    let of_accounts = app.spec.contents.iter().flatten().flat_map(|it| &it.pull_secrets).map(String::as_str);
+    let names: Vec<&str> = lists.flatten().filter_map(|it| it["name"].as_str()).chain(of_accounts).collect();
+    parcels.iter().filter(|it| it.name().is_secret() && names.contains(&it.name().name.as_str())).collect()
+}
+
+async fn look_up(
+    registries: &Arc<Registries>,
+    images: Vec<String>,
+    secrets: &[&Parcel],
+) -> Vec<(String, Result<String, LookupError>)> {
+    let deadline = Instant::now() + LOOKUP_TIME_MAX;
+    let mut lookups = Vec::new();
+    for image in images {
+        let Some(reference) = Reference::parse(&image) else { continue };
+        let logins: Vec<Login> =
+            secrets.iter().flat_map(|secret| Login::all_for(&reference, secret)).collect();
+        let registries = Arc::clone(registries);
+        lookups.push(async move {
+            let lookup =
+                tokio::task::spawn_blocking(move || registries.digest_of(&reference, &logins, deadline));
+            (image, lookup.await.unwrap_or_else(|error| Err(LookupError::Unreachable(error.to_string()))))
+        });
+    }
+    let mut outcomes: Vec<_> =
+        futures::stream::iter(lookups).buffer_unordered(LOOKUPS_AT_ONCE_MAX).collect().await;
+    outcomes.sort_by(|a, b| a.0.cmp(&b.0));
+    outcomes
+}
+
+/// Returns a line of `codeco describe` for each entry of `spec.images`, and for each fetched program.
+pub(super) fn image_intents(app: &CodecoApp) -> Vec<IntentView> {
+    let images = app.spec.images.iter().flatten().map(|entry| {
+        let (value, effect) = match &entry.digest {
+            Some(digest) => (digest.as_str(), "all nodes run this digest, also if the tag moves"),
+            None => ("not pinned", "each node resolves the tag itself"),
+        };
+        IntentView {
+            field: format!("image {}", entry.name),
+            value: value.to_owned(),
+            effect: effect.to_owned(),
+        }
+    });
+    let programs = app.spec.services.iter().flat_map(|service| {
+        service.programs.iter().map(move |program| IntentView {
+            field: format!("program {}", program.name),
+            value: format!("sha256:{}", program.sha256),
+            effect: format!(
+                "fetched for {} by {}nodes with the runtime process",
+                service.service_name,
+                program.architecture.as_ref().map(|it| format!("{it} ")).unwrap_or_default()
+            ),
+        })
+    });
+    images.chain(programs).collect()
+}

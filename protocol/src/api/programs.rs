@@ -1,0 +1,159 @@
+//! The field `programs` of a service: the files that a node with the runtime `process` fetches in place of an image.
+
+use std::collections::BTreeMap;
+
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::extension::{Content, ExtensionError, numbers};
+use crate::objects::Digest;
+use crate::workload::WorkloadSpec;
+
+/// Maximum number of entries in the `programs` of a service.
+pub const PROGRAMS_MAX: usize = 32;
+const NAME_LEN_MAX: usize = 64;
+
+/// An executable file on a web server. The containers of the service find it in their `PATH`.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct FetchedProgram {
+    /// The name by which commands call it.
+    pub name: String,
+    /// The architecture of the nodes that take this file, such as `arm64`. Defaults to those without an entry of their own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub architecture: Option<String>,
+    /// Its URL, with `https` or `http`.
+    pub url: String,
+    /// Its SHA-256, 64 hexadecimal digits.
+    pub sha256: String,
+}
+
+/// The file that one node takes for a program.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ProgramFile {
+    /// The program's name, which is safe as that of a file and does not begin with a dot.
+    pub name: String,
+    /// Its URL.
+    pub url: String,
+    /// Its SHA-256.
+    pub checksum: Digest,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct ProgramsField {
+    #[prost(message, repeated, tag = "1")]
+    entries: Vec<Entry>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct Entry {
+    #[prost(string, tag = "1")]
+    name: String,
+    #[prost(string, optional, tag = "2")]
+    architecture: Option<String>,
+    #[prost(string, tag = "3")]
+    url: String,
+    #[prost(string, tag = "4")]
+    sha256: String,
+}
+
+impl Content for ProgramsField {
+    const NUMBER: u16 = numbers::PROGRAMS;
+}
+
+pub(super) fn is_program_name(text: &str) -> bool {
+    text.len() <= NAME_LEN_MAX
+        && text.starts_with(|c: char| c.is_ascii_alphanumeric())
+        && text.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-'))
+}
+
+impl WorkloadSpec {
+    /// Returns the entries of the service's `programs`.
+    #[must_use]
+    pub fn programs(&self) -> Vec<FetchedProgram> {
+        let field = self.extensions.get::<ProgramsField>().ok().flatten().unwrap_or_default();
+        let read =
+            |Entry { name, architecture, url, sha256 }| FetchedProgram { name, architecture, url, sha256 };
+        field.entries.into_iter().take(PROGRAMS_MAX).map(read).collect()
+    }
+
+    /// Returns the file of each program for a node of `architecture`.
+    ///
+    /// # Errors
+    /// The name of a program that has no valid entry for it.
+    pub fn program_files(&self, architecture: &str) -> Result<Vec<ProgramFile>, String> {
+        let mut by_name: BTreeMap<String, Vec<FetchedProgram>> = BTreeMap::new();
+        for program in self.programs() {
+            by_name.entry(program.name.clone()).or_default().push(program);
+        }
+        let choose = |(name, entries): (String, Vec<FetchedProgram>)| {
+            let with = |wanted: Option<&str>| entries.iter().find(|it| it.architecture.as_deref() == wanted);
+            let entry = with(Some(architecture)).or_else(|| with(None)).filter(|_| is_program_name(&name));
+            match entry.and_then(|entry| Some((entry.url.clone(), entry.sha256.parse().ok()?))) {
+                Some((url, checksum)) => Ok(ProgramFile { name, url, checksum }),
+                None => Err(name),
+            }
+        };
+        by_name.into_iter().map(choose).collect()
+    }
+
+    /// An empty list leaves no trace in the specification.
+    pub(super) fn set_programs(&mut self, programs: &[FetchedProgram]) -> Result<(), ExtensionError> {
+        if programs.is_empty() {
+            return Ok(());
+        }
+        let entry =
+            |FetchedProgram { name, architecture, url, sha256 }| Entry { name, architecture, url, sha256 };
+        self.extensions.set(&ProgramsField { entries: programs.iter().cloned().map(entry).collect() })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::{ManifestError, load_manifests};
+
+    fn workload(programs: &str) -> Result<WorkloadSpec, Vec<ManifestError>> {
+        let text = format!(
+            "{{apiVersion: codeco.he-codeco.eu/v1alpha1, kind: CodecoApp, metadata: {{name: a}}, spec: \
+             {{codecoapp-msspec: [{{serviceName: s, programs: [{}], \
+             podspec: {{containers: [{{name: c, command: [web]}}]}}}}]}}}}",
+            programs.replace("SUM", &"a".repeat(64))
+        );
+        Ok(load_manifests("a.yaml", &text)?.remove(0).resolve(1)?.services.remove(0).workload)
+    }
+
+    #[test]
+    fn node_takes_the_file_of_its_architecture_and_the_pod_spec_stays_as_it_is() {
+        let own = "{name: web, architecture: arm64, url: 'https://f.example/arm', sha256: SUM}";
+        let both =
+            workload(&format!("{{name: web, url: 'https://f.example/any', sha256: SUM}}, {own}")).unwrap();
+        let url = |architecture| both.program_files(architecture).unwrap().remove(0).url;
+        assert_eq!([url("arm64"), url("amd64")], ["https://f.example/arm", "https://f.example/any"]);
+        assert_eq!(workload(own).unwrap().program_files("amd64"), Err("web".to_owned()));
+        let without = workload("").unwrap();
+        assert_eq!(both.pod_spec_json, without.pod_spec_json);
+        assert!(without.extensions.is_empty());
+        assert_ne!(both.program(), without.program());
+    }
+
+    #[test]
+    fn mistake_in_an_entry_names_its_field_and_no_password() {
+        let entry = "{name: web, url: 'https://f.example/a', sha256: SUM}";
+        for (programs, field) in [
+            (entry.replace(", sha256: SUM", ""), "sha256"),
+            (entry.replace("SUM", "abc"), "sha256"),
+            (entry.replace("web", "../web"), "name"),
+            (entry.replace("https", "file"), "url"),
+            (entry.replace("//", "//me:hunter2@"), "url"),
+            (entry.replace("url", "architecture: x86_64, url"), "architecture"),
+            (format!("{entry}, {entry}"), "programs[1]"),
+        ] {
+            let errors = workload(&programs).unwrap_err();
+            assert!(
+                errors[0].field.ends_with(field) && !format!("{errors:?}").contains("hunter2"),
+                "{errors:?}"
+            );
+        }
+    }
+}
