@@ -20,11 +20,11 @@ pub struct TargetGroup {
 }
 
 pub(crate) async fn list(call: &Call, filter: Filter) -> Reply<List<ServiceEndpointView>> {
-    call.fleet().endpoints(filter).await
+    call.fleet().service_endpoints(filter).await
 }
 
 pub(crate) async fn targets(call: &Call, filter: Filter) -> Reply<Vec<TargetGroup>> {
-    Ok(call.fleet().endpoints(filter).await?.items.iter().filter_map(target_of).collect())
+    Ok(call.fleet().service_endpoints(filter).await?.items.iter().filter_map(target_of).collect())
 }
 
 /// A copy that is not ready stays a target, because its metrics may tell why.

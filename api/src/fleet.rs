@@ -334,7 +334,7 @@ pub trait Fleet: crate::feed::Feed {
     /// Lists the channels that agents carry, at each sender's node.
     async fn channels(&self, filter: Filter) -> Result<List<TrafficView>, ApiError>;
     /// Lists the addresses of copies and of exposed ports.
-    async fn endpoints(&self, filter: Filter) -> Result<List<ServiceEndpointView>, ApiError>;
+    async fn service_endpoints(&self, filter: Filter) -> Result<List<ServiceEndpointView>, ApiError>;
     /// Measures the bandwidth between two nodes.
     async fn measure(&self, from: String, to: String) -> Result<BandwidthView, ApiError>;
     /// Returns the network as ALTO shows it.

@@ -123,11 +123,11 @@ table! {
             app_routes::replicas(query: Selection) -> List<ReplicaView>;
 
         /// Lists the addresses and ports of replicas, and those at which services are exposed.
-        LIST_ENDPOINTS = GET "/endpoints", Token(Viewer), Reads, NamespaceInQuery, ["get endpoints"],
+        LIST_SERVICE_ENDPOINTS = GET "/service-endpoints", Token(Viewer), Reads, NamespaceInQuery, ["get endpoints"],
             endpoint_routes::list(query: Filter) -> List<ServiceEndpointView>;
 
         /// Lists those of TCP as targets for Prometheus' `http_sd_configs`.
-        LIST_TARGETS = GET "/endpoints/prometheus", Token(Viewer), Reads, NamespaceInQuery, [],
+        LIST_TARGETS = GET "/service-endpoints/prometheus", Token(Viewer), Reads, NamespaceInQuery, [],
             endpoint_routes::targets(query: Filter) -> Vec<TargetGroup>;
 
         /// Returns the graph of sources, services, channels and places, of a `namespace`, an `app` or a `cluster`.

@@ -6,7 +6,7 @@ use codeco_protocol::units::WallTime;
 use super::{Cell, Column, Row, Tone};
 
 impl Row for ServiceEndpointView {
-    const PATH: &'static str = "endpoints";
+    const PATH: &'static str = "service-endpoints";
     const COLUMNS: &'static [Column] = &[
         Column::namespace(),
         Column::new("NAME"),

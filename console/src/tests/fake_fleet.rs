@@ -537,8 +537,8 @@ impl Fleet for FakeFleet {
         Ok(List::new("Channel", channels))
     }
 
-    async fn endpoints(&self, _: Filter) -> Result<List<ServiceEndpointView>, ApiError> {
-        Ok(List::new("Endpoint", Vec::new()))
+    async fn service_endpoints(&self, _: Filter) -> Result<List<ServiceEndpointView>, ApiError> {
+        Ok(List::new("ServiceEndpoint", Vec::new()))
     }
 
     async fn measure(&self, from: String, to: String) -> Result<BandwidthView, ApiError> {

@@ -542,10 +542,10 @@ impl Fleet for MemberFleet {
         Ok(list_with_warnings("Channel", channels, warnings))
     }
 
-    async fn endpoints(&self, filter: Filter) -> Result<List<ServiceEndpointView>, ApiError> {
+    async fn service_endpoints(&self, filter: Filter) -> Result<List<ServiceEndpointView>, ApiError> {
         let (mut endpoints, warnings) = self.endpoints_now(&filter).await;
         keep_newest(&mut endpoints, filter.limit, false);
-        Ok(list_with_warnings("Endpoint", endpoints, warnings))
+        Ok(list_with_warnings("ServiceEndpoint", endpoints, warnings))
     }
 
     async fn measure(&self, from: String, to: String) -> Result<BandwidthView, ApiError> {
