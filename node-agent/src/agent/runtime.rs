@@ -175,6 +175,9 @@ impl RuntimeHandle {
                     );
                 }
             }
+            Self::Process(runtime) if runtime.containers().is_some() => {
+                codeco_actors::acm::doctor::set_guard_check(member, crate::guard::image::check_machine);
+            }
             Self::Process(_) => {
                 if let Err(why) = crate::guard::probe_namespaces() {
                     let message = format!(

@@ -42,6 +42,7 @@ use parking_lot::{Mutex, MutexGuard};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::sync::Notify;
 
+use crate::replica::containers::{self, Role};
 use crate::replica::{
     DEADLINE_EXCEEDED, ReplicaPhase, RuntimeEvent, RuntimeEventKind, StartError, StopError,
 };
@@ -109,6 +110,8 @@ pub(super) struct RunStatus {
     /// The services to which the copy has channels.
     peers: Vec<String>,
     container_count: usize,
+    /// The names of the init containers that must end before the copy runs.
+    init_containers: Vec<String>,
 }
 
 impl RunStatus {
@@ -213,6 +216,7 @@ impl Workloads {
             probation: Probation::default(),
             peers: Vec::new(),
             container_count: 0,
+            init_containers: Vec::new(),
         };
         let run = runs.entry(replica.clone()).or_insert_with(fresh);
         if run.token != token {
@@ -226,10 +230,13 @@ impl Workloads {
         let min_ready = workload.spec.min_ready(self.runtime.default_min_ready());
         let peers: Vec<String> = workload.spec.peers().map(str::to_owned).collect();
         let has_peers = !peers.is_empty();
+        let containers = containers::all(&workload.spec);
         self.update_run(&workload.replica, workload.token, |run| {
             run.probation.span = min_ready;
             run.peers = peers;
-            run.container_count = workload.spec.containers.len();
+            run.container_count = containers.len();
+            let init_containers = containers.iter().filter(|(role, _)| *role == Role::Init);
+            run.init_containers = init_containers.map(|(_, container)| container.name.clone()).collect();
         });
         if has_peers {
             self.write_hosts().await;

@@ -16,6 +16,7 @@ use rustix::io::Errno;
 use rustix::process::{Pid, PidfdFlags, Signal, fchdir, kill_process_group, pidfd_open};
 use rustix::thread::{move_into_link_name_space, set_no_new_privs};
 
+use super::image::{self, Entrance, Terminal};
 use super::setup::User;
 use super::{shim, start_variables};
 
@@ -38,13 +39,23 @@ fn enter(mut args: impl Iterator<Item = OsString>) -> io::Result<u8> {
     let pid = args.next().and_then(|text| Pid::from_raw(text.to_str()?.parse().ok()?));
     let (pid, program) = pid.zip(args.next()).ok_or(io::ErrorKind::InvalidInput)?;
     let container = pidfd_open(pid, PidfdFlags::empty())?;
-    let mut command = Command::new(&program);
+    let entrance = Entrance::of(pid)?;
+    let mut command = match &entrance {
+        Some(entrance) => entrance.command([&program], Terminal::None),
+        None => Command::new(&program),
+    };
     // The file is opened before the change of namespaces: the container may have mounted something else there.
     command.args(args).stdin(File::open("/dev/null")?).process_group(0);
-    enter_environment(pid, &mut command)?;
-    let mut child =
-        command.spawn().map_err(|error| io::Error::other(shim::not_runnable(&program, &error)))?;
+    let mut child = if let Some(entrance) = &entrance {
+        entrance.spawn(&mut command)?
+    } else {
+        enter_environment(pid, &mut command)?;
+        command.spawn().map_err(|error| io::Error::other(shim::not_runnable(&program, &error)))?
+    };
     let waited = wait_for_exit(&child, &container);
+    if entrance.is_some() {
+        image::kill_command(Pid::from_child(&child));
+    }
     // The child has not been reaped, so its process group id cannot have been reused.
     let _ = kill_process_group(Pid::from_child(&child), Signal::KILL);
     let status = child.wait()?;

@@ -17,7 +17,7 @@ use std::process::{ExitCode, Stdio};
 
 use bincode::{Decode, Encode};
 use codeco_fabric::clock::boot_now;
-use codeco_protocol::api::{Lifecycle, StopSignal, items};
+use codeco_protocol::api::{Lifecycle, StopSignal};
 use codeco_protocol::backoff::{Backoff, Retries};
 use codeco_protocol::checkpoint::ENV_CHECKPOINT_FILE;
 use codeco_protocol::units::{BootTime, Micros};
@@ -28,6 +28,7 @@ use rustix::process::{
     set_child_subreaper, set_parent_process_death_signal, wait,
 };
 
+use super::image::{Bundle, StartFailure};
 use super::init_socket::InitSocket;
 use super::probes::{OwnPorts, ProbeVerdict, Probes};
 use super::setup::{self, PreparedContainer, Setup};
@@ -116,9 +117,20 @@ fn serve() -> io::Result<()> {
     // Starts the program inside the container's control group. An `Err` holds the reason why it cannot run.
     let started = match prepared {
         Ok(prepared) => {
-            let main = match &prepared.group {
-                Some(group) => group.inside(|| start(&prepared))?,
-                None => start(&prepared)?,
+            let main = match (prepared.environment.bundle(), &prepared.group) {
+                (Some(bundle), Some(group)) => {
+                    match group.keep_through(|| bundle.start(|| may_start(&mut guard, &mut lease))) {
+                        Ok(main) => Ok(main),
+                        Err(StartFailure::NotRunnable(why)) => Err(shim::shortened(why)),
+                        Err(StartFailure::CalledOff) => {
+                            guard.send(&Report::Exited(Exit::Signal(Signal::TERM.as_raw())));
+                            return Ok(());
+                        }
+                    }
+                }
+                (Some(_), None) => return Err(io::Error::other("its image has no control group")),
+                (None, Some(group)) => group.inside(|| start(&prepared))?,
+                (None, None) => start(&prepared)?,
             };
             main.map(|main| (main, prepared))
         }
@@ -136,7 +148,9 @@ fn serve() -> io::Result<()> {
     let pid = procfs::pid_in_namespace(&outer_proc, &process);
     let _variables = start_variables::keep(prepared.environment.variables(), prepared.checkpoint.as_deref())
         .inspect_err(|error| log_aside(format!("its variables cannot be kept for `codeco exec`: {error}")));
-    let own_ports = OwnPorts::new(outer_proc, prepared.address);
+    // Without this sign, `codeco exec` would take the container for a process, and keep the rights of root.
+    let _sign = prepared.environment.bundle().map(Bundle::announce).transpose()?;
+    let own_ports = OwnPorts::new(outer_proc, prepared.address, prepared.network);
     let probes = Probes::new(boot_now(), prepared.probes, prepared.environment, own_ports)?;
     guard.send(&if probes.is_ready() { Report::Running(pid) } else { Report::Started(pid) });
     let lifecycle = lifecycle_of(&setup);
@@ -147,7 +161,7 @@ fn serve() -> io::Result<()> {
         probes,
         grace: setup.grace,
         stopping: Stopping::NotAsked(lifecycle.pre_stop),
-        stop_signal: signal_of(lifecycle.stop_signal),
+        stop_signal: prepared.stop_signal.unwrap_or(signal_of(lifecycle.stop_signal)),
         unhealthy_until: None,
     };
     init.watch(&process, &timer);
@@ -157,8 +171,7 @@ fn serve() -> io::Result<()> {
 
 fn lifecycle_of(setup: &Setup) -> Lifecycle {
     let pod = serde_json::from_str(&setup.pod_spec_json).unwrap_or_default();
-    let own = items(&pod, "containers").find(|(_, container)| container["name"] == setup.container.as_str());
-    own.map(|(_, container)| Lifecycle::from_container(container)).unwrap_or_default()
+    Lifecycle::from_container(setup.container_in(&pod))
 }
 
 fn signal_of(signal: StopSignal) -> Signal {

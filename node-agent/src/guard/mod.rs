@@ -23,6 +23,7 @@
 //! | `spawn`, `container`, `init_socket` | a container, from the guard's side |
 //! | `init`, `namespace`, `shim` | a container, from the inside |
 //! | `setup`, `probes` | pod spec features that the init implements: variables, volumes, user, probes |
+//! | `sandbox`, `setup::image` | a container that runs an image: the agent's part, and the init's |
 //! | `enter`, `start_variables` | an operator's command in a container |
 //! | `groups` | control groups: their places and names, and the limits that an init sets |
 //! | `stopping` | the steps by which an init asks its program to stop |
@@ -84,6 +85,7 @@ pub(crate) use codec::{FRAME_LEN_MAX, decode, encode};
 pub use namespace::probe as probe_namespaces;
 pub(crate) use namespace::{on_own_thread, unshare};
 pub use options::{GuardOptions, OptionsError};
+pub(crate) use setup::image;
 pub use setup::likely_addresses;
 pub(crate) use setup::{
     HOSTS_FOLDER, PROGRAMS_FOLDER, grant_devices, name_contents, name_programs, note_address, proposed_user,

@@ -37,6 +37,11 @@ pub(super) fn isolate_mounts() -> io::Result<()> {
     Ok(mount_change("/", MountPropagationFlags::DOWNSTREAM | MountPropagationFlags::REC)?)
 }
 
+/// Lets the calling thread join a mount namespace alone (setns(2)).
+pub(super) fn detach_root() -> io::Result<()> {
+    unshare(UnshareFlags::FS)
+}
+
 /// Mounts a private /proc. Other mounts keep their propagation (mount_namespaces(7), «Shared subtrees»).
 fn mount_own_proc() -> io::Result<()> {
     unshare(UnshareFlags::NEWNS)?;

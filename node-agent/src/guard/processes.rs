@@ -21,9 +21,9 @@ use super::options::GuardOptions;
 use super::scratch::Scratch;
 use super::server::OpenError;
 use super::sources::{Source, Sources};
-use super::{lock, logs, namespace, procfs, spawn};
-use crate::replica::RuntimeEvent;
+use super::{image, lock, logs, namespace, procfs, spawn};
 use crate::replica::supervisor::{Signal, Slot, SpawnFailure};
+use crate::replica::{RuntimeEvent, containers};
 
 /// Time for which a new guard tries to kill the processes of an earlier guard before it gives up.
 const SWEEP_TIME_MAX: Duration = Duration::from_secs(10);
@@ -70,9 +70,14 @@ impl Engine for Processes {
     }
 
     fn spawn(&mut self, slot: &Slot, workload: &Workload) -> Result<SpawnProgress, SpawnFailure> {
-        let Some(spec) = workload.spec.containers.get(slot.container) else {
+        let Some((_, mut spec)) = containers::all(&workload.spec).into_iter().nth(slot.container) else {
             return Err(SpawnFailure::Permanent("its specification is gone".into()));
         };
+        // The agent marks only the containers, and the init containers are of the same kind.
+        if workload.spec.containers.iter().any(|main| image::is_marked(&main.command)) {
+            image::mark(&mut spec);
+        }
+        let spec = &spec;
         spawn::check(spec)?;
         self.refresh_folder_path();
         let transient = |what: &'static str| {

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::fs;
 use std::io::Read as _;
 use std::os::fd::{AsRawFd as _, OwnedFd};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use rustix::fs::{Mode, OFlags, openat};
 use rustix::process::{Pid, PidfdFlags, Signal, getpid, pidfd_open, pidfd_send_signal};
@@ -75,6 +75,14 @@ pub(super) fn pid_in_namespace(proc: &fs::File, process: &OwnedFd) -> Option<u32
         .ok()?
         .lines()
         .find_map(|line| line.strip_prefix("Pid:")?.trim().parse().ok())
+}
+
+/// Returns the path of a file in memory that `process` holds open. The form of its link is that of memfd_create(2).
+pub(super) fn file_in_memory(process: Pid, name: &str) -> Option<PathBuf> {
+    let wanted = format!("/memfd:{name} (deleted)");
+    let mut descriptors =
+        fs::read_dir(format!("/proc/{process}/fd")).ok()?.flatten().map(|entry| entry.path());
+    descriptors.find(|link| fs::read_link(link).is_ok_and(|target| target == Path::new(&wanted)))
 }
 
 pub(crate) fn pids() -> impl Iterator<Item = Pid> {

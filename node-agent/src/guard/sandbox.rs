@@ -4,7 +4,8 @@
 //! of an earlier release passes on nothing else. Inits of other releases read the file too, so a new field needs a
 //! default.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsString;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -18,6 +19,8 @@ use super::spawn::replica_label;
 
 /// The folder in the agent's state with a file for each copy.
 const FOLDER: &str = "sandboxes";
+/// The same with a folder for each copy, which holds the files that its containers have written outside volumes.
+const ROOTS_FOLDER: &str = "roots";
 
 /// The parts of a copy that the agent prepares.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,29 +61,64 @@ pub(crate) struct CopyNetwork {
     pub(crate) resolv_conf: PathBuf,
 }
 
-impl Sandbox {
-    /// Hands the sandbox to the inits of a copy. `node_folder` is the agent's state folder.
-    pub(crate) fn write(&self, node_folder: &Path, replica: &ReplicaId, token: Token) -> io::Result<()> {
-        fs::create_dir_all(node_folder.join(FOLDER))?;
-        let file = file(node_folder, &replica_label(replica), &token.to_string());
-        // After a loss of power, the copy's next start writes the file again.
-        Ok(atomic_file::replace(
-            &file,
-            &serde_json::to_vec(self)?,
-            atomic_file::PRIVATE,
-            Durability::Unsynced,
-        )?)
-    }
-
-    /// Removes the file of a copy, if it has one.
-    pub(crate) fn remove(node_folder: &Path, replica: &ReplicaId, token: Token) -> io::Result<()> {
-        match fs::remove_file(file(node_folder, &replica_label(replica), &token.to_string())) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            result => result,
-        }
-    }
+/// The places of one copy in the agent's state folder: its sandbox, and the files that its containers write.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct CopyFiles {
+    node_folder: PathBuf,
+    name: OsString,
 }
 
-fn file(node_folder: &Path, replica_label: &str, token: &str) -> PathBuf {
-    node_folder.join(FOLDER).join(format!("{}-{token}", replica_label.replace('/', "-")))
+impl CopyFiles {
+    pub(crate) fn of(node_folder: &Path, replica: &ReplicaId, token: Token) -> Self {
+        Self::named(node_folder, &replica_label(replica), &token.to_string())
+    }
+
+    /// As [`Self::of`], from the texts that an init has.
+    pub(super) fn named(node_folder: &Path, replica_label: &str, token: &str) -> Self {
+        let name = format!("{}-{token}", replica_label.replace('/', "-"));
+        Self { node_folder: node_folder.to_owned(), name: name.into() }
+    }
+
+    /// Returns those of all copies that have any.
+    pub(crate) fn all(node_folder: &Path) -> BTreeSet<Self> {
+        let entries =
+            [FOLDER, ROOTS_FOLDER].into_iter().flat_map(|folder| fs::read_dir(node_folder.join(folder)));
+        let of_entry =
+            |entry: fs::DirEntry| Self { node_folder: node_folder.to_owned(), name: entry.file_name() };
+        entries.flatten().flatten().map(of_entry).collect()
+    }
+
+    fn file(&self) -> PathBuf {
+        self.node_folder.join(FOLDER).join(&self.name)
+    }
+
+    fn roots(&self) -> PathBuf {
+        self.node_folder.join(ROOTS_FOLDER).join(&self.name)
+    }
+
+    /// Returns the folder for the changes that a container makes to its image.
+    pub(super) fn root_of(&self, container: &str) -> PathBuf {
+        self.roots().join(container)
+    }
+
+    /// Hands the sandbox to the copy's inits.
+    pub(crate) fn write(&self, sandbox: &Sandbox) -> io::Result<()> {
+        fs::create_dir_all(self.node_folder.join(FOLDER))?;
+        let bytes = serde_json::to_vec(sandbox)?;
+        // After a loss of power, the copy's next start writes the file again.
+        Ok(atomic_file::replace(&self.file(), &bytes, atomic_file::PRIVATE, Durability::Unsynced)?)
+    }
+
+    pub(crate) fn read(&self) -> io::Result<Sandbox> {
+        Ok(serde_json::from_slice(&fs::read(self.file())?)?)
+    }
+
+    /// Removes the sandbox, and returns a folder with the containers' files for the caller to remove. The copy may
+    /// start again meanwhile.
+    pub(crate) fn set_aside(&self) -> Option<PathBuf> {
+        // A file that stays is harmless, since it holds for this token alone.
+        let _ = fs::remove_file(self.file());
+        let aside = self.node_folder.join(ROOTS_FOLDER).join(uuid::Uuid::new_v4().to_string());
+        fs::rename(self.roots(), &aside).ok().map(|()| aside)
+    }
 }

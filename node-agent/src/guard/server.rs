@@ -24,7 +24,7 @@ use super::options::GuardOptions;
 use super::socket;
 use super::sources::{Source, Sources};
 use super::timer::Timer;
-use crate::replica::supervisor::{Action, LeaseEnd, Slot, SpawnFailure, Supervisor};
+use crate::replica::supervisor::{Action, InitContainers, LeaseEnd, Slot, SpawnFailure, Supervisor};
 
 /// Pause after a connection that could not be accepted.
 const ACCEPT_PAUSE: Micros = Micros::from_millis(100);
@@ -79,6 +79,9 @@ impl<E: Engine> Server<E> {
         let listener = socket::listen(&options.state_folder).map_err(failed("listen on its socket"))?;
         // A kubelet would take a pod's exit on notice for a crash, or for the success of a job.
         let lease_end = if options.cri.is_some() { LeaseEnd::Kill } else { LeaseEnd::NoticeThenKill };
+        // A kubelet starts the init containers of a pod.
+        let init_containers =
+            if options.cri.is_some() { InitContainers::Skipped } else { InitContainers::Started };
         let mut server = Self {
             timer: Timer::new().map_err(failed("make a timer"))?,
             options,
@@ -86,7 +89,7 @@ impl<E: Engine> Server<E> {
             standbys,
             leaving: None,
             listener,
-            supervisor: Supervisor::new(lease_end),
+            supervisor: Supervisor::new(lease_end).with(init_containers),
             engine,
             agents: Agents::new(),
             accept_at: BootTime::default(),

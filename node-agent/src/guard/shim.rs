@@ -70,8 +70,13 @@ fn become_program(args: impl IntoIterator<Item = OsString>) -> Result<std::conve
 }
 
 /// Writes an error to the container's log, and returns it truncated for a report.
-pub(super) fn log_error(mut message: String) -> String {
+pub(super) fn log_error(message: String) -> String {
     let _ = writeln!(std::io::stderr(), "codeco: {message}");
+    shortened(message)
+}
+
+/// Truncates an error for a report.
+pub(super) fn shortened(mut message: String) -> String {
     message.truncate(message.floor_char_boundary(REPORT_LEN_MAX));
     message
 }

@@ -11,7 +11,7 @@ use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use codeco_protocol::api::{ENV_NAMESPACE, items};
+use codeco_protocol::api::{ENV_NAMESPACE, all_containers};
 use codeco_protocol::checkpoint::ENV_CHECKPOINT_FRESH;
 use codeco_protocol::ids::{ReplicaId, ServiceName};
 use codeco_protocol::settings::ENV_PEERS;
@@ -26,14 +26,16 @@ use super::init::{self, Launch};
 use super::init_socket::InitSocket;
 use super::options::GuardOptions;
 use super::setup::Setup;
-use super::{checkpoint_files, encode, namespace};
+use super::{checkpoint_files, encode, image, namespace};
 use crate::replica::supervisor::SpawnFailure;
 
 /// Maximum length of an error message about a manifest.
 const MESSAGE_LEN_MAX: usize = 1_024;
 const ENV_INIT: &str = "CODECO_INIT_OF";
 pub(super) const ENV_INIT_FOR: &str = "CODECO_INIT_FOR";
-const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+/// Tells an init that its guard starts init containers first. Earlier releases know none.
+pub(super) const ENV_INIT_IN_ORDER: &str = "CODECO_INIT_IN_ORDER";
+pub(super) const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 /// Environment variable that holds the [`replica_label`] of a process.
 pub(crate) const ENV_REPLICA: &str = "CODECO_REPLICA";
@@ -112,7 +114,8 @@ pub(super) fn spawn(
     let needs_lease = workload.spec.partition == PartitionPolicy::Fence;
     // Only replicas that run at most once have checkpoints: with two concurrent copies, neither checkpoint is
     // the latest.
-    let checkpoint = needs_lease.then(|| {
+    let is_main = workload.spec.containers.iter().any(|main| main.name == container.name);
+    let checkpoint = (needs_lease && is_main).then(|| {
         checkpoint_files::file(&options.state_folder, &workload.replica, workload.token, &container.name)
     });
     let launch = Launch {
@@ -138,6 +141,7 @@ pub(super) fn spawn(
         .env_clear()
         .env(ENV_INIT, settings.mark.to_string())
         .env(ENV_INIT_FOR, replica_label(&workload.replica))
+        .env(ENV_INIT_IN_ORDER, "true")
         .stdin(OwnedFd::from(init_end))
         .stdout(in_memory(&launch, &setup).map_err(transient("no file in memory"))?)
         .stderr(output.try_clone().map_err(transient("no pipe for its output"))?)
@@ -147,6 +151,7 @@ pub(super) fn spawn(
     // guard's must enter it with its own rights.
     if let Some(folder) = container.working_dir.as_deref().map(Path::new)
         && !names_a_user(&pod)
+        && !image::is_marked(&container.command)
         && folder.is_absolute()
         && folder.is_dir()
     {
@@ -171,7 +176,7 @@ fn in_memory(launch: &Launch, setup: &Setup) -> io::Result<File> {
 }
 
 fn names_a_user(pod: &Value) -> bool {
-    let mut specs = items(pod, "containers").map(|(_, container)| container).chain([pod]);
+    let mut specs = all_containers(pod).map(|(_, container)| container).chain([pod]);
     specs.any(|spec| !spec["securityContext"]["runAsUser"].is_null())
 }
 
@@ -183,7 +188,7 @@ pub(super) fn check(container: &ContainerSpec) -> Result<(), SpawnFailure> {
     } else if container.command.first().is_none_or(String::is_empty) {
         format!(
             "container {name:?} has no command: the process runtime does not pull images (found image {:?}), \
-             so `command` must name a program that is installed on the node",
+             so `command` must name a program that is installed on the node, or its agent needs --runtime containers",
             container.image
         )
     } else if container.command.iter().chain(&container.args).any(|part| part.contains('\0')) {

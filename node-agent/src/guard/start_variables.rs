@@ -35,12 +35,7 @@ pub(super) fn keep(variables: &BTreeMap<String, String>, checkpoint: Option<&Pat
 /// Returns the variables of a container's program. An init of an earlier release has kept none; the program's own
 /// are then the best there is.
 pub(super) fn read(program: Pid) -> io::Result<Vec<u8>> {
-    // The form of the link is that of memfd_create(2).
-    let kept = format!("/memfd:{NAME} (deleted)");
-    let descriptors =
-        procfs::parent_of(program).and_then(|init| fs::read_dir(format!("/proc/{init}/fd")).ok());
-    let mut descriptors = descriptors.into_iter().flatten().flatten().map(|entry| entry.path());
-    match descriptors.find(|link| fs::read_link(link).is_ok_and(|target| target == Path::new(&kept))) {
+    match procfs::parent_of(program).and_then(|init| procfs::file_in_memory(init, NAME)) {
         Some(file) => fs::read(file),
         None => fs::read(format!("/proc/{program}/environ")),
     }

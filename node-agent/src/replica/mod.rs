@@ -1,5 +1,6 @@
 //! The life cycle of replicas on a node: states, errors and the state machine that guard and runtimes share.
 
+pub(crate) mod containers;
 mod error;
 mod lease;
 pub(crate) mod supervisor;

@@ -97,7 +97,9 @@ pub use pod::{
 };
 pub use pod_security::beyond_baseline;
 pub use probe::{Probe, ProbeAction, ProbeKind};
-pub use process_support::{ADDRESS_FIELDS, ignored_by_processes, items, needs_kubernetes};
+pub use process_support::{
+    ADDRESS_FIELDS, all_containers, ignored_by_containers, ignored_by_processes, items, needs_kubernetes,
+};
 pub use programs::{FetchedProgram, PROGRAMS_MAX, ProgramFile};
 pub use quantity::{
     QUANTITY_LEN_MAX, Quantity, QuantityError, QuantityProblem, milli_bandwidth_warning, parse_count,

@@ -1,5 +1,5 @@
-//! The fields of a pod spec that work with the runtime `process`. Every other field that is set gets a warning, so
-//! one that Kubernetes adds is never dropped in silence.
+//! The fields of a pod spec that work with the runtimes `process` and `containers`. Every other field that is set
+//! gets a warning, so one that Kubernetes adds is never dropped in silence.
 
 use serde_json::Value;
 
@@ -46,7 +46,7 @@ const POD: Part = Part {
     parts: &[
         ("affinity", &AFFINITY),
         ("containers", &CONTAINER),
-        ("initContainers", &NAMED_ELSEWHERE),
+        ("initContainers", &INIT_CONTAINER),
         ("resourceClaims", &NAMED_ELSEWHERE),
         ("securityContext", &SECURITY_CONTEXT),
         ("tolerations", &plain(&["effect", "key", "operator", "value"])),
@@ -68,8 +68,8 @@ const SECURITY_CONTEXT: Part = Part {
 };
 
 const CONTAINER: Part = Part {
-    // The image lets one manifest serve both runtimes. Without a command beside it, the replica does not start.
-    works: &["args", "command", "image", "imagePullPolicy", "name", "workingDir"],
+    // `kubectl get` prints a pull policy for every container, and the warning about the image covers it.
+    works: &["args", "command", "imagePullPolicy", "name", "workingDir"],
     parts: &[
         ("env", &Part { parts: &[("valueFrom", &VALUE_FROM)], ..plain(&["name", "value"]) }),
         ("envFrom", &ENV_FROM),
@@ -84,6 +84,12 @@ const CONTAINER: Part = Part {
         ("volumeMounts", &plain(&["mountPath", "name", "readOnly", "subPath"])),
     ],
     rest: Rest::NamedAmong(pod_fields::CONTAINER),
+};
+/// No reader checks the names of its fields, so unknown ones are named here.
+const INIT_CONTAINER: Part = Part {
+    works: &["args", "command", "imagePullPolicy", "name", "restartPolicy", "workingDir"],
+    parts: CONTAINER.parts,
+    rest: Rest::Named,
 };
 const KEY_SELECTOR: Part = plain(&["key", "name", "optional"]);
 const VALUE_FROM: Part = Part {
@@ -150,7 +156,38 @@ const USUAL: [(&str, &[&str]); 7] = [
     ("terminationMessagePolicy", &["File"]),
 ];
 
-/// Returns the paths of the fields that are set and have no effect.
+/// The fields of a pod that work only with an image.
+const POD_WITH_IMAGES: [&str; 7] = [
+    "dnsConfig",
+    "dnsPolicy",
+    "hostAliases",
+    "hostname",
+    "imagePullSecrets",
+    "securityContext.fsGroup",
+    "securityContext.supplementalGroups",
+];
+/// The same for a container.
+const CONTAINER_WITH_IMAGE: [&str; 4] = [
+    "image",
+    "securityContext.capabilities",
+    "securityContext.privileged",
+    "securityContext.readOnlyRootFilesystem",
+];
+
+/// Returns `true` if a field of [`ignored_fields`] works with the runtime `containers`.
+pub(super) fn works_with_images(pod: &Value, path: &str) -> bool {
+    let Some((list, field)) = path.split_once("].") else {
+        let is_usual_policy = path == "securityContext.fsGroupChangePolicy"
+            && pod["securityContext"]["fsGroupChangePolicy"] == "OnRootMismatch";
+        return is_usual_policy || POD_WITH_IMAGES.contains(&path);
+    };
+    let is_port = list.starts_with("containers[")
+        && field.starts_with("ports[")
+        && (field.ends_with("].hostPort") || field.ends_with("].hostIP"));
+    is_port || (!list.starts_with("volumes[") && CONTAINER_WITH_IMAGE.contains(&field))
+}
+
+/// Returns the paths of the fields that are set and have no effect on a process.
 pub(super) fn ignored_fields(pod: &Value) -> Vec<String> {
     let mut ignored = Vec::new();
     POD.collect(pod, "", &mut ignored);
@@ -262,6 +299,31 @@ mod tests {
                 "volumes[2].emptyDir.medium",
                 "volumes[3].emptyDir.sizeLimit",
                 "volumes[4].hostPath.type",
+            ]
+        );
+    }
+
+    #[test]
+    fn images_get_more_fields_than_processes() {
+        let context =
+            json!({"capabilities": {"drop": ["ALL"]}, "seccompProfile": {"type": "RuntimeDefault"}});
+        let container = json!({"image": "a", "securityContext": context, "tty": true});
+        let pod = json!({
+            "hostname": "a",
+            "securityContext": {"fsGroup": 1, "fsGroupChangePolicy": "Always"},
+            "initContainers": [{"image": "a", "restartPolicy": "Always", "comand": ["a"]}],
+            "containers": [container, {"ports": [{"containerPort": 80, "hostPort": 8080}]}],
+        });
+        let mut fields = ignored(&pod);
+        assert!(fields.contains(&"containers[0].image".to_owned()));
+        fields.retain(|path| !works_with_images(&pod, path));
+        assert_eq!(
+            fields,
+            [
+                "containers[0].securityContext.seccompProfile",
+                "containers[0].tty",
+                "initContainers[0].comand",
+                "securityContext.fsGroupChangePolicy",
             ]
         );
     }

@@ -1,10 +1,10 @@
-//! Pod spec features that are not supported by the `process` runtime, which runs replicas as plain processes
+//! Pod spec features that are not supported by the runtimes `process` and `containers`, which run replicas
 //! without Kubernetes. Hubs use these lists for warnings, nodes for refusals.
 
 use serde_json::Value;
 
 use super::lifecycle::Lifecycle;
-use super::process_fields::{ignored_fields, item_path};
+use super::process_fields::{ignored_fields, item_path, works_with_images};
 use super::warnings::is_filled;
 
 /// Variable sources and pod fields that are available without Kubernetes.
@@ -20,29 +20,28 @@ pub fn items<'a>(object: &'a Value, key: &str) -> impl Iterator<Item = (usize, &
     object[key].as_array().into_iter().flatten().enumerate()
 }
 
+/// Iterates over the containers and then the init containers of a pod spec, each with its path.
+pub fn all_containers(pod: &Value) -> impl Iterator<Item = (String, &Value)> {
+    ["containers", "initContainers"].into_iter().flat_map(move |list| {
+        items(pod, list).map(move |(index, container)| (format!("{list}[{index}]"), container))
+    })
+}
+
 /// Returns the paths of fields that a replica requires and only Kubernetes can provide.
 #[must_use]
 pub fn needs_kubernetes(pod: &Value) -> Vec<String> {
-    let mut needs: Vec<String> = ["initContainers", "resourceClaims"]
-        .into_iter()
-        .filter(|key| is_filled(&pod[key]))
-        .map(str::to_owned)
-        .collect();
-    for (container_index, container) in items(pod, "containers") {
+    let mut needs = Vec::from_iter(is_filled(&pod["resourceClaims"]).then(|| "resourceClaims".to_owned()));
+    for (path, container) in all_containers(pod) {
         let unsupported =
             items(container, "env").filter(|(_, variable)| !is_supported_source(&variable["valueFrom"]));
-        needs.extend(unsupported.map(|(index, variable)| {
-            format!("containers[{container_index}].{}.valueFrom", item_path("env", index, variable))
-        }));
+        needs.extend(
+            unsupported
+                .map(|(index, variable)| format!("{path}.{}.valueFrom", item_path("env", index, variable))),
+        );
         let unsupported =
             items(container, "volumeMounts").filter(|(_, mount)| !is_supported_mount(pod, mount));
-        needs.extend(
-            unsupported.map(|(index, _)| format!("containers[{container_index}].volumeMounts[{index}]")),
-        );
-        needs.extend(
-            is_filled(&container["volumeDevices"])
-                .then(|| format!("containers[{container_index}].volumeDevices")),
-        );
+        needs.extend(unsupported.map(|(index, _)| format!("{path}.volumeMounts[{index}]")));
+        needs.extend(is_filled(&container["volumeDevices"]).then(|| format!("{path}.volumeDevices")));
     }
     needs
 }
@@ -71,8 +70,8 @@ fn is_supported_mount(pod: &Value, mount: &Value) -> bool {
 #[must_use]
 pub fn ignored_by_processes(pod: &Value, enforces_limits: bool) -> Vec<String> {
     let mut ignored = ignored_fields(pod);
-    for (index, container) in items(pod, "containers") {
-        let prefix = format!("containers[{index}].");
+    for (path, container) in all_containers(pod) {
+        let prefix = format!("{path}.");
         let request_names =
             container["resources"]["requests"].as_object().into_iter().flat_map(|all| all.keys());
         let uncounted =
@@ -88,5 +87,13 @@ pub fn ignored_by_processes(pod: &Value, enforces_limits: bool) -> Vec<String> {
         let lifecycle = Lifecycle::from_container(container);
         ignored.extend(lifecycle.ignored.iter().map(|key| format!("{prefix}lifecycle.{key:.64}")));
     }
+    ignored
+}
+
+/// As [`ignored_by_processes`], for the runtime `containers`.
+#[must_use]
+pub fn ignored_by_containers(pod: &Value, enforces_limits: bool) -> Vec<String> {
+    let mut ignored = ignored_by_processes(pod, enforces_limits);
+    ignored.retain(|path| !works_with_images(pod, path));
     ignored
 }

@@ -237,7 +237,7 @@ fn probe_has_the_defaults_of_kubernetes_and_finds_its_port_by_name() {
 #[test]
 fn process_runtime_lists_only_unsupported_fields() {
     let pod = json!({
-        "initContainers": [{"name": "first"}],
+        "initContainers": [{"name": "first", "volumeMounts": [{"name": "far"}]}],
         "securityContext": {"runAsUser": 1, "fsGroup": 2},
         "volumes": [{"name": "far", "nfs": {}}, {"name": "near", "emptyDir": {}}],
         "containers": [{
@@ -252,7 +252,11 @@ fn process_runtime_lists_only_unsupported_fields() {
     });
     assert_eq!(
         needs_kubernetes(&pod),
-        ["initContainers", "containers[0].env[B].valueFrom", "containers[0].volumeMounts[1]"]
+        [
+            "containers[0].env[B].valueFrom",
+            "containers[0].volumeMounts[1]",
+            "initContainers[0].volumeMounts[0]"
+        ]
     );
     // The flag tells if the nodes enforce CPU and memory limits.
     assert_eq!(ignored_by_processes(&pod, true), ["securityContext.fsGroup"]);

@@ -14,7 +14,7 @@ use codeco_protocol::ids::{AppName, AppUid};
 use codeco_protocol::objects::Parcel;
 
 use super::fleet::{MemberFleet, error};
-use super::intents::{process_runtime_warnings, without_effect};
+use super::intents::{PlainRuntime, runtime_warnings, without_effect};
 use super::residency::residency_error;
 use super::slips::slips_in_placement;
 use super::versions::withdrawn_warning;
@@ -51,18 +51,18 @@ impl MemberFleet {
             })
         };
         let own_view = own_node_view(shared_state, boot_now());
-        // `None` if no node has the runtime `process`; otherwise true if all such nodes can enforce limits.
-        let enforces_limits = shared_state.with_views(|views| {
-            let process_nodes =
-                views.iter().chain([&own_view]).filter(|view| has_fact(view, "runtime", "process"));
-            // The minimum of booleans is `false` if any of them is.
-            process_nodes.map(|view| has_fact(view, "limits", "cgroup")).min()
-        });
-        warnings.extend(
-            enforces_limits
-                .into_iter()
-                .flat_map(|enforces_limits| process_runtime_warnings(resolved, enforces_limits)),
-        );
+        for runtime in PlainRuntime::ALL {
+            // `None` if no node has this runtime; otherwise true if all such nodes can enforce limits.
+            let enforces_limits = shared_state.with_views(|views| {
+                let nodes =
+                    views.iter().chain([&own_view]).filter(|view| has_fact(view, "runtime", runtime.name()));
+                // The minimum of booleans is `false` if any of them is.
+                nodes.map(|view| has_fact(view, "limits", "cgroup")).min()
+            });
+            if let Some(enforces_limits) = enforces_limits {
+                warnings.extend(runtime_warnings(resolved, runtime, enforces_limits));
+            }
+        }
         warnings.extend(self.unprivileged_nodes_warning(&resolved.namespace));
         warnings.extend(self.device_warnings(resolved));
         warnings.extend(self.job_warnings(resolved));

@@ -13,7 +13,6 @@ use crate::mdm::UNPRIVILEGED_FACT;
 
 /// Maximum number of nodes that a warning names.
 const NODES_NAMED_MAX: usize = 8;
-const PROCESS_RUNTIME_FACT: (&str, &str) = ("runtime", "process");
 
 /// Returns `true` if the nodes run a namespace's processes as its own user under these rules.
 fn confines(rules: Option<&FleetRules>, namespace: &Namespace) -> bool {
@@ -47,12 +46,13 @@ impl MemberFleet {
         let name = &app.spec.context.name;
         let is_newly_confined = confines(Some(new_rules), namespace)
             && !confines(self.member.rules().get().as_deref(), namespace);
-        (is_newly_confined && !self.nodes_with(PROCESS_RUNTIME_FACT).is_empty()).then(|| {
-            format!(
-                "app {namespace}/{name} keeps its user on nodes with the runtime process, also after a crash; \
-                 confine it with `codeco restart app/{name} -n {namespace}`"
-            )
-        })
+        let kept = [("process", "user"), ("containers", "rights")];
+        let (runtime, kept) =
+            kept.into_iter().find(|(runtime, _)| is_newly_confined && self.has_runtime(runtime))?;
+        Some(format!(
+            "app {namespace}/{name} keeps its {kept} on nodes with the runtime {runtime}, also after a crash; \
+             confine it with `codeco restart app/{name} -n {namespace}`"
+        ))
     }
 
     /// Returns the sorted names of the nodes that have discovered a fact, given as its name and value.

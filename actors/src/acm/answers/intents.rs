@@ -9,12 +9,12 @@ use std::fmt::Display;
 use codeco_placement::spec::demands_of;
 use codeco_protocol::api::{
     AdmitBy, CodecoApp, DataPolicy, Each, IntentView, ResolvedApp, ResolvedService, ScalingMode,
-    ignored_by_processes, needs_kubernetes,
+    all_containers, ignored_by_containers, ignored_by_processes, needs_kubernetes,
 };
 use codeco_protocol::demands::{Level, SpreadPreference};
 use codeco_protocol::objects::{Need, ObjectName};
 use codeco_protocol::sources::SOURCES_LABEL;
-use codeco_protocol::workload::PartitionPolicy;
+use codeco_protocol::workload::{PartitionPolicy, WorkloadSpec};
 
 /// Maximum number of fields in one warning.
 const FIELDS_NAMED_MAX: usize = 16;
@@ -214,32 +214,66 @@ pub(super) fn without_effect(app: &CodecoApp, resolved: &ResolvedApp) -> Vec<Str
     warnings
 }
 
-/// Returns a warning for each service with fields that the runtime `process` does not support.
-pub(super) fn process_runtime_warnings(resolved: &ResolvedApp, enforces_limits: bool) -> Vec<String> {
+/// A runtime for nodes without Kubernetes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum PlainRuntime {
+    Process,
+    Containers,
+}
+
+impl PlainRuntime {
+    pub(super) const ALL: [Self; 2] = [Self::Process, Self::Containers];
+
+    /// Returns the name that its nodes tell.
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Process => "process",
+            Self::Containers => "containers",
+        }
+    }
+
+    /// Returns the fields of a service that the runtime does not support, and the consequence. Fields that prevent
+    /// the start take precedence over fields that are merely ignored.
+    fn unsupported(self, workload: &WorkloadSpec, enforces_limits: bool) -> (Vec<String>, &'static str) {
+        let pod = serde_json::from_str(&workload.pod_spec_json).unwrap_or_default();
+        let needs = needs_kubernetes(&pod);
+        if !needs.is_empty() {
+            return (needs, "needs Kubernetes: it does not start");
+        }
+        let (required, lack, effect) = match self {
+            Self::Process => (
+                "/command/0",
+                ".image without a command",
+                "needs Kubernetes or the runtime containers: it does not start",
+            ),
+            Self::Containers => ("/image", " without an image", "does not start"),
+        };
+        let incomplete = all_containers(&pod).filter(|(_, container)| container.pointer(required).is_none());
+        let incomplete: Vec<String> = incomplete.map(|(path, _)| format!("{path}{lack}")).collect();
+        if !incomplete.is_empty() {
+            return (incomplete, effect);
+        }
+        let ignored = match self {
+            Self::Process => ignored_by_processes(&pod, enforces_limits),
+            Self::Containers => ignored_by_containers(&pod, enforces_limits),
+        };
+        ([workload.fields_for_kubernetes(), ignored].concat(), "has no effect")
+    }
+}
+
+/// Returns a warning for each service with fields that `runtime` does not support.
+pub(super) fn runtime_warnings(
+    resolved: &ResolvedApp,
+    runtime: PlainRuntime,
+    enforces_limits: bool,
+) -> Vec<String> {
+    let name = runtime.name();
     let mut warnings = Vec::new();
     for service in &resolved.services {
-        let pod = serde_json::from_str(&service.workload.pod_spec_json).unwrap_or_default();
-        let mut needs = needs_kubernetes(&pod);
-        let without_command = service
-            .workload
-            .containers
-            .iter()
-            .enumerate()
-            .filter(|(_, container)| container.command.is_empty());
-        needs
-            .extend(without_command.map(|(index, _)| format!("containers[{index}].image without a command")));
-        // Fields that prevent the start take precedence over fields that are merely ignored.
-        let (fields, effect) = match needs.is_empty() {
-            true => {
-                let ignored =
-                    [service.workload.fields_for_kubernetes(), ignored_by_processes(&pod, enforces_limits)];
-                (ignored.concat(), "has no effect")
-            }
-            false => (needs, "needs Kubernetes: it does not start"),
-        };
+        let (fields, effect) = runtime.unsupported(&service.workload, enforces_limits);
         if !enforces_limits && service.workload.admission().allows_trimming() {
             warnings.push(format!(
-                "service {}: admitBy has no effect on nodes with the runtime process that lack control groups",
+                "service {}: admitBy has no effect on nodes with the runtime {name} that lack control groups",
                 service.name
             ));
         }
@@ -250,17 +284,17 @@ pub(super) fn process_runtime_warnings(resolved: &ResolvedApp, enforces_limits: 
                 count => format!(" and {count} more"),
             };
             warnings.push(format!(
-                "service {}: {named}{more} {effect} on nodes with the runtime process",
+                "service {}: {named}{more} {effect} on nodes with the runtime {name}",
                 service.name
             ));
         }
     }
-    warnings.extend(unused_objects_warning(resolved));
+    warnings.extend(unused_objects_warning(resolved, runtime));
     warnings
 }
 
 /// Names the listed objects, which only Kubernetes creates. A process gets the Secrets and ConfigMaps that it names.
-fn unused_objects_warning(resolved: &ResolvedApp) -> Option<String> {
+fn unused_objects_warning(resolved: &ResolvedApp, runtime: PlainRuntime) -> Option<String> {
     let carried: Vec<_> = resolved.services.iter().flat_map(|service| service.workload.carried()).collect();
     let is_named =
         |object: &ObjectName| carried.iter().any(|it| it.need == Need::NamedByPod && it.object == *object);
@@ -268,7 +302,11 @@ fn unused_objects_warning(resolved: &ResolvedApp) -> Option<String> {
     let unused: std::collections::BTreeSet<String> = unused.map(ToString::to_string).collect();
     let names: Vec<String> = unused.into_iter().take(FIELDS_NAMED_MAX).collect();
     (!names.is_empty()).then(|| {
-        format!("spec.objects: {} has no effect on nodes with the runtime process", names.join(", "))
+        format!(
+            "spec.objects: {} has no effect on nodes with the runtime {}",
+            names.join(", "),
+            runtime.name()
+        )
     })
 }
 
@@ -302,9 +340,31 @@ mod tests {
         let manifest = MANIFEST.replace("serviceName: web", fields).replace("image: i", "command: [c]");
         let resolved = load_manifests("a.yaml", &manifest).unwrap()[0].resolve(1).unwrap();
         assert_eq!(
-            process_runtime_warnings(&resolved, true),
+            runtime_warnings(&resolved, PlainRuntime::Process, true),
             ["service web: podMetadata, service has no effect on nodes with the runtime process"]
         );
+    }
+
+    #[test]
+    fn each_runtime_warns_of_what_it_lacks() {
+        let warnings = |fields: &str| {
+            let apps = load_manifests("a.yaml", &MANIFEST.replace("image: i", fields)).unwrap();
+            let resolved = apps[0].resolve(1).unwrap();
+            PlainRuntime::ALL.map(|runtime| runtime_warnings(&resolved, runtime, true).concat())
+        };
+        assert_eq!(
+            warnings("image: i, command: [c]"),
+            ["service web: containers[0].image has no effect on nodes with the runtime process", ""]
+        );
+        assert_eq!(
+            warnings("command: [c]"),
+            [
+                "",
+                "service web: containers[0] without an image does not start on nodes with the runtime containers"
+            ]
+        );
+        let [process, containers] = warnings("image: i");
+        assert!(process.contains("without a command") && containers.is_empty(), "{process} {containers}");
     }
 
     #[test]

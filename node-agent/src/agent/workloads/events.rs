@@ -123,8 +123,13 @@ impl Workloads {
         self.run_log.note_runtime_event(&replica, token, &kind);
         self.note_stint(&(replica.clone(), token), &kind);
         let fact = match kind {
-            RuntimeEventKind::Started { pid, .. } => {
-                self.update_run(&replica, token, |run| run.pid = run.pid.or(pid));
+            RuntimeEventKind::Started { container, pid } => {
+                self.update_run(&replica, token, |run| {
+                    run.pid = run.pid.or(pid);
+                    if run.message.is_none() && run.init_containers.contains(&container) {
+                        run.message = Some(format!("its init container {container} runs"));
+                    }
+                });
                 RuntimeFact::Starting
             }
             // The ledger learns of readiness only once the probation is over, which may be at once.
@@ -133,7 +138,8 @@ impl Workloads {
                 let pid = self.pid_after_exit(&replica, token).await;
                 self.update_run(&replica, token, |run| {
                     run.pid = pid;
-                    run.message = Some(format!("container {container} ended with {exit}"));
+                    let has_passed = exit.success() && run.init_containers.contains(&container);
+                    run.message = (!has_passed).then(|| format!("container {container} ended with {exit}"));
                 });
                 return;
             }

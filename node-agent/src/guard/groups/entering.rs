@@ -1,20 +1,22 @@
 //! A container's control group as its init uses it: sets the limits, and starts the program inside.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use codeco_protocol::api::{AdmitBy, ENV_FENCING_TOKEN};
 
 use super::limits::Limit;
-use super::{ContainerName, Group, OWN_PREFIX, write_existing};
+use super::{ContainerName, Group, OWN_PREFIX, Version, write_existing};
 use crate::guard::shim;
 use crate::guard::spawn::{ENV_CONTAINER, ENV_GUARD, ENV_REPLICA};
 
 const OOM_SCORE: &str = "/proc/self/oom_score_adj";
 /// Counts a process as if it had all memory, so it is killed before any with the default of 0
 /// (proc_pid_oom_score_adj(5)). Raising the score needs no privilege.
-const OOM_SCORE_FIRST: &str = "1000";
+const OOM_SCORE_FIRST: i32 = 1_000;
+/// The settings that the agent gives a group, in either version.
+const WEIGHTS: [&str; 3] = ["cpu.shares", "cpu.weight", "memory.low"];
 
 /// The control group of this init's container.
 #[derive(Debug)]
@@ -45,9 +47,27 @@ impl ContainerGroup {
             Ok(outside) => outside,
             Err(cause) => return (None, limits.iter().map(|limit| no_effect(*limit, &cause)).collect()),
         };
-        let (group, origin) = match made_by_agent(&outside, environment) {
+        let of_agent = made_by_agent(&outside, environment);
+        if of_agent.is_none() && limits.is_empty() {
+            return (None, Vec::new());
+        }
+        let (group, problems) = Self::set_up(outside, of_agent, limits);
+        (Some(group), problems)
+    }
+
+    /// As [`Self::open`], for a container that needs a group even without limits.
+    pub(in crate::guard) fn open_for_runc(
+        environment: &BTreeMap<String, String>,
+        limits: &[Limit],
+    ) -> io::Result<(Self, Vec<String>)> {
+        let outside = Group::of_process("self")?;
+        let of_agent = made_by_agent(&outside, environment);
+        Ok(Self::set_up(outside, of_agent, limits))
+    }
+
+    fn set_up(outside: Group, of_agent: Option<(Group, AdmitBy)>, limits: &[Limit]) -> (Self, Vec<String>) {
+        let (group, origin) = match of_agent {
             Some((group, memory)) => (group, Origin::Agent(memory)),
-            None if limits.is_empty() => return (None, Vec::new()),
             None => {
                 let home = outside.home();
                 home.pass_controllers_on();
@@ -57,13 +77,45 @@ impl ContainerGroup {
         let problems = set_limits(&group, limits);
         let enters_version_2 = group.folder_of_version_2().is_some_and(Path::is_dir);
         let outside = if enters_version_2 { outside } else { outside.with_controllers() };
-        (Some(Self { group, outside, origin }), problems)
+        (Self { group, outside, origin }, problems)
+    }
+
+    /// Returns the group's path from [`Group::home`]. runc resolves a relative `cgroupsPath` from there in both
+    /// versions (`subsysPath` in its cgroups/fs/paths.go, `defaultDirPath` in cgroups/fs2/defaultpath.go).
+    pub(in crate::guard) fn path_for_runc(&self) -> PathBuf {
+        let home = self.outside.home();
+        let first = self.group.folders.iter().zip(&home.folders).next();
+        first
+            .and_then(|((_, own), (_, home))| own.strip_prefix(home).ok())
+            .map(Path::to_owned)
+            .unwrap_or_default()
+    }
+
+    pub(in crate::guard) fn version(&self) -> Version {
+        self.group.version
+    }
+
+    /// Returns the `oom_score_adj` of a program that is to be killed before others.
+    pub(in crate::guard) fn oom_score(&self) -> Option<i32> {
+        (self.origin == Origin::Agent(AdmitBy::Use)).then_some(OOM_SCORE_FIRST)
+    }
+
+    /// Calls `start`, and makes the group again if that fails: runc then removes it, and the next start looks for it.
+    pub(in crate::guard) fn keep_through<T, E>(&self, start: impl FnOnce() -> Result<T, E>) -> Result<T, E> {
+        let weights = WEIGHTS.map(|file| self.group.read(file).map(|weight| (file, weight)));
+        start().inspect_err(|_| {
+            // Without it, the next init makes a group of its own.
+            let _ = self.group.make();
+            for (file, weight) in weights.iter().flatten() {
+                let _ = self.group.write(file, weight);
+            }
+        })
     }
 
     /// Calls `spawn` while this process is inside the group, so that its children start there. The process must be
     /// single-threaded. A group that cannot be entered fails no start.
     pub(in crate::guard) fn inside<T>(&self, spawn: impl FnOnce() -> T) -> T {
-        let score = (self.origin == Origin::Agent(AdmitBy::Use)).then(raise_oom_score).flatten();
+        let score = self.oom_score().and_then(|_| raise_oom_score());
         for error in move_into(&self.group) {
             shim::log_error(format!(
                 "its control group cannot be entered, so limits may have no effect: {error}"
@@ -116,8 +168,9 @@ fn no_effect(limit: Limit, cause: &io::Error) -> String {
 
 /// Returns the earlier score.
 fn raise_oom_score() -> Option<String> {
-    let raised = fs::read_to_string(OOM_SCORE)
-        .and_then(|earlier| write_existing(Path::new(OOM_SCORE), OOM_SCORE_FIRST).map(|()| earlier));
+    let raised = fs::read_to_string(OOM_SCORE).and_then(|earlier| {
+        write_existing(Path::new(OOM_SCORE), &OOM_SCORE_FIRST.to_string()).map(|()| earlier)
+    });
     raised.map_err(|error| shim::log_error(format!("its oom_score_adj cannot be raised: {error}"))).ok()
 }
 

@@ -7,6 +7,7 @@ use codeco_protocol::units::{Bytes, MilliCpu};
 use serde_json::Value;
 
 use super::{ContainerGroup, Group, Version};
+use crate::replica::containers::text_of;
 
 /// The kernel's quota period and minimum quota, in microseconds.
 const PERIOD: u64 = 100_000;
@@ -22,10 +23,10 @@ pub(in crate::guard) enum Limit {
 impl Limit {
     /// Returns the limits of a container in a pod spec. Zero means no limit, as in Kubernetes.
     pub(in crate::guard) fn all_of(container: &Value) -> Vec<Self> {
-        let text = |name: &str| container["resources"]["limits"][name].as_str();
-        let cpu = text("cpu").and_then(|text| MilliCpu::parse_quantity(text).ok()).filter(|cpu| cpu.0 > 0);
+        let text = |name: &str| text_of(&container["resources"]["limits"][name]);
+        let cpu = text("cpu").and_then(|text| MilliCpu::parse_quantity(&text).ok()).filter(|cpu| cpu.0 > 0);
         let memory =
-            text("memory").and_then(|text| Bytes::parse_quantity(text).ok()).filter(|bytes| bytes.0 > 0);
+            text("memory").and_then(|text| Bytes::parse_quantity(&text).ok()).filter(|bytes| bytes.0 > 0);
         cpu.map(Self::Cpu).into_iter().chain(memory.map(Self::Memory)).collect()
     }
 

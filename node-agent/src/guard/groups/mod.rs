@@ -44,6 +44,8 @@ pub(crate) struct Group {
     pub(crate) version: Version,
     /// The folder for each controller that the machine has. Version 2 has the same one for all.
     folders: Vec<(&'static str, PathBuf)>,
+    /// Its folders in the other hierarchies of version 1. Only runc makes them.
+    others: Vec<PathBuf>,
 }
 
 /// A group of version 2, which every socket that is made in it carries.
@@ -93,9 +95,12 @@ impl Group {
         if !folders.is_empty() {
             let unified = path.map(|path| root.join(UNIFIED).join(path)).filter(|folder| folder.is_dir());
             folders.extend(unified.map(|folder| (UNIFIED, folder)));
-            return Some(Self { version: Version::One, folders });
+            let others = lines().filter(|(list, _)| !list.is_empty());
+            let others = others.map(|(list, path)| root.join(list.trim_start_matches("name=")).join(path));
+            let others = others.filter(|other| folders.iter().all(|(_, folder)| folder != other)).collect();
+            return Some(Self { version: Version::One, folders, others });
         }
-        Some(Self { version: Version::Two, folders: vec![("", root.join(path?))] })
+        Some(Self { version: Version::Two, folders: vec![("", root.join(path?))], others: Vec::new() })
     }
 
     /// Returns the group in which a process of this one makes others. In version 2 a group with processes cannot
@@ -116,7 +121,11 @@ impl Group {
 
     fn map(&self, change: impl Fn(&Path) -> PathBuf) -> Self {
         let folders = self.folders.iter().map(|(controller, folder)| (*controller, change(folder))).collect();
-        Self { version: self.version, folders }
+        Self {
+            version: self.version,
+            folders,
+            others: self.others.iter().map(|folder| change(folder)).collect(),
+        }
     }
 
     /// Returns its folder in each hierarchy. Controllers may share one, as in `cpu,cpuacct`.
@@ -127,6 +136,11 @@ impl Group {
         folders
     }
 
+    /// Returns its folders together with those that runc may have made.
+    pub(crate) fn all_folders(&self) -> Vec<&Path> {
+        self.folders().into_iter().chain(self.others.iter().map(PathBuf::as_path)).collect()
+    }
+
     pub(crate) fn exists(&self) -> bool {
         self.folders.iter().any(|(_, folder)| folder.is_dir())
     }
@@ -134,7 +148,7 @@ impl Group {
     /// Returns the group without its folder in the hierarchy that has no controllers.
     fn with_controllers(&self) -> Self {
         let folders = self.folders.iter().filter(|(controller, _)| *controller != UNIFIED).cloned().collect();
-        Self { version: self.version, folders }
+        Self { version: self.version, folders, others: Vec::new() }
     }
 
     fn folder_of_version_2(&self) -> Option<&Path> {
@@ -178,7 +192,7 @@ impl Group {
 
     /// Removes the group. The kernel refuses that while it has processes or children.
     pub(crate) fn remove(&self) {
-        for folder in self.folders() {
+        for folder in self.all_folders() {
             let _ = fs::remove_dir(folder);
         }
     }

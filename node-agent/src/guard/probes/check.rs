@@ -12,7 +12,7 @@ use crate::guard::setup::ProcessEnvironment;
 
 const MESSAGE_LEN_MAX: usize = 300;
 
-/// Runs the check; the error is the reason for its failure.
+/// Runs the check on a thread of its own; the error is the reason for its failure.
 pub(super) fn run(
     action: &ProbeAction,
     timeout: Duration,
@@ -25,6 +25,12 @@ pub(super) fn run(
     };
     let at_port = |port: u16| move |why: String| format!("port {port}: {why}");
     // A check that names a host means whatever listens there. Any other means the copy.
+    if let ProbeAction::Http { host: None, .. }
+    | ProbeAction::Tcp { host: None, .. }
+    | ProbeAction::Grpc { .. } = action
+    {
+        own_ports.join_network()?;
+    }
     let outcome = match action {
         ProbeAction::Exec(words) => command::run(words, environment, timeout),
         ProbeAction::Http { tls, host, port, path, headers } => {

@@ -10,6 +10,7 @@ use rustix::io::Errno;
 use rustix::process::{Pid, PidfdFlags, Signal, kill_process_group, pidfd_open};
 
 use super::check::timeout_message;
+use crate::guard::image;
 use crate::guard::setup::ProcessEnvironment;
 
 /// Maximum number of bytes that are kept from the beginning of the output.
@@ -38,6 +39,9 @@ pub(super) fn run(
     let pid = Pid::from_child(&child);
     let mut output = Vec::new();
     let waited = wait(pid, &mut reader, timeout, &mut output);
+    if environment.bundle().is_some() && !matches!(waited, Ok(Waited::Exited)) {
+        image::kill_command(pid);
+    }
     // The child has not been reaped, so its pid cannot have been reused.
     let _ = kill_process_group(pid, Signal::KILL);
     let _ = child.kill();

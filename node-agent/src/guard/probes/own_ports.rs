@@ -3,13 +3,15 @@
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::os::fd::AsRawFd as _;
+use std::os::fd::{AsFd as _, AsRawFd as _};
 
 use codeco_fabric::clock::boot_now;
 use codeco_protocol::channels::FlowKind;
 use parking_lot::Mutex;
+use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 use crate::guard::ports::{Holders, ProcessTree, Reach, listeners_on, reached_at};
+use crate::guard::sandbox::CopyNetwork;
 use crate::guard::shim;
 
 /// The ports of an init's copy. As in a pod, those of its other containers count too.
@@ -18,17 +20,41 @@ pub(in crate::guard) struct OwnPorts {
     outer_proc: File,
     /// The node's address, if the copy was told it and so may listen only there.
     told_address: Option<IpAddr>,
+    /// The copy's own network, in which no other program listens.
+    network: Option<CopyNetwork>,
     holders: Mutex<Holders>,
     unchecked_note: std::sync::Once,
 }
 
 impl OwnPorts {
-    pub(in crate::guard) fn new(outer_proc: File, told_address: Option<IpAddr>) -> Self {
-        Self { outer_proc, told_address, holders: Mutex::default(), unchecked_note: std::sync::Once::new() }
+    pub(in crate::guard) fn new(
+        outer_proc: File,
+        told_address: Option<IpAddr>,
+        network: Option<CopyNetwork>,
+    ) -> Self {
+        Self {
+            outer_proc,
+            told_address,
+            network,
+            holders: Mutex::default(),
+            unchecked_note: std::sync::Once::new(),
+        }
+    }
+
+    /// Moves the calling thread into the copy's network, if it has one.
+    pub(super) fn join_network(&self) -> Result<(), String> {
+        let Some(network) = &self.network else { return Ok(()) };
+        let join =
+            |file: File| Ok(move_into_link_name_space(file.as_fd(), Some(LinkNameSpaceType::Network))?);
+        File::open(&network.namespace).and_then(join).map_err(|error| format!("its network is gone: {error}"))
     }
 
     /// Returns the address at which a check finds the copy's `port`.
     pub(super) fn address_for(&self, port: u16) -> IpAddr {
+        // As for a kubelet, a program that listens only on its loopback is not ready.
+        if let Some(network) = &self.network {
+            return network.addresses.first().copied().unwrap_or(Ipv4Addr::LOCALHOST.into());
+        }
         let listens = |address: &IpAddr| {
             matches!(self.reach((*address, port).into()), Ok(Reach::Meant | Reach::Shared))
         };
@@ -38,6 +64,9 @@ impl OwnPorts {
     /// Fails if a connection to `address` would not end at this copy. Where that cannot be told, the log says
     /// so and the check passes, because a failure would stop a healthy program.
     pub(super) fn check(&self, address: SocketAddr) -> Result<(), String> {
+        if self.network.is_some() {
+            return Ok(());
+        }
         let doubt = match self.reach(address) {
             Ok(Reach::Other) => return Err("another program of the node holds the port".to_owned()),
             // Without a listener, the connection is refused by itself.

@@ -7,7 +7,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::Path;
 use std::{fs, io};
 
-use codeco_protocol::api::ADDRESS_FIELDS;
+use codeco_protocol::api::{ADDRESS_FIELDS, all_containers};
 use codeco_protocol::atomic_file::{self, Durability};
 use serde_json::Value;
 
@@ -38,7 +38,7 @@ fn noted(node_folder: &Path) -> Option<IpAddr> {
 
 /// Returns the node's address, if it has one and a container of `pod` asks for it.
 pub(super) fn if_asked_for(pod: &Value, node_folder: &Path) -> Option<IpAddr> {
-    let mut variables = items(pod, "containers").flat_map(|(_, container)| items(container, "env"));
+    let mut variables = all_containers(pod).flat_map(|(_, container)| items(container, "env"));
     variables.find(|(_, variable)| {
         let field = variable["valueFrom"]["fieldRef"]["fieldPath"].as_str();
         field.is_some_and(|field| ADDRESS_FIELDS.contains(&field))

@@ -32,7 +32,7 @@ const FOLDER: &str = "devices";
 const OPEN_TO_ALL: u32 = 0o006;
 
 /// The inode of each device file that a copy may open, by path.
-type Grant = BTreeMap<String, u64>;
+pub(super) type Grant = BTreeMap<String, u64>;
 
 fn grant_file(node_folder: &Path, replica_label: &str, token: &str) -> PathBuf {
     node_folder.join(FOLDER).join(format!("{}-{token}", replica_label.replace('/', "-")))
@@ -64,12 +64,17 @@ pub(crate) fn revoke_devices(node_folder: &Path, replica: &ReplicaId, token: Tok
     }
 }
 
+/// Returns the grant of the copy that has these variables.
+pub(super) fn granted(base_env: &BTreeMap<String, String>, node_folder: &Path) -> Grant {
+    let copy = base_env.get(ENV_REPLICA).zip(base_env.get(ENV_FENCING_TOKEN));
+    let bytes = copy.and_then(|(label, token)| fs::read(grant_file(node_folder, label, token)).ok());
+    bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default()
+}
+
 /// Opens the copy's devices to `user`. Must precede the volumes, which could redirect the paths. A failure is not
 /// fatal: the node's file may be open to the user's group.
 pub(super) fn expose_all(base_env: &BTreeMap<String, String>, node_folder: &Path, user: User) {
-    let Some((label, token)) = base_env.get(ENV_REPLICA).zip(base_env.get(ENV_FENCING_TOKEN)) else { return };
-    let Ok(bytes) = fs::read(grant_file(node_folder, label, token)) else { return };
-    for (path, inode) in serde_json::from_slice::<Grant>(&bytes).unwrap_or_default() {
+    for (path, inode) in granted(base_env, node_folder) {
         if let Err(error) = expose(Path::new(&path), inode, node_folder, user) {
             shim::log_error(format!("the device {path:?} is not opened to user {}: {error}", user.uid));
         }

@@ -23,9 +23,7 @@ pub(in crate::guard) fn mount_memory_volumes(setup: &Setup) -> Result<(), String
         return Ok(());
     }
     let pod: Value = serde_json::from_str(&setup.pod_spec_json).unwrap_or_default();
-    let own =
-        items(&pod, "containers").filter(|(_, container)| container["name"] == setup.container.as_str());
-    for (_, used) in own.flat_map(|(_, container)| items(container, "volumeMounts")) {
+    for (_, used) in items(setup.container_in(&pod), "volumeMounts") {
         let spec = items(&pod, "volumes").find(|(_, volume)| volume["name"] == used["name"]);
         let Some(volume) = spec.and_then(|(_, spec)| MemoryVolume::of(&spec["emptyDir"])) else { continue };
         let name = file_name(&used["name"])?;

@@ -12,6 +12,7 @@ mod claims;
 mod composed;
 mod devices;
 mod hosts;
+pub(crate) mod image;
 mod key_files;
 mod memory;
 mod mounts;
@@ -33,14 +34,17 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use bincode::{Decode, Encode};
-use codeco_protocol::api::{Probe, ProbeAction, ProbeKind, items, needs_kubernetes};
+use codeco_protocol::api::{Probe, ProbeAction, ProbeKind, all_containers, items, needs_kubernetes};
 use codeco_protocol::checkpoint::ENV_CHECKPOINT_FILE;
 use codeco_protocol::units::Micros;
+use rustix::process::Signal;
 use serde_json::Value;
 
 use super::groups::ContainerGroup;
 use super::groups::limits::Limit;
 use super::init::Launch;
+use super::sandbox::CopyNetwork;
+use super::spawn::ENV_INIT_IN_ORDER;
 use super::{checkpoint_files, shim};
 pub use address::likely_addresses;
 pub(crate) use address::note_address;
@@ -71,22 +75,41 @@ pub(super) struct Setup {
     pub(super) scratch: Vec<u8>,
 }
 
+impl Setup {
+    /// Returns this init's container or init container, which is null if the pod spec does not list it.
+    pub(super) fn container_in<'a>(&self, pod: &'a Value) -> &'a Value {
+        let own = all_containers(pod).find(|(_, container)| container["name"] == self.container.as_str());
+        own.map_or(&Value::Null, |(_, container)| container)
+    }
+}
+
 /// Environment and user of a container's program and its probes.
 #[derive(Clone)]
 pub(super) struct ProcessEnvironment {
     environment: BTreeMap<String, String>,
     user: Option<User>,
+    /// `Some` for an image. runc then sets environment and user.
+    bundle: Option<image::Bundle>,
 }
 
 impl ProcessEnvironment {
     /// Builds a command that runs in this environment and in its own process group.
     pub(super) fn command(&self, program: impl AsRef<OsStr>) -> Command {
+        if let Some(bundle) = &self.bundle {
+            let mut command = bundle.command(image::Terminal::None);
+            command.arg(program);
+            return command;
+        }
         let mut command = Command::new(program);
         command.env_clear().envs(&self.environment).process_group(0);
         if let Some(User { uid, gid }) = self.user {
             command.uid(uid).gid(gid);
         }
         command
+    }
+
+    pub(super) fn bundle(&self) -> Option<&image::Bundle> {
+        self.bundle.as_ref()
     }
 
     pub(super) fn variables(&self) -> &BTreeMap<String, String> {
@@ -111,6 +134,10 @@ pub(super) struct PreparedContainer {
     pub(super) probes: Vec<(ProbeKind, Probe)>,
     /// The node's address, if the copy is told it.
     pub(super) address: Option<IpAddr>,
+    /// The copy's own network.
+    pub(super) network: Option<CopyNetwork>,
+    /// The stop signal of its image, unless the manifest names one.
+    pub(super) stop_signal: Option<Signal>,
     /// The control group that weighs, limits and measures the container.
     pub(super) group: Option<ContainerGroup>,
 }
@@ -144,20 +171,29 @@ fn file_name(name: &Value) -> Result<&str, String> {
 pub(super) fn prepare(launch: Launch, setup: &Setup) -> Result<PreparedContainer, String> {
     let pod: Value = serde_json::from_str(&setup.pod_spec_json).unwrap_or_default();
     let unsupported = needs_kubernetes(&pod);
+    let runs_image = image::is_marked(&launch.command);
     if !unsupported.is_empty() {
+        let runtime = if runs_image { "containers" } else { "process" };
         return Err(format!(
-            "{} needs Kubernetes, and this node has the runtime process",
+            "{} needs Kubernetes, and this node has the runtime {runtime}",
             unsupported.join(", ")
         ));
     }
-    let container =
-        items(&pod, "containers").find(|(_, container)| container["name"] == setup.container.as_str());
-    let container = container.map_or(&Value::Null, |(_, container)| container);
-    let base_env: BTreeMap<String, String> = launch.environment.into_iter().collect();
+    if items(&pod, "initContainers").next().is_some() && std::env::var_os(ENV_INIT_IN_ORDER).is_none() {
+        return Err(
+            "this node's guard is too old for initContainers: drain the node, then stop and start its agent"
+                .to_owned(),
+        );
+    }
+    let container = setup.container_in(&pod);
+    let base_env: BTreeMap<String, String> = launch.environment.iter().cloned().collect();
     let namespace = base_env.get(codeco_protocol::api::ENV_NAMESPACE).map_or("", String::as_str);
     let app = base_env.get(codeco_protocol::api::ENV_APP).map_or("", String::as_str);
     let files =
         NodeFiles { folder: path(&setup.node_folder), namespace, app, contents: &pod[travelling::FIELD] };
+    if runs_image {
+        return image::prepare(&launch, setup, &pod, container, &base_env, &files);
+    }
     let container = &hosts::set_up_peer_names(container, &base_env, files.folder);
     let address = address::if_asked_for(&pod, files.folder);
     let mut environment = variables::resolve(container, &base_env, address, &files)?;
@@ -197,10 +233,12 @@ pub(super) fn prepare(launch: Launch, setup: &Setup) -> Result<PreparedContainer
     }
     Ok(PreparedContainer {
         command,
-        environment: ProcessEnvironment { environment, user },
+        environment: ProcessEnvironment { environment, user, bundle: None },
         checkpoint,
         probes,
         address,
+        network: None,
+        stop_signal: None,
         group,
     })
 }

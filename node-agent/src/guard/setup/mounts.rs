@@ -9,7 +9,7 @@ use rustix::fs::fstat;
 use rustix::mount::{MountFlags, mount_bind_recursive, mount_remount};
 
 use super::user::{RunAs, User};
-use super::walk::{self, IfMissing, path_of};
+use super::walk::{self, IfMissing, Place, path_of};
 use crate::guard::namespace;
 
 /// Path of the checkpoint file for a container that runs as another user and cannot access the guard's
@@ -60,6 +60,12 @@ pub(super) fn bind(source: &OwnedFd, target: &Path, access: Access, run_as: RunA
     {
         return Err(io::Error::other(format!("pod security baseline allows no volume over or in {path}")));
     }
+    bind_at(source, place, access)
+}
+
+/// Mounts `source` at a place that has been checked.
+pub(super) fn bind_at(source: &OwnedFd, place: Place, access: Access) -> io::Result<()> {
+    let stat = fstat(source)?;
     mount_bind_recursive(path_of(source), path_of(place.fd()))?;
     if access == Access::ReadOnly {
         let mounted = place.reopen()?;

@@ -104,7 +104,8 @@ pub(super) fn resolve(pod: &Value, container: &Value, files: &NodeFiles<'_>) -> 
     let agent_user = User { uid: geteuid().as_raw(), gid: getegid().as_raw() };
     let namespace = files.namespace;
     let proposed = namespace_user::proposed_user(namespace);
-    if field(pod, container, "runAsUser").is_none_or(|uid| *uid != proposed) {
+    // The pod's user counts too, because earlier agents leave an init container its own.
+    if [container, pod].iter().all(|spec| spec["securityContext"]["runAsUser"] != proposed) {
         return Ok(choose(pod, container, agent_user, passwd)?.map_or(RunAs::Agent, RunAs::Named));
     }
     if agent_user.uid != 0 {
@@ -117,7 +118,8 @@ pub(super) fn resolve(pod: &Value, container: &Value, files: &NodeFiles<'_>) -> 
     Ok(RunAs::Confined(User { uid, gid: uid }))
 }
 
-fn field<'a>(pod: &'a Value, container: &'a Value, key: &str) -> Option<&'a Value> {
+/// Returns a field of the container's security context, or else of the pod's.
+pub(super) fn field<'a>(pod: &'a Value, container: &'a Value, key: &str) -> Option<&'a Value> {
     [container, pod].into_iter().map(|spec| &spec["securityContext"][key]).find(|value| !value.is_null())
 }
 

@@ -13,6 +13,7 @@ use serde_json::Value;
 
 use super::{CONFIG_MAPS, NodeFiles, SECRETS, file_name, items};
 use crate::guard::spawn::{ENV_NODE, GUARD_VARIABLES};
+use crate::replica::containers;
 
 /// Maximum length of a variable or argument that the kernel accepts (execve(2), `MAX_ARG_STRLEN`).
 const VALUE_LEN_MAX: usize = 128 * 1024;
@@ -33,7 +34,9 @@ pub(super) fn resolve(
     }
     for (_, variable) in items(container, "env") {
         let value = match &variable["valueFrom"] {
-            Value::Null => expand(variable["value"].as_str().unwrap_or_default(), &declared).map(Some),
+            Value::Null => {
+                expand(&containers::text_of(&variable["value"]).unwrap_or_default(), &declared).map(Some)
+            }
             from => value_from(from, base_env, address, files),
         };
         // The index would mislead, because CODECO adds its own variables to the list.

@@ -40,6 +40,14 @@ struct Mount<'a> {
     access: Access,
 }
 
+/// The part of a volume that a container gets.
+#[derive(Debug)]
+pub(super) struct OpenVolume<'a> {
+    pub(super) source: OwnedFd,
+    pub(super) target: &'a Path,
+    pub(super) access: Access,
+}
+
 /// Mounts the volumes of `container` for this process and its children. `scratch` is the folder for `emptyDir`
 /// volumes.
 pub(super) fn mount_all(
@@ -49,21 +57,13 @@ pub(super) fn mount_all(
     scratch: &Path,
     run_as: RunAs,
 ) -> Result<(), String> {
-    let read_one = |(index, mount)| {
-        Mount::read(pod, mount, files, scratch)
-            .map_err(|why| format!("volumeMounts[{index}]: {why}"))
-            .transpose()
-    };
-    let mut all: Vec<Mount<'_>> =
-        items(container, "volumeMounts").filter_map(read_one).collect::<Result<_, _>>()?;
+    let all = read_all(pod, container, files, scratch)?;
     if !all.iter().all(Mount::is_in_place) {
         namespace::isolate_mounts()
             .map_err(|error| format!("volumeMounts need an agent with CAP_SYS_ADMIN: {error}"))?;
     }
-    // Mount parents before the paths below them.
-    all.sort_by_key(|mount| mount.target);
     // Open all sources first, because one mount may hide the source of the next.
-    let sources = all.iter().map(|mount| mount.open_source(files, run_as));
+    let sources = all.iter().map(|mount| mount.open_source(files, run_as, None));
     let sources: Vec<OwnedFd> = sources.collect::<Result<_, _>>()?;
     for (mount, source) in all.iter().zip(&sources).filter(|(mount, _)| !mount.is_in_place()) {
         mounts::bind(source, mount.target, mount.access, run_as).map_err(|error| {
@@ -71,6 +71,41 @@ pub(super) fn mount_all(
         })?;
     }
     Ok(())
+}
+
+/// Opens the volumes of `container` in the order of their mounts, and shares those that it may write to with
+/// `fs_group`. This process must have its own mount namespace.
+pub(super) fn open_all<'a>(
+    pod: &Value,
+    container: &'a Value,
+    files: &NodeFiles<'_>,
+    scratch: &Path,
+    run_as: RunAs,
+    fs_group: Option<u32>,
+) -> Result<Vec<OpenVolume<'a>>, String> {
+    let open = |mount: Mount<'a>| {
+        let source = mount.open_source(files, run_as, fs_group)?;
+        Ok(OpenVolume { source, target: mount.target, access: mount.access })
+    };
+    read_all(pod, container, files, scratch)?.into_iter().map(open).collect()
+}
+
+/// Returns the mounts of `container`, parents before the paths below them.
+fn read_all<'a>(
+    pod: &Value,
+    container: &'a Value,
+    files: &NodeFiles<'_>,
+    scratch: &Path,
+) -> Result<Vec<Mount<'a>>, String> {
+    let read_one = |(index, mount)| {
+        Mount::read(pod, mount, files, scratch)
+            .map_err(|why| format!("volumeMounts[{index}]: {why}"))
+            .transpose()
+    };
+    let mut all: Vec<Mount<'a>> =
+        items(container, "volumeMounts").filter_map(read_one).collect::<Result<_, _>>()?;
+    all.sort_by_key(|mount| mount.target);
+    Ok(all)
 }
 
 impl<'a> Mount<'a> {
@@ -121,7 +156,12 @@ impl<'a> Mount<'a> {
     }
 
     /// Opens the part of the volume that the container gets.
-    fn open_source(&self, files: &NodeFiles<'_>, run_as: RunAs) -> Result<OwnedFd, String> {
+    fn open_source(
+        &self,
+        files: &NodeFiles<'_>,
+        run_as: RunAs,
+        fs_group: Option<u32>,
+    ) -> Result<OwnedFd, String> {
         let path = self.volume.display();
         let volume = self.open_volume(files, run_as).map_err(|error| match error.kind() {
             io::ErrorKind::NotFound => format!("volumeMounts: this node has no {path}"),
@@ -136,6 +176,12 @@ impl<'a> Mount<'a> {
                 "hostPath {path} is not of the type {wanted:?}; it is mounted all the same"
             ));
         }
+        if let (Some(group), Kind::Claim | Kind::EmptyDir, Access::ReadWrite) =
+            (fs_group, self.kind, self.access)
+        {
+            claims::share(&volume, group)
+                .map_err(|error| format!("securityContext.fsGroup: {path}: {error}"))?;
+        }
         let Some(sub_path) = self.sub_path else { return Ok(volume) };
         let open = || {
             let if_missing = match self.kind {
@@ -143,7 +189,7 @@ impl<'a> Mount<'a> {
                 // The new folder is no more open than its volume, and the container can write to it.
                 _ => IfMissing::MakeFolderFor {
                     owner: run_as.user(),
-                    mode: (rustix::fs::fstat(&volume)?.st_mode & 0o777) | 0o700,
+                    mode: (rustix::fs::fstat(&volume)?.st_mode & 0o2777) | 0o700,
                 },
             };
             walk::beneath(volume, sub_path, if_missing)

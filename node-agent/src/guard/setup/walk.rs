@@ -43,6 +43,8 @@ pub(super) enum IfMissing {
 enum Scope {
     /// Only what is beneath the start.
     Volume,
+    /// The same, where the start is the root: absolute links and `..` stay beneath it.
+    Root,
     /// The whole machine, except what a confined namespace other than this user's could replace.
     Machine(Option<User>),
 }
@@ -64,7 +66,7 @@ impl Place {
         self.trail.pop().map_or(self.start, |(_, fd)| fd)
     }
 
-    /// Returns the path of a place on the machine, without links.
+    /// Returns the path of a place from its root, without links.
     pub(super) fn path(&self) -> PathBuf {
         Path::new("/").join(self.trail.iter().map(|(name, _)| name).collect::<PathBuf>())
     }
@@ -111,6 +113,11 @@ impl Place {
 /// Opens `path` inside `volume`. A link or `..` that leads out of it is an error.
 pub(super) fn beneath(volume: OwnedFd, path: &Path, if_missing: IfMissing) -> io::Result<OwnedFd> {
     walk(volume, path, Scope::Volume, if_missing).map(Place::into_fd)
+}
+
+/// Opens `path` as a program would whose root is `root`.
+pub(super) fn in_root(root: OwnedFd, path: &Path, if_missing: IfMissing) -> io::Result<Place> {
+    walk(root, path, Scope::Root, if_missing)
 }
 
 /// Opens `path` from the machine's root, for a workload that runs as `user`.
@@ -221,6 +228,21 @@ mod tests {
         }
         assert_eq!(reached("circle"), Err(io::Error::from(Errno::LOOP).to_string()));
         assert!(!outside.path().join("new").exists());
+    }
+
+    #[test]
+    fn links_of_an_image_lead_to_its_own_root() {
+        let outside = tempfile::tempdir().unwrap();
+        let root = outside.path().canonicalize().unwrap().join("root");
+        fs::create_dir(&root).unwrap();
+        symlink("/etc", root.join("absolute")).unwrap();
+        symlink("../../etc", root.join("up")).unwrap();
+        for path in ["/absolute/new", "up/new", "/../etc/new"] {
+            let place =
+                in_root(open_trusted(&root).unwrap(), Path::new(path), IfMissing::MakeFolder).unwrap();
+            assert_eq!(place.path(), Path::new("/etc/new"));
+            assert_eq!(fs::read_link(path_of(place.fd())).unwrap(), root.join("etc/new"));
+        }
     }
 
     #[test]

@@ -13,6 +13,7 @@
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
 mod back_off;
+mod container;
 mod replica;
 #[cfg(test)]
 mod tests;
@@ -26,6 +27,7 @@ use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::usage::Use;
 use codeco_protocol::workload::{PartitionPolicy, Workload};
 
+use super::containers::{self, Role};
 use super::{
     Exit, Lease, REPLICA_COUNT_MAX, RunningReplica, RuntimeEvent, StartError, StopError, Unavailable,
 };
@@ -43,7 +45,7 @@ const WAITER_COUNT_MAX: usize = 64;
 pub(crate) struct Slot {
     /// The replica.
     pub(crate) replica: ReplicaId,
-    /// Index of the container in the specification.
+    /// Index of the container in [`containers::all`].
     pub(crate) container: usize,
 }
 
@@ -88,11 +90,21 @@ pub(crate) enum LeaseEnd {
     NoticeThenKill,
 }
 
+/// The treatment of init containers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) enum InitContainers {
+    /// They are another party's, or nothing really runs.
+    #[default]
+    Skipped,
+    Started,
+}
+
 /// All replicas of a node.
 #[derive(Debug, Default)]
 pub(crate) struct Supervisor {
     lease: Lease,
     lease_end: LeaseEnd,
+    init_containers: InitContainers,
     replicas: BTreeMap<ReplicaId, Replica>,
 }
 
@@ -100,6 +112,18 @@ impl Supervisor {
     /// Creates a supervisor without lease and replicas.
     pub(crate) fn new(lease_end: LeaseEnd) -> Self {
         Self { lease_end, ..Self::default() }
+    }
+
+    /// Sets the treatment of init containers.
+    pub(crate) fn with(self, init_containers: InitContainers) -> Self {
+        Self { init_containers, ..self }
+    }
+
+    /// Returns the role and the name of each container that is started for `workload`.
+    fn containers_of(&self, workload: &Workload) -> Vec<(Role, String)> {
+        let is_started = |role: Role| role == Role::Main || self.init_containers == InitContainers::Started;
+        let all = containers::all(&workload.spec).into_iter();
+        all.filter(|(role, _)| is_started(*role)).map(|(role, container)| (role, container.name)).collect()
     }
 
     /// Returns the expiry of the node's lease, or zero if there never was one.
@@ -150,22 +174,32 @@ impl Supervisor {
             let count = u32::try_from(self.replicas.len()).unwrap_or(u32::MAX);
             return Err(StartError::TooMany { replica, count });
         }
-        let container_count = workload.spec.containers.len();
-        if container_count == 0 || container_count > CONTAINER_COUNT_MAX {
+        let containers = self.containers_of(&workload);
+        let container_count = containers.len();
+        if workload.spec.containers.is_empty() || container_count > CONTAINER_COUNT_MAX {
             let reason = format!("it has {container_count} containers, expected 1 to {CONTAINER_COUNT_MAX}");
+            return Err(StartError::InvalidSpec { replica, reason });
+        }
+        // An init finds its container by the name.
+        let is_ambiguous = |name: &String| containers.iter().filter(|(_, other)| other == name).count() > 1;
+        if let Some((_, name)) =
+            containers.iter().find(|(role, name)| *role != Role::Main && is_ambiguous(name))
+        {
+            let reason = format!("its init container {name:.64} has the name of another container");
             return Err(StartError::InvalidSpec { replica, reason });
         }
         if has_fence_policy(&workload) && now >= self.lease.until {
             return Err(StartError::NoLease { replica, lease_until: self.lease.until });
         }
-        self.replicas.insert(replica, Replica::start(now, workload, out));
+        self.replicas.insert(replica, Replica::start(now, workload, containers, out));
         Ok(())
     }
 
     /// Adopts a workload that an earlier supervisor had allowed to run. It may be running already, so it is
     /// accepted even if the lease has expired, and is then killed as usual.
     pub(crate) fn handle_recovered(&mut self, now: BootTime, workload: Workload, out: &mut Vec<Action>) {
-        self.replicas.insert(workload.replica.clone(), Replica::start(now, workload, out));
+        let containers = self.containers_of(&workload);
+        self.replicas.insert(workload.replica.clone(), Replica::start(now, workload, containers, out));
     }
 
     /// See [`crate::runtime::Runtime::stop`]. `waiter` is a number that identifies the caller, and comes back

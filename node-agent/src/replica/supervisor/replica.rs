@@ -3,8 +3,9 @@
 use codeco_protocol::units::BootTime;
 use codeco_protocol::workload::{RestartPolicy, Workload};
 
-use super::back_off::BackOff;
+use super::container::{Container, ContainerState};
 use super::{Action, Signal, Slot, SpawnFailure, has_fence_policy};
+use crate::replica::containers::Role;
 use crate::replica::{
     DEADLINE_EXCEEDED, Exit, KillCause, Lease, ReplicaPhase, RunningReplica, RuntimeEvent, RuntimeEventKind,
 };
@@ -42,34 +43,6 @@ enum State {
     Over(EndCause),
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum ContainerState {
-    /// `Action::Spawn` was issued and has not been answered yet.
-    Spawning,
-    /// The process exists, but is not running the container's program yet, or a probe is failing.
-    Starting,
-    Running,
-    /// The main process has exited, and the remaining processes are being killed.
-    Draining(Exit),
-    /// Waiting for a restart at this time.
-    Waiting(BootTime),
-    // No process is left, and no restart is planned.
-    Over(Exit),
-}
-
-#[derive(Debug)]
-struct Container {
-    state: ContainerState,
-    pid: Option<u32>,
-    // Time at which the latest process was created.
-    since: BootTime,
-    back_off: BackOff,
-    /// The reason why the current start could not run the program.
-    start_error: Option<String>,
-    /// Number of consecutive starts that could not run the program.
-    failed_starts: u32,
-}
-
 #[derive(Debug)]
 pub(super) struct Replica {
     pub(super) workload: Workload,
@@ -92,17 +65,14 @@ pub(super) struct Replica {
 }
 
 impl Replica {
-    pub(super) fn start(now: BootTime, workload: Workload, out: &mut Vec<Action>) -> Self {
-        let spawning = |_: &_| Container {
-            state: ContainerState::Spawning,
-            pid: None,
-            since: now,
-            back_off: BackOff::default(),
-            start_error: None,
-            failed_starts: 0,
-        };
-        let containers: Vec<Container> = workload.spec.containers.iter().map(spawning).collect();
-        let replica = Self {
+    pub(super) fn start(
+        now: BootTime,
+        workload: Workload,
+        containers: Vec<(Role, String)>,
+        out: &mut Vec<Action>,
+    ) -> Self {
+        let containers = containers.into_iter().map(|(role, name)| Container::new(now, role, name)).collect();
+        let mut replica = Self {
             fails_at: workload.spec.run_deadline().map(|span| now + span),
             workload,
             waiters: Vec::new(),
@@ -115,8 +85,24 @@ impl Replica {
             state: State::Alive,
             containers,
         };
-        out.extend((0..replica.containers.len()).map(|index| Action::Spawn(replica.slot(index))));
+        replica.start_next(out);
         replica
+    }
+
+    /// Starts the first init container that has not passed, or after the last one all containers.
+    fn start_next(&mut self, out: &mut Vec<Action>) {
+        let awaited = self.containers.iter().position(|it| it.role != Role::Main && !it.has_passed);
+        for index in awaited.map_or(0..self.containers.len(), |index| index..index + 1) {
+            if self.state == State::Alive && self.containers[index].state == ContainerState::Pending {
+                self.containers[index].state = ContainerState::Spawning;
+                out.push(Action::Spawn(self.slot(index)));
+            }
+        }
+    }
+
+    fn pass(&mut self, index: usize, out: &mut Vec<Action>) {
+        self.containers[index].has_passed = true;
+        self.start_next(out);
     }
 
     /// Returns `true` if nothing is running and nothing will be started.
@@ -259,6 +245,9 @@ impl Replica {
         container.since = now;
         let container_name = self.name(index);
         out.push(self.event(RuntimeEventKind::Started { container: container_name, pid }));
+        if pid.is_some() && self.containers[index].role == (Role::Sidecar { has_startup_probe: false }) {
+            self.pass(index, out);
+        }
         // A stop was ordered while the process was being created, so the earlier signal may have missed it.
         if let State::Ending { kill_at, .. } = self.state {
             let signal = if kill_at.is_some() { Signal::Terminate } else { Signal::Kill };
@@ -288,6 +277,9 @@ impl Replica {
         let Some(container) = self.containers.get_mut(index) else { return };
         if container.state == ContainerState::Starting {
             container.state = ContainerState::Running;
+        }
+        if container.role.is_sidecar() {
+            self.pass(index, out);
         }
         if !self.ready && self.state == State::Alive && self.containers.iter().all(Container::is_healthy) {
             self.ready = true;
@@ -321,8 +313,9 @@ impl Replica {
         let Some(container) = self.containers.get_mut(index) else { return };
         container.state = ContainerState::Draining(exit);
         container.pid = None;
-        // Do not report the exit status after a failed start; it would hide the real reason.
-        if container.start_error.is_none() {
+        // Do not report the exit status after a failed start; it would hide the real reason. That of a sidecar at
+        // the end would pass for the result of a job.
+        if container.start_error.is_none() && (self.state == State::Alive || !container.role.is_sidecar()) {
             let container_name = self.name(index);
             out.push(self.event(RuntimeEventKind::Exited { container: container_name, exit }));
         }
@@ -339,11 +332,24 @@ impl Replica {
         let start_error = container.start_error.take();
         container.failed_starts = if start_error.is_some() { container.failed_starts + 1 } else { 0 };
         let gives_up = container.failed_starts >= FAILED_STARTS_MAX;
+        let role = container.role;
         if self.state != State::Alive {
+            let has_grace = matches!(self.state, State::Ending { kill_at: Some(_), .. });
+            if has_grace && !role.is_sidecar() && !self.needs_sidecars() {
+                self.signal_all(Signal::Terminate, out);
+            }
             return self.finish_if_gone(out);
         }
+        if role == Role::Init && start_error.is_none() && exit.success() {
+            return self.pass(index, out);
+        }
+        let policy = if role.is_sidecar() {
+            RestartPolicy::Always
+        } else {
+            self.workload.spec.restart_policy_after(self.retries)
+        };
         // A start that could not run the program is retried under every restart policy.
-        match (start_error, self.workload.spec.restart_policy_after(self.retries)) {
+        match (start_error, policy) {
             (Some(start_error), _) if gives_up => {
                 self.end_with_grace(now, EndCause::Rejected(start_error), out);
             }
@@ -352,7 +358,7 @@ impl Replica {
                 self.retries = self.retries.saturating_add(1);
                 self.restart(now, index, out);
             }
-            (None, RestartPolicy::OnFailure | RestartPolicy::Never) => self.conclude(out),
+            (None, RestartPolicy::OnFailure | RestartPolicy::Never) => self.conclude(now, out),
         }
     }
 
@@ -367,10 +373,20 @@ impl Replica {
         out.push(self.event(RuntimeEventKind::Restarting { container: container_name, delay }));
     }
 
-    /// Once all containers have exited on their own, ends the replica as finished or failed.
-    fn conclude(&mut self, out: &mut Vec<Action>) {
+    /// Returns `true` if a container other than a sidecar may still have a process.
+    fn needs_sidecars(&self) -> bool {
+        self.containers.iter().any(|container| !container.role.is_sidecar() && container.is_live())
+    }
+
+    /// Once all containers have exited on their own, or an init container has failed, ends the replica as finished
+    /// or failed.
+    fn conclude(&mut self, now: BootTime, out: &mut Vec<Action>) {
         let exits = || self.containers.iter().enumerate().filter_map(|(i, c)| Some((i, c.final_exit()?)));
-        if exits().count() < self.containers.len() {
+        let has_failed_init =
+            exits().any(|(i, exit)| self.containers[i].role == Role::Init && !exit.success());
+        let is_unfinished =
+            |container: &Container| container.role == Role::Main && container.final_exit().is_none();
+        if !has_failed_init && self.containers.iter().any(is_unfinished) {
             return;
         }
         let cause = match exits().find(|(_, exit)| !exit.success()) {
@@ -384,8 +400,7 @@ impl Replica {
                 ))
             }
         };
-        self.state = State::Ending { cause, kill_at: None };
-        self.finish_if_gone(out);
+        self.end_with_grace(now, cause, out);
     }
 
     /// Completes the end of an ending replica, once no container has a process left.
@@ -407,12 +422,15 @@ impl Replica {
     }
 
     fn signal_all(&mut self, signal: Signal, out: &mut Vec<Action>) {
+        // Sidecars are asked to stop after the containers that they serve.
+        let spares_sidecars = signal == Signal::Terminate && self.needs_sidecars();
         for index in 0..self.containers.len() {
             match self.containers[index].state {
-                // Cancel the pending restart. There is no process to signal.
-                ContainerState::Waiting(_) => {
+                // Cancel the pending start. There is no process to signal.
+                ContainerState::Pending | ContainerState::Waiting(_) => {
                     self.containers[index].state = ContainerState::Over(Exit::Code(0));
                 }
+                _ if spares_sidecars && self.containers[index].role.is_sidecar() => {}
                 // Signal a pending start too: it may be slow, and must not reach its program.
                 ContainerState::Spawning | ContainerState::Starting | ContainerState::Running => {
                     out.push(Action::Signal(self.slot(index), signal));
@@ -460,7 +478,7 @@ impl Replica {
     }
 
     fn name(&self, index: usize) -> String {
-        self.workload.spec.containers.get(index).map(|container| container.name.clone()).unwrap_or_default()
+        self.containers.get(index).map(|container| container.name.clone()).unwrap_or_default()
     }
 
     fn event(&self, kind: RuntimeEventKind) -> Action {
@@ -469,30 +487,5 @@ impl Replica {
             token: self.workload.token,
             kind,
         })
-    }
-}
-
-impl Container {
-    /// Returns `true` if the container is running or has exited successfully.
-    fn is_healthy(&self) -> bool {
-        match self.state {
-            ContainerState::Running => true,
-            ContainerState::Draining(exit) | ContainerState::Over(exit) => exit.success(),
-            ContainerState::Spawning | ContainerState::Starting | ContainerState::Waiting(_) => false,
-        }
-    }
-
-    fn waits_until(&self) -> Option<BootTime> {
-        match self.state {
-            ContainerState::Waiting(until) => Some(until),
-            _ => None,
-        }
-    }
-
-    fn final_exit(&self) -> Option<Exit> {
-        match self.state {
-            ContainerState::Over(exit) => Some(exit),
-            _ => None,
-        }
     }
 }

@@ -1,24 +1,25 @@
 //! The runtime `containers`: the [process runtime](super::process), with an image for each container and a network
 //! for each copy. The agent prepares both here, and hands them to the copy's inits as a [`Sandbox`].
 
+mod copy_files;
 pub(crate) mod network;
 
-use std::io;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::token::Token;
+use codeco_protocol::units::BootTime;
 use codeco_protocol::workload::Workload;
 
 use crate::agent::{AgentConfig, AgentError};
 use crate::guard::sandbox::Sandbox;
+use crate::replica::RunningReplica;
+use copy_files::AllCopyFiles;
 
 /// The part of a [`ProcessRuntime`](super::ProcessRuntime) that makes it run images.
 #[derive(Debug)]
 pub(crate) struct Containers {
-    /// The agent's state folder, as an absolute path.
-    state: PathBuf,
+    files: AllCopyFiles,
     pub(crate) network: Arc<network::Network>,
 }
 
@@ -30,7 +31,7 @@ impl Containers {
             detail: error.to_string(),
         })?;
         let network = network::Network::open(&state, config.container_subnet, config.cni_plugins.clone());
-        Ok(Self { state, network: Arc::new(network) })
+        Ok(Self { files: AllCopyFiles::open(&state), network: Arc::new(network) })
     }
 
     /// Prepares the sandbox of a copy that is about to start. Idempotent.
@@ -43,24 +44,19 @@ impl Containers {
         let network = self.network.add(workload).await?;
 
         let sandbox = Sandbox { images, network };
-        let (replica, token) = (workload.replica.clone(), workload.token);
-        let written = self.change_files(move |state| sandbox.write(state, &replica, token));
+        let written = self.files.write(&workload.replica, workload.token, sandbox);
         written.await.map_err(|error| format!("its images and network cannot be noted: {error}"))
     }
 
     /// Removes the sandbox of a copy of which no process is left.
     pub(super) async fn release(&self, replica: &ReplicaId, token: Token) {
         self.network.remove(replica, token).await;
-        let stopped = replica.clone();
-        // A file that stays is harmless, since it holds for this token alone.
-        let _ = self.change_files(move |state| Sandbox::remove(state, &stopped, token)).await;
+        self.files.remove(replica, token).await;
     }
 
-    async fn change_files(
-        &self,
-        change: impl FnOnce(&Path) -> io::Result<()> + Send + 'static,
-    ) -> io::Result<()> {
-        let state = self.state.clone();
-        tokio::task::spawn_blocking(move || change(&state)).await?
+    /// Removes the sandboxes of the copies that are missing in a listing that was asked for at `asked_at`.
+    pub(super) async fn keep_only(&self, listed: &[RunningReplica], asked_at: BootTime) {
+        self.network.keep_only(listed).await;
+        self.files.keep_only(listed, asked_at).await;
     }
 }

@@ -23,9 +23,11 @@ pub(super) fn to_namespace_user(spec: &mut WorkloadSpec) {
             *value = false.into();
         }
     }
-    let containers = pod.get_mut("containers").and_then(Value::as_array_mut).into_iter().flatten();
-    for container in containers.filter_map(Value::as_object_mut) {
-        container.remove("securityContext");
+    for list in ["containers", "initContainers"] {
+        let containers = pod.get_mut(list).and_then(Value::as_array_mut).into_iter().flatten();
+        for container in containers.filter_map(Value::as_object_mut) {
+            container.remove("securityContext");
+        }
     }
     spec.pod_spec_json = pod.to_string();
 }

@@ -33,7 +33,7 @@ use tokio::sync::{mpsc, oneshot};
 use crate::guard::groups::limits;
 use crate::guard::messages::{Answer, RequestBody};
 use crate::guard::{
-    HOSTS_FOLDER, checkpoint_files, enter, grant_devices, kill_inits, logs, mark_of, name_contents,
+    HOSTS_FOLDER, checkpoint_files, enter, grant_devices, image, kill_inits, logs, mark_of, name_contents,
     revoke_devices,
 };
 use crate::replica::{
@@ -273,11 +273,14 @@ impl Runtime for ProcessRuntime {
     }
 
     fn confine(&self, workload: &mut Workload) {
-        confine::to_namespace_user(&mut workload.spec);
+        match self.containers {
+            Some(_) => image::confine(&mut workload.spec),
+            None => confine::to_namespace_user(&mut workload.spec),
+        }
     }
 
     fn mounts_devices(&self, spec: &WorkloadSpec) -> bool {
-        spec.pod_spec_json.contains("\"runAsUser\"")
+        self.containers.is_some() || spec.pod_spec_json.contains("\"runAsUser\"")
     }
 
     fn runs_programs(&self) -> bool {
@@ -318,6 +321,7 @@ impl Runtime for ProcessRuntime {
             }
             if let Some(containers) = &self.containers {
                 containers.prepare(&workload).await.map_err(Unavailable::new)?;
+                image::mark_commands(&mut workload.spec);
             }
             usage.add(&workload).await;
         }
@@ -432,7 +436,7 @@ impl Runtime for ProcessRuntime {
             usage.follow(&mut replicas, asked_at).await;
         }
         if let Some(containers) = &self.containers {
-            containers.network.keep_only(&replicas).await;
+            containers.keep_only(&replicas, asked_at).await;
         }
         Ok(replicas)
     }

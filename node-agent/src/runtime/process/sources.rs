@@ -15,12 +15,15 @@ pub(super) fn set_variables(spec: &mut WorkloadSpec) {
         container.env.extend(variables.clone());
     }
     let Ok(mut pod) = serde_json::from_str::<Value>(&spec.pod_spec_json) else { return };
-    let containers = pod.get_mut("containers").and_then(Value::as_array_mut).into_iter().flatten();
-    for container in containers.filter_map(Value::as_object_mut) {
-        let mut own = container.get("env").and_then(Value::as_array).cloned().unwrap_or_default();
-        own.retain(|variable| variable["name"].as_str().is_none_or(|name| !variables.contains_key(name)));
-        let given = variables.iter().map(|(name, value)| json!({ "name": name, "value": escaped(value) }));
-        container.insert("env".to_owned(), given.chain(own).collect());
+    for list in ["containers", "initContainers"] {
+        let containers = pod.get_mut(list).and_then(Value::as_array_mut).into_iter().flatten();
+        for container in containers.filter_map(Value::as_object_mut) {
+            let mut own = container.get("env").and_then(Value::as_array).cloned().unwrap_or_default();
+            own.retain(|variable| variable["name"].as_str().is_none_or(|name| !variables.contains_key(name)));
+            let given =
+                variables.iter().map(|(name, value)| json!({ "name": name, "value": escaped(value) }));
+            container.insert("env".to_owned(), given.chain(own).collect());
+        }
     }
     spec.pod_spec_json = pod.to_string();
 }

@@ -21,7 +21,7 @@ use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::token::Token;
 use codeco_protocol::units::{BootTime, Bytes};
 use codeco_protocol::usage::{Reading, Use};
-use codeco_protocol::workload::Workload;
+use codeco_protocol::workload::{ContainerSpec, Workload};
 use tokio::sync::Mutex;
 use uuid::Uuid;
 
@@ -30,6 +30,7 @@ use super::call_log::{CallLog, Right};
 use crate::guard::groups::{ContainerName, Group};
 use crate::guard::replica_label;
 use crate::replica::RunningReplica;
+use crate::replica::containers::{self, Role};
 use crate::replica::supervisor::CONTAINER_COUNT_MAX;
 use crate::runtime::shares::shares_of;
 use group_meter::GroupMeter;
@@ -251,25 +252,33 @@ impl Runs {
         let replica = replica_label(&workload.replica);
         let token = workload.token.to_string();
         let mut groups: Vec<GroupMeter> = Vec::new();
+        let containers = containers::all(spec);
         if let Some(node) = self.open_node() {
             // The guard refuses a copy with more containers.
-            for container in spec.containers.iter().take(CONTAINER_COUNT_MAX) {
+            for (_, container) in containers.iter().take(CONTAINER_COUNT_MAX) {
                 let name = ContainerName { replica: &replica, token: &token, container: &container.name };
                 groups.push(GroupMeter::new(node.make_child(&name.admitted_by(memory_admission))));
             }
         }
         let of_sockets = || groups.iter().filter_map(|meter| meter.group.make_for_sockets()).collect();
         let rights = self.calls.rights_of(workload, of_sockets);
+        // An init container runs before the others, and so takes no share from them.
+        let shared_request = |(role, container): &(Role, ContainerSpec)| {
+            if *role == Role::Init { Use::default() } else { Use::of(&container.requests) }
+        };
         let run = Run {
             added_at: boot_now(),
             promise: Use::of(&spec.resources),
-            requests: spec.containers.iter().map(|container| Use::of(&container.requests)).collect(),
+            requests: containers.iter().map(shared_request).collect(),
             memory_admission,
             groups,
             rights,
             processes: ProcessMeter::default(),
         };
         run.set_weights();
+        for (meter, _) in run.groups.iter().zip(&containers).filter(|(_, (role, _))| *role == Role::Init) {
+            let _ = node_group::set_weight(&meter.group, run.promise.cpu);
+        }
         self.all.insert((workload.replica.clone(), workload.token), run);
         self.protect_node();
         self.publish_rights();

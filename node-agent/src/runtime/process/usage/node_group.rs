@@ -70,8 +70,8 @@ impl NodeGroup {
     }
 
     pub(super) fn remove_children_except<'a>(&self, kept: impl Iterator<Item = &'a Group>) {
-        let kept: BTreeSet<&Path> = kept.flat_map(Group::folders).collect();
-        let children = self.group.folders().into_iter().flat_map(children_of);
+        let kept: BTreeSet<&Path> = kept.flat_map(Group::all_folders).collect();
+        let children = self.group.all_folders().into_iter().flat_map(children_of);
         for child in children.filter(|child| !kept.contains(child.as_path())) {
             let _ = fs::remove_dir(child);
         }
@@ -105,7 +105,7 @@ pub(super) fn remove_abandoned(guard: &Group) {
         let name = folder.file_name().unwrap_or_default().to_string_lossy();
         name.starts_with(NODE_PREFIX) || name.starts_with(OWN_PREFIX)
     };
-    for folder in guard.home().folders().into_iter().flat_map(children_of).filter(is_ours) {
+    for folder in guard.home().all_folders().into_iter().flat_map(children_of).filter(is_ours) {
         let Ok(opened) = File::open(&folder) else { continue };
         let age = opened.metadata().and_then(|data| data.modified()).ok().and_then(|at| at.elapsed().ok());
         if age.is_some_and(|age| age > ABANDONED_AFTER) && opened.try_lock().is_ok() {
