@@ -4,6 +4,7 @@
 
 pub mod agent;
 pub mod give;
+mod grpc;
 pub mod guard;
 mod kubernetes;
 pub mod program;

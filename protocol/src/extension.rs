@@ -100,6 +100,10 @@ pub mod numbers {
         MODEL_CARD = 221;
         /// Fact: [`crate::privacy::PrivacyFact`].
         PRIVACY = 240;
+        /// Kind of control message: [`crate::image_pulls::FetchImages`].
+        FETCH_IMAGES = 255;
+        /// Kind of control message: [`crate::image_pulls::ImagesState`].
+        IMAGES_STATE = 256;
         /// Fact of a lead: [`crate::node_ports::NodePortsFact`].
         NODE_PORTS = 270;
 

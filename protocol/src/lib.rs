@@ -23,6 +23,7 @@ pub mod extension;
 pub mod gossip;
 pub mod growth;
 pub mod ids;
+pub mod image_pulls;
 pub mod images;
 pub mod job;
 pub mod journal;

@@ -102,6 +102,7 @@ fn main() -> ExitCode {
             containers::guide::STORIES,
             containers::outages::STORIES,
             containers::prompt::STORIES,
+            containers::pulls::STORIES,
             containers::STORIES,
             scaling::ahead::STORIES,
             changes::STORIES,

@@ -64,6 +64,17 @@ pub fn set_network_check(
     let _ = member.components.get::<NetworkCheck>().0.set(Box::new(check));
 }
 
+#[derive(Default)]
+struct ContainerdCheck(OnceLock<Box<ApiServerCheckFn>>);
+
+/// Gives an agent that pulls images its check of containerd. Only the first call counts.
+pub fn set_containerd_check(
+    member: &Member,
+    check: impl Fn() -> BoxFuture<'static, CheckView> + Send + Sync + 'static,
+) {
+    let _ = member.components.get::<ContainerdCheck>().0.set(Box::new(check));
+}
+
 type SignInCheckFn = dyn Fn() -> BoxFuture<'static, Option<CheckView>> + Send + Sync;
 
 #[derive(Default)]
@@ -86,10 +97,13 @@ pub async fn check_up(member: &Arc<Member>) -> CheckUp {
     let api_server =
         OptionFuture::from(member.components.get::<ApiServerCheck>().0.get().map(|check| check()));
     let sign_in = OptionFuture::from(member.components.get::<SignInCheck>().0.get().map(|check| check()));
-    let (udp, own_port, disk, api_server, sign_in) =
-        tokio::join!(udp, check_own_port(member), disk, api_server, sign_in);
+    let containerd =
+        OptionFuture::from(member.components.get::<ContainerdCheck>().0.get().map(|check| check()));
+    let (udp, own_port, disk, api_server, sign_in, containerd) =
+        tokio::join!(udp, check_own_port(member), disk, api_server, sign_in, containerd);
     let mut checks = udp;
     checks.extend(api_server);
+    checks.extend(containerd);
     checks.extend(sign_in.flatten());
     checks.extend(hubs.unresolved().into_iter().map(|(name, why)| {
         let mut check = CheckView::new(format!("hub {name}"), Verdict::Failed, "looked up its name", why);

@@ -49,7 +49,7 @@ impl HostScanner {
         found.truncate(HOST_ITEMS_MAX);
         let declared = self.data_sources.iter().take(HOST_ITEMS_MAX);
         let data_sources = declared.map(|(name, value)| (name.clone(), without_passwords(value))).collect();
-        // The existing runtimes start host programs and store no images.
+        // No decision needs a node's images, and their list would go to every member with each pull.
         HostFact { discovered: found, data_sources, images: None, scan_interval_seconds: SCAN_SECONDS }
     }
 }

@@ -183,6 +183,9 @@ impl Effects<Ledger> for LedgerEffects {
         match output {
             LedgerOutput::Start(workload) => self.node.start(workload),
             LedgerOutput::Resize(workload) => self.node.resize(workload),
+            LedgerOutput::FetchImages { lead, replica, needs } => {
+                self.node.fetch_images(lead, replica, needs)
+            }
             LedgerOutput::Stop { replica, token } => self.node.stop(replica, token),
             LedgerOutput::LeaseUntil(until) => self.node.extend_lease(until),
             LedgerOutput::Note(note) => self.member.events.record(ledger_note(&self.member, note)),

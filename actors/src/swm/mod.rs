@@ -38,7 +38,8 @@ use codeco_placement::ranking::decision::Decision;
 use codeco_placement::rules::lease::LeaseConfig;
 use codeco_protocol::demands::NodeTraits;
 use codeco_protocol::gossip::ClusterFact;
-use codeco_protocol::ids::{ClusterName, NodeName, ReplicaId};
+use codeco_protocol::ids::{ClusterName, MemberId, NodeName, ReplicaId};
+use codeco_protocol::image_pulls::ImageNeeds;
 use codeco_protocol::token::Token;
 use codeco_protocol::units::{BitsPerSecond, BootTime, Micros, MilliWatts};
 use codeco_protocol::usage::Use;
@@ -111,7 +112,8 @@ pub trait LocalNode: Send + Sync {
     fn start(&self, workload: Workload);
     /// Gives a running copy the weights and requests of its changed promise.
     fn resize(&self, workload: Workload);
-
+    /// Begins to pull the images of a replica's next copy, and tells `lead` how far that is.
+    fn fetch_images(&self, lead: MemberId, replica: ReplicaId, needs: ImageNeeds);
     /// Stops a copy.
     fn stop(&self, replica: ReplicaId, token: Token);
     /// Lets the copies that need a lease run until this time.

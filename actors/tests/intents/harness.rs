@@ -246,6 +246,7 @@ impl Harness {
                     }
                     LedgerOutput::Journal(_)
                     | LedgerOutput::Resize(_)
+                    | LedgerOutput::FetchImages { .. }
                     | LedgerOutput::LeaseUntil(_)
                     | LedgerOutput::Note(_) => {}
                 }

@@ -68,6 +68,14 @@ catalog! {
         "Tries to get a content from other members: `fetched` or `failed`.";
     PARCEL_REQUESTS: Counter "parcel_requests" ["result"], "all",
         "Requests of other members for a stored content: `given`, or `refused` because they have no part in its application.";
+    IMAGES: Gauge "images" [], "agents, with the runtime `containers`",
+        "Images that the agent holds on its node.";
+    IMAGE_PULLS: Counter "image_pulls" [], "agents, with the runtime `containers`",
+        "Images that the agent has pulled.";
+    IMAGE_PULL_FAILURES: Counter "image_pull_failures" ["reason"], "agents, with the runtime `containers`",
+        "Failed tries to get an image, by the reason that events name too.";
+    IMAGE_REMOVALS: Counter "image_removals" [], "agents, with the runtime `containers`",
+        "Unused images that the agent has removed to make room.";
     CONTROL_LETTERS: Counter "control_letters" ["result"], "all",
         "Batches of control messages sent.";
     ACTOR_MAILBOX_MESSAGES: Gauge "actor_mailbox_messages" ["actor"], "all",

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use codeco_actors::acm::answers::NODE_NOT_HEARD;
 use codeco_protocol::api::{AppView, EventView, ReplicaPhase, ReplicaView};
 use codeco_protocol::ids::ClusterName;
+use codeco_protocol::image_pulls::ImageFailure;
 
 /// Number of restarts from which a copy counts as failing. Fewer are usual while it waits for another service.
 pub(super) const RESTARTS_FAILING: u32 = 3;
@@ -52,7 +53,10 @@ pub(super) fn is_failing(app: &AppView, replica: &ReplicaView, restarts: u32) ->
     // A job has its own limit on retries.
     let keeps_ending = restarts >= RESTARTS_FAILING && app.job_kind(&replica.service).is_none();
     let cannot_start = KUBELET_FAILURES.iter().any(|reason| replica.message.contains(reason));
-    is_starting(replica) && !is_outdated && (keeps_ending || cannot_start)
+    // An outdated copy that runs on names the failure of its successor's image.
+    let lacks_image = ImageFailure::named_in(&replica.message).is_some();
+    (is_starting(replica) && !is_outdated && (keeps_ending || cannot_start || lacks_image))
+        || (replica.ready && lacks_image)
 }
 
 /// Returns `true` for a warning about an application's Service or travelling objects. It holds while all replicas

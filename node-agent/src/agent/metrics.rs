@@ -87,6 +87,7 @@ impl Exporter {
             metrics.extend(refusals.as_deref().map(refusals_metric));
             metrics.push(codeco_actors::acm::passed_requests_metric(member));
             metrics.extend(codeco_actors::acm::parcels::Deliveries::of(member).metrics());
+            metrics.extend(crate::runtime::containers::images::Counts::metrics(member));
             metrics.extend(node_metrics(member));
             metrics.extend(codeco_actors::mdm::sources::metrics(member));
             metrics.extend(usage_metrics(member));

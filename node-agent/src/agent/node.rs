@@ -12,7 +12,8 @@ use codeco_placement::lead::Lead;
 use codeco_placement::ledger::{Ledger, LedgerInput};
 use codeco_placement::ranking::decision::Decision;
 use codeco_protocol::gossip::ClusterFact;
-use codeco_protocol::ids::ReplicaId;
+use codeco_protocol::ids::{MemberId, ReplicaId};
+use codeco_protocol::image_pulls::ImageNeeds;
 use codeco_protocol::resources::Resources;
 use codeco_protocol::token::Token;
 use codeco_protocol::units::BootTime;
@@ -116,6 +117,10 @@ impl LocalNode for Node {
 
     fn resize(&self, workload: Workload) {
         self.send(WorkloadsMessage::Resize(workload));
+    }
+
+    fn fetch_images(&self, lead: MemberId, replica: ReplicaId, needs: ImageNeeds) {
+        self.workloads.fetch_images(lead, replica, needs);
     }
 
     fn stop(&self, replica: ReplicaId, token: Token) {

@@ -19,6 +19,7 @@ use super::{AgentConfig, AgentError, Helpers, RuntimeKind};
 use crate::guard::note_address;
 use crate::replica::RuntimeEvent;
 use crate::runtime::containers::Containers;
+use crate::runtime::containers::images::Images;
 use crate::runtime::{
     GuardOrigin, GuardSettings, KubernetesRuntime, ProcessOptions, ProcessRuntime, Runtime, SimulatedOptions,
     SimulatedRuntime,
@@ -98,6 +99,14 @@ impl RuntimeHandle {
         match self {
             Self::Kubernetes(runtime) => Some(runtime),
             Self::Simulated(_) | Self::Process(_) => None,
+        }
+    }
+
+    /// Returns the node's images, if its runtime is `containers`.
+    pub(super) fn images(&self) -> Option<&Arc<Images>> {
+        match self {
+            Self::Process(runtime) => runtime.containers().map(|containers| &containers.images),
+            Self::Simulated(_) | Self::Kubernetes(_) => None,
         }
     }
 

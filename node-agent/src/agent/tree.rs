@@ -66,6 +66,9 @@ pub(super) async fn build(
     let faults = Faults::new(config.faults, member);
     let kubernetes = runtime.kubernetes();
     let workloads = Workloads::new(runtime.runtime(), Arc::clone(member), config.source_folders.dev.clone());
+    if let Some(images) = runtime.images() {
+        workloads.images.get_or_init(|| Arc::clone(images));
+    }
     let energy = Energy::open(config, kubernetes.cloned());
     let capacities = Capacities { link: config.traits.link, uplink: config.uplink };
     let region = config.cluster_labels.iter().find(|(key, _)| key == REGION_LABEL).map(|(_, it)| it.clone());
@@ -152,6 +155,7 @@ pub(super) async fn build(
     children.extend([links, identity_child(renewals, member, &swm.watcher)]);
     children.extend(config.traces.as_ref().map(|to| traces::child(member, to, config.fleet.as_deref())));
     children.extend(runtime.subtree());
+    children.extend(runtime.images().map(|images| images.subtree(member)));
     children.extend(
         kubernetes.and_then(|runtime| standing_token::child(config, runtime.client(), member, &swm.watcher)),
     );

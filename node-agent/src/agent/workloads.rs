@@ -7,6 +7,7 @@ mod events;
 mod eviction;
 mod halt;
 mod hosts;
+mod images;
 mod lease_stops;
 mod listing;
 mod probation;
@@ -47,6 +48,7 @@ use crate::replica::{
     DEADLINE_EXCEEDED, ReplicaPhase, RuntimeEvent, RuntimeEventKind, StartError, StopError,
 };
 use crate::runtime::Runtime;
+use crate::runtime::containers::images::Images;
 use crate::runtime::entrances::NodeRedirects;
 use eviction::Evictions;
 use lease_stops::LeaseStops;
@@ -138,6 +140,8 @@ pub(super) struct Workloads {
     pub(super) runtime: Arc<dyn Runtime>,
     pub(super) member: Arc<Member>,
     pub(super) ledger: OnceLock<ChildRef<CoreMessage<Ledger>>>,
+    /// Set for the runtime `containers`.
+    pub(super) images: OnceLock<Arc<Images>>,
     /// Runtime inputs that are batched for the ledger.
     ledger_inputs: InputBatcher<Ledger>,
     /// Starts, stops and operators' commands in progress. They outlast a restart of the actor: a start that is
@@ -173,6 +177,7 @@ impl Workloads {
             run_log: Arc::new(RunLog::open(&member.state.join("runs.jsonl"))),
             member,
             ledger: OnceLock::new(),
+            images: OnceLock::new(),
             ledger_inputs: InputBatcher::default(),
             tasks: TaskGroup::default(),
             stints: Mutex::default(),
@@ -475,12 +480,14 @@ impl Actor for WorkloadsActor {
                 self.shared.tasks.spawn(async move {
                     shared.await_contents(&workload).await;
                     shared.await_programs(&workload).await;
+                    shared.await_images(&workload).await;
                     shared.await_sources(&workload).await;
                     shared.runtime.await_channels(&workload).await;
                     let mut next = shared.start(workload, 0).await;
                     while let Some((workload, tries)) = next {
                         tokio::time::sleep(RETRY * tries.clamp(1, BACKOFF_FACTOR_MAX)).await;
                         shared.await_contents(&workload).await;
+                        shared.await_images(&workload).await;
                         shared.await_sources(&workload).await;
                         next = shared.start(workload, tries).await;
                     }

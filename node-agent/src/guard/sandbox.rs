@@ -61,6 +61,25 @@ pub(crate) struct CopyNetwork {
     pub(crate) resolv_conf: PathBuf,
 }
 
+impl Sandbox {
+    /// Reads the sandboxes of all copies.
+    pub(crate) fn all(node_folder: &Path) -> io::Result<Vec<Self>> {
+        let entries = match fs::read_dir(node_folder.join(FOLDER)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+            entries => entries?,
+        };
+        let mut all = Vec::new();
+        for entry in entries {
+            match fs::read(entry?.path()) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                // No copy runs from a file that is being written, or that a loss of power has left empty.
+                bytes => all.extend(serde_json::from_slice::<Self>(&bytes?).ok()),
+            }
+        }
+        Ok(all)
+    }
+}
+
 /// The places of one copy in the agent's state folder: its sandbox, and the files that its containers write.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct CopyFiles {

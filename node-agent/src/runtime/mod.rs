@@ -26,6 +26,7 @@ use crate::replica::{
     LogsError, ReplicaPhase, ResizeError, RunningReplica, StartError, StopError, Unavailable,
 };
 
+pub use containers::images::{ImageSettings, check_containerd};
 pub use containers::network::Subnet;
 pub(crate) use kubernetes::run_of;
 pub use kubernetes::{

@@ -30,6 +30,7 @@ mod growth;
 mod handover;
 mod held_back;
 mod holders;
+mod images;
 #[cfg(debug_assertions)]
 mod invariants;
 mod io;
@@ -467,7 +468,10 @@ impl Lead {
                 self.handle_recall(now, from, epoch, mandate, &replica, out);
             }
             M::TakeOver { app, epoch } => self.handle_take_over(from, app, epoch, out),
-            M::Extension(kind) => self.handle_successor(from, &kind, out),
+            M::Extension(kind) => {
+                self.handle_successor(from, &kind, out);
+                self.handle_images_state(now, from, &kind, out);
+            }
             M::Watched { nonce, term, lost } => self.handle_watched(now, from, (nonce, term), lost, out),
             _ => {}
         }

@@ -178,10 +178,11 @@ impl Lead {
                     if_feasible(node).filter(|c| score::bid_of(c) <= score_max)
                 });
                 // In order of preference: the node that its source was found on, the node with the last copy's
-                // files, the hint, the best score.
+                // files, the node that has fetched its images, the hint, the best score.
                 let with_source = m.search.source_plan.as_ref().and_then(|plan| if_feasible(plan.node));
                 with_source
                     .or_else(|| m.search.returns_to.and_then(if_feasible))
+                    .or_else(|| m.node_with_images().and_then(if_feasible))
                     .or(hinted)
                     .or_else(|| ranking.best())
             }
@@ -475,6 +476,9 @@ impl Lead {
         }
         m.search.unplaceable_reported = false;
         m.holds.on_missing_node = false;
+        if !is_recheck {
+            m.change.fetch = None;
+        }
         m.search.returns_to = None;
         m.search.destination = None;
         m.search.cause = Cause::Placed;

@@ -74,6 +74,8 @@ pub(super) struct HomeReport {
 enum ReplaceStep {
     /// Do nothing for now.
     Wait(WaitReason),
+    /// Ask this node for the images of the next copy, and wait.
+    AwaitImages(NodeId),
     /// Stop the copy, and place the next one after it has ended.
     StopFirst,
     /// Leave it running, and place another one.
@@ -129,6 +131,7 @@ impl Lead {
                 m.search.refused.clear();
                 m.search.next_try = now + RETRY;
             }
+            ReplaceStep::AwaitImages(node) => self.ask_for_images(now, replica, node, out),
             ReplaceStep::StopFirst => {
                 m.search.cause = cause;
                 if m.stage.close() {
@@ -255,7 +258,10 @@ impl Lead {
             };
         let is_allowed = m.change.replace == ReplacePolicy::StopFirst;
         let reason = match (may_stop, m.change.preempt_until) {
-            (true, _) if is_allowed => return ReplaceStep::StopFirst,
+            (true, _) if is_allowed => {
+                let lacking = self.node_lacking_images(now, replica, m, p);
+                return lacking.map_or(ReplaceStep::StopFirst, ReplaceStep::AwaitImages);
+            }
             (false, Some(_)) if is_allowed => WaitReason::OtherVictimsStay,
             (true, _) | (false, Some(_)) => WaitReason::StopNotAllowed,
             (false, None) => self.lack_of_room(now, replica, p),
@@ -309,7 +315,7 @@ impl Lead {
     }
 
     /// Returns `true` if the copy's node will have room for the next copy once this one is gone.
-    fn fits_in_its_place(&self, now: BootTime, replica: &ReplicaId, p: Placement) -> bool {
+    pub(super) fn fits_in_its_place(&self, now: BootTime, replica: &ReplicaId, p: Placement) -> bool {
         self.rank_in_place(now, replica, p).best().is_some()
     }
 

@@ -18,6 +18,7 @@ use super::cause::Cause;
 use super::data::ReplicaData;
 use super::following::SourcePlan;
 use super::handover::StoredCheckpoint;
+use super::images::Fetch;
 use super::jobs::PlacedRun;
 use super::learned::UsageTerms;
 use super::ports::Ports;
@@ -194,6 +195,8 @@ pub(super) struct Replacement {
     pub(super) preemptor_class: Priority,
     /// The reason why the last look at the copy did not replace it.
     pub(super) waits_for: Option<WaitReason>,
+    /// The request for the images of the next copy, if this one must stop first.
+    pub(super) fetch: Option<Box<Fetch>>,
 }
 
 /// Conditions that hold back the placement of the next copy.

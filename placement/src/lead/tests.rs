@@ -299,6 +299,7 @@ mod failed_filters;
 mod fairness;
 mod fleet_rules;
 mod handover;
+mod images;
 mod jobs;
 mod journal;
 mod leaving;

@@ -37,6 +37,8 @@ pub(super) enum WaitReason {
     OtherVictimsStay,
     /// The copy would have to stop first, and the home has not allowed that.
     StopNotAllowed,
+    /// The node of the next copy does not have its images yet. `lack` has its words, once it has answered.
+    Images { node: NodeName, lack: Option<String> },
 }
 
 impl fmt::Display for WaitReason {
@@ -52,6 +54,13 @@ impl fmt::Display for WaitReason {
             Self::NoRoomForSuccessor => "no node of its cluster can take the next copy",
             Self::NoRoomAtData { node, obstacle } => {
                 return write!(f, "its data is on node {node}, which cannot take the next copy: {obstacle}");
+            }
+            Self::Images { node, lack } => {
+                return write!(
+                    f,
+                    "node {node} {}",
+                    lack.as_deref().unwrap_or("is asked for the next copy's images")
+                );
             }
             Self::OtherVictimsStay => "other copies that must give way on its node may not stop yet",
             Self::StopNotAllowed => "this copy must stop first, which `maxUnavailable` does not allow now",

@@ -168,6 +168,15 @@ pub enum LedgerOutput {
         /// The copy's token.
         token: Token,
     },
+    /// Begin to pull the images of a replica's next copy, and tell the lead how far that is. Nothing is promised.
+    FetchImages {
+        /// The lead that asks.
+        lead: MemberId,
+        /// The replica.
+        replica: ReplicaId,
+        /// The images.
+        needs: codeco_protocol::image_pulls::ImageNeeds,
+    },
     /// Replicas that need a lease may run until this time.
     LeaseUntil(BootTime),
     /// An event for operators.

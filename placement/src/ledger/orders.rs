@@ -3,6 +3,7 @@
 //! decides whether an order is obeyed.
 
 use codeco_protocol::ids::{Incarnation, MemberId, ReplicaId};
+use codeco_protocol::image_pulls::FetchImages;
 use codeco_protocol::messages::{ClosedReason, ControlMessage, HeldPhase};
 use codeco_protocol::resources::Resources;
 use codeco_protocol::token::{Term, Token};
@@ -64,6 +65,11 @@ impl Ledger {
             // `Taken` acknowledges a checkpoint.
             ControlMessage::Taken { term, replica, token } => {
                 self.handle_taken(now, from, term, &replica, token, out);
+            }
+            ControlMessage::Extension(kind) => {
+                if let Some((replica, needs)) = kind.get().ok().flatten().and_then(FetchImages::read) {
+                    out.push(LedgerOutput::FetchImages { lead: from, replica, needs });
+                }
             }
             // Other messages are not for a ledger and are ignored.
             _ => {}

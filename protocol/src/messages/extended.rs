@@ -15,6 +15,8 @@ const KINDS: &[(u16, Addressee)] = &[
     (numbers::NAME_KEPT, Addressee::Home),
     (numbers::SUCCESSOR, Addressee::Lead),
     (numbers::RESIGNED, Addressee::Lead),
+    (numbers::FETCH_IMAGES, Addressee::Ledger),
+    (numbers::IMAGES_STATE, Addressee::Lead),
 ];
 /// The added fields that this version knows, by number.
 const FIELDS: &[u16] = &[

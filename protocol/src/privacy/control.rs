@@ -24,6 +24,7 @@ const fn topic_of_extension(number: u16) -> Option<Topic> {
         n::WAITS_FOR | n::BID_USAGE => Topic::Bids,
         n::PROMISES => Topic::Use,
         n::VOTE_SPAN | n::RESIGNED => Topic::Leases,
+        n::FETCH_IMAGES | n::IMAGES_STATE => Topic::Leases,
         _ => return None,
     })
 }

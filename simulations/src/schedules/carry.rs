@@ -135,6 +135,8 @@ impl World {
                     self.after(delay, Event::ProcessStops { node, replica, token });
                 }
                 LedgerOutput::Resize(workload) => self.nodes[node].runtime.resize(&workload),
+                // No simulated node says that it pulls images.
+                LedgerOutput::FetchImages { .. } => {}
                 LedgerOutput::LeaseUntil(until) => {
                     self.nodes[node].runtime.extend_lease(until);
                     let (when, boot) = (self.clocks[node].true_time_of(until), self.nodes[node].boot);

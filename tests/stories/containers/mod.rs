@@ -7,6 +7,7 @@
 //! | `both_kinds` | the same manifest on Kubernetes, and split over both kinds of cluster |
 //! | `outages` | reboots without registry and hub, and `fence` while containerd hangs |
 //! | `prompt` | `psql` to a site behind NAT |
+//! | `pulls` | images that cannot be pulled, and the removal of unused ones |
 //! | `cost` | time and memory beside a kubelet |
 
 pub(crate) mod both_kinds;
@@ -14,6 +15,7 @@ pub(crate) mod cost;
 pub(crate) mod guide;
 pub(crate) mod outages;
 pub(crate) mod prompt;
+pub(crate) mod pulls;
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -72,13 +72,14 @@ async fn mandated_clusters(member: &Member, claim: Claim) -> Option<Vec<ClusterN
     clusters.await.ok()
 }
 
-/// Asks the lead for the nodes that it has given a copy that makes the claim.
+/// Asks the lead for the nodes that it has given a copy that makes the claim, or asks for such a copy's images.
 async fn placed_nodes(member: &Member, claim: Claim) -> Option<Vec<MemberId>> {
     let elector = member.shared_state.router.cores()?.elector.clone()?;
     let nodes = ask(&elector, move |elector, _, _| {
         let mandates = elector.lead().mandates().map(|(_, mandate)| mandate);
         let placed = mandates.filter(|mandate| mandate.stage.may_run() && claim.is_of(&mandate.spec));
-        placed.filter_map(|mandate| Some(mandate.stage.placement()?.node)).collect::<Vec<_>>()
+        let nodes = placed.flat_map(|it| [it.stage.placement().map(|p| p.node), it.fetching_node()]);
+        nodes.flatten().collect::<Vec<_>>()
     });
     nodes.await.ok()
 }
@@ -108,6 +109,21 @@ pub(super) fn piece_of(parcel: &Parcel, request: ParcelRequest) -> Vec<u8> {
     let rest = bytes.get(request.offset as usize..).unwrap_or_default();
     let piece = &rest[..rest.len().min(request.len_max.min(PIECE_LEN_MAX) as usize)];
     [&u32::try_from(bytes.len()).unwrap_or(u32::MAX).to_le_bytes()[..], piece].concat()
+}
+
+/// Returns a parcel, which is fetched from the lead if the member lacks it. A node needs the pull secrets of a copy
+/// before its ledger knows that copy.
+///
+/// # Errors
+/// The reason why the parcel is still missing.
+pub async fn fetch_from_lead(member: &Member, digest: Digest) -> Result<Parcel, String> {
+    if let Some(parcel) = with_store(member, move |store| store.get(digest)).await? {
+        return Ok(parcel);
+    }
+    let lead = member.fact().lead.filter(|lead| *lead != member.shared_state.own.id);
+    let fetched = fetch_from(member, lead.ok_or("it is being fetched")?, digest).await;
+    let parcel = fetched.map_err(|why| format!("the lead {why}"))?;
+    with_store(member, move |store| store.put(&parcel).map(|()| parcel)).await
 }
 
 /// Fetches a parcel from `source`. The error continues a sentence that begins with the source's name.

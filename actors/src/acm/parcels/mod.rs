@@ -31,6 +31,7 @@ use tokio::sync::{Notify, watch};
 
 pub(super) use courier::courier_child;
 pub(super) use exchange::answer_parcel;
+pub use exchange::fetch_from_lead;
 use needs::{Change, Needs};
 
 /// The state of a member's deliveries. It outlasts a restart of the actor `parcels`.

@@ -4,6 +4,7 @@ use codeco_protocol::checkpoint::Checkpoint;
 use codeco_protocol::election::{ElectionMessage, Position};
 use codeco_protocol::extension::{Extension, Extensions};
 use codeco_protocol::ids::MemberId;
+use codeco_protocol::image_pulls::{FetchImages, ImagesState};
 use codeco_protocol::messages::{
     BackupAnswer, BidLine, ClosedReason, ControlBatch, ControlMessage, Demand, DrainOutlook, FilterReason,
     HeldBrief, HeldPhase, HeldReplica, NameKept, NameOffered, Namesakes, Refusal, ReplacePolicy, ReportOrder,
@@ -168,6 +169,8 @@ pub(crate) fn control() -> Vec<ControlMessage> {
     let apps = Namesakes::new(APP, APP);
     messages.push(M::Extension(Extension::of(&NameOffered { apps: apps.clone() })));
     messages.push(M::Extension(Extension::of(&NameKept { apps })));
+    messages.push(M::Extension(Extension::of(&FetchImages::new(&replica(0), &workload_spec()))));
+    messages.push(M::Extension(Extension::of(&ImagesState::new(&replica(0), 2, Some("pulls x".into())))));
     messages.push(M::Extension(Extension::of(&Successor::new(APP, epoch(2, OTHER)))));
     messages.push(M::Extension(Extension::of(&Resigned::new(
         codeco_protocol::token::Term { number: 1, owner: OTHER },

@@ -82,6 +82,8 @@ pub struct AgentConfig {
     pub kubeconfig: String,
     /// Socket of the node's container runtime, used by the guard.
     pub cri_socket: Option<PathBuf>,
+    /// The images of the runtime `containers`.
+    pub images: crate::runtime::ImageSettings,
     /// The party that starts the guard of pods.
     pub guard_origin: GuardOrigin,
     /// The way to the kubelet, which measures pods.
@@ -267,6 +269,7 @@ impl AgentOptions {
             runtime: self.runtime.unwrap_or(RuntimeKind::Process),
             kubeconfig: self.kubeconfig.clone().unwrap_or_else(|| "in-cluster".into()),
             cri_socket: self.cri_socket.clone(),
+            images: super::images::settings(self)?,
             guard_origin: if self.external_guard { GuardOrigin::External } else { GuardOrigin::Agent },
             standing_token_secret: self.standing_token_secret.clone().filter(|name| !name.is_empty()),
             kubelet: crate::runtime::KubeletSettings { address: self.kubelet, ca: self.kubelet_ca.clone() },

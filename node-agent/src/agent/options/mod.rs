@@ -2,6 +2,7 @@
 //! the parsers in `values`; `labels` reads those of the file again.
 
 mod config;
+mod images;
 mod labels;
 mod values;
 
@@ -143,6 +144,21 @@ pub struct AgentOptions {
     /// runtime does not accept such replicas [default: none].
     #[arg(long, env = "CODECO_CRI_SOCKET", value_name = "FILE")]
     pub cri_socket: Option<PathBuf>,
+    /// Socket of the containerd that keeps the images of the runtime `containers`
+    /// [default: /run/containerd/containerd.sock].
+    #[arg(long, env = "CODECO_CONTAINERD_SOCKET", value_name = "FILE")]
+    pub containerd_socket: Option<PathBuf>,
+    /// Unused images are removed once their disk is fuller than this, in per cent [default: 85].
+    #[arg(long, env = "CODECO_IMAGE_DISK_HIGH", value_name = "PERCENT")]
+    pub image_disk_high: Option<u8>,
+    /// Unused images are removed until their disk is no fuller than this, in per cent [default: 5 less than
+    /// --image-disk-high].
+    #[arg(long, env = "CODECO_IMAGE_DISK_LOW", value_name = "PERCENT")]
+    pub image_disk_low: Option<u8>,
+    /// Time for which an image stays after its last use, however full its disk is, such as 90s or 1h [default: 2m].
+    #[arg(long, env = "CODECO_IMAGE_KEEP", value_name = "TIME", value_parser = span::seconds::<u64>)]
+    #[serde(deserialize_with = "span::seconds_in_file")]
+    pub image_keep: Option<u64>,
     /// Declare that another party runs the guard of pods, as the chart does. The agent then starts none, and needs
     /// no --cri-socket.
     #[arg(long, env = "CODECO_EXTERNAL_GUARD")]

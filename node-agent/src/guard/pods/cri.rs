@@ -8,10 +8,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use prost::{Enumeration, Message};
-use tonic::client::Grpc;
-use tonic::codegen::http::uri::PathAndQuery;
-use tonic::transport::{Channel, Endpoint};
-use tonic_prost::ProstCodec;
+
+use crate::grpc::{Empty, GrpcSocket};
 
 /// Timeout of one request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
@@ -125,18 +123,14 @@ struct StopContainerRequest {
     container_id: String,
 }
 
-#[derive(Clone, PartialEq, Message)]
-struct Empty {}
-
 /// A CRI client. It connects on the first request and reconnects after failures.
 #[derive(Debug, Clone)]
-pub(super) struct Cri(Channel);
+pub(super) struct Cri(GrpcSocket);
 
 impl Cri {
     /// Must be called within an asynchronous runtime.
     pub(super) fn new(socket: &Path) -> Result<Self, String> {
-        let endpoint = Endpoint::from_shared(format!("unix://{}", socket.display()));
-        endpoint.map(|endpoint| Self(endpoint.connect_lazy())).map_err(|error| error.to_string())
+        GrpcSocket::new(socket).map(Self)
     }
 
     /// Sends the gRPC request `Q` to `method`, and waits at most `time_max` for the answer `A`.
@@ -145,16 +139,8 @@ impl Cri {
         Q: Message + 'static,
         A: Message + Default + 'static,
     {
-        let exchange = async {
-            let mut client = Grpc::new(self.0.clone());
-            client.ready().await.map_err(|error| error.to_string())?;
-            let path = PathAndQuery::from_static(method);
-            let codec = ProstCodec::<Q, A>::default();
-            let answer = client.unary(tonic::Request::new(request), path, codec).await;
-            answer.map(tonic::Response::into_inner).map_err(|status| status.message().to_owned())
-        };
-        let answer = tokio::time::timeout(time_max, exchange).await;
-        answer.unwrap_or_else(|_| Err(format!("no answer within {} s", time_max.as_secs())))
+        let answer = self.0.call(method, tonic::Request::new(request), time_max).await;
+        answer.map_err(|status| status.message().to_owned())
     }
 
     /// Lists the sandboxes with this label (key and value), including those of finished pods.

@@ -2,6 +2,7 @@
 //! for each copy. The agent prepares both here, and hands them to the copy's inits as a [`Sandbox`].
 
 mod copy_files;
+pub(crate) mod images;
 pub(crate) mod network;
 
 use std::sync::Arc;
@@ -20,6 +21,7 @@ use copy_files::AllCopyFiles;
 #[derive(Debug)]
 pub(crate) struct Containers {
     files: AllCopyFiles,
+    pub(crate) images: Arc<images::Images>,
     pub(crate) network: Arc<network::Network>,
 }
 
@@ -31,7 +33,11 @@ impl Containers {
             detail: error.to_string(),
         })?;
         let network = network::Network::open(&state, config.container_subnet, config.cni_plugins.clone());
-        Ok(Self { files: AllCopyFiles::open(&state), network: Arc::new(network) })
+        let images = images::Images::open(&state, &config.images).map_err(|detail| AgentError::State {
+            path: config.images.socket.display().to_string(),
+            detail,
+        })?;
+        Ok(Self { files: AllCopyFiles::open(&state), images, network: Arc::new(network) })
     }
 
     /// Prepares the sandbox of a copy that is about to start. Idempotent.
@@ -39,7 +45,7 @@ impl Containers {
     /// # Errors
     /// The reason why the copy cannot start now.
     pub(super) async fn prepare(&self, workload: &Workload) -> Result<(), String> {
-        let images = std::collections::BTreeMap::new();
+        let images = self.images.unpacked(workload)?;
 
         let network = self.network.add(workload).await?;
 

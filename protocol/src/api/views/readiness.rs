@@ -2,6 +2,7 @@
 //! both follow this judgement.
 
 use super::{AppView, Condition, ConditionStatus, JobKind, ReplicaPhase, ReplicaView, RolloutPhase};
+use crate::image_pulls::ImageFailure;
 
 /// The state of a change. Each text names what it waits for, or what has failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -87,7 +88,13 @@ impl AppView {
         let first = unready()
             .min_by_key(|replica| (replica.phase == ReplicaPhase::Stopping, replica.message.is_empty()));
         let rollout = self.rollouts.iter().find(|rollout| rollout.phase != RolloutPhase::Complete);
-        let why = rollout.map(|rollout| rollout.message.clone()).or_else(|| first.map(ReplicaView::clause));
+        // A copy that must stop first stays ready while its successor's image is pulled, or cannot be.
+        let without_image = replicas.iter().find(|it| ImageFailure::named_in(&it.message).is_some());
+        let first = first.or_else(|| replicas.iter().find(|it| !it.message.is_empty()));
+        let why = without_image
+            .map(ReplicaView::clause)
+            .or_else(|| rollout.map(|rollout| rollout.message.clone()))
+            .or_else(|| first.map(ReplicaView::clause));
         Readiness::Changing(why.unwrap_or_else(|| "copies are being replaced".to_owned()))
     }
 }

@@ -132,6 +132,8 @@ impl World {
                         node.runtime.resize(&workload);
                     }
                 }
+                // No simulated node says that it pulls images.
+                LedgerOutput::FetchImages { .. } => {}
                 LedgerOutput::LeaseUntil(until) => self.extend_lease(host, until),
                 LedgerOutput::Note(note) => self.note(host, format_args!("notes {note:?}")),
                 LedgerOutput::Journal(_) => {}

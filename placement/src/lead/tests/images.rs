@@ -1,0 +1,66 @@
+//! A copy that must stop first waits for the images of the next.
+
+use codeco_protocol::extension::Extension;
+use codeco_protocol::image_pulls::{FetchImages, ImagesState};
+
+use super::super::images::PULLING_NODE;
+use super::*;
+
+/// Places a ready `fence` copy on `N1`, in a cluster whose nodes pull images.
+fn serving() -> (Harness, Token) {
+    let mut harness = Harness::with_nodes();
+    let (node, token) = harness.place_replica(PartitionPolicy::Fence);
+    assert_eq!(node, N1);
+    harness.request_lease(N1, 900, vec![brief(token)]);
+    for member in harness.lead.members.values_mut() {
+        member.facts.as_mut().unwrap().labels = vec![(PULLING_NODE.0.to_owned(), PULLING_NODE.1.to_owned())];
+    }
+    (harness, token)
+}
+
+fn asked(sent: &[(MemberId, M)]) -> Option<(NodeId, u64)> {
+    sent.iter().find_map(|(to, message)| match message {
+        M::Extension(kind) => Some((*to, kind.get::<FetchImages>().unwrap()?.read()?.1.generation)),
+        _ => None,
+    })
+}
+
+fn answer(generation: u64, lack: Option<&str>) -> M {
+    M::Extension(Extension::of(&ImagesState::new(&replica(), generation, lack.map(str::to_owned))))
+}
+
+#[test]
+fn copy_stops_only_once_the_asked_node_has_the_images_of_the_new_version() {
+    let (mut harness, _) = serving();
+    assert_eq!(asked(&harness.send_offer(1, 2, PartitionPolicy::Fence)), Some((N1, 2)));
+    let sent = harness.receive(N1, answer(2, Some("cannot pull x")));
+    assert_eq!(reported_wait(&sent).unwrap(), "its replacement waits: node n1 cannot pull x");
+    harness.receive(N1, answer(1, None));
+    harness.receive(N2, answer(2, None));
+    harness.now = harness.now + Micros::from_secs(1);
+    assert_eq!(asked(&harness.feed(LeadInput::Tick)), Some((N1, 2)));
+    assert!(matches!(harness.stage(), Stage::Held(_)));
+    harness.receive(N1, answer(2, None));
+    assert!(matches!(harness.stage(), Stage::Closing(_)));
+}
+
+#[test]
+fn next_copy_goes_to_the_node_with_its_images_although_another_has_more_room() {
+    let (mut harness, token) = serving();
+    harness.send_offer(1, 2, PartitionPolicy::Fence);
+    harness.receive(N1, answer(2, None));
+    let closed = M::Closed { replica: replica(), token, reason: ClosedReason::Stopped, free: size(200) };
+    assert_eq!(find_reserve(&harness.receive(N1, closed)).map(|(node, _)| node), Some(N1));
+}
+
+#[test]
+fn drained_copy_waits_for_the_images_on_the_node_that_takes_it() {
+    let (mut harness, _) = serving();
+    let facts = harness.lead.members.get_mut(&N1).unwrap().facts.as_mut().unwrap();
+    facts.cordoned = true;
+    facts.draining = true;
+    assert_eq!(asked(&harness.send_offer(1, 1, PartitionPolicy::Fence)), Some((N2, 1)));
+    assert!(matches!(harness.stage(), Stage::Held(_)));
+    harness.receive(N2, answer(1, None));
+    assert!(matches!(harness.stage(), Stage::Closing(_)));
+}

@@ -1,0 +1,184 @@
+//! Images that cannot be pulled leave the running version alone, and unused ones are removed.
+
+use codeco_tests::bed::{Machines, Stock, copies};
+use codeco_tests::{MACHINES, Story, story};
+use serde_json::{Value, json};
+
+use super::{manifest, nodes_of, sleeper, sleeping};
+use crate::stage::until;
+
+pub(crate) const STORIES: &[Story] = &[
+    story!(long_image_that_cannot_be_pulled_has_its_reason_and_stops_nothing, members: 6).needs(&MACHINES),
+    story!(long_unused_images_go_but_not_those_of_the_previous_version, members: 4).needs(&MACHINES),
+];
+
+const SMALL_DISK: &str = "systemctl stop containerd; mount -t tmpfs -o size=100m disk /var/lib/containerd; systemctl start containerd";
+/// Stores `team/story:$tag` in the registry's folder `$store`: busybox and `$megabytes` of ballast, for the processor
+/// `$architecture` and without an index. It prints the file of the layer.
+const PUBLISH: &str = r#"
+cd "$(mktemp -d)"; mkdir -p root/bin; cp "$(command -v busybox)" root/bin
+for name in sh sleep; do ln -s busybox "root/bin/$name"; done
+head -c "${megabytes}M" /dev/urandom >root/ballast; tar -C root -cf layer .
+repository=$store/repositories/team/story; oci=application/vnd.oci.image
+link() { mkdir -p "$repository/$1"; printf sha256:%s "$sum" >"$repository/$1/link"; }
+blob() {
+  sum=$(sha256sum <"$1" | cut -c1-64); file=$store/blobs/sha256/$(echo "$sum" | cut -c1-2)/$sum/data
+  install -D -m 644 "$1" "$file"; link "_layers/sha256/$sum"
+  printf '{"mediaType":"%s","digest":"sha256:%s","size":%s}' "$oci.$2" "$sum" "$(stat -c %s "$1")" >"$1.json"
+}
+blob layer layer.v1.tar; echo "$file"
+printf '{"architecture":"%s","os":"linux","config":{"Env":["PATH=/bin"]},"rootfs":{"type":"layers","diff_ids":["sha256:%s"]}}' \
+  "${architecture:-$(dpkg --print-architecture)}" "$sum" >config
+blob config config.v1+json
+printf '{"schemaVersion":2,"mediaType":"%s","config":%s,"layers":[%s]}' \
+  "$oci.manifest.v1+json" "$(cat config.json)" "$(cat layer.json)" >manifest
+blob manifest manifest.v1+json; link "_manifests/revisions/sha256/$sum"; link "_manifests/tags/$tag/current"
+rm -r "$PWD"
+"#;
+
+/// Starts a hub that leaves tags to the nodes, and a machine `box` whose images have a small disk.
+fn start() -> Machines {
+    let machines = Machines::start(Stock::Small).unwrap();
+    machines.bed(&["add", "hub"]).unwrap();
+    machines.bed(&["hub", "hub", "pin-images = \"never\""]).unwrap();
+    machines.bed(&["add", "box"]).unwrap();
+    machines.run("box", SMALL_DISK).unwrap();
+    machines
+}
+
+fn start_agent(machines: &Machines, machine: &str, lines: &[&str]) {
+    let words = ["agent", machine, "edge-1", "runtime = \"containers\"", "lease-ms = 20000"];
+    machines.bed(&[&words[..], lines].concat()).unwrap();
+    until(&format!("the agent of {machine} to be ready"), || {
+        let nodes = machines.listed("nodes").map_err(|error| error.to_string())?;
+        let is_ready = nodes.iter().any(|node| node["name"] == machine && node["ready"] == true);
+        if is_ready { Ok(()) } else { Err(format!("{nodes:?}")) }
+    });
+}
+
+/// Runs [`PUBLISH`] with these variables.
+fn publish(machines: &Machines, variables: &str) -> String {
+    let store = machines.folder().join("registry/storage/docker/registry/v2");
+    machines
+        .run("box", &format!("store={}; {variables}; {PUBLISH}", store.display()))
+        .unwrap()
+        .trim()
+        .to_owned()
+}
+
+/// Writes an application whose only copy must stop before the next one starts.
+fn fenced(machines: &Machines, image: &str, secrets: &Value) -> String {
+    let mut pod = sleeper();
+    pod["containers"][0]["image"] = image.into();
+    pod["imagePullSecrets"] = secrets.clone();
+    pod["nodeSelector"] = json!({"kubernetes.io/hostname": "box"});
+    let services = json!([{"serviceName": "main", "podspec": pod}]);
+    manifest(machines, "once", &services, &json!({"partitionPolicy": "fence"}))
+}
+
+fn roll_out(machines: &Machines, image: &str) {
+    machines.codeco(&["apply", "-f", &fenced(machines, image, &json!([])), "--wait"]).unwrap();
+}
+
+fn await_words(machines: &Machines, command: &[&str], words: &str) {
+    until(&format!("`codeco {}` to say {words}", command.join(" ")), || {
+        let said = machines.codeco(command).unwrap_or_else(|error| error.to_string());
+        if said.contains(words) { Ok(()) } else { Err(said) }
+    });
+}
+
+fn metric(machines: &Machines, name: &str) -> f64 {
+    let text = machines.run("box", "busybox wget -qO- http://127.0.0.1:7401/metrics").unwrap();
+    let line = text.lines().find(|line| line.starts_with(name)).unwrap_or_else(|| panic!("{name} in {text}"));
+    line.rsplit(' ').next().unwrap().parse().unwrap()
+}
+
+fn long_image_that_cannot_be_pulled_has_its_reason_and_stops_nothing() {
+    let machines = start();
+    // The lead is another node, so requests and pull secrets cross the network.
+    start_agent(&machines, "hub", &[]);
+    start_agent(&machines, "box", &[]);
+    roll_out(&machines, "busybox:1.36");
+    let running = copies(&sleeping());
+    assert_eq!(running.len(), 1);
+    publish(&machines, "tag=foreign megabytes=1 architecture=s390x");
+    publish(&machines, "tag=large megabytes=70");
+    let layer = publish(&machines, "tag=damaged megabytes=1");
+    machines.run("box", &format!("printf damage | dd of={layer} bs=1 seek=100000 conv=notrunc")).unwrap();
+
+    let fails = |image: &str, reason: &str| {
+        let file = fenced(&machines, image, &json!([]));
+        let words =
+            format!("{} ({reason})", image.chars().take("busybox@sha256:".len() + 12).collect::<String>());
+        await_words(&machines, &["apply", "-f", &file, "--wait", "--timeout", "2s"], &words);
+        await_words(&machines, &["get", "replicas", "-o", "wide"], &words);
+        await_words(&machines, &["explain", "app/once"], &words);
+        await_words(&machines, &["get", "events", "-o", "json"], &format!("\"{reason}\""));
+        assert!(metric(&machines, &format!("codeco_image_pull_failures_total{{reason=\"{reason}\"")) >= 1.0);
+        assert_eq!(copies(&sleeping()), running, "{image}");
+        machines.say(&format!("{image}: {reason}"));
+    };
+    fails("busybox:none", "ImageNotFound");
+    fails("busybox:foreign", "WrongArchitecture");
+    fails("team/story:foreign", "WrongArchitecture");
+    fails(&format!("busybox@sha256:{}", "0".repeat(64)), "WrongDigest");
+    fails("team/story:damaged", "WrongDigest");
+    fails("team/story:large", "DiskFull");
+    fails("192.0.2.254:5000/team/box:1", "RegistryUntrusted");
+    fails("192.0.2.254:5001/team/box:1", "LoginDenied");
+    machines.codeco(&["rollback", "app/once", "--to", "1", "--wait"]).unwrap();
+    assert_eq!(copies(&sleeping()), running);
+
+    machines.bed(&["registry", "stop"]).unwrap();
+    fails("busybox:1.37", "RegistryUnreachable");
+    machines.bed(&["registry", "start"]).unwrap();
+    roll_out(&machines, "busybox:1.37");
+    assert_eq!(machines.codeco(&["exec", "once/main", "--", "cat", "/etc/version"]).unwrap(), "1.37\n");
+
+    // A third node would make `box` a voter, which has all Secrets anyway.
+    let logins = json!({"auths": {"192.0.2.254:5001": {"username": "team", "password": "open-sesame"}}});
+    let secret = json!({
+        "apiVersion": "v1", "kind": "Secret", "metadata": {"name": "login"},
+        "type": "kubernetes.io/dockerconfigjson", "stringData": {".dockerconfigjson": logins.to_string()},
+    });
+    let file = fenced(&machines, "192.0.2.254:5001/team/box:1", &json!([{"name": "login"}]));
+    std::fs::write(&file, format!("{}\n---\n{secret}\n", std::fs::read_to_string(&file).unwrap())).unwrap();
+    machines.codeco(&["apply", "-f", &file, "--wait"]).unwrap();
+    assert_eq!(machines.codeco(&["exec", "once/main", "--", "id", "-un"]).unwrap(), "box\n");
+}
+
+fn long_unused_images_go_but_not_those_of_the_previous_version() {
+    let machines = start();
+    start_agent(&machines, "box", &["image-disk-high = 1", "image-keep = \"5s\""]);
+    let held = || {
+        let names = machines.run("box", "ctr -n k8s.io images ls -q").unwrap();
+        let tags = names.lines().filter_map(|name| name.strip_prefix("docker.io/team/story:"));
+        tags.collect::<Vec<_>>().join(" ")
+    };
+    for tag in ["0", "1", "2", "3"] {
+        publish(&machines, &format!("tag={tag} megabytes=4"));
+    }
+    machines.run("box", "ctr -n k8s.io images pull docker.io/team/story:0").unwrap();
+    for tag in ["0", "1", "2", "3"] {
+        roll_out(&machines, &format!("team/story:{tag}"));
+    }
+    until("the image before the previous one to go", || {
+        let state = (held(), metric(&machines, "codeco_images"));
+        if state == ("0 2 3".to_owned(), 2.0) { Ok(()) } else { Err(format!("{state:?}")) }
+    });
+    assert_eq!(metric(&machines, "codeco_image_removals_total"), 1.0);
+    assert_eq!(metric(&machines, "codeco_image_pulls_total"), 3.0);
+
+    machines.bed(&["registry", "stop"]).unwrap();
+    machines.run("box", "systemctl stop containerd").unwrap();
+    await_words(&machines, &["doctor"], "systemctl start containerd");
+    machines.codeco(&["rollback", "app/once", "--wait"]).unwrap();
+    assert_eq!(nodes_of(&machines, "main"), ["box"]);
+
+    machines.run("box", "systemctl start containerd").unwrap();
+    machines.codeco(&["delete", "app/once", "--wait"]).unwrap();
+    until("the images of the deleted application to go", || {
+        let left = (held(), machines.run("box", "ctr -n k8s.io leases ls -q").unwrap());
+        if left == ("0".to_owned(), String::new()) { Ok(()) } else { Err(format!("{left:?}")) }
+    });
+}
