@@ -4,8 +4,8 @@ use axum::body::Bytes;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use codeco_protocol::api::{
-    AppView, DecisionView, Documents, ExecStep, ExecView, List, PlanView, ReplicaView, RevisionView, RunView,
-    ScalerView, Submission, ValuesView, codes,
+    AppView, DecisionView, Documents, ExecStep, ExecView, List, LogPage, LogSelection, PlanView, ReplicaView,
+    RevisionView, RunView, ScalerView, Submission, ValuesView, codes,
 };
 use codeco_protocol::ids::{AppName, Namespace, ServiceName};
 use codeco_protocol::objects::OBJECTS_MAX;
@@ -215,6 +215,17 @@ pub(crate) async fn logs(call: &Call, replica: ReplicaName, tail: TailQuery) -> 
     answer.map(LogBytes)
 }
 
+pub(crate) async fn log_page(call: &Call, replica: ReplicaName, selection: LogSelection) -> Reply<LogPage> {
+    let continues = selection.after.is_some();
+    let answer = call.fleet().log_page(replica, selection).await;
+    if continues {
+        call.continues_earlier_request(&answer);
+    } else {
+        call.note_poll(&answer);
+    }
+    answer
+}
+
 async fn read_tail(call: &Call, query: LogQuery, part: LogTail, framing: LogFraming) -> Reply<LogBytes> {
     let mut reader = TailReader::new(part, framing);
     loop {
@@ -235,6 +246,14 @@ pub(crate) async fn exec(call: &Call, replica: ReplicaName, step: ExecStep) -> R
         call.continues_earlier_request(&answer);
         return answer;
     };
+    admit_command(call, words)?;
+    let answer = call.fleet().exec(replica, step).await;
+    call.note_poll(&answer);
+    answer
+}
+
+/// Checks the size of a command, and names its program in the audit trail.
+pub(crate) fn admit_command(call: &Call, words: &[String]) -> Reply<()> {
     // Three bytes per word allow for the overhead of encoding it.
     let len: usize = words.iter().map(|word| word.len() + 3).sum();
     if !(1..=COMMAND_BYTES_MAX).contains(&len) {
@@ -243,7 +262,5 @@ pub(crate) async fn exec(call: &Call, replica: ReplicaName, step: ExecStep) -> R
     }
     // The arguments are left out, because they may hold a password.
     call.concerns(&format!("program {}", words.first().map_or("", String::as_str)));
-    let answer = call.fleet().exec(replica, step).await;
-    call.note_poll(&answer);
-    answer
+    Ok(())
 }

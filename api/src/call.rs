@@ -8,7 +8,7 @@ use axum::extract::{FromRequest, FromRequestParts, Path, Query, Request};
 use axum::http::request::Parts;
 use axum::http::{StatusCode, Uri, header};
 use codeco_fabric::evidence::{AuditQuery, Poll};
-use codeco_protocol::api::codes;
+use codeco_protocol::api::{LogSelection, codes};
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
@@ -113,6 +113,10 @@ impl RequestQuery for Filter {
 
 impl RequestQuery for TailQuery {
     const HINT: &str = "container, tailBytes, tailLines and after are understood";
+}
+
+impl RequestQuery for LogSelection {
+    const HINT: &str = "container, node, previous, sinceSeconds, tailLines, tailBytes, wholeLines, timestamps, after and until are understood";
 }
 
 impl RequestQuery for RebalanceQuery {

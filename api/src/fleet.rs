@@ -2,16 +2,18 @@
 //! actors.
 
 use async_trait::async_trait;
+use codeco_fabric::tunnel::Tunnel;
 use codeco_placement::ledger::Maintenance;
 use codeco_protocol::api::{
     ActorView, AppView, BandwidthView, CaView, CertView, ClassDocument, ClusterView, CodecoApp, DecisionView,
-    DoctorView, ErrorBody, EventView, ExecStep, ExecView, LinkView, List, LogMark, ModelExport,
-    ModelVersionView, ModelView, NodeUsageView, NodeView, PlanView, RecommendationView, ReplicaUsageView,
-    ReplicaView, RevisionView, RevokedView, RunView, ScalerView, ServiceEndpointView, ServiceUsageView,
-    ShadowView, SilentSite, SourceView, TrafficView, ValuesView,
+    DoctorView, ErrorBody, EventView, ExecStep, ExecView, LinkView, List, LogMark, LogPage, LogSelection,
+    ModelExport, ModelVersionView, ModelView, NodeUsageView, NodeView, PlanView, RecommendationView,
+    ReplicaUsageView, ReplicaView, RevisionView, RevokedView, RunView, ScalerView, ServiceEndpointView,
+    ServiceUsageView, ShadowView, SilentSite, SourceView, TrafficView, ValuesView,
 };
 use codeco_protocol::ids::{AppName, ClusterName, DecisionId, Namespace, NodeName, Role, ServiceName};
 use codeco_protocol::objects::GivenObject;
+use codeco_protocol::tunnel::Target;
 use codeco_protocol::units::WallTime;
 use codeco_transport::identity::{Invitation, TokenId};
 use serde::{Deserialize, Serialize};
@@ -274,6 +276,10 @@ pub trait Fleet: crate::feed::Feed {
     async fn follow_logs(&self, query: LogQuery, after: Option<LogMark>) -> Result<Vec<u8>, ApiError>;
     /// Starts a command in a replica, or continues with one that was started, as `step` says.
     async fn exec(&self, replica: ReplicaName, step: ExecStep) -> Result<ExecView, ApiError>;
+    /// Reads a page of a log.
+    async fn log_page(&self, replica: ReplicaName, selection: LogSelection) -> Result<LogPage, ApiError>;
+    /// Opens a tunnel to a replica.
+    async fn tunnel(&self, replica: ReplicaName, target: Target) -> Result<Tunnel, ApiError>;
     /// Declares a cluster lost and removes its nodes; refused while any of them answers. Returns a warning
     /// for each member that may still list them.
     async fn forget_cluster(&self, cluster: ClusterName) -> Result<Vec<String>, ApiError>;

@@ -75,6 +75,7 @@ mod source_routes;
 mod token_files;
 mod token_routes;
 mod tokens;
+mod tunnel_routes;
 mod usage_routes;
 
 pub use actor_views::{
@@ -115,3 +116,4 @@ pub use sign_in::{
 };
 pub use token_files::api_tokens;
 pub use tokens::{ApiTokens, ApiTokensError, Bearer, TOKENS_MAX};
+pub use tunnel_routes::{ForwardRequest, Switched};

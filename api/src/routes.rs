@@ -12,12 +12,13 @@ use codeco_fabric::evidence::{AuditEntry, AuditQuery};
 use codeco_protocol::api::ApiRole::{Admin, Operator, Viewer};
 use codeco_protocol::api::{
     ActorView, AppView, BandwidthView, CaView, CertView, ClassDocument, ClusterView, DecisionView,
-    DoctorView, EventView, ExecStep, ExecView, LinkView, List, ModelExport, ModelVersionView, ModelView,
-    NodeUsageView, NodeView, PlanView, RecommendationView, ReplicaUsageView, ReplicaView, RevisionView,
-    RevokedView, RunView, ScalerView, ServiceEndpointView, ServiceUsageView, ShadowView, SourceView,
-    TrafficView, ValuesView,
+    DoctorView, EventView, ExecStep, ExecView, LinkView, List, LogPage, LogSelection, ModelExport,
+    ModelVersionView, ModelView, NodeUsageView, NodeView, PlanView, RecommendationView, ReplicaUsageView,
+    ReplicaView, RevisionView, RevokedView, RunView, ScalerView, ServiceEndpointView, ServiceUsageView,
+    ShadowView, SourceView, TrafficView, ValuesView,
 };
 use codeco_protocol::ids::{AppName, ClusterName, DecisionId, Namespace, NodeName, ServiceName};
+use codeco_protocol::tunnel::StreamedCommand;
 
 use crate::actor_views::{
     ActorGroupView, ActorTreeQuery, ActorTreeView, RestartActorRequest, WorstActorsQuery,
@@ -37,6 +38,7 @@ use crate::route::Effect::{Changes, Reads, Reveals};
 use crate::route::Needs::{SignInOr, Token};
 use crate::route::Scope::{AnyNamespace, EachObject, NamespaceInPath, NamespaceInQuery, WholeFleet};
 use crate::route::table;
+use crate::tunnel_routes::{ForwardRequest, Switched};
 use crate::{
     Accepted, AltoDocument, AltoUpdates, ApiAuthorityView, ApiTokenRequest, BrakeView, ClassesChanged,
     ClassesRequest, DevicePoll, DeviceProgress, DevicePrompt, Done, ElectorateRequest, EndpointView,
@@ -172,6 +174,19 @@ table! {
         /// Returns the end of a replica's log, by default the whole lines in its last 64 KiB.
         READ_LOG = GET "/logs/{namespace}/{app}/{service}/{index}", Token(Viewer), Reveals, NamespaceInPath, ["logs"],
             app_routes::logs(path: ReplicaName, query: TailQuery) -> LogBytes;
+
+        /// Returns a page of a replica's log: of all that its node keeps, since a time, or of the run before.
+        READ_LOG_PAGE = GET "/logs/{namespace}/{app}/{service}/{index}/page", Token(Viewer), Reveals, NamespaceInPath, ["logs"],
+            app_routes::log_page(path: ReplicaName, query: LogSelection) -> LogPage;
+
+        /// Runs a command in a replica, with input and a terminal if it asks for them. The connection becomes a tunnel.
+        STREAM_EXEC = POST "/exec/{namespace}/{app}/{service}/{index}/stream", Token(Admin), Changes, WholeFleet, ["exec"],
+            tunnel_routes::exec(path: ReplicaName, body: StreamedCommand) -> Switched;
+
+        /// Connects to a TCP port of a replica. The connection becomes a tunnel.
+        FORWARD_PORT = POST "/port-forward/{namespace}/{app}/{service}/{index}/{port}", Token(Operator), Reveals, NamespaceInPath,
+            ["port-forward"],
+            tunnel_routes::forward(path: (Namespace, AppName, ServiceName, u32, u16), body: ForwardRequest) -> Switched;
 
         /// Runs `{"command": [WORD…]}` in a replica. `{"session": N}` then fetches more output.
         EXEC = POST "/exec/{namespace}/{app}/{service}/{index}", Token(Admin), Changes, WholeFleet, ["exec"],

@@ -27,6 +27,7 @@ use super::named_certificate::{ApiAuthorityView, Certificates, NamedCertificate}
 use super::refusals::{RefusalReason, RefusalReport, Refusals};
 use super::router::router;
 use super::tokens::{ApiTokens, Bearer};
+use super::tunnel_routes::Sequel;
 use crate::fleet::Fleet;
 
 /// Pause after a failed accept. The usual cause is a lack of file descriptors, which take time to be
@@ -88,6 +89,7 @@ pub(super) struct Shared {
     pub(super) refusals: Arc<Refusals>,
     pub(super) limits: Limits,
     pub(super) alto_streams: Arc<tokio::sync::Semaphore>,
+    pub(super) tunnels: Arc<tokio::sync::Semaphore>,
     pub(super) query_turns: Arc<tokio::sync::Semaphore>,
     /// Name of the member that answers.
     pub(super) member: String,
@@ -114,7 +116,9 @@ impl ApiServer {
     ) -> Self {
         let alto_streams = super::alto_routes::stream_permits();
         let query_turns = super::query::turns();
-        let shared = Arc::new(Shared { fleet, access, refusals, limits, alto_streams, query_turns, member });
+        let tunnels = super::tunnel_routes::permits();
+        let shared =
+            Arc::new(Shared { fleet, access, refusals, limits, alto_streams, tunnels, query_turns, member });
         Self { tls: TlsAcceptor::from(tls), shared }
     }
 
@@ -227,14 +231,17 @@ impl Connection {
         // The last tenth of the connection's time is left for the end of a stream to arrive.
         let lifetime =
             Lifetime { ends: Instant::now() + limits.connection * 9 / 10, stopping: stopping.clone() };
-        let router = router.layer((Extension(Peer(self.peer)), Extension(lifetime)));
+        let sequel = Sequel::default();
+        let router =
+            router.layer((Extension(Peer(self.peer)), Extension(lifetime), Extension(sequel.clone())));
         let router = Retirement::new(&limits).announced_by(router);
         let http = http1::Builder::new()
             .timer(TokioTimer::new())
             .header_read_timeout(limits.headers)
             .max_headers(limits.headers_max)
             .max_buf_size(limits.buffer_bytes)
-            .serve_connection(TokioIo::new(stream), TowerToHyperService::new(router));
+            .serve_connection(TokioIo::new(stream), TowerToHyperService::new(router))
+            .with_upgrades();
         tokio::pin!(http);
         // Serves until the connection ends. Once the server stops, only the request in flight is finished.
         let served = async {
@@ -250,7 +257,15 @@ impl Connection {
                 self.shared.refuse(self.peer, RefusalReason::BadHttp, error.to_string());
             }
             Ok(Err(error)) => tracing::debug!(peer = %self.peer, %error, "API connection ended"),
-            Ok(Ok(())) => {}
+            // A tunnel keeps the connection's permit, and has no limit on its time.
+            Ok(Ok(())) => {
+                if let Some(tunnel) = sequel.take() {
+                    tokio::select! {
+                        () = tunnel => {}
+                        _ = stopping.wait_for(|stop| *stop) => {}
+                    }
+                }
+            }
             Err(_) => tracing::debug!(peer = %self.peer, "API connection was open for too long"),
         }
     }

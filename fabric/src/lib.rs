@@ -23,3 +23,4 @@ pub mod registry;
 pub mod rules;
 pub mod supervision;
 pub mod traces;
+pub mod tunnel;

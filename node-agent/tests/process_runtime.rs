@@ -203,7 +203,9 @@ async fn log_rotates_within_two_files_and_keeps_the_newest_output() {
     let logs = std::fs::read_dir(node.folder.path().join("logs")).unwrap().next().unwrap().unwrap().path();
     let sizes: Vec<u64> =
         std::fs::read_dir(logs).unwrap().map(|file| file.unwrap().metadata().unwrap().len()).collect();
-    assert_eq!(sizes.len(), 2);
+    // Each of the two has a file of marks, which counts towards its size.
+    assert_eq!(sizes.len(), 4);
+    assert!(sizes.iter().sum::<u64>() <= 512 * 1024, "{sizes:?}");
     assert!(sizes.iter().all(|size| *size <= 256 * 1024), "{sizes:?}");
     assert!(log_of(&runtime, "chatty").await.ends_with("the-end\n"));
     // The last four bytes.

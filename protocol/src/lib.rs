@@ -49,6 +49,7 @@ pub mod taints;
 pub mod text;
 pub mod token;
 pub mod token_bucket;
+pub mod tunnel;
 mod unfenced;
 pub mod units;
 pub mod usage;

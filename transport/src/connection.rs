@@ -237,7 +237,8 @@ impl PeerConnection {
     }
 
     /// Returns the local IP address that the peer sends to, if the system reports it.
-    pub(super) fn local_ip(&self) -> Option<std::net::IpAddr> {
+    #[must_use]
+    pub fn local_ip(&self) -> Option<std::net::IpAddr> {
         self.inner.quic.local_ip()
     }
 

@@ -50,7 +50,7 @@ fn classify(request: &InspectRequest) -> Option<(&'static str, Sender, bool)> {
         R::Leave => ("leave", Person(ApiRole::Admin), true),
         R::ReleaseBrake => ("release brake", Person(ApiRole::Operator), true),
         R::Rebalance { apply: true, .. } => ("rebalance", Person(ApiRole::Operator), true),
-        R::Logs { .. } | R::FollowLogs { .. } => ("logs", Person(ApiRole::Viewer), false),
+        R::Logs { .. } | R::FollowLogs { .. } | R::LogPage(..) => ("logs", Person(ApiRole::Viewer), false),
         R::Apps(_) => ("list applications", Person(ApiRole::Viewer), false),
         R::Measure(_) => ("measure", Person(ApiRole::Operator), false),
         R::Channels | R::Runs(..) | R::Usage(..) | R::Profiles { .. } | R::ShareProfiles(_) => return None,
@@ -152,6 +152,10 @@ impl<I: Inspector> OrderGate<I> {
                 InspectRequest::Logs { replica, .. } | InspectRequest::FollowLogs { replica, .. } => {
                     let fact = self.member.shared_state.own_fact(&FactKey::Replica(replica.clone()));
                     matches!(fact, Some(Fact::Replica(fact)) if scope.namespaces.contains(&fact.namespace))
+                }
+                // The copy may have left this node.
+                InspectRequest::LogPage(replica, _) => {
+                    self.member.namespace_of(replica.app).is_some_and(|it| scope.namespaces.contains(&it))
                 }
                 _ => false,
             };
@@ -268,7 +272,9 @@ impl<I: Inspector> OrderGate<I> {
             InspectRequest::Home(
                 Drain(cluster) | Uncordon(cluster) | Lost(cluster) | ReleaseBrake(cluster),
             ) => Some(format!("cluster/{cluster}")),
-            InspectRequest::Logs { replica, .. } | InspectRequest::FollowLogs { replica, .. } => {
+            InspectRequest::Logs { replica, .. }
+            | InspectRequest::FollowLogs { replica, .. }
+            | InspectRequest::LogPage(replica, _) => {
                 Some(format!("replica/{}", self.member.replica_name(replica)))
             }
             _ => None,
@@ -329,7 +335,10 @@ impl<I: Inspector> Inspector for OrderGate<I> {
         }
         let only = person.as_ref().map(|person| person.scope.namespaces.clone()).unwrap_or_default();
         let object = self.object_of(&request);
-        let reads_log = matches!(request, InspectRequest::Logs { .. } | InspectRequest::FollowLogs { .. });
+        let reads_log = matches!(
+            request,
+            InspectRequest::Logs { .. } | InspectRequest::FollowLogs { .. } | InspectRequest::LogPage(..)
+        );
         let answer = self.carry_out(from, request, only).await;
         if answer.is_ok() && (is_change || reads_log) {
             let mut entry =

@@ -60,7 +60,7 @@ fn topic(request: &InspectRequest) -> Topic {
         | R::Actor(ActorRequest::Restart(_)) => Topic::Orders,
         // The requests inside these two count by themselves.
         R::ForPerson { .. } | R::PassOn { .. } => Topic::Orders,
-        R::Logs { .. } | R::FollowLogs { .. } | R::Exec(..) => Topic::Output,
+        R::Logs { .. } | R::FollowLogs { .. } | R::LogPage(..) | R::Exec(..) => Topic::Output,
         R::Models(_) => Topic::Models,
         R::Site(_) => Topic::Room,
         R::JudgeNodes(_) => Topic::Bids,

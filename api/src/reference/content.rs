@@ -67,6 +67,16 @@ impl Content for LogBytes {
     }
 }
 
+impl Content for crate::Switched {
+    fn label() -> String {
+        "a tunnel".to_owned()
+    }
+
+    fn content(_: &mut SchemaGenerator) -> Value {
+        json!({ "application/octet-stream": {} })
+    }
+}
+
 impl Content for OpenApi {
     fn label() -> String {
         "OpenAPI 3.1".to_owned()

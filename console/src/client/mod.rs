@@ -10,6 +10,7 @@ mod referral;
 mod relay;
 mod requests;
 pub(crate) mod tls;
+mod tunnel;
 
 use std::io;
 use std::sync::Arc;
@@ -32,6 +33,7 @@ use ureq::unversioned::transport::{Connector, TcpConnector};
 pub(crate) use chosen_agent::ChosenAgent;
 pub(crate) use learned::LearnedMembers;
 pub(crate) use relay::Stream;
+pub(crate) use tunnel::{Records, Tunnel};
 
 use crate::contexts::Context;
 use crate::failure::{ExitClass, Failure};
@@ -88,6 +90,7 @@ struct ApiEndpoint {
     // The HTTP client of `ureq`, not a CODECO agent.
     agent: Agent,
     server: String,
+    tls: Arc<rustls::ClientConfig>,
     /// The token or, for a learned agent, a proof that only this agent accepts.
     authorization: HeaderValue,
     is_learned: bool,
@@ -162,10 +165,11 @@ impl Client {
                 .build();
             let writes = Arc::default();
             // A connector chain starts at `()`. It opens a TCP connection and then wraps it in TLS.
-            let connector = ().chain(TcpConnector::default()).chain(tls::HubTls(tls, Arc::clone(&writes)));
+            let connector =
+                ().chain(TcpConnector::default()).chain(tls::HubTls(Arc::clone(&tls), Arc::clone(&writes)));
             let agent = Agent::with_parts(config, connector, DefaultResolver::default());
             let (server, is_learned) = (server.trim_end_matches('/').to_owned(), endpoints.len() >= listed);
-            endpoints.push(ApiEndpoint { agent, server, authorization, is_learned, writes });
+            endpoints.push(ApiEndpoint { agent, server, tls, authorization, is_learned, writes });
         }
         if let Some(chosen) = chosen.filter(|_| endpoints.is_empty()) {
             return Err(chosen.unknown_to(context));
@@ -311,12 +315,21 @@ impl Client {
         body: &[u8],
         file: Option<&str>,
     ) -> Result<Answer, Failure> {
+        self.ask_in_turn(method, &|endpoint| self.call_at(endpoint, method, path, body, file))
+    }
+
+    /// Chooses the endpoints for [`Self::exchange`]. `call` makes the request at one, and counts its writes.
+    fn ask_in_turn<T>(
+        &self,
+        method: &Method,
+        call: &dyn Fn(&ApiEndpoint) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
         let first = self.last_endpoint.load(Ordering::Relaxed);
         let mut failure = None;
         for index in (0..self.fallbacks).map(|step| (first + step) % self.fallbacks) {
             let endpoint = &self.endpoints[index];
             let writes_before = endpoint.writes.load(Ordering::Relaxed);
-            match self.call_at(endpoint, method, path, body, file) {
+            match call(endpoint) {
                 Err(error) if error.body.code == codes::UNREACHABLE.as_str() => {
                     // A request that was sent may have been executed. Sending it to another member could
                     // execute it twice.
@@ -347,7 +360,7 @@ impl Client {
                             self.context, self.endpoints[index].server
                         );
                     }
-                    return answer.or_else(|refusal| self.follow_referral(refusal, method, path, body, file));
+                    return answer.or_else(|refusal| self.follow_referral(refusal, call));
                 }
             }
         }
@@ -400,12 +413,17 @@ impl Client {
         if response.status().is_success() {
             return Ok(Answer { bytes, is_json, member });
         }
-        match serde_json::from_slice::<ErrorBody>(&bytes) {
-            Ok(body) => Err(Failure { member, ..Failure::from_response(status, body) }),
-            Err(_) => Err(self.unexpected_response(
+        Err(self.refusal(endpoint, status, &bytes, member))
+    }
+
+    /// Reads the body of an answer with an error status.
+    fn refusal(&self, endpoint: &ApiEndpoint, status: u16, body: &[u8], member: Option<String>) -> Failure {
+        match serde_json::from_slice::<ErrorBody>(body) {
+            Ok(body) => Failure { member, ..Failure::from_response(status, body) },
+            Err(_) => self.unexpected_response(
                 endpoint,
                 &format!("it answered with status {status} and no explanation"),
-            )),
+            ),
         }
     }
 
@@ -506,6 +524,7 @@ fn query(fields: &impl Serialize) -> String {
         .filter_map(|(name, value)| match value {
             serde_json::Value::String(text) => Some(format!("{name}={}", escaped(text))),
             serde_json::Value::Number(number) => Some(format!("{name}={number}")),
+            serde_json::Value::Bool(true) => Some(format!("{name}=true")),
             _ => None,
         })
         .collect();

@@ -6,9 +6,8 @@ use std::time::Duration;
 
 use codeco_api::EndpointView;
 use codeco_protocol::api::{Referral, codes};
-use ureq::http::Method;
 
-use super::{Answer, ApiEndpoint, Client};
+use super::{ApiEndpoint, Client};
 use crate::contexts::Context;
 use crate::failure::Failure;
 
@@ -36,21 +35,18 @@ fn is_remote(server: &str) -> bool {
 impl Client {
     /// Repeats a request where `refusal` says that it can be answered. The refusal stands if it says no such thing,
     /// or if nobody there can be asked.
-    pub(super) fn follow_referral(
+    pub(super) fn follow_referral<T>(
         &self,
         mut refusal: Failure,
-        method: &Method,
-        path: &str,
-        body: &[u8],
-        file: Option<&str>,
-    ) -> Result<Answer, Failure> {
+        call: &dyn Fn(&ApiEndpoint) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
         for _ in 0..REFERRALS_MAX {
             let Some(referral) = refusal.body.ask_at.as_deref() else { break };
             let known = self.known_endpoints(referral);
             let new = if known.is_empty() { self.new_endpoint(referral) } else { None };
             let ask = |endpoint: &ApiEndpoint| {
                 let writes_before = endpoint.writes.load(Ordering::Relaxed);
-                match self.call_at(endpoint, method, path, body, file) {
+                match call(endpoint) {
                     Err(_) if endpoint.writes.load(Ordering::Relaxed) == writes_before => None,
                     // The token is good, because the first agent has taken it. This one cannot check its proof.
                     Err(error) if error.body.code == codes::UNAUTHENTICATED.as_str() => None,

@@ -16,8 +16,9 @@ use codeco_api::{
     SignInView, TailQuery, TailReader, TokenRequest, VersionView, routes,
 };
 use codeco_protocol::api::{
-    BandwidthView, CaView, ClassDocument, DoctorView, Documents, ExecStep, ExecView, List, ModelExport,
-    ModelVersionView, PlanView, ReplicaView, RevisionView, RevokedView, ValuesView,
+    BandwidthView, CaView, ClassDocument, DoctorView, Documents, ExecStep, ExecView, List, LogPage,
+    LogSelection, ModelExport, ModelVersionView, PlanView, ReplicaView, RevisionView, RevokedView,
+    ValuesView,
 };
 use codeco_protocol::ids::{AppName, ClusterName, Namespace, NodeName};
 use serde::Serialize;
@@ -157,6 +158,15 @@ impl Client {
         } else {
             self.logs(log, Some(mark.to_owned()))
         }
+    }
+
+    pub(crate) fn log_page(
+        &self,
+        replica: &ReplicaName,
+        selection: &LogSelection,
+    ) -> Result<LogPage, Failure> {
+        let (namespace, app, service, index) = replica;
+        self.ask_with(&routes::READ_LOG_PAGE, &[namespace, app, service, index], selection)
     }
 
     pub(crate) fn exec(&self, replica: &ReplicaName, step: &ExecStep) -> Result<ExecView, Failure> {
@@ -389,7 +399,7 @@ impl Client {
     }
 }
 
-fn to_json(request: &impl Serialize) -> Vec<u8> {
+pub(super) fn to_json(request: &impl Serialize) -> Vec<u8> {
     // Plain structs of strings and numbers: this cannot fail, and an empty body would be refused.
     serde_json::to_vec(request).unwrap_or_default()
 }

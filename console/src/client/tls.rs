@@ -33,6 +33,11 @@ pub(crate) fn client_config(ca_pem: &str, expected: ExpectedPeer) -> Result<Arc<
     Ok(Arc::new(config))
 }
 
+/// Returns the name for any server. The verifier ignores it, and none is sent.
+pub(super) fn no_name() -> ServerName<'static> {
+    ServerName::IpAddress(IpAddr::V4(Ipv4Addr::UNSPECIFIED).into())
+}
+
 /// Wraps a connection in TLS. The second field counts writes, which shows whether a request may have been
 /// sent.
 pub(super) struct HubTls(pub(super) Arc<ClientConfig>, pub(super) Arc<AtomicUsize>);
@@ -47,9 +52,7 @@ impl<In: Transport> Connector<In> for HubTls {
     ) -> Result<Option<HubTransport>, Error> {
         // `chained` is the TCP connection that the previous connector has opened.
         let Some(transport) = chained else { return Ok(None) };
-        // The verifier ignores the host name, and none is sent.
-        let no_name = ServerName::IpAddress(IpAddr::V4(Ipv4Addr::UNSPECIFIED).into());
-        let mut connection = ClientConnection::new(self.0.clone(), no_name)?;
+        let mut connection = ClientConnection::new(self.0.clone(), no_name())?;
         let mut socket = TransportAdapter::new(transport.boxed(), details.current_time.clone());
         socket.set_timeout(details.timeout);
         while connection.is_handshaking() {

@@ -1,20 +1,27 @@
-//! `codeco logs`: prints or follows the log of a replica.
+//! `codeco logs`: prints or follows the log of a replica, or those of all.
 
-use std::time::Duration;
+mod follow;
+mod reader;
+
+use std::collections::BTreeSet;
 
 use clap::Args;
-use codeco_api::{LogFraming, LogTail};
-use codeco_hub::fleet::{Filter, LogQuery};
-use codeco_node_agent::runtime::LOG_TAIL_BYTES_MAX;
-use codeco_protocol::api::{AppView, JobKind, ReplicaPhase, ReplicaView, codes};
+use codeco_api::LogTail;
+use codeco_hub::fleet::{Filter, ReplicaName};
+use codeco_protocol::api::{LogSelection, ReplicaView};
+use codeco_protocol::ids::ServiceName;
 
 use super::replica::ReplicaArg;
 use crate::client::Client;
 use crate::failure::{ExitClass, Failure};
+use crate::render::numbers::seconds;
 use crate::session::Session;
+use reader::{Reader, Wish};
 
-/// Poll interval of `--follow`.
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// Number of bytes in a tail of which no size is named.
+const TAIL_BYTES_DEFAULT: u32 = 64 << 10;
+/// Length at which a line without an end is printed among those of other replicas.
+const LINE_LEN_MAX: usize = 1 << 20;
 
 /// Arguments of `logs`.
 #[derive(Debug, Args)]
@@ -24,12 +31,30 @@ pub(crate) struct LogsArgs {
     /// Name of the container [default: the first container].
     #[arg(short, long)]
     container: Option<String>,
+    /// Show the logs of all replicas of the application, or of the service that is named. Each line begins with its replica.
+    #[arg(long)]
+    all: bool,
     /// Number of lines to show from the end of the log [default: those in its last 64 KiB].
     #[arg(long, value_name = "COUNT", conflicts_with = "tail")]
     lines: Option<u32>,
     /// Maximum number of bytes to show from the end of the log. For lines, use --lines.
     #[arg(long, value_name = "BYTES")]
     tail: Option<u32>,
+    /// Show all that the node keeps.
+    #[arg(long, conflicts_with_all = ["lines", "tail", "since"])]
+    whole: bool,
+    /// Show all output newer than this, such as 30s, 10m or 2h.
+    #[arg(long, value_parser = seconds, value_name = "DURATION")]
+    since: Option<u64>,
+    /// Show the run before the last restart, or the last run of the copy that was replaced.
+    #[arg(short, long, conflicts_with = "follow")]
+    previous: bool,
+    /// Ask this node, on which the replica has run earlier.
+    #[arg(long, value_name = "CLUSTER/NODE", conflicts_with_all = ["all", "follow"])]
+    node: Option<String>,
+    /// Put its time before each line.
+    #[arg(long)]
+    timestamps: bool,
     /// Stream the log, even when the replica moves, until Ctrl-C, the end of a job without a schedule, or the deletion of the application.
     #[arg(short, long)]
     follow: bool,
@@ -38,102 +63,162 @@ pub(crate) struct LogsArgs {
 impl LogsArgs {
     pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
         let client = session.client()?;
-        let (namespace, app, service, index) = self.replica.find(&client)?;
-        let tail = match (self.lines, self.tail) {
-            (Some(lines), _) => LogTail::Lines(lines),
-            (None, Some(bytes)) => {
-                writeln!(
-                    session.stderr,
-                    "note: --tail counts bytes; --lines {bytes} shows the last {bytes} lines"
-                )?;
-                LogTail::Bytes(bytes)
-            }
-            (None, None) => LogTail::Default,
-        };
-        let tail_bytes = tail.first_request_bytes();
-        let query = LogQuery { namespace, app, service, index, container: self.container, tail_bytes };
-        if self.follow {
-            return follow(&client, &query, tail, session);
-        }
-        let log = client.log_tail(&query, tail, LogFraming::Plain)?;
-        if log.len() >= LOG_TAIL_BYTES_MAX {
+        if let Some(bytes) = self.tail {
             writeln!(
                 session.stderr,
-                "note: a node gives only the last {} KiB of a log",
-                LOG_TAIL_BYTES_MAX >> 10
+                "note: --tail counts bytes; --lines {bytes} shows the last {bytes} lines"
             )?;
         }
-        let log = session.workload_output(&log);
-        session.stdout.write_all(&log)?;
+        let wish = self.wish();
+        if !self.all {
+            let log = Log::new(self.replica.find(&client)?, wish);
+            return if self.follow {
+                follow::one(&client, log, session)
+            } else {
+                log.print(&client, session)
+            };
+        }
+        let (filter, service) = self.replica.find_all(&client)?;
+        let replicas = Replicas { filter, service };
+        if self.follow {
+            return follow::all(&client, &replicas, &wish, session);
+        }
+        let listed = replicas.list(&client, session)?;
+        let mut failures = Vec::new();
+        for replica in &listed {
+            match Log::prefixed(replica.clone(), wish.clone()).print(&client, session) {
+                Err(failure) if failure.class == ExitClass::Done => return Err(failure),
+                printed => failures.extend(printed.err()),
+            }
+        }
+        // A replica without a log is no failure while another has one. A node that does not answer is.
+        let is_failure = |it: &Failure| it.class != ExitClass::NotFound || failures.len() == listed.len();
+        let failure = failures.iter().position(is_failure).map(|index| failures.remove(index));
+        session.warn(&failures.into_iter().map(|it| it.body.message).collect::<Vec<_>>())?;
+        failure.map_or(Ok(()), Err)
+    }
+
+    fn wish(&self) -> Wish {
+        let has_beginning = self.whole || self.previous || self.since.is_some();
+        let tail =
+            self.lines.map(LogTail::Lines).or(self.tail.map(LogTail::Bytes)).unwrap_or(LogTail::Default);
+        let is_default = tail == LogTail::Default && !has_beginning;
+        let selection = LogSelection {
+            container: self.container.clone(),
+            node: self.node.clone(),
+            previous: self.previous,
+            since_seconds: self.since,
+            tail_lines: self.lines,
+            tail_bytes: if is_default { Some(TAIL_BYTES_DEFAULT) } else { self.tail },
+            whole_lines: is_default,
+            timestamps: self.timestamps,
+            ..LogSelection::default()
+        };
+        let needs_pages = self.previous || self.since.is_some() || self.timestamps || self.node.is_some();
+        let tail = if self.whole { LogTail::Bytes(u32::MAX) } else { tail };
+        Wish { selection, tail: (!needs_pages).then_some(tail), follows: self.follow }
+    }
+}
+
+/// The replicas of an application, or of one of its services.
+struct Replicas {
+    filter: Filter,
+    service: Option<ServiceName>,
+}
+
+impl Replicas {
+    /// Returns them with the list's warnings.
+    fn fetch(&self, client: &Client) -> Result<(BTreeSet<ReplicaName>, Vec<String>), Failure> {
+        let list = client.list::<ReplicaView>("replicas", &self.filter)?;
+        let rows =
+            list.items.into_iter().filter(|row| self.service.as_ref().is_none_or(|it| *it == row.service));
+        Ok((rows.map(|row| (row.namespace, row.app, row.service, row.index)).collect(), list.warnings))
+    }
+
+    fn list(&self, client: &Client, session: &mut Session<'_>) -> Result<BTreeSet<ReplicaName>, Failure> {
+        let (replicas, warnings) = self.fetch(client)?;
+        session.warn(&warnings)?;
+        Ok(replicas)
+    }
+}
+
+/// The outcome of one request for a log.
+struct Progress {
+    is_empty: bool,
+    more: bool,
+}
+
+/// One replica's log, on its way to the output.
+struct Log {
+    reader: Reader,
+    /// The beginning of each line, among the lines of other replicas.
+    prefix: Option<String>,
+    /// With a prefix: the line whose end has yet to come.
+    line: Vec<u8>,
+    /// The notes of the last piece. Those that go on holding are printed once.
+    notes: Vec<String>,
+    has_warned: bool,
+}
+
+impl Log {
+    fn new(replica: ReplicaName, wish: Wish) -> Self {
+        let reader = Reader::new(replica, wish);
+        Self { reader, prefix: None, line: Vec::new(), notes: Vec::new(), has_warned: false }
+    }
+
+    fn prefixed(replica: ReplicaName, wish: Wish) -> Self {
+        let (_, _, service, index) = &replica;
+        Self { prefix: Some(format!("[{service}-{index}] ")), ..Self::new(replica, wish) }
+    }
+
+    /// Prints all that is there.
+    fn print(mut self, client: &Client, session: &mut Session<'_>) -> Result<(), Failure> {
+        while self.print_next(client, session)?.more {}
+        self.finish(session)
+    }
+
+    fn print_next(&mut self, client: &Client, session: &mut Session<'_>) -> Result<Progress, Failure> {
+        let piece = self.reader.next(client)?;
+        self.has_warned = false;
+        for note in piece.notes.iter().filter(|note| !self.notes.contains(note)) {
+            let prefix = self.prefix.as_deref().unwrap_or_default();
+            writeln!(session.stderr, "note: {prefix}{}", crate::render::clean(note))?;
+        }
+        if !piece.text.is_empty() {
+            self.notes = piece.notes;
+        }
+        self.write(&piece.text, session)?;
+        Ok(Progress { is_empty: piece.text.is_empty(), more: piece.more })
+    }
+
+    fn write(&mut self, text: &[u8], session: &mut Session<'_>) -> Result<(), Failure> {
+        let mut lines = Vec::new();
+        if let Some(prefix) = &self.prefix {
+            for part in text.split_inclusive(|byte| *byte == b'\n') {
+                let whole = part.strip_suffix(b"\n");
+                self.line.extend_from_slice(whole.unwrap_or(part));
+                if whole.is_some() || self.line.len() >= LINE_LEN_MAX {
+                    lines.extend_from_slice(prefix.as_bytes());
+                    lines.append(&mut self.line);
+                    lines.push(b'\n');
+                }
+            }
+        }
+        let shown = session.workload_output(if self.prefix.is_some() { &lines } else { text });
+        session.stdout.write_all(&shown)?;
         Ok(session.stdout.flush()?)
     }
-}
 
-/// Polls the log and prints new output, until a job has ended for good or the application is deleted.
-fn follow(
-    client: &Client,
-    query: &LogQuery,
-    tail: LogTail,
-    session: &mut Session<'_>,
-) -> Result<(), Failure> {
-    // The cursor is the server's mark of how far the log has been read.
-    let (mut cursor, mut has_warned) = (String::new(), false);
-    let runs_once =
-        app_of(client, query).is_some_and(|app| app.job_kind(&query.service) == Some(JobKind::Once));
-    loop {
-        // The end is looked for before the log is read, so that the last lines are not missed.
-        let has_ended = runs_once && has_ended(client, query);
-        match client.follow_log(query, tail, &cursor) {
-            Ok(answer) => {
-                // The first line of the response is the cursor for the next request. The rest is log output.
-                let mut parts = answer.splitn(2, |byte| *byte == b'\n');
-                (cursor, has_warned) =
-                    (String::from_utf8_lossy(parts.next().unwrap_or_default()).into_owned(), false);
-                let log = session.workload_output(parts.next().unwrap_or_default());
-                if has_ended && log.is_empty() {
-                    return Ok(());
-                }
-                session.stdout.write_all(&log)?;
-                session.stdout.flush()?;
-            }
-            // An empty cursor means that no request has succeeded yet, so even a transient failure is final.
-            Err(failure) if cursor.is_empty() || !is_transient(&failure) => return Err(failure),
-            Err(_) if has_ended || is_deleted(client, query) => return Ok(()),
-            // Warns once per outage: `replace` sets `has_warned` and returns its old value.
-            Err(failure) if !std::mem::replace(&mut has_warned, true) => {
-                session.warn(&[format!("{}; waiting for it", failure.body.message)])?;
-            }
-            Err(_) => {}
-        }
-        std::thread::sleep(POLL_INTERVAL);
+    /// Prints a last line that has no end.
+    fn finish(mut self, session: &mut Session<'_>) -> Result<(), Failure> {
+        if self.line.is_empty() { Ok(()) } else { self.write(b"\n", session) }
     }
-}
 
-/// Returns `true` for a temporary failure: the replica is moving between nodes, or a member does not respond.
-fn is_transient(failure: &Failure) -> bool {
-    matches!(failure.class, ExitClass::NotFound | ExitClass::Unreachable | ExitClass::Timeout)
-        || failure.body.code == codes::NODE_UNREACHABLE.as_str()
-}
-
-/// Returns `true` if the application is surely gone. A list with warnings may be incomplete.
-fn is_deleted(client: &Client, query: &LogQuery) -> bool {
-    let apps = client.list::<AppView>("apps", &filter_of(query));
-    apps.is_ok_and(|apps| apps.items.is_empty() && apps.warnings.is_empty())
-}
-
-/// Returns `true` if the replica has surely finished or failed, and no change is about to run it again.
-fn has_ended(client: &Client, query: &LogQuery) -> bool {
-    let is_current = app_of(client, query).is_some_and(|app| app.observed_generation >= app.generation);
-    let Ok(replicas) = client.list::<ReplicaView>("replicas", &filter_of(query)) else { return false };
-    // A replica's first row shows its current copy.
-    let row = replicas.items.iter().find(|row| row.service == query.service && row.index == query.index);
-    is_current && row.is_some_and(|row| matches!(row.phase, ReplicaPhase::Finished | ReplicaPhase::Failed))
-}
-
-fn app_of(client: &Client, query: &LogQuery) -> Option<AppView> {
-    client.list::<AppView>("apps", &filter_of(query)).ok()?.items.into_iter().next()
-}
-
-fn filter_of(query: &LogQuery) -> Filter {
-    Filter { namespace: Some(query.namespace.clone()), app: Some(query.app.clone()), ..Filter::default() }
+    /// Warns once for each outage.
+    fn warn_once(&mut self, failure: &Failure, session: &mut Session<'_>) -> Result<(), Failure> {
+        if std::mem::replace(&mut self.has_warned, true) {
+            return Ok(());
+        }
+        session.warn(&[format!("{}; waiting for it", failure.body.message)])
+    }
 }

@@ -32,6 +32,7 @@ mod measure;
 mod models;
 mod node;
 mod plan;
+mod port_forward;
 mod privacy;
 mod queries;
 mod rebalance;
@@ -96,8 +97,10 @@ pub(crate) enum Command {
     /// Follow a change that goes in waves, or plan an upgrade of the agents.
     #[command(subcommand)]
     Rollout(rollout::RolloutCommand),
-    /// Run a command in a replica, and print its output.
+    /// Run a command in a replica. With -it, it gets your input and a terminal.
     Exec(exec::ExecArgs),
+    /// Open local ports that lead to the ports of a replica, until Ctrl-C.
+    PortForward(port_forward::PortForwardArgs),
     /// Mark a node as unschedulable.
     Cordon(drain::CordonArgs),
     /// Mark a node or cluster as schedulable again.
@@ -133,7 +136,7 @@ pub(crate) enum Command {
     Doctor(doctor::DoctorArgs),
     /// Measure the round trip and the bandwidth between two nodes, without filling their link.
     Measure(measure::MeasureArgs),
-    /// Print the log of a replica.
+    /// Print the log of a replica, or the logs of all.
     Logs(logs::LogsArgs),
     /// Manage join tokens for nodes and hubs, and API tokens for users and programs.
     #[command(subcommand)]
@@ -199,6 +202,7 @@ impl Command {
             Self::Repin(args) => args.run(session),
             Self::Rollout(command) => command.run(session),
             Self::Exec(args) => args.run(session),
+            Self::PortForward(args) => args.run(session),
             Self::Cordon(args) => args.run(session, MaintenanceMode::Cordoned),
             Self::Uncordon(args) => args.run(session, MaintenanceMode::Open),
             Self::Drain(args) => args.run(session),

@@ -1,8 +1,8 @@
 //! Parses the command-line arguments that name one replica.
 
 use clap::Args;
-use codeco_hub::fleet::ReplicaName;
-use codeco_protocol::api::AppView;
+use codeco_hub::fleet::{Filter, ReplicaName};
+use codeco_protocol::api::{AppView, codes};
 use codeco_protocol::ids::ServiceName;
 
 use super::NamespaceArg;
@@ -21,9 +21,18 @@ pub(crate) struct ReplicaArg {
     namespace: NamespaceArg,
 }
 
+/// Returns `true` if the hub or the replica's agent is of a version that lacks the request.
+pub(super) fn is_outdated(failure: &Failure) -> bool {
+    [codes::NO_SUCH_ROUTE, codes::NODE_OUTDATED].iter().any(|code| failure.body.code == code.as_str())
+}
+
 impl ReplicaArg {
-    /// Looks up the application, and returns the replica's namespace, application, service and index.
-    pub(super) fn find(&self, client: &Client) -> Result<ReplicaName, Failure> {
+    pub(super) fn new(object: Vec<String>, namespace: NamespaceArg) -> Self {
+        Self { object, namespace }
+    }
+
+    /// Returns the application, and the word that names its replica.
+    fn find_app(&self, client: &Client) -> Result<(AppView, Option<String>), Failure> {
         let (name, replica) = parse_replica(&self.object)?;
         let apps = client.list::<AppView>("apps", &self.namespace.filter(Some(&name))?)?.items;
         let app = apps.into_iter().find(|app| app.name.as_str() == name);
@@ -31,6 +40,27 @@ impl ReplicaArg {
             Failure::not_found(format!("app/{name}"))
                 .next("`codeco get apps -A` lists all; -n selects another namespace")
         })?;
+        Ok((app, replica))
+    }
+
+    /// Returns the filter for the application's replicas, and the service if one is named.
+    pub(super) fn find_all(&self, client: &Client) -> Result<(Filter, Option<ServiceName>), Failure> {
+        let (app, word) = self.find_app(client)?;
+        let filter = self.namespace.filter(Some(app.name.as_str()))?;
+        let Some(word) = word else { return Ok((filter, None)) };
+        let names = || app.services.iter().map(|service| &service.name);
+        let service = names().find(|name| name.as_str() == word).ok_or_else(|| {
+            let names: Vec<&str> = names().map(ServiceName::as_str).collect();
+            Failure::not_found(format!("service {word} of app/{}", app.name))
+                .next(format!("name it without an index; its services: {}", names.join(", ")))
+        })?;
+        Ok((filter, Some(service.clone())))
+    }
+
+    /// Looks up the application, and returns the replica's namespace, application, service and index.
+    pub(super) fn find(&self, client: &Client) -> Result<ReplicaName, Failure> {
+        let (app, replica) = self.find_app(client)?;
+        let name = &app.name;
         let services: Vec<&ServiceName> = app.services.iter().map(|service| &service.name).collect();
         let replica = match (replica, services.as_slice()) {
             (Some(replica), _) => replica,

@@ -272,6 +272,18 @@ fn simple_commands_pass_their_arguments_to_the_hub() {
 }
 
 #[test]
+fn agent_without_tunnels_still_runs_a_plain_command_and_is_named_for_all_else() {
+    let fixture = Fixture::new();
+    assert_eq!(fixture.run(&["exec", "media/origin", "--", "true"]).class, ExitClass::Status(0));
+    for command in
+        [&["exec", "-i", "media/origin", "--", "true"][..], &["port-forward", "media/origin", ":80"]]
+    {
+        let refused = fixture.run(command);
+        assert!(refused.stderr.contains("earlier version [node-outdated]"), "{}", refused.stderr);
+    }
+}
+
+#[test]
 fn log_is_cut_to_lines_and_the_option_for_bytes_points_there() {
     let fixture = Fixture::new();
     let lines = run_ok(&fixture, &["logs", "app/media", "origin-0", "--lines", "1"]);

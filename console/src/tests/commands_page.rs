@@ -40,6 +40,7 @@ const GROUPS: &[(&str, &[&str])] = &[
             "top",
             "logs",
             "exec",
+            "port-forward",
             "doctor",
             "measure",
             "report",

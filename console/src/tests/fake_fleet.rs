@@ -5,19 +5,22 @@ use std::sync::{Mutex, mpsc};
 use async_trait::async_trait;
 use codeco_api::reasons::{Choices, Place, Survey};
 use codeco_api::{ClassesChanged, KnownClasses};
+use codeco_fabric::tunnel::Tunnel;
 use codeco_hub::api::{BrakeView, FaultSpec, RebalanceView};
 use codeco_hub::fleet::{ApiError, Applied, Filter, Fleet, LogQuery, NewToken, ReplicaName};
 use codeco_placement::ledger::Maintenance;
 use codeco_protocol::api::{
     ActorView, AppView, BandwidthView, CaView, CertState, CertView, ClassDocument, ClusterView, CodecoApp,
     DecisionLevel, DecisionView, DoctorView, ErrorBody, EventView, ExecStep, ExecView, LinkView, List,
-    LogMark, ModelExport, ModelVersionView, ModelView, NodeUsageView, NodeView, PlanView, RecommendationView,
-    ReplicaUsageView, ReplicaView, RevisionView, RevokedView, ServiceEndpointView, ServiceUsageView,
-    ShadowView, SilentSite, SourceView, TrafficView, ValuesView, Verdict,
+    LogMark, LogPage, LogSelection, ModelExport, ModelVersionView, ModelView, NodeUsageView, NodeView,
+    PlanView, RecommendationView, ReplicaUsageView, ReplicaView, RevisionView, RevokedView,
+    ServiceEndpointView, ServiceUsageView, ShadowView, SilentSite, SourceView, TrafficView, ValuesView,
+    Verdict,
 };
 use codeco_protocol::ids::{AppName, ClusterName, MemberId, Namespace, NodeName, Role, ServiceName};
 use codeco_protocol::objects::GivenObject;
 use codeco_protocol::sources::ClassSet;
+use codeco_protocol::tunnel::Target;
 use codeco_protocol::units::WallTime;
 use codeco_transport::identity::Invitation;
 use tokio::sync::Notify;
@@ -249,6 +252,16 @@ impl Fleet for FakeFleet {
 
     async fn follow_logs(&self, query: LogQuery, _: Option<LogMark>) -> Result<Vec<u8>, ApiError> {
         self.logs(query).await
+    }
+
+    async fn log_page(&self, _: ReplicaName, _: LogSelection) -> Result<LogPage, ApiError> {
+        Ok(LogPage::default())
+    }
+
+    async fn tunnel(&self, _: ReplicaName, _: Target) -> Result<Tunnel, ApiError> {
+        let body =
+            serde_json::json!({"code": "node-outdated", "message": "its agent is of an earlier version"});
+        Err(ApiError { status: 409, body: serde_json::from_value(body).unwrap() })
     }
 
     async fn exec(&self, _: ReplicaName, _: ExecStep) -> Result<ExecView, ApiError> {

@@ -70,12 +70,15 @@ sources:
   # Secrets of this namespace that classes may name as their `credentials`.
   credentials: []
 
-# Pods that are not replicas of applications (docs/scheduler.md).
+# Further rights over pods. The first two values are for those that are not replicas of applications (docs/scheduler.md).
 pods:
   # Whether agents get the rights to give nodes to them. Whether they do says the object EdgeCluster of this cluster.
   place: false
   # The definition of that object.
   installDefinition: true
+  # Whether `codeco exec` works for the pods of replicas. Kubernetes cannot limit this right to those: a stolen agent could then
+  # run commands in any pod of the cluster.
+  exec: false
 
 # Applications that may run once only (`partitionPolicy: fence`) need a guard on each node: it ends their pods when the node
 # is cut off, before they are started elsewhere. Its DaemonSet gets the socket of the container runtime and `hostPID`,

@@ -2,6 +2,7 @@
 
 mod diagnosis;
 pub mod lease;
+pub mod websocket;
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -79,6 +80,19 @@ pub async fn kubelet_client(source: &str, address: SocketAddr, ca: Option<&Path>
     config.tls_server_name = None;
     config.default_retry = false;
     connect(config)
+}
+
+/// Returns a client whose connections can become a [`websocket`]. Kube's default one speaks only HTTP/1.1.
+///
+/// # Errors
+/// As [`client`].
+pub async fn upgrading_client(source: &str) -> Result<Client, String> {
+    let mut config = load_config(USER_AGENT, source).await?;
+    // A shell may be idle for hours, and a command may leave its input unread.
+    config.read_timeout = None;
+    config.write_timeout = None;
+    config.default_retry = false;
+    Client::try_from(config).map_err(|error| error.to_string())
 }
 
 async fn load_config(program: &'static str, source: &str) -> Result<Config, String> {

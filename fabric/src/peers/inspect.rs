@@ -196,6 +196,9 @@ pub enum InspectRequest {
     /// Lists the addresses of the node's copies and exposed ports, of one namespace and one application or of all, as
     /// JSON. Only members of protocol 8 can read it.
     Endpoints(Option<Namespace>, Option<AppName>),
+    /// Returns the page of a log that a [`LogSelection`](codeco_protocol::api::LogSelection) in JSON names, as JSON.
+    /// Only members of protocol 8 can read it.
+    LogPage(ReplicaId, String),
 }
 
 /// A request about the versions of the load model. Each is answered in JSON.
@@ -319,7 +322,7 @@ impl InspectRequest {
                 PROTOCOL_EXTENSIONS
             }
             R::Scalers(_) | R::Scaling(_) | R::Federate(_) | R::Models(_) => PROTOCOL_LEARNING,
-            R::Endpoints(..) => PROTOCOL_TUNNELS,
+            R::Endpoints(..) | R::LogPage(..) => PROTOCOL_TUNNELS,
             _ => PROTOCOL_CONSOLE,
         }
     }

@@ -56,6 +56,10 @@ catalog! {
         "Gossip messages sent.";
     PASSED_REQUESTS: Counter "passed_requests" ["result"], "agents",
         "Requests that took a route through other agents: `answered`, `failed`, or `shed` because too many waited.";
+    TUNNELS: Gauge "tunnels" [], "agents",
+        "Commands of `exec` and connections of `port-forward` that are open at the node.";
+    JOURNALD_DROPPED_LINES: Counter "journald_dropped_lines" [], "agents, with `--log-to-journald`",
+        "Lines of containers that journald did not take. They are still in the containers' own logs.";
     SOURCE_CLASSES: Gauge "source_classes" [], "all",
         "Classes of sources that the member has and can read.";
     COMPLIANCE_RULE_FAILED: Gauge "compliance_rule_failed" ["rule"], "agents, with rules of compliance",

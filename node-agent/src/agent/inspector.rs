@@ -72,6 +72,9 @@ impl Inspector for AgentInspector {
             InspectRequest::FollowLogs { replica, container, tail_bytes, after } => {
                 self.follow_logs(&replica, container, tail_bytes, after).await
             }
+            InspectRequest::LogPage(replica, selection) => {
+                super::log_pages::answer(&self.workloads, &replica, &selection).await
+            }
             InspectRequest::Exec(replica, step) if from.is_hub() || *from == self.member.shared_state.own => {
                 self.exec(&replica, step).await
             }

@@ -29,6 +29,8 @@ pub(super) struct Exporter {
     carrier: Arc<Carrier>,
     run_log: Arc<RunLog>,
     fleet: Option<String>,
+    /// The guard's folder, if the guard forwards logs to journald.
+    forwarding_guard: Option<std::path::PathBuf>,
     remote_write: Option<Arc<RemoteWrite>>,
 }
 
@@ -58,6 +60,7 @@ impl Exporter {
             carrier,
             run_log,
             fleet: config.fleet.clone(),
+            forwarding_guard: config.logs.journald.is_some().then(|| config.guard_folder()),
             remote_write,
         })
     }
@@ -78,6 +81,8 @@ impl Exporter {
             metrics.extend(energy.metrics());
             metrics.extend(carrier.metrics());
             metrics.extend(run_log.metrics());
+            metrics.push(super::tunnels::metric(member));
+            metrics.extend(sources.forwarding_guard.as_deref().map(journald_metric));
             metrics.extend(cluster_metrics(member));
             metrics.extend(codeco_actors::acm::changes::change_metrics(member));
             metrics.extend(app_metrics(&runtime, home));
@@ -100,6 +105,11 @@ impl Exporter {
         let cluster = self.member.shared_state.own.cluster().map(ToString::to_string);
         with_external_labels(samples, self.fleet.clone(), cluster)
     }
+}
+
+#[allow(clippy::cast_precision_loss)]
+fn journald_metric(guard_folder: &std::path::Path) -> Metric {
+    catalog::JOURNALD_DROPPED_LINES.value(crate::guard::logs::dropped_lines(guard_folder) as f64)
 }
 
 fn node_metrics(member: &Member) -> Vec<Metric> {

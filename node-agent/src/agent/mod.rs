@@ -11,6 +11,7 @@ mod exec;
 mod external_guard;
 mod host_size;
 mod inspector;
+mod log_pages;
 mod measured;
 mod metrics;
 mod needs;
@@ -24,6 +25,7 @@ mod standing_token;
 mod stop_work;
 mod topology;
 mod tree;
+mod tunnels;
 mod workloads;
 
 use std::ffi::OsString;

@@ -77,6 +77,9 @@ impl RuntimeHandle {
                     path: config.state.display().to_string(),
                     detail: e.to_string(),
                 })?;
+                if let Err(error) = config.logs.write(&folder) {
+                    tracing::warn!(%error, "the guard keeps its earlier settings for logs");
+                }
                 let options = ProcessOptions::new(folder, config.name.clone(), helpers.guard, helpers.shim);
                 let (mut runtime, events) = ProcessRuntime::connect(options).await?;
                 if config.runtime == RuntimeKind::Containers {

@@ -121,6 +121,7 @@ pub(super) async fn build(
     let links_config = links_config(config, member, &swm);
     let (links, links_ref) = links_child(Arc::clone(&member.shared_state), links_config, Policy::default());
 
+    super::tunnels::offer(&workloads, &carrier);
     let leave_requested = Arc::new(Notify::new());
     let inspector = AgentInspector {
         sessions: exec::Sessions::default(),

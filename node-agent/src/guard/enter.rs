@@ -9,20 +9,40 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitCode};
+use std::process::{Child, Command, ExitCode, Stdio};
 
-use rustix::event::{PollFd, PollFlags, poll};
+use codeco_protocol::ids::ReplicaId;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
-use rustix::process::{Pid, PidfdFlags, Signal, fchdir, kill_process_group, pidfd_open};
+use rustix::process::{
+    Pid, PidfdFlags, Signal, fchdir, ioctl_tiocsctty, kill_process, kill_process_group, pidfd_open, setsid,
+};
 use rustix::thread::{move_into_link_name_space, set_no_new_privs};
 
 use super::image::{self, Entrance, Terminal};
 use super::setup::User;
-use super::{shim, start_variables};
+use super::{procfs, shim, spawn, start_variables};
 
 /// The argument that selects this mode of the shim, the guard's helper program. It is followed by the pid of
-/// the container's program and the command.
+/// the container's program and the command. The command has no input, and is ended when the helper's closes.
 pub(crate) const ARGUMENT: &str = "--enter";
+/// An argument before the pid: the command gets the helper's input, and is ended when nobody reads its output.
+pub(crate) const WITH_STREAMS: &str = "--streams";
+/// The same if those streams are a terminal, which then becomes the command's own.
+pub(crate) const WITH_TERMINAL: &str = "--terminal";
+/// The argument of the helper's child that takes the terminal, and then becomes the command.
+const AS_LEADER: &str = "--leader";
+/// Time that a command has to end by itself after its terminal was hung up. A shell passes that on to its jobs.
+const HANG_UP_GRACE: Timespec = Timespec { tv_sec: 1, tv_nsec: 0 };
+
+/// The streams of a command.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Mode {
+    OutputOnly,
+    Streams,
+    Terminal,
+    Leader,
+}
 
 /// Returns the command's exit code as a shell would.
 pub(super) fn run(args: impl Iterator<Item = OsString>) -> ExitCode {
@@ -35,29 +55,43 @@ pub(super) fn run(args: impl Iterator<Item = OsString>) -> ExitCode {
     )
 }
 
-fn enter(mut args: impl Iterator<Item = OsString>) -> io::Result<u8> {
+fn enter(args: impl Iterator<Item = OsString>) -> io::Result<u8> {
+    let mut args = args.peekable();
+    let modes = [(WITH_STREAMS, Mode::Streams), (WITH_TERMINAL, Mode::Terminal), (AS_LEADER, Mode::Leader)];
+    let named = modes.into_iter().find(|(name, _)| args.next_if(|first| first == *name).is_some());
+    let mode = named.map_or(Mode::OutputOnly, |(_, mode)| mode);
     let pid = args.next().and_then(|text| Pid::from_raw(text.to_str()?.parse().ok()?));
     let (pid, program) = pid.zip(args.next()).ok_or(io::ErrorKind::InvalidInput)?;
+    if mode == Mode::Leader {
+        return Err(become_leader(pid, &program, args).unwrap_or_else(|error| error));
+    }
     let container = pidfd_open(pid, PidfdFlags::empty())?;
     let entrance = Entrance::of(pid)?;
-    let mut command = match &entrance {
-        Some(entrance) => entrance.command([&program], Terminal::None),
-        None => Command::new(&program),
-    };
     // The file is opened before the change of namespaces: the container may have mounted something else there.
-    command.args(args).stdin(File::open("/dev/null")?).process_group(0);
-    let mut child = if let Some(entrance) = &entrance {
-        entrance.spawn(&mut command)?
-    } else {
-        enter_environment(pid, &mut command)?;
-        command.spawn().map_err(|error| io::Error::other(shim::not_runnable(&program, &error)))?
+    let input = if mode == Mode::OutputOnly { File::open("/dev/null")?.into() } else { Stdio::inherit() };
+    let mut child = match (&entrance, mode) {
+        // runc stays in this process group, where the agent tells it of a new size.
+        (Some(entrance), Mode::Terminal) => {
+            entrance.spawn(entrance.command([&program], Terminal::Own).args(args))?
+        }
+        (Some(entrance), _) => entrance
+            .spawn(entrance.command([&program], Terminal::None).args(args).stdin(input).process_group(0))?,
+        (None, Mode::Terminal) => spawn_leader(pid, &program, args)?,
+        (None, _) => {
+            let mut command = Command::new(&program);
+            command.args(args).stdin(input).process_group(0);
+            enter_environment(pid, &mut command, mode)?;
+            command.spawn().map_err(|error| io::Error::other(shim::not_runnable(&program, &error)))?
+        }
     };
-    let waited = wait_for_exit(&child, &container);
+    let waited = wait_for_exit(&child, &container, mode);
+    // The child has not been reaped, so its id cannot have been reused.
+    let child_pid = Pid::from_child(&child);
     if entrance.is_some() {
-        image::kill_command(Pid::from_child(&child));
+        image::kill_command(child_pid);
     }
-    // The child has not been reaped, so its process group id cannot have been reused.
-    let _ = kill_process_group(Pid::from_child(&child), Signal::KILL);
+    let _ = kill_process_group(child_pid, Signal::KILL);
+    let _ = kill_process(child_pid, Signal::KILL);
     let status = child.wait()?;
     waited?;
     // The exit code, or 128 plus the signal, or else 1.
@@ -68,25 +102,74 @@ fn enter(mut args: impl Iterator<Item = OsString>) -> io::Result<u8> {
         .unwrap_or(1))
 }
 
-/// Waits until the command or the container exits, or the agent closes standard input.
-fn wait_for_exit(child: &Child, container: &impl std::os::fd::AsFd) -> io::Result<()> {
-    let (child_pidfd, stdin) = (pidfd_open(Pid::from_child(child), PidfdFlags::empty())?, io::stdin());
-    let mut fds = [child_pidfd.as_fd(), container.as_fd(), stdin.as_fd()]
-        .map(|fd| PollFd::from_borrowed_fd(fd, PollFlags::IN));
+/// Starts this program once more, in the container's namespace of processes. Only a process itself can begin a
+/// session, and a shell controls its jobs only in a session whose leader it can see.
+fn spawn_leader(pid: Pid, program: &OsStr, args: impl Iterator<Item = OsString>) -> io::Result<Child> {
+    let mut own = std::env::args_os().take_while(|word| word != ARGUMENT);
+    let mut command = Command::new(own.next().ok_or(io::ErrorKind::InvalidInput)?);
+    command.args(own).args([ARGUMENT, AS_LEADER, &pid.to_string()]).arg(program).args(args);
+    join_namespaces(pid, &["ns/pid"])?;
+    command.spawn()
+}
+
+/// Takes the terminal and executes the command. Returns the reason why it cannot be executed.
+fn become_leader(pid: Pid, program: &OsStr, args: impl Iterator<Item = OsString>) -> io::Result<io::Error> {
+    setsid()?;
+    ioctl_tiocsctty(io::stdin())?;
+    let mut command = Command::new(program);
+    enter_environment(pid, command.args(args), Mode::Leader)?;
+    Ok(io::Error::other(shim::not_runnable(program, &command.exec())))
+}
+
+/// Waits until the command or the container exits, or the agent lets go of the streams.
+fn wait_for_exit(child: &Child, container: &impl std::os::fd::AsFd, mode: Mode) -> io::Result<()> {
+    let (child_pidfd, stdin, stdout) =
+        (pidfd_open(Pid::from_child(child), PidfdFlags::empty())?, io::stdin(), io::stdout());
+    // A pipe without a reader and a terminal without its master are reported unasked (poll(2)).
+    let agent = if mode == Mode::OutputOnly {
+        PollFd::new(&stdin, PollFlags::IN)
+    } else {
+        PollFd::new(&stdout, PollFlags::empty())
+    };
+    let mut fds = [PollFd::new(&child_pidfd, PollFlags::IN), PollFd::new(container, PollFlags::IN), agent];
     while poll(&mut fds, None) == Err(Errno::INTR) {}
+    if mode == Mode::Terminal {
+        while poll(&mut fds[..2], Some(&HANG_UP_GRACE)) == Err(Errno::INTR) {}
+    }
     Ok(())
+}
+
+/// Returns the pid of a container's program, which is the oldest child of its init. `mark` is the guard's uuid.
+pub(crate) fn program_of(mark: uuid::Uuid, replica: &ReplicaId, container: &str) -> Option<u32> {
+    let inits = procfs::marked(&[spawn::init_mark(mark), spawn::replica_mark(replica)]);
+    let children =
+        procfs::pids().filter(|pid| procfs::parent_of(*pid).is_some_and(|parent| inits.contains(&parent)));
+    let variable = format!("{}={container}", spawn::ENV_CONTAINER);
+    let is_of_container = |pid: &Pid| {
+        let variables = start_variables::read(*pid).unwrap_or_default();
+        variables.split(|byte| *byte == 0).any(|entry| entry == variable.as_bytes())
+    };
+    let started =
+        children.filter(is_of_container).filter_map(|pid| Some((start_time(pid)?, pid.as_raw_nonzero())));
+    started.min()?.1.get().try_into().ok()
+}
+
+/// Returns the 22nd field of proc_pid_stat(5). The name before it may hold any byte.
+fn start_time(pid: Pid) -> Option<u64> {
+    let stat = fs::read(format!("/proc/{pid}/stat")).ok()?;
+    String::from_utf8_lossy(&stat).rsplit_once(')')?.1.split_ascii_whitespace().nth(19)?.parse().ok()
 }
 
 /// Adopts the environment of a container's program. Reads everything before switching
 /// namespaces, because the other mount namespace has a different /proc.
-fn enter_environment(program: Pid, command: &mut Command) -> io::Result<()> {
+fn enter_environment(program: Pid, command: &mut Command, mode: Mode) -> io::Result<()> {
     let process = PathBuf::from(format!("/proc/{program}"));
     let environ = start_variables::read(program)?;
     let variables = environ.split(|byte| *byte == 0).filter_map(|entry| {
         let separator = entry.iter().position(|byte| *byte == b'=')?;
         Some((OsStr::from_bytes(&entry[..separator]), OsStr::from_bytes(&entry[separator + 1..])))
     });
-    command.env_clear().envs(variables);
+    command.env_clear().envs((mode == Mode::Leader).then_some(("TERM", "xterm"))).envs(variables);
     // The program's name in it may hold any byte, or be cut within a character.
     let status = fs::read(process.join("status"))?;
     let status = String::from_utf8_lossy(&status);
@@ -98,19 +181,28 @@ fn enter_environment(program: Pid, command: &mut Command) -> io::Result<()> {
     if number("NoNewPrivs:") == Some(1) {
         set_no_new_privs(true)?;
     }
-    // Not fatal: only a command that opens /dev/stdout or /dev/stderr notices.
+    // Not fatal: only a command that opens /dev/stdout, its like or its terminal notices.
     let user = User { uid, gid };
     let _ = user.take_pipe(io::stdout()).and_then(|()| user.take_pipe(io::stderr()));
+    let _ = match mode {
+        Mode::OutputOnly => Ok(()),
+        Mode::Streams => user.take_pipe(io::stdin()),
+        Mode::Terminal | Mode::Leader => std::os::unix::fs::fchown(io::stdin(), Some(uid), None),
+    };
     let folder = File::open(process.join("cwd"))?;
+    join_namespaces(program, &["ns/pid", "ns/mnt"])?;
+    Ok(fchdir(folder)?)
+}
+
+/// Joins those of a program's namespaces that differ from this process's.
+fn join_namespaces(program: Pid, names: &[&str]) -> io::Result<()> {
     let mut namespaces = Vec::new();
-    for name in ["ns/pid", "ns/mnt"] {
-        let namespace = File::open(process.join(name))?;
-        // Join only the namespaces that differ from this process's.
+    for name in names {
+        let namespace = File::open(format!("/proc/{program}/{name}"))?;
         if namespace.metadata()?.ino() != fs::metadata(Path::new("/proc/self").join(name))?.ino() {
             namespaces.push(namespace);
         }
     }
     // Despite its name, this call is `setns`. With `None` it joins a namespace of any type.
-    namespaces.iter().try_for_each(|namespace| move_into_link_name_space(namespace.as_fd(), None))?;
-    Ok(fchdir(folder)?)
+    Ok(namespaces.iter().try_for_each(|namespace| move_into_link_name_space(namespace.as_fd(), None))?)
 }

@@ -1,21 +1,35 @@
 //! Container logs: a current and an older file per container. Rotation discards the older one.
+//!
+//! The files hold the bare output, as in every release. Times and runs are in files of `marks` beside them, which
+//! a guard of an earlier release does not write.
+
+mod journald;
+mod marks;
+mod pages;
+mod settings;
+mod writer;
 
 use std::collections::BTreeSet;
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, PipeReader, Read as _, Seek as _, SeekFrom, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::fs::{self, File};
+use std::io::{self, PipeWriter, Read as _, Seek as _, SeekFrom};
 use std::path::{Path, PathBuf};
-use std::time::SystemTime;
+use std::sync::mpsc;
+use std::time::{Duration, SystemTime};
 
 use codeco_protocol::ids::{ReplicaId, ServiceName};
+use codeco_protocol::workload::Workload;
 
-/// Size at which the current file is rotated.
-pub(crate) const FILE_LEN_MAX: u64 = 256 * 1024;
+pub(crate) use journald::dropped_lines;
+pub(crate) use pages::page;
+pub use settings::LogSettings;
+use writer::{Beginning, Writer};
+
 /// Maximum number of log folders kept, not counting those of running replicas.
 const FOLDER_COUNT_MAX: usize = 128;
 /// Stack size of the threads that copy or move files. They need very little.
 pub(super) const STACK_LEN: usize = 64 * 1024;
-const CHUNK_LEN: usize = 8 * 1024;
+/// The longest wait for the last output of the run before. A process outside the container may hold its pipe.
+const HAND_OVER_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// Name of the folder with a replica's logs.
 pub(super) fn folder_name(replica: &ReplicaId) -> String {
@@ -61,7 +75,7 @@ fn tail_of(file: &Path, len: usize) -> io::Result<Option<Vec<u8>>> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         file => file?,
     };
-    let len = u64::try_from(len).unwrap_or(u64::MAX).min(FILE_LEN_MAX);
+    let len = u64::try_from(len).unwrap_or(u64::MAX);
     let size = file.metadata()?.len();
     file.seek(SeekFrom::Start(size.saturating_sub(len)))?;
     let mut bytes = Vec::new();
@@ -69,76 +83,54 @@ fn tail_of(file: &Path, len: usize) -> io::Result<Option<Vec<u8>>> {
     Ok(Some(bytes))
 }
 
-/// Copies `from` into the container's log until all writers have closed it. Uses a separate thread, so that a
-/// slow disk cannot block the guard. `running` names the log folders that must not be pruned.
-pub(super) fn copy_in_background(
-    state_folder: &Path,
-    replica: &ReplicaId,
-    container: &str,
-    from: PipeReader,
-    running: BTreeSet<String>,
-) -> io::Result<()> {
-    let invalid =
-        || io::Error::new(io::ErrorKind::InvalidInput, "the container's name is not an RFC 1123 label");
-    let (current, older) = files(state_folder, replica, container).ok_or_else(invalid)?;
-    let state_folder = state_folder.to_path_buf();
-    let work = move || {
-        prune(&logs_folder(&state_folder), &running);
-        Log { current, older, file: None, len: 0 }.copy(from);
-    };
-    std::thread::Builder::new().name("log".into()).stack_size(STACK_LEN).spawn(work)?;
-    Ok(())
+/// The output of one container of one copy, over all its runs.
+#[derive(Debug, Default)]
+pub(super) struct Output {
+    /// Disconnected once the last run's output is in the log.
+    copied: Option<mpsc::Receiver<()>>,
 }
 
-struct Log {
-    current: PathBuf,
-    older: PathBuf,
-    file: Option<File>,
-    len: u64,
-}
-
-impl Log {
-    fn copy(mut self, mut from: PipeReader) {
-        let mut chunk = vec![0; CHUNK_LEN];
-        // Create the file at once, so that a container without output has an empty log.
-        let mut error_reported = self.append(&[]).is_err();
-        loop {
-            match from.read(&mut chunk) {
-                Ok(0) => return,
-                Ok(len) => {
-                    // Drop output that cannot be written: a full disk must not stop the workload.
-                    if let Err(error) = self.append(&chunk[..len])
-                        && !std::mem::replace(&mut error_reported, true)
-                    {
-                        guard_log!("{} cannot be written: {error}", self.current.display());
-                    }
-                }
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(_) => return,
-            }
-        }
-    }
-
-    fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
-        let added = u64::try_from(bytes.len()).unwrap_or(u64::MAX);
-        if self.file.is_some() && self.len.saturating_add(added) > FILE_LEN_MAX {
-            self.file = None;
-            fs::rename(&self.current, &self.older)?;
-        }
-        let file = match &mut self.file {
-            Some(file) => file,
-            empty_slot => {
-                if let Some(folder) = self.current.parent() {
-                    fs::create_dir_all(folder)?;
-                }
-                let file = OpenOptions::new().append(true).create(true).mode(0o600).open(&self.current)?;
-                self.len = file.metadata()?.len();
-                empty_slot.insert(file)
-            }
+impl Output {
+    /// Returns the pipe for a new run. A thread of its own copies it into the log, so that a slow disk cannot block
+    /// the guard. `running` names the log folders that must not be pruned.
+    pub(super) fn begin_run(
+        &mut self,
+        state_folder: &Path,
+        workload: &Workload,
+        container: &str,
+        running: BTreeSet<String>,
+    ) -> io::Result<PipeWriter> {
+        let invalid =
+            || io::Error::new(io::ErrorKind::InvalidInput, "the container's name is not an RFC 1123 label");
+        let files = files(state_folder, &workload.replica, container).ok_or_else(invalid)?;
+        let (from, pipe) = io::pipe()?;
+        let writer = Writer::new(state_folder, files, journald::Forwarder::new(workload, container));
+        let logs_folder = logs_folder(state_folder);
+        let (copying, copied) = mpsc::channel();
+        let earlier_run = self.copied.replace(copied);
+        let work = move || {
+            let _copying: mpsc::Sender<()> = copying;
+            let beginning = if let Some(earlier_run) = earlier_run {
+                // Both outcomes end the wait.
+                let _ = earlier_run.recv_timeout(HAND_OVER_TIME_MAX);
+                Beginning::Restart
+            } else {
+                prune(&logs_folder, &running);
+                Beginning::NewCopy
+            };
+            writer.copy(beginning, from);
         };
-        self.len = self.len.saturating_add(added);
-        file.write_all(bytes)
+        std::thread::Builder::new().name("log".into()).stack_size(STACK_LEN).spawn(work)?;
+        Ok(pipe)
     }
+}
+
+/// Returns the container of a replica's log, if only one has a log.
+pub(crate) fn only_container(state_folder: &Path, replica: &ReplicaId) -> Option<String> {
+    let entries = fs::read_dir(folder_of(state_folder, replica)).ok()?.flatten();
+    let mut names =
+        entries.filter_map(|entry| Some(entry.file_name().to_str()?.strip_suffix(".log")?.to_owned()));
+    names.next().filter(|_| names.next().is_none())
 }
 
 /// Removes the oldest log folders beyond the limit.

@@ -82,6 +82,7 @@ use std::io::Write as _;
 use std::process::ExitCode;
 
 pub(crate) use codec::{FRAME_LEN_MAX, decode, encode};
+pub use logs::LogSettings;
 pub use namespace::probe as probe_namespaces;
 pub(crate) use namespace::{on_own_thread, unshare};
 pub use options::{GuardOptions, OptionsError};

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io::{self, PipeWriter};
+use std::io;
 use std::os::fd::AsRawFd as _;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -36,8 +36,8 @@ pub(super) struct Processes {
     folder: File,
     settings: spawn::SpawnSettings,
     containers: BTreeMap<Slot, Container>,
-    /// Output pipe of each container. It is kept across restarts, so that one log thread serves all of them.
-    outputs: BTreeMap<Slot, PipeWriter>,
+    /// The output of each container. It is kept across restarts.
+    outputs: BTreeMap<Slot, logs::Output>,
     // The folders of `emptyDir` volumes.
     scratch: Scratch,
 }
@@ -85,18 +85,12 @@ impl Engine for Processes {
             move |error: io::Error| SpawnFailure::Transient(format!("container {name:?}: {what}: {error}"))
         };
         let is_restart = self.outputs.contains_key(slot);
-        if !is_restart {
-            let (reader, writer) = io::pipe().map_err(transient("no pipe for its output"))?;
-            let running = self.outputs.keys().chain([slot]);
-            let running = running.map(|slot| logs::folder_name(&slot.replica)).collect();
-            let folder = &self.options.state_folder;
-            logs::copy_in_background(folder, &slot.replica, &spec.name, reader, running)
-                .map_err(transient("no log"))?;
-            self.outputs.insert(slot.clone(), writer);
-        }
-        let Some(output) = self.outputs.get(slot) else {
-            return Err(SpawnFailure::Transient("no pipe for its output".into()));
-        };
+        let running =
+            self.outputs.keys().chain([slot]).map(|slot| logs::folder_name(&slot.replica)).collect();
+        let output = self.outputs.entry(slot.clone()).or_default();
+        let output = &output
+            .begin_run(&self.options.state_folder, workload, &spec.name, running)
+            .map_err(transient("no log"))?;
         let scratch = self.scratch.folder_for(&self.options.state_folder, workload);
         let spawned = spawn::spawn(
             &self.options,

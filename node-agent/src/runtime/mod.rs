@@ -15,12 +15,15 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 
 use async_trait::async_trait;
+use codeco_protocol::api::{LogPage, LogSelection};
 use codeco_protocol::checkpoint::Reference;
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::token::Token;
+use codeco_protocol::tunnel::{Record, StreamedCommand};
 use codeco_protocol::units::{BootTime, Micros, WallTime};
 use codeco_protocol::usage::{Reading, Use};
 use codeco_protocol::workload::{Workload, WorkloadSpec};
+use tokio::sync::mpsc;
 
 use crate::replica::{
     LogsError, ReplicaPhase, ResizeError, RunningReplica, StartError, StopError, Unavailable,
@@ -40,8 +43,44 @@ pub use simulated::{SimulatedOptions, SimulatedRuntime};
 /// later, so the latest phase of every replica is reported, but intermediate steps may be skipped.
 pub const EVENT_QUEUE_LEN: usize = 1_024;
 
-/// Maximum size of a log tail: the capacity of a container's two log files.
+/// Maximum size of a log tail. More is read in pages.
 pub const LOG_TAIL_BYTES_MAX: usize = 512 * 1024;
+/// Size at which a page of a log is full.
+pub(crate) const LOG_PAGE_LEN: usize = 128 * 1024;
+
+/// The relation of a node to a replica whose log it has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Presence {
+    /// It has a copy.
+    Here,
+    /// Its last copy was stopped.
+    Gone,
+}
+
+/// The records of a tunnel, as the work at its end sees them. The queues are short, so a slow reader slows the writer.
+#[derive(Debug)]
+pub struct TunnelEnds {
+    /// Those of the client.
+    pub inbound: mpsc::Receiver<Record>,
+    /// Those for the client.
+    pub outbound: mpsc::Sender<Record>,
+}
+
+impl TunnelEnds {
+    /// Tells the client that its target is reached.
+    pub(crate) async fn opened(&self) -> Result<(), String> {
+        self.outbound.send(Record::Opened).await.map_err(|_| "the client is gone".to_owned())
+    }
+}
+
+/// Returns the container that is `named`, or else the first.
+fn container_of<'a>(copy: &'a RunningReplica, named: Option<&str>) -> Result<&'a str, String> {
+    let names = || copy.workload.spec.containers.iter().map(|container| container.name.as_str());
+    names().find(|name| named.is_none_or(|named| named == *name)).ok_or_else(|| {
+        let all: Vec<_> = names().collect();
+        format!("it has no container {:?}; its containers: {}", named.unwrap_or_default(), all.join(", "))
+    })
+}
 
 /// Starts, watches and stops replicas.
 ///
@@ -143,6 +182,31 @@ pub trait Runtime: Send + Sync {
         container: &str,
         tail_bytes: usize,
     ) -> Result<Vec<u8>, LogsError>;
+
+    /// Returns a page of a container's output. `selection` lacks the container only for a replica that is gone.
+    ///
+    /// # Errors
+    /// [`LogsError`].
+    async fn log_page(
+        &self,
+        replica: &ReplicaId,
+        selection: LogSelection,
+        presence: Presence,
+    ) -> Result<LogPage, LogsError>;
+
+    /// Runs an operator's command in a copy, and returns its exit code. It sends [`Record::Opened`] once the command
+    /// runs. Dropping the future hangs up on the command.
+    ///
+    /// # Errors
+    /// A human-readable reason why the command has not started, or why its end is unknown.
+    async fn run_command(
+        &self,
+        _copy: &RunningReplica,
+        _command: &StreamedCommand,
+        _ends: TunnelEnds,
+    ) -> Result<u8, String> {
+        Err("this node's runtime starts no programs".to_owned())
+    }
 
     /// Returns the time for which a copy without probes must run to count as ready.
     fn default_min_ready(&self) -> Micros {

@@ -104,7 +104,7 @@ codes! {
         remedy: "create the token without `--founds`: the new node becomes a voter if one is missing".
     EXEC_FAILED = "exec-failed", exit 1: "A command could not be run in a replica";
         aftermath: "the replica keeps running";
-        remedy: "the message says why; for pods, use `kubectl exec`".
+        remedy: "the message says why".
     FAULT_REFUSED = "fault-refused", exit 1: "A fault could not be injected";
         aftermath: "nothing was done";
         remedy: "use processes that allow faults, such as those of `codeco dev`, and check the actor's name".
@@ -168,6 +168,9 @@ codes! {
     NODE_NOT_LEFT = "node-not-left", exit 1: "A node cannot leave: it is not drained, or still has replicas";
         aftermath: "nothing was changed";
         remedy: "`codeco drain` it first; `codeco explain app/NAME` says what a replica waits for".
+    NODE_OUTDATED = "node-outdated", exit 1: "The agent of the node that must answer is of a version without this ability";
+        aftermath: "nothing was done";
+        remedy: "upgrade that agent; `codeco get nodes -o wide` shows the versions".
     NODE_UNREACHABLE = "node-unreachable", exit 5: "The node that must answer is not connected or does not answer";
         aftermath: "nothing was changed";
         remedy: "retry when `codeco get nodes` shows it Ready".
@@ -186,6 +189,9 @@ codes! {
     OUTPUT = "output", exit 1: "The output could not be written";
         aftermath: "the command's request may have taken effect";
         remedy: "free space at the output's destination, and check the result with `codeco get`".
+    PORT_FORWARD_FAILED = "port-forward-failed", exit 1: "A port of a replica could not be reached, or a local one could not be opened";
+        aftermath: "the replica keeps running";
+        remedy: "the message says why".
     PROMISE_BROKEN = "promise-broken", exit 1: "A simulated fleet violated a guarantee";
         aftermath: "no real fleet was touched; a smaller scenario that fails in the same way may be in the working folder";
         remedy: "rerun the seed with `--trace`, and report it".
@@ -249,6 +255,9 @@ codes! {
     TOO_MANY_STREAMS = "too-many-streams", exit 5: "The member has as many streams of changes open as it allows";
         aftermath: "no stream was opened";
         remedy: "close a console or a `--watch`, and try again".
+    TUNNELS_FULL = "tunnels-full", exit 1: "The API has reached its limit of commands and forwarded connections";
+        aftermath: "nothing was done";
+        remedy: "try again when one has ended".
     UNAUTHENTICATED = "unauthenticated", exit 4: "No token, or one that this hub does not know";
         aftermath: "nothing was changed; the refusal was counted and logged";
         remedy: "use a context of this fleet: `codeco context list`".

@@ -74,7 +74,7 @@ topics! {
     Models = "models", Leaves,
         "The cards of model versions, and the count of rounds. Weights and errors from this cluster's load alone stay.";
     Output = "output", Leaves,
-        "Logs and the output of `codeco exec`, when somebody asks. They hold whatever the program prints.";
+        "Logs, and all that passes `codeco exec` and `port-forward`, when somebody asks. They hold whatever the program sends.";
     Room = "room", Reduced,
         "Free CPU and memory, counted as if each copy kept its request. Trimmed promises stay.";
     Bids = "bids", Reduced,

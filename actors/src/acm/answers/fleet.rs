@@ -16,17 +16,19 @@ use codeco_fabric::clock::{boot_now, wall_now};
 use codeco_fabric::cores::shell::ask;
 use codeco_fabric::peers::{InspectRequest, ModelsRequest, inspect};
 use codeco_fabric::process::{Faults, Member};
+use codeco_fabric::tunnel::Tunnel;
 use codeco_placement::ledger::Maintenance;
 use codeco_protocol::api::{
     ActorView, AppView, BandwidthView, CaView, CertView, ClassDocument, ClusterView, CodecoApp, DecisionView,
     DoctorView, ErrorBody, ErrorCode, EventView, ExecStep, ExecView, FleetRules, LinkView, List, LogMark,
-    ModelExport, ModelVersionView, ModelView, NodeUsageView, NodeView, PlanView, RecommendationView,
-    ReplicaUsageView, ReplicaView, RevisionView, RevokedView, RunView, ScalerView, Selector, SelectorError,
-    ServiceEndpointView, ServiceUsageView, ShadowView, SilentSite, SourceView, TrafficView, ValuesView,
-    codes,
+    LogPage, LogSelection, ModelExport, ModelVersionView, ModelView, NodeUsageView, NodeView, PlanView,
+    RecommendationView, ReplicaUsageView, ReplicaView, RevisionView, RevokedView, RunView, ScalerView,
+    Selector, SelectorError, ServiceEndpointView, ServiceUsageView, ShadowView, SilentSite, SourceView,
+    TrafficView, ValuesView, codes,
 };
 use codeco_protocol::ids::{AppName, ClusterName, DecisionId, Namespace, NodeName, Role, ServiceName};
 use codeco_protocol::objects::GivenObject;
+use codeco_protocol::tunnel::Target;
 use codeco_protocol::units::WallTime;
 use codeco_transport::identity::{Invitation, Registrar, TokenId};
 
@@ -363,21 +365,46 @@ impl Fleet for MemberFleet {
         let LogQuery { namespace, app, service, index, container, tail_bytes } = query;
         let request = |replica| InspectRequest::Logs { replica, container, tail_bytes };
         // The last argument is the HTTP status and error code to use if the node refuses.
-        self.ask_replica((namespace, app, service, index), request, (404, codes::REPLICA_NOT_FOUND)).await
+        self.ask_replica(
+            (namespace, app, service, index),
+            TakenFrom::OwnCluster,
+            request,
+            (404, codes::REPLICA_NOT_FOUND),
+        )
+        .await
     }
 
     async fn follow_logs(&self, query: LogQuery, after: Option<LogMark>) -> Result<Vec<u8>, ApiError> {
         let LogQuery { namespace, app, service, index, container, tail_bytes } = query;
         let request = |replica| InspectRequest::FollowLogs { replica, container, tail_bytes, after };
-        self.ask_replica((namespace, app, service, index), request, (404, codes::REPLICA_NOT_FOUND)).await
+        self.ask_replica(
+            (namespace, app, service, index),
+            TakenFrom::OwnCluster,
+            request,
+            (404, codes::REPLICA_NOT_FOUND),
+        )
+        .await
     }
 
     async fn exec(&self, replica: ReplicaName, step: ExecStep) -> Result<ExecView, ApiError> {
         let answer = self
-            .ask_replica(replica, |replica| InspectRequest::Exec(replica, step), (409, codes::EXEC_FAILED))
+            .ask_replica(
+                replica,
+                TakenFrom::Itself,
+                |replica| InspectRequest::Exec(replica, step),
+                (409, codes::EXEC_FAILED),
+            )
             .await?;
         serde_json::from_slice(&answer)
             .map_err(|e| error(500, codes::INTERNAL, None, e.to_string(), "report this"))
+    }
+
+    async fn log_page(&self, replica: ReplicaName, selection: LogSelection) -> Result<LogPage, ApiError> {
+        self.read_log_page(replica, selection).await
+    }
+
+    async fn tunnel(&self, replica: ReplicaName, target: Target) -> Result<Tunnel, ApiError> {
+        self.open_tunnel(replica, target).await
     }
 
     async fn history(&self, namespace: Namespace, name: AppName) -> Result<List<RevisionView>, ApiError> {

@@ -1,16 +1,21 @@
-//! Requests to the node that runs a replica: reading its log, running a command in it.
+//! Requests to the node that runs a replica: reading its log, running a command in it, opening a tunnel to it.
 
 use codeco_api::fleet::{ApiError, Filter, ReplicaName};
 use codeco_fabric::clock::boot_now;
 use codeco_fabric::peers::{InspectError, InspectRequest};
+use codeco_fabric::tunnel::{self, OpenError, Tunnel};
 use codeco_membership::View;
-use codeco_protocol::api::{ErrorCode, codes};
-use codeco_protocol::ids::{AppName, AppUid, ReplicaId};
+use codeco_protocol::api::{ErrorCode, LogPage, LogSelection, codes};
+use codeco_protocol::ids::{AppName, AppUid, MemberId, ReplicaId};
+use codeco_protocol::tunnel::{Opening, Target};
+use codeco_transport::PROTOCOL_TUNNELS;
 
 use super::copies::Copies;
 use super::fleet::{MemberFleet, error, matches};
 use super::referrals::TakenFrom;
 use super::survey::Survey;
+
+const LIST_THEM: &str = "`codeco get replicas` lists what runs where";
 
 /// Returns a node's words with the name of the replica's application. Its runtime knows only the uid.
 fn with_name(words: &str, replica: &ReplicaId, app: &AppName) -> String {
@@ -32,21 +37,18 @@ impl MemberFleet {
         })
     }
 
-    /// Sends a request to the replica's node, and returns the raw answer. `refused` is the HTTP status and
-    /// error code to use if the node refuses.
-    pub(super) async fn ask_replica(
+    /// Finds a replica and the node to ask about it: the one `named`, or else the one that runs it.
+    async fn locate(
         &self,
         (namespace, app, service, index): ReplicaName,
-        request: impl FnOnce(ReplicaId) -> InspectRequest,
-        refused: (u16, ErrorCode),
-    ) -> Result<Vec<u8>, ApiError> {
+        named: Option<String>,
+        taken_from: TakenFrom,
+    ) -> Result<Located, ApiError> {
         let object = format!("replica/{app}/{service}-{index}");
         let filter = Filter { namespace: Some(namespace), app: Some(app.clone()), ..Filter::default() };
         let (apps, _) = self.all_apps(&filter).await?;
-        let failed = |(status, code), message| {
-            error(status, code, Some(object.clone()), message, "`codeco get replicas` lists what runs where")
-        };
-        let not_found = |message| failed((404, codes::REPLICA_NOT_FOUND), message);
+        let not_found =
+            |message| error(404, codes::REPLICA_NOT_FOUND, Some(object.clone()), message, LIST_THEM);
         let survey = self.survey().await;
         let found = apps.iter().find(|snapshot| matches(&filter, snapshot));
         // An agent may know a copy, and not reach the home of its application.
@@ -58,26 +60,99 @@ impl MemberFleet {
         let uids = [uid].into();
         let mut copies = Copies::of(&self.member.shared_state, boot_now(), &uids);
         copies.add_survey(&survey, &uids);
-        let Some((cluster, node)) = copies.node_of(&replica) else {
+        let running_on = || copies.node_of(&replica).map(|(cluster, node)| format!("{cluster}/{node}"));
+        let Some(node) = named.or_else(running_on) else {
             if let Some(mandate) = mandate {
                 self.ensure_reported(&mandate.cluster).await?;
             }
             return Err(not_found(format!("{object} is on no node now")));
         };
-        let request = request(replica.clone());
-        let taken_from = if matches!(request, InspectRequest::Exec(..)) {
-            TakenFrom::Itself
-        } else {
-            TakenFrom::OwnCluster
+        let (node, node_name) = self.find_node_for(&node, taken_from).await?;
+        Ok(Located { replica, app, object, node, node_name })
+    }
+
+    /// Sends a request to the replica's node, and returns the raw answer. `refused` is the HTTP status and
+    /// error code to use if the node refuses.
+    pub(super) async fn ask_replica(
+        &self,
+        replica: ReplicaName,
+        taken_from: TakenFrom,
+        request: impl FnOnce(ReplicaId) -> InspectRequest,
+        refused: (u16, ErrorCode),
+    ) -> Result<Vec<u8>, ApiError> {
+        let found = self.locate(replica, None, taken_from).await?;
+        let answer = self.inspect_node(found.node, request(found.replica.clone())).await;
+        answer.map_err(|failure| found.failure(failure, refused))
+    }
+
+    pub(super) async fn read_log_page(
+        &self,
+        replica: ReplicaName,
+        mut selection: LogSelection,
+    ) -> Result<LogPage, ApiError> {
+        let found = self.locate(replica, selection.node.take(), TakenFrom::OwnCluster).await?;
+        if self.member.shared_state.link(found.node).is_some_and(|link| link.protocol() < PROTOCOL_TUNNELS) {
+            return Err(found.outdated("which gives only the end of a log"));
+        }
+        let internal = |e: serde_json::Error| error(500, codes::INTERNAL, None, e.to_string(), "report this");
+        let selection = serde_json::to_string(&selection).map_err(internal)?;
+        let answer =
+            self.inspect_node(found.node, InspectRequest::LogPage(found.replica.clone(), selection)).await;
+        let answer = answer.map_err(|failure| found.failure(failure, (404, codes::REPLICA_NOT_FOUND)))?;
+        serde_json::from_slice(&answer).map_err(internal)
+    }
+
+    pub(super) async fn open_tunnel(&self, replica: ReplicaName, target: Target) -> Result<Tunnel, ApiError> {
+        let found = self.locate(replica, None, TakenFrom::Itself).await?;
+        let (code, lack) = match target {
+            Target::Command(_) => {
+                (codes::EXEC_FAILED, "whose commands get no input, terminal or choice of container")
+            }
+            Target::Port(_) | Target::Check => (codes::PORT_FORWARD_FAILED, "which forwards no ports"),
         };
-        let (id, name) = self.find_node_for(&format!("{cluster}/{node}"), taken_from).await?;
-        self.inspect_node(id, request).await.map_err(|failure| match failure {
-            InspectError::Refused(why) => failed(refused, with_name(&why, &replica, &app)),
+        let opening = Opening { replica: found.replica.clone(), target };
+        tunnel::open(&self.member.shared_state, found.node, opening).await.map_err(|failure| match failure {
+            OpenError::Outdated => found.outdated(lack),
+            OpenError::Unreachable(why) => found.failure(InspectError::Unreachable(why), (409, code)),
+            OpenError::Refused(why) => found.failure(InspectError::Refused(why), (409, code)),
+        })
+    }
+}
+
+/// A replica, and the node that answers for it.
+struct Located {
+    replica: ReplicaId,
+    app: AppName,
+    /// The replica, as errors name it.
+    object: String,
+    node: MemberId,
+    node_name: String,
+}
+
+impl Located {
+    /// Returns the error for a request that has failed. The status and the code are those of a refusal.
+    fn failure(&self, failure: InspectError, (status, code): (u16, ErrorCode)) -> ApiError {
+        let object = Some(self.object.clone());
+        match failure {
+            InspectError::Refused(why) => {
+                error(status, code, object, with_name(&why, &self.replica, &self.app), LIST_THEM)
+            }
             InspectError::Unreachable(_) => {
                 let next = "only that node can answer; ask again when `codeco get nodes` shows it Ready and at this version";
-                error(503, codes::NODE_UNREACHABLE, Some(object.clone()), format!("node {name}: {failure}"), next)
+                error(
+                    503,
+                    codes::NODE_UNREACHABLE,
+                    object,
+                    format!("node {}: {failure}", self.node_name),
+                    next,
+                )
             }
-        })
+        }
+    }
+
+    fn outdated(&self, lack: &str) -> ApiError {
+        let message = format!("the agent of node {} is of an earlier version, {lack}", self.node_name);
+        error(409, codes::NODE_OUTDATED, Some(self.object.clone()), message, "upgrade that agent")
     }
 }
 

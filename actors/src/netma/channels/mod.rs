@@ -183,7 +183,10 @@ impl Channels {
     async fn accept(self: &Arc<Self>) {
         let mut trunks = self.trunks.lock().await;
         while let Some(trunk) = trunks.recv().await {
-            if self.lines().open.len() < 2 * LINES_MAX {
+            // A hub runs no copies, so its trunk carries an operator's tunnel.
+            if trunk.peer().is_hub() {
+                self.tasks.spawn(codeco_fabric::tunnel::serve_trunk(Arc::clone(self.shared_state()), trunk));
+            } else if self.lines().open.len() < 2 * LINES_MAX {
                 self.tasks.spawn(Arc::clone(self).run_accepted(trunk));
             }
         }

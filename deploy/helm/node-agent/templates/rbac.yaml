@@ -25,6 +25,12 @@ rules:
   - apiGroups: [""]
     resources: [pods/log]
     verbs: [get]
+  {{- if .Values.pods.exec }}
+  # `codeco exec`. A WebSocket begins with a GET, and newer API servers also ask for `create`.
+  - apiGroups: [""]
+    resources: [pods/exec]
+    verbs: [get, create]
+  {{- end }}
   # The use of pods, which a kubelet tells, and the requests of those that are admitted by it.
   - apiGroups: [""]
     resources: [nodes/metrics]

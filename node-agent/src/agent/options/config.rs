@@ -68,6 +68,8 @@ pub struct AgentConfig {
     pub relays: Vec<SocketAddr>,
     /// True if members of other clusters cannot connect to this agent.
     pub dial_out_only: bool,
+    /// The treatment of containers' output.
+    pub logs: crate::guard::logs::LogSettings,
     /// Join token.
     pub join: Option<JoinToken>,
     /// Name of the Secret with the cluster's standing join token.
@@ -265,6 +267,7 @@ impl AgentOptions {
             peers: self.peers.clone(),
             relays: relays(&self.relays)?,
             dial_out_only: self.dial_out_only,
+            logs: super::logs::settings(self)?,
             join: self.join.as_deref().map(parse_join).transpose()?,
             runtime: self.runtime.unwrap_or(RuntimeKind::Process),
             kubeconfig: self.kubeconfig.clone().unwrap_or_else(|| "in-cluster".into()),

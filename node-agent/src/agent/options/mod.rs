@@ -4,6 +4,7 @@
 mod config;
 mod images;
 mod labels;
+mod logs;
 mod values;
 
 use std::net::{IpAddr, SocketAddr};
@@ -353,6 +354,17 @@ pub struct AgentOptions {
     #[arg(long, env = "CODECO_UPLINK")]
     #[serde(deserialize_with = "text_or_number")]
     pub uplink: Option<String>,
+    /// Maximum size of each container's log on the disk, from 64Ki to 256Mi. At least the newer half is always kept.
+    /// The logs of pods are the kubelet's [default: 4Mi].
+    #[arg(long, env = "CODECO_LOG_SIZE", value_name = "BYTES")]
+    #[serde(deserialize_with = "text_or_number")]
+    pub log_size: Option<String>,
+    /// Send each line of the containers' output to journald too. Not for the `kubernetes` runtime.
+    #[arg(long, env = "CODECO_LOG_TO_JOURNALD")]
+    pub log_to_journald: bool,
+    /// Socket of journald [default: /run/systemd/journal/socket].
+    #[arg(long, env = "CODECO_JOURNALD_SOCKET", value_name = "FILE")]
+    pub journald_socket: Option<PathBuf>,
     /// Treatment of a datagram for a channel whose socket is closed before the agent has seen its owner, where
     /// nftables does not note callers. With `deliver`, any program of this machine can then send such datagrams,
     /// but gets no answer. For the `process` runtime [default: refuse].

@@ -24,6 +24,8 @@
 //! | `revisions` | the owners of those objects, which the lead removes |
 //! | `sources` | what a pod gets of its devices and streams |
 //! | `output` | reads the logs and the termination messages of containers |
+//! | `log_pages` | reads a log page by page |
+//! | `command` | runs an operator's command in a pod |
 //! | `unready` | the reason why a pod is not ready |
 //! | `desired` | the services of the cluster, whose objects the lead maintains |
 //! | `names`, `ports` | their Kubernetes Services, and the ports of those |
@@ -35,11 +37,13 @@
 //! | `fenced` | replicas that must run at most once, and their guard |
 
 mod budgets;
+mod command;
 mod create;
 mod desired;
 mod endpoints;
 mod fenced;
 mod kubelet;
+mod log_pages;
 mod names;
 mod node;
 mod object_watch;
@@ -75,11 +79,13 @@ use codeco_fabric::parcels::ParcelStore;
 use codeco_fabric::process::Member;
 use codeco_fabric::supervision::{ChildSpec, Policy, TaskGroup, consumer_child, loop_child, task_child};
 use codeco_placement::lead::Lead;
+use codeco_protocol::api::{LogPage, LogSelection, PreviousRun};
 use codeco_protocol::checkpoint::Reference;
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::resources::Resources;
 use codeco_protocol::taints::Taint;
 use codeco_protocol::token::Token;
+use codeco_protocol::tunnel::StreamedCommand;
 use codeco_protocol::units::{BootTime, Micros, WallTime};
 use codeco_protocol::usage::{Reading, Use};
 use codeco_protocol::workload::Workload;
@@ -93,7 +99,7 @@ use crate::kubernetes::call::{CallError, call};
 use crate::replica::{
     LogsError, ResizeError, RunningReplica, RuntimeEvent, StartError, StopError, Unavailable,
 };
-use crate::runtime::{EVENT_QUEUE_LEN, Runtime};
+use crate::runtime::{EVENT_QUEUE_LEN, Presence, Runtime, TunnelEnds, container_of};
 use desired::{DesiredService, DesiredServices};
 use kubelet::Kubelet;
 use outbox::Outbox;
@@ -152,6 +158,8 @@ pub struct KubernetesRuntime {
 
 struct Shared {
     client: Client,
+    /// The source of its credentials, for the clients of commands.
+    kubeconfig: String,
     node: String,
     kubelet: Kubelet,
     /// The contents of travelling objects. The agent has fetched those of a copy before it starts it.
@@ -225,6 +233,7 @@ impl KubernetesRuntime {
         let shared = Arc::new(Shared {
             client: client.clone(),
             node: node.to_owned(),
+            kubeconfig: from.to_owned(),
             kubelet: Kubelet::new(from, kubelet),
             parcels,
             events: Outbox::new(events),
@@ -421,7 +430,23 @@ impl Runtime for KubernetesRuntime {
 
     fn exec_prefix(&self, replica: &RunningReplica) -> Result<Vec<std::ffi::OsString>, String> {
         let (namespace, pod) = (&replica.workload.spec.namespace, pods::name_of(&replica.workload));
-        Err(format!("it is a pod: use `kubectl exec -n {namespace} {pod} -- COMMAND` on its cluster"))
+        Err(format!(
+            "it is a pod: use a newer `codeco` and hub, or `kubectl exec -n {namespace} {pod} -- COMMAND` on its cluster"
+        ))
+    }
+
+    async fn run_command(
+        &self,
+        copy: &RunningReplica,
+        command: &StreamedCommand,
+        ends: TunnelEnds,
+    ) -> Result<u8, String> {
+        let container = container_of(copy, command.container.as_deref())?;
+        let pod =
+            self.pod_of(&copy.workload.replica, copy.workload.token).ok_or("its pod does not exist yet")?;
+        let place =
+            command::Place { namespace: copy.workload.spec.namespace.as_str(), pod: &pod.name, container };
+        command::run(&self.shared.kubeconfig, &place, command, ends).await
     }
 
     async fn await_channels(&self, workload: &Workload) {
@@ -571,6 +596,36 @@ impl Runtime for KubernetesRuntime {
             let source = std::io::Error::other(error.to_string());
             LogsError::Read { replica: replica.clone(), container: container.to_owned(), source }
         })
+    }
+
+    async fn log_page(
+        &self,
+        replica: &ReplicaId,
+        selection: LogSelection,
+        _: Presence,
+    ) -> Result<LogPage, LogsError> {
+        let container = selection.container.clone().unwrap_or_default();
+        let missing = || LogsError::NotFound { replica: replica.clone(), container: container.clone() };
+        let run =
+            self.shared.state().runs.get(replica).map(|run| (run.replica.workload.clone(), run.pod.clone()));
+        let (workload, pod) = run.ok_or_else(missing)?;
+        let now = codeco_fabric::clock::wall_now();
+        let read =
+            log_pages::page(&self.shared.pods(&workload), &pod, self.log_id(replica), &selection, now).await;
+        let page = match read {
+            Ok(page) => {
+                LogPage { previous: selection.previous.then_some(PreviousRun { same_copy: true }), ..page }
+            }
+            Err(error) if error.is_missing() => return Err(missing()),
+            Err(error) if output::wait_in(&error).is_some() || output::lacks_previous(&error) => {
+                LogPage { next: selection.after.unwrap_or_default(), at: now, ..LogPage::default() }
+            }
+            Err(error) => {
+                let source = std::io::Error::other(error.to_string());
+                return Err(LogsError::Read { replica: replica.clone(), container, source });
+            }
+        };
+        Ok(LogPage { container, ..page })
     }
 
     async fn extend_lease(&self, until: BootTime) -> Result<(), Unavailable> {

@@ -71,6 +71,11 @@ pub(super) fn wait_in(error: &CallError) -> Option<&str> {
     }
 }
 
+/// Returns `true` for the same function's refusal to give the previous log of a container that has had one run.
+pub(super) fn lacks_previous(error: &CallError) -> bool {
+    matches!(error, CallError::Refused(400, message) if message.contains("previous terminated container"))
+}
+
 /// Reads a termination message as the reference to a checkpoint.
 pub(super) fn reference_in(message: &str) -> Result<Reference, ReferenceError> {
     // Go's JSON has U+FFFD for each byte that is not UTF-8 (`Marshal` in encoding/json). The next copy would get

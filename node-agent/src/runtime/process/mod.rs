@@ -3,6 +3,7 @@
 
 pub(crate) mod call_log;
 pub(crate) mod callers;
+mod command;
 mod confine;
 mod launch;
 mod link;
@@ -20,10 +21,12 @@ use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use codeco_fabric::clock::boot_now;
+use codeco_fabric::clock::{boot_now, wall_now};
+use codeco_protocol::api::{LogPage, LogSelection};
 use codeco_protocol::checkpoint::Reference;
 use codeco_protocol::ids::{NodeName, ReplicaId};
 use codeco_protocol::token::Token;
+use codeco_protocol::tunnel::StreamedCommand;
 use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::usage::{Reading, Use};
 use codeco_protocol::workload::{Workload, WorkloadSpec};
@@ -41,7 +44,7 @@ use crate::replica::{
     Unavailable,
 };
 use crate::runtime::containers::Containers;
-use crate::runtime::{EVENT_QUEUE_LEN, LOG_TAIL_BYTES_MAX, Runtime};
+use crate::runtime::{EVENT_QUEUE_LEN, LOG_TAIL_BYTES_MAX, Presence, Runtime, TunnelEnds, container_of};
 pub use launch::ConnectError;
 pub(crate) use launch::is_guard_present;
 use link::{Command, Link, Response};
@@ -456,6 +459,51 @@ impl Runtime for ProcessRuntime {
             Ok(None) => Err(LogsError::NotFound { replica, container }),
             Err(source) => Err(LogsError::Read { replica, container, source }),
         }
+    }
+
+    async fn log_page(
+        &self,
+        replica: &ReplicaId,
+        selection: LogSelection,
+        presence: Presence,
+    ) -> Result<LogPage, LogsError> {
+        let (folder, id) = (self.state_folder.clone(), replica.clone());
+        let named = selection.container.clone().unwrap_or_default();
+        let read = tokio::task::spawn_blocking(move || {
+            let container = selection.container.clone().or_else(|| logs::only_container(&folder, &id));
+            let container = container.unwrap_or_default();
+            let page = logs::page(&folder, &id, &container, &selection, presence, wall_now())?;
+            Ok(page.map(|page| LogPage { container, ..page }))
+        });
+        let replica = replica.clone();
+        match read.await.unwrap_or_else(|error| Err(std::io::Error::other(error))) {
+            Ok(Some(page)) => Ok(page),
+            Ok(None) => Err(LogsError::NotFound { replica, container: named }),
+            Err(source) => Err(LogsError::Read { replica, container: named, source }),
+        }
+    }
+
+    async fn run_command(
+        &self,
+        copy: &RunningReplica,
+        command: &StreamedCommand,
+        ends: TunnelEnds,
+    ) -> Result<u8, String> {
+        let mut program = copy.pid;
+        if let Some((named, usage)) = command.container.as_deref().zip(self.usage.as_ref()) {
+            let container = container_of(copy, Some(named))?.to_owned();
+            let (mark, replica) = (usage.mark, copy.workload.replica.clone());
+            let found = tokio::task::spawn_blocking(move || enter::program_of(mark, &replica, &container));
+            program = Some(
+                found
+                    .await
+                    .ok()
+                    .flatten()
+                    .ok_or_else(|| format!("its container {named} does not run now"))?,
+            );
+        }
+        let program = program.ok_or_else(|| format!("no process of it runs now: it is {}", copy.phase))?;
+        command::run(&self.shim_command, program, command, ends).await
     }
 
     async fn extend_lease(&self, until: BootTime) -> Result<(), Unavailable> {

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use codeco_fabric::clock::{boot_now, wall_now};
+use codeco_protocol::api::{LogMark, LogPage, LogSelection};
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::token::Token;
 use codeco_protocol::units::{BootTime, Micros, WallTime};
@@ -24,7 +25,7 @@ use crate::replica::{
     Exit, LogsError, ReplicaPhase, ResizeError, RunningReplica, RuntimeEvent, StartError, StopError,
     Unavailable,
 };
-use crate::runtime::{EVENT_QUEUE_LEN, LOG_TAIL_BYTES_MAX, Runtime};
+use crate::runtime::{EVENT_QUEUE_LEN, LOG_TAIL_BYTES_MAX, Presence, Runtime};
 use daily_use::DailyUse;
 
 /// Settings of the simulated runtime.
@@ -339,6 +340,21 @@ impl Runtime for SimulatedRuntime {
         let text = format!("simulated: {container} of {replica} is {}\n", running.phase);
         let len = tail_bytes.min(LOG_TAIL_BYTES_MAX).min(text.len());
         Ok(text.as_bytes()[text.len() - len..].to_vec())
+    }
+
+    /// A simulated copy has one line, for its present phase.
+    async fn log_page(
+        &self,
+        replica: &ReplicaId,
+        selection: LogSelection,
+        _: Presence,
+    ) -> Result<LogPage, LogsError> {
+        let container = selection.container.unwrap_or_default();
+        let line = self.logs(replica, &container, usize::MAX).await?;
+        let next = LogMark::end_of(&line).to_string();
+        let is_new = selection.after.as_ref() != Some(&next) && !selection.previous;
+        let text = if is_new { line } else { Vec::new() };
+        Ok(LogPage { container, text, next, at: codeco_fabric::clock::wall_now(), ..LogPage::default() })
     }
 
     async fn extend_lease(&self, until: BootTime) -> Result<(), Unavailable> {

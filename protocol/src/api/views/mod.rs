@@ -12,6 +12,7 @@ mod fleet;
 mod line;
 mod links;
 mod list;
+mod log_page;
 mod loss;
 mod model;
 mod namesakes;
@@ -49,6 +50,7 @@ pub use fleet::{
 pub use line::JsonLine;
 pub use links::{LinkSource, LinkStatus, LinkView};
 pub use list::{ErrorBody, List, Referral, ReferredAgent};
+pub use log_page::{LogPage, LogSelection, PreviousRun};
 pub use loss::{ChannelLossView, LossReason};
 pub use model::{
     LossView, ModelCard, ModelExport, ModelOrigin, ModelRounds, ModelState, ModelTensor, ModelVersionView,

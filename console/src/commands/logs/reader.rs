@@ -1,0 +1,165 @@
+//! Reads the log of one replica piece by piece: in pages, or by the route of earlier versions.
+
+use codeco_api::{LogFraming, LogTail};
+use codeco_hub::fleet::{Filter, LogQuery, ReplicaName};
+use codeco_node_agent::runtime::LOG_TAIL_BYTES_MAX;
+use codeco_protocol::api::{DecisionLevel, DecisionView, LogPage, LogSelection};
+
+use crate::client::Client;
+use crate::commands::replica::is_outdated;
+use crate::failure::{ExitClass, Failure};
+
+/// Number of nodes that are asked for the log of a copy that was replaced.
+const EARLIER_NODES_MAX: usize = 3;
+
+/// The part of each log that a user asks for.
+#[derive(Debug, Clone)]
+pub(super) struct Wish {
+    pub(super) selection: LogSelection,
+    /// The same for a member of an earlier version, if that can give it.
+    pub(super) tail: Option<LogTail>,
+    pub(super) follows: bool,
+}
+
+/// Some output of a log.
+#[derive(Debug, Default)]
+pub(super) struct Piece {
+    pub(super) text: Vec<u8>,
+    /// True if the next piece is there already.
+    pub(super) more: bool,
+    pub(super) notes: Vec<String>,
+}
+
+/// The position in one replica's log.
+#[derive(Debug)]
+pub(super) struct Reader {
+    pub(super) replica: ReplicaName,
+    wish: Wish,
+    /// The mark for the route of earlier versions, while that is in use. It is empty before the first answer.
+    mark: Option<String>,
+    has_read: bool,
+}
+
+impl Reader {
+    pub(super) fn new(replica: ReplicaName, wish: Wish) -> Self {
+        Self { replica, wish, mark: None, has_read: false }
+    }
+
+    /// Returns `true` once a request has succeeded.
+    pub(super) fn has_read(&self) -> bool {
+        self.has_read
+    }
+
+    pub(super) fn next(&mut self, client: &Client) -> Result<Piece, Failure> {
+        let piece = match self.wish.tail {
+            Some(tail) if self.mark.is_some() => self.follow_by_marks(client, tail),
+            Some(tail) if self.wish.follows => match self.next_page(client) {
+                Err(failure) if is_outdated(&failure) => self.follow_by_marks(client, tail),
+                piece => piece,
+            },
+            Some(tail) if !self.has_read => self.read_tail(client, tail),
+            _ => self.next_page(client),
+        }?;
+        self.has_read = true;
+        Ok(piece)
+    }
+
+    fn query(&self, tail: LogTail) -> LogQuery {
+        let (namespace, app, service, index) = self.replica.clone();
+        let container = self.wish.selection.container.clone();
+        LogQuery { namespace, app, service, index, container, tail_bytes: tail.first_request_bytes() }
+    }
+
+    /// Reads a tail in one piece, as every version can. Only one that this route cuts is read in pages.
+    fn read_tail(&mut self, client: &Client, tail: LogTail) -> Result<Piece, Failure> {
+        let text = client.log_tail(&self.query(tail), tail, LogFraming::Plain)?;
+        if text.len() < LOG_TAIL_BYTES_MAX {
+            return Ok(Piece { text, ..Piece::default() });
+        }
+        match self.next_page(client) {
+            Err(failure) if is_outdated(&failure) => {
+                let kib = LOG_TAIL_BYTES_MAX >> 10;
+                let note =
+                    format!("a hub or agent of an earlier version gives only the last {kib} KiB of a log");
+                Ok(Piece { text, more: false, notes: vec![note] })
+            }
+            piece => piece,
+        }
+    }
+
+    fn follow_by_marks(&mut self, client: &Client, tail: LogTail) -> Result<Piece, Failure> {
+        let answer = client.follow_log(&self.query(tail), tail, self.mark.as_deref().unwrap_or_default())?;
+        // The first line of the response is the mark for the next request. The rest is log output.
+        let mut parts = answer.splitn(2, |byte| *byte == b'\n');
+        self.mark = Some(String::from_utf8_lossy(parts.next().unwrap_or_default()).into_owned());
+        Ok(Piece { text: parts.next().unwrap_or_default().to_vec(), ..Piece::default() })
+    }
+
+    fn next_page(&mut self, client: &Client) -> Result<Piece, Failure> {
+        let page = if self.wish.selection.previous && !self.has_read {
+            self.find_previous(client)?
+        } else {
+            client.log_page(&self.replica, &self.wish.selection)?
+        };
+        let selection = &mut self.wish.selection;
+        selection.after = Some(page.next);
+        if !self.wish.follows {
+            selection.container = Some(page.container);
+            selection.until.get_or_insert(page.at.0);
+        }
+        Ok(Piece { text: page.text, more: page.more, notes: page.notes })
+    }
+
+    /// Returns the first page of the run before the present one. If that was a run of another copy, it may be on a node
+    /// that the replica has left.
+    fn find_previous(&mut self, client: &Client) -> Result<LogPage, Failure> {
+        let here = match client.log_page(&self.replica, &self.wish.selection) {
+            Ok(page) if page.previous.is_some_and(|run| run.same_copy) => return Ok(page),
+            Err(failure) if failure.class != ExitClass::NotFound => return Err(failure),
+            here => here,
+        };
+        let mut selection = self.wish.selection.clone();
+        selection.container = selection.container.or(here.as_ref().ok().map(|page| page.container.clone()));
+        let mut notes = here.as_ref().map(|page| page.notes.clone()).unwrap_or_default();
+        let mut places = if selection.node.is_none() { self.places(client) } else { Vec::new() };
+        // The first place is that of the present copy, if there is one.
+        let present = if here.is_ok() && !places.is_empty() { Some(places.remove(0)) } else { None };
+        for node in
+            places.into_iter().take_while(|node| Some(node) != present.as_ref()).take(EARLIER_NODES_MAX)
+        {
+            selection.node = Some(node.clone());
+            match client.log_page(&self.replica, &selection) {
+                Ok(mut page) if page.previous.is_some() => {
+                    notes.push(format!("this is the log of the copy on {node}"));
+                    page.notes.append(&mut notes);
+                    self.wish.selection = selection;
+                    return Ok(page);
+                }
+                Err(failure) if failure.class != ExitClass::NotFound => notes.push(failure.body.message),
+                _ => {}
+            }
+        }
+        match here? {
+            page if page.previous.is_some() => Ok(LogPage { notes, ..page }),
+            _ => {
+                let (_, app, service, index) = &self.replica;
+                notes.push("--node asks another node; the log of a pod ends with that pod".to_owned());
+                Err(Failure::not_found(format!("the log of an earlier run of {app}/{service}-{index}"))
+                    .next(notes.join("; ")))
+            }
+        }
+    }
+
+    /// Returns the nodes that were chosen for the replica, the latest first, as far as decisions are still known.
+    fn places(&self, client: &Client) -> Vec<String> {
+        let (namespace, app, service, index) = &self.replica;
+        let filter =
+            Filter { namespace: Some(namespace.clone()), app: Some(app.clone()), ..Filter::default() };
+        let mut decisions =
+            client.list::<DecisionView>("decisions", &filter).map(|list| list.items).unwrap_or_default();
+        decisions
+            .retain(|it| it.level == DecisionLevel::Node && it.service == *service && it.index == *index);
+        decisions.sort_by_key(|decision| std::cmp::Reverse(decision.at));
+        decisions.into_iter().filter_map(|decision| decision.chosen).collect()
+    }
+}

@@ -1,0 +1,129 @@
+//! Copies the output of one run into its container's log.
+
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, Read, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+
+use codeco_fabric::clock::{boot_now, wall_now};
+use codeco_protocol::units::{Micros, WallTime};
+
+use super::journald::Forwarder;
+use super::marks::{self, MARK_LEN, Mark, Marks, file_id};
+use super::settings::LogSettings;
+
+const CHUNK_LEN: usize = 8 * 1024;
+/// Time after which the next output has the settings read again.
+const SETTINGS_AGE_MAX: Micros = Micros::from_secs(5);
+
+/// The reason why a run begins.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Beginning {
+    NewCopy,
+    Restart,
+}
+
+/// The current file of a log, and its marks.
+struct OpenFile {
+    file: File,
+    len: u64,
+    marks: Marks,
+    /// The time of the last mark that this run has put there.
+    marked_at: Option<WallTime>,
+}
+
+pub(super) struct Writer {
+    state_folder: PathBuf,
+    current: PathBuf,
+    older: PathBuf,
+    forwarder: Forwarder,
+    settings: LogSettings,
+    open: Option<OpenFile>,
+    /// The pattern of this run's marks.
+    run: Mark,
+}
+
+impl Writer {
+    /// Touches no file, so the guard's own thread may call it.
+    pub(super) fn new(
+        state_folder: &Path,
+        (current, older): (PathBuf, PathBuf),
+        forwarder: Forwarder,
+    ) -> Self {
+        let state_folder = state_folder.to_owned();
+        let settings = LogSettings::default();
+        Self { state_folder, current, older, forwarder, settings, open: None, run: Mark::default() }
+    }
+
+    /// Copies `from` until all its writers have closed it.
+    pub(super) fn copy(mut self, beginning: Beginning, mut from: impl Read) {
+        let mut chunk = vec![0; CHUNK_LEN];
+        let mut settings_read_at = boot_now();
+        // A run without output has an empty log, and a mark.
+        let mut error_reported = self.begin(beginning, wall_now()).is_err();
+        loop {
+            let len = match from.read(&mut chunk) {
+                Ok(len @ 1..) => len,
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+                Ok(0) | Err(_) => break,
+            };
+            if boot_now().since(settings_read_at) >= SETTINGS_AGE_MAX {
+                self.settings = LogSettings::read(&self.state_folder);
+                settings_read_at = boot_now();
+            }
+            // Drop output that cannot be written: a full disk must not stop the workload.
+            if let Err(error) = self.append(&chunk[..len], wall_now())
+                && !std::mem::replace(&mut error_reported, true)
+            {
+                guard_log!("{} cannot be written: {error}", self.current.display());
+            }
+            if let Some(socket) = &self.settings.journald {
+                self.forwarder.forward(&chunk[..len], socket, &self.state_folder);
+            }
+        }
+        if let Some(socket) = &self.settings.journald {
+            self.forwarder.finish(socket, &self.state_folder);
+        }
+    }
+
+    pub(super) fn begin(&mut self, beginning: Beginning, now: WallTime) -> io::Result<()> {
+        self.settings = LogSettings::read(&self.state_folder);
+        let last_of =
+            |log: &PathBuf| Marks::open(&marks::path_of(log), file_id(&fs::metadata(log).ok()?))?.last();
+        let last = [&self.current, &self.older].into_iter().find_map(last_of).unwrap_or_default();
+        let run = last.run.saturating_add(1);
+        let first_run = if beginning == Beginning::Restart { last.first_run } else { run };
+        self.run = Mark { run, first_run, ..Mark::default() };
+        self.append(&[], now)
+    }
+
+    /// After a failure, the next call opens the file anew and so learns its length.
+    pub(super) fn append(&mut self, bytes: &[u8], now: WallTime) -> io::Result<()> {
+        let mut open = self.open.take().map_or_else(|| open_file(&self.current), Ok)?;
+        let added = bytes.len() as u64;
+        if open.len + open.marks.size() + added + MARK_LEN > self.settings.size_bytes / 2 {
+            fs::rename(&self.current, &self.older)?;
+            fs::rename(marks::path_of(&self.current), marks::path_of(&self.older))?;
+            open = open_file(&self.current)?;
+        }
+        // The mark comes first, so that no reader finds bytes without theirs.
+        if open.marked_at != Some(now) {
+            open.marks.push(Mark { offset: open.len, at: now, ..self.run })?;
+            open.marked_at = Some(now);
+        }
+        open.file.write_all(bytes)?;
+        open.len += added;
+        self.open = Some(open);
+        Ok(())
+    }
+}
+
+fn open_file(path: &Path) -> io::Result<OpenFile> {
+    if let Some(folder) = path.parent() {
+        fs::create_dir_all(folder)?;
+    }
+    let file = OpenOptions::new().append(true).create(true).mode(0o600).open(path)?;
+    let metadata = file.metadata()?;
+    let marks = Marks::create(&marks::path_of(path), file_id(&metadata))?;
+    Ok(OpenFile { file, len: metadata.len(), marks, marked_at: None })
+}
