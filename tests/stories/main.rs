@@ -100,6 +100,7 @@ fn main() -> ExitCode {
             containers::both_kinds::STORIES,
             containers::cost::STORIES,
             containers::guide::STORIES,
+            containers::network::STORIES,
             containers::outages::STORIES,
             containers::prompt::STORIES,
             containers::pulls::STORIES,

@@ -10,9 +10,11 @@ use serde_json::{Value, json};
 use super::{Pair, await_channel, lab_with_groups};
 use crate::stage::until;
 
-pub(crate) const STORIES: &[Story] =
-    &[story!(closed_sockets_pass_only_for_the_sender_and_only_to_a_ready_copy, members: 3)
-        .needs(&NOTED_CALLS)];
+pub(crate) const STORIES: &[Story] = &[
+    story!(closed_sockets_pass_only_for_the_sender_and_only_to_a_ready_copy, members: 3).needs(&NOTED_CALLS),
+    story!(receivers_own_name_and_port_lead_the_sender_alone_to_another_cluster, members: 3)
+        .needs(&NOTED_CALLS),
+];
 
 /// Has `caller` send and close while its agent cannot look.
 fn leave_notes(lab: &mut LabFleet, caller: &Pair, name: &str, entrance: &Value) {
@@ -87,4 +89,23 @@ fn closed_sockets_pass_only_for_the_sender_and_only_to_a_ready_copy() {
     lab.fleet.codeco(&["delete", "app/pair", "--wait"]).unwrap();
     let ended = await_channel(&lab.fleet, "pair", |view| view.receivers.is_empty());
     assert_eq!(losses(&ended, LossReason::Stranger), 3);
+}
+
+fn receivers_own_name_and_port_lead_the_sender_alone_to_another_cluster() {
+    let mut lab = lab_with_groups();
+    let pair = Pair::new(&lab.fleet, "pair", ["edge-1", "edge-2"]).apply(&lab.fleet);
+    let found = pair.begin(&json!(["own_name"])).result();
+    assert_eq!(found["who"], pair.begin(&json!(["who"])).result()["who"]);
+    assert!(found["isEchoed"] == true && found["isOtherPortRefused"] == true, "{found}");
+
+    let neighbour =
+        Pair::new(&lab.fleet, "neighbour", ["edge-1", "edge-2"]).calling("pair").apply(&lab.fleet);
+    let own = ["own-closed", "own-datagram", "own-reset"];
+    leave_notes(&mut lab, &pair, "own", &found["address"]);
+    await_notes(&pair, &own);
+    leave_notes(&mut lab, &neighbour, "foreign", &found["address"]);
+    await_channel(&lab.fleet, "pair", |view| losses(view, LossReason::Stranger) >= 3);
+    await_notes(&pair, &own);
+    // The name of another application's receiver works too.
+    assert_eq!(neighbour.begin(&json!(["own_name"])).result()["who"], found["who"]);
 }

@@ -113,6 +113,20 @@ def job_leave_notes(found, name, address):
         datagrams.sendto(b"note %s-datagram" % name.encode(), address)
 
 
+def job_own_name(found):
+    """Calls the receiver by its own name and port, on which this sender listens too."""
+    with socket.create_server(("", PORT)), socket.create_server(("", PORT + 1)), datagram_socket() as datagrams:
+        found["address"] = socket.gethostbyname("server"), PORT
+        found["who"] = answer(call(b"who", ("server", PORT)))
+        datagrams.connect(("server", PORT))
+        datagrams.send(BLOCK[:20_000])
+        found["isEchoed"] = datagrams.recv(1 << 16) == BLOCK[:20_000]
+        try:
+            call(b"who", ("server", PORT + 1))
+        except ConnectionRefusedError:
+            found["isOtherPortRefused"] = True
+
+
 def job_notes(found):
     found["notes"] = json.loads(answer(call(b"notes")))
 

@@ -5,6 +5,7 @@
 //! | `mod` | an image with a channel; the example that the other stories run |
 //! | `guide` | three machines from the package and docs/machines.md, and a page that never fails |
 //! | `both_kinds` | the same manifest on Kubernetes, and split over both kinds of cluster |
+//! | `network` | names, ports and strangers |
 //! | `outages` | reboots without registry and hub, and `fence` while containerd hangs |
 //! | `prompt` | `psql` to a site behind NAT |
 //! | `pulls` | images that cannot be pulled, and the removal of unused ones |
@@ -13,6 +14,7 @@
 pub(crate) mod both_kinds;
 pub(crate) mod cost;
 pub(crate) mod guide;
+pub(crate) mod network;
 pub(crate) mod outages;
 pub(crate) mod prompt;
 pub(crate) mod pulls;

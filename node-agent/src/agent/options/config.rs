@@ -569,6 +569,10 @@ mod tests {
             (AgentOptions { security: Some("best".into()), ..Default::default() }, "security"),
             (AgentOptions { cost: Some("1.2345".into()), ..Default::default() }, "cost"),
             (AgentOptions { api_names: vec!["node:7402".into()], ..Default::default() }, "api-names"),
+            (
+                AgentOptions { container_subnet: Some("10.0.0.1/8".into()), ..Default::default() },
+                "container-subnet",
+            ),
             (AgentOptions { uplink: Some("fast".into()), ..Default::default() }, "uplink"),
         ] {
             let error = bad.resolve().unwrap_err().to_string();

@@ -264,6 +264,7 @@ impl Network {
         self.plugins.open_host_ports(record, &link).await?;
         record.address = Some(link.address);
         let name = format!("{}-{}-{}", workload.spec.app, workload.replica.service, workload.replica.index);
+        let name = crate::guard::image::host_name(pod, &name);
         let host =
             names::Host { name: &name, address: link.address, namespace: workload.spec.namespace.as_str() };
         let hosts = names::hosts(&host, &workload.spec.channel_ends().outlets, pod);
