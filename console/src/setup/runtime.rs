@@ -1,7 +1,9 @@
 //! The choice of a node's runtime.
 
 use clap::ValueEnum;
-use codeco_node_agent::agent::{AgentConfig, AgentOptions, RuntimeKind, missing_for_containers};
+use codeco_node_agent::agent::{
+    AgentConfig, AgentOptions, RuntimeKind, fault_of_containers, missing_for_containers,
+};
 use toml::{Table, Value};
 
 use super::{failed, refused};
@@ -28,11 +30,9 @@ impl Runtime {
     }
 }
 
-fn missing(config: &AgentConfig) -> Result<Option<String>, Failure> {
-    let executor = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let executor = executor.map_err(|error| failed(format!("cannot check this machine: {error}")))?;
-    let missing = executor.block_on(missing_for_containers(config));
-    Ok((!missing.is_empty()).then(|| missing.join("; ")))
+fn missing(config: &AgentConfig) -> Option<String> {
+    let missing = missing_for_containers(config);
+    (!missing.is_empty()).then(|| missing.join("; "))
 }
 
 /// Chooses the runtime of a new node with the `given` keys, and says why.
@@ -42,7 +42,7 @@ pub(super) fn choose(given: &Table, session: &mut Session<'_>) -> Result<Runtime
     let Some(config) = options.and_then(|options| options.resolve().ok()) else {
         return Ok(Runtime::Process);
     };
-    let Some(missing) = missing(&config)? else {
+    let Some(missing) = missing(&config) else {
         writeln!(
             session.stderr,
             "the runtime is containers: containerd, runc and the CNI plugins are there"
@@ -62,8 +62,16 @@ pub(super) fn check(config: &AgentConfig) -> Result<(), Failure> {
     if config.runtime != RuntimeKind::Containers {
         return Ok(());
     }
-    missing(config)?.map_or(Ok(()), |missing| {
-        let remedy = format!("`{INSTALL}`, or choose --runtime process");
-        Err(refused(format!("the runtime containers cannot work here: {missing}"), &remedy))
-    })
+    let cannot = |why: &str, remedy: &str| {
+        let remedy = format!("{remedy}; or choose --runtime process");
+        Err(refused(format!("the runtime containers cannot work here: {why}"), &remedy))
+    };
+    if let Some(missing) = missing(config) {
+        return cannot(&missing, &format!("`{INSTALL}`"));
+    }
+    let executor = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let executor = executor.map_err(|error| failed(format!("cannot check this machine: {error}")))?;
+    let Some(check) = executor.block_on(fault_of_containers(config)) else { return Ok(()) };
+    let remedy = format!("{} (an agent's option is --set KEY=VALUE here)", check.next.unwrap_or_default());
+    cannot(&format!("{}: {}", check.check, check.found), &remedy)
 }

@@ -42,7 +42,7 @@ use futures::future::BoxFuture;
 use crate::runtime::{ConnectError, KubernetesError};
 pub use credentials::{EnrolError, joined_cluster};
 use external_guard::ExternalGuard;
-pub use needs::missing_for_containers;
+pub use needs::{fault_of_containers, missing_for_containers};
 pub use options::{AgentConfig, AgentOptions, ClosedSenders, RuntimeKind, STATE_DEFAULT};
 pub use renewal::RenewalError;
 use renewal::Renewals;

@@ -1,18 +1,42 @@
-//! The things that the runtime `containers` needs on a machine, for a check before the agent first starts.
+//! The checks of `doctor` for the runtime `containers`, for a machine on which no agent runs yet.
 
 use std::path::Path;
+use std::time::Duration;
+
+use codeco_protocol::api::{CheckView, Verdict};
 
 use super::AgentConfig;
+use crate::guard::image::missing_on_machine;
+use crate::runtime::check_containerd;
+use crate::runtime::containers::network::Network;
 
-const PROGRAMS: [&str; 3] = ["containerd", "runc", "iptables"];
-const PROGRAM_FOLDERS: [&str; 4] = ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin"];
-const PLUGIN_FOLDERS: [&str; 3] = ["/usr/lib/cni", "/usr/libexec/cni", "/opt/cni/bin"];
+/// Number of tries for containerd, which may have just started, and the pause between them.
+const TRIES_MAX: u32 = 10;
+const PAUSE: Duration = Duration::from_millis(500);
 
-/// Describes each thing that this machine lacks for the runtime `containers`.
-pub async fn missing_for_containers(_: &AgentConfig) -> Vec<String> {
-    let has =
-        |folders: &[&str], name: &str| folders.iter().any(|folder| Path::new(folder).join(name).exists());
-    let programs = PROGRAMS.into_iter().filter(|name| !has(&PROGRAM_FOLDERS, name));
-    let plugins = (!has(&PLUGIN_FOLDERS, "ptp")).then_some("the CNI plugin ptp");
-    programs.chain(plugins).map(|name| format!("{name} is missing")).collect()
+fn network(config: &AgentConfig) -> Network {
+    Network::open(&config.state, config.container_subnet, config.cni_plugins.clone())
+}
+
+/// Describes each part of the runtime `containers` that is not installed.
+#[must_use]
+pub fn missing_for_containers(config: &AgentConfig) -> Vec<String> {
+    let programs = ["/usr/bin/containerd", "/usr/local/bin/containerd"].map(Path::new);
+    let has_containerd = config.images.socket.exists() || programs.iter().any(|program| program.exists());
+    let mut missing = missing_on_machine();
+    missing.extend((!has_containerd).then(|| "containerd is not installed".to_owned()));
+    missing.extend(network(config).missing_plugins());
+    missing
+}
+
+/// Tries out the installed parts, and returns the first check that fails.
+pub async fn fault_of_containers(config: &AgentConfig) -> Option<CheckView> {
+    let mut containerd = check_containerd(&config.images.socket).await;
+    for _ in 1..TRIES_MAX {
+        if containerd.verdict == Verdict::Failed {
+            tokio::time::sleep(PAUSE).await;
+            containerd = check_containerd(&config.images.socket).await;
+        }
+    }
+    [containerd, network(config).check().await].into_iter().find(|check| check.verdict == Verdict::Failed)
 }

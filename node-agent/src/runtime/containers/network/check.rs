@@ -17,8 +17,13 @@ impl Network {
         });
     }
 
+    /// Describes the CNI plugins that are not installed.
+    pub(crate) fn missing_plugins(&self) -> Option<String> {
+        self.plugins.folder().err()
+    }
+
     /// Returns the first thing that is missing, or else what the node has.
-    async fn check(&self) -> CheckView {
+    pub(crate) async fn check(&self) -> CheckView {
         let did = "looked for the CNI plugins, the rules of iptables, a free subnet and a DNS server";
         let check = |verdict, found: String| CheckView::new("container network", verdict, did, found);
         let plugins = match self.plugins.folder() {
