@@ -102,6 +102,7 @@ fn main() -> ExitCode {
             containers::guide::STORIES,
             containers::network::STORIES,
             containers::outages::STORIES,
+            containers::pod_spec::STORIES,
             containers::prompt::STORIES,
             containers::pulls::STORIES,
             containers::STORIES,

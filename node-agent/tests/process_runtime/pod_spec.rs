@@ -198,10 +198,10 @@ async fn unsatisfiable_pod_spec_field_is_named_and_prevents_the_start() {
         json!({"env": [{"name": "A", "valueFrom": {"secretKeyRef": {"name": "../other", "key": "a"}}}]});
     for (service, mut pod, container, expected) in [
         (
-            "init",
-            json!({"initContainers": [{"name": "first"}]}),
+            "device",
+            json!({"resourceClaims": [{"name": "first"}]}),
             json!({}),
-            "initContainers needs Kubernetes",
+            "resourceClaims needs Kubernetes",
         ),
         (
             "claim",
@@ -218,6 +218,23 @@ async fn unsatisfiable_pod_spec_field_is_named_and_prevents_the_start() {
         runtime.stop(&replica(service), token(1)).await.unwrap();
         assert!(!log_of(&runtime, service).await.contains("it has run"));
     }
+}
+
+#[tokio::test]
+async fn init_containers_run_in_order_and_a_sidecar_ends_after_its_job() {
+    let (site, runtime, mut events) = Site::new().await;
+    let order = site.path("order");
+    let note = |word: &str| format!("echo {word}-$CODECO_APP >> {}", order.display());
+    let named = |name: &str, script: &str| json!({"name": name, "command": ["sh", "-c", script]});
+    let mut sidecar =
+        named("side", &format!("trap '{}; exit' TERM; {}; sleep 1000 & wait", note("end"), note("side")));
+    sidecar["restartPolicy"] = "Always".into();
+    sidecar["startupProbe"] = json!({"exec": {"command": ["grep", "side", order]}});
+    let init_containers = [named("first", &note("first")), sidecar, named("last", &note("last"))];
+    let pod = json!({"restartPolicy": "Never", "initContainers": init_containers, "containers": [named("main", &note("main"))]});
+    runtime.start(of_pod("job", &pod)).await.unwrap();
+    wait_for_kind(&mut events, &replica("job"), &RuntimeEventKind::Finished).await;
+    assert_eq!(fs::read_to_string(&order).unwrap().replace("-trial\n", " "), "first side last main end ");
 }
 
 #[tokio::test]

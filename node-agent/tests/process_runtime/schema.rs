@@ -40,8 +40,10 @@ const WORKS: &[&str] = &[
     "volumes[].projected.sources[].{configMap,secret}.{name,optional}",
     "volumes[].{configMap,secret,projected.sources[].configMap,projected.sources[].secret}.items[].{key,mode,path}",
 ];
-/// The fields that let one manifest serve both runtimes. An image gets a warning only if no command is beside it.
-const FOR_KUBERNETES: &str = "containers[].{image,imagePullPolicy}";
+/// The field that the warning about an image covers.
+const FOR_KUBERNETES: &str = "containers[].imagePullPolicy";
+/// An init container has the fields of a container, and this one.
+const OF_SIDECARS: &str = "initContainers[].restartPolicy";
 const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
 
 /// The paths of the fields without further fields, each with a value of its type.
@@ -170,6 +172,12 @@ fn set(pod: &mut Value, path: &str, value: Value) {
 
 /// Returns a valid pod spec in which `leaf` is set.
 fn pod_with(leaf: &str, sample: Value) -> Value {
+    if let Some(field) = leaf.strip_prefix("initContainers") {
+        let mut pod = pod_with(&format!("containers{field}"), sample);
+        pod["initContainers"] =
+            std::mem::replace(&mut pod["containers"], json!([{"name": "b", "command": ["b"]}]));
+        return pod;
+    }
     let mut pod = json!({"containers": [{"name": "a", "command": ["a"]}]});
     set(&mut pod, leaf, sample);
     // A leaf at or below `part` needs the value at the path that `rest` adds to that part.
@@ -242,7 +250,12 @@ fn each_field_of_a_pod_spec_works_or_is_warned_of() {
             silent.insert(leaf);
         }
     }
-    let listed: BTreeSet<String> = WORKS.iter().copied().chain([FOR_KUBERNETES]).flat_map(expand).collect();
+    let mut listed: BTreeSet<String> =
+        WORKS.iter().copied().chain([FOR_KUBERNETES, OF_SIDECARS]).flat_map(expand).collect();
+    let of_containers = listed.iter().filter_map(|field| field.strip_prefix("containers"));
+    let of_init_containers: Vec<String> =
+        of_containers.map(|field| format!("initContainers{field}")).collect();
+    listed.extend(of_init_containers);
     let forgotten: Vec<&String> = silent.difference(&listed).collect();
     assert!(forgotten.is_empty(), "make these work and list them, or warn of them: {forgotten:#?}");
     let disowned: Vec<&String> = listed.difference(&silent).collect();

@@ -255,7 +255,11 @@ impl PlainRuntime {
         }
         let ignored = match self {
             Self::Process => ignored_by_processes(&pod, enforces_limits),
-            Self::Containers => ignored_by_containers(&pod, enforces_limits),
+            Self::Containers => {
+                let mut ignored = ignored_by_containers(&pod, enforces_limits);
+                ignored.extend((!workload.programs().is_empty()).then(|| "programs".to_owned()));
+                ignored
+            }
         };
         ([workload.fields_for_kubernetes(), ignored].concat(), "has no effect")
     }

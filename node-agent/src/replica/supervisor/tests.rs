@@ -395,3 +395,54 @@ fn notice_is_no_longer_than_the_grace_period_and_a_renewal_before_it_stops_nothi
     assert_eq!(harness.supervisor.deadline(), Some(at(109_999)));
     assert_eq!(harness.kill_container(at(56_000)), [], "a kill by another party is a crash");
 }
+
+/// Starts a replica with the container 0, the sidecar 1 and the init container 2, up to the start of the last.
+fn initialising(restart: RestartPolicy) -> Harness {
+    let mut workload = workload(PartitionPolicy::Autonomous, restart, 1);
+    workload.spec.pod_spec_json =
+        r#"{"initContainers": [{"name": "side", "restartPolicy": "Always"}, {"name": "first"}]}"#.to_owned();
+    let supervisor = Supervisor::default().with(InitContainers::Started);
+    let mut harness = Harness { supervisor, replica: workload.replica.clone() };
+    let (sidecar, init) = (harness.slot(1), harness.slot(2));
+    assert_eq!(
+        harness.feed(|s, out| s.handle_start(T0, workload, out).unwrap()),
+        [Action::Spawn(sidecar.clone())]
+    );
+    let actions = harness.feed(|s, out| s.handle_spawned(T0, &sidecar, Some(10), out));
+    assert_eq!(actions.last(), Some(&Action::Spawn(init.clone())));
+    harness.feed(|s, out| s.handle_spawned(T0, &init, Some(11), out));
+    harness
+}
+
+#[test]
+fn init_container_is_tried_until_it_succeeds_and_the_sidecar_stops_last() {
+    let mut harness = initialising(RestartPolicy::Always);
+    let (main, sidecar, init) = (harness.slot(0), harness.slot(1), harness.slot(2));
+    assert!(!harness.exit_container(T0, 2, 1).contains(&Action::Spawn(main.clone())));
+    assert_eq!(harness.feed(|s, out| s.handle_time(at(5_000), out)), [Action::Spawn(init.clone())]);
+    harness.feed(|s, out| s.handle_spawned(at(5_000), &init, Some(12), out));
+    assert_eq!(harness.exit_container(at(5_000), 2, 0).last(), Some(&Action::Spawn(main.clone())));
+    harness.feed(|s, out| s.handle_spawned(at(5_000), &main, Some(13), out));
+    harness.feed(|s, out| s.handle_running(&sidecar, out));
+    assert_eq!(kinds(&harness.feed(|s, out| s.handle_running(&main, out))), [RuntimeEventKind::Ready]);
+
+    let actions = harness.feed(|s, out| s.handle_stop(at(6_000), &main.replica, token(1), 7, out).unwrap());
+    assert_eq!(actions, [Action::Signal(main, Signal::Terminate)]);
+    assert_eq!(
+        harness.exit_container(at(6_000), 0, 0).last(),
+        Some(&Action::Signal(sidecar, Signal::Terminate))
+    );
+    assert_eq!(harness.exit_container(at(6_000), 1, 0).last(), Some(&Action::StopProven(7)));
+}
+
+#[test]
+fn failed_init_container_fails_a_replica_that_is_never_restarted() {
+    let mut harness = initialising(RestartPolicy::Never);
+    let actions = harness.exit_container(T0, 2, 1);
+    assert_eq!(actions.last(), Some(&Action::Signal(harness.slot(1), Signal::Terminate)));
+    let kinds = kinds(&harness.exit_container(T0, 1, 0));
+    assert!(
+        matches!(&kinds[..], [RuntimeEventKind::Failed { message }] if message.contains("first")),
+        "{kinds:?}"
+    );
+}

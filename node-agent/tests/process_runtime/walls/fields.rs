@@ -21,8 +21,8 @@ const SOURCES: [&str; 6] = [
     "../protocol/src/api/read/pod.rs",
     "../protocol/src/api/read/probe.rs",
 ];
-/// The guard of Kubernetes' pods, which is no part of that runtime.
-const NOT_A_SOURCE: &str = "src/guard/pods";
+/// The guard of Kubernetes' pods and the setup of images, which are no part of that runtime.
+const NOT_SOURCES: [&str; 2] = ["src/guard/pods", "src/guard/setup/image"];
 
 /// Fields that give a workload nothing that its own program could not do.
 #[rustfmt::skip]
@@ -93,7 +93,7 @@ fn source_text() -> String {
         if path.is_file() {
             let source = fs::read_to_string(&path).unwrap();
             text += source.split("#[cfg(test)]\nmod tests {").next().unwrap();
-        } else if path != home.join(NOT_A_SOURCE) {
+        } else if NOT_SOURCES.iter().all(|other| path != home.join(other)) {
             ahead.extend(fs::read_dir(&path).unwrap().map(|entry| entry.unwrap().path()));
         }
     }

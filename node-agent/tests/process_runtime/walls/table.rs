@@ -20,6 +20,9 @@ use Outcome::{Fails, Runs, RunsHandlers};
 
 type Attempt = (Value, Outcome);
 
+/// A script that fails as root, and so keeps the container after it from running.
+const NOT_ROOT: &str = "test `id -u` != 0";
+
 const LEAVES_VOLUME: Outcome = Fails("leaves its volume");
 const NO_NAME: Outcome = Fails("expected a name");
 const DENIED: Outcome = Fails("Permission denied");
@@ -100,6 +103,10 @@ fn users_and_namespaces() -> Vec<Attempt> {
             Runs,
         ),
         (container(&json!({"securityContext": root})), Runs),
+        (
+            json!({"initContainers": [{"name": "first", "command": ["sh", "-c", NOT_ROOT], "securityContext": root}]}),
+            Runs,
+        ),
         (json!({"shareProcessNamespace": true}), Runs),
         // An application that is older than the rules may have fields that they forbid.
         (json!({"hostPID": true}), Runs),
