@@ -5,7 +5,7 @@ use std::fmt;
 
 use serde_json::Value;
 
-use crate::api::items;
+use crate::api::{FetchedProgram, items};
 use crate::extension::{Content, numbers};
 use crate::ids::{AppUid, ReplicaId, ServiceName};
 use crate::objects::ObjectName;
@@ -81,6 +81,9 @@ pub struct ImageNeeds {
     /// The Secrets with logins.
     #[prost(message, repeated, tag = "5")]
     pub secrets: Vec<PullSecret>,
+    /// The files that the runtime `process` fetches in place of images.
+    #[prost(message, repeated, tag = "6")]
+    pub programs: Vec<FetchedProgram>,
 }
 
 impl WorkloadSpec {
@@ -106,6 +109,7 @@ impl WorkloadSpec {
             generation: self.generation,
             images: items(&pod, "initContainers").chain(items(&pod, "containers")).map(image_of).collect(),
             secrets: items(&pod, "imagePullSecrets").map(secret_of).collect(),
+            programs: self.programs(),
         }
     }
 }

@@ -220,6 +220,10 @@ fn program_is_fetched_by_checksum_and_a_rollback_needs_no_server() {
         let checksum = Digest::of(program(version).as_bytes()).to_string();
         let programs = json!([{"name": "shop", "url": format!("{server}/{version}"), "sha256": checksum}]);
         let mut app = shop("", json!({"programs": programs}));
+        // The old copy of a fenced service stops before the new one starts.
+        if version == 4 {
+            app["spec"]["placement"]["partitionPolicy"] = "fence".into();
+        }
         let container = &mut app["spec"]["codecoapp-msspec"][0]["podspec"]["containers"][0];
         container["command"] = json!(["shop"]);
         // This user cannot enter the agent's state.
@@ -271,5 +275,11 @@ fn program_is_fetched_by_checksum_and_a_rollback_needs_no_server() {
     fleet.kill_guards().unwrap();
     fleet.local.start_agent(0).unwrap();
     fleet.local.wait_agent(0).unwrap();
-    await_version(&fleet, 2);
+    let second = await_version(&fleet, 2);
+
+    apply(&fleet, 4);
+    await_reason(&fleet, "its server answers with status 404");
+    assert!(codeco_tests::is_alive(second), "a copy that must stop first waits for the next program");
+    publish(4, 4);
+    await_version(&fleet, 4);
 }

@@ -67,7 +67,7 @@ pub enum DownloadError {
     #[error("the server's file has another sha256{}", .0.map(|found| format!(", {found}")).unwrap_or_default())]
     Checksum(Option<Digest>),
     /// The target or the observer has refused.
-    #[error("this node cannot store it: {0}")]
+    #[error("the node cannot store it: {0}")]
     Store(#[from] io::Error),
 }
 

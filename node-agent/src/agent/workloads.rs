@@ -295,7 +295,7 @@ impl Workloads {
         }
         self.prepare(&workload).await;
         let mut confined = workload.clone();
-        self.name_programs(&mut confined.spec);
+        self.name_programs(&mut confined);
         if let Some(promise) = self.promises.get(&replica, token) {
             confined.spec.set_promise(promise);
         }

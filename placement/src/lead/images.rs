@@ -19,6 +19,8 @@ use crate::rules::attempt::Placement;
 
 /// The label of a node that pulls images itself, and answers for them.
 pub(super) const PULLING_NODE: (&str, &str) = ("fact/runtime", "containers");
+/// The label of a node that fetches the `programs` of a service, and answers for them in the same way.
+const FETCHING_NODE: (&str, &str) = ("fact/runtime", "process");
 /// Time for which a node's word that it has the images allows a stop.
 const WORD_HOLDS: Micros = Micros::from_secs(5);
 /// Maximum number of characters that are kept of a node's answer.
@@ -42,8 +44,8 @@ enum Answer {
 }
 
 impl Member {
-    fn pulls_images(&self) -> bool {
-        self.facts.as_ref().and_then(|facts| label(facts, PULLING_NODE.0)) == Some(PULLING_NODE.1)
+    fn has_label(&self, (key, value): (&str, &str)) -> bool {
+        self.facts.as_ref().and_then(|facts| label(facts, key)) == Some(value)
     }
 }
 
@@ -75,14 +77,17 @@ impl Lead {
         p: Placement,
     ) -> Option<NodeId> {
         let is_exempt = !is_available(m.placed.run) || m.change.preempt_until.is_some();
-        if is_exempt || !self.members.values().any(Member::pulls_images) {
+        let has_programs = !m.spec.programs().is_empty();
+        let fetches =
+            |node: &Member| node.has_label(PULLING_NODE) || (has_programs && node.has_label(FETCHING_NODE));
+        if is_exempt || !self.members.values().any(fetches) {
             return None;
         }
         let node = self.node_of_next_copy(now, replica, m, p)?;
         let has_them = m.present_fetch().is_some_and(|fetch| {
             fetch.node == node && matches!(fetch.answer, Answer::Has(at) if now.since(at) < WORD_HOLDS)
         });
-        (!has_them && self.members.get(&node)?.pulls_images()).then_some(node)
+        (!has_them && fetches(self.members.get(&node)?)).then_some(node)
     }
 
     /// Picks the copy's own node, which has most layers already. Among the others the first choice stays while it

@@ -1,6 +1,6 @@
 //! The field `programs` of a service: the files that a node with the runtime `process` fetches in place of an image.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -14,17 +14,21 @@ pub const PROGRAMS_MAX: usize = 32;
 const NAME_LEN_MAX: usize = 64;
 
 /// An executable file on a web server. The containers of the service find it in their `PATH`.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, JsonSchema)]
+#[derive(Clone, PartialEq, Eq, Serialize, JsonSchema, prost::Message)]
 #[serde(rename_all = "camelCase")]
 pub struct FetchedProgram {
     /// The name by which commands call it.
+    #[prost(string, tag = "1")]
     pub name: String,
     /// The architecture of the nodes that take this file, such as `arm64`. Defaults to those without an entry of their own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[prost(string, optional, tag = "2")]
     pub architecture: Option<String>,
     /// Its URL, with `https` or `http`.
+    #[prost(string, tag = "3")]
     pub url: String,
     /// Its SHA-256, 64 hexadecimal digits.
+    #[prost(string, tag = "4")]
     pub sha256: String,
 }
 
@@ -42,19 +46,7 @@ pub struct ProgramFile {
 #[derive(Clone, PartialEq, prost::Message)]
 struct ProgramsField {
     #[prost(message, repeated, tag = "1")]
-    entries: Vec<Entry>,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct Entry {
-    #[prost(string, tag = "1")]
-    name: String,
-    #[prost(string, optional, tag = "2")]
-    architecture: Option<String>,
-    #[prost(string, tag = "3")]
-    url: String,
-    #[prost(string, tag = "4")]
-    sha256: String,
+    entries: Vec<FetchedProgram>,
 }
 
 impl Content for ProgramsField {
@@ -67,34 +59,30 @@ pub(super) fn is_program_name(text: &str) -> bool {
         && text.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-'))
 }
 
+impl ProgramFile {
+    /// Returns the file of each of `programs` for a node of `architecture`.
+    ///
+    /// # Errors
+    /// The name of a program that has no valid entry for it.
+    pub fn choose(programs: &[FetchedProgram], architecture: &str) -> Result<Vec<Self>, String> {
+        let programs = &programs[..programs.len().min(PROGRAMS_MAX)];
+        let names: BTreeSet<&str> = programs.iter().map(|program| program.name.as_str()).collect();
+        let choose = |name: &str| {
+            let with = |wanted: Option<&str>| {
+                programs.iter().find(|it| it.name == name && it.architecture.as_deref() == wanted)
+            };
+            let entry = with(Some(architecture)).or_else(|| with(None)).filter(|_| is_program_name(name))?;
+            Some(Self { name: name.to_owned(), url: entry.url.clone(), checksum: entry.sha256.parse().ok()? })
+        };
+        names.into_iter().map(|name| choose(name).ok_or_else(|| name.to_owned())).collect()
+    }
+}
+
 impl WorkloadSpec {
     /// Returns the entries of the service's `programs`.
     #[must_use]
     pub fn programs(&self) -> Vec<FetchedProgram> {
-        let field = self.extensions.get::<ProgramsField>().ok().flatten().unwrap_or_default();
-        let read =
-            |Entry { name, architecture, url, sha256 }| FetchedProgram { name, architecture, url, sha256 };
-        field.entries.into_iter().take(PROGRAMS_MAX).map(read).collect()
-    }
-
-    /// Returns the file of each program for a node of `architecture`.
-    ///
-    /// # Errors
-    /// The name of a program that has no valid entry for it.
-    pub fn program_files(&self, architecture: &str) -> Result<Vec<ProgramFile>, String> {
-        let mut by_name: BTreeMap<String, Vec<FetchedProgram>> = BTreeMap::new();
-        for program in self.programs() {
-            by_name.entry(program.name.clone()).or_default().push(program);
-        }
-        let choose = |(name, entries): (String, Vec<FetchedProgram>)| {
-            let with = |wanted: Option<&str>| entries.iter().find(|it| it.architecture.as_deref() == wanted);
-            let entry = with(Some(architecture)).or_else(|| with(None)).filter(|_| is_program_name(&name));
-            match entry.and_then(|entry| Some((entry.url.clone(), entry.sha256.parse().ok()?))) {
-                Some((url, checksum)) => Ok(ProgramFile { name, url, checksum }),
-                None => Err(name),
-            }
-        };
-        by_name.into_iter().map(choose).collect()
+        self.extensions.get::<ProgramsField>().ok().flatten().unwrap_or_default().entries
     }
 
     /// An empty list leaves no trace in the specification.
@@ -102,9 +90,7 @@ impl WorkloadSpec {
         if programs.is_empty() {
             return Ok(());
         }
-        let entry =
-            |FetchedProgram { name, architecture, url, sha256 }| Entry { name, architecture, url, sha256 };
-        self.extensions.set(&ProgramsField { entries: programs.iter().cloned().map(entry).collect() })
+        self.extensions.set(&ProgramsField { entries: programs.to_vec() })
     }
 }
 
@@ -128,9 +114,9 @@ mod tests {
         let own = "{name: web, architecture: arm64, url: 'https://f.example/arm', sha256: SUM}";
         let both =
             workload(&format!("{{name: web, url: 'https://f.example/any', sha256: SUM}}, {own}")).unwrap();
-        let url = |architecture| both.program_files(architecture).unwrap().remove(0).url;
+        let url = |architecture| ProgramFile::choose(&both.programs(), architecture).unwrap().remove(0).url;
         assert_eq!([url("arm64"), url("amd64")], ["https://f.example/arm", "https://f.example/any"]);
-        assert_eq!(workload(own).unwrap().program_files("amd64"), Err("web".to_owned()));
+        assert_eq!(ProgramFile::choose(&workload(own).unwrap().programs(), "amd64"), Err("web".to_owned()));
         let without = workload("").unwrap();
         assert_eq!(both.pod_spec_json, without.pod_spec_json);
         assert!(without.extensions.is_empty());

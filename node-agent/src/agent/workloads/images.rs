@@ -56,10 +56,9 @@ impl Workloads {
         needs: ImageNeeds,
     ) {
         let images = self.images.get().cloned();
-        let member = Arc::clone(&self.member);
+        let shared = Arc::clone(self);
         self.tasks.spawn(async move {
-            // Any other runtime has nothing to fetch ahead.
-            let mut lack = None;
+            let mut lack = shared.fetch_programs_ahead(&replica, &needs, ANSWER_WAIT).await;
             if let Some(images) = images {
                 let mut changes = images.subscribe();
                 let end = tokio::time::Instant::now() + ANSWER_WAIT;
@@ -69,7 +68,11 @@ impl Workloads {
                 }
             }
             let state = ImagesState::new(&replica, needs.generation, lack);
-            member.shared_state.router.send(lead, vec![ControlMessage::Extension(Extension::of(&state))]);
+            shared
+                .member
+                .shared_state
+                .router
+                .send(lead, vec![ControlMessage::Extension(Extension::of(&state))]);
         });
     }
 }

@@ -1,5 +1,6 @@
 //! The wait of a copy for the programs that its service names by URL.
 
+mod ahead;
 mod store;
 mod transfers;
 
@@ -9,11 +10,13 @@ use std::time::Duration;
 use codeco_fabric::clock::wall_now;
 use codeco_fabric::cores::shell::ask;
 use codeco_fabric::http::download::{Author, Progress};
-use codeco_protocol::api::ProgramFile;
+use codeco_protocol::api::{FetchedProgram, ProgramFile};
 use codeco_protocol::backoff::{Backoff, Retries};
 use codeco_protocol::demands::architecture;
+use codeco_protocol::ids::{Namespace, ReplicaId};
 use codeco_protocol::units::Micros;
 use codeco_protocol::workload::{Workload, WorkloadSpec};
+use tokio::time::Instant;
 
 use super::Workloads;
 use crate::guard::name_programs;
@@ -28,16 +31,34 @@ const DAY_MS: u64 = 86_400_000;
 #[derive(Default)]
 pub(super) struct Programs {
     transfers: Transfers,
+    ahead: ahead::Requests,
     /// Held from the look at the ledger to the end of a sweep, so that none removes what a later copy has found.
     sweeping: tokio::sync::Mutex<()>,
 }
 
-fn own_architecture() -> &'static str {
-    architecture(std::env::consts::ARCH)
+/// The party for which programs are fetched.
+#[derive(Clone, Copy)]
+enum Waiter<'a> {
+    Copy(&'a Workload),
+    Lead(&'a ahead::Request),
 }
 
-fn files_of(spec: &WorkloadSpec) -> Result<Vec<ProgramFile>, String> {
-    spec.program_files(own_architecture())
+/// Returns this node's files for the `programs` of a replica. An error is the message of its copy.
+fn needs_of(
+    namespace: Namespace,
+    app: &str,
+    replica: &ReplicaId,
+    programs: &[FetchedProgram],
+) -> Result<Needs, String> {
+    let own = architecture(std::env::consts::ARCH);
+    let files = ProgramFile::choose(programs, own).map_err(|name| {
+        format!("waits for the program {name}: it has no entry for the node's architecture, {own}")
+    })?;
+    Ok(Needs { namespace, service: format!("{app}/{}", replica.service), files })
+}
+
+fn needs_of_copy(replica: &ReplicaId, spec: &WorkloadSpec) -> Result<Needs, String> {
+    needs_of(spec.namespace.clone(), spec.app.as_str(), replica, &spec.programs())
 }
 
 fn in_words(Progress { received, total }: Progress) -> String {
@@ -50,67 +71,78 @@ fn in_words(Progress { received, total }: Progress) -> String {
 
 impl Workloads {
     /// Tells the runtime where the programs of a copy are.
-    pub(super) fn name_programs(&self, spec: &mut WorkloadSpec) {
-        if let Some(files) = files_of(spec).ok().filter(|_| self.runtime.runs_programs()) {
-            name_programs(spec, &files);
+    pub(super) fn name_programs(&self, workload: &mut Workload) {
+        if self.runtime.runs_programs()
+            && let Ok(needs) = needs_of_copy(&workload.replica, &workload.spec)
+        {
+            name_programs(&mut workload.spec, &needs.files);
         }
     }
 
     /// Waits until this node has all programs of a copy, or the copy is no longer wanted.
     pub(super) async fn await_programs(&self, workload: &Workload) {
-        if !self.runtime.runs_programs() || workload.spec.programs().is_empty() {
-            return;
+        if self.runtime.runs_programs() && !workload.spec.programs().is_empty() {
+            let needs = needs_of_copy(&workload.replica, &workload.spec);
+            self.await_files(Waiter::Copy(workload), needs.as_ref()).await;
         }
+    }
+
+    async fn await_files(&self, waiter: Waiter<'_>, needs: Result<&Needs, &String>) {
         let mut shown = None;
         let mut retries = Retries::new(RETRIES);
-        while self.is_wanted(workload) {
-            match self.fetch_programs(workload, &mut shown).await {
-                Ok(()) => return self.show_program_wait(workload, &mut shown, None).await,
-                Err(message) => self.show_program_wait(workload, &mut shown, Some(message)).await,
+        while self.is_waiting(waiter) {
+            let lack = match needs {
+                Ok(needs) => self.fetch_programs(waiter, needs, &mut shown).await.err(),
+                Err(message) => Some(message.clone()),
+            };
+            self.tell(waiter, &mut shown, lack).await;
+            if shown.is_none() {
+                return;
             }
-            let retry_at = tokio::time::Instant::now() + retries.next_wait();
-            while self.is_wanted(workload) && tokio::time::Instant::now() < retry_at {
-                tokio::time::sleep_until(retry_at.min(tokio::time::Instant::now() + RECHECK)).await;
+            let retry_at = Instant::now() + retries.next_wait();
+            while self.is_waiting(waiter) && Instant::now() < retry_at {
+                tokio::time::sleep_until(retry_at.min(Instant::now() + RECHECK)).await;
             }
         }
     }
 
-    fn is_wanted(&self, workload: &Workload) -> bool {
-        self.wanted.gate_of(&workload.replica, workload.token).is_some()
+    fn is_waiting(&self, waiter: Waiter<'_>) -> bool {
+        match waiter {
+            Waiter::Copy(workload) => self.wanted.gate_of(&workload.replica, workload.token).is_some(),
+            Waiter::Lead(request) => request.is_open(),
+        }
     }
 
-    async fn show_program_wait(
+    async fn tell(&self, waiter: Waiter<'_>, shown: &mut Option<String>, lack: Option<String>) {
+        match waiter {
+            Waiter::Lead(request) => drop(request.lack.send_replace(lack.clone())),
+            Waiter::Copy(_) if lack == *shown => {}
+            Waiter::Copy(workload) => {
+                if let Some(gate) = self.wanted.gate_of(&workload.replica, workload.token) {
+                    // The gate keeps a stop from forgetting the copy's status in between.
+                    let _start_lock = gate.lock().await;
+                    self.show_wait(workload, lack.clone());
+                }
+            }
+        }
+        *shown = lack;
+    }
+
+    /// Makes one attempt at each missing program. An error is the message for the waiter.
+    async fn fetch_programs(
         &self,
-        workload: &Workload,
+        waiter: Waiter<'_>,
+        needs: &Needs,
         shown: &mut Option<String>,
-        message: Option<String>,
-    ) {
-        let Some(gate) = self.wanted.gate_of(&workload.replica, workload.token) else { return };
-        // The gate keeps a stop from forgetting the copy's status in between.
-        let _start_lock = gate.lock().await;
-        if message != *shown {
-            self.show_wait(workload, message.clone());
-            *shown = message;
-        }
-    }
-
-    /// Makes one attempt at each missing program. An error is the copy's message.
-    async fn fetch_programs(&self, workload: &Workload, shown: &mut Option<String>) -> Result<(), String> {
-        let files = files_of(&workload.spec).map_err(|name| {
-            format!(
-                "waits for the program {name}: `programs` has no entry for this node's architecture, {}",
-                own_architecture()
-            )
-        })?;
-        let needs = Needs::new(&workload.spec, workload.replica.service.as_str(), files);
+    ) -> Result<(), String> {
         let store = Store::new(&self.member.state);
-        let is_confined =
-            self.member.rules().get().is_some_and(|it| !it.is_privileged(&workload.spec.namespace));
+        let is_confined = self.member.rules().get().is_some_and(|it| !it.is_privileged(&needs.namespace));
         let author = if is_confined { Author::Confined } else { Author::Trusted };
-        let unusable = |error| format!("waits for its programs: this node cannot keep them: {error}");
-        while let Some(file) = self.first_missing(&store, &needs).await.map_err(unusable)? {
+        let unusable =
+            |error: io::Error| format!("waits for its programs: the node cannot keep them: {error}");
+        while let Some(file) = self.first_missing(waiter, &store, needs).await.map_err(unusable)? {
             let message = |state: &str| format!("waits for the program {}: {state}", file.name);
-            let transfer = self.programs.transfers.join(&store, &needs.namespace, &file, author);
+            let transfer = self.programs.transfers.join(&store, needs.namespace.as_str(), &file, author);
             let mut states = (*transfer).clone();
             loop {
                 let end = states.wait_for(|state| matches!(state, State::Ended(_)));
@@ -118,13 +150,13 @@ impl Workloads {
                 let state = states.borrow().clone();
                 match state {
                     State::Ended(outcome) => break outcome.map_err(|why| message(&why))?,
-                    State::Running(_) if is_abandoned || !self.is_wanted(workload) => {
+                    State::Running(_) if is_abandoned || !self.is_waiting(waiter) => {
                         return Err(message("its download has broken off"));
                     }
                     // The reason of the last failure tells more than a server's silence.
                     State::Running(Progress { received: 0, .. }) if shown.is_some() => {}
                     State::Running(progress) => {
-                        self.show_program_wait(workload, shown, Some(message(&in_words(progress)))).await;
+                        self.tell(waiter, shown, Some(message(&in_words(progress)))).await
                     }
                 }
             }
@@ -133,18 +165,25 @@ impl Workloads {
     }
 
     /// Returns the first program that the store lacks, and removes those that no copy needs.
-    async fn first_missing(&self, store: &Store, needs: &Needs) -> io::Result<Option<ProgramFile>> {
+    async fn first_missing(
+        &self,
+        waiter: Waiter<'_>,
+        store: &Store,
+        needs: &Needs,
+    ) -> io::Result<Option<ProgramFile>> {
         let _sweeping = self.programs.sweeping.lock().await;
         let held = self.held_programs().await;
+        let ahead = self.programs.ahead.recent();
+        let is_copy = matches!(waiter, Waiter::Copy(_));
         let store = store.clone();
         let needs = needs.clone();
         tokio::task::spawn_blocking(move || {
             let missing = store.link(&needs)?;
-            if let Some(mut held) = held {
-                held.push(needs.clone());
-                let starting = missing.is_none().then_some(&needs);
+            if let Some(held) = held {
+                let kept = [held, ahead, vec![needs.clone()]].concat();
+                let starting = (is_copy && missing.is_none()).then_some(&needs);
                 // A full disk must not keep a stored program from its start.
-                if let Err(error) = store.sweep(starting, &held, wall_now().0 / DAY_MS) {
+                if let Err(error) = store.sweep(starting, &kept, wall_now().0 / DAY_MS) {
                     tracing::warn!(%error, "unused programs were not removed");
                 }
             }
@@ -156,10 +195,9 @@ impl Workloads {
     /// Returns the programs of all copies in the ledger, also of those that have not started since the last boot.
     async fn held_programs(&self) -> Option<Vec<Needs>> {
         let held = ask(self.ledger.get()?, |ledger, _, _| {
-            let copies = ledger.entries().filter_map(|(replica, entry)| {
-                let spec = entry.spec.as_ref()?;
-                Some(Needs::new(spec, replica.service.as_str(), files_of(spec).ok()?))
-            });
+            let copies = ledger
+                .entries()
+                .filter_map(|(replica, entry)| needs_of_copy(replica, entry.spec.as_ref()?).ok());
             copies.collect::<Vec<_>>()
         });
         held.await.ok()

@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 use codeco_fabric::http::download::DownloadError;
 use codeco_protocol::api::ProgramFile;
 use codeco_protocol::atomic_file::{self, Durability};
+use codeco_protocol::ids::Namespace;
 use codeco_protocol::objects::Digest;
-use codeco_protocol::workload::WorkloadSpec;
 use serde::{Deserialize, Serialize};
 
 use crate::guard::PROGRAMS_FOLDER;
@@ -25,19 +25,15 @@ const RECORD: &str = "versions.json";
 const DAYS_KEPT: u64 = 7;
 
 /// The programs of one copy.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq)]
 pub(super) struct Needs {
-    pub(super) namespace: String,
+    pub(super) namespace: Namespace,
     /// The application and the service, as `APP/SERVICE`.
     pub(super) service: String,
     pub(super) files: Vec<ProgramFile>,
 }
 
 impl Needs {
-    pub(super) fn new(spec: &WorkloadSpec, service: &str, files: Vec<ProgramFile>) -> Self {
-        Self { namespace: spec.namespace.to_string(), service: format!("{}/{service}", spec.app), files }
-    }
-
     fn checksums(&self) -> BTreeSet<String> {
         self.files.iter().map(|file| file.checksum.to_string()).collect()
     }
@@ -72,7 +68,7 @@ impl Store {
     /// Gives each stored file its name, and returns the first that is missing.
     pub(super) fn link(&self, needs: &Needs) -> io::Result<Option<ProgramFile>> {
         for file in &needs.files {
-            let folder = self.folder_of(&needs.namespace, file.checksum);
+            let folder = self.folder_of(needs.namespace.as_str(), file.checksum);
             match fs::hard_link(folder.join(CONTENT), folder.join(&file.name)) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Some(file.clone())),
                 Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
@@ -123,7 +119,8 @@ impl Store {
         for (namespace, folder) in entries(&self.folder).filter(|(_, path)| path.is_dir()) {
             let versions = record.get(&namespace).into_iter().flat_map(BTreeMap::values);
             let recent = versions.flat_map(|it| it.present.union(&it.previous).cloned());
-            let in_use = held.iter().filter(|it| it.namespace == namespace).flat_map(Needs::checksums);
+            let in_use =
+                held.iter().filter(|it| it.namespace.as_str() == namespace).flat_map(Needs::checksums);
             let kept: BTreeSet<String> = recent.chain(in_use).collect();
             for (_, unused) in entries(&folder).filter(|(checksum, _)| !kept.contains(checksum)) {
                 fs::remove_dir_all(unused)?;
@@ -144,13 +141,15 @@ impl Store {
 fn updated(mut record: Record, starting: Option<&Needs>, held: &[Needs], today: u64) -> Record {
     if let Some(needs) = starting {
         let versions =
-            record.entry(needs.namespace.clone()).or_default().entry(needs.service.clone()).or_default();
+            record.entry(needs.namespace.to_string()).or_default().entry(needs.service.clone()).or_default();
         if versions.present != needs.checksums() {
             versions.previous = std::mem::replace(&mut versions.present, needs.checksums());
         }
     }
     for needs in held.iter().chain(starting) {
-        if let Some(versions) = record.get_mut(&needs.namespace).and_then(|it| it.get_mut(&needs.service)) {
+        if let Some(versions) =
+            record.get_mut(needs.namespace.as_str()).and_then(|it| it.get_mut(&needs.service))
+        {
             versions.day = today;
         }
     }
@@ -182,7 +181,7 @@ mod tests {
     fn needs(service: &str, content: &str) -> Needs {
         let file =
             ProgramFile { name: "web".into(), url: String::new(), checksum: Digest::of(content.as_bytes()) };
-        Needs { namespace: "team".into(), service: service.into(), files: vec![file] }
+        Needs { namespace: Namespace::new("team").unwrap(), service: service.into(), files: vec![file] }
     }
 
     #[test]
@@ -204,7 +203,7 @@ mod tests {
         assert_eq!(stored(), [false, false, true, true], "a service that runs keeps its previous version");
         start(&other, &[], 200 + DAYS_KEPT + 1);
         assert_eq!(stored(), [false; 4]);
-        let foreign = Needs { namespace: "rival".into(), ..other };
+        let foreign = Needs { namespace: Namespace::new("rival").unwrap(), ..other };
         assert!(store.link(&foreign).unwrap().is_some());
     }
 

@@ -69,7 +69,7 @@ impl Transfers {
         };
         // Tokio would wait for a blocking task when the agent stops.
         if let Err(error) = std::thread::Builder::new().name("download".to_owned()).spawn(work) {
-            state.send_replace(State::Ended(Err(format!("this node cannot start a thread: {error}"))));
+            state.send_replace(State::Ended(Err(format!("the node cannot start a thread: {error}"))));
         }
         transfer
     }
