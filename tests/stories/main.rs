@@ -21,6 +21,7 @@ mod devices;
 mod election;
 mod energy;
 mod examples;
+mod exposing;
 mod features;
 mod federation;
 mod gitops;
@@ -120,6 +121,7 @@ fn main() -> ExitCode {
             channels::everyday::STORIES,
             channels::datagrams::STORIES,
             channels::callers::STORIES,
+            exposing::STORIES,
             databases::STORIES,
             traffic::STORIES,
             streams::STORIES,

@@ -11,6 +11,7 @@ import { Absent, Prose, Since } from "../../ui/Text";
 import { REPLICA_TONE } from "../../ui/tone";
 import { Place } from "../place/ReplicaRows";
 import { replicaState } from "../place/replicaState";
+import { Exposed } from "./Exposed";
 import { Services } from "./Services";
 import { Waves } from "./Waves";
 
@@ -110,6 +111,7 @@ export function Overview({ app }: { app: AppView }) {
   return (
     <>
       <Services app={app} />
+      <Exposed app={app} />
       <Waves app={app} replicas={replicas.data?.items ?? []} />
       <Panel title="Replicas">
         <Loaded resource={replicas}>{({ items }) => <Replicas replicas={items} />}</Loaded>
