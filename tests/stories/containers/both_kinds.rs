@@ -61,8 +61,8 @@ fn long_one_manifest_runs_on_kubernetes_and_split_over_both_kinds() {
     let doors = [node_door, machines.address(MACHINE, PAGE_PORT).unwrap()];
     let split = |database: &str| {
         apply();
-        assert_eq!(nodes_of(&machines, "db"), [database]);
-        for service in ["web", "app"] {
+        assert_eq!(nodes_of(&machines, "guestbook/db"), [database]);
+        for service in ["guestbook/web", "guestbook/app"] {
             let mut nodes = nodes_of(&machines, service);
             nodes.sort();
             assert_eq!(nodes, [MACHINE, NODE], "{service}");

@@ -16,42 +16,49 @@ pub(crate) const STORIES: &[Story] =
 /// The first two are the site `edge-1`. The third is `edge-2`, behind NAT.
 const MACHINES: [&str; 3] = ["machine-1", "machine-2", "machine-3"];
 
-/// Runs a block of the guide that needs the source, and gives each machine the package that it has built.
-fn build_package(machines: &Machines, block: &str) {
+/// Builds the package, and copies it to each machine.
+fn build_package(machines: &Machines) {
     let (target, stripped) = (machines.folder().join("target"), machines.folder().join("stripped"));
     // Symbols are half of a debug program, which is compressed twice.
     assert!(Command::new("strip").arg("-o").arg(&stripped).arg(program()).status().unwrap().success());
-    let mut shell = Command::new("sh");
-    shell.args(["-ec", block]).current_dir(workspace("."));
+    let mut build = Command::new(workspace("deploy/packages/build"));
     assert!(
-        shell.env("CODECO_PROGRAM", stripped).env("CARGO_TARGET_DIR", &target).status().unwrap().success()
+        build.env("CODECO_PROGRAM", stripped).env("CARGO_TARGET_DIR", &target).status().unwrap().success()
     );
     for machine in MACHINES {
         machines.run(machine, &format!("cp {}/packages/*.deb .", target.display())).unwrap();
     }
 }
 
-/// Runs each block of `sh` at the place that its first line names, with the token that was printed last.
+/// The machines that a text names last.
+fn places(text: &str) -> &'static [&'static str] {
+    let all: &'static [&'static str] = &MACHINES;
+    let phrases = [
+        ("each machine", all),
+        ("On the hub", &all[..1]),
+        ("`machine-1`", &all[..1]),
+        ("`machine-2`", &all[1..2]),
+        ("`machine-3`", &all[2..]),
+    ];
+    let named = phrases.into_iter().filter_map(|(phrase, places)| Some((text.rfind(phrase)?, places)));
+    named.max().unwrap_or_else(|| panic!("no machine is named in: {text}")).1
+}
+
+/// Runs each block of `sh` where the text before it says, with the token that was printed last.
 fn follow_guide(machines: &Machines) {
     let guide = fs::read_to_string(workspace("docs/machines.md")).unwrap();
-    let mut token = String::new();
-    for block in guide.split("```sh\n").skip(1).map(|rest| rest.split("```").next().unwrap()) {
-        let places = match block.lines().next().unwrap() {
-            "# in a clone" => {
-                build_package(machines, block);
-                continue;
-            }
-            "# on each machine" => MACHINES.to_vec(),
-            line => vec![line.strip_prefix("# on ").unwrap_or_else(|| panic!("no place is named: {block}"))],
-        };
-        for place in places {
+    let (mut rest, mut token) = (guide.as_str(), String::new());
+    while let Some((text, after)) = rest.split_once("```sh\n") {
+        let block;
+        (block, rest) = after.split_once("```").unwrap();
+        for place in places(text) {
             let printed = machines.run(place, &block.replace("TOKEN", &token)).unwrap();
             if let Some(new) =
                 printed.split_whitespace().rev().find_map(|word| word.strip_prefix("CODECO_JOIN="))
             {
                 new.clone_into(&mut token);
             }
-            machines.say(&format!("{place}: {}", block.lines().nth(1).unwrap()));
+            machines.say(&format!("{place}: {}", block.lines().next().unwrap()));
         }
     }
 }
@@ -61,10 +68,11 @@ fn long_page_from_the_guide_survives_rollout_bad_image_rollback_and_drain() {
     machines.bed(&["add", MACHINES[0]]).unwrap();
     machines.bed(&["add", MACHINES[1]]).unwrap();
     machines.bed(&["add", MACHINES[2], "nat"]).unwrap();
+    build_package(&machines);
     follow_guide(&machines);
     let contexts = machines.run(MACHINES[0], "cat ~/.config/codeco/contexts.yaml").unwrap();
     fs::write(machines.contexts(), contexts).unwrap();
-    assert_eq!(nodes_of(&machines, "db"), [MACHINES[2]]);
+    assert_eq!(nodes_of(&machines, "guestbook/db"), [MACHINES[2]]);
 
     let doors = [MACHINES[0], MACHINES[1]].map(|machine| machines.address(machine, PAGE_PORT).unwrap());
     let [first_page, same] = doors.map(await_page);
@@ -111,7 +119,7 @@ fn long_page_from_the_guide_survives_rollout_bad_image_rollback_and_drain() {
 
     for machine in &MACHINES[..2] {
         codeco(&format!("drain edge-1/{machine}"));
-        let nodes = ["web", "app"].map(|service| nodes_of(&machines, service)).concat();
+        let nodes = ["guestbook/web", "guestbook/app"].map(|service| nodes_of(&machines, service)).concat();
         assert!(nodes.len() == 4 && nodes.iter().all(|node| node != machine), "{nodes:?}");
         codeco(&format!("uncordon edge-1/{machine}"));
         machines.say(&format!("{machine} has been drained"));

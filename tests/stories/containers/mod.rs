@@ -52,10 +52,12 @@ fn await_page(server: SocketAddr) -> String {
     })
 }
 
-/// The nodes with a ready copy of a service.
+/// The nodes with a ready copy of a service, which is named as `APP/SERVICE`.
 fn nodes_of(machines: &Machines, service: &str) -> Vec<String> {
     let mut replicas = machines.listed("replicas").unwrap();
-    replicas.retain(|replica| replica["service"] == service && replica["ready"] == true);
+    let (app, service) = service.split_once('/').unwrap();
+    replicas
+        .retain(|replica| replica["app"] == app && replica["service"] == service && replica["ready"] == true);
     replicas.iter().map(|replica| replica["node"].as_str().unwrap().to_owned()).collect()
 }
 
@@ -116,7 +118,7 @@ fn images_call_each_other_and_outlast_containerd_and_agent() {
         machines.run("box", &format!("systemctl restart {unit}")).unwrap();
         assert_eq!(call(), "box 1\n");
         until("both copies to be ready", || {
-            let nodes = ["server", "caller"].map(|service| nodes_of(&machines, service));
+            let nodes = ["pair/server", "pair/caller"].map(|service| nodes_of(&machines, service));
             if nodes == [["box"], ["box"]] { Ok(()) } else { Err(format!("{nodes:?}")) }
         });
         assert_eq!(processes(), before, "after the restart of {unit}");

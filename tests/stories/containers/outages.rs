@@ -31,7 +31,7 @@ fn long_nodes_reboot_without_registry_and_hub() {
         machines.start_agent(site, site, STEADY).unwrap();
     }
     machines.codeco(&["apply", "-f", &example(), "--wait"]).unwrap();
-    assert_eq!(nodes_of(&machines, "db"), ["data"]);
+    assert_eq!(nodes_of(&machines, "guestbook/db"), ["data"]);
     let doors = sites.map(|site| machines.address(site, PAGE_PORT).unwrap());
     let pages = doors.map(await_page);
     let before = sites.map(|site| servers(&machines, site));
@@ -85,12 +85,12 @@ fn long_cut_off_fence_container_ends_also_while_containerd_hangs() {
     machines.codeco(&["apply", "-f", &file, "--wait"]).unwrap();
 
     for signal in ["CONT", "STOP"] {
-        let (node, old) = (nodes_of(&machines, "single").remove(0), copies(&sleeping()));
+        let (node, old) = (nodes_of(&machines, "single/single").remove(0), copies(&sleeping()));
         assert_eq!(old.len(), 1);
         machines.run(&node, &format!("systemctl kill --signal={signal} containerd")).unwrap();
         machines.bed(&["cut", &node]).unwrap();
         until("another node to run it", || {
-            let (nodes, running) = (nodes_of(&machines, "single"), copies(&sleeping()));
+            let (nodes, running) = (nodes_of(&machines, "single/single"), copies(&sleeping()));
             let has_moved = nodes.len() == 1 && nodes[0] != node && running.len() == 1 && running != old;
             if has_moved { Ok(()) } else { Err(format!("{running:?} on {nodes:?}")) }
         });

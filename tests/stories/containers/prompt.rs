@@ -44,7 +44,7 @@ fn long_psql_reaches_a_site_behind_nat_and_a_viewer_is_refused() {
     machines.run("data", MAKE_CLAIM).unwrap();
     machines.start_agent("data", "edge-2", STEADY).unwrap();
     machines.codeco(&["apply", "-f", &example(), "--wait"]).unwrap();
-    assert_eq!(nodes_of(&machines, "db"), ["data"]);
+    assert_eq!(nodes_of(&machines, "guestbook/db"), ["data"]);
     let hidden = machines.address("data", PAGE_PORT).unwrap();
     assert!(TcpStream::connect_timeout(&hidden, Duration::from_secs(1)).is_err(), "the site is hidden");
 
@@ -61,7 +61,7 @@ fn long_psql_reaches_a_site_behind_nat_and_a_viewer_is_refused() {
 
     let token = machines.codeco(&["token", "create", "--api", "viewer", "--name", "guest"]).unwrap();
     codeco(&machines.contexts(), &["context", "add", "guest"], &token).ok();
-    assert_eq!(nodes_of(&machines, "db"), ["data"], "the viewer's token is valid");
+    assert_eq!(nodes_of(&machines, "guestbook/db"), ["data"], "the viewer's token is valid");
     for arguments in [&FORWARD[..], &PROMPT[..]] {
         let refusal = codeco(&machines.contexts(), arguments, typed).failed_with_exit_code(FORBIDDEN);
         assert!(refusal.contains("viewer"), "{refusal}");
