@@ -84,7 +84,7 @@ impl LogsArgs {
             return follow::all(&client, &replicas, &wish, session);
         }
         let listed = replicas.list(&client, session)?;
-        let mut failures = Vec::new();
+        let mut failures: Vec<Failure> = Vec::new();
         for replica in &listed {
             match Log::prefixed(replica.clone(), wish.clone()).print(&client, session) {
                 Err(failure) if failure.class == ExitClass::Done => return Err(failure),

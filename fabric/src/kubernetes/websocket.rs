@@ -64,8 +64,8 @@ pub async fn connect(client: &Client, path: &str, protocol: &str) -> Result<Toki
         let message = object["message"].as_str().unwrap_or(text.trim());
         return Err(ConnectError::Refused(status.as_u16(), message.to_owned()));
     }
-    let has =
-        |name: header::HeaderName, value: &str| response.headers().get(name).is_some_and(|it| it == value);
+    let headers = response.headers().clone();
+    let has = |name: header::HeaderName, value: &str| headers.get(name).is_some_and(|it| it == value);
     if !has(header::SEC_WEBSOCKET_ACCEPT, &accept_value(&key))
         || !has(header::SEC_WEBSOCKET_PROTOCOL, protocol)
     {
