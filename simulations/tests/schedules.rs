@@ -74,6 +74,16 @@ fn schedules_that_scale_keep_invariants_and_park_wake_update_and_move_spares() {
     panic!("nothing is proven about what never happened: {:?}", drawn.missing());
 }
 
+/// The nodes of every seventeenth seed pull images.
+#[test]
+fn schedules_with_pulls_keep_a_copy_until_the_images_of_the_next_are_there() {
+    let has_waited = |seed| {
+        let drawn = Draw::Manifests.search(seed).unwrap_or_else(|failure| panic!("{failure}")).drawn;
+        !drawn.missing().contains(&"seen CopyOutlastedPull".to_owned())
+    };
+    assert!((5..850).step_by(17).any(has_waited), "nothing is proven about what never happened");
+}
+
 /// Each of these seeds has exposed a bug that shows in fewer than one schedule in a thousand.
 #[test]
 fn schedules_of_regression_seeds_keep_invariants() {

@@ -70,6 +70,8 @@ pub enum Invariant {
     Compliance,
     /// Two running copies on one node never hold the same port.
     Ports,
+    /// A copy that must stop first runs until a node has the images of the next.
+    Pulled,
     /// I1 for sources: an exclusive one has one copy in its cluster.
     Exclusive,
     /// A copy has the sources that it needs, and leaves one only after a lasting loss and for a settled one.
@@ -146,6 +148,7 @@ impl fmt::Display for Invariant {
             Self::Compliance => "compliance: a node that fails a rule gets no copy that demands its level",
             Self::Drained => "drains: nothing is placed in a drained cluster",
             Self::Ports => "ports: two running copies on one node never hold the same",
+            Self::Pulled => "images: a copy is not stopped while those of the next are pulled",
             Self::Exclusive => "I1: an exclusive source has at most one copy in its cluster",
             Self::Follows => "sources: a copy follows a lasting loss of its source to a settled one, and nothing else",
             Self::Consent => "use: a promise is within the request, and only consent lets a copy get less, move or be evicted",

@@ -46,6 +46,8 @@ listed! {
         ScalingHeldByRollout,
         SpareTookNewVersion,
         SpareMoved,
+        /// A copy that must stop first goes on, because a node still pulls the images of the next.
+        CopyOutlastedPull,
     }
 }
 

@@ -135,8 +135,9 @@ impl World {
                     self.after(delay, Event::ProcessStops { node, replica, token });
                 }
                 LedgerOutput::Resize(workload) => self.nodes[node].runtime.resize(&workload),
-                // No simulated node says that it pulls images.
-                LedgerOutput::FetchImages { .. } => {}
+                LedgerOutput::FetchImages { lead, replica, needs } => {
+                    self.fetch_images(node, lead, &replica, &needs)
+                }
                 LedgerOutput::LeaseUntil(until) => {
                     self.nodes[node].runtime.extend_lease(until);
                     let (when, boot) = (self.clocks[node].true_time_of(until), self.nodes[node].boot);

@@ -109,6 +109,7 @@ fn run_with(draw: Draw, seed: u64, log: EventLog) -> Result<Outcome, Box<Failure
             world.draw_sources(seed);
             world.draw_residency(seed);
             world.draw_scaling(seed);
+            world.draw_pulls(seed);
         }
     }
     let result = catch_unwind(AssertUnwindSafe(|| run_to_convergence(&mut world)));

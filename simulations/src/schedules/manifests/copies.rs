@@ -150,7 +150,10 @@ impl World {
         match process.workload.spec.is_job() {
             _ if self.oracle.excused.contains(&replica.app) => Ok(()),
             true => self.check_run_stops(node, &process.workload),
-            false => self.check_watched_stop(node, &process.workload),
+            false => {
+                self.check_pull_has_ended(node, replica, token)?;
+                self.check_watched_stop(node, &process.workload)
+            }
         }
     }
 }

@@ -13,6 +13,7 @@ use codeco_protocol::units::WallTime;
 
 use super::Seat;
 use super::changes::Watch;
+use super::pulls::Pulls;
 use super::run_lists::RunLists;
 use super::runs::{EndedRun, OwedRun};
 use crate::engine::invariant::{Invariant, Violation, check};
@@ -26,6 +27,7 @@ use crate::schedules::world::World;
 pub(crate) struct History {
     /// `None` unless the run scales.
     pub(crate) ranges: Option<Ranges>,
+    pub(super) pulls: Pulls,
     /// The true time at which each application was first applied.
     pub(super) created: BTreeMap<AppUid, WallTime>,
     /// The highest token with which a `fence` copy has started.

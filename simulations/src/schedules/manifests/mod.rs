@@ -10,6 +10,7 @@ mod history;
 mod homes;
 mod learning;
 mod orders;
+mod pulls;
 mod residency;
 mod rest;
 mod rollbacks;
