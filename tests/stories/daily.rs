@@ -1,6 +1,9 @@
 //! Everyday commands (plan, history, rollback, restart, exec and logs), service discovery by name, resource
 //! limits, and forgetting a lost cluster.
 
+pub(crate) mod logs;
+pub(crate) mod tunnels;
+
 use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Stdio};
 

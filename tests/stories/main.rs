@@ -92,6 +92,7 @@ fn main() -> ExitCode {
     codeco_tests::story::main(
         env!("CARGO_BIN_EXE_codeco-under-test"),
         &[
+            kubernetes_bed::daily::STORIES,
             kubernetes_bed::faults::STORIES,
             kubernetes_bed::nodes::STORIES,
             kubernetes_bed::objects::STORIES,
@@ -177,6 +178,8 @@ fn main() -> ExitCode {
             rebalance::STORIES,
             life::STORIES,
             daily::STORIES,
+            daily::logs::STORIES,
+            daily::tunnels::STORIES,
             kinds::STORIES,
             runs::STORIES,
             reasons::STORIES,

@@ -22,6 +22,7 @@ mod session;
 mod state;
 mod streams;
 mod text;
+mod tunnels;
 mod usage;
 mod wire;
 
@@ -84,6 +85,7 @@ targets! {
     probe_redirects in crate::guard, 20_000;
     kernel_answers in crate::guard, 50_000;
     mqtt_broker in crate::streams, 20_000;
+    tunnel_streams in crate::tunnels, 20_000;
     manifest in crate::text, 400;
     parcels in crate::objects, 20_000;
     registries in crate::objects, 20_000;

@@ -109,6 +109,7 @@ tests! {
     arbitrary_redirects_keep_a_probe_on_its_host: "probe_redirects";
     arbitrary_answers_of_the_kernel_are_read_or_refused: "kernel_answers";
     arbitrary_bytes_of_a_broker_are_read_or_refused: "mqtt_broker";
+    arbitrary_records_and_frames_of_tunnels_are_read_or_refused: "tunnel_streams";
     arbitrary_manifests_are_read_or_refused: "manifest";
     arbitrary_parcels_are_read_or_refused: "parcels";
     arbitrary_images_logins_and_challenges_are_read_or_refused: "registries";

@@ -251,7 +251,9 @@ impl Bed {
         run(&mut self.codeco_command(arguments), "")
     }
 
-    fn codeco_command(&self, arguments: &[&str]) -> Command {
+    /// Builds such a command, for a caller that sets its streams.
+    #[must_use]
+    pub fn codeco_command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(self.images.command());
         command.args(arguments).env_remove("CODECO_CONTEXT").env("CODECO_CONFIG", self.contexts());
         command

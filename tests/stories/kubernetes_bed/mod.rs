@@ -7,8 +7,10 @@
 //! | `nodes` | nodes are replaced and die, and the agents are upgraded |
 //! | `objects` | a ConfigMap and Secrets travel with their application |
 //! | `scaling` | pods follow their load, and a channel wakes them |
+//! | `daily` | ports, shells and logs of pods |
 //! | `faults` | the troubles of daily work, case by case |
 
+pub(crate) mod daily;
 pub(crate) mod faults;
 pub(crate) mod nodes;
 pub(crate) mod objects;
