@@ -12,6 +12,7 @@ use codeco_protocol::token::Token;
 use super::Weather;
 use crate::engine::invariant::{Invariant, Violation, check};
 use crate::generator::Sight;
+use crate::places::Scene as _;
 use crate::schedules::world::World;
 
 /// The longest pull. It is short beside the deadlines of rollouts.
