@@ -122,11 +122,16 @@ impl Reader {
         selection.container = selection.container.or(here.as_ref().ok().map(|page| page.container.clone()));
         let mut notes = here.as_ref().map(|page| page.notes.clone()).unwrap_or_default();
         let mut places = if selection.node.is_none() { self.places(client) } else { Vec::new() };
-        // The first place is that of the present copy, if there is one.
-        let present = if here.is_ok() && !places.is_empty() { Some(places.remove(0)) } else { None };
-        for node in
-            places.into_iter().take_while(|node| Some(node) != present.as_ref()).take(EARLIER_NODES_MAX)
-        {
+        if let (Ok(page), Some(present)) = (&here, places.first().cloned()) {
+            // The first place is that of the present copy. Those before an earlier copy there are older than its log.
+            let earlier_here = places.iter().skip(1).position(|node| *node == present);
+            places.truncate(
+                earlier_here.filter(|_| page.previous.is_some()).map_or(usize::MAX, |index| index + 1),
+            );
+            places.retain(|node| *node != present);
+        }
+        places.dedup();
+        for node in places.into_iter().take(EARLIER_NODES_MAX) {
             selection.node = Some(node.clone());
             match client.log_page(&self.replica, &selection) {
                 Ok(mut page) if page.previous.is_some() => {
