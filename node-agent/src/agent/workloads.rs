@@ -109,7 +109,7 @@ pub(super) struct RunStatus {
     /// The age of a job's run at `first_start`. The wall clock is read only for this, because it may jump.
     earlier_age: Micros,
     probation: Probation,
-    /// The services to which the copy has channels.
+    /// The services to which the copy has channels, if it finds them in its application's hosts file.
     peers: Vec<String>,
     container_count: usize,
     /// The names of the init containers that must end before the copy runs.
@@ -233,7 +233,11 @@ impl Workloads {
     /// Sets up the parts of a workload that the runtime does not handle: probation length and hosts file.
     async fn prepare(&self, workload: &Workload) {
         let min_ready = workload.spec.min_ready(self.runtime.default_min_ready());
-        let peers: Vec<String> = workload.spec.peers().map(str::to_owned).collect();
+        let peers: Vec<String> = if self.runtime.has_own_names(&workload.spec) {
+            Vec::new()
+        } else {
+            workload.spec.peers().map(str::to_owned).collect()
+        };
         let has_peers = !peers.is_empty();
         let containers = containers::all(&workload.spec);
         self.update_run(&workload.replica, workload.token, |run| {
@@ -317,6 +321,9 @@ impl Workloads {
         match self.start_with_sources(confined).await {
             Ok(()) => {
                 self.update_run(&replica, token, |run| run.since = wall_now());
+                if tries > 0 {
+                    self.show_wait(&workload, None);
+                }
                 self.run_log.note(&replica, token, RunEvent::Started);
                 None
             }
@@ -338,6 +345,7 @@ impl Workloads {
             }
             Err(StartError::Unavailable(error)) => {
                 tracing::warn!(%replica, %error, "not started yet; asking until there is an answer");
+                self.show_wait(&workload, Some(error.reason));
                 Some((workload, tries.saturating_add(1)))
             }
             Err(error) if tries < START_TRIES => {

@@ -238,6 +238,11 @@ pub trait Runtime: Send + Sync {
         None
     }
 
+    /// Returns `true` if the copies of `spec` resolve names without the files in [`Self::hosts_folder`].
+    fn has_own_names(&self, _spec: &WorkloadSpec) -> bool {
+        false
+    }
+
     /// Returns a command prefix that runs a command inside a replica, and kills it when standard input
     /// closes.
     ///

@@ -44,6 +44,7 @@ use crate::replica::{
     Unavailable,
 };
 use crate::runtime::containers::Containers;
+use crate::runtime::containers::network::is_in_host_network;
 use crate::runtime::{EVENT_QUEUE_LEN, LOG_TAIL_BYTES_MAX, Presence, Runtime, TunnelEnds, container_of};
 pub use launch::ConnectError;
 pub(crate) use launch::is_guard_present;
@@ -296,6 +297,10 @@ impl Runtime for ProcessRuntime {
 
     fn hosts_folder(&self) -> Option<PathBuf> {
         Some(self.state_folder.parent()?.join(HOSTS_FOLDER))
+    }
+
+    fn has_own_names(&self, spec: &WorkloadSpec) -> bool {
+        self.containers.is_some() && !is_in_host_network(spec)
     }
 
     fn exec_prefix(&self, replica: &RunningReplica) -> Result<Vec<OsString>, String> {
