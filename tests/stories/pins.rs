@@ -258,7 +258,7 @@ fn program_is_fetched_by_checksum_and_a_rollback_needs_no_server() {
     publish(2, 9);
     apply(&fleet, 2);
     await_reason(&fleet, "the server's file has another sha256");
-    assert!(codeco_tests::is_alive(first), "the running version is left alone");
+    assert!(std::path::Path::new(&format!("/proc/{first}")).exists(), "the running version is left alone");
     publish(2, 2);
     await_version(&fleet, 2);
 
@@ -279,7 +279,10 @@ fn program_is_fetched_by_checksum_and_a_rollback_needs_no_server() {
 
     apply(&fleet, 4);
     await_reason(&fleet, "its server answers with status 404");
-    assert!(codeco_tests::is_alive(second), "a copy that must stop first waits for the next program");
+    assert!(
+        std::path::Path::new(&format!("/proc/{second}")).exists(),
+        "a copy that must stop first waits for the next program"
+    );
     publish(4, 4);
     await_version(&fleet, 4);
 }
