@@ -181,7 +181,7 @@ pub(super) fn prepare(launch: Launch, setup: &Setup) -> Result<PreparedContainer
     }
     if items(&pod, "initContainers").next().is_some() && std::env::var_os(ENV_INIT_IN_ORDER).is_none() {
         return Err(
-            "this node's guard is too old for initContainers: drain the node, then stop and start its agent"
+            "this node's guard is too old for initContainers: drain the node, and stop its agent for 15 s"
                 .to_owned(),
         );
     }

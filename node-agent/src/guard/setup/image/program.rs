@@ -15,7 +15,7 @@ use crate::replica::containers::text_of;
 /// The first word of a command that is meant for an image. No file can have this path, so an init of a release
 /// without images runs nothing on the machine, and quotes these words.
 const MARK: &str =
-    "/dev/null/(this node's guard is too old for images: drain the node, then stop and start its agent)";
+    "/dev/null/(this node's guard is too old for images: drain the node, and stop its agent for 15 s)";
 /// The second word tells if the others replace the image's entrypoint, or follow it.
 const OWN_COMMAND: &str = "command";
 const IMAGES_COMMAND: &str = "entrypoint";
