@@ -56,9 +56,13 @@ impl Api {
     pub fn list<T: DeserializeOwned>(&self, kind: &str) -> Result<Vec<T>, String> {
         let fetch = || {
             let (kind, _) = object::parse(&[kind.to_owned()])?;
-            // Only a namespaced kind gets a namespace filter. The route is the kind's plural.
+            // Only a namespaced kind gets a namespace filter. The route is the kind's plural, unless that is taken.
             let namespace = kind.is_namespaced().then(|| object::parse_arg(NAMESPACE_DEFAULT)).transpose()?;
-            self.0.list(&format!("{kind}s"), &Filter { namespace, ..Filter::default() })
+            let route = match kind {
+                object::Kind::Endpoint => "service-endpoints".to_owned(),
+                _ => format!("{kind}s"),
+            };
+            self.0.list(&route, &Filter { namespace, ..Filter::default() })
         };
         fetch().map(|list| list.items).map_err(|failure| failure.to_text())
     }

@@ -219,7 +219,7 @@ fn every_node_answers_and_each_closed_port_has_its_reason() {
     assert!(nodes.iter().all(|node| echo(*node) == "one hello"));
 
     let api = Api::new(&stage.fleet.access().unwrap(), Vec::new()).unwrap();
-    let endpoints: Vec<ServiceEndpointView> = api.list("service-endpoints").unwrap();
+    let endpoints: Vec<ServiceEndpointView> = api.list("endpoints").unwrap();
     let copy = endpoints.iter().find(|it| it.kind == EndpointKind::Replica).unwrap();
     let address: SocketAddr = copy.host_and_port().unwrap().parse().unwrap();
     assert_eq!(request(address.ip(), address.port()).unwrap(), "one");
