@@ -15,6 +15,17 @@ pub(crate) mod guard_messages {
     }
 }
 
+/// Finds the user that an image names in its own accounts.
+pub(crate) mod image_accounts {
+    pub(crate) fn run(data: &[u8]) {
+        codeco_node_agent::guard::hostile::image_accounts(&String::from_utf8_lossy(data));
+    }
+
+    pub(crate) fn seeds() -> Vec<Vec<u8>> {
+        vec![b"web:staff\nweb:x:33:34::/srv:\nstaff:x:50:web,db\n".to_vec(), b"7:4294967295\n".to_vec()]
+    }
+}
+
 /// Follows the redirects with which a workload answers its probe.
 pub(crate) mod probe_redirects {
     pub(crate) fn run(data: &[u8]) {

@@ -83,6 +83,7 @@ targets! {
     session_frames in crate::session, 200_000;
     guard_messages in crate::guard, 50_000;
     probe_redirects in crate::guard, 20_000;
+    image_accounts in crate::guard, 20_000;
     kernel_answers in crate::guard, 50_000;
     mqtt_broker in crate::streams, 20_000;
     tunnel_streams in crate::tunnels, 20_000;

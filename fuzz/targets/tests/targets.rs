@@ -107,6 +107,7 @@ tests! {
     arbitrary_session_frames_are_read_or_refused: "session_frames";
     arbitrary_guard_messages_are_read_or_refused: "guard_messages";
     arbitrary_redirects_keep_a_probe_on_its_host: "probe_redirects";
+    arbitrary_accounts_of_an_image_give_a_valid_user_or_none: "image_accounts";
     arbitrary_answers_of_the_kernel_are_read_or_refused: "kernel_answers";
     arbitrary_bytes_of_a_broker_are_read_or_refused: "mqtt_broker";
     arbitrary_records_and_frames_of_tunnels_are_read_or_refused: "tunnel_streams";

@@ -1,13 +1,15 @@
-//! Fuzzing entry points for the messages between agent and guard, and for the answers of probes and of
-//! nftables. Only `codeco-fuzz` uses them.
+//! Fuzzing entry points for the messages between agent and guard, for the answers of probes and of
+//! nftables, and for the accounts of images. Only `codeco-fuzz` uses them.
 
 use bincode::{Decode, Encode};
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::token::Token;
 use codeco_protocol::units::BootTime;
 use codeco_protocol::workload::Workload;
+use serde_json::Value;
 
 use super::codec::{decode, encode};
+use super::image::identity::{self, Accounts};
 use super::messages::{Answer, FromGuard, Request, RequestBody, VERSION};
 use super::probes::location::{Location, Scheme};
 use crate::replica::{ReplicaPhase, RunningReplica, RuntimeEvent, RuntimeEventKind};
@@ -35,6 +37,19 @@ pub fn probe_redirects(text: &str) {
         if let Ok(url) = location.to_string().parse::<ureq::http::Uri>() {
             assert_eq!(url.host(), Some("own"));
         }
+    }
+}
+
+/// Takes the first line of `text` for the user of an image, and the others for both of its files of accounts.
+///
+/// # Panics
+/// If an id is so large that the kernel could take it for «no change».
+pub fn image_accounts(text: &str) {
+    let (user, lines) = text.split_once('\n').unwrap_or((text, ""));
+    let accounts = Accounts { passwd: lines.to_owned(), group: lines.to_owned() };
+    if let Ok(found) = identity::resolve(&Value::Null, &Value::Null, user, &accounts) {
+        assert!(found.groups.contains(&found.gid));
+        assert!(found.groups.iter().chain([&found.uid]).all(|id| i32::try_from(*id).is_ok()));
     }
 }
 

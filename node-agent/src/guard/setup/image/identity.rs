@@ -11,20 +11,20 @@ const ID_MAX: u32 = i32::MAX.unsigned_abs();
 
 /// The texts of an image's /etc/passwd and /etc/group. A missing one is empty.
 #[derive(Debug, Default)]
-pub(super) struct Accounts {
-    pub(super) passwd: String,
-    pub(super) group: String,
+pub(in crate::guard) struct Accounts {
+    pub(in crate::guard) passwd: String,
+    pub(in crate::guard) group: String,
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Identity {
-    pub(super) uid: u32,
-    pub(super) gid: u32,
+pub(in crate::guard) struct Identity {
+    pub(in crate::guard) uid: u32,
+    pub(in crate::guard) gid: u32,
     /// All its groups, the first included.
-    pub(super) groups: Vec<u32>,
+    pub(in crate::guard) groups: Vec<u32>,
     /// The group that gets its volumes.
-    pub(super) fs_group: Option<u32>,
-    pub(super) home: String,
+    pub(in crate::guard) fs_group: Option<u32>,
+    pub(in crate::guard) home: String,
 }
 
 /// A line of passwd(5).
@@ -73,7 +73,7 @@ fn id_in(key: &str, value: &Value) -> Result<u32, String> {
 }
 
 /// Returns the container's identity. `image_user` is `USER` or `USER:GROUP`, by names or numbers, or empty.
-pub(super) fn resolve(
+pub(in crate::guard) fn resolve(
     pod: &Value,
     container: &Value,
     image_user: &str,

@@ -18,7 +18,7 @@
 mod capabilities;
 mod config;
 mod devices;
-mod identity;
+pub(in crate::guard) mod identity;
 mod machine;
 mod program;
 mod root;

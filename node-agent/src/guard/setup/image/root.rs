@@ -178,7 +178,7 @@ impl Root {
 fn mount_overlay(options: &str) -> io::Result<()> {
     let with = |more: &str| {
         let options = CString::new(format!("{options}{more}")).map_err(|_| Errno::INVAL)?;
-        mount("overlay", ROOT, "overlay", MountFlags::NODEV, options.as_c_str())
+        mount("overlay", ROOT, "overlay", MountFlags::empty(), options.as_c_str())
     };
     // The changes never outlast the container, so its end need not wait for the disk. Linux has this option since
     // 5.10 (filesystems/overlayfs.rst, «Volatile mount»).
