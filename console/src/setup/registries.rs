@@ -94,8 +94,9 @@ impl RegistryArgs {
         }
         let hosts = plan.hosts_folder(folder)?;
         for host in &self.plain_registry {
+            // containerd 1.6 ignores a file without the table (github.com/containerd/containerd/issues/10027).
             let (path, server) =
-                (hosts.join(host).join("hosts.toml"), format!("server = \"http://{host}\"\n"));
+                (hosts.join(host).join("hosts.toml"), format!("server = \"http://{host}\"\n[host]\n"));
             match read(&path)? {
                 old if old.is_empty() => plan.files.push((path, server)),
                 old if old.contains(&format!("\"http://{host}\"")) => {}
@@ -203,7 +204,7 @@ mod tests {
         }
         assert!(read(&config).unwrap().starts_with(&debian));
         let hosts = read(&folder.path().join("certs.d/box:5000/hosts.toml")).unwrap();
-        assert_eq!(hosts, "server = \"http://box:5000\"\n");
+        assert_eq!(hosts, "server = \"http://box:5000\"\n[host]\n");
         assert!(args.plan_in(folder.path()).unwrap().is_empty());
 
         fs::write(&config, format!("{debian}[plugins.\"{CRI_PLUGIN}\".registry.mirrors]\n")).unwrap();
