@@ -95,6 +95,10 @@ fn receivers_own_name_and_port_lead_the_sender_alone_to_another_cluster() {
     let mut lab = lab_with_groups();
     let pair = Pair::new(&lab.fleet, "pair", ["edge-1", "edge-2"]).apply(&lab.fleet);
     let found = pair.begin(&json!(["own_name"])).result();
+    assert!(
+        found["address"][0].as_str().unwrap().starts_with("127."),
+        "the name leads past the channel: {found}"
+    );
     assert_eq!(found["who"], pair.begin(&json!(["who"])).result()["who"]);
     assert!(found["isEchoed"] == true && found["isOtherPortRefused"] == true, "{found}");
 

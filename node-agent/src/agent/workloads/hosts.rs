@@ -51,12 +51,12 @@ impl Workloads {
         }
         let lines_of = |app: AppUid, peers: BTreeSet<String>| {
             let own = &self.member.shared_state.own;
-            let mut lines = vec![self.addresses(app)];
+            let has_channel = |peer: &str| self.redirects.has(own_port_address(own, app, peer));
+            let mut lines = vec![self.addresses(app, has_channel)];
             for peer in peers {
                 let is_listed = lines[0].lines().any(|line| line.split('\t').nth(1) == Some(peer.as_str()));
-                let own_port = own_port_address(own, app, &peer);
-                if !is_listed && self.redirects.has(own_port) {
-                    lines.push(format!("{own_port}\t{peer}\n"));
+                if !is_listed && has_channel(&peer) {
+                    lines.push(format!("{}\t{peer}\n", own_port_address(own, app, &peer)));
                 }
                 lines.push(format!("{}\t{peer}.channel\n", loopback_address(own, app, &peer)));
             }
@@ -74,8 +74,9 @@ impl Workloads {
     }
 
     /// Returns one line per known copy, local copies first. Lists only the ready copies of a service, or all
-    /// if none is ready. A container does not listen at its node's address, so it is left to the channel.
-    fn addresses(&self, app: AppUid) -> String {
+    /// if none is ready. A container does not listen at its node's address, so it is left to the channel. So is
+    /// a copy in another cluster if its name `has_channel`: that node may be behind NAT.
+    fn addresses(&self, app: AppUid, has_channel: impl Fn(&str) -> bool) -> String {
         let shared_state = &self.member.shared_state;
         let own = shared_state.own_view(boot_now());
         // The tuples sort by service, then ready before unready, then local before remote.
@@ -90,6 +91,10 @@ impl Workloads {
                     .replicas()
                     .filter(|fact| fact.replica.app == app && fact.state.held == HeldPhase::Committed)
                 {
+                    let is_abroad = view.identity.cluster() != own.identity.cluster();
+                    if is_abroad && has_channel(fact.replica.service.as_str()) {
+                        continue;
+                    }
                     let is_remote = view.identity != own.identity;
                     copies.insert((
                         fact.replica.service.clone(),
