@@ -17,6 +17,8 @@ use crate::process::Fault;
 
 /// Total timeout of a request.
 const DEADLINE: Duration = Duration::from_secs(2);
+/// The same for a page of a log, which is large, and for which a kubelet may read its whole file.
+const LOG_PAGE_DEADLINE: Duration = Duration::from_secs(15);
 
 /// A request to another member.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -286,6 +288,18 @@ impl InspectRequest {
         )
     }
 
+    /// Returns the time that the request may take.
+    fn deadline(&self) -> Duration {
+        let is_page = |request: &Self| matches!(request, Self::LogPage(..));
+        let is_page = match self {
+            Self::ForPerson { request, .. } => {
+                codeco_protocol::wire::decode::<Self>(request).is_ok_and(|it| is_page(&it))
+            }
+            request => is_page(request),
+        };
+        if is_page { LOG_PAGE_DEADLINE } else { DEADLINE }
+    }
+
     /// Returns the first protocol whose members can read this request. An earlier one would report its sender.
     fn first_protocol(&self) -> u16 {
         use InspectRequest as R;
@@ -410,24 +424,25 @@ pub async fn inspect(peer: &PeerConnection, request: &InspectRequest) -> Result<
     if peer.protocol() < request.first_protocol() {
         return Err(InspectError::Refused("its version cannot answer this".to_owned()));
     }
+    let deadline = request.deadline();
     let exchange = async {
         let (mut send, mut recv) =
             peer.open_bi(StreamKind::Introspection).await.map_err(|error| lost(&error))?;
-        codeco_transport::write_frame(&mut send, request, DEADLINE)
+        codeco_transport::write_frame(&mut send, request, deadline)
             .await
             .map_err(|error| unanswered(&error))?;
         let InspectReply(answer) =
-            codeco_transport::read_frame(&mut recv, DEADLINE).await.map_err(|error| unanswered(&error))?;
+            codeco_transport::read_frame(&mut recv, deadline).await.map_err(|error| unanswered(&error))?;
         answer.map_err(InspectError::Refused)
     };
-    match tokio::time::timeout(DEADLINE, exchange).await {
+    match tokio::time::timeout(deadline, exchange).await {
         Ok(answer) => answer,
-        Err(_) => Err(late()),
+        Err(_) => Err(late(deadline)),
     }
 }
 
-fn late() -> InspectError {
-    InspectError::Unreachable(format!("no answer within {} s", DEADLINE.as_secs()))
+fn late(deadline: Duration) -> InspectError {
+    InspectError::Unreachable(format!("no answer within {} s", deadline.as_secs()))
 }
 
 fn lost(cause: &dyn std::fmt::Display) -> InspectError {
@@ -439,7 +454,7 @@ fn lost(cause: &dyn std::fmt::Display) -> InspectError {
 fn unanswered(error: &WireError) -> InspectError {
     match error {
         WireError::Stream { .. } => lost(error),
-        WireError::Deadline { .. } => late(),
+        WireError::Deadline { deadline, .. } => late(*deadline),
         _ => InspectError::Unreachable(error.to_string()),
     }
 }

@@ -260,7 +260,7 @@ fn only_roles_and_namespaces_that_may_are_admitted(stage: &Stage, port: &str) {
     for (name, request, allowed) in [
         ("team", forwarding.as_str(), true),
         ("viewer", forwarding.as_str(), false),
-        ("admin", "/stream", true),
+        ("bootstrap-admin", "/stream", true),
         ("team", "/stream", false),
     ] {
         let is_it = |entry: &&serde_json::Value| entry["request"].as_str().unwrap().ends_with(request);

@@ -18,7 +18,7 @@ fn long_pods_give_their_ports_a_shell_and_their_logs() {
     let mut bed = Bed::start().unwrap();
     bed.add_cluster(EDGE, 1).unwrap();
     bed.install_agents(EDGE, &[]).unwrap();
-    let mut pod = server("web", "1", PORT, "busybox seq 200000");
+    let mut pod = server("web", "1", PORT, "for n in $(busybox seq 12000); do printf '%099d\\n' $n; done");
     let fails_once = "if busybox mkdir /runs/one 2>/dev/null; then echo first; exit 1; fi; echo second; exec busybox sleep 9000";
     pod["volumes"] = json!([{"name": "runs", "emptyDir": {}}]);
     pod["containers"].as_array_mut().unwrap().push(json!({
@@ -33,7 +33,7 @@ fn long_pods_give_their_ports_a_shell_and_their_logs() {
     assert!(page.ends_with("\r\n\r\n1\n"), "{page}");
 
     let whole = bed.codeco(&["logs", "web", "--whole"]).unwrap();
-    assert!(whole.lines().map(|line| line.parse::<u32>().unwrap()).eq(1..=200_000));
+    assert!(whole.lines().map(|line| line.parse::<u32>().unwrap()).eq(1..=12_000));
     until("the second run of the container", || match bed.codeco(&["logs", "web", "-c", "side"]) {
         Ok(log) if log.contains("second") => Ok(()),
         other => Err(format!("{other:?}")),
@@ -42,7 +42,7 @@ fn long_pods_give_their_ports_a_shell_and_their_logs() {
     assert!(bed.codeco(&["logs", "web", "--previous"]).unwrap_err().to_string().contains("an earlier run"));
     let last =
         bed.codeco(&["logs", "--all", "web", "--since", "1h", "--lines", "1", "--timestamps"]).unwrap();
-    assert!(last.starts_with("[web-0] 2") && last.trim().ends_with("Z 200000"), "{last}");
+    assert!(last.starts_with("[web-0] 2") && last.trim().ends_with(&format!("Z {:099}", 12_000)), "{last}");
 
     let refused = bed.codeco(&["exec", "web", "--", "busybox", "true"]).unwrap_err().to_string();
     assert!(refused.contains("pods.exec=true"), "{refused}");

@@ -70,21 +70,25 @@ impl Reader {
         LogQuery { namespace, app, service, index, container, tail_bytes: tail.first_request_bytes() }
     }
 
-    /// Reads a tail in one piece, as every version can. Only one that this route cuts is read in pages.
+    /// Reads a tail in one piece, as every version can. Only one that this route would cut is read in pages.
     fn read_tail(&mut self, client: &Client, tail: LogTail) -> Result<Piece, Failure> {
-        let text = client.log_tail(&self.query(tail), tail, LogFraming::Plain)?;
-        if text.len() < LOG_TAIL_BYTES_MAX {
-            return Ok(Piece { text, ..Piece::default() });
+        let mut text = None;
+        if !matches!(tail, LogTail::Bytes(bytes) if bytes as usize > LOG_TAIL_BYTES_MAX) {
+            let read = client.log_tail(&self.query(tail), tail, LogFraming::Plain)?;
+            if read.len() < LOG_TAIL_BYTES_MAX {
+                return Ok(Piece { text: read, ..Piece::default() });
+            }
+            text = Some(read);
         }
         match self.next_page(client) {
-            Err(failure) if is_outdated(&failure) => {
-                let kib = LOG_TAIL_BYTES_MAX >> 10;
-                let note =
-                    format!("a hub or agent of an earlier version gives only the last {kib} KiB of a log");
-                Ok(Piece { text, more: false, notes: vec![note] })
-            }
-            piece => piece,
+            Err(failure) if is_outdated(&failure) => {}
+            piece => return piece,
         }
+        let text = text.map_or_else(|| client.log_tail(&self.query(tail), tail, LogFraming::Plain), Ok)?;
+        let kib = LOG_TAIL_BYTES_MAX >> 10;
+        let note = format!("a hub or agent of an earlier version gives only the last {kib} KiB of a log");
+        let notes = Vec::from_iter((text.len() >= LOG_TAIL_BYTES_MAX).then_some(note));
+        Ok(Piece { text, more: false, notes })
     }
 
     fn follow_by_marks(&mut self, client: &Client, tail: LogTail) -> Result<Piece, Failure> {
