@@ -7,7 +7,7 @@
 use codeco_protocol::extension::Extension;
 use codeco_protocol::ids::{MemberId, NodeId, ReplicaId};
 use codeco_protocol::image_pulls::{FetchImages, ImagesState};
-use codeco_protocol::messages::ControlMessage;
+use codeco_protocol::messages::{ControlMessage, RunPhase};
 use codeco_protocol::units::{BootTime, Micros};
 
 use super::constraints::label;
@@ -76,7 +76,9 @@ impl Lead {
         m: &Mandate,
         p: Placement,
     ) -> Option<NodeId> {
-        let is_exempt = !is_available(m.placed.run) || m.change.preempt_until.is_some();
+        // An outdated copy that is not ready may only be restarting, or its agent may.
+        let may_serve = is_available(m.placed.run) || (m.is_outdated() && m.placed.run != RunPhase::Failed);
+        let is_exempt = !may_serve || m.change.preempt_until.is_some();
         let has_programs = !m.spec.programs().is_empty();
         let fetches =
             |node: &Member| node.has_label(PULLING_NODE) || (has_programs && node.has_label(FETCHING_NODE));

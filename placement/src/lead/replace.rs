@@ -231,7 +231,7 @@ impl Lead {
             return if may_still_serve {
                 ReplaceStep::Wait(WaitReason::ReadinessUnknown)
             } else {
-                ReplaceStep::StopFirst
+                self.stop_with_images(now, replica, m, p)
             };
         }
         // The last argument is `overlaps`: `false` assumes that this copy has stopped first.
@@ -258,15 +258,17 @@ impl Lead {
             };
         let is_allowed = m.change.replace == ReplacePolicy::StopFirst;
         let reason = match (may_stop, m.change.preempt_until) {
-            (true, _) if is_allowed => {
-                let lacking = self.node_lacking_images(now, replica, m, p);
-                return lacking.map_or(ReplaceStep::StopFirst, ReplaceStep::AwaitImages);
-            }
+            (true, _) if is_allowed => return self.stop_with_images(now, replica, m, p),
             (false, Some(_)) if is_allowed => WaitReason::OtherVictimsStay,
             (true, _) | (false, Some(_)) => WaitReason::StopNotAllowed,
             (false, None) => self.lack_of_room(now, replica, p),
         };
         ReplaceStep::Wait(reason)
+    }
+
+    /// Stops a copy first, once the node of the next one has its images.
+    fn stop_with_images(&self, now: BootTime, replica: &ReplicaId, m: &Mandate, p: Placement) -> ReplaceStep {
+        self.node_lacking_images(now, replica, m, p).map_or(ReplaceStep::StopFirst, ReplaceStep::AwaitImages)
     }
 
     /// Returns `true` if a new version can keep the copy's sources only on its node, and the copy may stop first.

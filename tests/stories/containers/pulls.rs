@@ -131,6 +131,17 @@ fn long_image_that_cannot_be_pulled_has_its_reason_and_stops_nothing() {
 
     machines.bed(&["registry", "stop"]).unwrap();
     fails("busybox:1.37", "RegistryUnreachable");
+    // The old version also comes back from a crash, for which it is not ready for some seconds.
+    for _ in 0..2 {
+        let crashed = copies(&sleeping());
+        machines.run("box", &format!("kill -KILL $(pgrep -xf '{}')", sleeping().trim_end())).unwrap();
+        until("the old version to run again", || {
+            let found = copies(&sleeping());
+            let is_back = found.len() == 1 && found != crashed;
+            if is_back { Ok(()) } else { Err(format!("{found:?}")) }
+        });
+    }
+    await_words(&machines, &["exec", "once/main", "--", "cat", "/etc/version"], "1.36");
     machines.bed(&["registry", "start"]).unwrap();
     roll_out(&machines, "busybox:1.37");
     assert_eq!(machines.codeco(&["exec", "once/main", "--", "cat", "/etc/version"]).unwrap(), "1.37\n");
@@ -173,7 +184,7 @@ fn long_unused_images_go_but_not_those_of_the_previous_version() {
     machines.run("box", "systemctl stop containerd").unwrap();
     await_words(&machines, &["doctor"], "systemctl start containerd");
     machines.codeco(&["rollback", "app/once", "--wait"]).unwrap();
-    assert_eq!(nodes_of(&machines, "main"), ["box"]);
+    assert_eq!(nodes_of(&machines, "once/main"), ["box"]);
 
     machines.run("box", "systemctl start containerd").unwrap();
     machines.codeco(&["delete", "app/once", "--wait"]).unwrap();

@@ -45,6 +45,17 @@ fn copy_stops_only_once_the_asked_node_has_the_images_of_the_new_version() {
 }
 
 #[test]
+fn copy_that_is_not_ready_for_a_moment_still_waits_for_the_images() {
+    let (mut harness, token) = serving();
+    harness.send_offer(1, 2, PartitionPolicy::Fence);
+    let run = RunPhase::Starting;
+    harness.receive(N1, M::Status { replica: replica(), token, run, order: ReportOrder::default() });
+    harness.now = harness.now + Micros::from_secs(1);
+    assert_eq!(asked(&harness.feed(LeadInput::Tick)), Some((N1, 2)));
+    assert!(matches!(harness.stage(), Stage::Held(_)));
+}
+
+#[test]
 fn next_copy_goes_to_the_node_with_its_images_although_another_has_more_room() {
     let (mut harness, token) = serving();
     harness.send_offer(1, 2, PartitionPolicy::Fence);

@@ -136,6 +136,15 @@ impl Catalog {
         }
     }
 
+    /// Notes the `names` that jobs are about. An image that cannot run here would otherwise be removed and pulled again
+    /// with each try.
+    pub(super) fn note_tries(&mut self, now: BootTime, names: &BTreeSet<String>) {
+        let unusable = self.records.values_mut().filter(|record| record.stamps.is_empty());
+        for record in unusable.filter(|record| !record.pulled_as.is_disjoint(names)) {
+            record.needed_us = now.0;
+        }
+    }
+
     /// Returns the id of the image that goes next: the longest unused of those that no service's last versions have,
     /// and that nothing has needed for `keep`.
     pub(super) fn next_to_go(&self, now: BootTime, keep: Micros) -> Option<String> {

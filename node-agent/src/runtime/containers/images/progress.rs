@@ -46,13 +46,14 @@ pub(super) struct Meter<'a> {
     /// The content that is known to be no manifest.
     examined: BTreeSet<String>,
     total: Option<u64>,
+    done: u64,
     /// The sizes of the incomplete layers, by digest.
     open: BTreeMap<String, u64>,
 }
 
 impl<'a> Meter<'a> {
     pub(super) fn new(containerd: &'a Containerd, lease: &'a str) -> Self {
-        Self { containerd, lease, examined: BTreeSet::new(), total: None, open: BTreeMap::new() }
+        Self { containerd, lease, examined: BTreeSet::new(), total: None, done: 0, open: BTreeMap::new() }
     }
 
     /// Returns `None` until the manifest has arrived, and if containerd does not answer.
@@ -73,7 +74,10 @@ impl<'a> Meter<'a> {
             let offset = download.and_then(|download| u64::try_from(download.offset).ok()).unwrap_or(0);
             left = left.saturating_add(size.saturating_sub(offset));
         }
-        self.total.map(|total| Progress { done: total.saturating_sub(left), total })
+        let total = self.total?;
+        // A layer that is just being completed is neither a download nor content.
+        self.done = self.done.max(total.saturating_sub(left));
+        Some(Progress { done: self.done, total })
     }
 
     async fn find_manifest(&mut self) -> Option<Manifest> {

@@ -61,10 +61,12 @@ impl Images {
         let in_use =
             sandboxes.into_iter().flat_map(|it| it.images.into_values()).map(|it| it.layers).collect();
         let services = services_in_cluster(member);
+        let asked_for: BTreeSet<String> = self.jobs.lock().keys().map(|order| order.name.clone()).collect();
         let layer = {
             let mut catalog = self.catalog.lock();
             catalog.note_use(now, wall_now().0, &in_use);
             catalog.note_services(now, keep, &services);
+            catalog.note_tries(now, &asked_for);
             catalog.records.values().find_map(|record| record.unpacked.layers.first().cloned())
         };
         let refusal = |status: Status| format!("containerd: {}", status.message());
