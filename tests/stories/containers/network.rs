@@ -100,7 +100,7 @@ fn long_containers_call_by_name_and_port_and_pass_for_nobody_else() {
     });
     apply(&machines, "first", &json!([sender, process]));
     apply(&machines, "later", &json!([relay("back", "box", &json!({"containerPort": PORT}), &[])]));
-    assert_eq!(["front", "back"].map(|service| nodes_of(&machines, service)), [["box"], ["box"]]);
+    assert_eq!(["first/front", "later/back"].map(|service| nodes_of(&machines, service)), [["box"], ["box"]]);
     let all_channels_carry = || {
         for kind in ["tcp", "udp"] {
             await_answer(front, &format!("{kind} back {PORT} who"), "back");
