@@ -1,6 +1,7 @@
 # A page from three images, for Kubernetes, for the runtime `containers`, or for both in one fleet.
 #
-#   port 30080 of each node ──▶ web (nginx, in each site) ──▶ app (two copies) ──▶ db (PostgreSQL)
+#   port 30080 of each node ──▶ web (nginx) ──▶ app (Python) ──▶ db (PostgreSQL)
+#                               in each site    in each site     in one site
 #
 # The database runs where its claim is. On Kubernetes, make a PersistentVolumeClaim `guestbook` in one cluster. On plain
 # Linux, make the folder /var/lib/codeco/agent/claims/default/guestbook on one node. Then: curl http://NODE:30080/
@@ -11,7 +12,6 @@ metadata:
   labels:
     app.kubernetes.io/part-of: codeco-examples
 spec:
-  appFailureTolerance: High                 # the copies of `app` prefer different sites
   codecoapp-msspec:
     - serviceName: web
       service:
@@ -79,7 +79,7 @@ spec:
   placement:
     services:
       web: {each: cluster}
-      app: {replicas: 2}
+      app: {each: cluster}
       db: {coldStart: alone}                # it cannot run elsewhere, so after a power cut it waits for no hub
 ---
 apiVersion: v1
@@ -107,7 +107,7 @@ metadata:
   name: guestbook-app
 data:
   schema.sql: |
-    select pg_advisory_xact_lock(1);        -- both copies may start at once
+    select pg_advisory_xact_lock(1);        -- several copies may start at once
     create table if not exists entries (id serial primary key, words text not null);
     insert into entries (words) select 'Opened at ' || now() where not exists (select from entries);
   app.py: |
