@@ -63,8 +63,14 @@ impl Bundle {
     }
 
     fn runc(&self) -> Command {
+        let mut command = self.runc_in_callers_group();
+        command.process_group(0);
+        command
+    }
+
+    fn runc_in_callers_group(&self) -> Command {
         let mut command = Command::new(PROGRAM);
-        command.env_clear().env("PATH", PATH).process_group(0);
+        command.env_clear().env("PATH", PATH);
         command.arg("--root").arg(self.folder.join("state"));
         command
     }
@@ -127,7 +133,8 @@ impl Bundle {
     /// Builds a further command in the container, to which the caller adds program and arguments. It has the user,
     /// the variables, the rights and the limits of the container's program.
     pub(in crate::guard) fn command(&self, terminal: Terminal) -> Command {
-        let mut command = self.runc();
+        // The agent tells the caller's group of a terminal's new size.
+        let mut command = if terminal == Terminal::Own { self.runc_in_callers_group() } else { self.runc() };
         command.arg("exec");
         if terminal == Terminal::Own {
             command.args(["--tty", "--env", "TERM=xterm"]);
