@@ -50,7 +50,10 @@ def answer(line, caller):
 def serve_datagrams(datagrams):
     while True:
         line, caller = datagrams.recvfrom(1 << 16)
-        datagrams.sendto(answer(line, caller[0]).encode(), caller)
+        reply = answer(line, caller[0])
+        # The port from which a note claims to come would answer the answer.
+        if not line.startswith(b"note "):
+            datagrams.sendto(reply.encode(), caller)
 
 
 def serve(connection, caller):
