@@ -10,7 +10,7 @@ use super::observers::Observer;
 use super::{Bed, failure, run};
 use crate::TestError;
 
-/// Time for which an address is remembered, as the plugin `kubernetes` of CoreDNS allows by default.
+/// Time for which an address is remembered. Each look-up starts kubectl.
 const TIME_TO_LIVE: Duration = Duration::from_secs(5);
 /// Length of a message's header (RFC 1035, section 4.1.1).
 const HEADER_LEN: usize = 12;
