@@ -13,7 +13,7 @@ spec:
       podspec:
         containers:
           - name: web
-            image: docker.io/library/python:3.13-alpine
+            image: docker.io/library/python:3.13-slim
             command:
               - python3
               - -c

@@ -21,6 +21,7 @@ pub(crate) const STORIES: &[Story] = &[
         .needs(&PYTHON),
     story!(long_port_stays_open_without_hub_and_lead_and_opens_after_a_restart, members: 4).needs(&PYTHON),
     story!(every_node_answers_and_each_closed_port_has_its_reason, members: 3).needs(&PYTHON),
+    story!(long_cluster_without_a_ready_copy_passes_its_clients_on, members: 5).needs(&PYTHON),
     story!(long_clients_reach_a_bound_service_only_on_a_release, members: 2).needs(&PYTHON),
     story!(long_client_wakes_a_service_and_counts_for_its_scaler, members: 3).needs(&PYTHON),
 ];
@@ -31,10 +32,10 @@ const PATIENCE: Duration = Duration::from_secs(40);
 /// Pause between the requests of one client, which leaves the machine to the fleet.
 const PACE: Duration = Duration::from_millis(20);
 
-/// Starts one cluster whose agents have an address each, and returns those.
-fn site(nodes: u32, arguments: &[&str]) -> (Stage, Vec<IpAddr>) {
+/// Starts clusters whose agents have an address each, and returns those.
+fn sites(clusters: u32, nodes: u32, arguments: &[&str]) -> (Stage, Vec<IpAddr>) {
     let arguments = || arguments.iter().map(Into::into).collect();
-    let stage = Stage::with_hub(1, nodes, RuntimeKind::Process, arguments(), arguments(), |fleet| {
+    let stage = Stage::with_hub(clusters, nodes, RuntimeKind::Process, arguments(), arguments(), |fleet| {
         (0..fleet.agents().len()).for_each(|agent| fleet.set_agent_launcher(agent, Vec::new(), host()));
     });
     stage.clusters_ready();
@@ -141,7 +142,7 @@ impl Clients {
 }
 
 fn long_no_request_fails_through_a_rollout_a_bad_version_a_rollback_and_a_drain() {
-    let (stage, nodes) = site(3, &[]);
+    let (stage, nodes) = sites(1, 3, &[]);
     stage.apply_and_wait(&shop("shop", "one", 8_080, 2));
     await_version(&nodes, "one");
     let clients = Clients::start(&nodes);
@@ -174,7 +175,7 @@ fn long_no_request_fails_through_a_rollout_a_bad_version_a_rollback_and_a_drain(
 }
 
 fn long_port_stays_open_without_hub_and_lead_and_opens_after_a_restart() {
-    let (mut stage, nodes) = site(3, &[]);
+    let (mut stage, nodes) = sites(1, 3, &[]);
     let lead_name = stage.list(&["get", "clusters"])[0]["lead"].as_str().unwrap().to_owned();
     let agents = stage.fleet.agents();
     let lead = agents.iter().position(|agent| agent.full_name().ends_with(&lead_name)).unwrap();
@@ -208,7 +209,7 @@ fn long_port_stays_open_without_hub_and_lead_and_opens_after_a_restart() {
 }
 
 fn every_node_answers_and_each_closed_port_has_its_reason() {
-    let (stage, nodes) = site(2, &[]);
+    let (stage, nodes) = sites(1, 2, &[]);
     let other_program = TcpListener::bind((nodes[1], NODE_PORT)).unwrap();
     assert!(!submit(&stage, &["apply", "--wait"], &shop("shop", "one", 8_080, 1)).contains("warning"));
     let held = "web 30080/TCP: closed on edge-1/node-2: another program of the node holds it";
@@ -247,8 +248,22 @@ fn every_node_answers_and_each_closed_port_has_its_reason() {
     await_version(&nodes, "two");
 }
 
+fn long_cluster_without_a_ready_copy_passes_its_clients_on() {
+    let (stage, nodes) = sites(2, 2, &[]);
+    let mut manifest = shop("shop", "one", 8_080, 2);
+    manifest["spec"]["placement"]["spread"] = json!({"maxPerCluster": 1});
+    web(&mut manifest)["podspec"]["containers"][0]["readinessProbe"] =
+        json!({"exec": {"command": ["sh", "-c", "test $CODECO_INDEX = 0"]}, "timeoutSeconds": 10});
+    submit(&stage, &["apply"], &manifest);
+    await_version(&nodes, "one");
+    let channels = stage.list(&["get", "channels"]);
+    assert!(channels.iter().all(|it| it["receivers"].as_array().unwrap().len() == 2), "{channels:#?}");
+    assert_eq!(stage.list(&["get", "replicas"]).iter().filter(|it| it["ready"] == true).count(), 1);
+    assert!(nodes.iter().all(|node| echo(*node) == "one hello"));
+}
+
 fn long_clients_reach_a_bound_service_only_on_a_release() {
-    let (stage, nodes) = site(1, &[]);
+    let (stage, nodes) = sites(1, 1, &[]);
     let apply_rules = |released: Value| {
         let rules = json!({
             "apiVersion": API_VERSION, "kind": "FleetRules",
@@ -290,7 +305,7 @@ fn long_clients_reach_a_bound_service_only_on_a_release() {
 }
 
 fn long_client_wakes_a_service_and_counts_for_its_scaler() {
-    let (stage, nodes) = site(2, &["--usage-hour-ms", "6000"]);
+    let (stage, nodes) = sites(1, 2, &["--usage-hour-ms", "6000"]);
     let mut manifest = shop("shop", "one", 8_080, 1);
     let autoscale = json!({"min": 0, "max": 2, "signal": "connections", "perReplica": 2});
     manifest["spec"]["placement"] = json!({"services": {"web": {"autoscale": autoscale}}});
