@@ -33,7 +33,7 @@ pub(crate) enum SetupCommand {
     /// Join this machine to a fleet, as a node. Run it as root; it can be repeated.
     ///
     /// It writes /etc/codeco/agent.toml, starts the unit codeco-agent, and waits until the node is ready. It takes the
-    /// join token from the variable CODECO_JOIN, or else from standard input.
+    /// join token from the variable `CODECO_JOIN`, or else from standard input.
     Node(node::NodeArgs),
     /// Print the command with which further machines join a cluster, or found a new one.
     Invite(invite::InviteArgs),
