@@ -16,8 +16,8 @@ use serde_json::{Value, json};
 use crate::stage::{codeco, scripts};
 
 pub(crate) const STORIES: &[Story] = &[
-    story!(tag_is_resolved_once_and_its_digest_comes_back_with_a_rollback, members: 2).needs(&REGISTRY),
-    story!(program_is_fetched_by_checksum_and_a_rollback_needs_no_server, members: 2).needs(&ROOT),
+    story!(long_tag_is_resolved_once_and_its_digest_comes_back_with_a_rollback, members: 2).needs(&REGISTRY),
+    story!(long_program_is_fetched_by_checksum_and_a_rollback_needs_no_server, members: 2).needs(&ROOT),
 ];
 
 const SHAPE: FleetShape = FleetShape { clusters: 1, nodes: 1, lease: Lease::Short };
@@ -120,7 +120,7 @@ fn has_file_with(folder: &Path, text: &str) -> bool {
         .any(|it| String::from_utf8_lossy(&it).contains(text))
 }
 
-fn tag_is_resolved_once_and_its_digest_comes_back_with_a_rollback() {
+fn long_tag_is_resolved_once_and_its_digest_comes_back_with_a_rollback() {
     let folder = codeco_tests::folder("registry-").unwrap();
     let registry = Registry::start(folder.path());
     let mirror = format!("--registry=docker.io={}", registry.url);
@@ -210,7 +210,7 @@ fn serve(files: Files) -> String {
     url
 }
 
-fn program_is_fetched_by_checksum_and_a_rollback_needs_no_server() {
+fn long_program_is_fetched_by_checksum_and_a_rollback_needs_no_server() {
     let files = Files::default();
     let server = serve(Arc::clone(&files));
     let mut fleet = Fleet::start(SHAPE).unwrap();
