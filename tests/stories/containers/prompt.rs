@@ -54,6 +54,9 @@ fn long_psql_reaches_a_site_behind_nat_and_a_viewer_is_refused() {
     let screen = codeco(&machines.contexts(), &PROMPT, typed).ok();
     // `psql` shows its prompt only on a terminal.
     assert!(screen.contains("postgres=#") && screen.contains(" 43\r\n"), "{screen:?}");
+    // The end of the input is sent before runc has started.
+    let counted = codeco(&machines.contexts(), &["exec", "-it", "guestbook/db", "--", "wc", "-c"], "abcd\n");
+    assert!(counted.ok().ends_with("5\r\n"));
     let page = await_page(machines.address("front", PAGE_PORT).unwrap());
     assert!(page.ends_with("\nthrough the port\nat the prompt"), "{page}");
     let audit = machines.codeco(&["audit", "-o", "json"]).unwrap();

@@ -11,7 +11,7 @@ use codeco_fabric::tunnel::{Reader, Writer, read_chunk};
 use codeco_protocol::tunnel::{Record, StreamedCommand, TerminalSize};
 use rustix::process::{Pid, Signal, kill_process_group};
 use rustix::pty::{OpenptFlags, ioctl_tiocgptpeer, openpt, unlockpt};
-use rustix::termios::{Winsize, tcsetwinsize};
+use rustix::termios::{OptionalActions, Winsize, tcgetattr, tcsetattr, tcsetwinsize};
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::unix::pipe;
 use tokio::process::{Child, Command};
@@ -24,6 +24,13 @@ use crate::runtime::TunnelEnds;
 const OUTPUT_WAIT: Duration = Duration::from_millis(200);
 /// The key that ends the input at a terminal: Ctrl-D (`VEOF` in termios(3)).
 const END_KEY: u8 = 4;
+
+/// The way in which a container runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kind {
+    Process,
+    Image,
+}
 
 /// A helper that runs, with the agent's ends of its streams.
 struct Started {
@@ -39,11 +46,12 @@ struct Started {
 pub(super) async fn run(
     shim: &[OsString],
     program: u32,
+    kind: Kind,
     command: &StreamedCommand,
     ends: TunnelEnds,
 ) -> Result<u8, String> {
-    let Started { mut helper, input, output, errors, terminal } =
-        start(shim, program, command).map_err(|error| format!("the command cannot be started: {error}"))?;
+    let Started { mut helper, input, output, errors, terminal } = start(shim, program, kind, command)
+        .map_err(|error| format!("the command cannot be started: {error}"))?;
     ends.opened().await?;
     let TunnelEnds { inbound, outbound } = ends;
     let group = helper.id().and_then(|pid| Pid::from_raw(pid.try_into().ok()?));
@@ -66,7 +74,7 @@ pub(super) async fn run(
     code.ok_or_else(|| "the helper that ran the command was killed".to_owned())
 }
 
-fn start(shim: &[OsString], program: u32, command: &StreamedCommand) -> io::Result<Started> {
+fn start(shim: &[OsString], program: u32, kind: Kind, command: &StreamedCommand) -> io::Result<Started> {
     let (shim, shim_arguments) = shim.split_first().ok_or(io::ErrorKind::InvalidInput)?;
     let mode = if command.terminal.is_some() { enter::WITH_TERMINAL } else { enter::WITH_STREAMS };
     let mut helper = Command::new(shim);
@@ -88,6 +96,12 @@ fn start(shim: &[OsString], program: u32, command: &StreamedCommand) -> io::Resu
     unlockpt(&master)?;
     resize(&master, size)?;
     let slave = ioctl_tiocgptpeer(&master, flags)?;
+    // runc copies to a second terminal inside. Until it makes this one raw, that would echo and use up early keys.
+    if kind == Kind::Image {
+        let mut raw = tcgetattr(&slave)?;
+        raw.make_raw();
+        tcsetattr(&slave, OptionalActions::Now, &raw)?;
+    }
     rustix::io::ioctl_fionbio(&master, true)?;
     // The types for pipes serve any descriptor that can be polled.
     let input = pipe::Sender::from_owned_fd_unchecked(master.try_clone()?)?;

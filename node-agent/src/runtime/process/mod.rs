@@ -508,7 +508,8 @@ impl Runtime for ProcessRuntime {
             );
         }
         let program = program.ok_or_else(|| format!("no process of it runs now: it is {}", copy.phase))?;
-        command::run(&self.shim_command, program, command, ends).await
+        let kind = if self.containers().is_some() { command::Kind::Image } else { command::Kind::Process };
+        command::run(&self.shim_command, program, kind, command, ends).await
     }
 
     async fn extend_lease(&self, until: BootTime) -> Result<(), Unavailable> {
