@@ -217,7 +217,9 @@ impl Bed {
         for node in &self.nodes {
             let folder = node.folder().join("registries/docker.io");
             fs::create_dir_all(&folder).map_err(TestError::file(&folder))?;
-            write(&folder, "hosts.toml", &format!("server = \"{PLAIN_REGISTRY}\"\n"))?;
+            // containerd 1.6 ignores a file without a table `host`.
+            let hosts = format!("server = \"{PLAIN_REGISTRY}\"\n[host.\"{PLAIN_REGISTRY}\"]\n");
+            write(&folder, "hosts.toml", &hosts)?;
         }
         Ok(())
     }
