@@ -184,7 +184,7 @@ impl Effects<Ledger> for LedgerEffects {
             LedgerOutput::Start(workload) => self.node.start(workload),
             LedgerOutput::Resize(workload) => self.node.resize(workload),
             LedgerOutput::FetchImages { lead, replica, needs } => {
-                self.node.fetch_images(lead, replica, needs)
+                self.node.fetch_images(lead, replica, needs);
             }
             LedgerOutput::Stop { replica, token } => self.node.stop(replica, token),
             LedgerOutput::LeaseUntil(until) => self.node.extend_lease(until),

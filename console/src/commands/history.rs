@@ -194,7 +194,7 @@ fn restored_from(versions: &[RevisionView], name: &AppName, to: Option<u64>) -> 
         match &present {
             // The annotation stays, because it keeps a withdrawn manifest out.
             Some(present) if restores_nothing(app, present) && app.scales_like(present) => {
-                app.clone_from(present)
+                app.clone_from(present);
             }
             Some(present) => *app = app.clone().restored_by_hand_over(present),
             None => {}

@@ -136,7 +136,7 @@ impl World {
                 }
                 LedgerOutput::Resize(workload) => self.nodes[node].runtime.resize(&workload),
                 LedgerOutput::FetchImages { lead, replica, needs } => {
-                    self.fetch_images(node, lead, &replica, &needs)
+                    self.fetch_images(node, lead, &replica, &needs);
                 }
                 LedgerOutput::LeaseUntil(until) => {
                     self.nodes[node].runtime.extend_lease(until);

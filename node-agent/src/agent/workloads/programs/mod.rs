@@ -156,7 +156,7 @@ impl Workloads {
                     // The reason of the last failure tells more than a server's silence.
                     State::Running(Progress { received: 0, .. }) if shown.is_some() => {}
                     State::Running(progress) => {
-                        self.tell(waiter, shown, Some(message(&in_words(progress)))).await
+                        self.tell(waiter, shown, Some(message(&in_words(progress)))).await;
                     }
                 }
             }
