@@ -118,6 +118,30 @@ spec:
                       - containers
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
+                    programs:
+                      description: Programs that a node fetches by URL and checksum. Only the runtime `process` uses them.
+                      items:
+                        description: An executable file on a web server. The containers of the service find it in their `PATH`.
+                        properties:
+                          architecture:
+                            description: The architecture of the nodes that take this file, such as `arm64`. Defaults to those without an entry of their own.
+                            nullable: true
+                            type: string
+                          name:
+                            description: The name by which commands call it.
+                            type: string
+                          sha256:
+                            description: Its SHA-256, 64 hexadecimal digits.
+                            type: string
+                          url:
+                            description: Its URL, with `https` or `http`.
+                            type: string
+                        required:
+                        - name
+                        - sha256
+                        - url
+                        type: object
+                      type: array
                     service:
                       description: The Service that leads to the pods. Only Kubernetes uses it.
                       nullable: true
@@ -146,7 +170,7 @@ spec:
                                 nullable: true
                                 type: string
                               nodePort:
-                                description: Number at which every node answers, for the types `NodePort` and `LoadBalancer`. Defaults to a free one.
+                                description: Number at which every node answers, for the types `NodePort` and `LoadBalancer`. Kubernetes chooses a free one by default; other nodes open only one that is given.
                                 maximum: 65535
                                 minimum: 0
                                 nullable: true
@@ -302,6 +326,23 @@ spec:
                   - apiVersion
                   - digest
                   - kind
+                  - name
+                  type: object
+                nullable: true
+                type: array
+              images:
+                description: The digests to which the home has pinned the tags of images. If this is left out, a tag keeps the digest that it has. If it is given, the home looks up each tag that it does not list.
+                items:
+                  description: The digest for which a tag stands in one version of an application.
+                  properties:
+                    digest:
+                      description: Digest of its index or manifest, such as `sha256:` and 64 digits. Left out if the tag is not pinned.
+                      nullable: true
+                      type: string
+                    name:
+                      description: The image as the pod spec or an override writes it.
+                      type: string
+                  required:
                   - name
                   type: object
                 nullable: true

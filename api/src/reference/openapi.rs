@@ -93,6 +93,8 @@ fn query_parameter(name: &str, field: &Value) -> Value {
     if let Some(choices) = schema.remove("anyOf") {
         assert_eq!(choices[1]["type"], "null", "{name} is optional");
         schema.insert("$ref".to_owned(), choices[0]["$ref"].clone());
+    } else if field["type"] == "boolean" {
+        assert_eq!(field["default"], false, "{name} is optional");
     } else {
         assert_eq!(field["type"][1], "null", "{name} is optional");
         schema.insert("type".to_owned(), field["type"][0].clone());

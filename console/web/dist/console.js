@@ -3589,6 +3589,37 @@ function merged(logs) {
   return timed.sort((a5, b4) => a5.at - b4.at).map(({ source, text }) => ({ source, text }));
 }
 
+// src/screens/app/Exposed.tsx
+function hostAndPort({ address: address2, port, protocol }) {
+  if (address2 == null || port == null) return void 0;
+  return `${address2.includes(":") ? `[${address2}]` : address2}:${port}/${protocol}`;
+}
+function Exposed({ app }) {
+  const path = api("/service-endpoints", { namespace: app.namespace, app: app.name });
+  const endpoints = useResource(path, { after: ofApp(app.namespace, app.name), everyMs: 3e4 });
+  const rows = endpoints.data?.items.filter(({ kind }) => kind !== "Replica") ?? [];
+  if (rows.length === 0) return null;
+  return /* @__PURE__ */ a4(Panel, { title: "Exposed ports", children: /* @__PURE__ */ a4(
+    Table,
+    {
+      label: "Exposed ports",
+      rows,
+      keyOf: (_5, index) => index,
+      empty: "",
+      columns: [
+        { title: "Service", cell: ({ service }) => service },
+        { title: "Address", cell: (row) => hostAndPort(row) ?? /* @__PURE__ */ a4(Absent, {}) },
+        { title: "At", cell: ({ kind, node }) => kind === "NodePort" ? node : "load balancer" },
+        {
+          title: "State",
+          cell: ({ ready }) => /* @__PURE__ */ a4(Status, { tone: ready ? "well" : "warning", children: ready ? "open" : "closed" })
+        },
+        { title: "Reason", cell: ({ problem }) => /* @__PURE__ */ a4(Prose, { text: problem }), kind: "prose", rank: "minor" }
+      ]
+    }
+  ) });
+}
+
 // src/screens/app/layers.ts
 function layersOf(names, edges) {
   const visited = /* @__PURE__ */ new Set();
@@ -4014,6 +4045,7 @@ function Overview({ app }) {
   const replicas = useReplicas(app);
   return /* @__PURE__ */ a4($, { children: [
     /* @__PURE__ */ a4(Services, { app }),
+    /* @__PURE__ */ a4(Exposed, { app }),
     /* @__PURE__ */ a4(Waves, { app, replicas: replicas.data?.items ?? [] }),
     /* @__PURE__ */ a4(Panel, { title: "Replicas", children: /* @__PURE__ */ a4(Loaded, { resource: replicas, children: ({ items }) => /* @__PURE__ */ a4(Replicas, { replicas: items }) }) }),
     app.object && /* @__PURE__ */ a4(Owner, { object: app.object }),
@@ -5103,6 +5135,7 @@ var CAUSES = {
   RolledBack: { tone: "warning" },
   AppsShort: { tone: "warning", list: "apps", state: "short" },
   AppsWaiting: { tone: "warning", list: "apps", state: "short" },
+  ScalingImpaired: { tone: "warning" },
   ChannelsForbidden: { tone: "failed" },
   ClustersSilent: { tone: "silent", list: "clusters" },
   NoLead: { tone: "failed", list: "clusters", state: "degraded" },
@@ -5465,7 +5498,11 @@ function Versions() {
             { title: "Error, as a share of capacity", cell: ({ card }) => /* @__PURE__ */ a4(Errors, { model: card }) },
             {
               title: "Signed by",
-              cell: ({ card, signedBy }) => signedBy ? card.maker : /* @__PURE__ */ a4(Absent, { meaning: "not signed" }),
+              cell: ({ card, signedBy }) => {
+                if (signedBy) return card.maker;
+                const isBuiltIn = card.origin === "Shipped" && card.restores == null;
+                return isBuiltIn ? "built in" : /* @__PURE__ */ a4(Absent, { meaning: "not signed" });
+              },
               rank: "minor"
             },
             {

@@ -234,7 +234,6 @@ export type AttentionCause =
   | "AppsShort"
   | "AppsWaiting"
   | "AppsAwaitData"
-  | "ScalingImpaired"
   | "ChannelsForbidden"
   | "ClustersSilent"
   | "NoLead"
