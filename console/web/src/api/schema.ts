@@ -221,6 +221,14 @@ export type ScalingFault =
   | "LeadTooOld"
   | "Other";
 /**
+ * The party that answers at an endpoint.
+ */
+export type EndpointKind = "LoadBalancer" | "NodePort" | "Replica";
+/**
+ * Protocol of a port. Defaults to `TCP`.
+ */
+export type PortProtocol = "TCP" | "UDP" | "SCTP";
+/**
  * Authority of the fleet over pods that it does not manage. Each level includes the previous ones.
  */
 export type Authority = "observe" | "place" | "move";
@@ -234,6 +242,7 @@ export type AttentionCause =
   | "AppsShort"
   | "AppsWaiting"
   | "AppsAwaitData"
+  | "ScalingImpaired"
   | "ChannelsForbidden"
   | "ClustersSilent"
   | "NoLead"
@@ -517,6 +526,25 @@ export interface Routes {
     };
     answer: unknown;
   };
+  "/logs/{namespace}/{app}/{service}/{index}/page": {
+    parameters: {
+      namespace: string;
+      app: string;
+      service: string;
+      index: number;
+      after?: string;
+      container?: string;
+      node?: string;
+      previous?: boolean;
+      sinceSeconds?: number;
+      tailBytes?: number;
+      tailLines?: number;
+      timestamps?: boolean;
+      until?: number;
+      wholeLines?: boolean;
+    };
+    answer: LogPage;
+  };
   "/manifests": {
     parameters: {
       app?: string;
@@ -718,6 +746,40 @@ export interface Routes {
       service: string;
     };
     answer: ScalerViewList;
+  };
+  "/service-endpoints": {
+    parameters: {
+      app?: string;
+      cluster?: string;
+      continue?: string;
+      limit?: number;
+      namespace?: string;
+      node?: string;
+      replica?: string;
+      search?: string;
+      selector?: string;
+      since?: number;
+      source?: string;
+      state?: string;
+    };
+    answer: ServiceEndpointViewList;
+  };
+  "/service-endpoints/prometheus": {
+    parameters: {
+      app?: string;
+      cluster?: string;
+      continue?: string;
+      limit?: number;
+      namespace?: string;
+      node?: string;
+      replica?: string;
+      search?: string;
+      selector?: string;
+      since?: number;
+      source?: string;
+      state?: string;
+    };
+    answer: TargetGroup[];
   };
   "/shadows": {
     parameters: {
@@ -3190,6 +3252,45 @@ export interface LinkView {
   via?: string | null;
 }
 /**
+ * A piece of a log.
+ */
+export interface LogPage {
+  at: WallTime;
+  /**
+   * Name of the container.
+   */
+  container: string;
+  /**
+   * True if the next page is there already.
+   */
+  more: boolean;
+  /**
+   * The `after` for the next page.
+   */
+  next: string;
+  /**
+   * Remarks for the reader, such as on output that was discarded before it was read.
+   */
+  notes?: string[];
+  /**
+   * With `previous`: the run that the page is of. Absent if the node has none.
+   */
+  previous?: PreviousRun | null;
+  /**
+   * The output, in Base64. A page may end within a line.
+   */
+  text: string;
+}
+/**
+ * A run of a container that has ended.
+ */
+export interface PreviousRun {
+  /**
+   * True for a run of the present copy, and false for one of a copy that was replaced.
+   */
+  sameCopy: boolean;
+}
+/**
  * A list returned by the API.
  */
 export interface AnyValueList {
@@ -4452,6 +4553,93 @@ export interface ScalingProblem {
    */
   message: string;
   reason: ScalingFault;
+}
+/**
+ * A list returned by the API.
+ */
+export interface ServiceEndpointViewList {
+  /**
+   * Set if more elements may follow: the value of `continue` in the request for the next page.
+   */
+  continue?: string | null;
+  /**
+   * Elements.
+   */
+  items: ServiceEndpointView[];
+  /**
+   * Kind of the elements, followed by `List`.
+   */
+  kind: string;
+  /**
+   * The result of `where`, `columns` and `countBy`, if the request had any.
+   */
+  query?: QueryView | null;
+  /**
+   * Members that did not answer. If there are any, the list is incomplete.
+   */
+  warnings?: string[];
+}
+/**
+ * One port of a service at one address.
+ */
+export interface ServiceEndpointView {
+  /**
+   * An IP address, or the host name of a load balancer. Absent while there is none.
+   */
+  address?: string | null;
+  /**
+   * The application.
+   */
+  app: string;
+  kind: EndpointKind;
+  /**
+   * Namespace of the application.
+   */
+  namespace: string;
+  /**
+   * The node, as `CLUSTER/NODE`. For a load balancer it is the cluster's lead.
+   */
+  node: string;
+  /**
+   * The port. Absent if the copy declares none, or the node has no number for it.
+   */
+  port?: number | null;
+  /**
+   * The port's name.
+   */
+  portName?: string | null;
+  /**
+   * The reason why that port is not open.
+   */
+  problem?: string | null;
+  protocol: PortProtocol;
+  /**
+   * True if the copy is ready, or the port of the node or load balancer is open.
+   */
+  ready: boolean;
+  /**
+   * The replica, as `SERVICE-INDEX`, for the kind `Replica`.
+   */
+  replica?: string | null;
+  /**
+   * The service.
+   */
+  service: string;
+}
+/**
+ * One target for Prometheus (prometheus.io/docs/prometheus/latest/http_sd).
+ */
+export interface TargetGroup {
+  /**
+   * Its labels, which all begin with `__meta_codeco_`.
+   */
+  labels: {
+    [k: string]: string;
+  };
+  /**
+   * Its address, as `HOST:PORT`.
+   */
+  targets: string[];
 }
 /**
  * A list returned by the API.

@@ -31,7 +31,9 @@ export function Exposed({ app }: { app: AppView }) {
           { title: "At", cell: ({ kind, node }) => (kind === "NodePort" ? node : "load balancer") },
           {
             title: "State",
-            cell: ({ ready }) => <Status tone={ready ? "well" : "warning"}>{ready ? "open" : "closed"}</Status>,
+            cell: ({ ready }) => (
+              <Status tone={ready ? "well" : "warning"}>{ready ? "open" : "closed"}</Status>
+            ),
           },
           { title: "Reason", cell: ({ problem }) => <Prose text={problem} />, kind: "prose", rank: "minor" },
         ]}
