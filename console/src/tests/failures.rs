@@ -59,7 +59,7 @@ fn chosen_agent_is_asked_in_place_of_a_hub_that_is_up() {
     let server = format!("https://{}", hub.address);
     let mut context = Context { ca, server: server.clone(), ..at_agent };
     save_and_use(&hub.contexts(), context.clone()).unwrap();
-    let ask = |choice: &str| hub.run(&["get", "apps", "--agent", choice]);
+    let ask = |choice: &str| hub.run(&["get", "nodes", "--selector", "a=b", "--agent", choice]);
     let unknown = ask("edge-1");
     assert!(unknown.stderr.contains("`--agent https://127.0.0.1:7402`"), "{}", unknown.stderr);
     assert_eq!(ask("192.0.2.7:7402").class, ExitClass::Usage);
