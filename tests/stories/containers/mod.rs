@@ -41,7 +41,7 @@ const PAGE_PORT: u16 = 30080;
 const MAKE_CLAIM: &str = "mkdir -p /var/lib/codeco/agent/claims/default/guestbook";
 
 fn example() -> String {
-    workspace("deploy/examples/guestbook.yaml").display().to_string()
+    workspace("deploy/examples/images/guestbook.yaml").display().to_string()
 }
 
 /// Waits until a server has the example's page, with its entry from the database, and returns it.
