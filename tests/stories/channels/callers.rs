@@ -93,7 +93,11 @@ fn closed_sockets_pass_only_for_the_sender_and_only_to_a_ready_copy() {
 
 fn receivers_own_name_and_port_lead_the_sender_alone_to_another_cluster() {
     let mut lab = lab_with_groups();
-    let pair = Pair::new(&lab.fleet, "pair", ["edge-1", "edge-2"]).apply(&lab.fleet);
+    let mut pair = Pair::new(&lab.fleet, "pair", ["edge-1", "edge-2"]);
+    // Only a declared port is open to other applications.
+    pair.manifest["spec"]["codecoapp-msspec"][1]["podspec"]["containers"][0]["ports"] =
+        json!([{ "containerPort": 9_000 }]);
+    let pair = pair.apply(&lab.fleet);
     let found = pair.begin(&json!(["own_name"])).result();
     assert!(
         found["address"][0].as_str().unwrap().starts_with("127."),
