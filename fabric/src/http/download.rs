@@ -132,7 +132,7 @@ impl Download<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::http::test_server::{response, serve};
+    use crate::http::tests::{response, serve};
 
     #[test]
     fn only_the_whole_file_with_its_checksum_is_accepted() {

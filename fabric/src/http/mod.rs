@@ -8,7 +8,7 @@ mod peers;
 pub mod probe;
 mod retirement;
 #[cfg(test)]
-pub(crate) mod test_server;
+pub(crate) mod tests;
 
 pub use limits::Limits;
 pub use peers::{ConnectionPermit, Peers};

@@ -5,7 +5,7 @@ use codeco_protocol::images::{Login, Reference};
 use codeco_protocol::objects::Digest;
 
 use super::*;
-use crate::http::test_server::{response, serve};
+use crate::http::tests::{response, serve};
 
 const INDEX: &str = "content-type: application/vnd.oci.image.index.v1+json";
 
