@@ -47,13 +47,12 @@ impl Transfers {
         if let Some(transfer) = all.get(&key).and_then(Weak::upgrade) {
             return transfer;
         }
-        let (state, receiver) = watch::channel(State::Running(Progress::default()));
+        let (reporter, receiver) = watch::channel(State::Running(Progress::default()));
         let transfer = Arc::new(receiver);
         all.insert(key, Arc::downgrade(&transfer));
         let store = store.clone();
         let namespace = namespace.to_owned();
         let program = file.clone();
-        let reporter = state.clone();
         let work = move || {
             let download =
                 Download { url: &program.url, checksum: program.checksum, len_max: PROGRAM_LEN_MAX, author };
@@ -67,10 +66,8 @@ impl Transfers {
             });
             reporter.send_replace(State::Ended(outcome.map_err(|error| error.to_string())));
         };
-        // Tokio would wait for a blocking task when the agent stops.
-        if let Err(error) = std::thread::Builder::new().name("download".to_owned()).spawn(work) {
-            state.send_replace(State::Ended(Err(format!("the node cannot start a thread: {error}"))));
-        }
+        // The work ends by itself once no copy waits for it.
+        drop(tokio::task::spawn_blocking(work));
         transfer
     }
 }
