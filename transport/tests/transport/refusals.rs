@@ -268,7 +268,7 @@ async fn member_of_a_later_version_connects_and_loses_only_its_unknown_stream() 
 #[tokio::test]
 async fn member_that_speaks_only_earlier_or_later_versions_is_refused() {
     let fleet = Fleet::new();
-    for (oldest, newest) in [(1, 1), (8, 9)] {
+    for (oldest, newest) in [(1, 1), (9, 10)] {
         let mut hub = fleet.member(Role::Hub);
         let (endpoint, config) = raw_client(&fleet, &fleet.credentials(node_of("north")));
         let connection = endpoint.connect_with(config, hub.addr, "codeco").unwrap().await.unwrap();
