@@ -3,6 +3,7 @@
 
 mod actor;
 pub mod channels;
+mod recall;
 mod views;
 
 use codeco_fabric::process::Member;
@@ -11,6 +12,7 @@ use codeco_protocol::units::Micros;
 
 use crate::swm::LedgerRef;
 pub use actor::{NetworkMonitor, NetworkUpdate};
+pub use recall::recall_child;
 pub use views::{ESTIMATES_MAX, MemberLocation, estimates};
 
 /// Returns the subtree `netma`: the actors `measuring` and `finder`, and the `others` that only a node has, such

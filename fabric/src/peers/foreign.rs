@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use codeco_membership::View;
-use codeco_membership::sites::{Directory, Listing, Needs, SITES_HINTED, SitePeer, SitePlan, Sites};
+use codeco_membership::sites::{
+    Directory, Listing, Needs, SITES_HINTED, SITES_MAX, SitePeer, SitePlan, Sites,
+};
 use codeco_protocol::gossip::{Hint, NOWHERE};
 use codeco_protocol::ids::{ClusterName, Identity, MemberId};
 use codeco_protocol::units::BootTime;
@@ -13,6 +15,7 @@ use codeco_transport::is_relayed;
 use parking_lot::MutexGuard;
 
 use super::shared_state::{SharedState, raise};
+use crate::clock::boot_now;
 
 /// The addresses that this member knows, and its home's need of other clusters.
 #[derive(Debug)]
@@ -177,6 +180,21 @@ impl SharedState {
     pub fn hinted_clusters(&self, count: usize) -> Vec<ClusterName> {
         let hints = self.addresses().sites.as_ref().map(|sites| sites.hints(count)).unwrap_or_default();
         hints.iter().filter_map(|hint| hint.identity.cluster().cloned()).collect()
+    }
+
+    /// Returns the members of the nearest clusters that can be dialled directly, to be saved for the next start.
+    #[must_use]
+    pub fn nearest_site_members(&self) -> Vec<Hint> {
+        let members = self.addresses().sites.as_ref().map(Sites::nearest_members).unwrap_or_default();
+        members.into_iter().filter(|hint| !is_relayed(hint.address)).collect()
+    }
+
+    /// Stores the addresses that an earlier process has saved, for those clusters about which no peer has told.
+    pub fn recall_sites(&self, mut saved: Vec<Hint>) {
+        let known: BTreeSet<ClusterName> = self.hinted_clusters(SITES_MAX).into_iter().collect();
+        saved.retain(|hint| hint.identity.cluster().is_some_and(|cluster| !known.contains(cluster)));
+        self.add_foreign_hints(boot_now(), &self.read_hints(saved));
+        self.needs_changes.send_modify(|number| *number += 1);
     }
 
     /// Returns the hinted address of a member of another cluster.

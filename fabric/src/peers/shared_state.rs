@@ -415,7 +415,7 @@ impl SharedState {
 
     /// Subscribes to changes of the addresses at which members can be dialled.
     #[must_use]
-    pub(super) fn subscribe_address_changes(&self) -> watch::Receiver<u64> {
+    pub fn subscribe_address_changes(&self) -> watch::Receiver<u64> {
         self.address_changes.subscribe()
     }
 

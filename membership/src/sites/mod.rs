@@ -171,6 +171,13 @@ impl Sites {
         sites.filter_map(|(place, site)| Some(hint(place, *site.members.last()?))).collect()
     }
 
+    /// Returns all known members of the sites among which the neighbours are chosen. Any of them names its lead.
+    #[must_use]
+    pub fn nearest_members(&self) -> Vec<Hint> {
+        let sites = nearest(&self.known, &self.own, KNOWN_PER_NEIGHBOUR * self.neighbours).into_iter();
+        sites.flat_map(|(place, site)| site.members.iter().map(move |member| hint(place, *member))).collect()
+    }
+
     /// Returns the hinted address of a member of another cluster.
     #[must_use]
     pub fn address(&self, member: &Identity) -> Option<SocketAddr> {

@@ -100,7 +100,7 @@ pub(super) async fn build(
     }
     let mdm = mdm::subtree(member, host_config(config, &workloads, runtime), &swm.ledger, connectors);
 
-    let mut network = vec![carrier.subtree()];
+    let mut network = vec![netma::recall_child(&member.shared_state, &config.state), carrier.subtree()];
     network.extend(carrier.way_in_child(config, member, &swm.watcher));
     network.extend(kubernetes.map(|runtime| topology::child(runtime.client(), &swm)));
     let netma = netma::subtree(member, config.membership.period, Some(swm.ledger.clone()), network);

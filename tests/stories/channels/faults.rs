@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use codeco_membership::sites::position;
 use codeco_protocol::api::{List, TrafficStatus, TrafficView};
 use codeco_tests::netlab::{Fault, Place, Process};
 use codeco_tests::{CHANNELS, Story, story};
@@ -15,6 +16,7 @@ pub(crate) const STORIES: &[Story] = &[
     story!(file_and_websocket_outlive_path_relay_hub_and_leads, members: 8).needs(&CHANNELS),
     story!(channel_returns_after_each_cut_of_a_slow_and_lossy_link, members: 3).needs(&CHANNELS),
     story!(dead_cluster_gets_no_connections, members: 4).needs(&CHANNELS),
+    story!(sites_that_all_restart_without_a_hub_find_each_other, members: 5).needs(&CHANNELS),
 ];
 
 fn file_and_websocket_outlive_path_relay_hub_and_leads() {
@@ -157,4 +159,41 @@ fn dead_cluster_gets_no_connections() {
     let found = calls.stop();
     figure("longest time without an answer, s", number(&found["gap"]), 3.0);
     figure("connections that failed", number(&found["failed"]), 0.0);
+}
+
+fn sites_that_all_restart_without_a_hub_find_each_other() {
+    let mut lab = lab(4, 1, &["--neighbours", "2"]);
+    let mut ring = ["edge-1", "edge-2", "edge-3", "edge-4"];
+    ring.sort_by_key(|cluster| position(&cluster.parse().unwrap()));
+    // The neighbour has had no call, so only the leads' connection tells it of the sender. The far site has had
+    // one, and its lead has no connection to the sender's.
+    let near = Pair::new(&lab.fleet, "near", [ring[0], ring[1]]).apply(&lab.fleet);
+    let far = Pair::new(&lab.fleet, "far", [ring[0], ring[2]]).apply(&lab.fleet);
+    let call = |pair: &Pair| {
+        let calls = pair.begin(&json!(["who_again"]));
+        calls.until("the server answers", |found| found["last"].as_object().is_some_and(|it| !it.is_empty()));
+        calls.stop();
+    };
+    call(&far);
+    for (cluster, words) in [(ring[0], "\"server\""), (ring[1], ring[0]), (ring[2], "\"client\"")] {
+        let agents = lab.fleet.local.agents();
+        let agent = agents.iter().find(|agent| agent.cluster == cluster).unwrap();
+        until("the agent has saved what the hub has told it", || {
+            let saved = std::fs::read_to_string(agent.state.join("sites.json")).unwrap_or_default();
+            if saved.contains(words) && saved.contains("\"far\"") == (cluster != ring[1]) {
+                Ok(())
+            } else {
+                Err(saved)
+            }
+        });
+    }
+
+    let _hub = Fault::Kill(Process::Hub).apply(&mut lab).unwrap();
+    let killed: Vec<_> =
+        (0..4).map(|agent| Fault::Kill(Process::Agent(agent)).apply(&mut lab).unwrap()).collect();
+    for agent in killed {
+        agent.heal(&mut lab).unwrap();
+    }
+    call(&near);
+    call(&far);
 }

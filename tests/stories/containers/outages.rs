@@ -38,6 +38,7 @@ fn long_nodes_reboot_without_registry_and_hub() {
     assert_eq!(before.concat().lines().count(), 5, "{before:?}");
 
     machines.bed(&["registry", "stop"]).unwrap();
+    machines.bed(&["off", "hub"]).unwrap();
     for unit in ["containerd", "codeco-agent"] {
         for site in sites {
             machines.run(site, &format!("systemctl restart {unit}")).unwrap();
@@ -47,26 +48,17 @@ fn long_nodes_reboot_without_registry_and_hub() {
         machines.say(&format!("a restart of {unit} has stopped nothing"));
     }
     for rebooted in [&sites[..1], &sites[1..], &sites[..]] {
-        machines.bed(&["off", "hub"]).unwrap();
         for switch in ["off", "on"] {
             for site in rebooted {
                 machines.bed(&[switch, site]).unwrap();
             }
         }
-        assert_eq!(await_page(doors[1]), pages[1]);
-        // Two sites that have both restarted need a hub to find each other (docs/channels.md).
-        if rebooted.len() == 1 {
-            assert_eq!(await_page(doors[0]), pages[0]);
-        }
-        machines.say(&format!("the page is back after a power cut of {rebooted:?}"));
-        machines.bed(&["on", "hub"]).unwrap();
-        until("all five copies to be ready, as the hub sees them", || {
-            let nodes = machines.listed("nodes").unwrap();
-            let ready = ["guestbook/web", "guestbook/app", "guestbook/db"].map(|it| nodes_of(&machines, it));
-            let are_back = nodes.iter().filter(|node| node["ready"] == true).count() == 2;
-            if are_back && ready.concat().len() == 5 { Ok(()) } else { Err(format!("{ready:?}")) }
-        });
         assert_eq!(doors.map(await_page), pages);
+        until("all five servers to run", || {
+            let running = sites.map(|site| servers(&machines, site)).concat();
+            if running.lines().count() == 5 { Ok(()) } else { Err(running) }
+        });
+        machines.say(&format!("the page is back after a power cut of {rebooted:?}"));
     }
 }
 

@@ -1,6 +1,6 @@
 //! Finds the nodes that run a service. A member knows those of its own cluster from gossip, and a hub knows all.
 //! An agent subscribes to the others at its hubs. Without a hub, or while none answers, it asks its lead, and
-//! that the leads it is connected to.
+//! that the leads it is connected to. For other clusters it then takes the hosts that a hub has named last.
 //!
 //! A list may be out of date: the agent at the other end decides, and a trunk notices a dead node by itself.
 
@@ -23,6 +23,7 @@ use futures::FutureExt as _;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, watch};
 
+use super::known_hosts::KnownHosts;
 use super::subscription::{self, subscribe};
 
 /// The shortest pause between two rounds. A slow round is followed by a pause of ten times its length.
@@ -66,6 +67,16 @@ impl Unanswered {
             self.0.entry(key).or_insert(now);
         }
         self.0.values().min().copied()
+    }
+
+    /// Returns the services that have waited for `patience`.
+    fn overdue(&self, now: Instant, patience: Duration) -> impl Iterator<Item = &ServiceKey> {
+        self.0.iter().filter(move |(_, since)| **since + patience <= now).map(|(key, _)| key)
+    }
+
+    /// Returns the time at which the next one will have.
+    fn next_due(&self, now: Instant, patience: Duration) -> Option<Instant> {
+        self.0.values().map(|since| *since + patience).filter(|due| *due > now).min()
     }
 }
 
@@ -133,6 +144,7 @@ pub(crate) fn finder_child(shared_state: &Arc<SharedState>) -> ChildSpec {
 /// Keeps the lists up to date until no service is watched.
 async fn run(shared_state: Arc<SharedState>, subscriptions: &TaskGroup) {
     let finder = shared_state.components.get::<Finder>();
+    let known_hosts = shared_state.components.get::<KnownHosts>();
     let (mut fleet, mut own) = (shared_state.subscribe_fleet_changes(), shared_state.subscribe_own_facts());
     let wanted = watch::Sender::new(BTreeSet::new());
     // The subscriptions, by the id of their connection.
@@ -152,7 +164,8 @@ async fn run(shared_state: Arc<SharedState>, subscriptions: &TaskGroup) {
             keys.iter().filter(|it| it.1 == Reach::Fleet).map(|it| it.0.clone()).collect();
         let now = Instant::now();
         let waiting = finder.state().unanswered_by_hubs(&asked);
-        let due = unanswered.update(now, waiting).map(|since| since + hub_patience(&shared_state));
+        let patience = hub_patience(&shared_state);
+        let due = unanswered.update(now, waiting).map(|since| since + patience);
         let asking = if due.is_some_and(|due| due <= now) { Asking::HubsAndLeads } else { Asking::HubsFirst };
         let sources = if asked.is_empty() { Vec::new() } else { sources(&shared_state, asking) };
         wanted.send_if_modified(|wanted| std::mem::replace(wanted, asked) != *wanted);
@@ -168,10 +181,12 @@ async fn run(shared_state: Arc<SharedState>, subscriptions: &TaskGroup) {
         let pause = (began.elapsed() * 10).max(PAUSE_MIN);
         drop_unmandated(&shared_state, &mut seen).await;
         let sources: Vec<Identity> = sources.iter().map(|source| source.identity().clone()).collect();
-        finder.state().publish(&shared_state.own, &seen, &sources);
+        let overdue = unanswered.overdue(now, patience);
+        let recalled = overdue.map(|key| (key.clone(), known_hosts.of(key))).collect();
+        finder.state().publish(&shared_state.own, &seen, &recalled, &sources);
         tokio::time::sleep(pause).await;
         let until_due = |due: Instant| due.saturating_duration_since(Instant::now());
-        let interval = due.filter(|due| *due > now).map_or(INTERVAL_MAX, until_due);
+        let interval = unanswered.next_due(now, patience).map_or(INTERVAL_MAX, until_due);
         // The senders live as long as the shared state, so `changed` never fails.
         tokio::select! {
             () = shared_state.copy_changes.notified() => {}
@@ -277,7 +292,7 @@ impl State {
         asked.iter().filter(|key| !of_hubs().any(|(_, lists)| lists.contains_key(*key))).cloned().collect()
     }
 
-    fn publish(&mut self, own: &Identity, seen: &Lists, sources: &[Identity]) {
+    fn publish(&mut self, own: &Identity, seen: &Lists, recalled: &Lists, sources: &[Identity]) {
         if self.answers.keys().any(|source| source.is_hub() && sources.contains(source)) {
             self.answers.retain(|source, _| sources.contains(source));
         }
@@ -292,7 +307,9 @@ impl State {
                 Reach::Fleet => {
                     let answers =
                         self.answers.iter().filter_map(|(source, lists)| Some((source, lists.get(key)?)));
-                    merge(own, seen, answers, sender.borrow().as_deref().unwrap_or_default())
+                    let informants: Vec<_> = answers.clone().map(|(source, _)| source).collect();
+                    let hosts = merge(own, seen, answers, sender.borrow().as_deref().unwrap_or_default());
+                    with_recalled(hosts, recalled.get(key).map_or(&[], Vec::as_slice), &informants)
                 }
             };
             if sender.borrow().as_deref() != Some(&hosts) {
@@ -330,18 +347,34 @@ fn merge<'a>(
     seen.iter().cloned().chain(foreign.into_values()).take(NODES_LISTED_MAX).collect()
 }
 
+/// Adds the `recalled` hosts of clusters about which neither `hosts` nor one of the `informants` says anything.
+fn with_recalled(mut hosts: Vec<Host>, recalled: &[Host], informants: &[&Identity]) -> Vec<Host> {
+    let named = hosts.iter().map(|host| &host.agent.identity).chain(informants.iter().copied());
+    let covered: BTreeSet<&ClusterName> = named.filter_map(Identity::cluster).collect();
+    let is_uncovered = |host: &&Host| host.agent.identity.cluster().is_some_and(|it| !covered.contains(it));
+    let room = NODES_LISTED_MAX.saturating_sub(hosts.len());
+    let added: Vec<Host> = recalled.iter().filter(is_uncovered).take(room).cloned().collect();
+    hosts.extend(added);
+    hosts
+}
+
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use codeco_protocol::channels::Agent;
     use codeco_protocol::ids::Role;
 
     use super::*;
 
-    fn node(cluster: &str, id: u128) -> Identity {
+    pub(crate) fn node(cluster: &str, id: u128) -> Identity {
         Identity { role: Role::Node(cluster.parse().unwrap()), id: MemberId(id) }
     }
 
-    fn host(cluster: &str, id: u128, serving: Serving) -> Host {
+    pub(crate) fn key(service: &str) -> ServiceKey {
+        let (namespace, app) = ("shop".parse().unwrap(), "web".parse().unwrap());
+        ServiceKey { namespace, app, service: service.parse().unwrap() }
+    }
+
+    pub(crate) fn host(cluster: &str, id: u128, serving: Serving) -> Host {
         let agent =
             Agent { identity: node(cluster, id), name: String::new(), address: None, is_public: true };
         Host { agent, serving }
@@ -358,11 +391,7 @@ mod tests {
 
     #[test]
     fn service_waits_from_its_first_round_until_a_hub_answers() {
-        let key = ServiceKey {
-            namespace: "shop".parse().unwrap(),
-            app: "web".parse().unwrap(),
-            service: "db".parse().unwrap(),
-        };
+        let key = key("db");
         let asked = BTreeSet::from([key.clone()]);
         let (mut state, mut unanswered) = (State::default(), Unanswered::default());
         let first = Instant::now();
@@ -377,6 +406,15 @@ mod tests {
         );
         state.answers.insert(Identity { role: Role::Hub, id: MemberId(9) }, lists);
         assert_eq!(unanswered.update(later, state.unanswered_by_hubs(&asked)), None);
+    }
+
+    #[test]
+    fn recalled_hosts_count_only_for_clusters_without_newer_word() {
+        let recalled =
+            [("b", 3), ("c", 4), ("d", 5)].map(|(cluster, id)| host(cluster, id, Serving::Unheard));
+        let moved = host("b", 6, Serving::Ready);
+        let hosts = with_recalled(vec![moved.clone()], &recalled, &[&node("c", 9)]);
+        assert_eq!(hosts, [moved, recalled[2].clone()]);
     }
 
     #[test]

@@ -12,6 +12,7 @@ use codeco_transport::{PeerConnection, RecvStream, SendStream, StreamKind, read_
 use tokio::sync::{Mutex, watch};
 
 use super::finder::{Finder, Hosts, Reach, watch_hosts};
+use super::known_hosts::KnownHosts;
 
 /// Deadline for writing one message.
 const WRITE_DEADLINE: Duration = Duration::from_secs(30);
@@ -36,6 +37,9 @@ pub(super) async fn subscribe(
         };
         let listen = async {
             while let Ok(HostList(key, hosts)) = read_frame(&mut receive, SILENCE_MAX).await {
+                if source.identity().is_hub() {
+                    shared_state.components.get::<KnownHosts>().note(&shared_state.own, &key, &hosts);
+                }
                 shared_state.components.get::<Finder>().on_answer(source.identity(), key, hosts);
                 shared_state.copy_changes.notify_one();
             }
