@@ -6,7 +6,7 @@
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
-use codeco_protocol::api::{PreStop, ProbeAction};
+use codeco_protocol::api::{Hook, ProbeAction};
 use codeco_protocol::units::{BootTime, Micros};
 
 use crate::replica::Lease;
@@ -18,7 +18,7 @@ const SIGNAL_TIME: Micros = Micros::from_secs(2);
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Stopping {
     /// Nobody has asked for it.
-    NotAsked(Option<PreStop>),
+    NotAsked(Option<Hook>),
     /// The signal waits until this time.
     Sleep(BootTime),
     /// The signal waits for the hook's action, at most until this time.
@@ -32,11 +32,11 @@ impl Stopping {
         let Self::NotAsked(hook) = self else { return None };
         let hook_time = grace.saturating_sub(SIGNAL_TIME.min(Micros(grace.0 / 4)));
         let sleep = match hook.take().filter(|_| grace > Micros::ZERO) {
-            Some(PreStop::Action(action)) => {
+            Some(Hook::Action(action)) => {
                 *self = Self::Action(now + hook_time);
                 return Some(action);
             }
-            Some(PreStop::Sleep(span)) => hook_time.min(span.into()),
+            Some(Hook::Sleep(span)) => hook_time.min(span.into()),
             None => Micros::ZERO,
         };
         *self = Self::Sleep(now + sleep);
@@ -78,15 +78,15 @@ mod tests {
         BootTime(0) + Micros::from_secs(number)
     }
 
-    fn sleep(seconds: u64) -> Option<PreStop> {
-        Some(PreStop::Sleep(Duration::from_secs(seconds)))
+    fn sleep(seconds: u64) -> Option<Hook> {
+        Some(Hook::Sleep(Duration::from_secs(seconds)))
     }
 
-    fn command() -> Option<PreStop> {
-        Some(PreStop::Action(ProbeAction::Exec(Vec::new())))
+    fn command() -> Option<Hook> {
+        Some(Hook::Action(ProbeAction::Exec(Vec::new())))
     }
 
-    fn begun(hook: Option<PreStop>, grace_seconds: u64) -> Stopping {
+    fn begun(hook: Option<Hook>, grace_seconds: u64) -> Stopping {
         let mut stopping = Stopping::NotAsked(hook);
         assert_eq!(stopping.signal_at(None), None);
         stopping.begin(second(0), Micros::from_secs(grace_seconds));

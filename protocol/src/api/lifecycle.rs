@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::probe::ProbeAction;
-use super::read::probe::read_pre_stop;
+use super::read::probe::read_hook;
 use super::read::{Node, Report};
 use super::warnings::is_filled;
 
@@ -56,9 +56,9 @@ impl StopSignal {
     }
 }
 
-/// A hook that runs before the stop signal is sent.
+/// A hook that runs after the start of a container, or before its stop signal.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum PreStop {
+pub enum Hook {
     /// Runs a command or sends an HTTP request, as a probe does.
     Action(ProbeAction),
     /// Waits.
@@ -71,7 +71,7 @@ pub struct Lifecycle {
     /// The signal for the container's main process.
     pub stop_signal: StopSignal,
     /// The hook that precedes the signal.
-    pub pre_stop: Option<PreStop>,
+    pub pre_stop: Option<Hook>,
     /// Names of the fields that are unsupported or invalid. They cause a warning and no error, because
     /// releases that did not read `lifecycle` have accepted them.
     pub ignored: Vec<String>,
@@ -88,7 +88,7 @@ impl Lifecycle {
                 "stopSignal" => {
                     value.as_str().and_then(StopSignal::named).map(|signal| lifecycle.stop_signal = signal)
                 }
-                "preStop" => valid_pre_stop(container).map(|hook| lifecycle.pre_stop = Some(hook)),
+                "preStop" => valid_hook(container, key).map(|hook| lifecycle.pre_stop = Some(hook)),
                 _ => None,
             };
             if read.is_none() {
@@ -99,9 +99,9 @@ impl Lifecycle {
     }
 }
 
-fn valid_pre_stop(container: &Value) -> Option<PreStop> {
+pub(super) fn valid_hook(container: &Value, key: &str) -> Option<Hook> {
     let report = Report::default();
-    let hook = Node::root(container, &report).object().and_then(|fields| read_pre_stop(&fields));
+    let hook = Node::root(container, &report).object().and_then(|fields| read_hook(&fields, key));
     hook.filter(|_| report.into_problems().is_empty())
 }
 
@@ -121,11 +121,11 @@ mod tests {
         assert_eq!(read(&Value::Null), Lifecycle::default());
         assert_eq!(read(&json!({"stopSignal": "SIGQUIT"})).stop_signal, StopSignal::Quit);
         let hook = |hook: Value| read(&json!({"preStop": hook})).pre_stop.unwrap();
-        assert_eq!(hook(json!({"sleep": {"seconds": 3}})), PreStop::Sleep(Duration::from_secs(3)));
+        assert_eq!(hook(json!({"sleep": {"seconds": 3}})), Hook::Sleep(Duration::from_secs(3)));
         let command = ProbeAction::Exec(vec!["true".into()]);
-        assert_eq!(hook(json!({"exec": {"command": ["true"]}})), PreStop::Action(command));
+        assert_eq!(hook(json!({"exec": {"command": ["true"]}})), Hook::Action(command));
         let request = hook(json!({"httpGet": {"port": "web"}}));
-        assert!(matches!(request, PreStop::Action(ProbeAction::Http { port: 81, .. })), "{request:?}");
+        assert!(matches!(request, Hook::Action(ProbeAction::Http { port: 81, .. })), "{request:?}");
     }
 
     #[test]

@@ -16,6 +16,7 @@ mod error;
 mod exposure;
 mod fields;
 mod fleet_rules;
+mod image_support;
 mod images;
 mod label_slips;
 mod lifecycle;
@@ -74,9 +75,12 @@ pub use exposure::{
 };
 pub use fields::manifest_fields;
 pub use fleet_rules::{FleetRules, RULES_BYTES_MAX, RULES_KIND, listed_namespaces};
+pub use image_support::{
+    DiskVolume, SeccompProfile, post_start, refused_by_containers, safe_sysctl, storage_limit,
+};
 pub use images::{PinnedImage, Pins};
 pub use label_slips::cluster_label_slip;
-pub use lifecycle::{Lifecycle, PreStop, StopSignal};
+pub use lifecycle::{Hook, Lifecycle, StopSignal};
 pub use load::{
     FILE_BYTES_MAX, FILE_DOCUMENTS_MAX, FILE_ERRORS_MAX, has_no_document, load_manifests, load_objects,
 };

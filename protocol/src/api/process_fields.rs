@@ -1,5 +1,5 @@
-//! The fields of a pod spec that work with the runtimes `process` and `containers`. Every other field that is set
-//! gets a warning, so one that Kubernetes adds is never dropped in silence.
+//! The fields of a pod spec that work with the runtimes `process` and `containers`; `image_support` adds those of the
+//! latter. Every other field that is set gets a warning, so one that Kubernetes adds is never dropped in silence.
 
 use serde_json::Value;
 
@@ -156,37 +156,6 @@ const USUAL: [(&str, &[&str]); 7] = [
     ("terminationMessagePolicy", &["File"]),
 ];
 
-/// The fields of a pod that work only with an image.
-const POD_WITH_IMAGES: [&str; 7] = [
-    "dnsConfig",
-    "dnsPolicy",
-    "hostAliases",
-    "hostname",
-    "imagePullSecrets",
-    "securityContext.fsGroup",
-    "securityContext.supplementalGroups",
-];
-/// The same for a container.
-const CONTAINER_WITH_IMAGE: [&str; 4] = [
-    "image",
-    "securityContext.capabilities",
-    "securityContext.privileged",
-    "securityContext.readOnlyRootFilesystem",
-];
-
-/// Returns `true` if a field of [`ignored_fields`] works with the runtime `containers`.
-pub(super) fn works_with_images(pod: &Value, path: &str) -> bool {
-    let Some((list, field)) = path.split_once("].") else {
-        let is_usual_policy = path == "securityContext.fsGroupChangePolicy"
-            && pod["securityContext"]["fsGroupChangePolicy"] == "OnRootMismatch";
-        return is_usual_policy || POD_WITH_IMAGES.contains(&path);
-    };
-    let is_port = list.starts_with("containers[")
-        && field.starts_with("ports[")
-        && (field.ends_with("].hostPort") || field.ends_with("].hostIP"));
-    is_port || (!list.starts_with("volumes[") && CONTAINER_WITH_IMAGE.contains(&field))
-}
-
 /// Returns the paths of the fields that are set and have no effect on a process.
 pub(super) fn ignored_fields(pod: &Value) -> Vec<String> {
     let mut ignored = Vec::new();
@@ -299,31 +268,6 @@ mod tests {
                 "volumes[2].emptyDir.medium",
                 "volumes[3].emptyDir.sizeLimit",
                 "volumes[4].hostPath.type",
-            ]
-        );
-    }
-
-    #[test]
-    fn images_get_more_fields_than_processes() {
-        let context =
-            json!({"capabilities": {"drop": ["ALL"]}, "seccompProfile": {"type": "RuntimeDefault"}});
-        let container = json!({"image": "a", "securityContext": context, "tty": true});
-        let pod = json!({
-            "hostname": "a",
-            "securityContext": {"fsGroup": 1, "fsGroupChangePolicy": "Always"},
-            "initContainers": [{"image": "a", "restartPolicy": "Always", "comand": ["a"]}],
-            "containers": [container, {"ports": [{"containerPort": 80, "hostPort": 8080}]}],
-        });
-        let mut fields = ignored(&pod);
-        assert!(fields.contains(&"containers[0].image".to_owned()));
-        fields.retain(|path| !works_with_images(&pod, path));
-        assert_eq!(
-            fields,
-            [
-                "containers[0].securityContext.seccompProfile",
-                "containers[0].tty",
-                "initContainers[0].comand",
-                "securityContext.fsGroupChangePolicy",
             ]
         );
     }

@@ -3,8 +3,9 @@
 
 use serde_json::Value;
 
+use super::image_support::{ignored_parts, works_with_images};
 use super::lifecycle::Lifecycle;
-use super::process_fields::{ignored_fields, item_path, works_with_images};
+use super::process_fields::{ignored_fields, item_path};
 use super::warnings::is_filled;
 
 /// Variable sources and pod fields that are available without Kubernetes.
@@ -95,5 +96,6 @@ pub fn ignored_by_processes(pod: &Value, enforces_limits: bool) -> Vec<String> {
 pub fn ignored_by_containers(pod: &Value, enforces_limits: bool) -> Vec<String> {
     let mut ignored = ignored_by_processes(pod, enforces_limits);
     ignored.retain(|path| !works_with_images(pod, path));
+    ignored.extend(ignored_parts(pod));
     ignored
 }

@@ -16,11 +16,15 @@ impl MemoryVolume {
     /// Reads the `emptyDir` of a volume. Returns `None` for another medium.
     #[must_use]
     pub fn of(empty_dir: &Value) -> Option<Self> {
-        let limit = &empty_dir["sizeLimit"];
-        let text = limit.as_str().map_or_else(|| limit.to_string(), str::to_owned);
-        let size_limit = Bytes::parse_quantity(&text).ok().filter(|size| size.0 > 0);
+        let size_limit = size_in(&empty_dir["sizeLimit"]);
         (empty_dir["medium"] == "Memory").then_some(Self { size_limit })
     }
+}
+
+/// Reads a quantity of bytes above zero.
+pub(super) fn size_in(quantity: &Value) -> Option<Bytes> {
+    let text = quantity.as_str().map_or_else(|| quantity.to_string(), str::to_owned);
+    Bytes::parse_quantity(&text).ok().filter(|size| size.0 > 0)
 }
 
 /// The `type` of a `hostPath`, as in Kubernetes' core/v1 `HostPathType`.

@@ -9,7 +9,7 @@ use std::fmt::Display;
 use codeco_placement::spec::demands_of;
 use codeco_protocol::api::{
     AdmitBy, CodecoApp, DataPolicy, Each, IntentView, ResolvedApp, ResolvedService, ScalingMode,
-    all_containers, ignored_by_containers, ignored_by_processes, needs_kubernetes,
+    all_containers, ignored_by_containers, ignored_by_processes, needs_kubernetes, refused_by_containers,
 };
 use codeco_protocol::demands::{Level, SpreadPreference};
 use codeco_protocol::objects::{Need, ObjectName};
@@ -252,6 +252,10 @@ impl PlainRuntime {
         let incomplete: Vec<String> = incomplete.map(|(path, _)| format!("{path}{lack}")).collect();
         if !incomplete.is_empty() {
             return (incomplete, effect);
+        }
+        let refused = if self == Self::Containers { refused_by_containers(&pod) } else { Vec::new() };
+        if !refused.is_empty() {
+            return (refused, "is invalid: it does not start");
         }
         let ignored = match self {
             Self::Process => ignored_by_processes(&pod, enforces_limits),

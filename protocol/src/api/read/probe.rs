@@ -1,10 +1,10 @@
-//! Reads a [`Probe`], and the hook [`PreStop`], which has the same actions.
+//! Reads a [`Probe`], and a [`Hook`], which has the same actions.
 
 use std::time::Duration;
 
 use super::pod_fields::report_misspellings;
 use super::{Fields, Node};
-use crate::api::lifecycle::PreStop;
+use crate::api::lifecycle::Hook;
 use crate::api::pod::CONTAINER_ITEMS_MAX;
 use crate::api::probe::{Probe, ProbeAction, ProbeKind};
 
@@ -46,17 +46,17 @@ pub(crate) fn read_probe(container: &Fields<'_>, kind: ProbeKind) -> Option<Prob
     })
 }
 
-/// Reads `lifecycle.preStop`. Returns `None` unless it has exactly one action that Kubernetes carries out.
-pub(crate) fn read_pre_stop(container: &Fields<'_>) -> Option<PreStop> {
-    let hook = container.get("lifecycle")?.object()?.get("preStop")?.object()?;
+/// Reads the hook `key` of `lifecycle`. Returns `None` unless it has exactly one action that Kubernetes carries out.
+pub(crate) fn read_hook(container: &Fields<'_>, key: &str) -> Option<Hook> {
+    let hook = container.get("lifecycle")?.object()?.get(key)?.object()?;
     let actions: Vec<&str> =
         ["exec", "httpGet", "sleep"].into_iter().filter(|key| hook.get(key).is_some()).collect();
     let [action] = actions[..] else { return None };
     let fields = hook.get(action)?.object()?;
     if action == "sleep" {
-        return Some(PreStop::Sleep(Duration::from_secs(fields.get("seconds")?.integer(0, NUMBER_MAX)?)));
+        return Some(Hook::Sleep(Duration::from_secs(fields.get("seconds")?.integer(0, NUMBER_MAX)?)));
     }
-    read_check(action, &fields, container).map(PreStop::Action)
+    read_check(action, &fields, container).map(Hook::Action)
 }
 
 fn read_check(check: &str, fields: &Fields<'_>, container: &Fields<'_>) -> Option<ProbeAction> {
