@@ -364,39 +364,17 @@ impl Fleet for MemberFleet {
     async fn logs(&self, query: LogQuery) -> Result<Vec<u8>, ApiError> {
         let LogQuery { namespace, app, service, index, container, tail_bytes } = query;
         let request = |replica| InspectRequest::Logs { replica, container, tail_bytes };
-        // The last argument is the HTTP status and error code to use if the node refuses.
-        self.ask_replica(
-            (namespace, app, service, index),
-            TakenFrom::OwnCluster,
-            request,
-            (404, codes::REPLICA_NOT_FOUND),
-        )
-        .await
+        self.ask_for_log((namespace, app, service, index), request).await
     }
 
     async fn follow_logs(&self, query: LogQuery, after: Option<LogMark>) -> Result<Vec<u8>, ApiError> {
         let LogQuery { namespace, app, service, index, container, tail_bytes } = query;
         let request = |replica| InspectRequest::FollowLogs { replica, container, tail_bytes, after };
-        self.ask_replica(
-            (namespace, app, service, index),
-            TakenFrom::OwnCluster,
-            request,
-            (404, codes::REPLICA_NOT_FOUND),
-        )
-        .await
+        self.ask_for_log((namespace, app, service, index), request).await
     }
 
     async fn exec(&self, replica: ReplicaName, step: ExecStep) -> Result<ExecView, ApiError> {
-        let answer = self
-            .ask_replica(
-                replica,
-                TakenFrom::Itself,
-                |replica| InspectRequest::Exec(replica, step),
-                (409, codes::EXEC_FAILED),
-            )
-            .await?;
-        serde_json::from_slice(&answer)
-            .map_err(|e| error(500, codes::INTERNAL, None, e.to_string(), "report this"))
+        self.take_exec_step(replica, step).await
     }
 
     async fn log_page(&self, replica: ReplicaName, selection: LogSelection) -> Result<LogPage, ApiError> {

@@ -5,7 +5,7 @@ use codeco_fabric::clock::boot_now;
 use codeco_fabric::peers::{InspectError, InspectRequest};
 use codeco_fabric::tunnel::{self, OpenError, Tunnel};
 use codeco_membership::View;
-use codeco_protocol::api::{ErrorCode, LogPage, LogSelection, codes};
+use codeco_protocol::api::{ErrorCode, ExecStep, ExecView, LogPage, LogSelection, codes};
 use codeco_protocol::ids::{AppName, AppUid, MemberId, ReplicaId};
 use codeco_protocol::tunnel::{Opening, Target};
 use codeco_transport::PROTOCOL_TUNNELS;
@@ -20,6 +20,10 @@ const LIST_THEM: &str = "`codeco get replicas` lists what runs where";
 /// Returns a node's words with the name of the replica's application. Its runtime knows only the uid.
 fn with_name(words: &str, replica: &ReplicaId, app: &AppName) -> String {
     words.replace(&replica.to_string(), &format!("{app}/{}-{}", replica.service, replica.index))
+}
+
+fn internal(why: &serde_json::Error) -> ApiError {
+    error(500, codes::INTERNAL, None, why.to_string(), "report this")
 }
 
 impl MemberFleet {
@@ -71,18 +75,26 @@ impl MemberFleet {
         Ok(Located { replica, app, object, node, node_name })
     }
 
-    /// Sends a request to the replica's node, and returns the raw answer. `refused` is the HTTP status and
-    /// error code to use if the node refuses.
-    pub(super) async fn ask_replica(
+    /// Sends a request for a part of a log to the replica's node, and returns the raw answer.
+    pub(super) async fn ask_for_log(
         &self,
         replica: ReplicaName,
-        taken_from: TakenFrom,
         request: impl FnOnce(ReplicaId) -> InspectRequest,
-        refused: (u16, ErrorCode),
     ) -> Result<Vec<u8>, ApiError> {
-        let found = self.locate(replica, None, taken_from).await?;
+        let found = self.locate(replica, None, TakenFrom::OwnCluster).await?;
         let answer = self.inspect_node(found.node, request(found.replica.clone())).await;
-        answer.map_err(|failure| found.failure(failure, refused))
+        answer.map_err(|failure| found.failure(failure, (404, codes::REPLICA_NOT_FOUND)))
+    }
+
+    pub(super) async fn take_exec_step(
+        &self,
+        replica: ReplicaName,
+        step: ExecStep,
+    ) -> Result<ExecView, ApiError> {
+        let found = self.locate(replica, None, TakenFrom::Itself).await?;
+        let answer = self.inspect_node(found.node, InspectRequest::Exec(found.replica.clone(), step)).await;
+        let answer = answer.map_err(|failure| found.failure(failure, (409, codes::EXEC_FAILED)))?;
+        serde_json::from_slice(&answer).map_err(|why| internal(&why))
     }
 
     pub(super) async fn read_log_page(
@@ -94,12 +106,11 @@ impl MemberFleet {
         if self.member.shared_state.link(found.node).is_some_and(|link| link.protocol() < PROTOCOL_TUNNELS) {
             return Err(found.outdated("which gives only the end of a log"));
         }
-        let internal = |e: serde_json::Error| error(500, codes::INTERNAL, None, e.to_string(), "report this");
-        let selection = serde_json::to_string(&selection).map_err(internal)?;
+        let selection = serde_json::to_string(&selection).map_err(|why| internal(&why))?;
         let answer =
             self.inspect_node(found.node, InspectRequest::LogPage(found.replica.clone(), selection)).await;
         let answer = answer.map_err(|failure| found.failure(failure, (404, codes::REPLICA_NOT_FOUND)))?;
-        serde_json::from_slice(&answer).map_err(internal)
+        serde_json::from_slice(&answer).map_err(|why| internal(&why))
     }
 
     pub(super) async fn open_tunnel(&self, replica: ReplicaName, target: Target) -> Result<Tunnel, ApiError> {
