@@ -43,6 +43,10 @@ impl HostScanner {
         let mut found = facts(&readings);
         found.push(("runtime".to_owned(), self.runtime.clone()));
         found.extend(self.limits.then(|| ("limits".to_owned(), "cgroup".to_owned())));
+        if self.runtime == "process" {
+            // A lead asks only such a node for the programs of a next copy.
+            found.push(("programs".to_owned(), "fetched".to_owned()));
+        }
         if self.runtime == "process" && !rustix::process::geteuid().is_root() {
             found.push((UNPRIVILEGED_FACT.0.to_owned(), UNPRIVILEGED_FACT.1.to_owned()));
         }

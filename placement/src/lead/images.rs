@@ -19,8 +19,9 @@ use crate::rules::attempt::Placement;
 
 /// The label of a node that pulls images itself, and answers for them.
 pub(super) const PULLING_NODE: (&str, &str) = ("fact/runtime", "containers");
-/// The label of a node that fetches the `programs` of a service, and answers for them in the same way.
-const FETCHING_NODE: (&str, &str) = ("fact/runtime", "process");
+/// The label of a node that fetches the `programs` of a service, and answers for them in the same way. A node of an
+/// earlier release has the runtime `process` too, but would never answer.
+pub(super) const FETCHING_NODE: (&str, &str) = ("fact/programs", "fetched");
 /// Time for which a node's word that it has the images allows a stop.
 const WORD_HOLDS: Micros = Micros::from_secs(5);
 /// Maximum number of characters that are kept of a node's answer.

@@ -1,19 +1,25 @@
 //! A copy that must stop first waits for the images of the next.
 
+use codeco_protocol::api::load_manifests;
 use codeco_protocol::extension::Extension;
 use codeco_protocol::image_pulls::{FetchImages, ImagesState};
 
-use super::super::images::PULLING_NODE;
+use super::super::images::{FETCHING_NODE, PULLING_NODE};
 use super::*;
 
 /// Places a ready `fence` copy on `N1`, in a cluster whose nodes pull images.
 fn serving() -> (Harness, Token) {
+    serving_among(PULLING_NODE)
+}
+
+/// Like [`serving`], in a cluster whose nodes have this label.
+fn serving_among((key, value): (&str, &str)) -> (Harness, Token) {
     let mut harness = Harness::with_nodes();
     let (node, token) = harness.place_replica(PartitionPolicy::Fence);
     assert_eq!(node, N1);
     harness.request_lease(N1, 900, vec![brief(token)]);
     for member in harness.lead.members.values_mut() {
-        member.facts.as_mut().unwrap().labels = vec![(PULLING_NODE.0.to_owned(), PULLING_NODE.1.to_owned())];
+        member.facts.as_mut().unwrap().labels = vec![(key.to_owned(), value.to_owned())];
     }
     (harness, token)
 }
@@ -74,4 +80,23 @@ fn drained_copy_waits_for_the_images_on_the_node_that_takes_it() {
     assert!(matches!(harness.stage(), Stage::Held(_)));
     harness.receive(N2, answer(1, None));
     assert!(matches!(harness.stage(), Stage::Closing(_)));
+}
+
+#[test]
+fn copy_waits_for_programs_only_on_a_node_that_says_that_it_fetches_them() {
+    let manifest = format!(
+        "{{apiVersion: codeco.he-codeco.eu/v1alpha1, kind: CodecoApp, metadata: {{name: a}}, spec: \
+         {{codecoapp-msspec: [{{serviceName: s, programs: [{{name: web, url: 'https://files.example/web', sha256: {}}}], \
+         podspec: {{containers: [{{name: c, command: [web]}}]}}}}]}}}}",
+        "a".repeat(64)
+    );
+    let app = load_manifests("a.yaml", &manifest).unwrap().remove(0).resolve(1).unwrap();
+    for (label, waits) in [(FETCHING_NODE, true), (("fact/runtime", "process"), false)] {
+        let (mut harness, _) = serving_among(label);
+        let mut offer = harness.offer(1, 2, PartitionPolicy::Fence);
+        let M::Offer { spec, .. } = &mut offer else { unreachable!() };
+        spec.extensions.clone_from(&app.services[0].workload.extensions);
+        assert_eq!(asked(&harness.receive(HOME, offer)).is_some(), waits, "{label:?}");
+        assert_eq!(matches!(harness.stage(), Stage::Held(_)), waits, "{label:?}");
+    }
 }
