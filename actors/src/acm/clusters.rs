@@ -20,6 +20,7 @@ use parking_lot::Mutex;
 
 use super::directory::own_node_view;
 use super::home::HomeRef;
+use super::runtimes::note_containers;
 use super::source_feed::{forget_sources, sources};
 use crate::acm::managed_clusters::ManagedClusters;
 
@@ -82,6 +83,9 @@ pub fn update_home(member: &Member, home: &HomeRef) {
     else {
         return;
     };
+    if shared_state.own.is_hub() {
+        note_containers(member);
+    }
     // The home must get the same rules that the labels were corrected by, to tell who has changed a label.
     let rules = shared_state.router.rules.get();
     let inputs = [

@@ -20,6 +20,7 @@
 //! | [`apps`] | transfer of a home's applications to other members |
 //! | [`parcels`] | the way of travelling objects from the home to the nodes |
 //! | [`clusters`] | clusters as their leads describe them |
+//! | `runtimes` | the runtimes of the fleet's nodes |
 //! | [`metrics`] | clusters and applications for Prometheus |
 
 // An `ApiError` is large because it holds the full message for the user; it is built at most once per
@@ -49,6 +50,7 @@ pub mod parcels;
 mod passing;
 mod privacy;
 mod removals;
+mod runtimes;
 pub mod serve;
 mod source_feed;
 mod tree;

@@ -81,13 +81,7 @@ impl MemberFleet {
 
     /// Returns `true` if a node with this runtime is known.
     pub(super) fn has_runtime(&self, runtime: &str) -> bool {
-        let shared_state = &self.member.shared_state;
-        let has_it = |view: &View| {
-            let mut facts = view.host().into_iter().flat_map(|host| &host.discovered);
-            facts.any(|(fact, value)| fact == "runtime" && value == runtime)
-        };
-        has_it(&own_node_view(shared_state, boot_now()))
-            || shared_state.with_views(|views| views.iter().any(has_it))
+        crate::acm::runtimes::has_runtime(&self.member.shared_state, runtime)
     }
 
     /// Returns warnings about Services that other applications have too, if the fleet has nodes of Kubernetes.

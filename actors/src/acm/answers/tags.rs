@@ -7,16 +7,19 @@ use std::time::{Duration, Instant};
 use codeco_api::fleet::ApiError;
 use codeco_fabric::registry::{LookupError, PinImages, Registries};
 use codeco_protocol::api::{CodecoApp, IntentView, Pins, ResolvedApp};
+use codeco_protocol::ids::Namespace;
 use codeco_protocol::images::{Login, Reference};
 use codeco_protocol::objects::{Parcel, Pinned};
 use futures::StreamExt as _;
 
 use super::fleet::MemberFleet;
+use crate::acm::runtimes::has_met_containers;
 
 /// Deadline of all lookups for one application. It leaves room for the rest of an apply within a client's patience.
 const LOOKUP_TIME_MAX: Duration = Duration::from_secs(5);
 const LOOKUPS_AT_ONCE_MAX: usize = 8;
-const CONTAINERS_RUNTIME_FACT: (&str, &str) = ("runtime", "containers");
+const NOTHING_PINNED: &str =
+    "no image is pinned: that needs a node with the runtime containers, or --pin-images always at the hub";
 
 impl MemberFleet {
     /// Writes `spec.images` of a manifest whose contents are pinned already, and warns of the tags without a digest.
@@ -33,40 +36,30 @@ impl MemberFleet {
         let mut pins = app.settled_pins(&earlier.iter().collect::<Vec<_>>());
         let open: Vec<String> = tags.into_keys().filter(|image| !pins.contains_key(image)).collect();
         let registries = self.member.components.get::<Registries>();
-        if self.pins_tags(registries.pin_images, &present) {
-            let repin = format!("`codeco repin app/{} -n {}` asks again", resolved.name, resolved.namespace);
-            let unpinned = pins.iter().filter(|(_, digest)| digest.is_none());
-            warnings.extend(
-                unpinned.map(|(image, _)| unpinned_warning(image, "it has run without a pin", &repin)),
-            );
-            if !open.is_empty() {
-                self.ensure_owned(&resolved.namespace, &resolved.name).await?;
-            }
-            let is_confined =
-                self.member.rules().get().is_some_and(|it| !it.is_privileged(&resolved.namespace));
-            for (image, outcome) in look_up(&registries, open, &pull_secrets(app, parcels)).await {
-                let kept = present.get(&image).cloned().flatten();
-                let outcome = outcome.map_err(|why| match why {
-                    // The details would let a team explore the home's network.
-                    LookupError::Unreachable(_) | LookupError::Late if is_confined => {
-                        "its registry cannot be reached".to_owned()
-                    }
-                    why => why.to_string(),
-                });
-                warnings.extend(outcome.as_ref().err().map(|why| match kept {
-                    Some(_) => format!("image {image} keeps its digest: {why}"),
-                    None => unpinned_warning(&image, why, &repin),
-                }));
-                pins.insert(image, outcome.ok().or(kept));
-            }
-        } else {
+        if !self.pins_tags(registries.pin_images, &present) {
             if app.spec.images.as_ref().is_some_and(Vec::is_empty) {
-                warnings.push(
-                    "no image is pinned: that needs a node with the runtime containers, or --pin-images always at the hub"
-                        .to_owned(),
-                );
+                warnings.push(NOTHING_PINNED.to_owned());
             }
             pins.extend(open.into_iter().map(|image| (image, None)));
+            app.set_pins(pins);
+            return Ok(());
+        }
+        for (image, _) in pins.iter().filter(|(_, digest)| digest.is_none()) {
+            warnings.push(unpinned_warning(&resolved, image, "it has run without a pin"));
+        }
+        if !open.is_empty() {
+            self.ensure_owned(&resolved.namespace, &resolved.name).await?;
+        }
+        for (image, outcome) in look_up(&registries, open, &pull_secrets(app, parcels)).await {
+            let kept = present.get(&image).cloned().flatten();
+            if let Err(why) = &outcome {
+                let why = self.words_for(&resolved.namespace, why);
+                warnings.push(match kept {
+                    Some(_) => format!("image {image} keeps its digest: {why}"),
+                    None => unpinned_warning(&resolved, &image, &why),
+                });
+            }
+            pins.insert(image, outcome.ok().or(kept));
         }
         app.set_pins(pins);
         Ok(())
@@ -76,10 +69,20 @@ impl MemberFleet {
         match setting {
             PinImages::Always => true,
             PinImages::Never => false,
-            // A hub that has just started may not have heard of its nodes yet.
-            PinImages::Auto => {
-                present.values().any(Option::is_some) || !self.nodes_with(CONTAINERS_RUNTIME_FACT).is_empty()
+            // An adopter may not know the nodes for which the former home has pinned.
+            PinImages::Auto => present.values().any(Option::is_some) || has_met_containers(&self.member),
+        }
+    }
+
+    /// Returns the reason of a failed lookup. A confined team gets no details, with which it could explore the home's
+    /// network.
+    fn words_for(&self, namespace: &Namespace, why: &LookupError) -> String {
+        let is_confined = self.member.rules().get().is_some_and(|it| !it.is_privileged(namespace));
+        match why {
+            LookupError::Unreachable(_) | LookupError::Late if is_confined => {
+                "its registry cannot be reached".to_owned()
             }
+            _ => why.to_string(),
         }
     }
 
@@ -105,8 +108,9 @@ impl MemberFleet {
     }
 }
 
-fn unpinned_warning(image: &str, why: &str, repin: &str) -> String {
-    format!("image {image} is not pinned, so each node resolves its tag itself: {why}; {repin}")
+fn unpinned_warning(app: &ResolvedApp, image: &str, why: &str) -> String {
+    let repin = format!("codeco repin app/{} -n {}", app.name, app.namespace);
+    format!("image {image} is not pinned, so each node resolves its tag itself: {why}; `{repin}` asks again")
 }
 
 /// Returns the travelling Secrets that a pod spec or a service account names as `imagePullSecrets`.

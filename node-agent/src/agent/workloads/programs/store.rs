@@ -21,8 +21,9 @@ const CONTENT: &str = ".content";
 const PARTIAL_PREFIX: &str = ".partial-";
 /// No namespace has a dot in its name.
 const RECORD: &str = "versions.json";
-/// Days for which the programs of a service stay after its last copy has left the node.
-const DAYS_KEPT: u64 = 7;
+/// Days for which the programs of a service stay after its last copy has left the node. They outlast the
+/// pause of a monthly job.
+const DAYS_KEPT: u64 = 35;
 
 /// The programs of one copy.
 #[derive(Debug, Clone, PartialEq)]
