@@ -1,4 +1,5 @@
-//! Images that cannot be pulled leave the running version alone, and unused ones are removed.
+//! Images that cannot be pulled leave the running version alone, unused ones are removed, and a rollback runs the
+//! pinned bytes.
 
 use codeco_tests::bed::{Machines, Stock, copies};
 use codeco_tests::{MACHINES, Story, story};
@@ -10,9 +11,15 @@ use crate::stage::until;
 pub(crate) const STORIES: &[Story] = &[
     story!(long_image_that_cannot_be_pulled_has_its_reason_and_stops_nothing, members: 6).needs(&MACHINES),
     story!(long_unused_images_go_but_not_those_of_the_previous_version, members: 4).needs(&MACHINES),
+    story!(long_idle_services_keep_their_images_until_the_room_is_needed, members: 4).needs(&MACHINES),
+    story!(long_restarted_hub_pins_and_its_automatic_rollback_runs_the_old_bytes, members: 4)
+        .needs(&MACHINES),
 ];
 
 const SMALL_DISK: &str = "systemctl stop containerd; mount -t tmpfs -o size=100m disk /var/lib/containerd; systemctl start containerd";
+/// Leaves 3 MB of that disk free, which is less than a twentieth.
+const FILL_DISK: &str =
+    "cd /var/lib/containerd; fallocate -l $(($(df --output=avail . | tail -1) - 3000))K filler";
 /// Stores `team/story:$tag` in the registry's folder `$store`: busybox and `$megabytes` of ballast, for the processor
 /// `$architecture` and without an index. It prints the file of the layer.
 const PUBLISH: &str = r#"
@@ -93,6 +100,27 @@ fn metric(machines: &Machines, name: &str) -> f64 {
     line.rsplit(' ').next().unwrap().parse().unwrap()
 }
 
+/// Returns the tags of `team/story` that containerd has.
+fn held(machines: &Machines) -> String {
+    let names = machines.run("box", "ctr -n k8s.io images ls -q").unwrap();
+    let tags = names.lines().filter_map(|name| name.strip_prefix("docker.io/team/story:"));
+    tags.collect::<Vec<_>>().join(" ")
+}
+
+fn await_held(machines: &Machines, tags: &str) {
+    until(&format!("containerd to have the tags [{tags}]"), || {
+        let found = held(machines);
+        if found == tags { Ok(()) } else { Err(found) }
+    });
+}
+
+/// Returns the services of an application with one container, which runs `script` in `team/story:TAG`.
+fn scripted(tag: &str, script: &str) -> Value {
+    let container =
+        json!({"name": "main", "image": format!("team/story:{tag}"), "command": ["sh", "-c", script]});
+    json!([{"serviceName": "main", "podspec": {"terminationGracePeriodSeconds": 0, "containers": [container]}}])
+}
+
 fn long_image_that_cannot_be_pulled_has_its_reason_and_stops_nothing() {
     let machines = start();
     // The lead is another node, so requests and pull secrets cross the network.
@@ -161,11 +189,7 @@ fn long_image_that_cannot_be_pulled_has_its_reason_and_stops_nothing() {
 fn long_unused_images_go_but_not_those_of_the_previous_version() {
     let machines = start();
     start_agent(&machines, "box", &["image-disk-high = 1", "image-keep = \"5s\""]);
-    let held = || {
-        let names = machines.run("box", "ctr -n k8s.io images ls -q").unwrap();
-        let tags = names.lines().filter_map(|name| name.strip_prefix("docker.io/team/story:"));
-        tags.collect::<Vec<_>>().join(" ")
-    };
+    let held = || held(&machines);
     for tag in ["0", "1", "2", "3"] {
         publish(&machines, &format!("tag={tag} megabytes=4"));
     }
@@ -192,4 +216,77 @@ fn long_unused_images_go_but_not_those_of_the_previous_version() {
         let left = (held(), machines.run("box", "ctr -n k8s.io leases ls -q").unwrap());
         if left == ("0".to_owned(), String::new()) { Ok(()) } else { Err(format!("{left:?}")) }
     });
+}
+
+fn long_idle_services_keep_their_images_until_the_room_is_needed() {
+    let machines = start();
+    start_agent(&machines, "box", &["image-disk-high = 1", "image-keep = \"5s\""]);
+    let codeco = |arguments: &[&str]| machines.codeco(arguments).unwrap();
+    let apply = |name: &str, services: &Value, placement: &Value| {
+        publish(&machines, &format!("tag={name} megabytes=1"));
+        codeco(&["apply", "-f", &manifest(&machines, name, services, placement), "--wait"]);
+    };
+    for (name, placement) in [("job", json!({})), ("yearly", json!({"schedule": "@yearly"}))] {
+        let mut services = scripted(name, "exit 0");
+        services[0]["podspec"]["restartPolicy"] = "OnFailure".into();
+        apply(name, &services, &placement);
+    }
+    codeco(&["run", "app/yearly", "--wait"]);
+    for name in ["zero", "deleted"] {
+        apply(name, &scripted(name, "exec sleep 1000"), &json!({}));
+    }
+    codeco(&["scale", "app/zero", "--replicas", "0", "--wait"]);
+    // This image is the last to lose its copy, so its removal shows that the others have been judged.
+    codeco(&["delete", "app/deleted", "--wait"]);
+    await_held(&machines, "job yearly zero");
+
+    machines.bed(&["registry", "stop"]).unwrap();
+    codeco(&["run", "app/job", "--wait"]);
+    codeco(&["run", "app/yearly", "--wait"]);
+    codeco(&["scale", "app/zero", "--replicas", "1", "--wait"]);
+    assert_eq!(nodes_of(&machines, "zero/main"), ["box"]);
+
+    machines.run("box", FILL_DISK).unwrap();
+    until("an idle service to give room", || {
+        let found = held(&machines);
+        if ["yearly zero", "job zero", "zero"].contains(&found.as_str()) { Ok(()) } else { Err(found) }
+    });
+}
+
+fn long_restarted_hub_pins_and_its_automatic_rollback_runs_the_old_bytes() {
+    let machines = Machines::start(Stock::Small).unwrap();
+    machines.add_hub("box").unwrap();
+    start_agent(&machines, "box", &[]);
+    until("the hub to note the runtime", || {
+        machines.run("box", "ls /var/lib/codeco/hub/has-met-containers").map_err(|error| error.to_string())
+    });
+    machines.run("box", "systemctl stop codeco-agent; systemctl restart codeco-hub").unwrap();
+    await_words(&machines, &["get", "apps", "-o", "json"], "\"items\"");
+
+    // An image with ballast is broken. Without a pin, the policy would make each start follow the tag.
+    let mut services = scripted("moving", "test ! -s /ballast && exec sleep 1000");
+    services[0]["podspec"]["containers"][0]["imagePullPolicy"] = "Always".into();
+    let rollout = json!({"waves": [1], "progressDeadline": "20s", "autoRollback": true});
+    let file =
+        manifest(&machines, "shop", &services, &json!({"partitionPolicy": "fence", "rollout": rollout}));
+    let pins = || {
+        let history: Value =
+            serde_json::from_str(&machines.codeco(&["history", "app/shop", "-o", "json"]).unwrap()).unwrap();
+        let versions = history["items"].as_array().unwrap().iter();
+        versions.map(|it| it["manifest"]["spec"]["images"][0]["digest"].clone()).collect::<Vec<_>>()
+    };
+    publish(&machines, "tag=moving megabytes=0");
+    machines.codeco(&["apply", "-f", &file]).unwrap();
+    let good = pins().remove(0);
+    assert!(good.is_string(), "the hub pins before it has heard of its node again");
+    machines.run("box", "systemctl start codeco-agent").unwrap();
+    machines.codeco(&["apply", "-f", &file, "--wait"]).unwrap();
+
+    publish(&machines, "tag=moving megabytes=1");
+    let failure = machines.codeco(&["repin", "app/shop", "--wait"]).unwrap_err().to_string();
+    assert!(failure.contains("generation 2 was rolled back to generation 1"), "{failure}");
+    await_words(&machines, &["rollout", "status", "app/shop"], "generation 3 is in 1 of 1 cluster");
+    assert_eq!(pins().iter().map(|pin| *pin == good).collect::<Vec<_>>(), [true, false, true]);
+    await_words(&machines, &["exec", "shop/main", "--", "busybox", "wc", "-c", "/ballast"], "0 /ballast");
+    assert_eq!(nodes_of(&machines, "shop/main"), ["box"]);
 }

@@ -6,6 +6,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use codeco_protocol::ids::MemberId;
 use codeco_protocol::units::{BootTime, Micros};
 use serde::{Deserialize, Serialize};
 
@@ -15,6 +16,8 @@ use crate::guard::sandbox::UnpackedImage;
 pub(super) const FILE: &str = "images.json";
 /// Number of a service's versions whose images stay: the present one and the one before.
 const VERSIONS_KEPT: usize = 2;
+/// Maximum number of services. The one that has been idle longest makes room, since a node may miss a deletion.
+const SERVICES_MAX: usize = 4_096;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -54,6 +57,49 @@ struct Service {
     /// The last time at which it had a copy in the cluster, in microseconds since boot.
     #[serde(skip)]
     seen_us: u64,
+    /// `None` until a home has told this process of the application. The hub of a large fleet tells few nodes.
+    #[serde(skip)]
+    listing: Option<Listing>,
+}
+
+/// A home's word that an application exists.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Listing {
+    home: MemberId,
+    /// The last time at which the home had not withdrawn it, as far as the node could know.
+    held_at: BootTime,
+}
+
+impl Service {
+    /// Returns `true` if it has had no copy for `keep`, as a service at zero, or a job between its runs.
+    fn is_idle(&self, now: BootTime, keep: Micros) -> bool {
+        now.since(BootTime(self.seen_us)) >= keep
+    }
+
+    /// A home that has just connected has not listed its applications yet, so its silence must last for `keep`.
+    fn is_deleted(&self, now: BootTime, keep: Micros) -> bool {
+        self.listing.is_some_and(|listing| now.since(listing.held_at) >= keep)
+    }
+}
+
+/// The node's present knowledge of services and applications.
+#[derive(Debug, Default)]
+pub(super) struct Sightings {
+    /// The services with a copy in the cluster, by [`service_key`].
+    pub(super) with_copy: BTreeSet<String>,
+    /// The home of each application that is listed, by [`app_key`].
+    pub(super) homes: BTreeMap<String, MemberId>,
+    /// The members whose listings are up to date.
+    pub(super) connected: BTreeSet<MemberId>,
+}
+
+/// The images that a removal may take.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Reach {
+    /// Those that are in the last versions of no service.
+    Unused,
+    /// Also those of idle services.
+    Idle,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -68,8 +114,12 @@ pub(super) struct Catalog {
     pub(super) is_unsaved: bool,
 }
 
+pub(super) fn app_key(namespace: &str, app: &str) -> String {
+    format!("{namespace}/{app}")
+}
+
 pub(super) fn service_key(namespace: &str, app: &str, service: &str) -> String {
-    format!("{namespace}/{app}/{service}")
+    format!("{}/{service}", app_key(namespace, app))
 }
 
 impl Catalog {
@@ -114,17 +164,29 @@ impl Catalog {
             service.versions.truncate(VERSIONS_KEPT);
             self.is_unsaved = true;
         }
+        if self.services.len() > SERVICES_MAX {
+            let longest_idle = self.services.iter().min_by_key(|(_, service)| service.seen_us);
+            if let Some(key) = longest_idle.map(|(key, _)| key.clone()) {
+                self.services.remove(&key);
+            }
+        }
     }
 
-    /// Notes the `services` that have a copy in the cluster, and forgets those that have had none for `keep`.
-    pub(super) fn note_services(&mut self, now: BootTime, keep: Micros, services: &BTreeSet<String>) {
-        let count = self.services.len();
-        self.services.retain(|key, service| {
-            if services.contains(key) {
+    /// Notes the services that exist, and forgets the idle ones whose application is deleted.
+    pub(super) fn note_services(&mut self, now: BootTime, keep: Micros, sightings: &Sightings) {
+        for (key, service) in &mut self.services {
+            if sightings.with_copy.contains(key) {
                 service.seen_us = now.0;
             }
-            now.since(BootTime(service.seen_us)) < keep
-        });
+            let listing_home = key.rsplit_once('/').and_then(|(app, _)| sightings.homes.get(app)).copied();
+            let silent_home =
+                service.listing.map(|it| it.home).filter(|it| !sightings.connected.contains(it));
+            if let Some(home) = listing_home.or(silent_home) {
+                service.listing = Some(Listing { home, held_at: now });
+            }
+        }
+        let count = self.services.len();
+        self.services.retain(|_, service| !(service.is_idle(now, keep) && service.is_deleted(now, keep)));
         self.is_unsaved |= self.services.len() != count;
     }
 
@@ -145,11 +207,10 @@ impl Catalog {
         }
     }
 
-    /// Returns the id of the image that goes next: the longest unused of those that no service's last versions have,
-    /// and that nothing has needed for `keep`.
-    pub(super) fn next_to_go(&self, now: BootTime, keep: Micros) -> Option<String> {
-        let kept: BTreeSet<&String> =
-            self.services.values().flat_map(|service| &service.versions).flatten().collect();
+    /// Returns the id of the image that goes next: the longest unused within `reach` that nothing has needed for `keep`.
+    pub(super) fn next_to_go(&self, now: BootTime, keep: Micros, reach: Reach) -> Option<String> {
+        let keeping = self.services.values().filter(|it| reach == Reach::Unused || !it.is_idle(now, keep));
+        let kept: BTreeSet<&String> = keeping.flat_map(|service| &service.versions).flatten().collect();
         let unneeded =
             self.records.iter().filter(|(_, record)| now.since(BootTime(record.needed_us)) >= keep);
         let free = unneeded.filter(|(id, _)| !kept.contains(id));
@@ -168,24 +229,54 @@ mod tests {
         Record { names: [(name.to_owned(), name.to_owned())].into(), unpacked, used_ms, ..Record::default() }
     }
 
-    fn all_that_go(mut catalog: Catalog, now: BootTime) -> String {
-        let next = || catalog.next_to_go(now, KEEP).inspect(|id| drop(catalog.records.remove(id)));
+    fn all_that_go(catalog: &Catalog, now: u64, reach: Reach) -> String {
+        let mut catalog = catalog.clone();
+        let next =
+            || catalog.next_to_go(BootTime(now), KEEP, reach).inspect(|id| drop(catalog.records.remove(id)));
         std::iter::from_fn(next).collect()
+    }
+
+    /// Returns the catalog of a node on which the service `n/shop/web` has had five versions.
+    fn five_versions() -> Catalog {
+        let mut catalog = Catalog::default();
+        for (id, used_ms) in [("a", 2), ("b", 1), ("c", 3), ("d", 4), ("e", 5)] {
+            catalog.put(id, record(id, used_ms));
+            catalog.note_start(BootTime(0), service_key("n", "shop", "web"), [id.to_owned()].into());
+        }
+        catalog
     }
 
     #[test]
     fn images_in_use_and_those_of_the_last_two_versions_stay() {
-        let mut catalog = Catalog::default();
-        for (id, used_ms) in [("a", 2), ("b", 1), ("c", 3), ("d", 4), ("e", 5)] {
-            catalog.put(id, record(id, used_ms));
-            catalog.note_start(BootTime(0), "web".to_owned(), [id.to_owned()].into());
-        }
-        assert_eq!(all_that_go(catalog.clone(), BootTime(9)), "");
-        catalog.note_services(BootTime(20), KEEP, &["web".to_owned()].into());
+        let mut catalog = five_versions();
+        assert_eq!(all_that_go(&catalog, 9, Reach::Idle), "");
+        let running =
+            Sightings { with_copy: [service_key("n", "shop", "web")].into(), ..Sightings::default() };
+        catalog.note_services(BootTime(20), KEEP, &running);
         catalog.note_use(BootTime(20), 6, &[vec!["c".into()]].into());
-        assert_eq!(all_that_go(catalog.clone(), BootTime(20)), "ba");
-        catalog.note_services(BootTime(30), KEEP, &BTreeSet::new());
-        assert_eq!(all_that_go(catalog, BootTime(30)), "badec");
+        assert_eq!(all_that_go(&catalog, 20, Reach::Idle), "ba");
+        catalog.note_services(BootTime(30), KEEP, &Sightings::default());
+        assert_eq!(all_that_go(&catalog, 30, Reach::Unused), "bac");
+        assert_eq!(all_that_go(&catalog, 30, Reach::Idle), "badec");
+    }
+
+    #[test]
+    fn idle_service_keeps_its_images_until_its_home_withdraws_the_application() {
+        let home = MemberId(1);
+        let unlisted = Sightings { connected: [home].into(), ..Sightings::default() };
+        let listed = Sightings { homes: [(app_key("n", "shop"), home)].into(), ..Sightings::default() };
+        let cut_off = Sightings::default();
+        let mut catalog = five_versions();
+        for (now, sightings, expected) in [
+            (100, &unlisted, "bac"),
+            (200, &listed, "bac"),
+            (300, &cut_off, "bac"),
+            (309, &unlisted, "bac"),
+            (310, &unlisted, "bacde"),
+        ] {
+            catalog.note_services(BootTime(now), KEEP, sightings);
+            assert_eq!(all_that_go(&catalog, now, Reach::Unused), expected, "at {now}");
+        }
     }
 
     #[test]

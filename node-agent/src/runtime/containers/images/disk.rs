@@ -26,6 +26,11 @@ impl Disk {
         (self.size - self.available).saturating_mul(100).div_ceil(self.size.max(1))
     }
 
+    /// Returns `true` if the room that pulls leave to the copies is no longer free.
+    pub(super) fn is_nearly_full(self) -> bool {
+        self.available < self.needed_for(0)
+    }
+
     /// Returns the least room for a pull that has yet to download `bytes`. containerd keeps each layer twice, packed
     /// and unpacked.
     pub(super) fn needed_for(self, bytes: u64) -> u64 {

@@ -1,6 +1,6 @@
 //! The actor `sweep`: removes unused images before the disk is full.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,10 +9,10 @@ use codeco_fabric::clock::{boot_now, wall_now};
 use codeco_fabric::evidence::NewEvent;
 use codeco_fabric::process::Member;
 use codeco_protocol::api::EventType;
-use codeco_protocol::gossip::ReplicaFact;
+use codeco_protocol::units::BootTime;
 use tonic::Status;
 
-use super::catalog::{Record, service_key};
+use super::catalog::{Reach, Record, Sightings, app_key, service_key};
 use super::disk::Disk;
 use super::failure::shortened;
 use super::messages::Image;
@@ -53,53 +53,79 @@ impl Images {
     }
 
     async fn sweep(&self, member: &Member, occasion: Occasion) -> Result<(), String> {
-        let keep = self.settings.keep;
+        // One time serves the whole sweep, or the images of copies would seem unused after a slow removal.
         let now = boot_now();
+        self.note_needs(member, now).await?;
+        let folder = self.folder_of_images().await?;
+        let disk = || Disk::of(&folder).map_err(|error| format!("{}: {error}", folder.display()));
+        let is_above =
+            |mark: u8| disk().map(|it| occasion == Occasion::DiskFull || it.used_percent() > u64::from(mark));
+        if !is_above(self.settings.disk_high_percent)? {
+            return Ok(());
+        }
+        self.drop_broken_pulls().await.map_err(|status| refusal(&status))?;
+        let mut pull_lacks_room = occasion == Occasion::DiskFull;
+        while is_above(self.settings.disk_low_percent)?
+            && self.remove_next(member, now, Reach::Unused).await?
+        {
+            pull_lacks_room = false;
+        }
+        // An idle service loses its images last, and one for each try of the pull.
+        while (pull_lacks_room || disk()?.is_nearly_full())
+            && self.remove_next(member, now, Reach::Idle).await?
+        {
+            pull_lacks_room = false;
+        }
+        Ok(())
+    }
+
+    /// Tells the record which images the node's copies, the services and the jobs need.
+    async fn note_needs(&self, member: &Member, now: BootTime) -> Result<(), String> {
         let state = self.state.clone();
         let sandboxes = tokio::task::spawn_blocking(move || Sandbox::all(&state)).await;
         let sandboxes = sandboxes.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
         let in_use =
             sandboxes.into_iter().flat_map(|it| it.images.into_values()).map(|it| it.layers).collect();
-        let services = services_in_cluster(member);
+        let sightings = sightings(member, now);
         let asked_for: BTreeSet<String> = self.jobs.lock().keys().map(|order| order.name.clone()).collect();
-        let layer = {
-            let mut catalog = self.catalog.lock();
-            catalog.note_use(now, wall_now().0, &in_use);
-            catalog.note_services(now, keep, &services);
-            catalog.note_tries(now, &asked_for);
-            catalog.records.values().find_map(|record| record.unpacked.layers.first().cloned())
-        };
-        let refusal = |status: Status| format!("containerd: {}", status.message());
-        // A look that finds room enough does not wake containerd.
-        let folder: PathBuf = match layer {
-            Some(layer) => layer,
-            None => self.containerd.snapshotter().await.map_err(refusal)?.folder,
-        };
-        let is_above = |mark: u8| {
-            let disk = Disk::of(&folder).map_err(|error| format!("{}: {error}", folder.display()))?;
-            Ok::<_, String>(occasion == Occasion::DiskFull || disk.used_percent() > u64::from(mark))
-        };
-        if !is_above(self.settings.disk_high_percent)? {
-            return Ok(());
-        }
-        self.drop_broken_pulls().await.map_err(refusal)?;
-        while is_above(self.settings.disk_low_percent)? {
-            let _no_entry = self.removal.write().await;
-            // Choice and removal from the record are one step, so no copy starts with the image in between. The time
-            // is that of the list of copies, whose images must not seem unused after a slow removal.
-            let taken = {
-                let mut catalog = self.catalog.lock();
-                catalog.next_to_go(now, keep).and_then(|id| catalog.records.remove_entry(&id))
-            };
-            let Some((id, record)) = taken else { break };
-            if let Err(status) = self.remove(member, &id, &record).await {
-                // The image may be half gone. Without names it is not used, and the next sweep tries again.
-                self.catalog.lock().put(&id, Record { names: Default::default(), ..record });
-                return Err(refusal(status));
-            }
-            self.catalog.lock().is_unsaved = true;
-        }
+        let mut catalog = self.catalog.lock();
+        catalog.note_use(now, wall_now().0, &in_use);
+        catalog.note_services(now, self.settings.keep, &sightings);
+        catalog.note_tries(now, &asked_for);
         Ok(())
+    }
+
+    /// Returns a folder on the disk with the images. Any layer is one, so a look that finds room enough does not wake
+    /// containerd.
+    async fn folder_of_images(&self) -> Result<PathBuf, String> {
+        let layer = self.catalog.lock().records.values().find_map(|it| it.unpacked.layers.first().cloned());
+        match layer {
+            Some(layer) => Ok(layer),
+            None => {
+                self.containerd.snapshotter().await.map(|it| it.folder).map_err(|status| refusal(&status))
+            }
+        }
+    }
+
+    /// Removes the image that is next within `reach`. Returns `false` if there is none.
+    async fn remove_next(&self, member: &Member, now: BootTime, reach: Reach) -> Result<bool, String> {
+        let _no_entry = self.removal.write().await;
+        // Choice and removal from the record are one step, so no copy starts with the image in between.
+        let taken = {
+            let mut catalog = self.catalog.lock();
+            catalog
+                .next_to_go(now, self.settings.keep, reach)
+                .and_then(|id| catalog.records.remove_entry(&id))
+        };
+        let Some((id, record)) = taken else { return Ok(false) };
+        if let Err(status) = self.remove(member, &id, &record).await {
+            // The image may be half gone, so it loses its names. It is tried again after all others, which it would
+            // otherwise hold up for good.
+            self.catalog.lock().put(&id, Record { names: BTreeMap::new(), used_ms: wall_now().0, ..record });
+            return Err(refusal(&status));
+        }
+        self.catalog.lock().is_unsaved = true;
+        Ok(true)
     }
 
     /// Lets go of an image, and removes it unless someone else has brought it or named it.
@@ -144,18 +170,36 @@ fn is_only_ours(record: &Record, image: &Image) -> bool {
         && image.repo_digests.iter().all(is_from_a_pull)
 }
 
-/// Returns the services with a copy on any node of the cluster. A new version may run beside the node that has the
+fn refusal(status: &Status) -> String {
+    format!("containerd: {}", status.message())
+}
+
+/// Reads the views. Copies count on any node of the cluster, because a new version may run beside the node that has the
 /// images of the previous one.
-fn services_in_cluster(member: &Member) -> BTreeSet<String> {
-    let key =
-        |it: &ReplicaFact| service_key(it.namespace.as_str(), it.app.as_str(), it.replica.service.as_str());
+fn sightings(member: &Member, now: BootTime) -> Sightings {
     let state = &member.shared_state;
-    let mut services: BTreeSet<String> = state.own_view(boot_now()).replicas().map(key).collect();
+    let own_view = state.own_view(now);
+    let connected = state.links().keys().copied().chain([state.own.id]).collect();
+    let mut sightings = Sightings { connected, ..Sightings::default() };
     state.with_views(|views| {
-        let of_cluster = views.iter().filter(|view| view.identity.cluster() == state.own.cluster());
-        services.extend(of_cluster.flat_map(|view| view.replicas().map(key)));
+        for view in views.iter().chain([&own_view]) {
+            if view.identity.cluster() == state.own.cluster() {
+                for copy in view.replicas() {
+                    let key = service_key(
+                        copy.namespace.as_str(),
+                        copy.app.as_str(),
+                        copy.replica.service.as_str(),
+                    );
+                    sightings.with_copy.insert(key);
+                }
+            }
+            // A keeper lists an application only while it has the backup.
+            for app in view.apps().filter(|app| app.epoch.owner == view.identity.id) {
+                sightings.homes.insert(app_key(app.namespace.as_str(), app.name.as_str()), app.epoch.owner);
+            }
+        }
     });
-    services
+    sightings
 }
 
 #[cfg(test)]
