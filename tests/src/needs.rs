@@ -84,6 +84,14 @@ pub static ASYNCUA: Need = Need { missing: missing_pip, prepare: install_asyncua
 pub static ROOT: Need =
     Need::without_preparation(|| (!rustix::process::geteuid().is_root()).then(|| "the user root".to_owned()));
 
+/// Debian's journald, and the right to give it mounts of its own.
+pub static JOURNALD: Need = Need::without_preparation(|| {
+    let is_installed = std::path::Path::new("/usr/lib/systemd/systemd-journald").exists();
+    (ROOT.missing)()
+        .or_else(missing)
+        .or_else(|| (!is_installed).then(|| "journald: apt-get install systemd".to_owned()))
+});
+
 /// The right to make control groups, and python3 for workloads whose use can be steered.
 pub static MEASURED_PROCESSES: Need =
     Need::without_preparation(|| (ROOT.missing)().or_else(|| missing_program("python3")));

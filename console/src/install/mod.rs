@@ -91,6 +91,10 @@ struct AgentFeatures {
     /// Serve the API at TCP port 7402 of each node, so that this command works while no hub answers.
     #[arg(long)]
     expose_api: bool,
+    /// Grant the permissions for `codeco exec`, and for `codeco port-forward` to a pod's loopback. They cover every pod
+    /// of the cluster.
+    #[arg(long)]
+    allow_exec: bool,
 }
 
 /// The choices for the guard.
@@ -118,7 +122,8 @@ fn socket_path(text: &str) -> Result<PathBuf, &'static str> {
 impl AgentFeatures {
     fn chart_values(&self) -> String {
         let guard = !self.guard.no_guard;
-        format!("guard.enabled={guard},pods.place={},exposeApi={}", self.place_pods, self.expose_api)
+        let exec = if self.allow_exec { ",pods.exec=true" } else { "" };
+        format!("guard.enabled={guard},pods.place={},exposeApi={}{exec}", self.place_pods, self.expose_api)
     }
 
     fn install_settings(&self, target: &TargetArgs) -> Result<InstallSettings, Failure> {

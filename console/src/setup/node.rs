@@ -146,7 +146,10 @@ impl NodePlan {
             .map_err(|error| refused(error.to_string(), "restore the agent's state, or move it away"))?;
         let registries = match config.runtime {
             RuntimeKind::Containers => machine.registries.plan_for_containerd()?,
-            _ => RegistryPlan::default(),
+            _ => {
+                session.warn(machine.registries.warning_without_images().as_slice())?;
+                RegistryPlan::default()
+            }
         };
         Ok(Self { file, config, registries, joined, time_max: Duration::from_secs(machine.timeout) })
     }

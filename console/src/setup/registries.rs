@@ -77,6 +77,16 @@ impl RegistryArgs {
         plain.into_iter().chain(authorities).collect()
     }
 
+    fn is_empty(&self) -> bool {
+        self.plain_registry.is_empty() && self.registry_ca.is_empty()
+    }
+
+    /// Returns the warning for a node that runs no images, if a registry is named.
+    pub(super) fn warning_without_images(&self) -> Option<String> {
+        let warning = "this node pulls no images, so it is told of no registry; name them again with --runtime containers";
+        (!self.is_empty()).then(|| warning.to_owned())
+    }
+
     pub(super) fn plan_for_hub(&self) -> Result<RegistryPlan, Failure> {
         let mut plan = RegistryPlan::default();
         plan.trust(Path::new(HUB_AUTHORITIES), &self.registry_ca)?;
@@ -89,7 +99,7 @@ impl RegistryArgs {
 
     fn plan_in(&self, folder: &Path) -> Result<RegistryPlan, Failure> {
         let mut plan = RegistryPlan::default();
-        if self.plain_registry.is_empty() && self.registry_ca.is_empty() {
+        if self.is_empty() {
             return Ok(plan);
         }
         let hosts = plan.hosts_folder(folder)?;
@@ -210,5 +220,13 @@ mod tests {
         fs::write(&config, format!("{debian}[plugins.\"{CRI_PLUGIN}\".registry.mirrors]\n")).unwrap();
         assert!(args.plan_in(folder.path()).unwrap_err().to_text().contains("config_path"));
         assert!(parse_host("../box").is_err());
+    }
+
+    #[test]
+    fn registry_is_not_ignored_in_silence() {
+        let mut args = RegistryArgs { plain_registry: Vec::new(), registry_ca: Vec::new() };
+        assert_eq!(args.warning_without_images(), None);
+        args.plain_registry.push("box:5000".to_owned());
+        assert!(args.warning_without_images().is_some());
     }
 }

@@ -76,8 +76,8 @@ pods:
   place: false
   # The definition of that object.
   installDefinition: true
-  # Whether `codeco exec` works for the pods of replicas. Kubernetes cannot limit this right to those: a stolen agent could then
-  # run commands in any pod of the cluster.
+  # Whether `codeco exec` works for the pods of replicas, and `codeco port-forward` reaches their loopback. Kubernetes cannot
+  # limit these rights to those: a stolen agent could then run commands in any pod of the cluster.
   exec: false
 
 # Applications that may run once only (`partitionPolicy: fence`) need a guard on each node: it ends their pods when the node

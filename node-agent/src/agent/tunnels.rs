@@ -98,10 +98,19 @@ impl Node {
                 workloads.runtime.run_command(&copy, &command, ends).await
             }
             Target::Port(number) => {
-                let socket = port::connect(&carrier, &copy, number).await?;
                 record("PortForward", format!("an operator connects to its port {number}"));
-                ends.opened().await?;
-                port::carry(socket, ends).await.map(|()| 0)
+                match port::connect(&carrier, &copy, number).await {
+                    Ok(socket) => {
+                        ends.opened().await?;
+                        port::carry(socket, ends).await.map(|()| 0)
+                    }
+                    Err(why) => match workloads.runtime.carry_to_loopback(&copy, number, ends).await {
+                        Some(carried) => {
+                            carried.map(|()| 0).map_err(|too| format!("{why}; on its loopback: {too}"))
+                        }
+                        None => Err(why),
+                    },
+                }
             }
         }
     }

@@ -1,6 +1,7 @@
-//! Runs a command in the environment of a container's program: its namespaces, user, privileges, variables and
-//! working directory.
+//! Runs a command in the environment of a container's program: its namespaces, control group, user, privileges,
+//! variables and working directory.
 
+use std::convert::Infallible;
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File};
 use std::io;
@@ -19,6 +20,7 @@ use rustix::process::{
 };
 use rustix::thread::{move_into_link_name_space, set_no_new_privs};
 
+use super::groups::join_group_of;
 use super::image::{self, Entrance, Terminal};
 use super::setup::User;
 use super::{procfs, shim, spawn, start_variables};
@@ -30,8 +32,8 @@ pub(crate) const ARGUMENT: &str = "--enter";
 pub(crate) const WITH_STREAMS: &str = "--streams";
 /// The same if those streams are a terminal, which then becomes the command's own.
 pub(crate) const WITH_TERMINAL: &str = "--terminal";
-/// The argument of the helper's child that takes the terminal, and then becomes the command.
-const AS_LEADER: &str = "--leader";
+/// The first argument of the helper's child, which becomes the command. The helper's own arguments follow.
+const AS_COMMAND: &str = "--become";
 /// Time that a command has to end by itself after its terminal was hung up. A shell passes that on to its jobs.
 const HANG_UP_GRACE: Timespec = Timespec { tv_sec: 1, tv_nsec: 0 };
 
@@ -41,7 +43,16 @@ enum Mode {
     OutputOnly,
     Streams,
     Terminal,
-    Leader,
+}
+
+impl Mode {
+    fn argument(self) -> Option<&'static str> {
+        match self {
+            Self::OutputOnly => None,
+            Self::Streams => Some(WITH_STREAMS),
+            Self::Terminal => Some(WITH_TERMINAL),
+        }
+    }
 }
 
 /// Returns the command's exit code as a shell would.
@@ -57,13 +68,15 @@ pub(super) fn run(args: impl Iterator<Item = OsString>) -> ExitCode {
 
 fn enter(args: impl Iterator<Item = OsString>) -> io::Result<u8> {
     let mut args = args.peekable();
-    let modes = [(WITH_STREAMS, Mode::Streams), (WITH_TERMINAL, Mode::Terminal), (AS_LEADER, Mode::Leader)];
-    let named = modes.into_iter().find(|(name, _)| args.next_if(|first| first == *name).is_some());
-    let mode = named.map_or(Mode::OutputOnly, |(_, mode)| mode);
+    let is_child = args.next_if(|first| first == AS_COMMAND).is_some();
+    let named = [Mode::Streams, Mode::Terminal]
+        .into_iter()
+        .find(|mode| args.next_if(|first| first.to_str() == mode.argument()).is_some());
+    let mode = named.unwrap_or(Mode::OutputOnly);
     let pid = args.next().and_then(|text| Pid::from_raw(text.to_str()?.parse().ok()?));
     let (pid, program) = pid.zip(args.next()).ok_or(io::ErrorKind::InvalidInput)?;
-    if mode == Mode::Leader {
-        return Err(become_leader(pid, &program, args).unwrap_or_else(|error| error));
+    if is_child {
+        match become_command(pid, mode, &program, args)? {}
     }
     let container = pidfd_open(pid, PidfdFlags::empty())?;
     let entrance = Entrance::of(pid)?;
@@ -76,12 +89,9 @@ fn enter(args: impl Iterator<Item = OsString>) -> io::Result<u8> {
         }
         (Some(entrance), _) => entrance
             .spawn(entrance.command([&program], Terminal::None).args(args).stdin(input).process_group(0))?,
-        (None, Mode::Terminal) => spawn_leader(pid, &program, args)?,
+        (None, Mode::Terminal) => child_command(pid, mode)?.arg(&program).args(args).spawn()?,
         (None, _) => {
-            let mut command = Command::new(&program);
-            command.args(args).stdin(input).process_group(0);
-            enter_environment(pid, &mut command, mode)?;
-            command.spawn().map_err(|error| io::Error::other(shim::not_runnable(&program, &error)))?
+            child_command(pid, mode)?.arg(&program).args(args).stdin(input).process_group(0).spawn()?
         }
     };
     let waited = wait_for_exit(&child, &container, mode);
@@ -102,23 +112,32 @@ fn enter(args: impl Iterator<Item = OsString>) -> io::Result<u8> {
         .unwrap_or(1))
 }
 
-/// Starts this program once more, in the container's namespace of processes. Only a process itself can begin a
-/// session, and a shell controls its jobs only in a session whose leader it can see.
-fn spawn_leader(pid: Pid, program: &OsStr, args: impl Iterator<Item = OsString>) -> io::Result<Child> {
+/// Prepares another start of this program, in the container's namespace of processes. Only a process itself can begin
+/// a session, and the helper must stay outside the memory limit, because it reports the command's end.
+fn child_command(pid: Pid, mode: Mode) -> io::Result<Command> {
     let mut own = std::env::args_os().take_while(|word| word != ARGUMENT);
     let mut command = Command::new(own.next().ok_or(io::ErrorKind::InvalidInput)?);
-    command.args(own).args([ARGUMENT, AS_LEADER, &pid.to_string()]).arg(program).args(args);
+    command.args(own).args([ARGUMENT, AS_COMMAND]).args(mode.argument()).arg(pid.to_string());
     join_namespaces(pid, &["ns/pid"])?;
-    command.spawn()
+    Ok(command)
 }
 
-/// Takes the terminal and executes the command. Returns the reason why it cannot be executed.
-fn become_leader(pid: Pid, program: &OsStr, args: impl Iterator<Item = OsString>) -> io::Result<io::Error> {
-    setsid()?;
-    ioctl_tiocsctty(io::stdin())?;
+/// Executes the command, and returns only on failure.
+fn become_command(
+    pid: Pid,
+    mode: Mode,
+    program: &OsStr,
+    args: impl Iterator<Item = OsString>,
+) -> io::Result<Infallible> {
+    if mode == Mode::Terminal {
+        // A shell controls its jobs only in a session whose leader it can see.
+        setsid()?;
+        ioctl_tiocsctty(io::stdin())?;
+    }
+    join_group_of(pid);
     let mut command = Command::new(program);
-    enter_environment(pid, command.args(args), Mode::Leader)?;
-    Ok(io::Error::other(shim::not_runnable(program, &command.exec())))
+    enter_environment(pid, command.args(args), mode)?;
+    Err(io::Error::other(shim::not_runnable(program, &command.exec())))
 }
 
 /// Waits until the command or the container exits, or the agent lets go of the streams.
@@ -169,7 +188,7 @@ fn enter_environment(program: Pid, command: &mut Command, mode: Mode) -> io::Res
         let separator = entry.iter().position(|byte| *byte == b'=')?;
         Some((OsStr::from_bytes(&entry[..separator]), OsStr::from_bytes(&entry[separator + 1..])))
     });
-    command.env_clear().envs((mode == Mode::Leader).then_some(("TERM", "xterm"))).envs(variables);
+    command.env_clear().envs((mode == Mode::Terminal).then_some(("TERM", "xterm"))).envs(variables);
     // The program's name in it may hold any byte, or be cut within a character.
     let status = fs::read(process.join("status"))?;
     let status = String::from_utf8_lossy(&status);
@@ -187,7 +206,7 @@ fn enter_environment(program: Pid, command: &mut Command, mode: Mode) -> io::Res
     let _ = match mode {
         Mode::OutputOnly => Ok(()),
         Mode::Streams => user.take_pipe(io::stdin()),
-        Mode::Terminal | Mode::Leader => std::os::unix::fs::fchown(io::stdin(), Some(uid), None),
+        Mode::Terminal => std::os::unix::fs::fchown(io::stdin(), Some(uid), None),
     };
     let folder = File::open(process.join("cwd"))?;
     join_namespaces(program, &["ns/pid", "ns/mnt"])?;

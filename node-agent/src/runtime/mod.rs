@@ -208,6 +208,17 @@ pub trait Runtime: Send + Sync {
         Err("this node's runtime starts no programs".to_owned())
     }
 
+    /// Carries a connection to a port on a copy's loopback, where the agent cannot enter the copy's network itself. It
+    /// sends [`Record::Opened`] first. Returns `None` if the runtime has no such way, and else the reason for a failure.
+    async fn carry_to_loopback(
+        &self,
+        _copy: &RunningReplica,
+        _port: u16,
+        _ends: TunnelEnds,
+    ) -> Option<Result<(), String>> {
+        None
+    }
+
     /// Returns the time for which a copy without probes must run to count as ready.
     fn default_min_ready(&self) -> Micros {
         Micros::ZERO

@@ -2,18 +2,62 @@
 
 use std::io::{BufRead as _, BufReader};
 use std::os::unix::net::UnixDatagram;
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 
 use codeco_console::local::RuntimeKind;
 use codeco_protocol::api::parse_rfc3339;
-use codeco_tests::{Story, WAIT_TIMEOUT, story};
+use codeco_tests::{JOURNALD, Story, WAIT_TIMEOUT, story};
 use serde_json::json;
 
-use super::tunnels::{Background, codeco};
+use super::tunnels::{Background, Follower, codeco};
 use crate::stage::{Stage, scripts, until};
 
-pub(crate) const STORIES: &[Story] =
-    &[story!(logs_are_read_whole_by_run_and_by_time_and_reach_journald, members: 3)];
+pub(crate) const STORIES: &[Story] = &[
+    story!(logs_are_read_whole_by_run_and_by_time_and_reach_journald, members: 3),
+    story!(long_burst_of_lines_reaches_a_real_journald_whole, members: 2).needs(&JOURNALD),
+];
+
+/// Runs journald with the folders `sockets` and `journal` of the working directory, and apart from the machine's own.
+const JOURNALD_APART: &str = "set -e
+    mkdir sockets journal
+    mount -t tmpfs none /run
+    mount -t tmpfs none /var/log
+    mkdir -p /run/systemd/journal /run/systemd/journald.conf.d /run/log/journal
+    mount --bind sockets /run/systemd/journal
+    mount --bind journal /run/log/journal
+    echo 0123456789abcdef0123456789abcdef >/run/machine-id
+    mount --bind /run/machine-id /etc/machine-id
+    printf '[Journal]\\nReadKMsg=no\\nAudit=\\nRuntimeKeepFree=0\\nRuntimeMaxUse=64M\\n' >/run/systemd/journald.conf.d/apart.conf
+    exec /usr/lib/systemd/systemd-journald";
+
+fn long_burst_of_lines_reaches_a_real_journald_whole() {
+    let folder = codeco_tests::folder("journald-").unwrap();
+    let mut journald = Command::new("unshare");
+    journald.args(["--mount", "--net", "sh", "-c", JOURNALD_APART]).current_dir(folder.path());
+    let _journald = Background(journald.spawn().unwrap());
+    let socket = folder.path().join("sockets/socket");
+    until("journald's socket", || socket.exists().then_some(()).ok_or_else(String::new));
+    let options = vec!["--log-to-journald".into(), "--journald-socket".into(), socket.into()];
+    let stage = Stage::with(1, 1, RuntimeKind::Process, options, |_| {});
+    let script = "printf 'Gr\\374n=1\\n'; seq -f %099g 5000; exec sleep 1000";
+    stage.apply_and_wait(&scripts("shop", &[("db", script, json!({}))], &json!({})));
+
+    let numbers = (1..=5_000).flat_map(|number| format!("{number:099}\n").into_bytes());
+    let written: Vec<u8> = b"Gr\xfcn=1\n".iter().copied().chain(numbers).collect();
+    let by_fields =
+        ["CODECO_NAMESPACE=default", "CODECO_APP=shop", "CODECO_SERVICE=db", "CODECO_CONTAINER=main"];
+    for filter in [&["-t", "shop/db-0"][..], &by_fields[..]] {
+        until("the journal to have each line", || {
+            let mut journalctl = Command::new("journalctl");
+            journalctl.arg("--directory").arg(folder.path().join("journal")).args(["--all", "-o", "cat"]);
+            let read = journalctl.args(filter).output().unwrap().stdout;
+            (read == written)
+                .then_some(())
+                .ok_or_else(|| format!("{} of {} bytes", read.len(), written.len()))
+        });
+    }
+    assert!(stage.metric("edge-1/node-1", "codeco_journald_dropped_lines_total") < 1.0);
+}
 
 fn logs_are_read_whole_by_run_and_by_time_and_reach_journald() {
     let folder = codeco_tests::folder("journald-").unwrap();
@@ -48,10 +92,14 @@ fn logs_are_read_whole_by_run_and_by_time_and_reach_journald() {
     });
 
     // A copy that was replaced is read on the node that it has left.
+    let mut follower = Follower::start(codeco(&stage, &["logs", "-f", "shop"]));
+    follower.await_line("on node-");
     let node = stage.list(&["get", "replicas"])[0]["node"].as_str().unwrap().to_owned();
     stage.run(&["drain", &format!("edge-1/{node}")]).ok();
     stage.replicas_ready();
     assert_eq!(stage.run(&["logs", "shop", "--previous"]).ok(), format!("on {node}\n"));
+    follower.await_line("note: the replica has moved");
+    drop(follower);
     stage.run(&["uncordon", &format!("edge-1/{node}")]).ok();
 
     // A reader of all replicas also gets one that is added.

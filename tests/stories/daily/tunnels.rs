@@ -4,9 +4,10 @@ use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::process::{Child, Command, Stdio};
+use std::sync::mpsc;
 
 use codeco_console::local::RuntimeKind;
-use codeco_tests::{PYTHON, Story, WAIT_TIMEOUT, processes_mentioning, program, story};
+use codeco_tests::{MEASURED_PROCESSES, PYTHON, Story, WAIT_TIMEOUT, processes_mentioning, program, story};
 use codeco_transport::identity::write_private;
 use rustix::process::{Pid, Signal, kill_process};
 use rustix::pty::{OpenptFlags, ioctl_tiocgptpeer, openpt, unlockpt};
@@ -15,8 +16,10 @@ use serde_json::json;
 
 use crate::stage::{Stage, scripts, until};
 
-pub(crate) const STORIES: &[Story] =
-    &[story!(ports_and_shells_are_reached_by_role_with_and_without_the_hub, members: 3).needs(&PYTHON)];
+pub(crate) const STORIES: &[Story] = &[
+    story!(ports_and_shells_are_reached_by_role_with_and_without_the_hub, members: 3).needs(&PYTHON),
+    story!(command_that_exceeds_its_containers_memory_is_killed_alone, members: 2).needs(&MEASURED_PROCESSES),
+];
 
 /// A server that obeys the first byte of a connection: `e` returns the rest once it has ended, `f` writes until the
 /// connection stalls, and `r` resets it.
@@ -47,6 +50,45 @@ impl Drop for Background {
     fn drop(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();
+    }
+}
+
+/// A `codeco logs -f`, whose notes stand among its lines.
+pub(crate) struct Follower {
+    codeco: Background,
+    lines: mpsc::Receiver<String>,
+}
+
+impl Follower {
+    pub(crate) fn start(mut command: Command) -> Self {
+        let (output, writer) = io::pipe().unwrap();
+        let codeco = Background(command.stdout(writer.try_clone().unwrap()).stderr(writer).spawn().unwrap());
+        let (sender, lines) = mpsc::channel();
+        std::thread::spawn(move || {
+            BufReader::new(output).lines().map_while(Result::ok).all(|line| sender.send(line).is_ok())
+        });
+        Self { codeco, lines }
+    }
+
+    /// Returns the lines before the next one that begins so.
+    #[track_caller]
+    pub(crate) fn await_line(&mut self, beginning: &str) -> Vec<String> {
+        let mut before = Vec::new();
+        while let Ok(line) = self.lines.recv_timeout(WAIT_TIMEOUT) {
+            if line.starts_with(beginning) {
+                return before;
+            }
+            before.push(line);
+        }
+        panic!("no line begins with {beginning:?}; the last was {:?}", before.last());
+    }
+
+    /// Keeps it from polling while `work` runs.
+    pub(crate) fn miss(&self, work: impl FnOnce()) {
+        let pid = Pid::from_child(&self.codeco.0);
+        kill_process(pid, Signal::STOP).unwrap();
+        work();
+        kill_process(pid, Signal::CONT).unwrap();
     }
 }
 
@@ -167,6 +209,22 @@ fn ports_and_shells_are_reached_by_role_with_and_without_the_hub() {
     assert_eq!(stage.run_with(&["exec", "-i", "shop", "--", "cat"], "alone").ok(), "alone");
     let (_forwarder, address) = forward(codeco(&stage, &["port-forward", "shop", &port]));
     assert_eq!(ask(address, b"ealone").unwrap(), b"alone");
+}
+
+fn command_that_exceeds_its_containers_memory_is_killed_alone() {
+    let stage = Stage::with(1, 1, RuntimeKind::Process, Vec::new(), |_| {});
+    let mut shop = scripts("shop", &[("db", "exec sleep 1000", json!({}))], &json!({}));
+    let container = &mut shop["spec"]["codecoapp-msspec"][0]["podspec"]["containers"][0];
+    container["resources"] = json!({"limits": {"memory": "64Mi"}});
+    container["env"] = json!([{"name": "PATH", "value": std::env::var("PATH").unwrap()}]);
+    stage.apply_and_wait(&shop);
+    for flag in ["-i", "-t"] {
+        let take = |mib: u32| {
+            stage.run(&["exec", flag, "shop", "--", "python3", "-c", &format!("b'x' * ({mib} << 20)")]).code
+        };
+        assert_eq!((take(8), take(256)), (0, 137), "{flag}");
+    }
+    assert_eq!(stage.list(&["get", "replicas"])[0]["restarts"], 0);
 }
 
 fn connections_pass_beside_one_that_stalls(stage: &Stage, port: &str) {

@@ -8,8 +8,17 @@ use codeco_tests::{BED, IMAGE, Story, story};
 use serde_json::json;
 
 use super::{EDGE, PORT, application, server, wait_ready};
-use crate::daily::tunnels::{ask, forward, use_a_shell};
+use crate::daily::tunnels::{Follower, ask, forward, use_a_shell};
 use crate::stage::until;
+
+/// A container that obeys the files in /runs: at `end` it says its last words, and at `flood` it writes 20 MB.
+const OBEYS: &str = "echo begun; busybox httpd -p 127.0.0.1:8099 -h /runs
+    until [ -e /runs/flood ]; do
+        if busybox rm /runs/end 2>/dev/null; then echo last words; exit 1; fi
+        busybox sleep 0.2
+    done
+    busybox seq 200000 | busybox sed \"s/$/ $(printf %092d 0)/\"
+    while echo after; do busybox sleep 1; done";
 
 pub(crate) const STORIES: &[Story] =
     &[story!(long_pods_give_their_ports_a_shell_and_their_logs, members: 8).needs(&BED)];
@@ -24,6 +33,10 @@ fn long_pods_give_their_ports_a_shell_and_their_logs() {
     pod["containers"].as_array_mut().unwrap().push(json!({
         "name": "side", "image": IMAGE, "command": ["/bin/sh", "-c", fails_once],
         "env": [{"name": "SIDE", "value": "yes"}], "volumeMounts": [{"name": "runs", "mountPath": "/runs"}],
+    }));
+    pod["containers"].as_array_mut().unwrap().push(json!({
+        "name": "obeys", "image": IMAGE, "command": ["/bin/sh", "-c", OBEYS],
+        "volumeMounts": [{"name": "runs", "mountPath": "/runs"}],
     }));
     bed.apply(MANAGEMENT, &application("web", &pod, &json!({}))).unwrap();
     wait_ready(&bed, "web");
@@ -64,4 +77,53 @@ fn long_pods_give_their_ports_a_shell_and_their_logs() {
         (Some(3), &b"1048576\n"[..], &b"no\n"[..])
     );
     use_a_shell(bed.codeco_command(&["exec", "-it", "web", "--", "sh", "-i"]), "busybox ");
+    loopback_is_reached(&bed);
+    no_line_is_lost_in_silence(&bed);
+}
+
+fn write_file(bed: &Bed, name: &str) {
+    bed.codeco(&["exec", "web", "-c", "side", "--", "sh", "-c", &format!("busybox seq 50000 >/runs/{name}")])
+        .unwrap();
+}
+
+fn loopback_is_reached(bed: &Bed) {
+    write_file(bed, "numbers");
+    let (_forwarder, address) = forward(bed.codeco_command(&["port-forward", "web", ":8099"]));
+    let page = String::from_utf8(ask(address, b"GET /numbers HTTP/1.0\r\n\r\n").unwrap()).unwrap();
+    let (_, body) = page.split_once("\r\n\r\n").unwrap();
+    assert!(body.lines().map(|line| line.parse::<u32>().unwrap()).eq(1..=50_000));
+    let (_forwarder, address) = forward(bed.codeco_command(&["port-forward", "web", ":8098"]));
+    assert!(ask(address, b"?").is_err(), "a closed port must not pass for an empty answer");
+}
+
+fn no_line_is_lost_in_silence(bed: &Bed) {
+    let logs = |options: &[&'static str]| [&["logs", "web", "-c", "obeys"], options].concat();
+    let mut follower = Follower::start(bed.codeco_command(&logs(&["-f"])));
+    follower.await_line("begun");
+    follower.miss(|| {
+        write_file(bed, "end");
+        until("the next run", || match bed.codeco(&logs(&["--previous"])) {
+            Ok(log)
+                if log.contains("last words")
+                    && bed.codeco(&logs(&[])).is_ok_and(|now| now.trim() == "begun") =>
+            {
+                Ok(())
+            }
+            other => Err(format!("{other:?}")),
+        });
+    });
+    assert_eq!(follower.await_line("begun"), ["last words"]);
+
+    // The kubelet begins a new file within ten seconds, and gives the old one no longer.
+    follower.miss(|| {
+        write_file(bed, "flood");
+        until("a new file", || match bed.codeco(&logs(&["--lines", "100"])) {
+            Ok(log) if log.starts_with("after") && log.lines().count() < 100 => Ok(()),
+            other => Err(format!("{:.200}", format!("{other:?}"))),
+        });
+    });
+    follower.await_line("note: the kubelet has begun a new file");
+    let whole = bed.codeco_command(&logs(&["--whole"])).output().unwrap();
+    assert!(whole.stdout.starts_with(b"after\n"));
+    assert!(String::from_utf8_lossy(&whole.stderr).contains("only the current file"), "{whole:?}");
 }

@@ -177,6 +177,7 @@ fn variants_of(chart: &str) -> Vec<String> {
         let features = (0..8).map(|bits| [4, 2, 1].map(|bit| bits & bit != 0));
         features
             .map(|[guard, place, api]| format!("guard.enabled={guard},pods.place={place},exposeApi={api}"))
+            .flat_map(|values| [values.clone(), values + ",pods.exec=true"])
             .collect()
     };
     let presets = ["", "k3s", "microk8s", "gke", "eks", "openshift"].into_iter();
@@ -223,6 +224,11 @@ fn install_command_reports_progress_and_is_idempotent() {
     assert!(output.contains("1 of 1 pods ready") && output.contains("--print-access"), "{output}");
     let kind = ["-n", "codeco", "get", "service", "codeco-hub", "-o", "jsonpath={.spec.type}"];
     assert_eq!(stage.cluster.kubectl(&kind, "").unwrap(), "NodePort");
+
+    let may_exec = |flags: &[&str]| {
+        install(&[&agent[..], &["-o", "yaml"], flags].concat()).unwrap().contains("pods/exec")
+    };
+    assert!(may_exec(&["--allow-exec"]) && !may_exec(&[]));
 
     let printed = documents(&install(&[&agent[..], &["-o", "yaml", "-n", "fleet"]].concat()).unwrap());
     assert!(

@@ -26,9 +26,10 @@ rules:
     resources: [pods/log]
     verbs: [get]
   {{- if .Values.pods.exec }}
-  # `codeco exec`. A WebSocket begins with a GET, and newer API servers also ask for `create`.
+  # `codeco exec`, and `codeco port-forward` to a pod's loopback.
+  # A WebSocket begins with a GET, and newer API servers also ask for `create`.
   - apiGroups: [""]
-    resources: [pods/exec]
+    resources: [pods/exec, pods/portforward]
     verbs: [get, create]
   {{- end }}
   # The use of pods, which a kubelet tells, and the requests of those that are admitted by it.

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use codeco_protocol::api::{AdmitBy, ENV_FENCING_TOKEN};
+use rustix::process::Pid;
 
 use super::limits::Limit;
 use super::{ContainerName, Group, OWN_PREFIX, Version, write_existing};
@@ -136,6 +137,23 @@ impl Drop for ContainerGroup {
         if self.origin == Origin::Init {
             self.group.remove();
         }
+    }
+}
+
+/// Gives this process the limits of a container's program, and its place in the order of kills. The process must be
+/// single-threaded. A group that cannot be entered is reported, and stops no command.
+pub(in crate::guard) fn join_group_of(program: Pid) {
+    // An agent's own score would have the kernel kill the program in place of a command that takes all memory.
+    if let Ok(score) = fs::read_to_string(format!("/proc/{program}/oom_score_adj")) {
+        // Only a lower score is refused, and the present one then spares the program too.
+        let _ = write_existing(Path::new(OOM_SCORE), score.trim());
+    }
+    let Ok(group) = Group::of_process(&program.to_string()) else { return };
+    if Group::of_process("self").is_ok_and(|own| own == group) {
+        return;
+    }
+    if let Some(error) = move_into(&group).first() {
+        shim::log_error(format!("the container's limits may not hold for this command: {error}"));
     }
 }
 

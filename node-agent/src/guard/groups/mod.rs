@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 
 use codeco_protocol::api::AdmitBy;
 
-pub(super) use entering::ContainerGroup;
+pub(super) use entering::{ContainerGroup, join_group_of};
 
 const ROOT: &str = "/sys/fs/cgroup";
 /// Start of the name of a node's group.

@@ -41,6 +41,8 @@ pub(super) struct Writer {
     open: Option<OpenFile>,
     /// The pattern of this run's marks.
     run: Mark,
+    /// The output that could not be written since the last that could.
+    lost_bytes: usize,
 }
 
 impl Writer {
@@ -52,15 +54,25 @@ impl Writer {
     ) -> Self {
         let state_folder = state_folder.to_owned();
         let settings = LogSettings::default();
-        Self { state_folder, current, older, forwarder, settings, open: None, run: Mark::default() }
+        Self {
+            state_folder,
+            current,
+            older,
+            forwarder,
+            settings,
+            open: None,
+            run: Mark::default(),
+            lost_bytes: 0,
+        }
     }
 
     /// Copies `from` until all its writers have closed it.
     pub(super) fn copy(mut self, beginning: Beginning, mut from: impl Read) {
         let mut chunk = vec![0; CHUNK_LEN];
         let mut settings_read_at = boot_now();
-        // A run without output has an empty log, and a mark.
-        let mut error_reported = self.begin(beginning, wall_now()).is_err();
+        // A run without output has an empty log, and a mark. A failure shows again with the first output.
+        let _ = self.begin(beginning, wall_now());
+        let mut error_reported = false;
         loop {
             let len = match from.read(&mut chunk) {
                 Ok(len @ 1..) => len,
@@ -71,8 +83,7 @@ impl Writer {
                 self.settings = LogSettings::read(&self.state_folder);
                 settings_read_at = boot_now();
             }
-            // Drop output that cannot be written: a full disk must not stop the workload.
-            if let Err(error) = self.append(&chunk[..len], wall_now())
+            if let Err(error) = self.append_or_count(&chunk[..len], wall_now())
                 && !std::mem::replace(&mut error_reported, true)
             {
                 guard_log!("{} cannot be written: {error}", self.current.display());
@@ -95,6 +106,17 @@ impl Writer {
         let first_run = if beginning == Beginning::Restart { last.first_run } else { run };
         self.run = Mark { run, first_run, ..Mark::default() };
         self.append(&[], now)
+    }
+
+    /// Drops output that cannot be written, because a full disk must not stop the workload. The log later says so.
+    fn append_or_count(&mut self, bytes: &[u8], now: WallTime) -> io::Result<()> {
+        let mut written = Ok(());
+        if self.lost_bytes > 0 {
+            let gap =
+                format!("\ncodeco: up to {} bytes of output could not be written here\n", self.lost_bytes);
+            written = self.append(gap.as_bytes(), now).inspect(|()| self.lost_bytes = 0);
+        }
+        written.and_then(|()| self.append(bytes, now)).inspect_err(|_| self.lost_bytes += bytes.len())
     }
 
     /// After a failure, the next call opens the file anew and so learns its length.
@@ -126,4 +148,27 @@ fn open_file(path: &Path) -> io::Result<OpenFile> {
     let metadata = file.metadata()?;
     let marks = Marks::create(&marks::path_of(path), file_id(&metadata))?;
     Ok(OpenFile { file, len: metadata.len(), marks, marked_at: None })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn log_tells_of_output_that_could_not_be_written() {
+        let state = tempfile::tempdir().unwrap();
+        let folder = state.path().join("logs");
+        let files = (folder.join("main.log"), folder.join("main.log.1"));
+        let mut writer = Writer::new(state.path(), files.clone(), Forwarder::with_fields(String::new()));
+        fs::write(&folder, "a file in the folder's place").unwrap();
+        assert!(writer.append_or_count(b"one\n", WallTime(1)).is_err());
+        assert!(writer.append_or_count(b"two\n", WallTime(2)).is_err());
+        fs::remove_file(&folder).unwrap();
+        writer.append_or_count(b"three\n", WallTime(3)).unwrap();
+        writer.append_or_count(b"four\n", WallTime(4)).unwrap();
+        assert_eq!(
+            fs::read_to_string(&files.0).unwrap(),
+            "\ncodeco: up to 8 bytes of output could not be written here\nthree\nfour\n"
+        );
+    }
 }

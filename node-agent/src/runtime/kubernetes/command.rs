@@ -28,7 +28,7 @@ const CLOSE: u8 = 255;
 
 const CONNECT_DEADLINE: Duration = Duration::from_secs(10);
 /// Silence after which an unasked pong keeps the proxies in front of an API server from closing (RFC 6455 §5.5.3).
-const KEEP_ALIVE: Duration = Duration::from_secs(20);
+pub(super) const KEEP_ALIVE: Duration = Duration::from_secs(20);
 
 /// The container in which a command runs.
 pub(super) struct Place<'a> {
@@ -44,15 +44,7 @@ pub(super) async fn run(
     command: &StreamedCommand,
     ends: TunnelEnds,
 ) -> Result<u8, String> {
-    let client = upgrading_client(kubeconfig).await?;
-    let path = path(place, command);
-    let connected = timeout(CONNECT_DEADLINE, websocket::connect(&client, &path, PROTOCOL)).await;
-    let socket = connected.map_err(|_| "the API server has not answered in time")?.map_err(|error| match error {
-        ConnectError::Refused(403, why) => {
-            format!("the agents of its cluster may not run commands in pods; their chart allows it with pods.exec=true ({why})")
-        }
-        other => format!("the API server does not run the command: {other}"),
-    })?;
+    let socket = open_stream(kubeconfig, &path(place, command), PROTOCOL, "run commands in pods").await?;
     ends.opened().await?;
     let TunnelEnds { inbound, outbound } = ends;
     let (reader, writer) = tokio::io::split(socket);
@@ -64,6 +56,24 @@ pub(super) async fn run(
     };
     let status = ended.map_err(|error| format!("the stream from the API server has ended: {error}"))?;
     exit_code(&status.ok_or("the API server has ended the stream without the command's status")?)
+}
+
+/// Opens a WebSocket to a pod. `deed` says in words for what the agents need a right.
+pub(super) async fn open_stream(
+    kubeconfig: &str,
+    path: &str,
+    protocol: &str,
+    deed: &str,
+) -> Result<impl AsyncRead + AsyncWrite + Send + use<>, String> {
+    let client = upgrading_client(kubeconfig).await?;
+    let connected = timeout(CONNECT_DEADLINE, websocket::connect(&client, path, protocol)).await;
+    connected.map_err(|_| "the API server has not answered in time")?.map_err(|error| match error {
+        ConnectError::Refused(403, why) => format!(
+            "the agents of its cluster may not {deed}; their chart allows it with pods.exec=true, and `codeco join` \
+             with --allow-exec ({why})"
+        ),
+        other => format!("the API server opens no stream to the pod: {other}"),
+    })
 }
 
 fn path(Place { namespace, pod, container }: &Place<'_>, command: &StreamedCommand) -> String {

@@ -26,6 +26,7 @@
 //! | `output` | reads the logs and the termination messages of containers |
 //! | `log_pages` | reads a log page by page |
 //! | `command` | runs an operator's command in a pod |
+//! | `loopback` | connects an operator to a port on a pod's loopback |
 //! | `unready` | the reason why a pod is not ready |
 //! | `desired` | the services of the cluster, whose objects the lead maintains |
 //! | `names`, `ports` | their Kubernetes Services, and the ports of those |
@@ -44,6 +45,7 @@ mod endpoints;
 mod fenced;
 mod kubelet;
 mod log_pages;
+mod loopback;
 mod names;
 mod node;
 mod object_watch;
@@ -447,6 +449,19 @@ impl Runtime for KubernetesRuntime {
         let place =
             command::Place { namespace: copy.workload.spec.namespace.as_str(), pod: &pod.name, container };
         command::run(&self.shared.kubeconfig, &place, command, ends).await
+    }
+
+    async fn carry_to_loopback(
+        &self,
+        copy: &RunningReplica,
+        port: u16,
+        ends: TunnelEnds,
+    ) -> Option<Result<(), String>> {
+        // The loopback of a pod in the host's network is the node's, and has the ports of other programs.
+        let pod =
+            self.pod_of(&copy.workload.replica, copy.workload.token).filter(|pod| !pod.is_in_host_network)?;
+        let namespace = copy.workload.spec.namespace.as_str();
+        Some(loopback::carry(&self.shared.kubeconfig, namespace, &pod.name, port, ends).await)
     }
 
     async fn await_channels(&self, workload: &Workload) {
