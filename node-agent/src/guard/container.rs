@@ -124,6 +124,7 @@ impl Container {
             Report::Running(_) => events.push(ContainerEvent::Running(slot.clone())),
             Report::Started(_) => {}
             Report::Unready(why) => events.push(ContainerEvent::Unready(slot.clone(), why)),
+            Report::Evicted(why) => events.push(ContainerEvent::Evicted(slot.clone(), why)),
             Report::NotRunnable(why) => events.push(ContainerEvent::NotRunnable(slot.clone(), why)),
             Report::Exited(exit) => {
                 self.has_exited = true;

@@ -22,6 +22,8 @@ pub(super) enum ContainerEvent {
     Unready(Slot, String),
     /// The program cannot be executed, with the reason.
     NotRunnable(Slot, String),
+    /// The container's replica must leave the node, with the reason.
+    Evicted(Slot, String),
     /// The main process has exited.
     Exited(Slot, Exit),
     /// No process of the container is left.

@@ -32,7 +32,9 @@ use super::image::{Bundle, StartFailure};
 use super::init_socket::InitSocket;
 use super::probes::{OwnPorts, ProbeVerdict, Probes};
 use super::setup::{self, PreparedContainer, Setup};
+use super::spawn::ENV_INIT_MAY_EVICT;
 use super::stopping::Stopping;
+use super::storage::StorageWatch;
 use super::timer::Timer;
 use super::{decode, namespace, procfs, shim, start_variables};
 use crate::replica::{Exit, Lease};
@@ -44,6 +46,8 @@ pub(super) const ARGUMENT: &str = "--init";
 const LEASE_SLACK: Micros = Micros::from_millis(20);
 /// Interval for reaping exited orphans.
 const REAP_PAUSE: Micros = Micros::from_secs(2);
+/// Longest grace period of a container that has written too much. It may go on writing meanwhile.
+const EVICTION_GRACE_MAX: Micros = Micros::from_secs(2);
 /// Pause between rounds of killing.
 const KILL_PAUSE: Backoff = Backoff { first: Micros::from_millis(1), max: Micros::from_millis(200) };
 /// `__WNOTHREAD` of wait(2): leaves the children of probes to be reaped by their own threads.
@@ -81,6 +85,8 @@ pub(super) enum Report {
     /// guard that has sent a [`Setup`].
     Started(Option<u32>),
     Unready(String),
+    /// The whole copy must leave the node. Sent only to a guard that has set [`ENV_INIT_MAY_EVICT`].
+    Evicted(String),
 }
 
 /// Runs one container. A successful exit proves that none of its processes is left.
@@ -103,13 +109,13 @@ fn serve() -> io::Result<()> {
     let mut guard = InitSocket::new(io::stdin().as_fd().try_clone_to_owned()?.into())?;
     // Open /proc before a private one is mounted over it. It translates pids to the guard's namespace.
     let ((launch, setup), timer, outer_proc) = (read_launch()?, Timer::new()?, File::open("/proc")?);
-    let memory_volumes = setup::mount_memory_volumes(&setup);
+    let shared = setup::mount_shared(&launch, &setup);
     // As pid 1, this process is the first of a new PID namespace.
     if getpid().is_init() {
         namespace::set_up()?;
     }
     let mut lease = launch.lease.map(|until| Lease::new(boot_now(), until));
-    let prepared = memory_volumes.and_then(|()| setup::prepare(launch, &setup));
+    let prepared = shared.and_then(|()| setup::prepare(launch, &setup));
     if !may_start(&mut guard, &mut lease) {
         guard.send(&Report::Exited(Exit::Signal(Signal::TERM.as_raw())));
         return Ok(());
@@ -151,7 +157,8 @@ fn serve() -> io::Result<()> {
     // Without this sign, `codeco exec` would take the container for a process, and keep the rights of root.
     let _sign = prepared.environment.bundle().map(Bundle::announce).transpose()?;
     let own_ports = OwnPorts::new(outer_proc, prepared.address, prepared.network);
-    let probes = Probes::new(boot_now(), prepared.probes, prepared.environment, own_ports)?;
+    let probes =
+        Probes::new(boot_now(), prepared.probes, prepared.post_start, prepared.environment, own_ports)?;
     guard.send(&if probes.is_ready() { Report::Running(pid) } else { Report::Started(pid) });
     let lifecycle = lifecycle_of(&setup);
     let mut init = Init {
@@ -159,6 +166,7 @@ fn serve() -> io::Result<()> {
         main: Some(main),
         lease,
         probes,
+        storage: prepared.storage,
         grace: setup.grace,
         stopping: Stopping::NotAsked(lifecycle.pre_stop),
         stop_signal: prepared.stop_signal.unwrap_or(signal_of(lifecycle.stop_signal)),
@@ -255,11 +263,12 @@ struct Init {
     main: Option<Pid>,
     lease: Option<Lease>,
     probes: Probes,
+    storage: Option<StorageWatch>,
     // The container's grace period. A probe may name another.
     grace: Micros,
     stopping: Stopping,
     stop_signal: Signal,
-    /// End of the grace period of a program that is being stopped for a failed probe.
+    /// End of the grace period of a program that is being stopped for a failed probe or hook, or for its files.
     unhealthy_until: Option<BootTime>,
 }
 
@@ -279,6 +288,7 @@ impl Init {
             let kill_at = self.lease.map_or(BootTime(u64::MAX), |lease| lease.until + LEASE_SLACK);
             if self.main.is_some() && now < kill_at {
                 self.run_probes(now);
+                self.watch_storage(now);
                 self.continue_stop(now);
             }
             // A program that is being stopped for a failed probe is killed at the end of its grace period at
@@ -293,7 +303,8 @@ impl Init {
             let Some(guard) = self.guard.fd().filter(|_| self.main.is_some() && now < kill_at) else {
                 return;
             };
-            let due = [self.probes.deadline(), self.stopping.signal_at(self.lease)];
+            let count = self.storage.as_ref().and_then(|storage| storage.deadline(now));
+            let due = [self.probes.deadline(), count, self.stopping.signal_at(self.lease)];
             let next = due.into_iter().flatten().fold(kill_at, BootTime::min);
             if timer.set(Some(next.min(now + REAP_PAUSE))).is_err() {
                 return;
@@ -311,26 +322,39 @@ impl Init {
             match verdict {
                 ProbeVerdict::Ready => self.guard.send(&Report::Running(None)),
                 ProbeVerdict::Unready(why) => self.guard.send(&Report::Unready(why)),
-                ProbeVerdict::Unhealthy(why, grace) => {
-                    self.guard.send(&Report::Unready(format!("{why}; it is ended")));
-                    let grace = grace.unwrap_or(self.grace);
-                    self.unhealthy_until = Some(now + grace);
-                    self.begin_stop(now, grace);
-                }
+                ProbeVerdict::Unhealthy(why, grace) => self.end_for(&why, now, grace.unwrap_or(self.grace)),
             }
         }
+    }
+
+    fn watch_storage(&mut self, now: BootTime) {
+        let Some(why) = self.storage.as_mut().and_then(|storage| storage.tick(now)) else { return };
+        self.storage = None;
+        log_aside(format!("{why}; it is ended"));
+        // An earlier guard only starts this container again, with a fresh root.
+        if std::env::var_os(ENV_INIT_MAY_EVICT).is_some() {
+            self.guard.send(&Report::Evicted(why.clone()));
+        }
+        self.end_for(&why, now, self.grace.min(EVICTION_GRACE_MAX));
+    }
+
+    /// Stops the program without an order, and kills it after `grace`.
+    fn end_for(&mut self, why: &str, now: BootTime, grace: Micros) {
+        self.guard.send(&Report::Unready(format!("{why}; it is ended")));
+        self.unhealthy_until = Some(now + grace);
+        self.begin_stop(now, grace);
     }
 
     fn begin_stop(&mut self, now: BootTime, grace: Micros) {
         self.probes.stop();
         if let Some(action) = self.stopping.begin(now, grace) {
-            self.probes.start_hook(action, grace.to_duration());
+            self.probes.start_pre_stop(action, grace.to_duration());
         }
     }
 
     /// Sends the stop signal once the hook has ended or has had its time.
     fn continue_stop(&mut self, now: BootTime) {
-        if self.probes.has_hook_ended() {
+        if self.probes.has_pre_stop_ended() {
             self.stopping.handle_action_ended(now);
         }
         if self.stopping.signal_at(self.lease).is_none_or(|at| now < at) {

@@ -27,6 +27,7 @@
 //! | `enter`, `start_variables` | an operator's command in a container |
 //! | `groups` | control groups: their places and names, and the limits that an init sets |
 //! | `stopping` | the steps by which an init asks its program to stop |
+//! | `storage` | the bounds of the files that an image's container writes |
 //! | `ports` | the copy that a connection to a port of the node would reach |
 //! | `lock` | one guard per folder, and the guards that wait for it |
 //! | `user` | the change from root to the agent's user |
@@ -75,6 +76,7 @@ mod sources;
 mod spawn;
 mod start_variables;
 mod stopping;
+mod storage;
 mod timer;
 mod user;
 

@@ -1,4 +1,4 @@
-//! Scratch folders, which hold `emptyDir` volumes. Each run of a replica has its own, which is removed when
+//! Scratch folders, which hold `emptyDir` volumes and what the containers of an image share. Each run of a replica has its own, which is removed when
 //! the run ends.
 
 use std::collections::BTreeMap;
@@ -11,6 +11,8 @@ use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::workload::Workload;
 use rustix::mount::{UnmountFlags, unmount};
 use uuid::Uuid;
+
+use super::image;
 
 const FOLDER: &str = "scratch";
 /// Time for which a guard that exits waits for its removals.
@@ -36,14 +38,14 @@ impl Scratch {
         scratch
     }
 
-    /// Returns the folder of a run if its pod spec mentions `emptyDir`. The folder is created later, when a
+    /// Returns the folder of a run if its pod spec mentions `emptyDir`, or if it runs images. The folder is created later, when a
     /// container is set up.
     pub(super) fn folder_for(&mut self, state_folder: &Path, workload: &Workload) -> Option<PathBuf> {
-        let name = workload
-            .spec
-            .pod_spec_json
-            .contains("emptyDir")
-            .then(|| *self.names.entry(workload.replica.clone()).or_insert_with(Uuid::new_v4));
+        let runs_images =
+            workload.spec.containers.iter().any(|container| image::is_marked(&container.command));
+        let is_needed = runs_images || workload.spec.pod_spec_json.contains("emptyDir");
+        let name =
+            is_needed.then(|| *self.names.entry(workload.replica.clone()).or_insert_with(Uuid::new_v4));
         name.map(|name| state_folder.join(FOLDER).join(name.to_string()))
     }
 
@@ -76,7 +78,7 @@ impl Drop for Scratch {
     }
 }
 
-/// Removes the folder of a run. Its entries are volumes, and those in memory are mount points.
+/// Removes the folder of a run. Those of its entries that are not on the disk are mount points.
 fn remove_run(folder: &Path) {
     for volume in fs::read_dir(folder).into_iter().flatten().flatten() {
         let _ = unmount(volume.path(), UnmountFlags::DETACH | UnmountFlags::NOFOLLOW);

@@ -197,6 +197,10 @@ impl<E: Engine> Server<E> {
                     let message = format!("container {:?}: {why}", self.container_name(&slot));
                     self.feed(|supervisor, _, out| supervisor.handle_not_runnable(&slot, message, out));
                 }
+                ContainerEvent::Evicted(slot, why) => {
+                    let message = format!("container {:?}: {why}", self.container_name(&slot));
+                    self.feed(|supervisor, now, out| supervisor.handle_evicted(now, &slot, message, out));
+                }
                 ContainerEvent::Exited(slot, exit) => {
                     self.feed(|supervisor, _, out| supervisor.handle_exited(&slot, exit, out));
                 }

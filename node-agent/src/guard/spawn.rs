@@ -35,6 +35,8 @@ const ENV_INIT: &str = "CODECO_INIT_OF";
 pub(super) const ENV_INIT_FOR: &str = "CODECO_INIT_FOR";
 /// Tells an init that its guard starts init containers first. Earlier releases know none.
 pub(super) const ENV_INIT_IN_ORDER: &str = "CODECO_INIT_IN_ORDER";
+/// Tells an init that its guard knows [`init::Report::Evicted`].
+pub(super) const ENV_INIT_MAY_EVICT: &str = "CODECO_INIT_MAY_EVICT";
 pub(super) const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 /// Environment variable that holds the [`replica_label`] of a process.
@@ -142,6 +144,7 @@ pub(super) fn spawn(
         .env(ENV_INIT, settings.mark.to_string())
         .env(ENV_INIT_FOR, replica_label(&workload.replica))
         .env(ENV_INIT_IN_ORDER, "true")
+        .env(ENV_INIT_MAY_EVICT, "true")
         .stdin(OwnedFd::from(init_end))
         .stdout(in_memory(&launch, &setup).map_err(transient("no file in memory"))?)
         .stderr(output.try_clone().map_err(transient("no pipe for its output"))?)

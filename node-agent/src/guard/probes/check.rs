@@ -1,19 +1,24 @@
 //! Runs one check of a Kubernetes probe (startup, readiness or liveness), or one hook, with a timeout.
 
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs as _};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use codeco_protocol::api::ProbeAction;
 use tonic::codegen::http::uri::PathAndQuery;
 
+use super::http::Statuses;
 use super::location::{Location, Scheme};
-use super::{OwnPorts, command, http};
+use super::{OwnPorts, Purpose, command, http};
 use crate::guard::setup::ProcessEnvironment;
 
 const MESSAGE_LEN_MAX: usize = 300;
+/// Time that a program gets to open the port of its `postStart` hook, and the interval between the tries.
+const LISTEN_TIME_MAX: Duration = Duration::from_secs(10);
+const LISTEN_PAUSE: Duration = Duration::from_millis(100);
 
 /// Runs the check on a thread of its own; the error is the reason for its failure.
 pub(super) fn run(
+    purpose: Purpose,
     action: &ProbeAction,
     timeout: Duration,
     environment: &ProcessEnvironment,
@@ -36,11 +41,15 @@ pub(super) fn run(
         ProbeAction::Http { tls, host, port, path, headers } => {
             let scheme = if *tls { Scheme::Https } else { Scheme::Http };
             let at = |host: String| Location::new(scheme, host, *port, path);
+            let statuses = if purpose == Purpose::PostStart { Statuses::Any } else { Statuses::Good };
             if let Some(host) = host {
-                http::get(at(host.clone()), headers, timeout, |_| Ok(()))
+                http::get(at(host.clone()), headers, statuses, timeout, |_| Ok(()))
             } else {
+                if purpose == Purpose::PostStart {
+                    await_listener(|| tcp(own(*port)?, LISTEN_TIME_MAX));
+                }
                 let address = own_ports.address_for(*port);
-                http::get(at(address.to_string()), headers, timeout, |port| {
+                http::get(at(address.to_string()), headers, statuses, timeout, |port| {
                     own_ports.check((address, port).into())
                 })
             }
@@ -54,6 +63,14 @@ pub(super) fn run(
         }
     };
     outcome.map_err(|why| why[..why.floor_char_boundary(MESSAGE_LEN_MAX)].to_owned())
+}
+
+/// Waits until `connect` succeeds, or its time is over. The hook begins sooner after the program than with a kubelet.
+fn await_listener(connect: impl Fn() -> Result<(), String>) {
+    let began = Instant::now();
+    while connect().is_err() && began.elapsed() < LISTEN_TIME_MAX {
+        std::thread::sleep(LISTEN_PAUSE);
+    }
 }
 
 pub(super) fn timeout_message(timeout: Duration) -> String {

@@ -14,11 +14,22 @@ const REQUESTS_MAX: usize = 10;
 /// The statuses that Go's client follows (`redirectBehavior` in net/http/client.go).
 const REDIRECTS: [u16; 5] = [301, 302, 303, 307, 308];
 
+/// The statuses that pass.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Statuses {
+    /// Those from 200 to 399.
+    Good,
+    /// A kubelet ends no container for the status that its hook gets (`runHTTPHandler` in
+    /// kubernetes/pkg/kubelet/lifecycle/handlers.go).
+    Any,
+}
+
 /// Runs the check. `check_port` must allow the port of each request, so that a redirect cannot lead to another
 /// program of the node.
 pub(super) fn get(
     mut location: Location,
     headers: &[(String, String)],
+    statuses: Statuses,
     timeout: Duration,
     check_port: impl Fn(u16) -> Result<(), String>,
 ) -> Result<(), String> {
@@ -29,6 +40,7 @@ pub(super) fn get(
         let next = match request(&location, headers, left) {
             Ok(Answer::Passed) => Ok(None),
             Ok(Answer::Redirect(header)) => location.follow(&header),
+            Ok(Answer::Failed(_)) if statuses == Statuses::Any => Ok(None),
             Ok(Answer::Failed(status)) => Err(format!("status {status}")),
             Err(ureq::Error::Timeout(_)) => Err(timeout_message(timeout)),
             Err(ureq::Error::Io(error)) => Err(error.to_string()),
@@ -114,7 +126,13 @@ mod tests {
         let check = |path: &str| {
             let location = Location::new(Scheme::Http, "127.0.0.1".to_owned(), port, path);
             let own = |asked: u16| if asked == port { Ok(()) } else { Err("it is another's".to_owned()) };
-            get(location, &[("Host".to_owned(), "shop".to_owned())], Duration::from_secs(60), own)
+            get(
+                location,
+                &[("Host".to_owned(), "shop".to_owned())],
+                Statuses::Good,
+                Duration::from_secs(60),
+                own,
+            )
         };
         let failure = |text: &str| Err(format!("http://127.0.0.1:{port}{text}"));
         assert_eq!(check("/"), failure("/app: status 503"));

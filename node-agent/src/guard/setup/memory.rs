@@ -10,21 +10,19 @@ use codeco_protocol::api::MemoryVolume;
 use rustix::mount::{MountFlags, UnmountFlags, mount, mount_remount, unmount};
 use serde_json::Value;
 
-use super::{Setup, file_name, items, path};
+use super::{file_name, items};
 use crate::guard::shim;
 
 const FLAGS: MountFlags = MountFlags::NOSUID.union(MountFlags::NODEV);
 
 /// Mounts those volumes of the container that are in memory and still missing. This process must not have a mount
 /// namespace of its own yet.
-pub(in crate::guard) fn mount_memory_volumes(setup: &Setup) -> Result<(), String> {
-    let scratch = path(&setup.scratch);
+pub(super) fn mount_volumes(pod: &Value, container: &Value, scratch: &Path) -> Result<(), String> {
     if !scratch.is_absolute() {
         return Ok(());
     }
-    let pod: Value = serde_json::from_str(&setup.pod_spec_json).unwrap_or_default();
-    for (_, used) in items(setup.container_in(&pod), "volumeMounts") {
-        let spec = items(&pod, "volumes").find(|(_, volume)| volume["name"] == used["name"]);
+    for (_, used) in items(container, "volumeMounts") {
+        let spec = items(pod, "volumes").find(|(_, volume)| volume["name"] == used["name"]);
         let Some(volume) = spec.and_then(|(_, spec)| MemoryVolume::of(&spec["emptyDir"])) else { continue };
         let name = file_name(&used["name"])?;
         mount_once(scratch, name, volume).map_err(|error| match error.kind() {

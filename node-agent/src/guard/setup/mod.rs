@@ -34,7 +34,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use bincode::{Decode, Encode};
-use codeco_protocol::api::{Probe, ProbeAction, ProbeKind, all_containers, items, needs_kubernetes};
+use codeco_protocol::api::{Hook, Probe, ProbeAction, ProbeKind, all_containers, items, needs_kubernetes};
 use codeco_protocol::checkpoint::ENV_CHECKPOINT_FILE;
 use codeco_protocol::units::Micros;
 use rustix::process::Signal;
@@ -45,12 +45,12 @@ use super::groups::limits::Limit;
 use super::init::Launch;
 use super::sandbox::CopyNetwork;
 use super::spawn::ENV_INIT_IN_ORDER;
+use super::storage::StorageWatch;
 use super::{checkpoint_files, shim};
 pub use address::likely_addresses;
 pub(crate) use address::note_address;
 pub(crate) use devices::{grant_devices, revoke_devices};
 pub(crate) use hosts::HOSTS_FOLDER;
-pub(super) use memory::mount_memory_volumes;
 pub(crate) use namespace_user::proposed_user;
 pub(crate) use programs::{PROGRAMS_FOLDER, name_programs};
 pub(crate) use travelling::name_contents;
@@ -138,6 +138,10 @@ pub(super) struct PreparedContainer {
     pub(super) network: Option<CopyNetwork>,
     /// The stop signal of its image, unless the manifest names one.
     pub(super) stop_signal: Option<Signal>,
+    /// The hook that follows the start of an image.
+    pub(super) post_start: Option<Hook>,
+    /// The watch over the files that an image writes.
+    pub(super) storage: Option<StorageWatch>,
     /// The control group that weighs, limits and measures the container.
     pub(super) group: Option<ContainerGroup>,
 }
@@ -162,6 +166,18 @@ impl NodeFiles<'_> {
 fn file_name(name: &Value) -> Result<&str, String> {
     let is_name = |name: &&str| !matches!(*name, "" | "." | "..") && !name.contains('/');
     name.as_str().filter(is_name).ok_or_else(|| format!("found {name}, expected a name"))
+}
+
+/// Mounts what the containers of a copy share, and what outlasts their restarts. This process must not have a mount
+/// namespace of its own yet.
+pub(super) fn mount_shared(launch: &Launch, setup: &Setup) -> Result<(), String> {
+    let pod: Value = serde_json::from_str(&setup.pod_spec_json).unwrap_or_default();
+    let scratch = path(&setup.scratch);
+    if image::is_marked(&launch.command) {
+        image::mount_shared_ipc(&pod, scratch)
+            .map_err(|error| format!("the shared memory of its copy cannot be made: {error}"))?;
+    }
+    memory::mount_volumes(&pod, setup.container_in(&pod), scratch)
 }
 
 /// Sets up this process for the container. The process must still be single-threaded.
@@ -239,6 +255,8 @@ pub(super) fn prepare(launch: Launch, setup: &Setup) -> Result<PreparedContainer
         address,
         network: None,
         stop_signal: None,
+        post_start: None,
+        storage: None,
         group,
     })
 }

@@ -326,6 +326,17 @@ impl Supervisor {
         });
     }
 
+    /// Handles a container whose replica takes more of this node than it may.
+    pub(crate) fn handle_evicted(
+        &mut self,
+        now: BootTime,
+        slot: &Slot,
+        message: String,
+        out: &mut Vec<Action>,
+    ) {
+        self.update_replica(slot, out, |replica, out| replica.handle_evicted(now, message, out));
+    }
+
     /// Handles the exit of the container's main process.
     pub(crate) fn handle_exited(&mut self, slot: &Slot, exit: Exit, out: &mut Vec<Action>) {
         self.update_replica(slot, out, |replica, out| replica.handle_exited(slot.container, exit, out));

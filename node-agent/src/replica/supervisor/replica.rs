@@ -309,6 +309,18 @@ impl Replica {
         self.handle_unready(index, message, out);
     }
 
+    pub(super) fn handle_evicted(&mut self, now: BootTime, message: String, out: &mut Vec<Action>) {
+        if self.state != State::Alive {
+            return;
+        }
+        let cause = match self.workload.spec.restart {
+            RestartPolicy::Always => EndCause::Rejected(message),
+            // A job that was placed anew would repeat its work without end.
+            RestartPolicy::OnFailure | RestartPolicy::Never => EndCause::Failed(message),
+        };
+        self.end_with_grace(now, cause, out);
+    }
+
     pub(super) fn handle_exited(&mut self, index: usize, exit: Exit, out: &mut Vec<Action>) {
         let Some(container) = self.containers.get_mut(index) else { return };
         container.state = ContainerState::Draining(exit);

@@ -5,6 +5,7 @@
 
 use std::path::{Path, PathBuf};
 
+use codeco_protocol::api::{items, safe_sysctl};
 use serde_json::{Value, json};
 
 use super::super::mounts::Access;
@@ -12,6 +13,7 @@ use super::Variables;
 use super::capabilities::{Capabilities, is_privileged};
 use super::devices::Device;
 use super::identity::Identity;
+use super::ipc::Ipc;
 use crate::guard::groups::Version;
 
 /// The folder of the bundle with the container's root.
@@ -53,6 +55,8 @@ pub(super) struct Plan<'a> {
     pub(super) working_dir: &'a Path,
     pub(super) identity: &'a Identity,
     pub(super) capabilities: Capabilities,
+    pub(super) seccomp: Option<Value>,
+    pub(super) ipc: Ipc,
     pub(super) host_name: &'a str,
     /// The file of the copy's network namespace, unless it uses the node's.
     pub(super) network: Option<&'a Path>,
@@ -76,9 +80,13 @@ pub(super) fn of(plan: &Plan<'_>) -> Value {
         linux["maskedPaths"] = json!(MASKED);
         linux["readonlyPaths"] = json!(READ_ONLY);
     }
-    if plan.network.is_some() {
-        // As with containerd 2, every user may listen on low ports, and ping.
-        linux["sysctl"] = json!({ "net.ipv4.ip_unprivileged_port_start": "0", "net.ipv4.ping_group_range": "0 2147483647" });
+    if let Some(filter) = &plan.seccomp {
+        linux["seccomp"] = filter.clone();
+    }
+    // `plan` and `apply` have warned of the others.
+    let sysctls = items(&plan.pod["securityContext"], "sysctls");
+    for (name, value) in sysctls.filter_map(|(_, sysctl)| safe_sysctl(plan.pod, sysctl)) {
+        linux["sysctl"][name] = value.into();
     }
     let is_read_only = plan.container["securityContext"]["readOnlyRootFilesystem"] == true;
     json!({
@@ -116,15 +124,23 @@ fn namespaces(plan: &Plan<'_>) -> Value {
         ("mount", true),
         ("uts", true),
         ("pid", plan.pod["hostPID"] != true),
-        ("ipc", plan.pod["hostIPC"] != true),
+        ("ipc", plan.ipc == Ipc::Own),
         ("cgroup", has_own_groups),
     ];
     let new = new.into_iter().filter(|(_, is_new)| *is_new).map(|(kind, _)| json!({ "type": kind }));
-    new.chain(plan.network.map(|file| json!({ "type": "network", "path": file.to_string_lossy() }))).collect()
+    let ipc = if let Ipc::OfCopy { namespace, .. } = &plan.ipc { Some(namespace.as_path()) } else { None };
+    let of_copy = [("ipc", ipc), ("network", plan.network)]
+        .into_iter()
+        .filter_map(|(kind, file)| Some(json!({ "type": kind, "path": file?.to_string_lossy() })));
+    new.chain(of_copy).collect()
+}
+
+fn mount(target: &str, kind: &str, source: &str, options: &str) -> Value {
+    let options: Value = options.split(',').collect();
+    json!({ "destination": target, "type": kind, "source": source, "options": options })
 }
 
 fn mounts(plan: &Plan<'_>) -> Value {
-    let mount = |target: &str, kind: &str, source: &str, options: &str| json!({ "destination": target, "type": kind, "source": source, "options": options.split(',').collect::<Value>() });
     let of_system =
         if is_privileged(plan.container) { "nosuid,noexec,nodev,rw" } else { "nosuid,noexec,nodev,ro" };
     let mut mounts = vec![
@@ -134,9 +150,10 @@ fn mounts(plan: &Plan<'_>) -> Value {
         mount("/dev", "tmpfs", "tmpfs", "nosuid,strictatime,mode=755,size=65536k"),
         mount("/dev/pts", "devpts", "devpts", "nosuid,noexec,newinstance,ptmxmode=0666,mode=0620,gid=5"),
         mount("/dev/mqueue", "mqueue", "mqueue", "nosuid,noexec,nodev"),
-        match plan.pod["hostIPC"] == true {
-            true => mount(SHARED_MEMORY, "bind", SHARED_MEMORY, "rbind"),
-            false => mount(SHARED_MEMORY, "tmpfs", "shm", "nosuid,noexec,nodev,mode=1777,size=65536k"),
+        match &plan.ipc {
+            Ipc::OfNode => mount(SHARED_MEMORY, "bind", SHARED_MEMORY, "rbind"),
+            Ipc::Own => mount(SHARED_MEMORY, "tmpfs", "shm", "nosuid,noexec,nodev,mode=1777,size=65536k"),
+            Ipc::OfCopy { memory, .. } => mount(SHARED_MEMORY, "bind", &memory.to_string_lossy(), "rbind"),
         },
     ];
     // A volume replaces what would be at its place and below.
@@ -165,7 +182,10 @@ fn device_rules(plan: &Plan<'_>) -> Value {
     if is_privileged(plan.container) {
         return json!([{ "allow": true, "access": "rwm" }]);
     }
-    let allow = |Device { kind, major, minor, .. }: &Device| json!({ "allow": true, "type": kind, "major": major, "minor": minor, "access": "rwm" });
+    let allow = |device: &Device| {
+        let Device { kind, major, minor, .. } = device;
+        json!({ "allow": true, "type": kind, "major": major, "minor": minor, "access": "rwm" })
+    };
     [json!({ "allow": false, "access": "rwm" })].into_iter().chain(plan.devices.iter().map(allow)).collect()
 }
 
@@ -191,6 +211,8 @@ mod tests {
             working_dir: Path::new("/"),
             identity: &Identity { uid: 7, gid: 8, groups: vec![8], fs_group: None, home: "/".to_owned() },
             capabilities: ["KILL"].into(),
+            seccomp: None,
+            ipc: Ipc::of(pod, Path::new("/scratch")),
             host_name: "web",
             network: network.map(Path::new),
             binds: vec![Bind {

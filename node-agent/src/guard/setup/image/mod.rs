@@ -10,19 +10,25 @@
 //! | `identity` | the user and the groups |
 //! | `capabilities` | the capabilities |
 //! | `devices` | the device files |
+//! | `seccomp` | the filter of system calls |
+//! | `ipc` | the IPC namespace and /dev/shm, which a copy shares |
+//! | `bounds` | the limits of its files on the disk |
 //! | `root` | the overlay of the image's layers, and the mounts in it |
 //! | `config` | the `config.json` for runc |
 //! | `runc` | the calls of runc: the start, and further commands |
 //! | `machine` | the needs that this runtime has of its machine |
 
+mod bounds;
 mod capabilities;
 mod config;
 mod devices;
 pub(in crate::guard) mod identity;
+mod ipc;
 mod machine;
 mod program;
 mod root;
 mod runc;
+mod seccomp;
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, Permissions};
@@ -30,7 +36,8 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use codeco_protocol::api::{
-    ENV_APP, ENV_FENCING_TOKEN, ENV_INDEX, ENV_SERVICE, ProbeAction, beyond_baseline,
+    ENV_APP, ENV_FENCING_TOKEN, ENV_INDEX, ENV_SERVICE, Probe, ProbeAction, ProbeKind, beyond_baseline,
+    post_start,
 };
 use codeco_protocol::checkpoint::ENV_CHECKPOINT_FILE;
 use codeco_protocol::settings::ENV_PEERS;
@@ -47,10 +54,14 @@ use super::{
 use crate::guard::groups::ContainerGroup;
 use crate::guard::groups::limits::Limit;
 use crate::guard::init::Launch;
-use crate::guard::sandbox::{CopyFiles, CopyNetwork};
+use crate::guard::sandbox::{CopyFiles, CopyNetwork, Sandbox};
 use crate::guard::spawn::{ENV_REPLICA, PATH};
+use crate::guard::storage::StorageWatch;
 use crate::guard::{checkpoint_files, shim};
 use config::{Bind, Plan};
+use identity::Identity;
+use ipc::Ipc;
+pub(super) use ipc::mount_shared_ipc;
 pub(crate) use machine::{check_machine, missing_on_machine};
 pub(crate) use program::mark_commands;
 pub(in crate::guard) use program::{is_marked, mark};
@@ -101,32 +112,21 @@ pub(super) fn prepare(
     let trust = trust_of(pod)?;
     let base = |name: &str| base_env.get(name).map_or("", String::as_str);
     let copy = CopyFiles::named(files.folder, base(ENV_REPLICA), base(ENV_FENCING_TOKEN));
-    let sandbox = copy.read().map_err(|error| {
-        format!("this node's agent has prepared no image for it, which needs --runtime containers: {error}")
-    })?;
+    let sandbox = read_sandbox(&copy, pod)?;
     let image =
         sandbox.images.get(&setup.container).ok_or("this node's agent has prepared no image for it")?;
     let network = sandbox.network.as_ref();
-    if network.is_none() && pod["hostNetwork"] != true {
-        return Err("this node's agent has prepared no network for it".to_owned());
-    }
-    if let Some(lack) = missing_on_machine().first() {
-        return Err(format!("this node cannot run images: {lack}"));
-    }
+    let scratch = path(&setup.scratch);
     // The folders above a mount point must be open to the container's user, whatever the agent's mask is.
     rustix::process::umask(Mode::from_raw_mode(0o022));
 
     let node_address = address::if_asked_for(pod, files.folder);
     let mut environment = program::variables_of(container, base_env, node_address, network, files)?;
     let command = program::command_line(&launch.command, image, &environment)?;
-    let mut probes = probes_of(container);
-    for (_, probe) in &mut probes {
-        if let ProbeAction::Exec(words) = &mut probe.check {
-            *words = program::expand_all(words, &environment)?;
-        }
-    }
+    let probes = expanded_probes(container, &environment)?;
 
-    let mut root = Root::mount(files.folder, &copy.root_of(&setup.container), image)
+    let changes = copy.root_of(&setup.container);
+    let mut root = Root::mount(files.folder, &changes, image)
         .map_err(|error| format!("its image {} cannot be mounted: {error}", image.reference))?;
     let accounts =
         root.accounts().map_err(|error| format!("the users of its image cannot be read: {error}"))?;
@@ -137,10 +137,7 @@ pub(super) fn prepare(
     };
     let [hosts, resolv_conf] = name_files(network, base_env, files.folder);
     root.mount_name_files(&host_name, &hosts, &resolv_conf)?;
-    let owner = User { uid: identity.uid, gid: identity.fs_group.unwrap_or(identity.gid) };
-    let (with_modes, scratch) = (with_key_modes(pod), path(&setup.scratch));
-    let run_as = RunAs::Named(owner);
-    for volume in volumes::open_all(&with_modes, container, files, scratch, run_as, identity.fs_group)? {
+    for volume in open_volumes(pod, container, files, scratch, &identity)? {
         root.mount_volume(&volume, trust)?;
     }
     let named_dir = setup.working_dir.as_deref().filter(|folder| !folder.is_empty());
@@ -151,9 +148,11 @@ pub(super) fn prepare(
         environment.insert(ENV_CHECKPOINT_FILE.to_owned(), CHECKPOINT.to_owned());
     }
     let defaults = [("PATH", PATH), ("HOME", identity.home.as_str()), ("HOSTNAME", host_name.as_str())];
-    for (name, value) in image.env.iter().filter_map(|entry| entry.split_once('=')).chain(defaults) {
-        environment.entry(name.to_owned()).or_insert_with(|| value.to_owned());
-    }
+    program::add_defaults(&mut environment, image, &defaults);
+    let capabilities = capabilities::of(container, trust, &capabilities::of_this_process())?;
+    let seccomp = seccomp::of(pod, container, &capabilities, files.folder)?;
+    let storage = StorageWatch::new(&changes, bounds::of(pod, container, &copy, scratch))
+        .map_err(|error| format!("its files on the node's disk cannot be watched: {error}"))?;
 
     let (group, unset_limits) = ContainerGroup::open_for_runc(base_env, &Limit::all_of(container))
         .map_err(|error| format!("it gets no control group, which runc needs: {error}"))?;
@@ -167,7 +166,9 @@ pub(super) fn prepare(
         environment: &environment,
         working_dir: &working_dir,
         identity: &identity,
-        capabilities: capabilities::of(container, trust, &capabilities::of_this_process())?,
+        capabilities,
+        seccomp,
+        ipc: Ipc::of(pod, scratch),
         host_name: &host_name,
         network: network.map(|network| network.namespace.as_path()),
         binds,
@@ -186,8 +187,45 @@ pub(super) fn prepare(
         address: node_address,
         network: sandbox.network.clone(),
         stop_signal: program::stop_signal(container, image),
+        post_start: post_start(container),
+        storage: Some(storage),
         group: Some(group),
     })
+}
+
+/// Reads what the agent has prepared for the copy, and checks that this machine can run it.
+fn read_sandbox(copy: &CopyFiles, pod: &Value) -> Result<Sandbox, String> {
+    let sandbox = copy.read().map_err(|error| {
+        format!("this node's agent has prepared no image for it, which needs --runtime containers: {error}")
+    })?;
+    if sandbox.network.is_none() && pod["hostNetwork"] != true {
+        return Err("this node's agent has prepared no network for it".to_owned());
+    }
+    match missing_on_machine().first() {
+        Some(lack) => Err(format!("this node cannot run images: {lack}")),
+        None => Ok(sandbox),
+    }
+}
+
+fn expanded_probes(container: &Value, environment: &Variables) -> Result<Vec<(ProbeKind, Probe)>, String> {
+    let mut probes = probes_of(container);
+    for (_, probe) in &mut probes {
+        if let ProbeAction::Exec(words) = &mut probe.check {
+            *words = program::expand_all(words, environment)?;
+        }
+    }
+    Ok(probes)
+}
+
+fn open_volumes<'a>(
+    pod: &Value,
+    container: &'a Value,
+    files: &NodeFiles<'_>,
+    scratch: &Path,
+    identity: &Identity,
+) -> Result<Vec<volumes::OpenVolume<'a>>, String> {
+    let owner = User { uid: identity.uid, gid: identity.fs_group.unwrap_or(identity.gid) };
+    volumes::open_all(&with_key_modes(pod), container, files, scratch, RunAs::Named(owner), identity.fs_group)
 }
 
 fn trust_of(pod: &Value) -> Result<Trust, String> {

@@ -3,6 +3,7 @@
 
 use std::net::IpAddr;
 
+use codeco_protocol::api::Lifecycle;
 use codeco_protocol::workload::{ContainerSpec, WorkloadSpec};
 use rustix::process::Signal;
 use serde_json::{Value, json};
@@ -100,6 +101,15 @@ pub(super) fn variables_of(
     variables::resolve(&container, &base_env, node_address, files)
 }
 
+/// Adds the variables of the image that are still missing, and then those of `defaults`.
+pub(super) fn add_defaults(variables: &mut Variables, image: &UnpackedImage, defaults: &[(&str, &str)]) {
+    // Of two entries with one name, an image means the later.
+    let of_image = image.env.iter().rev().filter_map(|entry| entry.split_once('='));
+    for (name, value) in of_image.chain(defaults.iter().copied()) {
+        variables.entry(name.to_owned()).or_insert_with(|| value.to_owned());
+    }
+}
+
 /// Expands references as the kubelet does.
 pub(super) fn expand_all(words: &[String], variables: &Variables) -> Result<Vec<String>, String> {
     let halved: Vec<String> = words.iter().map(|word| halve_dollars(word)).collect();
@@ -116,9 +126,11 @@ fn halve_dollars(text: &str) -> String {
     text.split_inclusive('(').map(halve).collect()
 }
 
-/// Returns the image's stop signal, unless the manifest names one.
+/// Returns the image's stop signal, unless the manifest names a valid one.
 pub(super) fn stop_signal(container: &Value, image: &UnpackedImage) -> Option<Signal> {
-    if image.stop_signal.is_empty() || container["lifecycle"]["stopSignal"].is_string() {
+    let is_named = container["lifecycle"]["stopSignal"].as_str().is_some_and(|name| !name.is_empty());
+    let is_ignored = Lifecycle::from_container(container).ignored.iter().any(|key| key == "stopSignal");
+    if image.stop_signal.is_empty() || (is_named && !is_ignored) {
         return None;
     }
     let signal = signal_named(&image.stop_signal);
@@ -168,6 +180,21 @@ mod tests {
     fn mark_is_no_program_on_any_machine() {
         let error = std::process::Command::new(MARK).spawn().unwrap_err();
         assert_eq!(error.kind(), std::io::ErrorKind::NotADirectory);
+    }
+
+    #[test]
+    fn image_gives_the_stop_signal_unless_the_manifest_has_a_valid_one() {
+        let image = UnpackedImage { stop_signal: "SIGQUIT".to_owned(), ..Default::default() };
+        let with = |name: &str| stop_signal(&json!({"lifecycle": {"stopSignal": name}}), &image);
+        assert_eq!(["SIGINT", "SIGNONE", ""].map(with), [None, Some(Signal::QUIT), Some(Signal::QUIT)]);
+    }
+
+    #[test]
+    fn variables_come_from_the_manifest_then_the_image_then_the_defaults() {
+        let image = UnpackedImage { env: words("A=image B=early B=late"), ..Default::default() };
+        let mut variables = Variables::from([("A".to_owned(), "own".to_owned())]);
+        add_defaults(&mut variables, &image, &[("B", "default"), ("C", "default")]);
+        assert_eq!(variables.into_values().collect::<Vec<_>>(), ["own", "late", "default"]);
     }
 
     #[test]

@@ -4,10 +4,10 @@
 //! descriptors, because another container may change the links in a shared one meanwhile.
 
 use std::ffi::CString;
-use std::fs::{self, File};
+use std::fs::{self, DirBuilder, File};
 use std::io::{self, Read as _};
 use std::os::fd::OwnedFd;
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{DirBuilderExt as _, symlink};
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{FileType, fstat};
@@ -48,6 +48,8 @@ impl Root {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => {}
         }
+        // No user of the node may reach a set-user-id program that the container writes.
+        DirBuilder::new().recursive(true).mode(0o700).create(changes)?;
         let bundle = node_folder.join(BUNDLE_FOLDER);
         fs::create_dir_all(&bundle)?;
         mount("tmpfs", &bundle, "tmpfs", MountFlags::NOSUID | MountFlags::NODEV, c"mode=0700")?;

@@ -23,11 +23,11 @@ use crate::guard::spawn::PATH;
 use crate::guard::{namespace, procfs};
 
 pub(super) const PROGRAM: &str = "runc";
-/// The name of the container in runc's state, which has no other.
-const CONTAINER: &str = "container";
+/// The name of the container if its init is of an earlier build, and tells none.
+const FORMER_NAME: &str = "container";
 const PID_FILE: &str = "pid";
 const LOG_FILE: &str = "log";
-/// The name of the file in memory by which an init tells the path of its bundle.
+/// The name of the file in memory by which an init tells the path of its bundle and, after a NUL byte, its name.
 const SIGN: &str = "container-bundle";
 /// Timeout for a start, as that of a kubelet for its runtime.
 const START_TIME_MAX: Duration = Duration::from_secs(120);
@@ -38,6 +38,9 @@ const LOOK_INTERVAL: Timespec = Timespec { tv_sec: 0, tv_nsec: 10_000_000 };
 #[derive(Debug, Clone)]
 pub(in crate::guard) struct Bundle {
     folder: PathBuf,
+    /// The container's name for runc. It is unique, because runc names the session keyring after it, and containers
+    /// with one name would join one keyring (keyctl(2), `KEYCTL_JOIN_SESSION_KEYRING`).
+    name: String,
 }
 
 /// The reason why no program runs. No process is left.
@@ -59,7 +62,7 @@ pub(in crate::guard) enum Terminal {
 impl Bundle {
     pub(super) fn write(folder: &Path, config: &Value) -> io::Result<Self> {
         fs::write(folder.join("config.json"), config.to_string())?;
-        Ok(Self { folder: folder.to_owned() })
+        Ok(Self { folder: folder.to_owned(), name: uuid::Uuid::new_v4().to_string() })
     }
 
     fn runc(&self) -> Command {
@@ -100,7 +103,7 @@ impl Bundle {
         let mut command = self.runc();
         command.arg("--log").arg(self.folder.join(LOG_FILE)).args(["--log-format", "json"]);
         command.args(["run", "--detach", "--bundle"]).arg(&self.folder);
-        command.arg("--pid-file").arg(self.folder.join(PID_FILE)).arg(CONTAINER);
+        command.arg("--pid-file").arg(self.folder.join(PID_FILE)).arg(&self.name);
         let mut child = command.stdin(Stdio::null()).stdout(io::stderr()).spawn()?;
         let process = pidfd_open(Pid::from_child(&child), PidfdFlags::empty())?;
         let began = Instant::now();
@@ -139,15 +142,22 @@ impl Bundle {
         if terminal == Terminal::Own {
             command.args(["--tty", "--env", "TERM=xterm"]);
         }
-        command.arg(CONTAINER);
+        command.arg(&self.name);
         command
     }
 
     /// Lets [`Entrance::of`] find the bundle while the returned file is open.
     pub(in crate::guard) fn announce(&self) -> io::Result<File> {
         let mut file = File::from(memfd_create(SIGN, MemfdFlags::CLOEXEC)?);
-        file.write_all(self.folder.as_os_str().as_bytes())?;
+        file.write_all(&[self.folder.as_os_str().as_bytes(), self.name.as_bytes()].join(&0))?;
         Ok(file)
+    }
+
+    fn announced(sign: &[u8]) -> Self {
+        let mut parts = sign.split(|byte| *byte == 0);
+        let folder = PathBuf::from(OsStr::from_bytes(parts.next().unwrap_or_default()));
+        let name = parts.next().map_or(FORMER_NAME.into(), String::from_utf8_lossy);
+        Self { folder, name: name.into_owned() }
     }
 }
 
@@ -180,8 +190,7 @@ impl Entrance {
         if rights_of(&process)? != rights_of(Path::new("/proc/self"))? {
             return Err(io::Error::other("its init has other rights than the agent"));
         }
-        let folder = PathBuf::from(OsStr::from_bytes(&fs::read(sign)?));
-        Ok(Some(Self { bundle: Bundle { folder }, namespaces }))
+        Ok(Some(Self { bundle: Bundle::announced(&fs::read(sign)?), namespaces }))
     }
 
     /// Builds the command with these words, for [`Self::spawn`].
