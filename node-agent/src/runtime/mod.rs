@@ -125,6 +125,9 @@ pub trait Runtime: Send + Sync {
         self.stop(replica, token).await
     }
 
+    /// Frees what this node has prepared for a run that it has rejected. No [`stop`](Self::stop) follows such a run.
+    async fn release_rejected(&self, _replica: &ReplicaId, _token: Token) {}
+
     /// Gives a run the weights and requests of `promise`, as far as its consent allows, and lists it with them from
     /// now on. They outlast restarts of its containers. An unknown run is ignored.
     ///

@@ -1,9 +1,11 @@
-//! Each field of Kubernetes' pod spec either works with the runtime `process`, or `plan` and `apply` warn of it.
+//! Each field of Kubernetes' pod spec either works with the runtimes `process` and `containers`, or `plan` and `apply` warn of it.
 //! The fields come from the types of k8s-openapi, so a newer version of that crate brings its new ones here.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use codeco_protocol::api::{API_VERSION, ignored_by_processes, load_manifests, needs_kubernetes};
+use codeco_protocol::api::{
+    API_VERSION, ignored_by_containers, ignored_by_processes, load_manifests, needs_kubernetes,
+};
 use k8s_openapi::api::core::v1::PodSpec;
 use serde::de::value::{Error, MapDeserializer, StrDeserializer};
 use serde::de::{Deserialize as _, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
@@ -40,6 +42,19 @@ const WORKS: &[&str] = &[
     "volumes[].projected.sources[].{configMap,secret}.{name,optional}",
     "volumes[].{configMap,secret,projected.sources[].configMap,projected.sources[].secret}.items[].{key,mode,path}",
 ];
+/// The fields that work only with the runtime `containers`.
+const WORKS_WITH_IMAGES: &[&str] = &[
+    "{hostname,imagePullSecrets[].name,hostAliases[].ip,hostAliases[].hostnames[],dnsPolicy}",
+    "dnsConfig.{nameservers[],searches[],options[].name,options[].value}",
+    "securityContext.{fsGroup,supplementalGroups[],sysctls[].name,sysctls[].value}",
+    "{securityContext,containers[].securityContext}.seccompProfile.{type,localhostProfile}",
+    "containers[].image",
+    "containers[].securityContext.{capabilities.add[],capabilities.drop[],privileged,readOnlyRootFilesystem}",
+    "containers[].lifecycle.postStart.{exec.command[],sleep.seconds}",
+    "containers[].lifecycle.postStart.httpGet.{host,path,port,scheme,httpHeaders[].name,httpHeaders[].value}",
+];
+/// The same, and not for init containers.
+const HOST_ADDRESS: &str = "containers[].ports[].hostIP";
 /// The field that the warning about an image covers.
 const FOR_KUBERNETES: &str = "containers[].imagePullPolicy";
 /// An init container has the fields of a container, and this one.
@@ -186,7 +201,8 @@ fn pod_with(leaf: &str, sample: Value) -> Value {
             set(&mut pod, &format!("{part}{rest}"), value.clone());
         }
     };
-    let handlers = "containers[].{livenessProbe,readinessProbe,startupProbe,lifecycle.preStop}";
+    let handlers =
+        "containers[].{livenessProbe,readinessProbe,startupProbe,lifecycle.preStop,lifecycle.postStart}";
     needs("{restartPolicy,containers[].imagePullPolicy}", "", json!("Always"));
     needs("hostUsers", "", json!(false));
     needs("affinity.podAntiAffinity.REQUIRED[]", ".topologyKey", json!("kubernetes.io/hostname"));
@@ -198,6 +214,7 @@ fn pod_with(leaf: &str, sample: Value) -> Value {
     needs(&format!("{handlers}.{{grpc,httpGet,tcpSocket}}"), ".port", json!(1));
     needs(&format!("{handlers}.httpGet"), ".scheme", json!("HTTPS"));
     needs(&format!("{handlers}.httpGet.httpHeaders[]"), ".name", json!("a"));
+    needs("securityContext.sysctls[]", "", json!({"name": "net.ipv4.tcp_syncookies", "value": "1"}));
     needs("volumes[].emptyDir", ".medium", json!("Memory"));
     needs("volumes[].hostPath", ".type", json!("Socket"));
     if let Some((probe, _)) = leaf.split_once("Probe.").filter(|(_, field)| !field.contains('.')) {
@@ -216,8 +233,11 @@ fn is_within(leaf: &str, part: &str) -> bool {
     leaf.strip_prefix(part).is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '[']))
 }
 
+/// Returns the fields of a pod spec that a runtime ignores.
+type Ignored = fn(&Value, bool) -> Vec<String>;
+
 /// Returns the fields that the warnings about a manifest with `pod` name.
-fn warned_of(pod: &Value) -> Vec<String> {
+fn warned_of(pod: &Value, ignored: Ignored) -> Vec<String> {
     let manifest = json!({
         "apiVersion": API_VERSION, "kind": "CodecoApp", "metadata": {"name": "trial"},
         "spec": {"codecoapp-msspec": [{"serviceName": "web", "podspec": pod}]},
@@ -229,12 +249,33 @@ fn warned_of(pod: &Value) -> Vec<String> {
     // Each of these reads «service web: FIELD …».
     let of_any_runtime =
         apps[0].warnings().into_iter().map(|text| text.split(' ').nth(2).unwrap().to_owned());
-    let fields = of_any_runtime.chain(needs_kubernetes(&pod)).chain(ignored_by_processes(&pod, true));
+    let fields = of_any_runtime.chain(needs_kubernetes(&pod)).chain(ignored(&pod, true));
     fields.map(|field| field.replace("[0]", "[]").replace("[a]", "[]")).collect()
 }
 
 #[test]
 fn each_field_of_a_pod_spec_works_or_is_warned_of() {
+    assert_only_these_are_silent(ignored_by_processes, &with_init_containers(WORKS));
+}
+
+#[test]
+fn each_field_of_a_pod_spec_works_with_images_or_is_warned_of() {
+    let mut listed = with_init_containers(&[WORKS, WORKS_WITH_IMAGES].concat());
+    listed.insert(HOST_ADDRESS.to_owned());
+    assert_only_these_are_silent(ignored_by_containers, &listed);
+}
+
+fn with_init_containers(works: &[&str]) -> BTreeSet<String> {
+    let mut listed: BTreeSet<String> =
+        works.iter().copied().chain([FOR_KUBERNETES, OF_SIDECARS]).flat_map(expand).collect();
+    let of_containers = listed.iter().filter_map(|field| field.strip_prefix("containers"));
+    let of_init_containers: Vec<String> =
+        of_containers.map(|field| format!("initContainers{field}")).collect();
+    listed.extend(of_init_containers);
+    listed
+}
+
+fn assert_only_these_are_silent(ignored: Ignored, listed: &BTreeSet<String>) {
     let mut leaves = Leaves::new();
     PodSpec::deserialize(Walk { path: String::new(), leaves: &mut leaves }).unwrap();
     assert!(
@@ -242,7 +283,7 @@ fn each_field_of_a_pod_spec_works_or_is_warned_of() {
     );
     let mut silent = BTreeSet::new();
     for (leaf, sample) in leaves {
-        let warned = warned_of(&pod_with(&leaf, sample));
+        let warned = warned_of(&pod_with(&leaf, sample), ignored);
         // A volume that only Kubernetes has is named by its mount.
         let is_its_mount =
             |field: &str| is_within(&leaf, "volumes") && field == "containers[].volumeMounts[]";
@@ -250,13 +291,7 @@ fn each_field_of_a_pod_spec_works_or_is_warned_of() {
             silent.insert(leaf);
         }
     }
-    let mut listed: BTreeSet<String> =
-        WORKS.iter().copied().chain([FOR_KUBERNETES, OF_SIDECARS]).flat_map(expand).collect();
-    let of_containers = listed.iter().filter_map(|field| field.strip_prefix("containers"));
-    let of_init_containers: Vec<String> =
-        of_containers.map(|field| format!("initContainers{field}")).collect();
-    listed.extend(of_init_containers);
-    let forgotten: Vec<&String> = silent.difference(&listed).collect();
+    let forgotten: Vec<&String> = silent.difference(listed).collect();
     assert!(forgotten.is_empty(), "make these work and list them, or warn of them: {forgotten:#?}");
     let disowned: Vec<&String> = listed.difference(&silent).collect();
     assert!(disowned.is_empty(), "these are listed, but are warned of or are no fields: {disowned:#?}");

@@ -7,7 +7,7 @@
 //! | `both_kinds` | the same manifest on Kubernetes, and split over both kinds of cluster |
 //! | `network` | names, ports and strangers |
 //! | `outages` | reboots without registry and hub, and `fence` while containerd hangs |
-//! | `pod_spec` | users, volumes, rights and init containers; the walls of `baseline` |
+//! | `pod_spec` | users, volumes, rights, hooks, init containers and limits of storage; the walls of `baseline` |
 //! | `prompt` | `psql` to a site behind NAT |
 //! | `pulls` | images that cannot be pulled, and the removal of unused ones |
 //! | `cost` | time and memory beside a kubelet |

@@ -4,11 +4,14 @@ use codeco_tests::bed::{Machines, Stock};
 use codeco_tests::{MACHINES, Story, story};
 use serde_json::{Value, json};
 
-use super::{BUSYBOX, STEADY, manifest};
+use super::{BUSYBOX, STEADY, manifest, nodes_of};
 use crate::stage::until;
 
 pub(crate) const STORIES: &[Story] = &[
     story!(long_fields_of_a_pod_spec_work_in_containers, members: 4).needs(&MACHINES),
+    story!(long_containers_of_a_copy_share_memory_and_get_their_filters, members: 4).needs(&MACHINES),
+    story!(long_hooks_and_the_stop_signal_of_an_image_work, members: 4).needs(&MACHINES),
+    story!(long_copy_that_writes_too_much_is_evicted, members: 4).needs(&MACHINES),
     story!(long_baseline_keeps_a_container_from_its_node, members: 4).needs(&MACHINES),
 ];
 
@@ -131,6 +134,178 @@ fn long_fields_of_a_pod_spec_work_in_containers() {
         let left = machines.run("box", &format!("find {STATE}/roots {STATE}/sandboxes -mindepth 1")).unwrap();
         if left.is_empty() { Ok(()) } else { Err(left) }
     });
+}
+
+/// Deletes an application, and waits until the node keeps nothing of any copy.
+fn delete_and_await_no_trace(machines: &Machines, app: &str) {
+    machines.codeco(&["delete", &format!("app/{app}"), "--wait"]).unwrap();
+    let traces = format!(
+        "cd {STATE}; find roots sandboxes guard/scratch -mindepth 1 2>/dev/null; grep -e scratch -e nsfs /proc/mounts; :"
+    );
+    until("the copies' files and mounts to be removed", || {
+        let left = machines.run("box", &traces).unwrap();
+        if left.is_empty() { Ok(()) } else { Err(left) }
+    });
+}
+
+fn long_containers_of_a_copy_share_memory_and_get_their_filters() {
+    let machines = one_machine();
+    let no_folders = json!({
+        "defaultAction": "SCMP_ACT_ALLOW", "syscalls": [{"names": ["mkdir", "mkdirat"], "action": "SCMP_ACT_ERRNO"}],
+    });
+    machines
+        .run("box", &format!("mkdir {STATE}/seccomp; echo '{no_folders}' > {STATE}/seccomp/own.json"))
+        .unwrap();
+    let container = |name: &str, profile: Value| {
+        let mut container = waiting(json!({
+            "securityContext": {"seccompProfile": profile},
+            "volumeMounts": [{"name": "frames", "mountPath": "/frames"}],
+        }));
+        container["name"] = name.into();
+        container
+    };
+    let sysctls =
+        [("kernel.shm_rmid_forced", "1"), ("net.ipv4.tcp_fin_timeout", "17"), ("kernel.msgmax", "17")];
+    let shared = json!({
+        "securityContext": {
+            "seccompProfile": {"type": "RuntimeDefault"},
+            "sysctls": sysctls.map(|(name, value)| json!({"name": name, "value": value})),
+        },
+        "volumes": [{"name": "frames", "emptyDir": {"medium": "Memory", "sizeLimit": "1Mi"}}],
+        "initContainers": [shell("early", "echo early > /dev/shm/note", json!({}))],
+        "containers": [
+            container("usual", Value::Null),
+            container("free", json!({"type": "Unconfined"})),
+            container("own", json!({"type": "Localhost", "localhostProfile": "own.json"})),
+        ],
+    });
+    let alone = json!({"containers": [waiting(json!({}))]});
+    apply(&machines, "walls", &[("shared", shared), ("alone", alone)], &["--wait"]);
+    let seen = |container: &str, line: &str| {
+        machines.codeco(&["exec", "walls/shared", "-c", container, "--", "sh", "-c", line]).unwrap()
+    };
+
+    let identity = "readlink /proc/1/ns/ipc; hostname";
+    assert_eq!(seen("usual", identity), seen("free", identity));
+    let ipc = "readlink /proc/1/ns/ipc";
+    assert_ne!(seen("usual", ipc), machines.run("box", ipc).unwrap());
+    assert_ne!(seen("usual", ipc), exec(&machines, "walls/alone", ipc).unwrap());
+    assert_eq!(exec(&machines, "walls/alone", "ls /dev/shm").unwrap(), "");
+    seen("usual", "echo frame > /frames/one");
+    assert_eq!(seen("free", "cat /dev/shm/note /frames/one; stat -f -c %T /frames"), "early\nframe\ntmpfs\n");
+    assert!(seen("free", "head -c 2000000 /dev/zero 2>&1 > /frames/two; :").contains("No space"));
+
+    let settings = "cd /proc/sys; cat kernel/shm_rmid_forced net/ipv4/tcp_fin_timeout kernel/msgmax";
+    assert_eq!(seen("free", settings), "1\n17\n8192\n");
+    assert_eq!(machines.run("box", settings).unwrap(), "0\n60\n8192\n");
+
+    let calls = "exec 2>/dev/null; unshare -U true && echo users; mkdir /new && echo folder; :";
+    assert_eq!(
+        ["usual", "free", "own"].map(|name| seen(name, calls)),
+        ["folder\n", "users\nfolder\n", "users\n"]
+    );
+    assert_eq!(seen("usual", "grep Seccomp: /proc/1/status"), "Seccomp:\t2\n");
+
+    // runc names a container's keyring after the container.
+    let keyrings = machines.run("box", "grep -o '_ses[.][^:]*' /proc/keys | sort -u | wc -l").unwrap();
+    assert!(keyrings.trim().parse::<u32>().unwrap() >= 4, "{keyrings}");
+
+    delete_and_await_no_trace(&machines, "walls");
+}
+
+fn long_hooks_and_the_stop_signal_of_an_image_work() {
+    let machines = one_machine();
+    let after_start = |hook: Value| json!({"lifecycle": {"postStart": hook}});
+    let command = |script: &str| after_start(json!({"exec": {"command": ["sh", "-c", script]}}));
+    let mut held = command("touch /begun; until [ -e /go ]; do sleep 0.1; done; touch /done");
+    held["livenessProbe"] =
+        json!({"exec": {"command": ["test", "-e", "/done"]}, "failureThreshold": 1, "timeoutSeconds": 10});
+    // The server opens its port late, and has no such page.
+    let asked = shell(
+        "main",
+        "sleep 1; exec httpd -f -vv -p 80",
+        after_start(json!({"httpGet": {"port": 80, "path": "/warm"}})),
+    );
+    let trap = "trap 'echo asked by USR1 > /out/signal; exit' USR1; sleep 1000 & wait";
+    let polite = shell(
+        "main",
+        trap,
+        json!({"image": "team/polite:1", "volumeMounts": [{"name": "out", "mountPath": "/out"}]}),
+    );
+    let out = json!({"name": "out", "hostPath": {"path": "/var/lib/out", "type": "DirectoryOrCreate"}});
+    let pods = [
+        ("held", json!({"containers": [waiting(held)]})),
+        ("asked", json!({"terminationGracePeriodSeconds": 1, "containers": [asked]})),
+        ("rested", json!({"containers": [waiting(after_start(json!({"sleep": {"seconds": 1}})))]})),
+        ("broken", json!({"containers": [waiting(command("echo no database; exit 3"))]})),
+        ("polite", json!({"volumes": [out], "containers": [polite]})),
+    ];
+    apply(&machines, "hooks", &pods, &[]);
+    let is_ready = |service: &str| !nodes_of(&machines, &format!("hooks/{service}")).is_empty();
+    let await_ready = |service: &str| until(service, || is_ready(service).then_some(()).ok_or(String::new()));
+
+    until("the hook to begin", || exec(&machines, "hooks/held", "test -e /begun"));
+    for service in ["asked", "rested", "polite"] {
+        await_ready(service);
+    }
+    assert!(machines.codeco(&["logs", "hooks/asked"]).unwrap().contains("url:/warm"));
+    await_event(&machines, "its postStart hook has failed: sh ended with exit status: 3: no database");
+    assert!(!is_ready("held") && !is_ready("broken"));
+    exec(&machines, "hooks/held", "touch /go").unwrap();
+    await_ready("held");
+    assert!(!Value::from(machines.listed("events").unwrap()).to_string().contains("livenessProbe"));
+
+    delete_and_await_no_trace(&machines, "hooks");
+    assert_eq!(machines.run("box", "cat /var/lib/out/signal").unwrap(), "asked by USR1\n");
+}
+
+fn long_copy_that_writes_too_much_is_evicted() {
+    let machines = Machines::start(Stock::Small).unwrap();
+    machines.add_hub("box").unwrap();
+    machines
+        .run("box", &format!("mkdir -p {STATE}; mount -t tmpfs -o size=100m,mode=700 disk {STATE}"))
+        .unwrap();
+    machines.start_agent("box", "edge-1", STEADY).unwrap();
+    let pod = |limits: Value, empty_dir: Value| {
+        let fields = json!({"resources": {"limits": limits}, "volumeMounts": [{"name": "cache", "mountPath": "/cache"}]});
+        json!({"volumes": [{"name": "cache", "emptyDir": empty_dir}], "containers": [waiting(fields)]})
+    };
+    let limit = || json!({"ephemeral-storage": "2Mi"});
+    let pods = [
+        ("root", pod(limit(), json!({}))),
+        ("sum", pod(limit(), json!({}))),
+        ("volume", pod(json!({}), json!({"sizeLimit": "1Mi"}))),
+        ("greedy", pod(json!({}), json!({}))),
+        ("modest", pod(limit(), json!({}))),
+    ];
+    apply(&machines, "files", &pods, &["--wait"]);
+    exec(&machines, "files/modest", "head -c 1000000 /dev/zero > /kept").unwrap();
+    let nearly_all = "head -c $(( $(stat -f -c '%a * %S' /cache) - 4000000 )) /dev/zero > /cache/big";
+    for (service, line, reason) in [
+        ("root", "head -c 3000000 /dev/zero > /big", "above its ephemeral-storage limit of 2.0 MiB"),
+        ("sum", "head -c 1500000 /dev/zero | tee /big > /cache/big", "above the 2.0 MiB of its containers'"),
+        ("volume", "head -c 2000000 /dev/zero > /cache/big", "above its sizeLimit of 1.0 MiB"),
+        ("greedy", nearly_all, "and the node's disk has only"),
+    ] {
+        let replica = format!("files/{service}");
+        // The container may end before the command has answered.
+        let _ = exec(&machines, &replica, line);
+        await_event(&machines, reason);
+        until("a fresh copy", || exec(&machines, &replica, "test ! -e /big -a ! -e /cache/big"));
+    }
+    exec(&machines, "files/modest", "test -e /kept").unwrap();
+    assert_eq!(machines.run("box", &format!("stat -c %a {STATE}/roots/*modest*")).unwrap(), "700\n");
+    delete_and_await_no_trace(&machines, "files");
+
+    let mut writer = shell("main", "head -c 3000000 /dev/zero > /big; exec sleep 1000", json!({}));
+    writer["resources"]["limits"] = json!({"ephemeral-storage": "1Mi"});
+    apply(&machines, "job", &[("once", json!({"restartPolicy": "Never", "containers": [writer]}))], &[]);
+    await_event(&machines, "limit of 1.0 MiB");
+    until("the files of the failed job to be removed", || {
+        let left = machines.run("box", &format!("ls {STATE}/roots")).unwrap();
+        if left.is_empty() { Ok(()) } else { Err(left) }
+    });
+    delete_and_await_no_trace(&machines, "job");
 }
 
 fn long_baseline_keeps_a_container_from_its_node() {

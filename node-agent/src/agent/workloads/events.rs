@@ -199,6 +199,7 @@ impl Workloads {
                 self.record_event(&replica, EventType::Warning, "Rejected", message.clone());
                 self.forget(&replica, token);
                 self.wanted.remove(&replica, token);
+                self.runtime.release_rejected(&replica, token).await;
                 let checkpoint = self.checkpoint(&replica, token).await;
                 checkpoint.map_or(RuntimeFact::Rejected(message.into()), RuntimeFact::Checkpointed)
             }

@@ -301,6 +301,22 @@ fn replica_is_ready_only_while_every_container_serves() {
 }
 
 #[test]
+fn evicted_service_is_given_back_and_evicted_job_has_failed() {
+    let message = || "too many files".to_owned();
+    for (restart, expected) in [
+        (RestartPolicy::Always, RuntimeEventKind::Rejected { message: message() }),
+        (RestartPolicy::OnFailure, RuntimeEventKind::Failed { message: message() }),
+    ] {
+        let mut harness = Harness::running(workload(PartitionPolicy::Autonomous, restart, 2));
+        let slot = harness.slot(0);
+        harness.feed(|s, out| s.handle_evicted(T0, &slot, message(), out));
+        harness.exit_container(T0, 0, 1);
+        assert_eq!(harness.phase(), Some(ReplicaPhase::Stopping));
+        assert_eq!(kinds(&harness.exit_container(T0, 1, 0)).last(), Some(&expected));
+    }
+}
+
+#[test]
 fn unrunnable_container_is_rejected_after_eight_tries() {
     for restart in [RestartPolicy::Always, RestartPolicy::Never] {
         let workload = workload(PartitionPolicy::Autonomous, restart, 1);

@@ -1,6 +1,6 @@
-//! The files that the copies of a node have in the agent's state, from their start until the guard has forgotten them.
+//! The files that the copies of a node have in the agent's state, from their start until they have ended for good.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -11,7 +11,7 @@ use codeco_protocol::units::{BootTime, Micros};
 use tokio::sync::Mutex;
 
 use crate::guard::sandbox::{CopyFiles, Sandbox};
-use crate::replica::RunningReplica;
+use crate::replica::{ReplicaPhase, RunningReplica};
 
 /// Time in which a copy that has got its files reaches the guard.
 const START_TIME_MAX: Micros = Micros::from_secs(30);
@@ -43,11 +43,15 @@ impl AllCopyFiles {
         self.remove_if(|files, _| *files == stopped).await;
     }
 
-    /// Removes the files of the copies that are missing in a listing that was asked for at `asked_at`.
+    /// Removes the files of the copies that are missing in a listing that was asked for at `asked_at`, or that
+    /// have finished or failed.
     pub(super) async fn keep_only(&self, listed: &[RunningReplica], asked_at: BootTime) {
         let of_copy =
             |copy: &RunningReplica| CopyFiles::of(&self.state, &copy.workload.replica, copy.workload.token);
-        let kept: std::collections::BTreeSet<CopyFiles> = listed.iter().map(of_copy).collect();
+        let may_run = |copy: &&RunningReplica| {
+            !matches!(copy.phase, ReplicaPhase::Finished | ReplicaPhase::Failed { .. })
+        };
+        let kept: BTreeSet<CopyFiles> = listed.iter().filter(may_run).map(of_copy).collect();
         self.remove_if(|files, at| {
             !kept.contains(files) && at.is_none_or(|at| at + START_TIME_MAX < asked_at)
         })

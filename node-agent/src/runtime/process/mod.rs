@@ -398,6 +398,12 @@ impl Runtime for ProcessRuntime {
         stop.await
     }
 
+    async fn release_rejected(&self, replica: &ReplicaId, token: Token) {
+        if let Some(containers) = &self.containers {
+            containers.release(replica, token).await;
+        }
+    }
+
     async fn resize(&self, replica: &ReplicaId, token: Token, promise: Use) -> Result<(), ResizeError> {
         if let Some(usage) = &self.usage {
             usage.resize(replica, token, promise).await;
