@@ -210,9 +210,13 @@ async fn run_until(
         message: "shuts down gracefully".into(),
     });
     tree.watcher.hand_over_lead(&tree.elector).await;
+    let stops_work = config.stop_workloads_on_exit || stop_request.is_some();
+    if !stops_work {
+        runtime.leave_listeners();
+    }
     root.stop().await;
     let last_steps = async {
-        if config.stop_workloads_on_exit || stop_request.is_some() {
+        if stops_work {
             runtime.stop_processes().await;
         }
         member.leave().await;

@@ -1,6 +1,7 @@
 //! The checks of `doctor` for the runtime `containers`, for a machine on which no agent runs yet.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use codeco_protocol::api::{CheckView, Verdict};
@@ -15,7 +16,7 @@ const TRIES_MAX: u32 = 10;
 const PAUSE: Duration = Duration::from_millis(500);
 
 fn network(config: &AgentConfig) -> Network {
-    Network::open(&config.state, config.container_subnet, config.cni_plugins.clone())
+    Network::open(&config.state, config.container_subnet, config.cni_plugins.clone(), Arc::default())
 }
 
 /// Describes each part of the runtime `containers` that is not installed.

@@ -9,7 +9,6 @@ use codeco_fabric::process::Member;
 use codeco_fabric::supervision::{ChildSpec, loop_child, subtree};
 use codeco_protocol::api::EventType;
 use codeco_protocol::demands::HOST_NETWORK_LABEL;
-use futures::FutureExt as _;
 use tokio::sync::{mpsc, watch};
 
 use super::channels::Ground;
@@ -80,10 +79,13 @@ impl RuntimeHandle {
                 if let Err(error) = config.logs.write(&folder) {
                     tracing::warn!(%error, "the guard keeps its earlier settings for logs");
                 }
-                let options = ProcessOptions::new(folder, config.name.clone(), helpers.guard, helpers.shim);
+                let options =
+                    ProcessOptions::new(folder.clone(), config.name.clone(), helpers.guard, helpers.shim);
                 let (mut runtime, events) = ProcessRuntime::connect(options).await?;
+                runtime.listeners.take_over(&folder).await;
                 if config.runtime == RuntimeKind::Containers {
-                    runtime.run_images(Containers::open(config)?);
+                    let containers = Containers::open(config, Arc::clone(&runtime.listeners))?;
+                    runtime.run_images(containers);
                 }
                 Ok((Self::Process(Arc::new(runtime)), events))
             }
@@ -121,7 +123,15 @@ impl RuntimeHandle {
             Self::Kubernetes(runtime) => runtime.guard_link(),
             Self::Process(runtime) => {
                 let runtime = Arc::clone(runtime);
-                Some(loop_child("guard", move || runtime.keep_linked().map(drop)))
+                Some(loop_child("guard", move || {
+                    let runtime = Arc::clone(&runtime);
+                    async move {
+                        tokio::select! {
+                            never = runtime.keep_linked() => match never {},
+                            () = runtime.listeners.maintain() => {}
+                        }
+                    }
+                }))
             }
         }
     }
@@ -208,6 +218,13 @@ impl RuntimeHandle {
         StopRequests::listen(&config.guard_folder())
             .inspect_err(|error| tracing::warn!(%error, "a shutdown will not wait for fence replicas"))
             .ok()
+    }
+
+    /// Leaves the listening sockets to the guard, for the next agent. For use before the tree stops.
+    pub(super) fn leave_listeners(&self) {
+        if let Self::Process(runtime) = self {
+            runtime.listeners.leave();
+        }
     }
 
     /// Stops the replicas that are processes, and their guard. For use after the tree has stopped.

@@ -29,6 +29,7 @@
 //! | `stopping` | the steps by which an init asks its program to stop |
 //! | `storage` | the bounds of the files that an image's container writes |
 //! | `ports` | the copy that a connection to a port of the node would reach |
+//! | `shelf` | the agent's listening sockets, while it restarts |
 //! | `lock` | one guard per folder, and the guards that wait for it |
 //! | `user` | the change from root to the agent's user |
 //! | `checkpoint_files`, `logs`, `scratch` | files that containers leave behind |
@@ -70,6 +71,7 @@ pub(crate) mod sandbox;
 mod scratch;
 mod server;
 mod setup;
+pub(crate) mod shelf;
 mod shim;
 pub(crate) mod socket;
 mod sources;
@@ -137,8 +139,12 @@ pub(crate) fn kill_inits(mark: uuid::Uuid, replica: &codeco_protocol::ids::Repli
 }
 
 fn serve<E: engine::Engine>(options: GuardOptions) -> ExitCode {
+    let shelf_folder = options.cri.is_none().then(|| options.state_folder.clone());
     match server::Server::<E>::open(options) {
         Ok(mut server) => {
+            if let Some(Err(error)) = shelf_folder.as_deref().map(shelf::offer) {
+                guard_log!("the agent's listening sockets cannot be kept: {error}");
+            }
             // The process that started the guard waits for this line. Continue even if that process is gone.
             let mut stdout = std::io::stdout();
             let _ = stdout.write_all(READY_LINE.as_bytes()).and_then(|()| stdout.flush());

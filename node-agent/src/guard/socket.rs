@@ -20,20 +20,30 @@ pub(crate) fn short_path(folder: &Path) -> io::Result<(OwnedFd, PathBuf)> {
 
 /// Listens for agents, replacing the socket of any earlier guard. The caller must hold the lock.
 pub(super) fn listen(folder: &Path) -> io::Result<UnixListener> {
+    listen_at(folder, SOCKET_FILE)
+}
+
+/// Does the same for another socket in the folder.
+pub(super) fn listen_at(folder: &Path, file: &str) -> io::Result<UnixListener> {
     let (_folder_fd, path) = short_path(folder)?;
-    remove(folder)?;
+    remove_file(&folder.join(file))?;
     // Create the socket with owner-only access.
     let previous_umask = umask(Mode::XUSR | Mode::RWXG | Mode::RWXO);
-    let listener = UnixListener::bind(path);
+    let listener = UnixListener::bind(path.with_file_name(file));
     umask(previous_umask);
     let listener = listener?;
     listener.set_nonblocking(true)?;
     Ok(listener)
 }
 
-/// Removes the socket, so that no agent waits on a dead one.
+/// Removes the sockets, so that no agent waits on a dead one.
 pub(super) fn remove(folder: &Path) -> io::Result<()> {
-    match std::fs::remove_file(folder.join(SOCKET_FILE)) {
+    remove_file(&folder.join(SOCKET_FILE))?;
+    remove_file(&folder.join(super::shelf::SOCKET_FILE))
+}
+
+fn remove_file(path: &Path) -> io::Result<()> {
+    match std::fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(()),
     }

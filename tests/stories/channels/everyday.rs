@@ -72,9 +72,12 @@ fn only_its_ends_use_a_channel_for_streams_and_datagrams() {
     let problem = await_channel(fleet, "twin", |view| view.failed == 1).problem.unwrap();
     assert!(problem.contains("port 9000 of twin/server: another program of the node holds it"), "{problem}");
 
-    // The address outlasts the sender's agent.
+    // The address outlasts the sender's agent, and a call waits for the next.
     lab.fleet.local.kill_agent(0);
+    let waiting = pair.begin(&json!(["who"]));
+    waiting.until("the call has begun", |found| found["entrance"].is_array());
     lab.fleet.local.start_agent(0).unwrap();
+    assert!(waiting.result()["who"].is_string());
     lab.wait_ready().unwrap();
     assert_eq!(pair.begin(&json!(["who"])).result()["entrance"], entrance);
 }

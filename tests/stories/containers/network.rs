@@ -10,9 +10,12 @@ use serde_json::{Value, json};
 use super::{STEADY, manifest, nodes_of};
 use crate::stage::until;
 
-pub(crate) const STORIES: &[Story] =
-    &[story!(long_containers_call_by_name_and_port_and_pass_for_nobody_else, members: 6)
-        .needs(&MACHINES_AND_SERVERS)];
+pub(crate) const STORIES: &[Story] = &[
+    story!(long_containers_call_by_name_and_port_and_pass_for_nobody_else, members: 6)
+        .needs(&MACHINES_AND_SERVERS),
+    story!(long_broken_plugin_and_last_agent_leave_no_networks_behind, members: 3)
+        .needs(&MACHINES_AND_SERVERS),
+];
 
 /// Every container listens on this port.
 const PORT: u16 = 8_000;
@@ -122,6 +125,11 @@ fn long_containers_call_by_name_and_port_and_pass_for_nobody_else() {
 
     let own_address = ask(front, "address").unwrap();
     machines.run("box", "systemctl stop codeco-agent").unwrap();
+    assert_eq!(ask(front, &format!("call back {PORT}")).unwrap(), "connected");
+    machines.run("box", "systemctl start codeco-agent").unwrap();
+    assert_eq!(ask(front, "collect").unwrap(), "back");
+    // The guard waits only some seconds for an agent.
+    machines.run("box", "systemctl stop codeco-agent").unwrap();
     await_answer(front, &format!("tcp back {PORT} who"), "ConnectionRefusedError");
     machines.run("box", "systemctl start codeco-agent").unwrap();
     all_channels_carry();
@@ -140,6 +148,34 @@ fn long_containers_call_by_name_and_port_and_pass_for_nobody_else() {
     await_networks(&machines, 0);
     let rules = machines.run("box", "iptables-save -t nat").unwrap();
     assert!(!rules.contains(&FRONT_PORT.to_string()), "{rules}");
+}
+
+fn long_broken_plugin_and_last_agent_leave_no_networks_behind() {
+    let machines = Machines::start(Stock::Servers).unwrap();
+    machines.add_hub("box").unwrap();
+    machines
+        .bed(&["agent", "box", "edge-1", "runtime = \"containers\"", "stop-workloads-on-exit = true"])
+        .unwrap();
+    machines.run("box", "mount --bind /bin/false /usr/lib/cni/portmap").unwrap();
+    let service = relay("front", "box", &json!({"containerPort": PORT, "hostPort": FRONT_PORT}), &[]);
+    let file = manifest(&machines, "first", &json!([service]), &json!({"partitionPolicy": "autonomous"}));
+    machines.codeco(&["apply", "-f", &file]).unwrap();
+    until("a further attempt has failed", || {
+        let replicas = json!(machines.listed("replicas").map_err(|error| error.to_string())?).to_string();
+        if replicas.contains("its last attempt cannot be removed") { Ok(()) } else { Err(replicas) }
+    });
+    await_networks(&machines, 1);
+    // The node's address would lead Prometheus to whatever has that port there.
+    let endpoints: Value =
+        serde_json::from_str(&machines.codeco(&["get", "endpoints", "-o", "json"]).unwrap()).unwrap();
+    let endpoint = &endpoints["items"][0];
+    assert!(endpoint["port"] == PORT && endpoint["address"].is_null(), "{endpoints}");
+
+    machines.run("box", "umount /usr/lib/cni/portmap").unwrap();
+    await_answer(machines.address("box", FRONT_PORT).unwrap(), "who", "front");
+    await_networks(&machines, 1);
+    machines.run("box", "systemctl stop codeco-agent").unwrap();
+    await_networks(&machines, 0);
 }
 
 /// `front` has raw sockets and a host port, which is more than a confined team gets.

@@ -5,6 +5,7 @@ import os, socket, struct, sys, threading
 NAME, PORT = sys.argv[1], int(sys.argv[2])
 RESOLVED = {name: socket.gethostbyname(name) for name in sys.argv[3:]}
 NOTES = []
+WAITING = []
 
 
 def ask(kind, host, port, *words):
@@ -34,6 +35,12 @@ def answer(line, caller):
     try:
         if word in ("tcp", "udp"):
             return ask(word, *rest)
+        if word == "call":
+            WAITING.append(socket.create_connection((rest[0], int(rest[1]))))
+            WAITING[-1].send(b"who\n")
+            return "connected"
+        if word == "collect":
+            return WAITING.pop().recv(1 << 16).decode()
         if word == "note":
             NOTES.extend(rest)
         if word == "forge":

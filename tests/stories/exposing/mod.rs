@@ -20,6 +20,7 @@ pub(crate) const STORIES: &[Story] = &[
     story!(long_no_request_fails_through_a_rollout_a_bad_version_a_rollback_and_a_drain, members: 4)
         .needs(&PYTHON),
     story!(long_port_stays_open_without_hub_and_lead_and_opens_after_a_restart, members: 4).needs(&PYTHON),
+    story!(long_new_clients_wait_for_an_agent_that_restarts, members: 3).needs(&PYTHON),
     story!(every_node_answers_and_each_closed_port_has_its_reason, members: 3).needs(&PYTHON),
     story!(long_cluster_without_a_ready_copy_passes_its_clients_on, members: 5).needs(&PYTHON),
     story!(long_clients_reach_a_bound_service_only_on_a_release, members: 2).needs(&PYTHON),
@@ -78,9 +79,17 @@ fn submit(stage: &Stage, command: &[&str], document: &Value) -> String {
 
 /// Returns the version that answers at a port of a node.
 fn request(node: IpAddr, port: u16) -> io::Result<String> {
+    read_version(send_request(node, port)?)
+}
+
+fn send_request(node: IpAddr, port: u16) -> io::Result<TcpStream> {
     let mut connection = TcpStream::connect((node, port))?;
-    connection.set_read_timeout(Some(PATIENCE))?;
     connection.write_all(b"GET / HTTP/1.0\r\n\r\n")?;
+    Ok(connection)
+}
+
+fn read_version(mut connection: TcpStream) -> io::Result<String> {
+    connection.set_read_timeout(Some(PATIENCE))?;
     let mut answer = String::new();
     connection.read_to_string(&mut answer)?;
     let version = answer.strip_prefix("HTTP/1.0 200 OK\r\n\r\n").map(str::to_owned);
@@ -104,6 +113,10 @@ fn await_version(nodes: &[IpAddr], version: &str) {
             other => Err(format!("{other:?}")),
         });
     }
+}
+
+fn await_closed(node: IpAddr) {
+    until("the port to close", || TcpStream::connect((node, NODE_PORT)).err().ok_or_else(String::new));
 }
 
 /// A client at each node, which makes one request after the other.
@@ -169,9 +182,7 @@ fn long_no_request_fails_through_a_rollout_a_bad_version_a_rollback_and_a_drain(
     assert!(stage.list(&["get", "channels"]).iter().all(|channel| channel["failed"] == 0));
 
     stage.run(&["delete", "app/shop", "--wait"]).ok();
-    for node in nodes {
-        until("the port to close", || TcpStream::connect((node, NODE_PORT)).err().ok_or_else(String::new));
-    }
+    nodes.into_iter().for_each(await_closed);
 }
 
 fn long_port_stays_open_without_hub_and_lead_and_opens_after_a_restart() {
@@ -202,10 +213,39 @@ fn long_port_stays_open_without_hub_and_lead_and_opens_after_a_restart() {
     // One voter of three has no lead, and this one has no copy either. So only its disk can tell it of the port.
     stage.fleet.kill_agent(holder);
     stage.fleet.kill_agent(other);
+    await_closed(nodes[other]);
     stage.fleet.start_agent(other).unwrap();
     until("the port to open", || TcpStream::connect((nodes[other], NODE_PORT)).map_err(|it| it.to_string()));
     stage.fleet.start_agent(holder).unwrap();
     await_version(&[nodes[holder], nodes[other]], "one");
+}
+
+fn long_new_clients_wait_for_an_agent_that_restarts() {
+    let (mut stage, nodes) = sites(1, 2, &[]);
+    let mut manifest = shop("shop", "one", 8_080, 1);
+    web(&mut manifest)["podspec"]["nodeSelector"] = json!({"kubernetes.io/hostname": "node-2"});
+    stage.apply_and_wait(&manifest);
+    for (agent, &node) in nodes.iter().enumerate() {
+        await_version(&nodes, "one");
+        let open = TcpStream::connect((node, NODE_PORT)).unwrap();
+        // Connections are accepted in their order, so the agent has the first once it has answered the second.
+        request(node, NODE_PORT).unwrap();
+        stage.fleet.kill_agent(agent);
+        assert_eq!(read_version(open).unwrap_err().kind(), io::ErrorKind::ConnectionReset);
+        let waiting = send_request(node, NODE_PORT).unwrap();
+        stage.fleet.start_agent(agent).unwrap();
+        assert_eq!(read_version(waiting).unwrap(), "one");
+    }
+
+    // The guard stays for its copy, and still lets go of the port of an agent that does not return.
+    stage.fleet.kill_agent(1);
+    await_closed(nodes[1]);
+
+    // An agent closes the sockets of its predecessor for which it has no use.
+    stage.fleet.kill_agent(0);
+    stage.fleet.add_agent_args(0, ["--node-ports=none"]);
+    stage.fleet.start_agent(0).unwrap();
+    await_closed(nodes[0]);
 }
 
 fn every_node_answers_and_each_closed_port_has_its_reason() {

@@ -35,7 +35,18 @@ pub(super) struct LocalCopy {
     pub(super) serving: Serving,
 }
 
+/// A copy, as far as its addresses depend on it.
+pub(super) struct Target {
+    pub(super) replica: ReplicaId,
+    pub(super) token: Token,
+    pub(super) is_in_host_network: bool,
+}
+
 impl LocalCopy {
+    pub(super) fn as_target(&self, replica: &ReplicaId) -> Target {
+        Target { replica: replica.clone(), token: self.token, is_in_host_network: self.is_in_host_network }
+    }
+
     fn new(replica: &ReplicaId, token: Token, spec: &WorkloadSpec) -> Self {
         let (namespace, app, service) = (spec.namespace.clone(), spec.app.clone(), replica.service.clone());
         Self {
@@ -125,10 +136,12 @@ impl Copies {
         token: Token,
         port: u16,
     ) -> Result<Vec<SocketAddr>, String> {
-        let service =
-            self.all().get(replica).filter(|copy| copy.token == token).map(|copy| copy.service.clone());
-        let service = service.ok_or("it does not run there")?;
-        let ips = self.ground.addresses_of([(replica, token)].into_iter());
+        let (service, target) = {
+            let all = self.all();
+            let copy = all.get(replica).filter(|copy| copy.token == token).ok_or("it does not run there")?;
+            (copy.service.clone(), copy.as_target(replica))
+        };
+        let ips = self.ground.addresses_of(&[target]);
         let addresses = ips.into_iter().map(|ip| SocketAddr::new(ip, port)).collect();
         let request =
             FlowRequest { kind: FlowKind::Tcp, from: service.clone(), to: service, port, rate: None };
@@ -176,7 +189,7 @@ impl Copies {
                 copy.service == request.to && copy.serving != Serving::Stopping && is_meant(&copy.bound)
             });
             copies
-                .map(|(replica, copy)| (copy.is_open_to(request), copy.serving, replica.clone(), copy.token))
+                .map(|(replica, copy)| (copy.is_open_to(request), copy.serving, copy.as_target(replica)))
                 .collect()
         };
         if copies.is_empty() {
@@ -188,7 +201,7 @@ impl Copies {
             return Err(format!("port {port} of {to} is closed to {from}: declare it as a containerPort"));
         }
         // Probation only paces a rollout, as `minReadySeconds` does on Kubernetes.
-        copies.retain(|(_, serving, replica, token)| {
+        copies.retain(|(_, serving, Target { replica, token, .. })| {
             *serving == Serving::Ready
                 || self.workloads.run_of(replica, *token).as_ref().is_some_and(RunStatus::is_on_probation)
         });
@@ -197,8 +210,8 @@ impl Copies {
         };
         copies.rotate_left(turn);
         copies.sort_by_key(|(_, serving, ..)| *serving);
-        let addresses =
-            self.ground.addresses_of(copies.iter().map(|(_, _, replica, token)| (replica, *token)));
+        let targets: Vec<_> = copies.into_iter().map(|(_, _, target)| target).collect();
+        let addresses = self.ground.addresses_of(&targets);
         if addresses.is_empty() {
             return Err(format!("{} has no address yet", request.to));
         }

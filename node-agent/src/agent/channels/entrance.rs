@@ -8,12 +8,11 @@ use codeco_actors::netma::channels::Loss;
 use codeco_fabric::supervision::ScopedTask;
 use codeco_protocol::api::LossReason;
 use codeco_protocol::channels::FlowKind;
-use tokio::net::TcpListener;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::datagrams::receive;
 use super::{Carrier, Door, Sender};
-use crate::runtime::entrances::EntranceSockets;
+use crate::runtime::entrances::{EntranceSockets, Listener};
 
 /// Pause after a failed accept, whose usual cause is a lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -72,9 +71,9 @@ impl Carrier {
     }
 }
 
-async fn accept(carrier: Arc<Carrier>, door: Door, listener: Arc<TcpListener>, local: SocketAddr) {
+async fn accept(carrier: Arc<Carrier>, door: Door, listener: Arc<Listener>, local: SocketAddr) {
     loop {
-        let Ok((connection, peer)) = listener.accept().await else {
+        let Ok((connection, peer)) = listener.socket().accept().await else {
             tokio::time::sleep(ACCEPT_PAUSE).await;
             continue;
         };

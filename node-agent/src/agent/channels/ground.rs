@@ -12,12 +12,12 @@ use codeco_protocol::ids::{AppUid, Identity, Namespace, ReplicaId, ServiceName};
 use codeco_protocol::token::Token;
 use codeco_protocol::workload::Workload;
 
-use super::copies::LocalCopy;
+use super::copies::{LocalCopy, Target};
 use super::{Listening, Sender};
 use crate::agent::options::ClosedSenders;
 use crate::agent::workloads::Workloads;
 use crate::runtime::containers::network::{Network, entrance_of, is_in_host_network};
-use crate::runtime::entrances::EntranceSockets;
+use crate::runtime::entrances::{EntranceSockets, Listeners};
 use crate::runtime::process::call_log::{CallLog, Caller, CopyId};
 use crate::runtime::process::callers::{Callers, Suspect};
 use crate::runtime::{KubernetesRuntime, ProcessRuntime};
@@ -66,6 +66,7 @@ pub(in crate::agent) enum Ground {
         /// The networks of containers.
         network: Option<Arc<Network>>,
         workloads: Arc<Workloads>,
+        listeners: Arc<Listeners>,
         calls: Arc<CallLog>,
         callers: Callers,
         listening: Listening,
@@ -148,6 +149,7 @@ impl Ground {
         Self::Processes {
             network,
             workloads: Arc::clone(workloads),
+            listeners: Arc::clone(&runtime.listeners),
             calls,
             callers: Callers::default(),
             listening: Listening::new(Arc::clone(runtime)),
@@ -203,7 +205,14 @@ impl Ground {
                 SocketAddr::new(ip.ok_or("neither the agent's pod nor its node has an address")?, 0)
             }
         };
-        EntranceSockets::bind(address).map_err(|error| format!("cannot listen on {address}: {error}"))
+        let sockets = match (self, door) {
+            (Self::Processes { listeners, .. }, Door::Address(_)) => {
+                EntranceSockets::lasting(listeners, address.to_string(), address)
+            }
+            // The way to the others ends with the agent.
+            _ => EntranceSockets::bind(address),
+        };
+        sockets.map_err(|error| format!("cannot listen on {address}: {error}"))
     }
 
     /// Returns `false` for the sockets in a network that has ended. The same copy may have got a new one.
@@ -246,25 +255,22 @@ impl Ground {
     }
 
     /// Returns the addresses at which these copies may listen, in their order.
-    pub(super) fn addresses_of<'a>(
-        &self,
-        copies: impl Iterator<Item = (&'a ReplicaId, Token)>,
-    ) -> Vec<IpAddr> {
+    pub(super) fn addresses_of(&self, copies: &[Target]) -> Vec<IpAddr> {
         match self {
             Self::Simulated => Vec::new(),
             Self::Processes { workloads, network, .. } => {
-                let of_copy = |(replica, token)| network.as_ref()?.address(replica, token);
-                let own: Vec<Option<IpAddr>> = copies.map(of_copy).collect();
+                let own =
+                    copies.iter().filter_map(|copy| network.as_ref()?.address(&copy.replica, copy.token));
                 // Agents that share a machine have addresses of their own, so that one goes first.
                 let node = workloads.member.shared_state.address().map(|address| address.ip());
                 let shared = node.into_iter().chain([Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()]);
-                let needs_shared = network.is_none() || own.contains(&None);
-                let all = own.into_iter().flatten().chain(shared.filter(|_| needs_shared));
+                let needs_shared = network.is_none() || copies.iter().any(|copy| copy.is_in_host_network);
+                let all = own.chain(shared.filter(|_| needs_shared));
                 let mut seen = BTreeSet::new();
                 all.filter(|ip| !ip.is_unspecified() && seen.insert(*ip)).collect()
             }
             Self::Pods { runtime, .. } => {
-                let pods = copies.filter_map(|(replica, token)| runtime.pod_of(replica, token));
+                let pods = copies.iter().filter_map(|copy| runtime.pod_of(&copy.replica, copy.token));
                 // A pod with both families may listen in only one.
                 pods.flat_map(|pod| pod.addresses).collect()
             }

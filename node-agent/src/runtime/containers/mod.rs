@@ -15,6 +15,7 @@ use codeco_protocol::workload::Workload;
 use crate::agent::{AgentConfig, AgentError};
 use crate::guard::sandbox::Sandbox;
 use crate::replica::RunningReplica;
+use crate::runtime::entrances::Listeners;
 use copy_files::AllCopyFiles;
 
 /// The part of a [`ProcessRuntime`](super::ProcessRuntime) that makes it run images.
@@ -27,12 +28,13 @@ pub(crate) struct Containers {
 
 impl Containers {
     /// Opens the node's images and networks.
-    pub(crate) fn open(config: &AgentConfig) -> Result<Self, AgentError> {
+    pub(crate) fn open(config: &AgentConfig, listeners: Arc<Listeners>) -> Result<Self, AgentError> {
         let state = std::path::absolute(&config.state).map_err(|error| AgentError::State {
             path: config.state.display().to_string(),
             detail: error.to_string(),
         })?;
-        let network = network::Network::open(&state, config.container_subnet, config.cni_plugins.clone());
+        let network =
+            network::Network::open(&state, config.container_subnet, config.cni_plugins.clone(), listeners);
         let images = images::Images::open(&state, &config.images).map_err(|detail| AgentError::State {
             path: config.images.socket.display().to_string(),
             detail,

@@ -1,5 +1,6 @@
 //! The sockets at which channels begin, and the rules that give them their receiver's own port.
 
+mod listeners;
 mod redirects;
 
 use std::io;
@@ -7,17 +8,15 @@ use std::net::{SocketAddr, SocketAddrV4};
 use std::sync::Arc;
 
 use codeco_actors::netma::channels::enlarge_buffer;
-use tokio::net::{TcpListener, TcpSocket, UdpSocket};
+use tokio::net::UdpSocket;
 
+pub(crate) use listeners::{Listener, Listeners};
 pub(crate) use redirects::{NodeRedirects, Redirect, redirect_in_namespace};
-
-/// Number of connections that the kernel keeps until they are accepted.
-const BACKLOG: u32 = 4_096;
 
 /// The two sockets of an entrance. They close with their last clone.
 #[derive(Debug, Clone)]
 pub(crate) struct EntranceSockets {
-    pub(crate) tcp: Arc<TcpListener>,
+    pub(crate) tcp: Arc<Listener>,
     pub(crate) udp: Arc<UdpSocket>,
     pub(crate) tcp_at: SocketAddr,
     pub(crate) udp_at: SocketAddr,
@@ -26,15 +25,20 @@ pub(crate) struct EntranceSockets {
 impl EntranceSockets {
     /// Listens in the network of the calling thread. For port 0, each socket gets a free one.
     pub(crate) fn bind(address: SocketAddr) -> io::Result<Self> {
-        let tcp = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
-        tcp.set_reuseaddr(true)?;
-        tcp.bind(address)?;
-        let tcp = tcp.listen(BACKLOG)?;
+        Self::beside(Listener::bind(address)?, address)
+    }
+
+    /// Does the same with a socket of TCP that outlasts the agent under `name`.
+    pub(crate) fn lasting(listeners: &Arc<Listeners>, name: String, address: SocketAddr) -> io::Result<Self> {
+        Self::beside(listeners.listen(name, address)?, address)
+    }
+
+    fn beside(tcp: Listener, address: SocketAddr) -> io::Result<Self> {
         let udp = std::net::UdpSocket::bind(address)?;
         udp.set_nonblocking(true)?;
         enlarge_buffer(&udp);
         Ok(Self {
-            tcp_at: tcp.local_addr()?,
+            tcp_at: tcp.socket().local_addr()?,
             udp_at: udp.local_addr()?,
             tcp: Arc::new(tcp),
             udp: Arc::new(UdpSocket::from_std(udp)?),

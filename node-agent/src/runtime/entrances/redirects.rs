@@ -126,7 +126,7 @@ fn contents(table: &str, redirects: &[Redirect]) -> Vec<Vec<u8>> {
 }
 
 /// Replaces the redirects in the network of the calling thread, which is that of a copy. They end with that network,
-/// so a call is refused while the agent is away. This may block.
+/// so a call reaches no other program while the agent is away. This may block.
 pub(crate) fn redirect_in_namespace(redirects: &[Redirect]) -> io::Result<()> {
     let table = message(Command::NewTable, &[text(1, COPY_TABLE)]);
     Netfilter::open()?.change(&[vec![table], contents(COPY_TABLE, redirects)].concat())

@@ -45,6 +45,7 @@ use crate::replica::{
 };
 use crate::runtime::containers::Containers;
 use crate::runtime::containers::network::is_in_host_network;
+use crate::runtime::entrances::Listeners;
 use crate::runtime::{EVENT_QUEUE_LEN, LOG_TAIL_BYTES_MAX, Presence, Runtime, TunnelEnds, container_of};
 pub use launch::ConnectError;
 pub(crate) use launch::is_guard_present;
@@ -126,6 +127,7 @@ pub struct ProcessRuntime {
     /// `None` for the guard of pods, whose groups belong to the kubelet.
     usage: Option<Usage>,
     calls: Arc<call_log::CallLog>,
+    pub(crate) listeners: Arc<Listeners>,
     /// `Some` for the runtime `containers`.
     containers: Option<Containers>,
 }
@@ -167,6 +169,7 @@ impl ProcessRuntime {
                 graces,
                 usage,
                 calls,
+                listeners: Arc::default(),
                 containers: None,
             },
             event_queue,
@@ -230,6 +233,9 @@ impl ProcessRuntime {
             Answer::ShuttingDown(is_exiting) => {
                 if let Some(usage) = self.usage.as_ref().filter(|_| is_exiting) {
                     usage.remove_all().await;
+                }
+                if let Some(containers) = self.containers.as_ref().filter(|_| is_exiting) {
+                    containers.network.remove_all().await;
                 }
                 Ok(is_exiting)
             }

@@ -83,12 +83,12 @@ impl Carrier {
                     ready: copy.serving == Serving::Ready,
                     ..endpoint(&copy.service, EndpointKind::Replica)
                 };
-                copies.push((replica.clone(), copy.token, copy.named_ports.clone(), view));
+                copies.push((copy.as_target(replica), copy.named_ports.clone(), view));
             }
         });
         let mut endpoints = Vec::new();
-        for (replica, token, ports, mut view) in copies {
-            let own = self.ground.addresses_of([(&replica, token)].into_iter()).first().copied();
+        for (target, ports, mut view) in copies {
+            let own = self.ground.addresses_of(&[target]).first().copied();
             // The agent reaches a copy in the node's network on loopback, and others reach it at the node.
             view.address =
                 own.and_then(|ip| if ip.is_loopback() { node } else { Some(ip) }).map(|ip| ip.to_string());

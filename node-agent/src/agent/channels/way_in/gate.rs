@@ -12,13 +12,12 @@ use codeco_protocol::channels::FlowKind;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use rustix::net::sockopt;
-use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket};
-use tokio::sync::Semaphore;
+use tokio::net::{TcpStream, UdpSocket};
 
 use super::clients::receive;
+use super::places::Places;
+use crate::runtime::entrances::{Listener, Listeners};
 
-/// Number of connections that the kernel keeps until they are accepted.
-const BACKLOG: u32 = 4_096;
 /// Pause after a failed accept, whose usual cause is a lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// Silence after which the kernel asks whether a client is still there, and the interval of its questions. A client
@@ -32,7 +31,8 @@ pub(super) struct Gate {
     pub(super) channels: Arc<Channels>,
     pub(super) route: Arc<Route>,
     pub(super) tasks: TaskGroup,
-    pub(super) connections: Arc<Semaphore>,
+    pub(super) listeners: Arc<Listeners>,
+    pub(super) places: Places,
 }
 
 impl Gate {
@@ -56,14 +56,12 @@ impl Gate {
     fn listen(&self, kind: FlowKind, address: SocketAddr) -> io::Result<BoxFuture<'static, ()>> {
         match kind {
             FlowKind::Tcp => {
-                let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
-                socket.set_reuseaddr(true)?;
+                let listener = self.listeners.listen(address.to_string(), address)?;
                 // Accepted sockets inherit these.
-                socket.set_keepalive(true)?;
-                sockopt::set_tcp_keepidle(&socket, KEEPALIVE_AFTER)?;
-                sockopt::set_tcp_keepintvl(&socket, KEEPALIVE_INTERVAL)?;
-                socket.bind(address)?;
-                Ok(self.clone().accept(socket.listen(BACKLOG)?).boxed())
+                sockopt::set_socket_keepalive(listener.socket(), true)?;
+                sockopt::set_tcp_keepidle(listener.socket(), KEEPALIVE_AFTER)?;
+                sockopt::set_tcp_keepintvl(listener.socket(), KEEPALIVE_INTERVAL)?;
+                Ok(self.clone().accept(listener).boxed())
             }
             FlowKind::Udp => {
                 let socket = std::net::UdpSocket::bind(address)?;
@@ -74,9 +72,9 @@ impl Gate {
         }
     }
 
-    async fn accept(self, listener: TcpListener) {
+    async fn accept(self, listener: Listener) {
         loop {
-            match listener.accept().await {
+            match listener.socket().accept().await {
                 Ok((connection, _)) => self.admit(connection),
                 Err(_) => tokio::time::sleep(ACCEPT_PAUSE).await,
             }
@@ -86,10 +84,7 @@ impl Gate {
     fn admit(&self, connection: TcpStream) {
         // A refusal is a reset, which no client takes for an empty answer.
         let _ = sockopt::set_socket_linger(&connection, Some(Duration::ZERO));
-        let share = Arc::clone(&self.connections).try_acquire_owned();
-        let share =
-            share.map_err(|_| "clients have half of the connections that the agent can carry".to_owned());
-        match share.and_then(|share| Ok((share, self.channels.permit()?))) {
+        match self.places.take().and_then(|place| Ok((place, self.channels.permit()?))) {
             Ok(permits) => {
                 let (channels, route) = (Arc::clone(&self.channels), Arc::clone(&self.route));
                 self.tasks.spawn(async move {

@@ -7,11 +7,13 @@
 //! | `table` | the lead's list of ports, and each node's copy of it |
 //! | `gate` | the sockets of one port; accepts connections |
 //! | `clients` | sorts the datagrams of one port by their senders |
+//! | `places` | the limit of clients' connections |
 //! | `endpoints` | the addresses of ports and copies, for the API |
 
 mod clients;
 mod endpoints;
 mod gate;
+mod places;
 mod table;
 
 use std::collections::BTreeMap;
@@ -30,11 +32,13 @@ use codeco_protocol::channels::{FlowKind, Outlet};
 use codeco_protocol::node_ports::NodePort;
 use codeco_protocol::sources::residency::CopyBound;
 use parking_lot::Mutex;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 
-use super::Carrier;
+use super::{Carrier, Ground};
 use crate::agent::{AgentConfig, RuntimeKind};
+use crate::runtime::entrances::Listeners;
 use gate::Gate;
+use places::Places;
 
 /// The reason of the event about a port that stays closed.
 const NOT_OPENED: &str = "PortNotOpened";
@@ -63,8 +67,8 @@ struct Settings {
     /// True if copies listen in the node's own network.
     shares_network: bool,
     state: PathBuf,
-    /// The places of clients' connections. They are half of the agent's, so that a flood leaves room for channels.
-    connections: Arc<Semaphore>,
+    listeners: Arc<Listeners>,
+    places: Places,
 }
 
 /// The state of one port at this node.
@@ -75,12 +79,20 @@ enum Port {
     Blocked {
         route: Arc<Route>,
         why: String,
-        is_reported: bool,
+        attempt: Attempt,
     },
     Open {
         route: Arc<Route>,
         _tasks: Vec<ScopedTask>,
     },
+}
+
+/// The attempt to listen that has failed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Attempt {
+    /// Its failure is not reported, because the port's last holder may still be closing it.
+    First,
+    Later,
 }
 
 impl Settings {
@@ -116,15 +128,14 @@ impl Carrier {
         member: &Arc<Member>,
         watcher: &Arc<AgentWatcher>,
     ) -> Option<ChildSpec> {
-        if !matches!(config.runtime, RuntimeKind::Process | RuntimeKind::Containers) {
-            return None;
-        }
+        let Ground::Processes { listeners, .. } = &*self.ground else { return None };
         self.way_in.settings.get_or_init(|| Settings {
             addresses: config.node_port_addresses.clone(),
             range: config.node_ports.clone(),
             shares_network: config.runtime == RuntimeKind::Process,
             state: config.state.clone(),
-            connections: Arc::new(Semaphore::new(self.channels.flows_max() / 2)),
+            listeners: Arc::clone(listeners),
+            places: Places::of_node(self.channels.flows_max()),
         });
         self.way_in.table.send_replace(table::load(&config.state));
         let (carrier, member, watcher) = (Arc::clone(self), Arc::clone(member), Arc::clone(watcher));
@@ -173,7 +184,7 @@ impl Carrier {
             ports.insert(entry.clone(), self.advance(settings, entry, table, known));
         }
         let pause = |port: &Port| match port {
-            Port::Blocked { is_reported: false, .. } => Some(FIRST_RETRY_PAUSE),
+            Port::Blocked { attempt: Attempt::First, .. } => Some(FIRST_RETRY_PAUSE),
             Port::Blocked { .. } => Some(RETRY_PAUSE),
             Port::Refused(_) | Port::Open { .. } => None,
         };
@@ -203,28 +214,30 @@ impl Carrier {
                 return Port::Refused(why);
             }
         };
-        let (route, was_reported) = match known {
+        let (route, failed_before) = match known {
             Some(open @ Port::Open { .. }) => return open,
-            Some(Port::Blocked { route, is_reported, .. }) => (route, Some(is_reported)),
+            Some(Port::Blocked { route, attempt, .. }) => (route, Some(attempt)),
             Some(Port::Refused(_)) | None => (Arc::new(self.route_of(entry, number)), None),
         };
         let gate = Gate {
             channels: Arc::clone(&self.channels),
             route: Arc::clone(&route),
             tasks: self.way_in.tasks.clone(),
-            connections: Arc::clone(&settings.connections),
+            listeners: Arc::clone(&settings.listeners),
+            places: settings.places.for_another_port(),
         };
         let why = match gate.open(kind, &settings.addresses, number) {
             Ok(tasks) => return Port::Open { route, _tasks: tasks },
             Err(why) => why,
         };
-        if was_reported == Some(false) {
+        let Some(failed_before) = failed_before else {
+            return Port::Blocked { route, why, attempt: Attempt::First };
+        };
+        if failed_before == Attempt::First {
             report(&why);
         }
-        if was_reported.is_some() {
-            route.note_loss(&Loss::uncounted(LossReason::NoEntrance, why.as_str()));
-        }
-        Port::Blocked { route, why, is_reported: was_reported.is_some() }
+        route.note_loss(&Loss::uncounted(LossReason::NoEntrance, why.as_str()));
+        Port::Blocked { route, why, attempt: Attempt::Later }
     }
 
     /// Clients are bound to no region, so residency keeps them from a bound service.

@@ -1,7 +1,7 @@
 //! The list of a cluster's exposed ports. The lead makes it from its mandates and publishes it. Each node keeps the
 //! last one on its disk, so its ports stay open without a lead, and open at once after a reboot.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use codeco_actors::swm::AgentWatcher;
@@ -41,6 +41,12 @@ fn wishes(lead: &Lead) -> Vec<NodePort> {
     wishes.into_iter().map(|(_, wish)| wish).collect()
 }
 
+/// Adds the ports of the services that a new lead has not heard of yet. It learns of them as their nodes report.
+fn add_unreported(wishes: &mut Vec<NodePort>, before: &[NodePort]) {
+    let reported: BTreeSet<_> = wishes.iter().map(|wish| wish.service.clone()).collect();
+    wishes.extend(before.iter().filter(|port| !reported.contains(&port.service)).cloned());
+}
+
 /// Gives each number to the service that had it `before`, or else to the first that wants it. Returns the list, and
 /// the ports for which it has no room.
 fn assign(mut wishes: Vec<NodePort>, before: &[NodePort]) -> (Vec<NodePort>, Vec<NodePort>) {
@@ -77,7 +83,12 @@ impl Carrier {
         if way_in.settings.get().is_none() {
             return;
         }
-        let (table, unlisted) = assign(wishes(lead), &way_in.table.borrow());
+        let before = way_in.table.borrow().clone();
+        let mut wishes = wishes(lead);
+        if !lead.is_ready() {
+            add_unreported(&mut wishes, &before);
+        }
+        let (table, unlisted) = assign(wishes, &before);
         if std::mem::replace(&mut *way_in.unlisted.lock(), unlisted.len()) != unlisted.len() {
             for NodePort { service, .. } in &unlisted {
                 let message =
@@ -180,6 +191,16 @@ mod tests {
         assert_eq!(holders(&table), ["dns", "young"]);
         assert_eq!(assign(both(), &table).0, table);
         assert_eq!(holders(&assign(vec![old], &table).0), ["old"]);
+    }
+
+    #[test]
+    fn port_stays_with_a_holder_whose_node_has_not_reported_yet() {
+        let [holder, rival] = ["holder", "rival"].map(|app| wish(app, 30_080, PortProtocol::Tcp));
+        let (before, _) = assign(vec![holder, rival.clone()], &[]);
+        for mut reported in [Vec::new(), vec![rival]] {
+            add_unreported(&mut reported, &before);
+            assert_eq!(assign(reported, &before).0, before);
+        }
     }
 
     #[test]

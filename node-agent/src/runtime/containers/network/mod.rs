@@ -23,6 +23,7 @@ mod subnet;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr, SocketAddrV4};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::{fs, io};
 
 use codeco_protocol::ids::ReplicaId;
@@ -35,7 +36,7 @@ use tokio::sync::watch;
 
 use crate::guard::sandbox::CopyNetwork;
 use crate::replica::RunningReplica;
-use crate::runtime::entrances::{EntranceSockets, redirect_in_namespace};
+use crate::runtime::entrances::{EntranceSockets, Listeners, redirect_in_namespace};
 use crate::runtime::process::call_log::CopyId;
 use firewall::Firewall;
 pub(crate) use names::entrance_of;
@@ -47,8 +48,8 @@ pub use subnet::Subnet;
 const FOLDER: &str = "networks";
 const HOSTS_FILE: &str = "hosts";
 const RESOLVER_FILE: &str = "resolv.conf";
-/// Maximum number of an earlier agent's networks that are taken over or removed at a time.
-const TAKE_OVERS_MAX: usize = 8;
+/// Maximum number of networks that one call takes over or removes at a time.
+const CHANGES_MAX: usize = 8;
 
 /// The sockets in a copy's network, by the address that the copy dials.
 type Entrances = BTreeMap<SocketAddrV4, EntranceSockets>;
@@ -66,7 +67,10 @@ pub(crate) struct Network {
     subnet: Subnet,
     plugins: Plugins,
     firewall: Firewall,
+    listeners: Arc<Listeners>,
     attached: Mutex<BTreeMap<CopyId, Attached>>,
+    /// The networks whose removal has failed. It is tried again with each later one.
+    stuck: Mutex<Vec<Record>>,
     /// The records of an earlier agent, until a listing tells which copies still run.
     inherited: tokio::sync::Mutex<Vec<Record>>,
     /// Marked when a network has come or gone.
@@ -93,13 +97,20 @@ async fn blocking<T: Send + 'static>(
 
 impl Network {
     /// Reads the records in the agent's `state`. It changes nothing on the machine before the first copy.
-    pub(crate) fn open(state: &Path, subnet: Subnet, plugins: Option<PathBuf>) -> Self {
+    pub(crate) fn open(
+        state: &Path,
+        subnet: Subnet,
+        plugins: Option<PathBuf>,
+        listeners: Arc<Listeners>,
+    ) -> Self {
         let folder = state.join(FOLDER);
         Self {
             subnet,
             plugins: Plugins::new(plugins),
             firewall: Firewall::new(subnet),
+            listeners,
             attached: Mutex::default(),
+            stuck: Mutex::default(),
             inherited: tokio::sync::Mutex::new(Record::read_all(&folder)),
             changed: watch::Sender::new(()),
             folder,
@@ -109,33 +120,25 @@ impl Network {
     /// Gives a copy its network, unless it has one or stays in the node's.
     ///
     /// # Errors
-    /// The reason why it cannot start now. The attempt leaves nothing behind.
+    /// The reason why it cannot start now. It gets no further network while that of a failed attempt stays.
     pub(crate) async fn add(&self, workload: &Workload) -> Result<Option<CopyNetwork>, String> {
         if is_in_host_network(&workload.spec) {
             return Ok(None);
         }
         let copy = (workload.replica.clone(), workload.token);
-        let earlier: Vec<_> = {
-            let mut inherited = self.inherited.lock().await;
-            inherited.extract_if(.., |record| (&record.replica, record.token) == (&copy.0, copy.1)).collect()
-        };
-        let known = self.attached.lock().get(&copy).cloned();
-        if let Some(known) = &known
-            && known.entrances.is_ok()
-            && namespace::is_mounted(&known.record.namespace())
-        {
-            return Ok(Some(self.describe(&known.record)));
-        }
-        let mut record = known.map(|known| known.record).into_iter().chain(earlier).next();
-        let is_broken =
-            |record: &mut Record| record.address.is_none() || !namespace::is_mounted(&record.namespace());
-        if let Some(broken) = record.take_if(is_broken) {
-            self.attached.lock().remove(&copy);
-            self.tear_down(&broken).await;
-        }
-        let record = match record {
-            Some(record) => record,
-            None => self.create(workload).await.map_err(|why| format!("it has no network: {why}"))?,
+        let inherited = self.inherited.lock().await.extract_if(.., |record| record.is_of(workload)).next();
+        let attached = self.attached.lock().get(&copy).cloned();
+        let has_entrances = attached.as_ref().is_some_and(|attached| attached.entrances.is_ok());
+        let record = match attached.map(|attached| attached.record).or(inherited) {
+            Some(record) if record.is_intact() && has_entrances => return Ok(Some(self.describe(&record))),
+            Some(record) if record.is_intact() => record,
+            broken => {
+                self.attached.lock().remove(&copy);
+                if let Some(broken) = broken {
+                    self.discard(broken).await;
+                }
+                self.create(workload).await.map_err(|why| format!("it has no network: {why}"))?
+            }
         };
         let network = self.describe(&record);
         self.attach(record, workload).await?;
@@ -144,16 +147,23 @@ impl Network {
 
     /// Removes the networks of a replica up to this token. No process of it may be left.
     pub(crate) async fn remove(&self, replica: &ReplicaId, token: Token) {
-        let is_over = |record: &Record| record.replica == *replica && record.token <= token;
+        self.remove_if(|record| record.replica == *replica && record.token <= token).await;
+    }
+
+    /// Removes all networks. No process of any copy may be left.
+    pub(crate) async fn remove_all(&self) {
+        self.remove_if(|_| true).await;
+    }
+
+    async fn remove_if(&self, is_over: impl Fn(&Record) -> bool) {
         let mut over: Vec<_> = self.inherited.lock().await.extract_if(.., |record| is_over(record)).collect();
-        self.attached.lock().retain(|_, Attached { record, .. }| {
-            over.extend(is_over(record).then(|| record.clone()));
-            !is_over(record)
-        });
+        over.extend(
+            self.attached.lock().extract_if(.., |_, it| is_over(&it.record)).map(|(_, it)| it.record),
+        );
         self.changed.send_replace(());
-        for record in over {
-            self.tear_down(&record).await;
-        }
+        over.append(&mut self.stuck.lock());
+        let removals: Vec<_> = over.into_iter().map(|record| self.discard(record)).collect();
+        futures::stream::iter(removals).buffer_unordered(CHANGES_MAX).collect::<()>().await;
     }
 
     /// Takes over the networks that an earlier agent has made for the `listed` copies, and removes its others. Later
@@ -165,7 +175,7 @@ impl Network {
         }
         let settlements: Vec<_> =
             inherited.iter().map(|record| self.settle(record.clone(), listed)).collect();
-        futures::stream::iter(settlements).buffer_unordered(TAKE_OVERS_MAX).collect::<()>().await;
+        futures::stream::iter(settlements).buffer_unordered(CHANGES_MAX).collect::<()>().await;
         inherited.clear();
         let has_copies = !self.attached.lock().is_empty();
         if has_copies && let Err(why) = self.firewall.ensure().await {
@@ -175,9 +185,9 @@ impl Network {
 
     async fn settle(&self, record: Record, listed: &[RunningReplica]) {
         let mut workloads = listed.iter().map(|listed| &listed.workload);
-        let workload = workloads.find(|it| it.replica == record.replica && it.token == record.token);
+        let workload = workloads.find(|workload| record.is_of(workload));
         let Some(workload) = workload.filter(|_| record.address.is_some()) else {
-            return self.tear_down(&record).await;
+            return self.discard(record).await;
         };
         if let Err(why) = self.attach(record, workload).await {
             tracing::warn!(replica = %workload.replica, why, "a copy cannot use its channels");
@@ -245,10 +255,17 @@ impl Network {
         self.plugins.folder()?;
         self.check_subnet()?;
         self.firewall.ensure().await?;
+        let stuck = self.stuck.lock().extract_if(.., |record| record.is_of(workload)).next();
+        if let Some(record) = stuck
+            && let Err(why) = self.tear_down(&record).await
+        {
+            self.stuck.lock().push(record);
+            return Err(format!("that of its last attempt cannot be removed: {why}"));
+        }
         let pod = pod_of(&workload.spec);
         let mut record = Record::new(workload, &pod, self.subnet);
         if let Err(why) = self.build(&mut record, workload, &pod).await {
-            self.tear_down(&record).await;
+            self.discard(record).await;
             return Err(why);
         }
         Ok(record)
@@ -263,11 +280,7 @@ impl Network {
         self.free_host_ports(record).await?;
         self.plugins.open_host_ports(record, &link).await?;
         record.address = Some(link.address);
-        let name = format!("{}-{}-{}", workload.spec.app, workload.replica.service, workload.replica.index);
-        let name = crate::guard::image::host_name(pod, &name);
-        let host =
-            names::Host { name: &name, address: link.address, namespace: workload.spec.namespace.as_str() };
-        let hosts = names::hosts(&host, &workload.spec.channel_ends().outlets, pod);
+        let hosts = names::hosts_of(workload, pod, link.address);
         let (complete, networks, pod) = (record.clone(), self.folder.clone(), pod.clone());
         let finish = move || {
             namespace::guard_link(&link.interface, firewall::GROUP)?;
@@ -297,8 +310,8 @@ impl Network {
     async fn attach(&self, record: Record, workload: &Workload) -> Result<(), String> {
         let outlets = workload.spec.channel_ends().outlets;
         let dialled: BTreeSet<_> = outlets.iter().map(|outlet| entrance_of(&outlets, outlet)).collect();
-        let path = record.namespace();
-        let open = move || open_entrances(&path, &dialled);
+        let (network, listeners) = (record.clone(), Arc::clone(&self.listeners));
+        let open = move || open_entrances(&network, &dialled, &listeners);
         let entrances =
             blocking("the entrances of its channels, which need nftables, cannot be opened", open).await;
         let outcome = entrances.as_ref().map(drop).map_err(String::clone);
@@ -307,35 +320,46 @@ impl Network {
         outcome
     }
 
-    /// A network that cannot be removed keeps its record, for the next agent.
-    async fn tear_down(&self, record: &Record) {
-        let removal = async {
-            let (path, folder) = (record.namespace(), record.folder(&self.folder));
-            // The file is made first and removed last, and a reboot removes it with all the rest.
-            if path.exists() {
-                self.plugins.close_host_ports(record).await?;
-                self.plugins.disconnect(record).await?;
-                blocking("its namespace stays", move || namespace::remove(&path)).await?;
-            }
-            blocking("its folder stays", move || fs::remove_dir_all(folder)).await
-        };
-        if let Err(why) = removal.await {
+    /// A network that cannot be removed keeps its record, for a later attempt or the next agent.
+    async fn discard(&self, record: Record) {
+        if let Err(why) = self.tear_down(&record).await {
             tracing::warn!(replica = %record.replica, why, "the network of a copy was not removed");
+            self.stuck.lock().push(record);
         }
+    }
+
+    /// The address is freed only after the host ports, which would otherwise lead to its next holder.
+    async fn tear_down(&self, record: &Record) -> Result<(), String> {
+        let (path, folder) = (record.namespace(), record.folder(&self.folder));
+        // The file is made first and removed last, and a reboot removes it with all the rest.
+        if path.exists() {
+            self.plugins.close_host_ports(record).await?;
+            self.plugins.disconnect(record).await?;
+            blocking("its namespace stays", move || namespace::remove(&path)).await?;
+        }
+        // A full disk may have kept the folder from being made.
+        let remove = move || if folder.exists() { fs::remove_dir_all(folder) } else { Ok(()) };
+        blocking("its folder stays", remove).await
     }
 }
 
 /// Opens the entrances inside a namespace, where no other copy can reach them.
-fn open_entrances(path: &Path, dialled: &BTreeSet<SocketAddrV4>) -> io::Result<Entrances> {
+fn open_entrances(
+    network: &Record,
+    dialled: &BTreeSet<SocketAddrV4>,
+    listeners: &Arc<Listeners>,
+) -> io::Result<Entrances> {
     if dialled.is_empty() {
         return Ok(Entrances::new());
     }
     let executor = tokio::runtime::Handle::current();
-    namespace::inside(path, || {
+    namespace::inside(&network.namespace(), || {
         let _context = executor.enter();
         let mut entrances = Entrances::new();
         for address in dialled {
-            entrances.insert(*address, EntranceSockets::bind(SocketAddr::from((*address.ip(), 0)))?);
+            let name = format!("{address} in {}", network.id);
+            let free_port = SocketAddr::from((*address.ip(), 0));
+            entrances.insert(*address, EntranceSockets::lasting(listeners, name, free_port)?);
         }
         let redirects: Vec<_> =
             entrances.iter().map(|(address, sockets)| sockets.redirect_from(*address)).collect();

@@ -8,7 +8,10 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use codeco_protocol::channels::Outlet;
+use codeco_protocol::workload::Workload;
 use serde_json::Value;
+
+use crate::guard::image::host_name;
 
 /// The node's resolver, then the upstream servers behind the stubs of systemd-resolved (systemd-resolved(8)) and of
 /// NetworkManager. A stub listens on the node's loopback, which a copy does not reach.
@@ -26,18 +29,26 @@ pub(crate) fn entrance_of(outlets: &[Outlet], outlet: &Outlet) -> SocketAddrV4 {
 }
 
 /// The copy for which a hosts file is written.
-pub(super) struct Host<'a> {
-    pub(super) name: &'a str,
-    pub(super) address: IpAddr,
-    pub(super) namespace: &'a str,
+struct Host<'a> {
+    name: &'a str,
+    address: IpAddr,
+    namespace: &'a str,
 }
 
 fn texts(list: &Value) -> impl Iterator<Item = &str> {
     list.as_array().into_iter().flatten().filter_map(Value::as_str)
 }
 
-/// Returns the text of /etc/hosts. A receiver has the names of its Service on Kubernetes.
-pub(super) fn hosts(host: &Host<'_>, outlets: &[Outlet], pod: &Value) -> String {
+/// Returns the text of /etc/hosts for a copy at `address`.
+pub(super) fn hosts_of(workload: &Workload, pod: &Value, address: IpAddr) -> String {
+    let Workload { replica, spec, .. } = workload;
+    let name = host_name(pod, &format!("{}-{}-{}", spec.app, replica.service, replica.index));
+    let host = Host { name: &name, address, namespace: spec.namespace.as_str() };
+    hosts(&host, &spec.channel_ends().outlets, pod)
+}
+
+/// A receiver has the names of its Service on Kubernetes.
+fn hosts(host: &Host<'_>, outlets: &[Outlet], pod: &Value) -> String {
     let mut lines = vec![
         "127.0.0.1\tlocalhost".to_owned(),
         "::1\tlocalhost ip6-localhost ip6-loopback".to_owned(),

@@ -11,7 +11,7 @@ use codeco_protocol::workload::Workload;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::Subnet;
+use super::{Subnet, namespace};
 use crate::guard::replica_label;
 
 /// The folder of the namespaces and of the addresses in use. A reboot ends those, and empties it. All agents of a
@@ -107,6 +107,15 @@ impl Record {
     /// Returns the place of the namespace's mount.
     pub(super) fn namespace(&self) -> PathBuf {
         Path::new(SHARED_FOLDER).join(&self.id)
+    }
+
+    pub(super) fn is_of(&self, workload: &Workload) -> bool {
+        self.replica == workload.replica && self.token == workload.token
+    }
+
+    /// Returns `true` if the network was completed, and no reboot has ended it since.
+    pub(super) fn is_intact(&self) -> bool {
+        self.address.is_some() && namespace::is_mounted(&self.namespace())
     }
 
     pub(super) fn shares_a_host_port_with(&self, other: &Self) -> bool {
