@@ -84,6 +84,21 @@ pub struct ImageNeeds {
     /// The files that the runtime `process` fetches in place of images.
     #[prost(message, repeated, tag = "6")]
     pub programs: Vec<FetchedProgram>,
+    /// True if the node is only asked for its [`ImageStock`], and is to begin no pull.
+    #[prost(bool, tag = "7")]
+    pub is_stock_question: bool,
+}
+
+/// The images of a copy as a node has them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
+#[repr(i32)]
+pub enum ImageStock {
+    /// It has all.
+    Held = 0,
+    /// It lacks one.
+    Missing = 1,
+    /// It lacks one, and its last pull has not reached the registry.
+    Unreachable = 2,
 }
 
 impl WorkloadSpec {
@@ -106,6 +121,7 @@ impl WorkloadSpec {
         ImageNeeds {
             namespace: self.namespace.to_string(),
             app: self.app.to_string(),
+            is_stock_question: false,
             generation: self.generation,
             images: items(&pod, "initContainers").chain(items(&pod, "containers")).map(image_of).collect(),
             secrets: items(&pod, "imagePullSecrets").map(secret_of).collect(),
@@ -236,6 +252,13 @@ impl FetchImages {
         Self { subject: Some(Subject::of(replica)), needs: Some(spec.image_needs()) }
     }
 
+    /// Asks whether the node has the images of `spec`.
+    #[must_use]
+    pub fn stock_question(replica: &ReplicaId, spec: &WorkloadSpec) -> Self {
+        let needs = ImageNeeds { is_stock_question: true, ..spec.image_needs() };
+        Self { subject: Some(Subject::of(replica)), needs: Some(needs) }
+    }
+
     /// Returns the replica and its needs; `None` if the message is damaged.
     #[must_use]
     pub fn read(self) -> Option<(ReplicaId, ImageNeeds)> {
@@ -254,6 +277,9 @@ pub struct ImagesState {
     /// The progress or the failure, as a clause for users. `None` if the node has all images.
     #[prost(string, optional, tag = "3")]
     pub lack: Option<String>,
+    /// The answer to a [question about the stock](FetchImages::stock_question), which has no `lack`.
+    #[prost(enumeration = "ImageStock", optional, tag = "4")]
+    pub stock: Option<i32>,
 }
 
 impl Content for ImagesState {
@@ -264,7 +290,13 @@ impl ImagesState {
     /// Answers for one generation of a replica.
     #[must_use]
     pub fn new(replica: &ReplicaId, generation: u64, lack: Option<String>) -> Self {
-        Self { subject: Some(Subject::of(replica)), generation, lack }
+        Self { subject: Some(Subject::of(replica)), generation, lack, stock: None }
+    }
+
+    /// Answers a question about the stock.
+    #[must_use]
+    pub fn of_stock(replica: &ReplicaId, generation: u64, stock: ImageStock) -> Self {
+        Self { stock: Some(stock.into()), ..Self::new(replica, generation, None) }
     }
 
     /// Returns the replica; `None` if the message is damaged.

@@ -39,6 +39,8 @@ pub(super) enum Cause {
     Outgrown,
     // The copy's source is gone, stale, or given to a later copy.
     SourceLost,
+    // The copy's node cannot reach the registry, and another has the images.
+    ImagesElsewhere,
     // A scheduled job is due.
     Scheduled,
     // The load needs the replica, or has just stopped needing it.
@@ -60,6 +62,7 @@ impl Cause {
                 | Self::Drained
                 | Self::Preempted
                 | Self::SourceLost
+                | Self::ImagesElsewhere
                 | Self::Scheduled
                 | Self::Scaled
         )
@@ -83,6 +86,7 @@ impl Cause {
             | Self::MakesRoom
             | Self::Outgrown
             | Self::SourceLost
+            | Self::ImagesElsewhere
             | Self::Scaled => true,
         }
     }
@@ -108,6 +112,7 @@ impl fmt::Display for Cause {
             Self::MakesRoom => cause_words::MAKES_ROOM,
             Self::Outgrown => cause_words::OUTGROWN,
             Self::SourceLost => cause_words::SOURCE_LOST,
+            Self::ImagesElsewhere => cause_words::IMAGES_ELSEWHERE,
             Self::Scheduled => "its scheduled run is due",
             Self::Scaled => cause_words::SCALED_UP,
         })

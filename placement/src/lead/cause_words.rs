@@ -25,6 +25,8 @@ pub const MAKES_ROOM: &str = "makes room for others";
 pub const OUTGROWN: &str = "it needs more than its node can give";
 /// The copy's source is gone or stale.
 pub const SOURCE_LOST: &str = "its source was lost";
+/// The copy's node cannot reach the registry, and another has the images.
+pub const IMAGES_ELSEWHERE: &str = "its node could not reach the registry";
 /// The load needs a replica that was parked.
 pub const SCALED_UP: &str = "scaled up";
 /// The beginning of the cause of a planned move.

@@ -6,7 +6,7 @@
 
 use codeco_protocol::extension::Extension;
 use codeco_protocol::ids::{MemberId, NodeId, ReplicaId};
-use codeco_protocol::image_pulls::{FetchImages, ImagesState};
+use codeco_protocol::image_pulls::{FetchImages, ImageStock, ImagesState};
 use codeco_protocol::messages::{ControlMessage, RunPhase};
 use codeco_protocol::units::{BootTime, Micros};
 
@@ -45,7 +45,7 @@ enum Answer {
 }
 
 impl Member {
-    fn has_label(&self, (key, value): (&str, &str)) -> bool {
+    pub(super) fn has_label(&self, (key, value): (&str, &str)) -> bool {
         self.facts.as_ref().and_then(|facts| label(facts, key)) == Some(value)
     }
 }
@@ -94,7 +94,7 @@ impl Lead {
     }
 
     /// Picks the copy's own node, which has most layers already. Among the others the first choice stays while it
-    /// fits, or each change of the scores would begin another pull.
+    /// fits, or each change of the scores would begin another pull. A node that a search has found comes before all.
     fn node_of_next_copy(
         &self,
         now: BootTime,
@@ -102,16 +102,19 @@ impl Lead {
         m: &Mandate,
         p: Placement,
     ) -> Option<NodeId> {
-        if m.is_outdated() && self.fits_in_its_place(now, replica, p) {
-            return Some(p.node);
+        let in_place = (m.is_outdated() && self.fits_in_its_place(now, replica, p)).then_some(p.node);
+        if in_place.is_some() && m.image_holder().is_none() {
+            return in_place;
         }
         let mut refused = m.excluded_nodes(&self.earmarked_nodes(now));
         refused.insert(p.node);
         let sites = self.sites(now, &m.node_request(replica, &refused));
         let ranking = score::rank(&sites, &m.spec.resources, &m.node_selector, m.context.profile);
-        let mut feasible = ranking.candidates.iter().filter(|it| it.filter_reason.is_none());
-        let asked = feasible.find(|it| Some(it.id) == m.fetching_node());
-        asked.or_else(|| ranking.best()).map(|it| it.id)
+        let is_feasible =
+            |node: &NodeId| ranking.candidates.iter().any(|it| it.id == *node && it.filter_reason.is_none());
+        let holder = m.image_holder().filter(is_feasible);
+        let asked = m.fetching_node().filter(is_feasible);
+        holder.or(in_place).or(asked).or_else(|| Some(ranking.best()?.id))
     }
 
     /// Asks `node` for the images, and leaves the copy as it is.
@@ -149,6 +152,10 @@ impl Lead {
     ) {
         let Ok(Some(state)) = kind.get::<ImagesState>() else { return };
         let Some(replica) = state.replica() else { return };
+        if let Some(stock) = state.stock {
+            let stock = ImageStock::try_from(stock).unwrap_or(ImageStock::Missing);
+            return self.handle_image_stock(now, from, (&replica, state.generation), stock, out);
+        }
         let is_awaited = |m: &Mandate| {
             m.fetching_node() == Some(from)
                 && m.spec.generation == state.generation

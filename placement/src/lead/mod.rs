@@ -30,6 +30,7 @@ mod growth;
 mod handover;
 mod held_back;
 mod holders;
+mod image_search;
 mod images;
 #[cfg(debug_assertions)]
 mod invariants;
@@ -509,6 +510,7 @@ impl Lead {
             self.track_draining_nodes(now);
             self.expire_preemptions(now);
             self.replace_due_copies(now, out);
+            self.question_pullers(now, out);
             self.follow_sources(now, out);
             self.advance_transfers(now, out);
             self.expire_weeks(now);

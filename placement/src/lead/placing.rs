@@ -177,10 +177,12 @@ impl Lead {
                 let hinted = hint.and_then(|(node, score_max)| {
                     if_feasible(node).filter(|c| score::bid_of(c) <= score_max)
                 });
-                // In order of preference: the node that its source was found on, the node with the last copy's
-                // files, the node that has fetched its images, the hint, the best score.
+                // In order of preference: the node that its source was found on, the node that holds images which
+                // cannot be pulled, the node with the last copy's files, the node that has fetched its images, the
+                // hint, the best score.
                 let with_source = m.search.source_plan.as_ref().and_then(|plan| if_feasible(plan.node));
                 with_source
+                    .or_else(|| m.image_holder().and_then(if_feasible))
                     .or_else(|| m.search.returns_to.and_then(if_feasible))
                     .or_else(|| m.node_with_images().and_then(if_feasible))
                     .or(hinted)
@@ -478,6 +480,7 @@ impl Lead {
         m.holds.on_missing_node = false;
         if !is_recheck {
             m.change.fetch = None;
+            m.change.image_holder = None;
         }
         m.search.returns_to = None;
         m.search.destination = None;

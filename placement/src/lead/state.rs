@@ -18,6 +18,7 @@ use super::cause::Cause;
 use super::data::ReplicaData;
 use super::following::SourcePlan;
 use super::handover::StoredCheckpoint;
+use super::image_search::{Holder, ImageSearch};
 use super::images::Fetch;
 use super::jobs::PlacedRun;
 use super::learned::UsageTerms;
@@ -197,6 +198,10 @@ pub(super) struct Replacement {
     pub(super) waits_for: Option<WaitReason>,
     /// The request for the images of the next copy, if this one must stop first.
     pub(super) fetch: Option<Box<Fetch>>,
+    /// The questions about images for which the copy, or the next one, waits.
+    pub(super) image_search: Option<Box<ImageSearch>>,
+    /// The node that has those images, if the registry is unreachable.
+    pub(super) image_holder: Option<Box<Holder>>,
 }
 
 /// Conditions that hold back the placement of the next copy.

@@ -14,6 +14,8 @@ pub(crate) const STORIES: &[Story] = &[
     story!(long_idle_services_keep_their_images_until_the_room_is_needed, members: 4).needs(&MACHINES),
     story!(long_restarted_hub_pins_and_its_automatic_rollback_runs_the_old_bytes, members: 4)
         .needs(&MACHINES),
+    story!(long_copies_go_to_the_node_with_their_images_while_the_registry_is_gone, members: 8)
+        .needs(&MACHINES),
 ];
 
 const SMALL_DISK: &str = "systemctl stop containerd; mount -t tmpfs -o size=100m disk /var/lib/containerd; systemctl start containerd";
@@ -289,4 +291,40 @@ fn long_restarted_hub_pins_and_its_automatic_rollback_runs_the_old_bytes() {
     assert_eq!(pins().iter().map(|pin| *pin == good).collect::<Vec<_>>(), [true, false, true]);
     await_words(&machines, &["exec", "shop/main", "--", "busybox", "wc", "-c", "/ballast"], "0 /ballast");
     assert_eq!(nodes_of(&machines, "shop/main"), ["box"]);
+}
+
+fn long_copies_go_to_the_node_with_their_images_while_the_registry_is_gone() {
+    let machines = start();
+    start_agent(&machines, "box", &[]);
+    let codeco = |arguments: &[&str]| machines.codeco(arguments).unwrap();
+    let apply = |name: &str, services: &Value, placement: &Value| {
+        codeco(&["apply", "-f", &manifest(&machines, name, services, placement), "--wait"]);
+    };
+    let server = |tag| scripted(tag, "exec sleep 1000");
+    publish(&machines, "tag=1 megabytes=1");
+    let policies = ["autonomous", "fence"];
+    for policy in policies {
+        apply(policy, &server("1"), &json!({"partitionPolicy": policy}));
+    }
+    // The image stays behind on `box`, whose ballast makes `spare` the better choice. That node never gets it.
+    start_agent(&machines, "hub", &[]);
+    codeco(&["drain", "edge-1/box", "--wait"]);
+    codeco(&["uncordon", "edge-1/box"]);
+    machines.bed(&["add", "spare"]).unwrap();
+    start_agent(&machines, "spare", &[]);
+    let mut ballast = server("1");
+    ballast[0]["podspec"]["nodeSelector"] = json!({"kubernetes.io/hostname": "box"});
+    ballast[0]["podspec"]["containers"][0]["resources"] = json!({"requests": {"cpu": "1500m"}});
+    apply("ballast", &ballast, &json!({}));
+    machines.bed(&["registry", "stop"]).unwrap();
+
+    let mut job = scripted("1", "exit 0");
+    job[0]["podspec"]["restartPolicy"] = "Never".into();
+    job[0]["podspec"]["containers"][0]["resources"] = json!({"requests": {"cpu": "100m"}});
+    codeco(&["drain", "edge-1/hub", "--wait"]);
+    for policy in policies {
+        assert_eq!(nodes_of(&machines, &format!("{policy}/main")), ["box"]);
+    }
+    await_words(&machines, &["explain", "app/autonomous"], "registry");
+    apply("job", &job, &json!({}));
 }

@@ -5,7 +5,7 @@ use codeco_placement::lead::cause_words;
 use codeco_protocol::api::DecisionView;
 
 /// The causes that take a copy from its place, each with the clause that follows the name of the new place.
-const MOVES: [(&str, &str); 13] = [
+const MOVES: [(&str, &str); 14] = [
     (cause_words::NODE_LOST, "moved there because its node was lost"),
     (cause_words::NODE_FORGOTTEN, "moved there because its node was removed"),
     (cause_words::DRAINED, "moved there because its node was drained"),
@@ -16,6 +16,10 @@ const MOVES: [(&str, &str); 13] = [
     (cause_words::MAKES_ROOM, "moved there to make room for other replicas"),
     (cause_words::OUTGROWN, "moved there because it needed more than its node could give"),
     (cause_words::SOURCE_LOST, "placed there because its source was gone or stale"),
+    (
+        cause_words::IMAGES_ELSEWHERE,
+        "placed there because that node had its images, and the registry was unreachable",
+    ),
     (cause_words::LEAVES_CLUSTER, "moved there because it had to leave its cluster"),
     (cause_words::SOURCE_ELSEWHERE, "moved there because its earlier cluster had no fresh source for it"),
     (cause_words::CLEANER_ELECTRICITY, "moved there for cleaner electricity"),

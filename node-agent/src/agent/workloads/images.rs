@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use codeco_protocol::extension::Extension;
 use codeco_protocol::ids::{MemberId, ReplicaId};
-use codeco_protocol::image_pulls::{ImageNeeds, ImagesState};
+use codeco_protocol::image_pulls::{ImageNeeds, ImageStock, ImagesState};
 use codeco_protocol::messages::ControlMessage;
 use codeco_protocol::workload::Workload;
 
@@ -56,6 +56,10 @@ impl Workloads {
         needs: ImageNeeds,
     ) {
         let images = self.images.get().cloned();
+        if needs.is_stock_question {
+            let stock = images.map_or(ImageStock::Missing, |images| images.stock(&needs));
+            return self.answer(lead, &ImagesState::of_stock(&replica, needs.generation, stock));
+        }
         let shared = Arc::clone(self);
         self.tasks.spawn(async move {
             let mut lack = shared.fetch_programs_ahead(&replica, &needs, ANSWER_WAIT).await;
@@ -67,12 +71,11 @@ impl Workloads {
                     lack = images.lack(&replica, &needs);
                 }
             }
-            let state = ImagesState::new(&replica, needs.generation, lack);
-            shared
-                .member
-                .shared_state
-                .router
-                .send(lead, vec![ControlMessage::Extension(Extension::of(&state))]);
+            shared.answer(lead, &ImagesState::new(&replica, needs.generation, lack));
         });
+    }
+
+    fn answer(&self, lead: MemberId, state: &ImagesState) {
+        self.member.shared_state.router.send(lead, vec![ControlMessage::Extension(Extension::of(state))]);
     }
 }

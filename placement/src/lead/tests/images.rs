@@ -2,8 +2,9 @@
 
 use codeco_protocol::api::load_manifests;
 use codeco_protocol::extension::Extension;
-use codeco_protocol::image_pulls::{FetchImages, ImagesState};
+use codeco_protocol::image_pulls::{FetchImages, ImageStock, ImagesState};
 
+use super::super::image_search::ASK_EVERY;
 use super::super::images::{FETCHING_NODE, PULLING_NODE};
 use super::*;
 
@@ -99,4 +100,69 @@ fn copy_waits_for_programs_only_on_a_node_that_says_that_it_fetches_them() {
         assert_eq!(asked(&harness.receive(HOME, offer)).is_some(), waits, "{label:?}");
         assert_eq!(matches!(harness.stage(), Stage::Held(_)), waits, "{label:?}");
     }
+}
+
+fn asked_for_stock(sent: &[(MemberId, M)]) -> Vec<NodeId> {
+    let is_question = |message: &M| match message {
+        M::Extension(kind) => kind.get::<FetchImages>().unwrap().unwrap().read().unwrap().1.is_stock_question,
+        _ => false,
+    };
+    sent.iter().filter(|(_, message)| is_question(message)).map(|(to, _)| *to).collect()
+}
+
+fn stock(generation: u64, stock: ImageStock) -> M {
+    M::Extension(Extension::of(&ImagesState::of_stock(&replica(), generation, stock)))
+}
+
+/// Lets the time until the lead's question pass, without the end of any lease.
+fn await_question(harness: &mut Harness, copy: HeldBrief) -> Vec<NodeId> {
+    let mut asked = Vec::new();
+    let end = harness.now + ASK_EVERY + Micros::from_millis(500);
+    while harness.now < end {
+        harness.now = harness.now + Micros::from_millis(250);
+        for (node, held) in [(N1, vec![copy.clone()]), (N2, Vec::new())] {
+            harness.nonce += 1;
+            let facts = harness.lead.members[&node].facts.clone().unwrap();
+            let request = M::LeaseRequest {
+                nonce: harness.nonce,
+                term_seen: harness.lead.term(),
+                incarnation: facts.incarnation,
+                facts: Some(facts),
+                held,
+                order: ReportOrder::default(),
+            };
+            asked.extend(asked_for_stock(&harness.receive(node, request)));
+        }
+        asked.extend(asked_for_stock(&harness.feed(LeadInput::Tick)));
+    }
+    asked
+}
+
+#[test]
+fn copy_that_cannot_pull_goes_to_the_node_that_has_its_images() {
+    let (mut harness, token) = serving();
+    assert_eq!(await_question(&mut harness, HeldBrief { run: RunPhase::Waiting, ..brief(token) }), [N1]);
+    harness.receive(N2, stock(1, ImageStock::Held));
+    assert_eq!(asked_for_stock(&harness.receive(N1, stock(1, ImageStock::Missing))), []);
+    assert_eq!(asked_for_stock(&harness.receive(N1, stock(1, ImageStock::Unreachable))), [N2]);
+    harness.receive(N2, stock(1, ImageStock::Missing));
+    assert!(matches!(harness.stage(), Stage::Held(_)));
+
+    harness.receive(N2, stock(1, ImageStock::Held));
+    assert!(matches!(harness.stage(), Stage::Closing(_)));
+    let closed = M::Closed { replica: replica(), token, reason: ClosedReason::Stopped, free: size(1_000) };
+    assert_eq!(find_reserve(&harness.receive(N1, closed)).map(|(node, _)| node), Some(N2));
+}
+
+#[test]
+fn serving_copy_stops_once_another_node_has_the_images_that_its_own_cannot_pull() {
+    let (mut harness, token) = serving();
+    harness.send_offer(1, 2, PartitionPolicy::Fence);
+    assert_eq!(await_question(&mut harness, brief(token)), [N1]);
+    harness.receive(N1, stock(2, ImageStock::Unreachable));
+    harness.receive(N2, stock(2, ImageStock::Held));
+    harness.feed(LeadInput::Tick);
+    assert!(matches!(harness.stage(), Stage::Held(_)));
+    harness.receive(N2, answer(2, None));
+    assert!(matches!(harness.stage(), Stage::Closing(_)));
 }

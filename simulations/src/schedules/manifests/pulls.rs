@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use codeco_protocol::extension::Extension;
 use codeco_protocol::ids::{MemberId, ReplicaId};
-use codeco_protocol::image_pulls::{ImageNeeds, ImagesState};
+use codeco_protocol::image_pulls::{ImageNeeds, ImageStock, ImagesState};
 use codeco_protocol::messages::ControlMessage;
 use codeco_protocol::token::Token;
 
@@ -53,6 +53,11 @@ impl World {
         replica: &ReplicaId,
         needs: &ImageNeeds,
     ) {
+        if needs.is_stock_question {
+            // Copies do not wait for images here, so a node never gives the lead a reason to move one.
+            let state = ImagesState::of_stock(replica, needs.generation, ImageStock::Held);
+            return self.send(node, lead, &ControlMessage::Extension(Extension::of(&state)));
+        }
         let pulls = &mut self.history.pulls;
         let mut ends_at = 0;
         for needed in &needs.images {

@@ -37,7 +37,9 @@ use codeco_fabric::process::Member;
 use codeco_fabric::supervision::{ChildSpec, loop_child, subtree};
 use codeco_protocol::atomic_file::{self, Durability};
 use codeco_protocol::ids::ReplicaId;
-use codeco_protocol::image_pulls::{ImageFailure, ImageNeeds, NeededImage, PullPolicy, PullSecret};
+use codeco_protocol::image_pulls::{
+    ImageFailure, ImageNeeds, ImageStock, NeededImage, PullPolicy, PullSecret,
+};
 use codeco_protocol::images::Reference;
 use codeco_protocol::units::Micros;
 use codeco_protocol::workload::Workload;
@@ -167,6 +169,29 @@ impl Images {
         let lacks: Vec<Lack> =
             needs.images.iter().filter_map(|it| self.lack_of(replica, needs, it)).collect();
         lacks.into_iter().min().map(|(Lack::Failed(clause) | Lack::UnderWay(clause))| clause)
+    }
+
+    /// Returns whether a copy could start here without a registry. It begins no pull.
+    pub(crate) fn stock(&self, needs: &ImageNeeds) -> ImageStock {
+        needs.images.iter().map(|needed| self.stock_of(&needed.image)).max().unwrap_or(ImageStock::Held)
+    }
+
+    fn stock_of(&self, image: &str) -> ImageStock {
+        let Some(name) = Reference::parse(image).as_ref().map(full_name) else { return ImageStock::Missing };
+        if self.find(&name).is_some() {
+            return ImageStock::Held;
+        }
+        let is_unreachable = |(order, job): (&Order, &Job)| {
+            let reason = job.failure.as_ref().map(|failure| failure.reason);
+            order.name == name
+                && job.stage == Stage::Trying
+                && reason == Some(ImageFailure::RegistryUnreachable)
+        };
+        if self.jobs.lock().iter().any(is_unreachable) {
+            ImageStock::Unreachable
+        } else {
+            ImageStock::Missing
+        }
     }
 
     fn lack_of(&self, replica: &ReplicaId, needs: &ImageNeeds, needed: &NeededImage) -> Option<Lack> {
