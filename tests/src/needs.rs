@@ -133,6 +133,12 @@ pub static MACHINES_AND_BED: Need = Need {
     prepare: || build().and_then(|()| Stock::Servers.make()),
 };
 
+/// Plain Linux machines, and the program of 0.2.0.
+pub static MACHINES_AND_RELEASE_0_2_0: Need = Need {
+    missing: || missing_for_machines().or_else(RELEASE_0_2_0.missing),
+    prepare: || Stock::Small.make().and_then(|()| CODECO_OF_0_2_0.build()),
+};
+
 fn missing_for_machines() -> Option<String> {
     let programs = || ["docker-registry", "iptables", "openssl"].into_iter().find_map(missing_program);
     missing_for_containers().or_else(missing).or_else(missing_for_pod_networks).or_else(programs)

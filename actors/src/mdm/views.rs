@@ -26,7 +26,7 @@ pub fn fact_views(view: &View, now: BootTime) -> Vec<FactView> {
             add(name, value.clone(), FactSource::Discovered, scan_age_ms);
         }
         let images = host.images.as_ref();
-        let text = images.map_or("none kept by this runtime".to_owned(), |images| {
+        let text = images.map_or("not listed".to_owned(), |images| {
             images.iter().take(HOST_ITEMS_MAX).cloned().collect::<Vec<_>>().join(", ")
         });
         add("images", text, FactSource::Discovered, scan_age_ms);
@@ -169,7 +169,7 @@ mod tests {
         assert_eq!(age("data-source/camera"), Some(2_000), "declared facts need no scan");
         assert!(facts.iter().any(|fact| fact.value == "rtsp://***@c"), "{facts:?}");
         let images = facts.iter().find(|fact| fact.name == "images").unwrap();
-        assert_eq!(images.value, "none kept by this runtime");
+        assert_eq!(images.value, "not listed");
     }
 
     #[test]

@@ -419,6 +419,10 @@ impl Client {
     /// Reads the body of an answer with an error status.
     fn refusal(&self, endpoint: &ApiEndpoint, status: u16, body: &[u8], member: Option<String>) -> Failure {
         match serde_json::from_slice::<ErrorBody>(body) {
+            Ok(body) if body.code == codes::NO_SUCH_ROUTE.as_str() => {
+                let failure = Failure { member, ..Failure::from_response(status, body) };
+                failure.next("upgrade the member that was asked, if `codeco version` shows that it is older")
+            }
             Ok(body) => Failure { member, ..Failure::from_response(status, body) },
             Err(_) => self.unexpected_response(
                 endpoint,

@@ -61,6 +61,14 @@ pub enum AgentError {
         /// Description of the error.
         detail: String,
     },
+    /// The runtime `process` has found containers that the runtime `containers` has started. They keep running.
+    #[error(
+        "copies of the runtime containers still run here ({count}): start with that runtime, and drain the node first"
+    )]
+    RunningContainers {
+        /// The number of their copies.
+        count: usize,
+    },
     /// No certificate could be obtained.
     #[error(transparent)]
     Enrol(#[from] EnrolError),

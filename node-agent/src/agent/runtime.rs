@@ -17,8 +17,8 @@ use super::workloads::Workloads;
 use super::{AgentConfig, AgentError, Helpers, RuntimeKind};
 use crate::guard::note_address;
 use crate::replica::RuntimeEvent;
-use crate::runtime::containers::Containers;
 use crate::runtime::containers::images::Images;
+use crate::runtime::containers::{self, Containers};
 use crate::runtime::{
     GuardOrigin, GuardSettings, KubernetesRuntime, ProcessOptions, ProcessRuntime, Runtime, SimulatedOptions,
     SimulatedRuntime,
@@ -78,6 +78,9 @@ impl RuntimeHandle {
                 })?;
                 if let Err(error) = config.logs.write(&folder) {
                     tracing::warn!(%error, "the guard keeps its earlier settings for logs");
+                }
+                if config.runtime == RuntimeKind::Process {
+                    containers::leave(&config.state, &folder).await?;
                 }
                 let options =
                     ProcessOptions::new(folder.clone(), config.name.clone(), helpers.guard, helpers.shim);

@@ -241,6 +241,11 @@ pub trait Runtime: Send + Sync {
         false
     }
 
+    /// Returns `true` for the runtime `containers`.
+    fn runs_images(&self) -> bool {
+        false
+    }
+
     /// Returns `true` if the runtime itself enforces CPU and memory limits.
     fn sets_limits(&self) -> bool {
         false

@@ -10,16 +10,24 @@
 //! | `pod_spec` | users, volumes, rights, hooks, init containers and limits of storage; the walls of `baseline` |
 //! | `prompt` | `psql` to a site behind NAT |
 //! | `pulls` | images that cannot be pulled, and the removal of unused ones |
+//! | `baseline` | each field that the runtime reads, tried by a confined team |
+//! | `sources` | device files |
+//! | `load` | use, energy and the signals of scalers |
+//! | `versions` | a lead and a guard of 0.2.0, and the change of a node's runtime |
 //! | `cost` | time and memory beside a kubelet |
 
+pub(crate) mod baseline;
 pub(crate) mod both_kinds;
 pub(crate) mod cost;
 pub(crate) mod guide;
+pub(crate) mod load;
 pub(crate) mod network;
 pub(crate) mod outages;
 pub(crate) mod pod_spec;
 pub(crate) mod prompt;
 pub(crate) mod pulls;
+pub(crate) mod sources;
+pub(crate) mod versions;
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -50,6 +58,17 @@ fn await_page(server: SocketAddr) -> String {
         let page = request(server, "/")?;
         if page.contains("\nOpened at ") { Ok(page) } else { Err(page) }
     })
+}
+
+/// Starts an agent of the cluster `edge-1` with further lines of settings, and waits until the hub has it ready.
+fn await_node(machines: &Machines, machine: &str, runtime: &str, lines: &[&str]) {
+    let (runtime, lease) = (format!("runtime = \"{runtime}\""), format!("lease-ms = {}", STEADY.as_millis()));
+    machines.bed(&[&["agent", machine, "edge-1", &runtime, &lease], lines].concat()).unwrap();
+    until(&format!("the agent of {machine} to be ready"), || {
+        let nodes = machines.listed("nodes").map_err(|error| error.to_string())?;
+        let is_ready = nodes.iter().any(|node| node["name"] == machine && node["ready"] == true);
+        if is_ready { Ok(()) } else { Err(format!("{nodes:?}")) }
+    });
 }
 
 /// The nodes with a ready copy of a service, which is named as `APP/SERVICE`.

@@ -17,7 +17,7 @@ pub(crate) const STORIES: &[Story] = &[
 
 const STATE: &str = "/var/lib/codeco/agent";
 
-fn one_machine() -> Machines {
+pub(super) fn one_machine() -> Machines {
     let machines = Machines::start(Stock::Small).unwrap();
     machines.add_hub("box").unwrap();
     machines.start_agent("box", "edge-1", STEADY).unwrap();
@@ -25,7 +25,7 @@ fn one_machine() -> Machines {
 }
 
 /// A small container that runs `script`, with further fields.
-fn shell(name: &str, script: &str, mut fields: Value) -> Value {
+pub(super) fn shell(name: &str, script: &str, mut fields: Value) -> Value {
     fields["name"] = name.into();
     fields["command"] = json!(["sh", "-c", script]);
     fields["resources"]["requests"] = json!({"cpu": "10m", "memory": "16Mi"});
@@ -36,22 +36,22 @@ fn shell(name: &str, script: &str, mut fields: Value) -> Value {
 }
 
 /// A container that waits until it is asked to stop.
-fn waiting(fields: Value) -> Value {
+pub(super) fn waiting(fields: Value) -> Value {
     shell("main", "trap 'exit 0' TERM; sleep 1000 & wait", fields)
 }
 
-fn apply(machines: &Machines, name: &str, pods: &[(&str, Value)], more: &[&str]) {
+pub(super) fn apply(machines: &Machines, name: &str, pods: &[(&str, Value)], more: &[&str]) {
     let services = pods.iter().map(|(name, pod)| json!({"serviceName": name, "podspec": pod})).collect();
     let file = manifest(machines, name, &services, &json!({}));
     machines.codeco(&[&["apply", "-f", &file], more].concat()).unwrap();
 }
 
-fn exec(machines: &Machines, replica: &str, line: &str) -> Result<String, String> {
+pub(super) fn exec(machines: &Machines, replica: &str, line: &str) -> Result<String, String> {
     machines.codeco(&["exec", replica, "--", "sh", "-c", line]).map_err(|error| error.to_string())
 }
 
 /// Waits until the events of the fleet have `words`.
-fn await_event(machines: &Machines, words: &str) {
+pub(super) fn await_event(machines: &Machines, words: &str) {
     until(words, || {
         let events = Value::from(machines.listed("events").map_err(|error| error.to_string())?).to_string();
         if events.contains(words) { Ok(()) } else { Err(events) }

@@ -11,10 +11,11 @@ use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::messages::{HeldPhase, RunPhase};
 use codeco_protocol::token::Token;
 use codeco_protocol::units::{BootTime, Micros, WallTime};
-use codeco_protocol::workload::{PartitionPolicy, WorkloadSpec};
+use codeco_protocol::workload::{PartitionPolicy, Workload, WorkloadSpec};
 
 use super::Workloads;
 use super::events::LEASE_EXPIRED;
+use crate::guard::image;
 use crate::replica::{ReplicaPhase, RunningReplica};
 
 impl Workloads {
@@ -32,6 +33,7 @@ impl Workloads {
             let (id, token) = (replica.workload.replica.clone(), replica.workload.token);
             self.prepare(&replica.workload).await;
             self.follow(&replica.workload);
+            self.report_other_runtime(replica);
             // The runtime may know only the promise with which the copy has started.
             if let Some(spec) = committed_spec(ledger, &id, token) {
                 self.promises.set(&id, token, spec);
@@ -92,6 +94,24 @@ impl Workloads {
             }
         }
         Ok(inputs)
+    }
+
+    /// Warns of a copy that has run as a process since before the node's runtime became `containers`.
+    fn report_other_runtime(&self, copy: &RunningReplica) {
+        let Workload { replica, spec, .. } = &copy.workload;
+        if self.runtime.runs_images() && copy.pid.is_some() && !image::has_marked_commands(spec) {
+            let message = format!(
+                "it still runs as a process, and cannot send on channels; `codeco restart app/{}` replaces it",
+                spec.app
+            );
+            self.record_workload_event(
+                replica,
+                &copy.workload,
+                EventType::Warning,
+                "RuntimeChanged",
+                message,
+            );
+        }
     }
 
     /// Returns the checkpoint of an orphan: a copy that stopped gracefully and was started by an earlier life

@@ -5,6 +5,7 @@ mod copy_files;
 pub(crate) mod images;
 pub(crate) mod network;
 
+use std::path::Path;
 use std::sync::Arc;
 
 use codeco_protocol::ids::ReplicaId;
@@ -13,9 +14,10 @@ use codeco_protocol::units::BootTime;
 use codeco_protocol::workload::Workload;
 
 use crate::agent::{AgentConfig, AgentError};
-use crate::guard::sandbox::Sandbox;
+use crate::guard::sandbox::{CopyFiles, Sandbox};
 use crate::replica::RunningReplica;
 use crate::runtime::entrances::Listeners;
+use crate::runtime::process::is_guard_present;
 use copy_files::AllCopyFiles;
 
 /// The part of a [`ProcessRuntime`](super::ProcessRuntime) that makes it run images.
@@ -67,4 +69,21 @@ impl Containers {
         self.network.keep_only(listed).await;
         self.files.keep_only(listed, asked_at).await;
     }
+}
+
+/// Removes the files of earlier containers for an agent with the runtime `process`.
+///
+/// # Errors
+/// If containers still run. They would count as ready while no channel reached them, and keep their networks for good.
+pub(crate) async fn leave(state: &Path, guard_folder: &Path) -> Result<(), AgentError> {
+    let count = Sandbox::all(state).map_or(0, |all| all.len());
+    if count > 0 && is_guard_present(guard_folder).await {
+        return Err(AgentError::RunningContainers { count });
+    }
+    for folder in CopyFiles::all(state).iter().filter_map(CopyFiles::set_aside) {
+        if let Err(error) = tokio::fs::remove_dir_all(&folder).await {
+            tracing::warn!(folder = %folder.display(), %error, "a container's files cannot be removed");
+        }
+    }
+    Ok(())
 }

@@ -290,11 +290,15 @@ impl Runtime for ProcessRuntime {
     }
 
     fn mounts_devices(&self, spec: &WorkloadSpec) -> bool {
-        self.containers.is_some() || spec.pod_spec_json.contains("\"runAsUser\"")
+        spec.pod_spec_json.contains("\"runAsUser\"")
     }
 
     fn runs_programs(&self) -> bool {
         self.containers.is_none()
+    }
+
+    fn runs_images(&self) -> bool {
+        self.containers.is_some()
     }
 
     fn sets_limits(&self) -> bool {

@@ -1,5 +1,5 @@
 //! Keeps the table complete: each field of Kubernetes' pod spec that the runtime's sources name must be tried
-//! there, or be listed here as harmless.
+//! there, or be listed here as harmless. The code for images needs containerd, so a story tries its fields.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -21,8 +21,14 @@ const SOURCES: [&str; 6] = [
     "../protocol/src/api/read/pod.rs",
     "../protocol/src/api/read/probe.rs",
 ];
-/// The guard of Kubernetes' pods and the setup of images, which are no part of that runtime.
-const NOT_SOURCES: [&str; 2] = ["src/guard/pods", "src/guard/setup/image"];
+/// The further code that reads a pod spec for the runtime `containers`.
+const IMAGE_SOURCES: [&str; 2] = ["src/guard/setup/image", "src/runtime/containers"];
+/// The story that tries the fields of that code as a confined team.
+const IMAGE_STORY: &str = "../tests/stories/containers/baseline.rs";
+/// Keys of an image's and runc's documents, which equal fields that are not read.
+const OF_OCI: [&str; 2] = ["os", "user"];
+/// The guard of Kubernetes' pods, whose kubelet reads their specs.
+const POD_GUARD: &str = "src/guard/pods";
 
 /// Fields that give a workload nothing that its own program could not do.
 #[rustfmt::skip]
@@ -79,21 +85,22 @@ fn fields_of_kubernetes() -> BTreeSet<&'static str> {
         EnvVar EnvVarSource EnvFromSource ObjectFieldSelector SecretKeySelector ConfigMapKeySelector
         Volume VolumeMount EmptyDirVolumeSource HostPathVolumeSource PersistentVolumeClaimVolumeSource
         SecretVolumeSource ConfigMapVolumeSource ProjectedVolumeSource VolumeProjection KeyToPath
+        Capabilities SeccompProfile Sysctl HostAlias PodDNSConfig PodDNSConfigOption
         Probe ExecAction HTTPGetAction TCPSocketAction GRPCAction Lifecycle LifecycleHandler SleepAction
     }
     names
 }
 
-/// Returns the text of all sources, without their tests.
-fn source_text() -> String {
+/// Returns the text of the files at `paths`, without their tests and without the folders `skipped`.
+fn source_text(paths: &[&str], skipped: &[&str]) -> String {
     let home = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let mut ahead: Vec<PathBuf> = SOURCES.iter().map(|path| home.join(path)).collect();
+    let mut ahead: Vec<PathBuf> = paths.iter().map(|path| home.join(path)).collect();
     let mut text = String::new();
     while let Some(path) = ahead.pop() {
         if path.is_file() {
             let source = fs::read_to_string(&path).unwrap();
             text += source.split("#[cfg(test)]\nmod tests {").next().unwrap();
-        } else if NOT_SOURCES.iter().all(|other| path != home.join(other)) {
+        } else if skipped.iter().all(|other| path != home.join(other)) {
             ahead.extend(fs::read_dir(&path).unwrap().map(|entry| entry.unwrap().path()));
         }
     }
@@ -112,10 +119,24 @@ fn has_key(value: &Value, key: &str) -> bool {
 fn table_tries_every_field_that_the_runtime_reads() {
     let attempts = table::attempts(Path::new("/site"), "other", "").into_iter().map(|(pod, _)| pod);
     let pods: Value = attempts.chain(table::forbidden().into_iter().map(|(pod, _)| pod)).collect();
-    let sources = source_text();
+    let sources = source_text(&SOURCES, &[POD_GUARD, IMAGE_SOURCES[0]]);
     let mut read = fields_of_kubernetes();
     read.retain(|field| sources.contains(&format!("\"{field}\"")));
     assert!(read.contains("subPath") && read.contains("runAsUser"), "the search finds nothing: {read:?}");
     read.retain(|field| !has_key(&pods, field) && !HARMLESS.contains(field));
     assert!(read.is_empty(), "try these fields in the table, or list them as harmless: {read:?}");
+}
+
+#[test]
+fn story_tries_every_field_that_the_code_for_images_reads() {
+    let (sources, story) = (source_text(&IMAGE_SOURCES, &[]), source_text(&[IMAGE_STORY], &[]));
+    let mut read = fields_of_kubernetes();
+    read.retain(|field| sources.contains(&format!("\"{field}\"")));
+    assert!(
+        read.contains("capabilities") && read.contains("hostAliases"),
+        "the search finds nothing: {read:?}"
+    );
+    read.retain(|field| !story.contains(&format!("\"{field}\":")));
+    read.retain(|field| !HARMLESS.contains(field) && !OF_OCI.contains(field));
+    assert!(read.is_empty(), "try these fields in {IMAGE_STORY}, or list them as harmless: {read:?}");
 }

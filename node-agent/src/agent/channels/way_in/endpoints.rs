@@ -1,5 +1,6 @@
 //! The addresses of this node's copies and exposed ports, as the API lists them.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use codeco_fabric::process::Member;
@@ -11,6 +12,9 @@ use codeco_protocol::node_ports::ExposedPort;
 use super::{Carrier, Port};
 use crate::agent::channels::Ground;
 use crate::guard::likely_addresses;
+
+/// The problem of a port that a copy wants, and that its cluster's list lacks.
+const UNLISTED: &str = "the cluster's lead has not listed it; one of an earlier version never does";
 
 /// Returns an endpoint of a service without an address or a port. The member that has asked names the node.
 fn endpoint(key: &ServiceKey, kind: EndpointKind) -> ServiceEndpointView {
@@ -40,6 +44,10 @@ fn at_node(key: &ServiceKey, port: &ExposedPort, problem: Option<String>) -> Ser
         problem,
         ..endpoint(key, EndpointKind::NodePort)
     }
+}
+
+fn is_of(endpoint: &ServiceEndpointView, key: &ServiceKey) -> bool {
+    (&endpoint.namespace, &endpoint.app, &endpoint.service) == (&key.namespace, &key.app, &key.service)
 }
 
 impl Carrier {
@@ -118,6 +126,13 @@ impl Carrier {
                 ..at_node(&entry.service, &entry.port, problem.clone())
             }));
         }
+        let mut unlisted = BTreeSet::new();
+        self.copies.for_each(|_, copy| {
+            if copy.serving == Serving::Ready && endpoints.iter().all(|it| !is_of(it, &copy.service)) {
+                unlisted.extend(copy.exposed.iter().map(|port| (copy.service.clone(), port.clone())));
+            }
+        });
+        endpoints.extend(unlisted.iter().map(|(key, port)| at_node(key, port, Some(UNLISTED.to_owned()))));
         endpoints
     }
 }

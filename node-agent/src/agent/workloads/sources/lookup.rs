@@ -44,6 +44,8 @@ pub(super) enum DeviceAccess {
     ByPath,
     /// Its access ends with the file that had the path at its start.
     ByFile,
+    /// It opens whatever device has the number that its source had at its start.
+    ByNumber,
 }
 
 /// A reason to restart a copy.
@@ -137,23 +139,31 @@ impl Known<'_> {
         wait.map_or(Lookup::Found(GivenSources { list }), Lookup::Waits)
     }
 
-    /// Returns the first source of a running copy that is now somewhere else. One that is gone or unknown is not.
+    /// Returns the first source of a running copy that is now somewhere else. One that is gone or unknown is not,
+    /// unless the copy could open the device that has taken its place.
     pub(super) fn change_of(&self, given: &GivenSources, access: DeviceAccess) -> Option<Change> {
         given.list.iter().find_map(|given| {
             let mut listings = self.listings(&given.class, &given.id);
             listings.retain(|source| is_usable(source));
             let is_in_place =
                 |source: &&Source| source.address == given.address && source.device == given.device;
-            let first = listings.first()?;
+            let has_new_file =
+                || (self.inode_of)(&given.device).is_some_and(|inode| Some(inode) != given.inode);
             let what = if listings.iter().any(is_in_place) {
-                let inode =
-                    (access == DeviceAccess::ByFile).then(|| (self.inode_of)(&given.device)).flatten();
-                inode.filter(|inode| Some(*inode) != given.inode)?;
-                format!("has a new device file at {}", given.device)
+                let is_outdated = access != DeviceAccess::ByPath && has_new_file();
+                is_outdated.then(|| format!("has a new device file at {}", given.device))?
             } else {
-                let place = if first.device == given.device { &first.address } else { &first.device };
+                let place = listings
+                    .first()
+                    .map(|it| if it.device == given.device { &it.address } else { &it.device });
                 // A source that has only lost its path, as when its driver is reloaded, is nowhere else.
-                (!place.is_empty()).then(|| format!("is now at {place}"))?
+                if let Some(place) = place.filter(|place| !place.is_empty()) {
+                    format!("is now at {place}")
+                } else {
+                    let is_taken =
+                        access == DeviceAccess::ByNumber && given.inode.is_some() && has_new_file();
+                    is_taken.then(|| format!("has left {} to another device", given.device))?
+                }
             };
             let settle = self.classes.get(&given.class)?.settle;
             Some(Change { message: format!("{}/{} {what}", given.class, given.id), settle })
@@ -310,6 +320,10 @@ mod tests {
         assert_eq!(change(fresh("/dev/a"), DeviceAccess::ByFile, None), None);
         let renewed = change(fresh("/dev/a"), DeviceAccess::ByFile, Some(2));
         assert_eq!(renewed.as_deref(), Some("camera/front has a new device file at /dev/a"));
+        let gone = |access, inode| change(watching(SourceState::Gone, ""), access, inode);
+        assert_eq!([gone(DeviceAccess::ByNumber, None), gone(DeviceAccess::ByFile, Some(2))], [None, None]);
+        let taken = gone(DeviceAccess::ByNumber, Some(2));
+        assert_eq!(taken.as_deref(), Some("camera/front has left /dev/a to another device"));
         let moved = change(fresh("/dev/b"), DeviceAccess::ByPath, None);
         assert_eq!(moved.as_deref(), Some("camera/front is now at /dev/b"));
     }

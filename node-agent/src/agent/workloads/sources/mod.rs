@@ -182,8 +182,13 @@ impl Workloads {
         if given.list.is_empty() {
             return;
         }
-        let is_mounted = self.runtime.mounts_devices(&workload.spec);
-        let access = if is_mounted { DeviceAccess::ByFile } else { DeviceAccess::ByPath };
+        let access = if self.runtime.runs_images() {
+            DeviceAccess::ByNumber
+        } else if self.runtime.mounts_devices(&workload.spec) {
+            DeviceAccess::ByFile
+        } else {
+            DeviceAccess::ByPath
+        };
         let mut copies = self.followed.copies.lock();
         let earlier = copies.get(&workload.replica).filter(|copy| copy.token == workload.token);
         let restarted_at = earlier.and_then(|copy| copy.restarted_at);

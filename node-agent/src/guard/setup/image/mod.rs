@@ -63,7 +63,7 @@ use identity::Identity;
 use ipc::Ipc;
 pub(super) use ipc::mount_shared_ipc;
 pub(crate) use machine::{check_machine, missing_on_machine};
-pub(crate) use program::mark_commands;
+pub(crate) use program::{has_marked_commands, mark_commands};
 pub(in crate::guard) use program::{is_marked, mark};
 use root::Root;
 pub(in crate::guard) use runc::{Bundle, Entrance, StartFailure, Terminal, kill_command};

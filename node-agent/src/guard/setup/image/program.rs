@@ -42,6 +42,11 @@ pub(crate) fn mark_commands(spec: &mut WorkloadSpec) {
     spec.containers.iter_mut().for_each(mark);
 }
 
+/// Returns `true` if the runtime `containers` has started the copy that a guard lists with `spec`.
+pub(crate) fn has_marked_commands(spec: &WorkloadSpec) -> bool {
+    spec.containers.iter().any(|container| is_marked(&container.command))
+}
+
 pub(in crate::guard) fn mark(container: &mut ContainerSpec) {
     if !is_marked(&container.command) {
         let kind = if container.command.is_empty() { IMAGES_COMMAND } else { OWN_COMMAND };
