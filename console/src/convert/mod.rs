@@ -92,7 +92,7 @@ fn convert_namespace(documents: &[&Value], names: Names<'_>, losses: &mut Losses
     if workloads.len() > 1 && workloads.iter().any(|workload| workload.service.is_some()) {
         losses.0.push(format!(
             "{KIND}/{app}: its services may get different clusters, and a Service leads only to pods of its own; if they \
-             call each other, add a clusterSelector for one cluster, or channels"
+             call each other, add channels; on Kubernetes a clusterSelector for one cluster will do too"
         ));
     }
 

@@ -265,8 +265,32 @@ impl PlainRuntime {
                 ignored
             }
         };
-        ([workload.fields_for_kubernetes(), ignored].concat(), "has no effect")
+        let mut fields = workload.fields_for_kubernetes();
+        fields.retain(|field| field != SERVICE_FIELD);
+        ([fields, ignored].concat(), "has no effect")
     }
+}
+
+/// The field of a service that describes its Kubernetes Service. It has a warning of its own.
+const SERVICE_FIELD: &str = "service";
+
+/// Warns of a Kubernetes Service, in whose place callers need a channel.
+fn service_warning(app: &ResolvedApp, service: &ResolvedService, runtime: PlainRuntime) -> Option<String> {
+    let has_service = service.workload.fields_for_kubernetes().iter().any(|field| field == SERVICE_FIELD);
+    has_service.then(|| {
+        let mut outlets = app.services.iter().flat_map(|sender| sender.workload.channel_ends().outlets);
+        let is_called = outlets.any(|outlet| outlet.app.is_none() && outlet.to == service.name);
+        let advice = if is_called {
+            ""
+        } else {
+            "; there its name resolves only for callers with serviceChannels to it"
+        };
+        format!(
+            "service {}: service has no effect on nodes with the runtime {}{advice}",
+            service.name,
+            runtime.name()
+        )
+    })
 }
 
 /// Returns a warning for each service with fields that `runtime` does not support.
@@ -296,6 +320,7 @@ pub(super) fn runtime_warnings(
                 service.name
             ));
         }
+        warnings.extend(service_warning(resolved, service, runtime));
     }
     warnings.extend(unused_objects_warning(resolved, runtime));
     warnings
@@ -349,7 +374,11 @@ mod tests {
         let resolved = load_manifests("a.yaml", &manifest).unwrap()[0].resolve(1).unwrap();
         assert_eq!(
             runtime_warnings(&resolved, PlainRuntime::Process, true),
-            ["service web: podMetadata, service has no effect on nodes with the runtime process"]
+            [
+                "service web: podMetadata has no effect on nodes with the runtime process",
+                "service web: service has no effect on nodes with the runtime process; there its name resolves only \
+                 for callers with serviceChannels to it"
+            ]
         );
     }
 

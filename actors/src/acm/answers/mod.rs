@@ -15,6 +15,7 @@
 //! | `sources` | the list of sources; the clusters that are silent |
 //! | `applying` | applying applications |
 //! | `pinning` | the objects that travel with an application |
+//! | `missing_keys` | warnings about the keys that those objects lack |
 //! | `tags` | the digests of its images |
 //! | `batches` | applying several applications in one request |
 //! | `runs` | the list of the runs of jobs, and orders for them |
@@ -76,6 +77,7 @@ mod join_tokens;
 mod known_nodes;
 mod listing;
 mod lost_nodes;
+mod missing_keys;
 mod models;
 mod naming;
 mod needs;

@@ -12,6 +12,7 @@ use codeco_protocol::objects::{Digest, GivenObject, ObjectName, Parcel, PinError
 use codeco_protocol::ocm::is_placement_label;
 
 use super::fleet::{MemberFleet, error};
+use super::missing_keys::missing_key_warnings;
 
 impl MemberFleet {
     /// Returns `app` with the digests of its images and of the objects that travel with it. Nothing is stored yet.
@@ -25,12 +26,14 @@ impl MemberFleet {
         if app.spec.contents.is_none() && app.wanted_objects().is_empty() {
             return Ok(Pinned { app: app.clone(), parcels: Vec::new(), warnings: Vec::new() });
         }
-        let ResolvedApp { namespace, name, .. } = self.resolved(app)?;
+        let resolved = self.resolved(app)?;
+        let (namespace, name) = (resolved.namespace.clone(), resolved.name.clone());
         // Only the home knows the earlier contents, and the client must learn that it has asked another member.
         self.ensure_owned(&namespace, &name).await?;
         let present = self.present_contents(&namespace, &name).await?;
         let manifest = app.clone();
         let given: Vec<GivenObject> = app.objects_among(given).into_iter().cloned().collect();
+        let missing = missing_key_warnings(&resolved, &given);
         let owner = name.clone();
         let pin = move |store: &ParcelStore| {
             let stored = store.of_app(&namespace, &owner)?;
@@ -46,7 +49,9 @@ impl MemberFleet {
             };
             Ok(pinning.pin(&manifest))
         };
-        self.with_parcels(&name, pin).await?.map_err(|why| refusal(&name, &why))
+        let mut pinned = self.with_parcels(&name, pin).await?.map_err(|why| refusal(&name, &why))?;
+        pinned.warnings.extend(missing);
+        Ok(pinned)
     }
 
     /// Stores the parcels, synced, so that no journal names a content that a crash could lose.
