@@ -24,7 +24,11 @@ pub(crate) async fn list(call: &Call, filter: Filter) -> Reply<List<ServiceEndpo
 }
 
 pub(crate) async fn targets(call: &Call, filter: Filter) -> Reply<Vec<TargetGroup>> {
-    Ok(call.fleet().service_endpoints(filter).await?.items.iter().filter_map(target_of).collect())
+    let is_for_one_node = filter.node.is_some();
+    let mut endpoints = call.fleet().service_endpoints(filter).await?.items;
+    // From anywhere else, the address of a container leads nowhere, or to another copy.
+    endpoints.retain(|endpoint| is_for_one_node || !endpoint.node_local);
+    Ok(endpoints.iter().filter_map(target_of).collect())
 }
 
 /// A copy that is not ready stays a target, because its metrics may tell why.

@@ -1,5 +1,7 @@
 //! The ports at which every node of a cluster without Kubernetes answers for a service.
 
+use std::net::IpAddr;
+
 use serde_json::Value;
 
 use crate::api::{PortProtocol, ServiceType, TargetPort, items};
@@ -19,6 +21,10 @@ pub struct DeclaredPort {
     pub protocol: PortProtocol,
     /// Its number.
     pub number: u16,
+    /// Its number at the copy's node, if it has one.
+    pub host_port: Option<u16>,
+    /// The one address of the node that has the host port.
+    pub host_ip: Option<IpAddr>,
 }
 
 /// A port of a service of the type `NodePort` or `LoadBalancer`.
@@ -82,6 +88,14 @@ impl WorkloadSpec {
                 name: port["name"].as_str().map(str::to_owned),
                 protocol: serde_json::from_value(port["protocol"].clone()).unwrap_or_default(),
                 number: u16::try_from(port["containerPort"].as_u64()?).ok()?,
+                host_port: port["hostPort"]
+                    .as_u64()
+                    .and_then(|it| u16::try_from(it).ok())
+                    .filter(|it| *it > 0),
+                host_ip: port["hostIP"]
+                    .as_str()
+                    .and_then(|it| it.parse().ok())
+                    .filter(|it: &IpAddr| !it.is_unspecified()),
             })
         };
         items(&pod, "containers")
@@ -98,7 +112,7 @@ impl WorkloadSpec {
             return Vec::new();
         }
         if settings.ports.is_empty() {
-            let expose = |DeclaredPort { name, protocol, number }| ExposedPort {
+            let expose = |DeclaredPort { name, protocol, number, .. }| ExposedPort {
                 node_port: None,
                 protocol,
                 target: number,

@@ -122,6 +122,23 @@ impl Part<'_> {
         self.await_words("service/art-db", "{.spec.type} {.metadata.annotations.a}", "NodePort b");
         self.await_holder("db", "shop");
         self.await_pods("shop aide art");
+
+        // The port that only a channel calls gets no node port.
+        let mut site = db(json!({ "ports": [{ "containerPort": 8080 }, { "containerPort": 9000 }] }));
+        site["serviceName"] = "site".into();
+        site["service"] =
+            json!({ "type": "NodePort", "ports": [{ "port": 80, "targetPort": 8080, "nodePort": 30_082 }] });
+        let mut worker = db(json!({}));
+        worker["serviceName"] = "worker".into();
+        worker["serviceChannels"] = json!([{ "otherService": { "serviceName": "site", "port": 9000 } }]);
+        let shape = "{.spec.type} {.spec.ports[*].port} {.spec.ports[*].nodePort}";
+        self.apply("public", &site);
+        self.await_words("service/site", shape, "NodePort 80 30082");
+        self.apply_spec("public", &json!({ "codecoapp-msspec": [site, worker] }), &[]);
+        self.await_words("service/site", shape, "ClusterIP 80 9000");
+        self.await_words("service/site-exposed", shape, "NodePort 80 30082");
+        self.apply("public", &site);
+        self.await_words("service/site", shape, "NodePort 80 30082");
     }
 
     fn old_port_stays_and_the_service_returns_with_its_namespace(&self) {

@@ -20,8 +20,12 @@ impl Row for ServiceEndpointView {
 
     fn cells(&self, _: WallTime) -> Vec<Cell> {
         let state = match (&self.problem, self.kind, self.ready) {
+            (Some(problem), ..) if self.unknown => Cell::new(format!("unknown: {problem}")),
             (Some(problem), ..) => Cell::toned(format!("closed: {problem}"), Tone::Bad),
             (None, _, false) => Cell::new("not ready"),
+            (None, EndpointKind::Replica, true) if self.node_local => {
+                Cell::toned("ready, from its node only", Tone::Good)
+            }
             (None, EndpointKind::Replica, true) => Cell::toned("ready", Tone::Good),
             (None, _, true) => Cell::toned("open", Tone::Good),
         };

@@ -120,6 +120,14 @@ fn long_containers_call_by_name_and_port_and_pass_for_nobody_else() {
     await_answer(front, &format!("tcp {} {NODE_PORT} caller", legacy.ip()), &front.ip().to_string());
     machines.say("names and ports work");
 
+    let endpoints = machines.listed("endpoints").unwrap();
+    let of = |service: &str| endpoints.iter().find(|it| it["service"] == service).unwrap();
+    assert_eq!((&of("front")["address"], &of("front")["port"]), (&json!(front.ip()), &json!(FRONT_PORT)));
+    assert_eq!(
+        ["front", "back", "legacy"].map(|service| of(service)["nodeLocal"] == true),
+        [false, true, false]
+    );
+
     strangers_are_kept_out(&machines, front);
     machines.say("strangers are kept out");
 

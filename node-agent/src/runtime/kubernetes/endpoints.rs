@@ -62,7 +62,9 @@ fn endpoints_of(service: &Service, node_address: Option<&str>) -> Option<Vec<Ser
             port: port.node_port.and_then(|number| u16::try_from(number).ok()),
             protocol: serde_json::from_value(port.protocol.as_deref().unwrap_or("TCP").into()).ok()?,
             port_name: port.name.clone(),
+            node_local: false,
             ready: true,
+            unknown: false,
             problem: None,
         };
         endpoints.extend(ingresses.iter().map(|ingress| ServiceEndpointView {

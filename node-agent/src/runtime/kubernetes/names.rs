@@ -1,11 +1,14 @@
 //! Network names for services: one Kubernetes `Service` for each, as its manifest describes it. Agents only create
 //! pods that match the selector. A receiver of channels that has no Service of its name in this cluster gets one
-//! without a selector, which leads each pod to its node's agent.
+//! without a selector, which leads each pod to its node's agent. Kubernetes exposes all ports of a Service or none, so
+//! a service with ports of both kinds gets a second Service for the exposed ones.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use codeco_protocol::api::{SERVICE_PORTS_MAX, ServiceType, is_reserved_annotation, is_reserved_label};
+use codeco_protocol::api::{
+    SERVICE_PORTS_MAX, ServiceSettings, ServiceType, is_reserved_annotation, is_reserved_label,
+};
 use codeco_protocol::ids::{AppName, Namespace, ServiceName};
 use codeco_protocol::workload::WorkloadSpec;
 use k8s_openapi::api::core::v1::{Pod, Service};
@@ -26,6 +29,8 @@ use crate::kubernetes::call::{CallError, call};
 const MADE_FROM: &str = "codeco.he-codeco.eu/made-from";
 /// Reason of the events about a Service that is not as its manifest says.
 const NOT_MADE: &str = "ServiceNotMade";
+/// The end of the name of a Service that has only the exposed ports of another.
+const EXPOSED_SUFFIX: &str = "-exposed";
 
 /// The namespace and name of a Service.
 type Key = (String, String);
@@ -40,7 +45,8 @@ struct Claim<'a> {
     service: &'a ServiceName,
     /// The service whose pods it selects; `None` if it leads to the agents.
     local: Option<&'a DesiredService>,
-    /// The Service's spec, and under `metadata` the manifest's labels and annotations.
+    /// The Service's spec, under `metadata` the manifest's labels and annotations, and under `exposed` the plan of
+    /// a second Service.
     plan: Value,
 }
 
@@ -98,8 +104,7 @@ pub(super) async fn reconcile(
         let message = format!("the Service {} leads to application {holder}; set service.name", key.1);
         loser.warn(shared, warnings, message);
     }
-    let mut progress =
-        if awaits_a_deletion(&existing, &claims) { Progress::Waiting } else { Progress::Settled };
+    let mut progress = Progress::Settled;
     for (key, claim) in &mut claims {
         let Some(desired) = claim.local else { continue };
         // Only the pods know the earlier versions, and they matter only if the Service is about to change.
@@ -113,6 +118,13 @@ pub(super) async fn reconcile(
             }
             claim.plan = plan;
         }
+    }
+    for (key, loser) in add_exposed(&mut claims) {
+        let message = format!("its ports stay closed, because another service has the name {}", key.1);
+        loser.warn(shared, warnings, message);
+    }
+    if awaits_a_deletion(&existing, &claims) {
+        progress = Progress::Waiting;
     }
     let mut first_error = None;
     for step in steps(&existing, &claims, services) {
@@ -142,6 +154,18 @@ pub(super) async fn reconcile(
         }
     }
     first_error.map_or(Ok(progress), Err)
+}
+
+/// Adds the claims for the Services with only the exposed ports. Returns those whose name is taken.
+fn add_exposed<'a>(claims: &mut BTreeMap<Key, Claim<'a>>) -> Vec<(Key, Claim<'a>)> {
+    let second = |((namespace, name), claim): (&Key, &Claim<'a>)| {
+        let plan = claim.plan.get("exposed")?.clone();
+        Some(((namespace.clone(), format!("{name}{EXPOSED_SUFFIX}")), Claim { plan, ..claim.clone() }))
+    };
+    let (taken, free): (Vec<_>, Vec<_>) =
+        claims.iter().filter_map(second).partition(|(key, _)| claims.contains_key(key));
+    claims.extend(free);
+    taken
 }
 
 /// Returns `true` if a claimed Service is being deleted, and so must be made again. The finalizer of a load balancer
@@ -187,9 +211,29 @@ fn plan_of(app: &AppName, service: &ServiceName, spec: &WorkloadSpec, pods: &[Po
     }
     running.sort_by_key(|(generation, _)| *generation);
     let versions: Vec<_> = running.into_iter().map(|(_, it)| it).chain([Version::planned(spec)]).collect();
-    let (mut settings, mut ports) = (spec.service_settings(), ports::of_service(&versions));
-    let mut plan = json!({ "selector": labels_of(app, service) });
+    let (settings, ports) = (spec.service_settings(), ports::of_service(&versions));
     let service_type = settings.service_type.unwrap_or_default();
+    let exposed: Vec<_> = ports.iter().filter(|port| ports::is_exposed(&versions, port)).cloned().collect();
+    let plan_with = |service_type, ports| plan_of_type(app, service, settings.clone(), service_type, ports);
+    let is_open = matches!(service_type, ServiceType::NodePort | ServiceType::LoadBalancer);
+    if !is_open || exposed.len() == ports.len() {
+        return plan_with(service_type, ports);
+    }
+    let mut plan = plan_with(ServiceType::ClusterIp, ports);
+    if !exposed.is_empty() {
+        plan["exposed"] = plan_with(service_type, exposed);
+    }
+    plan
+}
+
+fn plan_of_type(
+    app: &AppName,
+    service: &ServiceName,
+    mut settings: ServiceSettings,
+    service_type: ServiceType,
+    mut ports: Vec<Value>,
+) -> Value {
+    let mut plan = json!({ "selector": labels_of(app, service) });
     if matches!(service_type, ServiceType::NodePort | ServiceType::LoadBalancer) {
         plan["type"] = service_type.to_string().into();
     } else {
@@ -272,8 +316,12 @@ fn steps(
     let changing: BTreeSet<_> = changing.map(|((n, a, s), _)| (n.as_str(), a.as_str(), s.as_str())).collect();
     let mut steps = Vec::new();
     for (key, service) in existing.iter().filter(|(key, _)| !claims.contains_key(*key)) {
-        // A former name stays as long as the copies that had it.
-        if !changing.contains(&(key.0.as_str(), label_of(service, APP), label_of(service, SERVICE))) {
+        let first = key.1.strip_suffix(EXPOSED_SUFFIX).map(|name| (key.0.clone(), name.to_owned()));
+        let is_second = first.is_some_and(|first| claims.contains_key(&first));
+        // A former name stays as long as the copies that had it. A second Service must free its node ports at once.
+        if is_second
+            || !changing.contains(&(key.0.as_str(), label_of(service, APP), label_of(service, SERVICE)))
+        {
             steps.push(Step::Remove(key.clone(), service.uid()));
         }
     }
@@ -321,6 +369,9 @@ fn labels_of(app: &AppName, name: &ServiceName) -> Value {
 fn service_of((namespace, name): &Key, claim: &Claim<'_>) -> Value {
     let mut spec = claim.plan.clone();
     let given = spec.as_object_mut().and_then(|spec| spec.remove("metadata")).unwrap_or_default();
+    if let Some(spec) = spec.as_object_mut() {
+        spec.remove("exposed");
+    }
     let mut metadata = json!({
         "name": name,
         "namespace": namespace,
@@ -363,7 +414,9 @@ mod tests {
 
     fn steps_from(existing: &BTreeMap<Key, Service>, services: &DesiredServices) -> Vec<Step> {
         let holders = existing.iter().map(|(key, it)| (key.clone(), label_of(it, APP).to_owned())).collect();
-        steps(existing, &choose(services, &holders).0, services)
+        let mut claims = choose(services, &holders).0;
+        assert!(add_exposed(&mut claims).is_empty());
+        steps(existing, &claims, services)
     }
 
     fn made(services: &DesiredServices) -> BTreeMap<Key, Service> {
@@ -396,6 +449,29 @@ mod tests {
         assert!(matches!(&changed[..], [Step::Update(..)]), "{changed:?}");
         let gone = steps_from(&existing, &names(&[("shop", "front", PORTS)]));
         assert!(matches!(&gone[..], [Step::Remove(name, _)] if *name == key("back")), "{gone:?}");
+    }
+
+    #[test]
+    fn port_of_a_channel_is_not_exposed_with_the_others() {
+        let fields = format!(
+            "{PORTS}, service: {{type: NodePort, ports: [{{port: 53, protocol: UDP, nodePort: 30053}}]}}"
+        );
+        let uncalled = names(&[("shop", "front", &fields)]);
+        let mut called = names(&[("shop", "front", &fields)]);
+        for spec in called.values_mut().flat_map(|desired| desired.specs.values_mut()) {
+            spec.settings.channel_ends.ports.insert(80);
+        }
+        let existing = made(&called);
+        let shape = |name: &str| {
+            let spec = existing[&key(name)].spec.clone().unwrap();
+            let ports: Vec<_> = spec.ports.unwrap().iter().map(|port| (port.port, port.node_port)).collect();
+            (spec.type_, ports)
+        };
+        assert_eq!(shape("front"), (None, vec![(53, None), (80, None)]));
+        assert_eq!(shape("front-exposed"), (Some("NodePort".to_owned()), vec![(53, Some(30_053))]));
+        assert_eq!(steps_from(&existing, &called), []);
+        let back = steps_from(&existing, &uncalled);
+        assert!(matches!(&back[..], [Step::Remove(..), Step::Update(..)]), "{back:?}");
     }
 
     #[test]

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use codeco_protocol::api::{SERVICE_PORTS_MAX, TargetPort, items};
+use codeco_protocol::api::{SERVICE_PORTS_MAX, ServiceSettings, ServiceType, TargetPort, items};
 use codeco_protocol::workload::WorkloadSpec;
 use serde_json::{Value, json};
 
@@ -19,6 +19,8 @@ struct Port {
     /// The number in the pod.
     target: u64,
     node_port: Option<u16>,
+    /// True if the manifest opens it to clients outside the cluster.
+    is_exposed: bool,
 }
 
 impl Port {
@@ -38,7 +40,7 @@ fn declared(pod: &Value) -> Vec<Port> {
         let number = port["containerPort"].as_u64()?;
         let name = port["name"].as_str().map(str::to_owned);
         let protocol = port["protocol"].as_str().unwrap_or("TCP").to_owned();
-        Some(Port { name, number, protocol, target: number, node_port: None })
+        Some(Port { name, number, protocol, target: number, node_port: None, is_exposed: false })
     };
     ports.filter_map(read).collect()
 }
@@ -46,9 +48,10 @@ fn declared(pod: &Value) -> Vec<Port> {
 /// Returns the ports that the manifest gives the Service, or else those of the containers.
 fn ports_of(spec: &WorkloadSpec) -> Vec<Port> {
     let declared = declared(&serde_json::from_str(&spec.pod_spec_json).unwrap_or_default());
-    let listed = spec.service_settings().ports;
+    let ServiceSettings { ports: listed, service_type, .. } = spec.service_settings();
+    let is_exposed = matches!(service_type, Some(ServiceType::NodePort | ServiceType::LoadBalancer));
     if listed.is_empty() {
-        return declared;
+        return declared.into_iter().map(|port| Port { is_exposed, ..port }).collect();
     }
     let mut ports = Vec::new();
     for port in listed {
@@ -65,6 +68,7 @@ fn ports_of(spec: &WorkloadSpec) -> Vec<Port> {
             protocol,
             target,
             node_port: port.node_port,
+            is_exposed,
         }));
     }
     // A channel calls its receiver's own port.
@@ -159,6 +163,12 @@ pub(super) fn of_service(versions: &[Version]) -> Vec<Value> {
         list.push(entry);
     }
     list
+}
+
+/// Returns `true` if one of the `versions` opens this `entry` of a Service to clients outside the cluster.
+pub(super) fn is_exposed(versions: &[Version], entry: &Value) -> bool {
+    let mut ports = versions.iter().flat_map(|version| &version.of_service);
+    ports.any(|port| port.is_exposed && entry["port"] == port.number && entry["protocol"] == port.protocol)
 }
 
 #[cfg(test)]

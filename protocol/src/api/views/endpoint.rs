@@ -51,6 +51,9 @@ pub struct ServiceEndpointView {
     /// An IP address, or the host name of a load balancer. Absent while there is none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub address: Option<String>,
+    /// True if only its own node reaches the address. Other nodes may have the same.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub node_local: bool,
     /// The port. Absent if the copy declares none, or the node has no number for it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub port: Option<u16>,
@@ -61,7 +64,10 @@ pub struct ServiceEndpointView {
     pub port_name: Option<String>,
     /// True if the copy is ready, or the port of the node or load balancer is open.
     pub ready: bool,
-    /// The reason why that port is not open.
+    /// True if the node could not find out whether that port is open.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unknown: bool,
+    /// The reason why that port is not open, or unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
 }

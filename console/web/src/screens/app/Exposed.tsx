@@ -13,6 +13,11 @@ function hostAndPort({ address, port, protocol }: ServiceEndpointView): string |
   return `${address.includes(":") ? `[${address}]` : address}:${port}/${protocol}`;
 }
 
+function stateOf({ ready, unknown }: ServiceEndpointView): string {
+  if (unknown) return "unknown";
+  return ready ? "open" : "closed";
+}
+
 export function Exposed({ app }: { app: AppView }) {
   const path = api("/service-endpoints", { namespace: app.namespace, app: app.name });
   const endpoints = useResource(path, { after: ofApp(app.namespace, app.name), everyMs: 30_000 });
@@ -31,9 +36,7 @@ export function Exposed({ app }: { app: AppView }) {
           { title: "At", cell: ({ kind, node }) => (kind === "NodePort" ? node : "load balancer") },
           {
             title: "State",
-            cell: ({ ready }) => (
-              <Status tone={ready ? "well" : "warning"}>{ready ? "open" : "closed"}</Status>
-            ),
+            cell: (row) => <Status tone={row.ready ? "well" : "warning"}>{stateOf(row)}</Status>,
           },
           { title: "Reason", cell: ({ problem }) => <Prose text={problem} />, kind: "prose", rank: "minor" },
         ]}

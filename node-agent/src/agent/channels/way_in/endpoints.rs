@@ -7,7 +7,7 @@ use codeco_fabric::process::Member;
 use codeco_protocol::api::{EndpointKind, PortProtocol, ServiceEndpointView};
 use codeco_protocol::channels::{ServiceKey, Serving};
 use codeco_protocol::ids::{AppName, Namespace};
-use codeco_protocol::node_ports::ExposedPort;
+use codeco_protocol::node_ports::{DeclaredPort, ExposedPort};
 
 use super::{Carrier, Port};
 use crate::agent::channels::Ground;
@@ -30,7 +30,9 @@ fn endpoint(key: &ServiceKey, kind: EndpointKind) -> ServiceEndpointView {
         port: None,
         protocol: PortProtocol::Tcp,
         port_name: None,
+        node_local: false,
         ready: false,
+        unknown: false,
         problem: None,
     }
 }
@@ -48,6 +50,23 @@ fn at_node(key: &ServiceKey, port: &ExposedPort, problem: Option<String>) -> Ser
 
 fn is_of(endpoint: &ServiceEndpointView, key: &ServiceKey) -> bool {
     (&endpoint.namespace, &endpoint.app, &endpoint.service) == (&key.namespace, &key.app, &key.service)
+}
+
+/// Returns one port of a `copy`. A host port stands for one that only the `node` itself would reach.
+fn at_port(copy: &ServiceEndpointView, port: DeclaredPort, node: Option<IpAddr>) -> ServiceEndpointView {
+    let own = ServiceEndpointView {
+        port: Some(port.number),
+        protocol: port.protocol,
+        port_name: port.name,
+        ..copy.clone()
+    };
+    let Some(host_port) = port.host_port.filter(|_| copy.node_local) else { return own };
+    ServiceEndpointView {
+        address: port.host_ip.or(node).map(|ip| ip.to_string()),
+        node_local: port.host_ip.is_some_and(|ip| ip.is_loopback()),
+        port: Some(host_port),
+        ..own
+    }
 }
 
 impl Carrier {
@@ -73,7 +92,11 @@ impl Carrier {
                 }
                 Err(why) => self.copies.for_each(|_, copy| {
                     let problem = || Some(format!("its Service cannot be read: {why}"));
-                    endpoints.extend(copy.exposed.iter().map(|port| at_node(&copy.service, port, problem())));
+                    let unknown = |port| ServiceEndpointView {
+                        unknown: true,
+                        ..at_node(&copy.service, port, problem())
+                    };
+                    endpoints.extend(copy.exposed.iter().map(unknown));
                 }),
             }
         }
@@ -100,15 +123,12 @@ impl Carrier {
             // The agent reaches a copy in the node's network on loopback, and others reach it at the node.
             view.address =
                 own.and_then(|ip| if ip.is_loopback() { node } else { Some(ip) }).map(|ip| ip.to_string());
+            view.node_local =
+                own.zip(self.ground.network()).is_some_and(|(ip, network)| network.has_address(ip));
             if ports.is_empty() {
                 endpoints.push(view.clone());
             }
-            endpoints.extend(ports.into_iter().map(|port| ServiceEndpointView {
-                port: Some(port.number),
-                protocol: port.protocol,
-                port_name: port.name,
-                ..view.clone()
-            }));
+            endpoints.extend(ports.into_iter().map(|port| at_port(&view, port, node)));
         }
         endpoints
     }
