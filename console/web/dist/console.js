@@ -3589,6 +3589,65 @@ function merged(logs) {
   return timed.sort((a5, b4) => a5.at - b4.at).map(({ source, text }) => ({ source, text }));
 }
 
+// src/screens/app/logReader.ts
+var TAIL_BYTES = 16 << 10;
+var PAGES_AT_ONCE = 8;
+var PARTS = [
+  { value: "", title: "the latest lines" },
+  { value: "10m", title: "the last 10 minutes", sinceSeconds: 600 },
+  { value: "1h", title: "the last hour", sinceSeconds: 3600 },
+  { value: "24h", title: "the last 24 hours", sinceSeconds: 86400 },
+  { value: "previous", title: "the run before", previous: true }
+];
+var LogReader = class {
+  constructor(part) {
+    this.part = part;
+  }
+  part;
+  /** The node's remarks so far, such as on output that was discarded before it was read. */
+  notes = /* @__PURE__ */ new Set();
+  splitter = new LineSplitter();
+  position;
+  hasEnded = false;
+  /** Adds the lines that are new to `lines`. Those before a failed request stay there. */
+  async read(routes, lines) {
+    if (this.part.value === "") {
+      const { mark, output } = splitAnswer(await routes.tail(TAIL_BYTES, this.position ?? ""));
+      this.position = mark;
+      this.take(output, lines);
+      return;
+    }
+    const { previous, sinceSeconds } = this.part;
+    for (let pages = 0; pages < PAGES_AT_ONCE && !this.hasEnded; pages += 1) {
+      const after = this.position;
+      const page = await routes.page({
+        after,
+        previous,
+        sinceSeconds,
+        tailLines: LINES_MAX,
+        timestamps: true
+      });
+      for (const note of page.notes ?? []) this.notes.add(note);
+      if (previous && after === void 0 && page.previous == null)
+        this.notes.add("its node has no earlier run");
+      this.position = page.next;
+      this.take(
+        Uint8Array.from(atob(page.text), (character) => character.charCodeAt(0)),
+        lines
+      );
+      if (page.more) continue;
+      if (previous) {
+        this.hasEnded = true;
+        this.take(new Uint8Array(), lines);
+      }
+      return;
+    }
+  }
+  take(bytes2, lines) {
+    for (const line of this.splitter.push(bytes2)) lines.push(line);
+  }
+};
+
 // src/screens/app/Exposed.tsx
 function hostAndPort({ address: address2, port, protocol }) {
   if (address2 == null || port == null) return void 0;
@@ -3615,6 +3674,38 @@ function Exposed({ app }) {
           cell: ({ ready }) => /* @__PURE__ */ a4(Status, { tone: ready ? "well" : "warning", children: ready ? "open" : "closed" })
         },
         { title: "Reason", cell: ({ problem }) => /* @__PURE__ */ a4(Prose, { text: problem }), kind: "prose", rank: "minor" }
+      ]
+    }
+  ) });
+}
+
+// src/screens/app/pins.ts
+var FIELD = "image ";
+var SHORT_LENGTH = 19;
+function pinsOf(intents) {
+  return intents.filter(({ field }) => field.startsWith(FIELD)).map(({ field, value, effect }) => ({
+    image: field.slice(FIELD.length),
+    digest: value,
+    short: value.slice(0, SHORT_LENGTH),
+    effect
+  }));
+}
+
+// src/screens/app/Images.tsx
+function Images({ app }) {
+  const pins = pinsOf(app.intents ?? []);
+  if (pins.length === 0) return null;
+  return /* @__PURE__ */ a4(Panel, { title: "Images", children: /* @__PURE__ */ a4(
+    Table,
+    {
+      label: "Images",
+      rows: pins,
+      keyOf: ({ image }) => image,
+      empty: "",
+      columns: [
+        { title: "Tag", cell: ({ image }) => image },
+        { title: "Digest", cell: ({ digest, short: short2 }) => /* @__PURE__ */ a4("span", { title: digest, children: short2 }) },
+        { title: "Effect", cell: ({ effect }) => /* @__PURE__ */ a4(Prose, { text: effect }), kind: "prose", rank: "minor" }
       ]
     }
   ) });
@@ -4048,6 +4139,7 @@ function Overview({ app }) {
     /* @__PURE__ */ a4(Exposed, { app }),
     /* @__PURE__ */ a4(Waves, { app, replicas: replicas.data?.items ?? [] }),
     /* @__PURE__ */ a4(Panel, { title: "Replicas", children: /* @__PURE__ */ a4(Loaded, { resource: replicas, children: ({ items }) => /* @__PURE__ */ a4(Replicas, { replicas: items }) }) }),
+    /* @__PURE__ */ a4(Images, { app }),
     app.object && /* @__PURE__ */ a4(Owner, { object: app.object }),
     /* @__PURE__ */ a4(Intents, { app })
   ] });
@@ -4057,36 +4149,43 @@ function Overview({ app }) {
 var FOLLOWED_MAX = 16;
 var REQUESTS_AT_ONCE = 2;
 var POLL_MS = 1e3;
-var TAIL_BYTES = 16 << 10;
 var RETRY_MS3 = 5e3;
 var LINES_SHOWN_MAX = 1e3;
 var nameOf = ({ service, index }) => `${service}-${index}`;
+function routesOf(replica, container, stop) {
+  const { namespace, app, service, index } = replica;
+  const name = { namespace, app, service, index };
+  return {
+    async tail(tailBytes, mark) {
+      const path = api("/logs/{namespace}/{app}/{service}/{index}", name);
+      const query = `${queryString({ container, tailBytes })}&after=${encodeURIComponent(mark)}`;
+      const response = await send(path + query, { signal: withDeadline(stop) });
+      return new Uint8Array(await response.arrayBuffer());
+    },
+    page: (query) => read(api("/logs/{namespace}/{app}/{service}/{index}/page", { ...name, container, ...query }), stop)
+  };
+}
 async function readMore(replica, container, reader, stop) {
   if (performance.now() < reader.retryAt) return [];
-  const { namespace, app, service, index } = replica;
-  const path = api("/logs/{namespace}/{app}/{service}/{index}", { namespace, app, service, index });
-  const query = `${queryString({ container, tailBytes: TAIL_BYTES })}&after=${encodeURIComponent(reader.mark)}`;
+  const lines = [];
   try {
-    const response = await send(path + query, { signal: withDeadline(stop) });
-    const { mark, output } = splitAnswer(new Uint8Array(await response.arrayBuffer()));
-    reader.mark = mark;
+    await reader.log.read(routesOf(replica, container, stop), lines);
     reader.failure = void 0;
-    return reader.splitter.push(output);
   } catch (error) {
-    reader.failure = `${nameOf(replica)}: ${asFailure(error).message}`;
+    reader.failure = asFailure(error).message;
     reader.retryAt = performance.now() + RETRY_MS3;
-    return [];
   }
+  return lines;
 }
-function useLogs(replicas, container) {
-  const [state, setState] = s2({ failures: [] });
+function useLogs(replicas, container, part) {
+  const [state, setState] = s2({ warnings: [] });
   const followed = _2(replicas);
   followed.current = replicas;
   y2(() => {
     const stop = new AbortController();
     const readers = /* @__PURE__ */ new Map();
     const readerOf = (replica) => {
-      const reader = readers.get(nameOf(replica)) ?? { mark: "", splitter: new LineSplitter(), retryAt: 0 };
+      const reader = readers.get(nameOf(replica)) ?? { log: new LogReader(part), retryAt: 0 };
       readers.set(nameOf(replica), reader);
       return reader;
     };
@@ -4108,13 +4207,16 @@ function useLogs(replicas, container) {
         await Promise.all(Array.from({ length: REQUESTS_AT_ONCE }, work));
         const fresh = merged(logs).map((line) => ({ ...line, id: nextId++ }));
         if (fresh.length > 0) lines = [...lines, ...fresh].slice(-LINES_MAX);
-        const failures = followed.current.flatMap((replica) => readerOf(replica).failure ?? []);
-        if (!stop.signal.aborted) setState({ lines, failures });
+        const warnings = followed.current.flatMap((replica) => {
+          const { failure, log } = readerOf(replica);
+          return [...failure ? [failure] : [], ...log.notes].map((text) => `${nameOf(replica)}: ${text}`);
+        });
+        if (!stop.signal.aborted) setState({ lines, warnings });
       }
     }
     void follow2();
     return () => stop.abort();
-  }, [container]);
+  }, [container, part]);
   return state;
 }
 function Lines({ lines, sources }) {
@@ -4146,17 +4248,18 @@ function Lines({ lines, sources }) {
     }
   );
 }
-function MergedLog({ replicas }) {
+function MergedLog({ replicas, part }) {
   const followed = replicas.slice(0, FOLLOWED_MAX);
-  const { lines, failures } = useLogs(followed, address.value.query.container?.trim());
+  const { lines, warnings } = useLogs(followed, address.value.query.container?.trim(), part);
   const text = searchText()?.toLowerCase() ?? "";
   const matching = (lines ?? []).filter((line) => line.text.toLowerCase().includes(text));
+  const nothing = part.value === "" ? "Nothing has been written yet." : "This part of the logs has no line.";
   const left2 = replicas.length - followed.length;
   const cut = left2 > 0 ? [`${counted(left2, "more replica")} not shown: choose a service or a replica`] : [];
   return /* @__PURE__ */ a4($, { children: [
-    /* @__PURE__ */ a4(Partial, { warnings: [...cut, ...failures] }),
+    /* @__PURE__ */ a4(Partial, { warnings: [...cut, ...warnings] }),
     lines === void 0 && /* @__PURE__ */ a4("p", { class: "empty loading", "aria-busy": "true", children: "Loading\u2026" }),
-    lines?.length === 0 && /* @__PURE__ */ a4(Empty, { children: replicas.length === 0 ? "No replica is on a node that answers." : "Nothing has been written yet." }),
+    lines?.length === 0 && /* @__PURE__ */ a4(Empty, { children: replicas.length === 0 ? "No replica is on a node that answers." : nothing }),
     lines !== void 0 && lines.length > 0 && /* @__PURE__ */ a4($, { children: [
       matching.length === 0 ? /* @__PURE__ */ a4(Empty, { children: "No line has this text." }) : /* @__PURE__ */ a4(Lines, { lines: matching.slice(-LINES_SHOWN_MAX), sources: followed.map(nameOf) }),
       /* @__PURE__ */ a4("p", { class: "footnote", children: [
@@ -4187,12 +4290,14 @@ function Logs({ app }) {
   const wanted = all.filter(
     (replica) => ["", `service/${replica.service}`, nameOf(replica)].includes(source)
   );
+  const part = chosen("part", PARTS);
   const tools = /* @__PURE__ */ a4($, { children: [
     /* @__PURE__ */ a4(Choice, { label: "Of", parameter: "of", options }),
+    /* @__PURE__ */ a4(Choice, { label: "Show", parameter: "part", options: [...PARTS] }),
     /* @__PURE__ */ a4(TextFilter, { label: "Container, if not the first", parameter: "container" }),
     /* @__PURE__ */ a4(TextFilter, { label: "Filter by text" })
   ] });
-  return /* @__PURE__ */ a4(Panel, { title: "Logs", tools, children: /* @__PURE__ */ a4(Loaded, { resource: replicas, children: () => /* @__PURE__ */ a4(MergedLog, { replicas: wanted }, source) }) });
+  return /* @__PURE__ */ a4(Panel, { title: "Logs", tools, children: /* @__PURE__ */ a4(Loaded, { resource: replicas, children: () => /* @__PURE__ */ a4(MergedLog, { replicas: wanted, part }, `${source} ${part.value}`) }) });
 }
 
 // src/screens/app/differences.ts

@@ -1,6 +1,6 @@
 // The address of a view. It lies in the fragment, so it works below any base path and reaches no server's log.
 
-export type Query = Record<string, string | number | undefined>;
+export type Query = Record<string, string | number | boolean | undefined>;
 
 export interface Address {
   path: string[];

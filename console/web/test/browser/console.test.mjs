@@ -262,6 +262,23 @@ describe("the console", () => {
     await fleet.apply(application("loud", { echo: loud("plain") }, {}, "team"), "--wait");
   });
 
+  step("shows a log since a time and of the run before, and the pin of a tag", async () => {
+    const failsOnce = `if mkdir ${fleet.folder}/ran; then echo early end; exit 1; fi; echo goes on; exec sleep 600`;
+    const main = { ...script(failsOnce), image: "once:1" };
+    const app = application("once", { main }, {});
+    app.spec.images = [{ name: "once:1", digest: `sha256:${"ab".repeat(32)}` }];
+    await fleet.apply(app, "--wait");
+    await show(viewer, "apps/default/once");
+    await sees(panel(viewer, "Images"), /once:1\s+sha256:abababababab/);
+    await show(viewer, "apps/default/once/logs?part=10m");
+    await sees(viewer.locator(".log"), /Z early end[\s\S]*Z goes on/);
+    await viewer.getByLabel("Show").selectOption("the run before");
+    await sees(viewer.locator(".log"), /Z early end\s*$/);
+    await show(viewer, "");
+    await fleet.codeco(["delete", "app/once"]);
+    await until("it is gone", async () => (await fleet.list("apps")).every(({ name }) => name !== "once"));
+  });
+
   step("shows a confined token its own namespace only, on every screen and in the stream", async () => {
     await sees(confined, /1 of 1 well/);
     for (const view of [

@@ -3,6 +3,7 @@ import { test } from "node:test";
 import { evenly } from "../../src/screens/actors/windows";
 import { differences, objectChanges, splitContents } from "../../src/screens/app/differences";
 import { layersOf } from "../../src/screens/app/layers";
+import { pinsOf } from "../../src/screens/app/pins";
 
 const edges = (text) => text.split(" ").map(([from, to]) => ({ from, to }));
 
@@ -41,5 +42,18 @@ test("windows without messages count as zero, and those before the plot are left
   assert.deepEqual(
     evenly(windows, { at: 105, windowMs: 10 }, 5, ({ handled }) => handled),
     [0, 70, 0, 0, 100],
+  );
+});
+
+test("pins are found among the intents, also a tag that has none", () => {
+  const intent = (field, value) => ({ field, value, effect: "" });
+  const intents = [
+    intent("qosClass", "Gold"),
+    intent("image web:1", `sha256:${"ab".repeat(32)}`),
+    intent("image db", "not pinned"),
+  ];
+  assert.deepEqual(
+    pinsOf(intents).map(({ image, short }) => `${image} ${short}`),
+    ["web:1 sha256:abababababab", "db not pinned"],
   );
 });

@@ -1,23 +1,23 @@
 // The logs of all replicas in one list. Short requests fetch what is new, so no tab keeps a connection to itself.
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { queryString } from "../../address";
-import { api, asFailure, send, withDeadline } from "../../api/client";
+import { api, asFailure, read, send, withDeadline } from "../../api/client";
 import type { AppView, ReplicaView } from "../../api/schema";
 import { counted, whole } from "../../format";
 import { pause } from "../../live/clock";
 import { address } from "../../router";
-import { Choice, searchText, TextFilter } from "../../ui/Fields";
+import { Choice, chosen, searchText, TextFilter } from "../../ui/Fields";
 import { Panel } from "../../ui/Layout";
 import { Empty, Loaded, Partial } from "../../ui/Notice";
 import { SHADES } from "../../ui/Plots";
-import { LINES_MAX, LineSplitter, type LogLine, merged, splitAnswer } from "./logLines";
+import { LINES_MAX, type LogLine, merged } from "./logLines";
+import { LogReader, type LogRoutes, PARTS, type Part } from "./logReader";
 import { useReplicas } from "./Overview";
 
 const FOLLOWED_MAX = 16;
 /** All tabs share the six connections that a browser opens to a host. */
 const REQUESTS_AT_ONCE = 2;
 const POLL_MS = 1_000;
-const TAIL_BYTES = 16 << 10;
 /** A log that could not be read is left alone for this long, so that a silent node does not slow the others. */
 const RETRY_MS = 5_000;
 const LINES_SHOWN_MAX = 1_000;
@@ -25,10 +25,25 @@ const LINES_SHOWN_MAX = 1_000;
 const nameOf = ({ service, index }: ReplicaView) => `${service}-${index}`;
 
 interface Reader {
-  mark: string;
-  splitter: LineSplitter;
+  log: LogReader;
   failure?: string;
   retryAt: number;
+}
+
+function routesOf(replica: ReplicaView, container: string | undefined, stop: AbortSignal): LogRoutes {
+  const { namespace, app, service, index } = replica;
+  const name = { namespace, app, service, index };
+  return {
+    async tail(tailBytes, mark) {
+      const path = api("/logs/{namespace}/{app}/{service}/{index}", name);
+      // An empty mark begins following, so it must not be left out like other empty values.
+      const query = `${queryString({ container, tailBytes })}&after=${encodeURIComponent(mark)}`;
+      const response = await send(path + query, { signal: withDeadline(stop) });
+      return new Uint8Array(await response.arrayBuffer());
+    },
+    page: (query) =>
+      read(api("/logs/{namespace}/{app}/{service}/{index}/page", { ...name, container, ...query }), stop),
+  };
 }
 
 async function readMore(
@@ -38,32 +53,26 @@ async function readMore(
   stop: AbortSignal,
 ) {
   if (performance.now() < reader.retryAt) return [];
-  const { namespace, app, service, index } = replica;
-  const path = api("/logs/{namespace}/{app}/{service}/{index}", { namespace, app, service, index });
-  // An empty mark begins following, so it must not be left out like other empty values.
-  const query = `${queryString({ container, tailBytes: TAIL_BYTES })}&after=${encodeURIComponent(reader.mark)}`;
+  const lines: string[] = [];
   try {
-    const response = await send(path + query, { signal: withDeadline(stop) });
-    const { mark, output } = splitAnswer(new Uint8Array(await response.arrayBuffer()));
-    reader.mark = mark;
+    await reader.log.read(routesOf(replica, container, stop), lines);
     reader.failure = undefined;
-    return reader.splitter.push(output);
   } catch (error) {
-    reader.failure = `${nameOf(replica)}: ${asFailure(error).message}`;
+    reader.failure = asFailure(error).message;
     reader.retryAt = performance.now() + RETRY_MS;
-    return [];
   }
+  return lines;
 }
 
-function useLogs(replicas: ReplicaView[], container: string | undefined) {
-  const [state, setState] = useState<{ lines?: LogLine[]; failures: string[] }>({ failures: [] });
+function useLogs(replicas: ReplicaView[], container: string | undefined, part: Part) {
+  const [state, setState] = useState<{ lines?: LogLine[]; warnings: string[] }>({ warnings: [] });
   const followed = useRef(replicas);
   followed.current = replicas;
   useEffect(() => {
     const stop = new AbortController();
     const readers = new Map<string, Reader>();
     const readerOf = (replica: ReplicaView) => {
-      const reader = readers.get(nameOf(replica)) ?? { mark: "", splitter: new LineSplitter(), retryAt: 0 };
+      const reader = readers.get(nameOf(replica)) ?? { log: new LogReader(part), retryAt: 0 };
       readers.set(nameOf(replica), reader);
       return reader;
     };
@@ -85,13 +94,16 @@ function useLogs(replicas: ReplicaView[], container: string | undefined) {
         await Promise.all(Array.from({ length: REQUESTS_AT_ONCE }, work));
         const fresh = merged(logs).map((line) => ({ ...line, id: nextId++ }));
         if (fresh.length > 0) lines = [...lines, ...fresh].slice(-LINES_MAX);
-        const failures = followed.current.flatMap((replica) => readerOf(replica).failure ?? []);
-        if (!stop.signal.aborted) setState({ lines, failures });
+        const warnings = followed.current.flatMap((replica) => {
+          const { failure, log } = readerOf(replica);
+          return [...(failure ? [failure] : []), ...log.notes].map((text) => `${nameOf(replica)}: ${text}`);
+        });
+        if (!stop.signal.aborted) setState({ lines, warnings });
       }
     }
     void follow();
     return () => stop.abort();
-  }, [container]);
+  }, [container, part]);
   return state;
 }
 
@@ -129,25 +141,24 @@ function Lines({ lines, sources }: { lines: LogLine[]; sources: string[] }) {
   );
 }
 
-function MergedLog({ replicas }: { replicas: ReplicaView[] }) {
+function MergedLog({ replicas, part }: { replicas: ReplicaView[]; part: Part }) {
   const followed = replicas.slice(0, FOLLOWED_MAX);
-  const { lines, failures } = useLogs(followed, address.value.query.container?.trim());
+  const { lines, warnings } = useLogs(followed, address.value.query.container?.trim(), part);
   const text = searchText()?.toLowerCase() ?? "";
   const matching = (lines ?? []).filter((line) => line.text.toLowerCase().includes(text));
+  const nothing = part.value === "" ? "Nothing has been written yet." : "This part of the logs has no line.";
   const left = replicas.length - followed.length;
   const cut = left > 0 ? [`${counted(left, "more replica")} not shown: choose a service or a replica`] : [];
   return (
     <>
-      <Partial warnings={[...cut, ...failures]} />
+      <Partial warnings={[...cut, ...warnings]} />
       {lines === undefined && (
         <p class="empty loading" aria-busy="true">
           Loading…
         </p>
       )}
       {lines?.length === 0 && (
-        <Empty>
-          {replicas.length === 0 ? "No replica is on a node that answers." : "Nothing has been written yet."}
-        </Empty>
+        <Empty>{replicas.length === 0 ? "No replica is on a node that answers." : nothing}</Empty>
       )}
       {lines !== undefined && lines.length > 0 && (
         <>
@@ -187,16 +198,20 @@ export function Logs({ app }: { app: AppView }) {
   const wanted = all.filter((replica) =>
     ["", `service/${replica.service}`, nameOf(replica)].includes(source),
   );
+  const part = chosen("part", PARTS);
   const tools = (
     <>
       <Choice label="Of" parameter="of" options={options} />
+      <Choice label="Show" parameter="part" options={[...PARTS]} />
       <TextFilter label="Container, if not the first" parameter="container" />
       <TextFilter label="Filter by text" />
     </>
   );
   return (
     <Panel title="Logs" tools={tools}>
-      <Loaded resource={replicas}>{() => <MergedLog key={source} replicas={wanted} />}</Loaded>
+      <Loaded resource={replicas}>
+        {() => <MergedLog key={`${source} ${part.value}`} replicas={wanted} part={part} />}
+      </Loaded>
     </Panel>
   );
 }

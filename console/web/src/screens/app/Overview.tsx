@@ -12,6 +12,7 @@ import { REPLICA_TONE } from "../../ui/tone";
 import { Place } from "../place/ReplicaRows";
 import { replicaState } from "../place/replicaState";
 import { Exposed } from "./Exposed";
+import { Images } from "./Images";
 import { Services } from "./Services";
 import { Waves } from "./Waves";
 
@@ -116,6 +117,7 @@ export function Overview({ app }: { app: AppView }) {
       <Panel title="Replicas">
         <Loaded resource={replicas}>{({ items }) => <Replicas replicas={items} />}</Loaded>
       </Panel>
+      <Images app={app} />
       {app.object && <Owner object={app.object} />}
       <Intents app={app} />
     </>

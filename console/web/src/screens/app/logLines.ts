@@ -49,7 +49,7 @@ function timeOf(text: string): number {
 }
 
 /**
- * Merges the lines that several logs gave at once. Logs carry no times of their own, so lines are ordered by the times
+ * Merges the lines that several logs gave at once. Lines are ordered by the times
  * that they begin with, and a line without one stays behind the line before it.
  */
 export function merged(logs: { source: string; lines: string[] }[]): Omit<LogLine, "id">[] {
