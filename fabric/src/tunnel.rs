@@ -8,7 +8,7 @@ use std::io;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use codeco_protocol::ids::MemberId;
+use codeco_protocol::ids::{Identity, MemberId};
 use codeco_protocol::tunnel::{CHUNK_LEN, HEADER_LEN, Opening, Record};
 use codeco_protocol::units::Micros;
 use codeco_transport::{PROTOCOL_TUNNELS, Path, PeerConnection, Trunk};
@@ -88,16 +88,16 @@ pub enum OpenError {
     Refused(String),
 }
 
-type Serve = Box<dyn Fn(Reader, Writer) -> BoxFuture<'static, ()> + Send + Sync>;
+type Serve = Box<dyn Fn(Identity, Reader, Writer) -> BoxFuture<'static, ()> + Send + Sync>;
 
 /// A node's way to serve a tunnel.
 #[derive(Default)]
 struct Server(OnceLock<Serve>);
 
-/// Names the function that serves the tunnels to this node. Only hubs and the node's own API reach it.
+/// Names the function that serves the tunnels to this node. It is told the sender, which is a hub or the node itself.
 pub fn set_server(
     shared_state: &SharedState,
-    serve: impl Fn(Reader, Writer) -> BoxFuture<'static, ()> + Send + Sync + 'static,
+    serve: impl Fn(Identity, Reader, Writer) -> BoxFuture<'static, ()> + Send + Sync + 'static,
 ) {
     shared_state.components.get::<Server>().0.get_or_init(|| Box::new(serve));
 }
@@ -148,7 +148,8 @@ fn in_memory(shared_state: &SharedState) -> Result<Tunnel, OpenError> {
     let (reader, writer) = tokio::io::split(near);
     let (far_reader, far_writer) = tokio::io::split(far);
     // The records of a server that has returned are still to be read.
-    let upkeep = serve(Box::new(far_reader), Box::new(far_writer)).then(|()| std::future::pending());
+    let served = serve(shared_state.own.clone(), Box::new(far_reader), Box::new(far_writer));
+    let upkeep = served.then(|()| std::future::pending());
     Ok(Tunnel { reader: Box::new(reader), writer: Box::new(writer), upkeep: upkeep.boxed() })
 }
 
@@ -204,10 +205,10 @@ async fn keep_up(shared_state: Arc<SharedState>, trunk: Trunk) {
 pub async fn serve_trunk(shared_state: Arc<SharedState>, trunk: Trunk) {
     let server = shared_state.components.get::<Server>();
     let Some(serve) = server.0.get().filter(|_| trunk.peer().is_hub()) else { return };
-    let quic = trunk.quic().clone();
+    let (quic, hub) = (trunk.quic().clone(), trunk.peer().clone());
     let served = async {
         if let Ok(Ok((writer, reader))) = timeout(OPEN_DEADLINE, quic.accept_bi()).await {
-            serve(Box::new(reader), Box::new(writer)).await;
+            serve(hub, Box::new(reader), Box::new(writer)).await;
         }
     };
     tokio::select! {

@@ -10,6 +10,7 @@ use codeco_fabric::cores::shell::ask;
 use codeco_fabric::evidence::Poll;
 use codeco_fabric::peers::{ActorRequest, HomeOrder, InspectRequest, Inspector, ModelsRequest, SharedState};
 use codeco_fabric::process::Member;
+use codeco_protocol::api::ExecStep;
 use codeco_protocol::gossip::{Fact, FactKey};
 use codeco_protocol::ids::{Identity, MemberId, Namespace};
 use codeco_protocol::wire;
@@ -75,7 +76,7 @@ fn classify(request: &InspectRequest) -> Option<(&'static str, Sender, bool)> {
         R::Home(HomeOrder::ReleaseBrake(_)) => ("release brake", Person(ApiRole::Operator), true),
         R::Home(HomeOrder::Forget(_)) => ("forget node", Person(ApiRole::Operator), true),
         R::Delete(..) => ("delete application", Nobody, true),
-        R::Exec(..) => ("exec", Nobody, false),
+        R::Exec(_, step) => ("exec", Nobody, matches!(step, ExecStep::Command(_))),
         R::Unenrol { .. } => ("forget node", Nobody, true),
         R::ReplaceElectorate { .. } => ("replace electorate", Nobody, true),
         R::Fault(_) | R::Panic { .. } => ("fault", Nobody, true),
@@ -274,6 +275,7 @@ impl<I: Inspector> OrderGate<I> {
             ) => Some(format!("cluster/{cluster}")),
             InspectRequest::Logs { replica, .. }
             | InspectRequest::FollowLogs { replica, .. }
+            | InspectRequest::Exec(replica, _)
             | InspectRequest::LogPage(replica, _) => {
                 Some(format!("replica/{}", self.member.replica_name(replica)))
             }

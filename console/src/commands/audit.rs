@@ -41,7 +41,8 @@ fn row(entry: &AuditEntry) -> Vec<Cell> {
     let result = match entry.status {
         _ if !entry.allowed => "refused".to_owned(),
         None => "interrupted".to_owned(),
-        Some(200..300) => "done".to_owned(),
+        // 101 is the answer with which a command or a forwarded connection begins.
+        Some(101 | 200..300) => "done".to_owned(),
         Some(status) => format!("failed ({status})"),
     };
     let request = format!("{} {}", entry.request.replacen("/api/v1", "", 1), entry.objects.join(", "));

@@ -97,8 +97,10 @@ fn parse_replica(words: &[String]) -> Result<(String, Option<String>), Failure> 
             }
             [kind, app] if Kind::parse(kind) == Ok(Kind::App) => Ok(((*app).into(), None)),
             [app] => Ok(((*app).into(), None)),
-            // `APP/SERVICE-INDEX`, unless the first part is a kind, as in `node/web`.
-            [app, replica] if Kind::parse(app).is_err() => Ok(((*app).into(), Some((*replica).into()))),
+            // An application may be named like a kind, and no other kind than these two makes sense here.
+            [app, replica] if Kind::parse(app) != Ok(Kind::Replica) => {
+                Ok(((*app).into(), Some((*replica).into())))
+            }
             _ => Err(Failure::usage(format!("{word:?} is not a replica name"))
                 .next("write APP/SERVICE-INDEX, as `codeco get replicas` shows it")),
         };
@@ -137,6 +139,8 @@ mod tests {
                 "{text}"
             );
         }
+        let like_a_kind = parse_replica(&["ch/cli-0".to_owned()]).unwrap();
+        assert_eq!(like_a_kind, ("ch".to_owned(), Some("cli-0".to_owned())));
         for app_only in ["web", "app/web"] {
             assert_eq!(parse_replica(&[app_only.to_owned()]).unwrap(), ("web".to_owned(), None));
         }

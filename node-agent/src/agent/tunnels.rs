@@ -5,9 +5,11 @@ mod port;
 use std::io;
 use std::sync::{Arc, Weak};
 
+use codeco_fabric::evidence::{AuditEntry, Poll};
 use codeco_fabric::process::{Member, Metric, catalog};
 use codeco_fabric::tunnel::{self, OPEN_DEADLINE, Reader, Writer, read_record, write_record};
 use codeco_protocol::api::EventType;
+use codeco_protocol::ids::Identity;
 use codeco_protocol::tunnel::{ALIVE_INTERVAL, Opening, Record, Target};
 use futures::FutureExt as _;
 use tokio::io::AsyncWriteExt as _;
@@ -40,8 +42,8 @@ pub(super) fn metric(member: &Member) -> Metric {
 pub(super) fn offer(workloads: &Arc<Workloads>, carrier: &Arc<Carrier>) {
     // Both hold the member, which must not hold them in turn.
     let node = Node { workloads: Arc::downgrade(workloads), carrier: Arc::downgrade(carrier) };
-    tunnel::set_server(&workloads.member.shared_state, move |reader, writer| {
-        node.clone().serve(reader, writer).boxed()
+    tunnel::set_server(&workloads.member.shared_state, move |from, reader, writer| {
+        node.clone().serve(from, reader, writer).boxed()
     });
 }
 
@@ -53,7 +55,7 @@ struct Node {
 
 impl Node {
     /// Serves one tunnel until its client closes it. That drops the work, which ends its command or connection.
-    async fn serve(self, mut reader: Reader, writer: Writer) {
+    async fn serve(self, from: Identity, mut reader: Reader, writer: Writer) {
         let Ok(Ok(Some(Record::Open(opening)))) = timeout(OPEN_DEADLINE, read_record(&mut reader)).await
         else {
             return;
@@ -67,7 +69,7 @@ impl Node {
             }
         };
         let work = async move {
-            let ended = self.reach(*opening, TunnelEnds { inbound, outbound: outbound.clone() }).await;
+            let ended = self.reach(&from, *opening, TunnelEnds { inbound, outbound: outbound.clone() }).await;
             // A failure means that the stream is gone.
             let _ = outbound.send(ended.map_or_else(Record::Failure, Record::Exit)).await;
             Ok::<(), io::Error>(())
@@ -79,9 +81,11 @@ impl Node {
     }
 
     /// Does the work of a tunnel, and returns its exit code.
-    async fn reach(&self, Opening { replica, target }: Opening, ends: TunnelEnds) -> Result<u8, String> {
+    async fn reach(&self, from: &Identity, opening: Opening, ends: TunnelEnds) -> Result<u8, String> {
         let (workloads, carrier) =
             self.workloads.upgrade().zip(self.carrier.upgrade()).ok_or("the agent is stopping")?;
+        audit(&workloads.member, from, &opening);
+        let Opening { replica, target } = opening;
         let permits = workloads.member.shared_state.components.get::<Permits>();
         let _permit = permits.0.try_acquire().map_err(|_| {
             format!("{TUNNELS_MAX} commands and forwarded connections are already open on the replica's node")
@@ -113,6 +117,35 @@ impl Node {
                 }
             }
         }
+    }
+}
+
+/// Records a hub's order in the node's audit trail. The requests to the node's own API are there already.
+fn audit(member: &Member, from: &Identity, Opening { replica, target }: &Opening) {
+    // The arguments of a command are left out, because they may hold a password.
+    let (order, detail) = match target {
+        Target::Command(command) => {
+            ("exec", format!("program {:.200}", command.command.first().map_or("", String::as_str)))
+        }
+        Target::Port(number) => ("port-forward", format!("port {number}")),
+        Target::Check => return,
+    };
+    if *from == member.shared_state.own {
+        return;
+    }
+    let now = member.shared_state.transport.clock().now();
+    let entry = AuditEntry {
+        objects: vec![format!("replica/{}", member.replica_name(replica)), detail],
+        allowed: true,
+        status: Some(200),
+        ..AuditEntry::of_member(now, member.full_name(), from, order)
+    };
+    let is_change = matches!(target, Target::Command(_));
+    // A client may connect many times a second, and would push all else out of the trail.
+    let poll =
+        Poll { name: None, sender: from.to_string(), source: entry.objects.join(" "), is_answered: true };
+    if is_change || !member.audit.is_repeat(poll, now) {
+        member.audit.record(&entry, is_change);
     }
 }
 

@@ -14,6 +14,7 @@ use std::process::{Child, Command, ExitCode, Stdio};
 
 use codeco_protocol::ids::ReplicaId;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::fs::{Mode as FileMode, OFlags, ResolveFlags, openat2};
 use rustix::io::Errno;
 use rustix::process::{
     Pid, PidfdFlags, Signal, fchdir, ioctl_tiocsctty, kill_process, kill_process_group, pidfd_open, setsid,
@@ -36,6 +37,8 @@ pub(crate) const WITH_TERMINAL: &str = "--terminal";
 const AS_COMMAND: &str = "--become";
 /// Time that a command has to end by itself after its terminal was hung up. A shell passes that on to its jobs.
 const HANG_UP_GRACE: Timespec = Timespec { tv_sec: 1, tv_nsec: 0 };
+/// The exit code of `runc exec` for any failure of its own.
+const EXIT_OF_RUNC: i32 = 255;
 
 /// The streams of a command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -104,12 +107,32 @@ fn enter(args: impl Iterator<Item = OsString>) -> io::Result<u8> {
     let _ = kill_process(child_pid, Signal::KILL);
     let status = child.wait()?;
     waited?;
+    if entrance.is_some() && status.code() == Some(EXIT_OF_RUNC) && lacks_program(pid, &program) == Some(true)
+    {
+        return Ok(shim::EXIT_NOT_RUN);
+    }
     // The exit code, or 128 plus the signal, or else 1.
     Ok(status
         .code()
         .or(status.signal().map(|signal| 128 + signal))
         .and_then(|code| code.try_into().ok())
         .unwrap_or(1))
+}
+
+/// Returns `true` if the container of `pid` has no file for `program`, and `None` if that cannot be told.
+fn lacks_program(pid: Pid, program: &OsStr) -> Option<bool> {
+    let root = File::open(format!("/proc/{pid}/root")).ok()?;
+    let is_missing = |path: PathBuf| {
+        let opened =
+            openat2(&root, &path, OFlags::PATH | OFlags::CLOEXEC, FileMode::empty(), ResolveFlags::IN_ROOT);
+        opened.is_err_and(|error| error == Errno::NOENT)
+    };
+    if program.as_bytes().contains(&b'/') {
+        return Path::new(program).is_absolute().then(|| is_missing(program.into()));
+    }
+    let variables = start_variables::read(pid).ok()?;
+    let path = variables.split(|byte| *byte == 0).find_map(|entry| entry.strip_prefix(b"PATH="))?;
+    Some(std::env::split_paths(OsStr::from_bytes(path)).all(|folder| is_missing(folder.join(program))))
 }
 
 /// Prepares another start of this program, in the container's namespace of processes. Only a process itself can begin

@@ -126,7 +126,7 @@ pub enum ResizeError {
 #[derive(Debug, thiserror::Error)]
 pub enum LogsError {
     /// Nothing was ever written under this name, or it was removed since.
-    #[error("no log of container {container:?} of {replica} on this node; check the container's name")]
+    #[error("no log of container {container:?} of {replica} on this node")]
     NotFound {
         /// The replica.
         replica: ReplicaId,

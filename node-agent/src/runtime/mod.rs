@@ -15,7 +15,7 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 
 use async_trait::async_trait;
-use codeco_protocol::api::{LogPage, LogSelection};
+use codeco_protocol::api::{LogPage, LogSelection, items};
 use codeco_protocol::checkpoint::Reference;
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::token::Token;
@@ -73,13 +73,21 @@ impl TunnelEnds {
     }
 }
 
-/// Returns the container that is `named`, or else the first.
-fn container_of<'a>(copy: &'a RunningReplica, named: Option<&str>) -> Result<&'a str, String> {
-    let names = || copy.workload.spec.containers.iter().map(|container| container.name.as_str());
-    names().find(|name| named.is_none_or(|named| named == *name)).ok_or_else(|| {
-        let all: Vec<_> = names().collect();
-        format!("it has no container {:?}; its containers: {}", named.unwrap_or_default(), all.join(", "))
-    })
+/// Returns the container or init container that is `named`, or else the first container.
+fn container_of(copy: &RunningReplica, named: Option<&str>) -> Result<String, String> {
+    let spec = &copy.workload.spec;
+    let pod: serde_json::Value = serde_json::from_str(&spec.pod_spec_json).unwrap_or_default();
+    let init = items(&pod, "initContainers").filter_map(|(_, container)| container["name"].as_str());
+    let names: Vec<&str> =
+        spec.containers.iter().map(|container| container.name.as_str()).chain(init).collect();
+    match names.iter().find(|name| named.is_none_or(|named| named == **name)) {
+        Some(name) => Ok((*name).to_owned()),
+        None => Err(format!(
+            "it has no container {:?}; its containers: {}",
+            named.unwrap_or_default(),
+            names.join(", ")
+        )),
+    }
 }
 
 /// Starts, watches and stops replicas.

@@ -115,6 +115,12 @@ fn long_fields_of_a_pod_spec_work_in_containers() {
     let limit = "cd /sys/fs/cgroup; cat memory.max 2>/dev/null || cat memory/memory.limit_in_bytes";
     assert_eq!(seen("narrow", limit), "67108864\n");
 
+    let in_sidecar = ["exec", "fields/narrow", "-c", "second", "--", "printenv", "CODECO_CONTAINER"];
+    assert_eq!(machines.codeco(&in_sidecar).unwrap().trim(), "second");
+    let no_bash = crate::stage::codeco(&machines.contexts(), &["exec", "fields/usual", "--", "no-bash"], "");
+    let no_bash = no_bash.failed_with_exit_code(127);
+    assert!(no_bash.contains("not found") && !no_bash.contains("level="), "{no_bash}");
+
     let namespaces = "for kind in net ipc pid; do readlink /proc/self/ns/$kind; done";
     assert_eq!(seen("wide", namespaces), machines.run("box", namespaces).unwrap());
     assert_eq!(seen("usual", rights), "CapBnd:\t00000000a80425fb\nNoNewPrivs:\t0\n");

@@ -18,6 +18,7 @@ use crate::stage::{Stage, scripts, until};
 
 pub(crate) const STORIES: &[Story] = &[
     story!(ports_and_shells_are_reached_by_role_with_and_without_the_hub, members: 3).needs(&PYTHON),
+    story!(stalled_rollout_leaves_the_serving_copy_within_reach, members: 3),
     story!(command_that_exceeds_its_containers_memory_is_killed_alone, members: 2).needs(&MEASURED_PROCESSES),
 ];
 
@@ -211,6 +212,35 @@ fn ports_and_shells_are_reached_by_role_with_and_without_the_hub() {
     assert_eq!(ask(address, b"ealone").unwrap(), b"alone");
 }
 
+fn stalled_rollout_leaves_the_serving_copy_within_reach() {
+    let stage = Stage::with(1, 2, RuntimeKind::Process, Vec::new(), |_| {});
+    let version = |name: &str, init_containers: serde_json::Value| {
+        let service = json!({"podspec": {"initContainers": init_containers}});
+        let script = format!("echo {name}; exec sleep 1000");
+        scripts("shop", &[("db", &script, service)], &json!({"partitionPolicy": "autonomous"}))
+    };
+    let sidecar = json!({"name": "side", "restartPolicy": "Always", "command": ["sleep", "1000"]});
+    stage.apply_and_wait(&version("one", json!([sidecar])));
+    let node = stage.list(&["get", "replicas"])[0]["node"].as_str().unwrap().to_owned();
+    let stuck = version("two", json!([{"name": "waits", "command": ["sleep", "1000"]}]));
+    stage.run_with(&["apply", "-f", "-"], &stuck.to_string()).ok();
+    stage.await_output(&["get", "replicas", "-o", "wide"], "its init container waits runs");
+
+    let refusal = stage.run(&["logs", "shop"]).failed_with_exit_code(3);
+    let advice = format!("--node edge-1/{node}");
+    assert!(refusal.contains("its init container waits runs") && refusal.contains(&advice), "{refusal}");
+    assert_eq!(stage.run(&["logs", "shop", "--node", &format!("edge-1/{node}")]).ok(), "one\n");
+    let place = ["exec", "shop", "-c", "side", "--", "printenv", "CODECO_NODE", "CODECO_CONTAINER"];
+    assert_eq!(stage.run(&place).ok(), format!("{node}\nside\n"));
+
+    // A job's log is followed before it has one.
+    let job = json!({"podspec": {"restartPolicy": "OnFailure"}});
+    let yearly = scripts("report", &[("run", "echo ran", job)], &json!({"schedule": "0 0 29 2 *"}));
+    stage.run_with(&["apply", "-f", "-"], &yearly.to_string()).ok();
+    let mut follower = Follower::start(codeco(&stage, &["logs", "-f", "report"]));
+    follower.await_line("warning: replica/report/run-0 is on no node now; waiting");
+}
+
 fn command_that_exceeds_its_containers_memory_is_killed_alone() {
     let stage = Stage::with(1, 1, RuntimeKind::Process, Vec::new(), |_| {});
     let mut shop = scripts("shop", &[("db", "exec sleep 1000", json!({}))], &json!({}));
@@ -325,5 +355,12 @@ fn only_roles_and_namespaces_that_may_are_admitted(stage: &Stage, port: &str) {
         let is_recorded =
             trail.iter().filter(is_it).any(|entry| entry["name"] == name && entry["allowed"] == allowed);
         assert!(is_recorded, "{name} {request}: {trail:#?}");
+    }
+    let table = stage.run(&["audit"]).ok();
+    assert!(!table.contains("failed (101)"), "{table}");
+    let node = format!("edge-1/{}", stage.list(&["get", "replicas"])[0]["node"].as_str().unwrap());
+    let of_node = stage.run(&["audit", "--node", &node]).ok();
+    for order in ["exec replica/shop/db-0, program cat", "port-forward replica/shop/db-0, port"] {
+        assert!(of_node.contains(order), "{of_node}");
     }
 }

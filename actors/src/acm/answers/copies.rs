@@ -8,6 +8,7 @@ use codeco_protocol::api::{EnergyView, NodeStatus, UsedEnergy};
 use codeco_protocol::carbon::Consumption;
 use codeco_protocol::gossip::{APPS_METERED_MAX, EnergySource, ReplicaFact, SERVICES_ACCOUNTED_MAX};
 use codeco_protocol::ids::{AppUid, ClusterName, NodeName, ReplicaId};
+use codeco_protocol::messages::RunPhase;
 use codeco_protocol::units::{BootTime, MicroJoules};
 
 use super::node_views::liveness;
@@ -26,6 +27,25 @@ pub(super) struct Copy {
     /// Set if the node is reachable but cannot track the state of its copies: the reason.
     pub(super) tracking_failure: Option<String>,
     pub(super) age_ms: u64,
+}
+
+impl Copy {
+    pub(super) fn is_ready(&self) -> bool {
+        self.fact.state.run == RunPhase::Ready
+    }
+
+    /// Returns its node, as `CLUSTER/NODE`.
+    pub(super) fn place(&self) -> Option<String> {
+        Some(format!("{}/{}", self.cluster, self.node.as_ref()?))
+    }
+}
+
+/// The copy that a request is for, while a rollout gives its replica two.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Preference {
+    Newest,
+    /// The newest that is ready, and else the newest.
+    Ready,
 }
 
 /// Returns the sources of a node's copy of `replica`, as `CLASS/ID`.
@@ -151,12 +171,15 @@ impl Copies {
         }
     }
 
-    /// Returns the node to ask for a replica's logs, preferring a node that is alive.
-    pub(super) fn node_of(&self, replica: &ReplicaId) -> Option<(ClusterName, NodeName)> {
-        let list = self.by_replica.get(replica)?;
-        let alive = |copy: &&Copy| copy.liveness == Liveness::Alive;
-        let copy = list.iter().find(alive).or_else(|| list.first())?;
-        Some((copy.cluster.clone(), copy.node.clone()?))
+    /// Returns the copies of a replica that have a node, the one to ask first. Those on a node that is alive come
+    /// before the others.
+    pub(super) fn in_order(&self, replica: &ReplicaId, preference: Preference) -> Vec<Copy> {
+        let known = self.by_replica.get(replica).into_iter().flatten();
+        let mut list: Vec<Copy> = known.filter(|copy| copy.node.is_some()).cloned().collect();
+        list.sort_by_key(|copy| {
+            (copy.liveness != Liveness::Alive, preference == Preference::Ready && !copy.is_ready())
+        });
+        list
     }
 }
 

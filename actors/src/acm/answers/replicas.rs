@@ -7,15 +7,17 @@ use codeco_fabric::tunnel::{self, OpenError, Tunnel};
 use codeco_membership::View;
 use codeco_protocol::api::{ErrorCode, ExecStep, ExecView, LogPage, LogSelection, codes};
 use codeco_protocol::ids::{AppName, AppUid, MemberId, ReplicaId};
+use codeco_protocol::messages::RunPhase;
 use codeco_protocol::tunnel::{Opening, Target};
 use codeco_transport::PROTOCOL_TUNNELS;
 
-use super::copies::Copies;
+use super::copies::{Copies, Copy, Preference};
 use super::fleet::{MemberFleet, error, matches};
 use super::referrals::TakenFrom;
 use super::survey::Survey;
 
 const LIST_THEM: &str = "`codeco get replicas` lists what runs where";
+const NAME_ANOTHER: &str = "check the name of the container, and of the node if one is named";
 
 /// Returns a node's words with the name of the replica's application. Its runtime knows only the uid.
 fn with_name(words: &str, replica: &ReplicaId, app: &AppName) -> String {
@@ -41,11 +43,12 @@ impl MemberFleet {
         })
     }
 
-    /// Finds a replica and the node to ask about it: the one `named`, or else the one that runs it.
+    /// Finds a replica and the node to ask about it: the one `named`, or else that of the preferred copy.
     async fn locate(
         &self,
         (namespace, app, service, index): ReplicaName,
         named: Option<String>,
+        preference: Preference,
         taken_from: TakenFrom,
     ) -> Result<Located, ApiError> {
         let object = format!("replica/{app}/{service}-{index}");
@@ -64,15 +67,16 @@ impl MemberFleet {
         let uids = [uid].into();
         let mut copies = Copies::of(&self.member.shared_state, boot_now(), &uids);
         copies.add_survey(&survey, &uids);
-        let running_on = || copies.node_of(&replica).map(|(cluster, node)| format!("{cluster}/{node}"));
-        let Some(node) = named.or_else(running_on) else {
+        // A named node may have none of them.
+        let copies = if named.is_some() { Vec::new() } else { copies.in_order(&replica, preference) };
+        let Some(node) = named.or_else(|| copies.first()?.place()) else {
             if let Some(mandate) = mandate {
                 self.ensure_reported(&mandate.cluster).await?;
             }
             return Err(not_found(format!("{object} is on no node now")));
         };
         let (node, node_name) = self.find_node_for(&node, taken_from).await?;
-        Ok(Located { replica, app, object, node, node_name })
+        Ok(Located { replica, app, object, node, node_name, copies })
     }
 
     /// Sends a request for a part of a log to the replica's node, and returns the raw answer.
@@ -81,7 +85,7 @@ impl MemberFleet {
         replica: ReplicaName,
         request: impl FnOnce(ReplicaId) -> InspectRequest,
     ) -> Result<Vec<u8>, ApiError> {
-        let found = self.locate(replica, None, TakenFrom::OwnCluster).await?;
+        let found = self.locate(replica, None, Preference::Newest, TakenFrom::OwnCluster).await?;
         let answer = self.inspect_node(found.node, request(found.replica.clone())).await;
         answer.map_err(|failure| found.failure(failure, (404, codes::REPLICA_NOT_FOUND)))
     }
@@ -91,7 +95,7 @@ impl MemberFleet {
         replica: ReplicaName,
         step: ExecStep,
     ) -> Result<ExecView, ApiError> {
-        let found = self.locate(replica, None, TakenFrom::Itself).await?;
+        let found = self.locate(replica, None, Preference::Newest, TakenFrom::Itself).await?;
         let answer = self.inspect_node(found.node, InspectRequest::Exec(found.replica.clone(), step)).await;
         let answer = answer.map_err(|failure| found.failure(failure, (409, codes::EXEC_FAILED)))?;
         serde_json::from_slice(&answer).map_err(|why| internal(&why))
@@ -102,7 +106,8 @@ impl MemberFleet {
         replica: ReplicaName,
         mut selection: LogSelection,
     ) -> Result<LogPage, ApiError> {
-        let found = self.locate(replica, selection.node.take(), TakenFrom::OwnCluster).await?;
+        let found =
+            self.locate(replica, selection.node.take(), Preference::Newest, TakenFrom::OwnCluster).await?;
         if self.member.shared_state.link(found.node).is_some_and(|link| link.protocol() < PROTOCOL_TUNNELS) {
             return Err(found.outdated("which gives only the end of a log"));
         }
@@ -114,7 +119,7 @@ impl MemberFleet {
     }
 
     pub(super) async fn open_tunnel(&self, replica: ReplicaName, target: Target) -> Result<Tunnel, ApiError> {
-        let found = self.locate(replica, None, TakenFrom::Itself).await?;
+        let found = self.locate(replica, None, Preference::Ready, TakenFrom::Itself).await?;
         let (code, lack) = match target {
             Target::Command(_) => {
                 (codes::EXEC_FAILED, "whose commands get no input, terminal or choice of container")
@@ -138,6 +143,8 @@ struct Located {
     object: String,
     node: MemberId,
     node_name: String,
+    /// The replica's copies, the one on that node first.
+    copies: Vec<Copy>,
 }
 
 impl Located {
@@ -146,7 +153,17 @@ impl Located {
         let object = Some(self.object.clone());
         match failure {
             InspectError::Refused(why) => {
-                error(status, code, object, with_name(&why, &self.replica, &self.app), LIST_THEM)
+                let words = with_name(&why, &self.replica, &self.app);
+                let is_unready =
+                    |copy: &&Copy| !matches!(copy.fact.state.run, RunPhase::Ready | RunPhase::Finished);
+                let Some(copy) = self.copies.first().filter(is_unready) else {
+                    let mut refusal = error(status, code, object, words, "");
+                    refusal.body.next = (code == codes::REPLICA_NOT_FOUND).then(|| NAME_ANOTHER.to_owned());
+                    return refusal;
+                };
+                let cause = copy.fact.state.message.as_ref().map(|it| format!(": {it}")).unwrap_or_default();
+                let message = format!("{words}; its copy on {} is not ready{cause}", self.node_name);
+                error(status, code, object, message, &self.advice_for_unready(code))
             }
             InspectError::Unreachable(_) => {
                 let next = "only that node can answer; ask again when `codeco get nodes` shows it Ready and at this version";
@@ -158,6 +175,17 @@ impl Located {
                     next,
                 )
             }
+        }
+    }
+
+    fn advice_for_unready(&self, code: ErrorCode) -> String {
+        let explain = format!("`codeco explain app/{}` says what it waits for", self.app);
+        if code != codes::REPLICA_NOT_FOUND {
+            return explain;
+        }
+        match self.copies.iter().find(|copy| copy.is_ready()).and_then(Copy::place) {
+            Some(node) => format!("an earlier copy still serves, and --node {node} shows its log; {explain}"),
+            None => format!("{explain}, and -c NAME shows the log of an init container"),
         }
     }
 

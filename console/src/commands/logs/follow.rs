@@ -20,8 +20,11 @@ const POLLS_PER_LISTING: u64 = 4;
 pub(super) fn one(client: &Client, mut log: Log, session: &mut Session<'_>) -> Result<(), Failure> {
     let replica = log.reader.replica.clone();
     let filter = filter_of(&replica);
-    let runs_once =
-        app_of(client, &filter).is_some_and(|app| app.job_kind(&replica.2) == Some(JobKind::Once));
+    let job = app_of(client, &filter).and_then(|app| app.job_kind(&replica.2));
+    let runs_once = job == Some(JobKind::Once);
+    // A job with a schedule is on no node before its first run.
+    let is_awaited =
+        |failure: &Failure| job == Some(JobKind::Scheduled) && failure.class == ExitClass::NotFound;
     loop {
         // The end is looked for before the log is read, so that the last lines are not missed.
         let has_ended = runs_once && has_ended(client, &replica);
@@ -30,7 +33,9 @@ pub(super) fn one(client: &Client, mut log: Log, session: &mut Session<'_>) -> R
             Ok(progress) if has_ended && progress.is_empty => return Ok(()),
             Ok(_) => {}
             // Before the first answer, even a transient failure is final.
-            Err(failure) if !log.reader.has_read() || !is_transient(&failure) => return Err(failure),
+            Err(failure) if !(log.reader.has_read() || is_awaited(&failure)) || !is_transient(&failure) => {
+                return Err(failure);
+            }
             Err(_) if has_ended || is_deleted(client, &filter) => return Ok(()),
             Err(failure) => log.warn_once(&failure, session)?,
         }

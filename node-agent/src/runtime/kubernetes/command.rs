@@ -170,9 +170,12 @@ fn exit_code(status: &Value) -> Result<u8, String> {
         .find(|cause| cause["reason"] == "ExitCode")
         .and_then(|cause| cause["message"].as_str()?.parse().ok());
     code.ok_or_else(|| {
-        format!(
-            "the command has failed: {:.1000}",
-            status["message"].as_str().unwrap_or("no reason is given")
-        )
+        match status["message"].as_str().unwrap_or("no reason is given") {
+            // The kubelet knows only containers that run (`GetExec` in pkg/kubelet/kubelet_pods.go).
+            message if message.contains("container not found") => {
+                "the container does not run now: it has yet to start, or has ended".to_owned()
+            }
+            message => format!("the command has failed: {message:.1000}"),
+        }
     })
 }

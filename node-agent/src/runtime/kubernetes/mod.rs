@@ -446,8 +446,11 @@ impl Runtime for KubernetesRuntime {
         let container = container_of(copy, command.container.as_deref())?;
         let pod =
             self.pod_of(&copy.workload.replica, copy.workload.token).ok_or("its pod does not exist yet")?;
-        let place =
-            command::Place { namespace: copy.workload.spec.namespace.as_str(), pod: &pod.name, container };
+        let place = command::Place {
+            namespace: copy.workload.spec.namespace.as_str(),
+            pod: &pod.name,
+            container: &container,
+        };
         command::run(&self.shared.kubeconfig, &place, command, ends).await
     }
 

@@ -512,7 +512,7 @@ impl Runtime for ProcessRuntime {
     ) -> Result<u8, String> {
         let mut program = copy.pid;
         if let Some((named, usage)) = command.container.as_deref().zip(self.usage.as_ref()) {
-            let container = container_of(copy, Some(named))?.to_owned();
+            let container = container_of(copy, Some(named))?;
             let (mark, replica) = (usage.mark, copy.workload.replica.clone());
             let found = tokio::task::spawn_blocking(move || enter::program_of(mark, &replica, &container));
             program = Some(

@@ -138,7 +138,8 @@ impl Bundle {
     pub(in crate::guard) fn command(&self, terminal: Terminal) -> Command {
         // The agent tells the caller's group of a terminal's new size.
         let mut command = if terminal == Terminal::Own { self.runc_in_callers_group() } else { self.runc() };
-        command.arg("exec");
+        // With a log elsewhere, runc tells its error in plain words (`fatalWithCode` in its utils.go).
+        command.args(["--log", "/dev/null", "exec"]);
         if terminal == Terminal::Own {
             command.args(["--tty", "--env", "TERM=xterm"]);
         }
