@@ -4,8 +4,8 @@ use axum::body::Bytes;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use codeco_protocol::api::{
-    AppView, DecisionView, Documents, ExecStep, ExecView, List, LogPage, LogSelection, PlanView, ReplicaView,
-    RevisionView, RunView, ScalerView, Submission, ValuesView, codes,
+    AppView, CodecoApp, DecisionView, Documents, ExecStep, ExecView, List, LogPage, LogSelection, PlanView,
+    ReplicaView, RevisionView, RunView, ScalerView, Submission, ValuesView, codes,
 };
 use codeco_protocol::ids::{AppName, Namespace, ServiceName};
 use codeco_protocol::objects::OBJECTS_MAX;
@@ -18,7 +18,7 @@ use crate::fleet::{ApiError, Applied, Filter, LogQuery, ReplicaName};
 use crate::log_tail::{LogFraming, LogTail, TailReader};
 use crate::query::{self, Selection};
 use crate::reply::{Accepted, Answer, Done, Reply};
-use crate::requests::{FILE_NAME_HEADER, RestartRequest, RunRequest, TailQuery};
+use crate::requests::{FILE_NAME_HEADER, RepinRequest, RestartRequest, RunRequest, TailQuery};
 
 /// Maximum number of applications in one request: each needs a round of bids, and a request has a deadline.
 const APPS_PER_REQUEST_MAX: usize = 64;
@@ -137,6 +137,25 @@ pub(crate) async fn restart(
     request: RestartRequest,
 ) -> Reply<Applied> {
     call.fleet().restart(namespace, name, request.service).await
+}
+
+pub(crate) async fn repin(
+    call: &Call,
+    (namespace, name): (Namespace, AppName),
+    request: RepinRequest,
+) -> Reply<Applied> {
+    let caller = call.caller()?;
+    // Other bytes get all rights of the pod spec, so the caller must be one who could apply it.
+    if caller.bearer.scope.baseline {
+        let filter =
+            Filter { namespace: Some(namespace.clone()), app: Some(name.clone()), ..Filter::default() };
+        for manifest in call.fleet().manifests(filter).await?.items {
+            let app: CodecoApp =
+                serde_json::from_value(manifest).map_err(|e| ApiError::invalid(e.to_string()))?;
+            caller.bearer.scope.check_app(&app).map_err(|problem| caller.refuse_scope(&problem))?;
+        }
+    }
+    call.fleet().repin(namespace, name, request.images).await
 }
 
 pub(crate) async fn run(

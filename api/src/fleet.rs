@@ -151,6 +151,13 @@ pub trait Fleet: crate::feed::Feed {
         name: AppName,
         service: Option<ServiceName>,
     ) -> Result<Applied, ApiError>;
+    /// Pins `images`, or all tags if it is empty, to the digests that their registries name now.
+    async fn repin(
+        &self,
+        namespace: Namespace,
+        name: AppName,
+        images: Vec<String>,
+    ) -> Result<Applied, ApiError>;
     /// Has the jobs of an application, or one of them, run once more.
     async fn run(
         &self,

@@ -104,9 +104,9 @@ pub use requests::{
     ApiTokenRequest, BrakeView, ElectorateRequest, EndpointView, FILE_NAME_HEADER, FaultPeers, FaultRequest,
     FaultSpec, ForgetRequest, ForgetResponse, LostView, MEMBER_HEADER, MOVES_DEFAULT, MOVES_MAX,
     MaintenanceMode, MaintenanceRequest, MaintenanceView, MeasureRequest, MoveView, NewApiToken,
-    PanicRequest, PodSecurity, RebalanceQuery, RebalanceView, RestartRequest, RevokeRequest, RunRequest,
-    StayView, TIMES_MAX, TTL_SECONDS_MAX, TTL_SECONDS_MIN, TailQuery, TermView, TokenRequest, TokenView,
-    VersionView,
+    PanicRequest, PodSecurity, RebalanceQuery, RebalanceView, RepinRequest, RestartRequest, RevokeRequest,
+    RunRequest, StayView, TIMES_MAX, TTL_SECONDS_MAX, TTL_SECONDS_MIN, TailQuery, TermView, TokenRequest,
+    TokenView, VersionView,
 };
 pub use route::{PATH_PREFIX, Route};
 pub use rules_routes::{RulesRequest, RulesView};

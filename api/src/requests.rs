@@ -153,6 +153,15 @@ pub struct RestartRequest {
     pub service: Option<codeco_protocol::ids::ServiceName>,
 }
 
+/// The tags of an application to look up again.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "camelCase", default, deny_unknown_fields)]
+pub struct RepinRequest {
+    /// The images, as the manifest writes them. Defaults to all that it names by a tag.
+    pub images: Vec<String>,
+}
+
 /// The jobs of an application to run once more.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]

@@ -44,8 +44,8 @@ use crate::{
     ClassesRequest, DevicePoll, DeviceProgress, DevicePrompt, Done, ElectorateRequest, EndpointView,
     FaultRequest, ForgetRequest, ForgetResponse, LogBytes, LostView, MaintenanceRequest, MaintenanceView,
     MeasureRequest, ModelVersionQuery, ModelsQuery, NewApiToken, OpenApi, PanicRequest, RebalanceQuery,
-    RebalanceView, RestartRequest, RevokeRequest, RulesRequest, RulesView, RunRequest, Selection, SignInView,
-    TailQuery, TargetGroup, TokenRequest, TokenView, VersionView,
+    RebalanceView, RepinRequest, RestartRequest, RevokeRequest, RulesRequest, RulesView, RunRequest,
+    Selection, SignInView, TailQuery, TargetGroup, TokenRequest, TokenView, VersionView,
 };
 
 table! {
@@ -99,6 +99,10 @@ table! {
         /// Replaces the copies of an application, or of one service.
         RESTART_APP = POST "/apps/{namespace}/{name}/restart", Token(Operator), Changes, NamespaceInPath, ["restart"],
             app_routes::restart(path: (Namespace, AppName), body: RestartRequest) -> Applied;
+
+        /// Pins the tags of an application's images to the digests that their registries name now.
+        REPIN_APP = POST "/apps/{namespace}/{name}/repin", Token(Operator), Changes, NamespaceInPath, ["repin"],
+            app_routes::repin(path: (Namespace, AppName), body: RepinRequest) -> Applied;
 
         /// Runs the jobs of an application, or one of them, once more. A run under way ends first.
         RUN_APP = POST "/apps/{namespace}/{name}/run", Token(Operator), Changes, NamespaceInPath, ["run"],

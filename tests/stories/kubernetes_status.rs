@@ -165,6 +165,8 @@ pub(crate) fn object_is_the_only_writer_unless_bypassed(
         assert!(described.contains("the CodecoApp object default/owned"), "{described}");
     };
     assert_refusals(fleet);
+    let repinned = fleet.codeco_at_hub(&["repin", "app/owned"]).unwrap();
+    assert!(repinned.contains("unchanged"), "pins are no part of the object: {repinned}");
 
     let good: Value = serde_yaml_ng::from_str(&std::fs::read_to_string(kubeconfig).unwrap()).unwrap();
     let mut bad = good.clone();

@@ -181,7 +181,9 @@ fn long_tag_is_resolved_once_and_its_digest_comes_back_with_a_rollback() {
     );
     apply(&fleet, "web:2");
     drop(registry);
-    assert_says(&run(&fleet, &["repin", "app/shop"]), "image web:2 keeps its digest");
+    let unanswered = codeco(fleet.contexts(), &["repin", "app/shop"], "").failed_with_exit_code(1);
+    assert_says(&unanswered, "image web:2 cannot be looked up: its registry cannot be reached");
+    assert_eq!(pin(&fleet), second);
     assert_says(&apply(&fleet, "web:3"), "its registry cannot be reached");
     run(&fleet, &["rollback", "app/shop", "--wait"]);
     assert_eq!(pin(&fleet), second);

@@ -11,7 +11,7 @@ use codeco_api::{
     ActorTreeQuery, ActorTreeView, ApiTokenRequest, AuditEntry, AuditQuery, BrakeView, ClassesChanged,
     ClassesRequest, DevicePoll, DeviceProgress, DevicePrompt, ElectorateRequest, FaultRequest, ForgetRequest,
     ForgetResponse, LogFraming, LogTail, LostView, MaintenanceRequest, MaintenanceView, MeasureRequest,
-    ModelVersionQuery, ModelsQuery, NewApiToken, PanicRequest, RebalanceQuery, RebalanceView,
+    ModelVersionQuery, ModelsQuery, NewApiToken, PanicRequest, RebalanceQuery, RebalanceView, RepinRequest,
     RestartActorRequest, RestartRequest, RevokeRequest, Route, RulesRequest, RulesView, RunRequest,
     SignInView, TailQuery, TailReader, TokenRequest, VersionView, routes,
 };
@@ -72,11 +72,16 @@ impl Client {
         name: &AppName,
         request: &RestartRequest,
     ) -> Result<Applied, Failure> {
-        let method = &routes::RESTART_APP.method;
-        let path = routes::RESTART_APP.path(&[namespace, name]);
-        let body = to_json(request);
-        let answer = self.call(method, &path, &body, None);
-        self.parse(&path, &answer.or_else(|refusal| self.ask_home(refusal, method, &path, &body, None))?)
+        self.order(&routes::RESTART_APP, namespace, name, &to_json(request))
+    }
+
+    pub(crate) fn repin(
+        &self,
+        namespace: &Namespace,
+        name: &AppName,
+        request: &RepinRequest,
+    ) -> Result<Applied, Failure> {
+        self.order(&routes::REPIN_APP, namespace, name, &to_json(request))
     }
 
     pub(crate) fn run(
@@ -85,11 +90,21 @@ impl Client {
         name: &AppName,
         request: &RunRequest,
     ) -> Result<Applied, Failure> {
-        let method = &routes::RUN_APP.method;
-        let path = routes::RUN_APP.path(&[namespace, name]);
-        let body = to_json(request);
-        let answer = self.call(method, &path, &body, None);
-        self.parse(&path, &answer.or_else(|refusal| self.ask_home(refusal, method, &path, &body, None))?)
+        self.order(&routes::RUN_APP, namespace, name, &to_json(request))
+    }
+
+    /// Gives an order about one application to its home.
+    fn order(
+        &self,
+        route: &Route<Applied>,
+        namespace: &Namespace,
+        name: &AppName,
+        body: &[u8],
+    ) -> Result<Applied, Failure> {
+        let method = &route.method;
+        let path = route.path(&[namespace, name]);
+        let answer = self.call(method, &path, body, None);
+        self.parse(&path, &answer.or_else(|refusal| self.ask_home(refusal, method, &path, body, None))?)
     }
 
     pub(crate) fn history(

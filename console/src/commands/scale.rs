@@ -68,11 +68,7 @@ impl ScaleArgs {
 }
 
 /// Returns the stored manifest of an application.
-pub(super) fn stored(
-    client: &Client,
-    namespace: &Namespace,
-    name: &AppName,
-) -> Result<Vec<CodecoApp>, Failure> {
+fn stored(client: &Client, namespace: &Namespace, name: &AppName) -> Result<Vec<CodecoApp>, Failure> {
     let object = format!("app/{name}");
     let filter = Filter { namespace: Some(namespace.clone()), app: Some(name.clone()), ..Filter::default() };
     let manifests = client.list::<Value>("manifests", &filter)?;

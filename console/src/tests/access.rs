@@ -33,6 +33,7 @@ const RELEASED: &[(&str, &str, ApiRole, Confined, Trail)] = &[
     ("POST", "plan", Operator, Always, Recorded),
     ("DELETE", "apps/NS/web", Operator, InOwnNamespace, Recorded),
     ("POST", "apps/NS/web/restart", Operator, InOwnNamespace, Recorded),
+    ("POST", "apps/NS/web/repin", Operator, InOwnNamespace, Recorded),
     ("POST", "apps/NS/web/run", Operator, InOwnNamespace, Recorded),
     ("GET", "graph?namespace=NS", Viewer, InOwnNamespace, Unrecorded),
     ("GET", "runs?namespace=NS", Viewer, InOwnNamespace, Unrecorded),

@@ -233,6 +233,10 @@ impl Fleet for FakeFleet {
         Ok(List::new("Scaler", views.collect()))
     }
 
+    async fn repin(&self, namespace: Namespace, name: AppName, _: Vec<String>) -> Result<Applied, ApiError> {
+        Ok(Applied { action: "configured".to_owned(), ..self.restart(namespace, name, None).await? })
+    }
+
     async fn restart(
         &self,
         namespace: Namespace,

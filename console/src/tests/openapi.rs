@@ -68,6 +68,7 @@ fn answers_have_the_shape_that_the_document_gives_them() {
     let document = json_of(&send("GET", "openapi.json", ""));
     let bodies = json!({
         "restartApp": {},
+        "repinApp": {},
         "runApp": {},
         "exec": { "command": ["true"] },
         "forgetNode": { "force": false },

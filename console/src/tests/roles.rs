@@ -188,6 +188,7 @@ fn confined_token_reaches_its_namespaces_and_nothing_else() {
         ("GET", "history/default/media", ""),
         ("DELETE", "apps/default/web", ""),
         ("POST", "apps/default/web/restart", "{}"),
+        ("POST", "apps/default/web/repin", "{}"),
         ("POST", "nodes/shop/a/forget", "{}"),
         ("POST", "clusters/shop/brake/release", ""),
         ("POST", "plan", APP),

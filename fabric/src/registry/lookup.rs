@@ -35,6 +35,9 @@ pub enum LookupError {
     /// The call has failed.
     #[error("its registry cannot be reached: {0}")]
     Unreachable(String),
+    /// The server answers the handshake of TLS with something else.
+    #[error("its registry speaks plain HTTP, so the hub needs the option --registry http://HOST:PORT")]
+    PlainHttp,
     /// The deadline has passed.
     #[error("its registry has not answered in time")]
     Late,
@@ -60,6 +63,8 @@ impl From<ureq::Error> for LookupError {
         match error {
             ureq::Error::Timeout(_) => Self::Late,
             ureq::Error::RequireHttpsOnly(_) => Self::Unfit("leads to a server without TLS"),
+            // The error of rustls arrives inside one of input and output, and has only these words.
+            other if other.to_string().contains("InvalidContentType") => Self::PlainHttp,
             other => Self::Unreachable(other.to_string()),
         }
     }

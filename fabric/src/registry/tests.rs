@@ -89,3 +89,16 @@ fn registry_is_asked_with_tls_unless_an_entry_says_otherwise() {
         assert!(!new(wrong).unwrap_err().to_string().contains("hunter2"));
     }
 }
+
+#[test]
+fn registry_without_tls_is_named_as_such() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("https://{}", listener.local_addr().unwrap());
+    let server = std::thread::spawn(move || {
+        let (mut stream, _) = listener.accept().unwrap();
+        std::io::Write::write_all(&mut stream, response(400, &[], "").as_bytes()).unwrap();
+        stream
+    });
+    assert_eq!(look_up(&url, &[]), Err(LookupError::PlainHttp));
+    server.join().unwrap();
+}

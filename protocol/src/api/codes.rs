@@ -240,6 +240,9 @@ codes! {
     STRANGE_ANSWER = "strange-answer", exit 1: "The hub sent a response that this version does not understand";
         aftermath: "it is not known whether the request took effect";
         remedy: "compare the versions of client and hub: `codeco version`".
+    TAG_NOT_RESOLVED = "tag-not-resolved", exit 1: "`codeco repin` has got no digest for a tag from its registry";
+        aftermath: "nothing was changed";
+        remedy: "mend the cause that the message names, or choose the other tags with `--image`".
     TIMEOUT = "timeout", exit 7: "The hub, or the fleet behind it, did not answer in time";
         aftermath: "it is not known whether the request took effect";
         remedy: "retry: applying and deleting are safe to repeat".

@@ -107,7 +107,8 @@ impl CodecoApp {
         }
         visit_images(pod, overrides, |image| {
             if let Some(digest) = self.entry_of(image).and_then(|it| it.digest.as_ref()) {
-                *image = format!("{image}@{digest}");
+                // For the tag `latest` a kubelet asks the registry at each start, even beside a digest.
+                *image = format!("{}@{digest}", image.strip_suffix(":latest").unwrap_or(image));
             }
         });
     }
@@ -173,6 +174,12 @@ spec:
             assert_eq!(pod["containers"][0]["image"], expected[0]);
             assert_eq!(pod["initContainers"][0]["image"], format!("setup@{}", digest('a')));
         }
+    }
+
+    #[test]
+    fn pinned_image_loses_the_tag_latest_and_so_starts_without_a_registry() {
+        let workload = pinned("web:latest", 'a').resolve(1).unwrap().services.remove(0).workload;
+        assert_eq!(workload.containers[0].image, format!("web@{}", digest('a')));
     }
 
     #[test]

@@ -291,6 +291,17 @@ fn long_restarted_hub_pins_and_its_automatic_rollback_runs_the_old_bytes() {
     assert_eq!(pins().iter().map(|pin| *pin == good).collect::<Vec<_>>(), [true, false, true]);
     await_words(&machines, &["exec", "shop/main", "--", "busybox", "wc", "-c", "/ballast"], "0 /ballast");
     assert_eq!(nodes_of(&machines, "shop/main"), ["box"]);
+
+    let again = machines.codeco(&["repin", "app/shop"]).unwrap();
+    assert!(again.contains("unchanged (generation 3"), "the failed digest stays out: {again}");
+    publish(&machines, "tag=moving megabytes=2");
+    let failure = machines.codeco(&["repin", "app/shop", "--wait"]).unwrap_err().to_string();
+    assert!(failure.contains("generation 4 was rolled back to generation 3"), "{failure}");
+    assert_eq!(pins().last(), Some(&good));
+
+    services[0]["podspec"]["containers"][0]["image"] = "Story:1".into();
+    let misnamed = manifest(&machines, "other", &services, &json!({}));
+    await_words(&machines, &["plan", "-f", &misnamed, "-o", "json"], "no node can pull the image");
 }
 
 fn long_copies_go_to_the_node_with_their_images_while_the_registry_is_gone() {

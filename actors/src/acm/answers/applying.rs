@@ -69,6 +69,7 @@ impl MemberFleet {
         warnings.extend(self.scaling_warnings(resolved));
         warnings.extend(self.need_warnings(resolved));
         warnings.extend(self.object_warnings(resolved));
+        warnings.extend(self.image_name_warnings(resolved));
         if app.spec.services.iter().any(|service| !service.programs.is_empty()) {
             warnings.extend(self.earlier_nodes_warning("programs", "there they must be installed"));
         }

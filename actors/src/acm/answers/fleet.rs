@@ -399,6 +399,15 @@ impl Fleet for MemberFleet {
         self.restart_app(namespace, name, service).await
     }
 
+    async fn repin(
+        &self,
+        namespace: Namespace,
+        name: AppName,
+        images: Vec<String>,
+    ) -> Result<Applied, ApiError> {
+        self.repin_app(&namespace, &name, images).await
+    }
+
     async fn run(
         &self,
         namespace: Namespace,

@@ -16,7 +16,7 @@
 //! | `applying` | applying applications |
 //! | `pinning` | the objects that travel with an application |
 //! | `missing_keys` | warnings about the keys that those objects lack |
-//! | `tags` | the digests of its images |
+//! | `tags`, `repinning` | the digests of its images |
 //! | `batches` | applying several applications in one request |
 //! | `runs` | the list of the runs of jobs, and orders for them |
 //! | `usage` | the live use of copies, services and nodes |
@@ -94,6 +94,7 @@ mod rebalancing;
 mod recommending;
 mod referrals;
 mod removal;
+mod repinning;
 mod replica_views;
 mod replicas;
 mod residency;

@@ -22,7 +22,11 @@ impl MemberFleet {
         Ok(pinned)
     }
 
-    async fn with_contents(&self, app: &CodecoApp, given: &[GivenObject]) -> Result<Pinned, ApiError> {
+    pub(super) async fn with_contents(
+        &self,
+        app: &CodecoApp,
+        given: &[GivenObject],
+    ) -> Result<Pinned, ApiError> {
         if app.spec.contents.is_none() && app.wanted_objects().is_empty() {
             return Ok(Pinned { app: app.clone(), parcels: Vec::new(), warnings: Vec::new() });
         }
@@ -68,13 +72,22 @@ impl MemberFleet {
         namespace: &Namespace,
         name: &AppName,
     ) -> Result<Vec<PinnedObject>, ApiError> {
+        let manifest = self.present_manifest(namespace, name).await?;
+        Ok(manifest.and_then(|manifest| manifest.spec.contents).unwrap_or_default())
+    }
+
+    /// Returns the manifest that this home has stored, unless the application is being deleted.
+    pub(super) async fn present_manifest(
+        &self,
+        namespace: &Namespace,
+        name: &AppName,
+    ) -> Result<Option<CodecoApp>, ApiError> {
         let key = (namespace.clone(), name.clone());
         let manifest = self.read_home(move |home| {
             let (_, app) = home.find(&key.0, &key.1).filter(|(_, app)| !app.deleting)?;
             Some(app.spec.manifest_json.clone())
         });
-        let manifest = manifest.await?.and_then(|text| serde_json::from_str::<CodecoApp>(&text).ok());
-        Ok(manifest.and_then(|manifest| manifest.spec.contents).unwrap_or_default())
+        Ok(manifest.await?.and_then(|text| serde_json::from_str(&text).ok()))
     }
 
     async fn with_parcels<T: Send + 'static>(

@@ -1,6 +1,7 @@
 //! Pins the tags of an application's images to digests, at its home. A tag is looked up only when it enters the
 //! application, and no answer of a registry refuses an apply: the nodes may reach one that the home does not.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -18,7 +19,7 @@ use crate::acm::runtimes::has_met_containers;
 /// Deadline of all lookups for one application. It leaves room for the rest of an apply within a client's patience.
 const LOOKUP_TIME_MAX: Duration = Duration::from_secs(5);
 const LOOKUPS_AT_ONCE_MAX: usize = 8;
-const NOTHING_PINNED: &str =
+pub(super) const NOTHING_PINNED: &str =
     "no image is pinned: that needs a node with the runtime containers, or --pin-images always at the hub";
 
 impl MemberFleet {
@@ -65,7 +66,7 @@ impl MemberFleet {
         Ok(())
     }
 
-    fn pins_tags(&self, setting: PinImages, present: &Pins) -> bool {
+    pub(super) fn pins_tags(&self, setting: PinImages, present: &Pins) -> bool {
         match setting {
             PinImages::Always => true,
             PinImages::Never => false,
@@ -74,12 +75,24 @@ impl MemberFleet {
         }
     }
 
+    /// Warns of the images that no node can pull, because their text is no name of one.
+    pub(super) fn image_name_warnings(&self, app: &ResolvedApp) -> Vec<String> {
+        let needs = app.services.iter().flat_map(|service| service.workload.image_needs().images);
+        let invalid: BTreeSet<String> =
+            needs.map(|it| it.image).filter(|it| !it.is_empty() && Reference::parse(it).is_none()).collect();
+        if invalid.is_empty() || !(self.has_runtime("kubernetes") || has_met_containers(&self.member)) {
+            return Vec::new();
+        }
+        let form = "write [REGISTRY/]NAME[:TAG][@DIGEST], with NAME in lower case";
+        invalid.iter().map(|image| format!("no node can pull the image {image:?}: {form}")).collect()
+    }
+
     /// Returns the reason of a failed lookup. A confined team gets no details, with which it could explore the home's
     /// network.
-    fn words_for(&self, namespace: &Namespace, why: &LookupError) -> String {
+    pub(super) fn words_for(&self, namespace: &Namespace, why: &LookupError) -> String {
         let is_confined = self.member.rules().get().is_some_and(|it| !it.is_privileged(namespace));
         match why {
-            LookupError::Unreachable(_) | LookupError::Late if is_confined => {
+            LookupError::Unreachable(_) | LookupError::PlainHttp | LookupError::Late if is_confined => {
                 "its registry cannot be reached".to_owned()
             }
             _ => why.to_string(),
@@ -114,7 +127,7 @@ fn unpinned_warning(app: &ResolvedApp, image: &str, why: &str) -> String {
 }
 
 /// Returns the travelling Secrets that a pod spec or a service account names as `imagePullSecrets`.
-fn pull_secrets<'a>(app: &CodecoApp, parcels: &'a [Parcel]) -> Vec<&'a Parcel> {
+pub(super) fn pull_secrets<'a>(app: &CodecoApp, parcels: &'a [Parcel]) -> Vec<&'a Parcel> {
     let lists =
         app.spec.services.iter().filter_map(|it| it.pod_spec.other.get("imagePullSecrets")?.as_array());
     let of_accounts = app.spec.contents.iter().flatten().flat_map(|it| &it.pull_secrets).map(String::as_str);
@@ -122,7 +135,7 @@ fn pull_secrets<'a>(app: &CodecoApp, parcels: &'a [Parcel]) -> Vec<&'a Parcel> {
     parcels.iter().filter(|it| it.name().is_secret() && names.contains(&it.name().name.as_str())).collect()
 }
 
-async fn look_up(
+pub(super) async fn look_up(
     registries: &Arc<Registries>,
     images: Vec<String>,
     secrets: &[&Parcel],
