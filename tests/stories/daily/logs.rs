@@ -66,7 +66,7 @@ fn logs_are_read_whole_by_run_and_by_time_and_reach_journald() {
     journald.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
     let options =
         vec!["--log-size=8Mi".into(), "--log-to-journald".into(), "--journald-socket".into(), socket.into()];
-    let stage = Stage::with(1, 2, RuntimeKind::Process, options, |_| {});
+    let mut stage = Stage::with(1, 2, RuntimeKind::Process, options, |_| {});
 
     // The first run of each replica fails.
     let script = format!(
@@ -134,4 +134,11 @@ fn logs_are_read_whole_by_run_and_by_time_and_reach_journald() {
     let dropped = ["edge-1/node-1", "edge-1/node-2"]
         .map(|node| stage.metric(node, "codeco_journald_dropped_lines_total"));
     assert!((1.0..=30_000.0).contains(&dropped.iter().sum::<f64>()), "{dropped:?}");
+
+    // A node that does not answer hides no other log.
+    let replicas = stage.list(&["get", "replicas", "--app", "shop"]);
+    assert_ne!(replicas[0]["node"], replicas[1]["node"]);
+    stage.fleet.kill(Some(usize::from(replicas[0]["node"] == "node-2")));
+    let rest = stage.run(&["logs", "--all", "shop", "--lines", "1"]);
+    assert!(rest.stdout.contains("[web-1] on node-"), "{rest:?}");
 }
