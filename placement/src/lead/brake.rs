@@ -180,7 +180,10 @@ impl Lead {
     fn resume_held_replicas(&mut self, now: BootTime) -> usize {
         let mut held = 0;
         self.mandates.for_each_awake(|_, m| {
-            m.holds.brake_reported = false;
+            // The last decision names the brake, so a replica that still finds no node needs a new one.
+            if std::mem::take(&mut m.holds.brake_reported) {
+                m.search.unplaceable_reported = false;
+            }
             if m.waits_for_its_node() {
                 held += 1;
                 m.search.next_try = now;
