@@ -176,6 +176,15 @@ fn is_written(pod: &Value, name: &Value) -> bool {
     uses.any(|(_, mount)| mount["name"] == *name && mount["readOnly"] != true)
 }
 
+/// Returns the first claim to which a container of `pod` may write.
+pub(crate) fn written_claim(pod: &Value) -> Option<String> {
+    let written = items(pod, "volumes").filter(|(_, volume)| is_written(pod, &volume["name"]));
+    written.filter_map(|(_, volume)| data_volume(volume)).find_map(|volume| match volume {
+        DataVolume::Claim(name) => Some(name),
+        DataVolume::HostPath(_) => None,
+    })
+}
+
 fn data_volume(volume: &Value) -> Option<DataVolume> {
     let claim = &volume["persistentVolumeClaim"];
     if let Some(name) = claim["claimName"].as_str() {
@@ -252,5 +261,25 @@ spec:
         assert_eq!(workload(CLAIM, "name: v", "dataPolicy: stay"), unset);
         let leaving = workload(CLAIM, "name: v", "dataPolicy: leaveBehind");
         assert_eq!(leaving.local_data().unwrap().policy, DataPolicy::LeaveBehind);
+    }
+
+    #[test]
+    fn replicas_that_may_write_one_claim_on_one_node_get_a_warning() {
+        let warns = |placement: &str, is_read_only: bool| {
+            let manifest = format!(
+                "{{apiVersion: codeco.he-codeco.eu/v1alpha1, kind: CodecoApp, metadata: {{name: a}}, spec: \
+                 {{placement: {placement}, codecoapp-msspec: [{{serviceName: db, podspec: {{containers: [{{name: c, \
+                 image: db, volumeMounts: [{{name: v, mountPath: /v, readOnly: {is_read_only}}}]}}], \
+                 volumes: [{{name: v, persistentVolumeClaim: {{claimName: store}}}}]}}}}]}}}}"
+            );
+            let warnings = load_manifests("a.yaml", &manifest).unwrap().remove(0).warnings();
+            warnings.iter().any(|warning| warning.contains("the same claim store"))
+        };
+        assert!(warns("{replicas: 2}", false));
+        assert!(warns("{replicas: 1, services: {db: {replicas: 3}}}", false));
+        assert!(!warns("{replicas: 2}", true));
+        assert!(!warns("{replicas: 1}", false));
+        assert!(!warns("{replicas: 2, spread: {maxPerNode: 1}}", false));
+        assert!(!warns("{replicas: 2, dataPolicy: leaveBehind}", false));
     }
 }

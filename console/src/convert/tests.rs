@@ -60,11 +60,16 @@ fn each_kind_of_workload_gets_its_rules_and_names_its_losses() {
         ("Deployment", "later: 1", json!({"replicas": 1}), "Deployment/w: spec.later is not carried over"),
         ("DaemonSet", "", json!({"each": "node"}), ""),
         ("StatefulSet", "replicas: 2", json!({"replicas": 2, "partitionPolicy": "fence"}), "no names in DNS"),
-        ("StatefulSet", claims, json!({"replicas": 1, "partitionPolicy": "fence"}), "create data-w-0"),
+        (
+            "StatefulSet",
+            claims,
+            json!({"replicas": 1, "partitionPolicy": "fence", "spread": {"maxPerNode": 1}}),
+            "create data-w-0",
+        ),
         (
             "StatefulSet",
             &format!("replicas: 3, {claims}"),
-            json!({"replicas": 1, "partitionPolicy": "fence"}),
+            json!({"replicas": 1, "partitionPolicy": "fence", "spread": {"maxPerNode": 1}}),
             "1 replica in place of 3",
         ),
         ("Job", "", json!({"replicas": 1, "backoffLimit": 6}), ""),

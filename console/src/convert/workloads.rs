@@ -190,7 +190,12 @@ impl Workload {
             losses
                 .add(document, format!("claims are not made from templates: create {claim} in its cluster"));
         }
-        if is_several && templates.as_array().is_some_and(|templates| !templates.is_empty()) {
+        let has_claims = templates.as_array().is_some_and(|templates| !templates.is_empty());
+        if has_claims {
+            // A later `codeco scale` would otherwise start a second writer on the same folder.
+            self.set("spread", json!({ "maxPerNode": 1 }));
+        }
+        if is_several && has_claims {
             losses.add(
                 document,
                 format!("it has 1 replica in place of {replicas}, since all would share those claims"),

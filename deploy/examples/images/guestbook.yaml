@@ -80,7 +80,9 @@ spec:
     services:
       web: {each: cluster}
       app: {each: cluster}
-      db: {coldStart: alone}                # it cannot run elsewhere, so after a power cut it waits for no hub
+      db:
+        coldStart: alone                    # it cannot run elsewhere, so after a power cut it waits for no hub
+        spread: {maxPerNode: 1}             # a second replica would write to the same folder
 ---
 apiVersion: v1
 kind: Secret

@@ -29,6 +29,7 @@ spec:
               limits: {cpu: "1", memory: 512Mi}
   placement:
     coldStart: alone                        # it cannot run elsewhere, so after a power cut it waits for no hub
+    spread: {maxPerNode: 1}                 # a second replica would write to the same folder
 ---
 apiVersion: v1
 kind: Secret

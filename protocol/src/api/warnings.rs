@@ -5,11 +5,13 @@ use std::collections::BTreeSet;
 
 use serde_json::{Map, Value};
 
+use super::DataPolicy;
 use super::manifest::{CodecoApp, ServiceSpec};
 use super::pod::PodSpec;
 use super::quantity::{Quantity as _, milli_bandwidth_warning};
 use super::read::pod_fields;
 use crate::compat;
+use crate::data::written_claim;
 use crate::units::{Bytes, Micros, MilliCpu};
 
 /// Maximum number of warnings per service.
@@ -40,6 +42,7 @@ impl CodecoApp {
             let all = [
                 self.variable_warnings(service),
                 self.metadata_warnings(service),
+                Vec::from_iter(self.shared_claim_warning(service)),
                 ignored.collect(),
                 field_warnings(&service.pod_spec),
                 amount_warnings(&service.pod_spec),
@@ -62,6 +65,23 @@ impl CodecoApp {
         let warning =
             "placement.replicas has no effect: every service has its own replicas, each or autoscale";
         self.spec.services.iter().all(has_own).then(|| warning.to_owned())
+    }
+
+    /// Warns of replicas that may write to one folder at once. Those of a StatefulSet would each have their own, and a
+    /// database's lock file does not hold between containers.
+    fn shared_claim_warning(&self, service: &ServiceSpec) -> Option<String> {
+        let rules = self.spec.placement.as_ref()?.rules_for(&service.service_name);
+        let is_several = rules.autoscale.is_some() || rules.replicas.is_some_and(|replicas| replicas > 1);
+        let limits = rules.spread.map(|it| [it.max_per_node, it.max_per_zone, it.max_per_cluster]);
+        let is_apart = limits.is_some_and(|limits| limits.contains(&Some(1)));
+        if !is_several || is_apart || rules.data_policy == Some(DataPolicy::LeaveBehind) {
+            return None;
+        }
+        let claim = written_claim(&serde_json::to_value(&service.pod_spec).ok()?)?;
+        Some(format!(
+            "its replicas on one node all write to the same claim {claim:.253}, which ruins a database; set \
+             placement.spread.maxPerNode to 1, or dataPolicy to leaveBehind if they are meant to share it"
+        ))
     }
 
     /// Warns of variables that 0.2.0 took for settings.
