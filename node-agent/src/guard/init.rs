@@ -28,6 +28,7 @@ use rustix::process::{
     set_child_subreaper, set_parent_process_death_signal, wait,
 };
 
+use super::failure::FailureSigns;
 use super::image::{Bundle, StartFailure};
 use super::init_socket::InitSocket;
 use super::probes::{OwnPorts, ProbeVerdict, Probes};
@@ -120,6 +121,7 @@ fn serve() -> io::Result<()> {
         guard.send(&Report::Exited(Exit::Signal(Signal::TERM.as_raw())));
         return Ok(());
     }
+    let earlier_kills = prepared.as_ref().ok().and_then(|prepared| prepared.group.as_ref()?.memory_kills());
     // Starts the program inside the container's control group. An `Err` holds the reason why it cannot run.
     let started = match prepared {
         Ok(prepared) => {
@@ -160,13 +162,18 @@ fn serve() -> io::Result<()> {
     let probes =
         Probes::new(boot_now(), prepared.probes, prepared.post_start, prepared.environment, own_ports)?;
     guard.send(&if probes.is_ready() { Report::Running(pid) } else { Report::Started(pid) });
-    let lifecycle = lifecycle_of(&setup);
+    let container = container_of(&setup);
+    let lifecycle = Lifecycle::from_container(&container);
+    let failure =
+        FailureSigns::new(&container, prepared.group.as_ref(), earlier_kills, prepared.termination_log);
+    drop(container);
     let mut init = Init {
         guard,
         main: Some(main),
         lease,
         probes,
         storage: prepared.storage,
+        failure,
         grace: setup.grace,
         stopping: Stopping::NotAsked(lifecycle.pre_stop),
         stop_signal: prepared.stop_signal.unwrap_or(signal_of(lifecycle.stop_signal)),
@@ -177,9 +184,9 @@ fn serve() -> io::Result<()> {
     Ok(())
 }
 
-fn lifecycle_of(setup: &Setup) -> Lifecycle {
+fn container_of(setup: &Setup) -> serde_json::Value {
     let pod = serde_json::from_str(&setup.pod_spec_json).unwrap_or_default();
-    Lifecycle::from_container(setup.container_in(&pod))
+    setup.container_in(&pod).clone()
 }
 
 fn signal_of(signal: StopSignal) -> Signal {
@@ -257,13 +264,14 @@ fn start(prepared: &PreparedContainer) -> io::Result<Result<Pid, String>> {
     Ok(Err(why))
 }
 
-struct Init {
+struct Init<'a> {
     guard: InitSocket,
     /// Pid and process group of the program. Cleared when it is reaped, because the pid may then be reused.
     main: Option<Pid>,
     lease: Option<Lease>,
     probes: Probes,
     storage: Option<StorageWatch>,
+    failure: FailureSigns<'a>,
     // The container's grace period. A probe may name another.
     grace: Micros,
     stopping: Stopping,
@@ -272,7 +280,7 @@ struct Init {
     unhealthy_until: Option<BootTime>,
 }
 
-impl Init {
+impl Init<'_> {
     /// Supervises the program. Returns when the container must be killed.
     fn watch(&mut self, process: &OwnedFd, timer: &Timer) {
         loop {
@@ -387,18 +395,26 @@ impl Init {
         }
     }
 
+    fn report_exit(&mut self, exit: Exit) {
+        self.main = None;
+        // A program stopped for a failed probe has not finished its work, so its exit code 0 is reported as SIGTERM.
+        let is_cut_short = exit.success() && self.unhealthy_until.is_some();
+        self.guard.send(&Report::Exited(if is_cut_short {
+            Exit::Signal(Signal::TERM.as_raw())
+        } else {
+            exit
+        }));
+        // This comes second, so that it replaces the replica's message about the exit.
+        if let Some(why) = self.failure.explain(exit) {
+            self.guard.send(&Report::Unready(why));
+        }
+    }
+
     /// Reaps exited children. Returns `true` if any children remain.
     fn reap(&mut self, options: WaitOptions) -> bool {
         loop {
             match wait(WaitOptions::NOHANG | options) {
-                Ok(Some((pid, status))) if self.main == Some(pid) => {
-                    self.main = None;
-                    // A program stopped for a failed probe has not finished its work, so its exit code 0 is
-                    // reported as SIGTERM.
-                    let exit = Some(exit_of(status))
-                        .filter(|exit| !exit.success() || self.unhealthy_until.is_none());
-                    self.guard.send(&Report::Exited(exit.unwrap_or(Exit::Signal(Signal::TERM.as_raw()))));
-                }
+                Ok(Some((pid, status))) if self.main == Some(pid) => self.report_exit(exit_of(status)),
                 Ok(Some(_)) => {}
                 Ok(None) => return true,
                 Err(error) => return error != Errno::CHILD,

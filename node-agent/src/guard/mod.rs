@@ -27,6 +27,7 @@
 //! | `enter`, `start_variables` | an operator's command in a container |
 //! | `groups` | control groups: their places and names, and the limits that an init sets |
 //! | `stopping` | the steps by which an init asks its program to stop |
+//! | `failure` | the cause of a program's failure, beyond its exit status |
 //! | `storage` | the bounds of the files that an image's container writes |
 //! | `ports` | the copy that a connection to a port of the node would reach |
 //! | `shelf` | the agent's listening sockets, while it restarts |
@@ -52,6 +53,7 @@ mod connection;
 mod container;
 mod engine;
 pub(crate) mod enter;
+mod failure;
 pub(crate) mod groups;
 #[doc(hidden)]
 pub mod hostile;

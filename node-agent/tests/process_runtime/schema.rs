@@ -25,6 +25,7 @@ const WORKS: &[&str] = &[
     "containers[].ports[].{containerPort,hostPort,name,protocol}",
     "containers[].env[].{name,value,valueFrom.fieldRef.fieldPath}",
     "containers[].env[].valueFrom.{configMapKeyRef,secretKeyRef}.{key,name,optional}",
+    "containers[].env[].valueFrom.resourceFieldRef.{containerName,divisor,resource}",
     "containers[].envFrom[].prefix",
     "containers[].envFrom[].{configMapRef,secretRef}.{name,optional}",
     "containers[].{liveness,readiness,startup}Probe.{failure,success}Threshold",
@@ -209,6 +210,7 @@ fn pod_with(leaf: &str, sample: Value) -> Value {
     needs("affinity.podAntiAffinity.REQUIRED[]", ".labelSelector.matchLabels", json!({"app": "web"}));
     needs("{volumes[],containers[].env[]}", ".name", json!("a"));
     needs("containers[].env[].valueFrom.fieldRef", ".fieldPath", json!("status.podIP"));
+    needs("containers[].env[].valueFrom.resourceFieldRef", ".resource", json!("limits.cpu"));
     needs("containers[].ports[]", ".containerPort", json!(1));
     needs("containers[].lifecycle.stopSignal", "", json!("SIGQUIT"));
     needs(&format!("{handlers}.{{grpc,httpGet,tcpSocket}}"), ".port", json!(1));

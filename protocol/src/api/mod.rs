@@ -38,6 +38,7 @@ mod quota;
 mod read;
 mod released_channel;
 mod resolve;
+mod resource_field;
 mod role;
 mod rollback;
 mod rollout;
@@ -114,6 +115,7 @@ pub use resolve::{
     ENV_APP, ENV_FENCING_TOKEN, ENV_INDEX, ENV_NAMESPACE, ENV_SERVICE, RESERVED_ENV, ResolvedApp,
     ResolvedService,
 };
+pub use resource_field::ResourceField;
 pub use role::ApiRole;
 pub use rollback::{ROLLED_BACK_ANNOTATION, RolledBack};
 pub use rollout::{GROUP_LABEL, PROGRESS_DEADLINE_DEFAULT, Rollout, SOAK_DEFAULT, WAVES_MAX, Wave};

@@ -6,11 +6,12 @@ use serde_json::Value;
 use super::image_support::{ignored_parts, works_with_images};
 use super::lifecycle::Lifecycle;
 use super::process_fields::{ignored_fields, item_path};
+use super::resource_field::ResourceField;
 use super::warnings::is_filled;
 
 /// Variable sources and pod fields that are available without Kubernetes.
 const SOURCES: [&str; 3] = ["secretKeyRef", "configMapKeyRef", "fieldRef"];
-const POD_FIELDS: [&str; 3] = ["metadata.name", "metadata.namespace", "spec.nodeName"];
+const POD_FIELDS: [&str; 4] = ["metadata.name", "metadata.namespace", "metadata.uid", "spec.nodeName"];
 /// Pod fields that hold the node's address, because a process has no other.
 pub const ADDRESS_FIELDS: [&str; 4] = ["status.podIP", "status.podIPs", "status.hostIP", "status.hostIPs"];
 /// Volume types that the `process` runtime provides as directories.
@@ -50,6 +51,7 @@ pub fn needs_kubernetes(pod: &Value) -> Vec<String> {
 fn is_supported_source(value_from: &Value) -> bool {
     match value_from["fieldRef"]["fieldPath"].as_str() {
         Some(field) => POD_FIELDS.contains(&field) || ADDRESS_FIELDS.contains(&field),
+        None if ResourceField::of(&value_from["resourceFieldRef"]).is_some() => true,
         None => value_from.is_null() || SOURCES.iter().any(|source| value_from[source].is_object()),
     }
 }

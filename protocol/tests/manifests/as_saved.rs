@@ -243,7 +243,7 @@ fn process_runtime_lists_only_unsupported_fields() {
         "containers": [{
             "env": [
                 {"name": "A", "valueFrom": {"secretKeyRef": {}}},
-                {"name": "B", "valueFrom": {"fieldRef": {"fieldPath": "metadata.uid"}}},
+                {"name": "B", "valueFrom": {"fieldRef": {"fieldPath": "spec.serviceAccountName"}}},
                 {"name": "C", "valueFrom": {"fieldRef": {"fieldPath": "status.podIP"}}},
             ],
             "volumeMounts": [{"name": "near"}, {"name": "far"}],

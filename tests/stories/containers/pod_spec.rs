@@ -12,6 +12,7 @@ pub(crate) const STORIES: &[Story] = &[
     story!(long_containers_of_a_copy_share_memory_and_get_their_filters, members: 4).needs(&MACHINES),
     story!(long_hooks_and_the_stop_signal_of_an_image_work, members: 4).needs(&MACHINES),
     story!(long_copy_that_writes_too_much_is_evicted, members: 4).needs(&MACHINES),
+    story!(long_habits_of_charts_work_and_failures_have_causes, members: 4).needs(&MACHINES),
     story!(long_baseline_keeps_a_container_from_its_node, members: 4).needs(&MACHINES),
 ];
 
@@ -312,6 +313,64 @@ fn long_copy_that_writes_too_much_is_evicted() {
         if left.is_empty() { Ok(()) } else { Err(left) }
     });
     delete_and_await_no_trace(&machines, "job");
+}
+
+fn long_habits_of_charts_work_and_failures_have_causes() {
+    let machines = one_machine();
+    let files =
+        "for it in configmaps secrets; do echo $it | install -D -m 644 /dev/stdin $it/default/web/key; done";
+    machines.run("box", &format!("cd {STATE}; {files}")).unwrap();
+    let from = |name: &str, source: Value| json!({"name": name, "valueFrom": source});
+    let chart = json!({
+        "volumes": [
+            {"name": "config", "configMap": {"name": "web"}},
+            {"name": "some", "configMap": {"name": "web", "items": [{"key": "key", "path": "one"}]}},
+            {"name": "certs", "secret": {"secretName": "web"}},
+            {"name": "host", "hostPath": {"path": "/var/lib/new"}},
+        ],
+        "containers": [waiting(json!({
+            "resources": {"limits": {"memory": "64Mi"}},
+            "env": [
+                from("MEMORY", json!({"resourceFieldRef": {"resource": "limits.memory", "divisor": "1Mi"}})),
+                from("COPY", json!({"fieldRef": {"fieldPath": "metadata.uid"}})),
+            ],
+            "volumeMounts": [
+                {"name": "config", "mountPath": "/etc/app"},
+                {"name": "certs", "mountPath": "/etc/app/certs"},
+                {"name": "some", "mountPath": "/etc/some"},
+                {"name": "certs", "mountPath": "/etc/some/two", "subPath": "key"},
+                {"name": "host", "mountPath": "/host"},
+            ],
+        }))],
+    });
+    apply(&machines, "chart", &[("web", chart)], &["--wait"]);
+    let seen = |line: &str| exec(&machines, "chart/web", line).unwrap();
+    assert_eq!(
+        seen("cd /etc; cat app/key app/certs/key some/one some/two"),
+        "configmaps\nsecrets\n".repeat(2)
+    );
+    assert_eq!(
+        machines
+            .run("box", &format!("ls {STATE}/configmaps/default/web /var/lib/new | grep -v :"))
+            .unwrap()
+            .trim(),
+        "key"
+    );
+    assert_eq!(seen("echo $MEMORY ${#COPY}"), "64 36\n");
+
+    let hungry = shell("main", "exec tail /dev/zero", json!({"resources": {"limits": {"memory": "32Mi"}}}));
+    let frank =
+        shell("main", "echo no licence > /dev/termination-log; exit 4", json!({"image": "team/box:1"}));
+    let lacking = waiting(json!({"envFrom": [{"secretRef": {"name": "missing"}}]}));
+    let pods = [("hungry", hungry), ("frank", frank), ("lacking", lacking)]
+        .map(|(name, it)| (name, json!({"containers": [it]})));
+    apply(&machines, "failing", &pods, &[]);
+    await_event(&machines, "out of memory; its limit is 32Mi");
+    await_event(&machines, "ended with exit status 4: no licence");
+    // The node gives `lacking` back, and must not keep its network.
+    await_event(&machines, "Rejected");
+    machines.codeco(&["delete", "app/chart", "--wait"]).unwrap();
+    delete_and_await_no_trace(&machines, "failing");
 }
 
 fn long_baseline_keeps_a_container_from_its_node() {

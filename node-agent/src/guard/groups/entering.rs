@@ -96,6 +96,12 @@ impl ContainerGroup {
         self.group.version
     }
 
+    /// Returns the number of its processes that the kernel has killed for lack of memory, in all its starts.
+    pub(in crate::guard) fn memory_kills(&self) -> Option<u64> {
+        let file = if self.version() == Version::Two { "memory.events" } else { "memory.oom_control" };
+        self.group.read(file).ok()?.lines().find_map(|line| line.strip_prefix("oom_kill ")?.parse().ok())
+    }
+
     /// Returns the `oom_score_adj` of a program that is to be killed before others.
     pub(in crate::guard) fn oom_score(&self) -> Option<i32> {
         (self.origin == Origin::Agent(AdmitBy::Use)).then_some(OOM_SCORE_FIRST)

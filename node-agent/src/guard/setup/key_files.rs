@@ -32,6 +32,8 @@ pub(super) struct Demands<'a> {
     pub(super) mode: Option<u32>,
     /// The mount's `subPath`. It follows no link out of the volume, so a key that is a link needs a copy.
     pub(super) sub_path: Option<&'a Path>,
+    /// True if another volume needs a mount point in this one, which the node's folder lacks.
+    pub(super) lacks_mount_point: bool,
 }
 
 /// A file or folder of the volume. The links that the node's operator has made are followed.
@@ -60,12 +62,16 @@ pub(super) fn copy_if_needed(
     demands: Demands<'_>,
     node_folder: &Path,
 ) -> io::Result<Option<OwnedFd>> {
-    if demands.user.is_none() && demands.mode.is_none() && demands.sub_path.is_none() {
+    if demands.user.is_none()
+        && demands.mode.is_none()
+        && demands.sub_path.is_none()
+        && !demands.lacks_mount_point
+    {
         return Ok(None);
     }
     let source = path_of(volume);
     let entries = list(&source)?;
-    if fit(&entries, &source, demands) {
+    if !demands.lacks_mount_point && fit(&entries, &source, demands) {
         return Ok(None);
     }
     check_size(entries.len(), bytes_of(&entries))?;

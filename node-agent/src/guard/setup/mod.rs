@@ -142,6 +142,8 @@ pub(super) struct PreparedContainer {
     pub(super) post_start: Option<Hook>,
     /// The watch over the files that an image writes.
     pub(super) storage: Option<StorageWatch>,
+    /// The file in which an image may say why it ends.
+    pub(super) termination_log: Option<PathBuf>,
     /// The control group that weighs, limits and measures the container.
     pub(super) group: Option<ContainerGroup>,
 }
@@ -201,7 +203,7 @@ pub(super) fn prepare(launch: Launch, setup: &Setup) -> Result<PreparedContainer
                 .to_owned(),
         );
     }
-    let container = setup.container_in(&pod);
+    let container = &variables::with_resource_values(&pod, setup.container_in(&pod))?;
     let base_env: BTreeMap<String, String> = launch.environment.iter().cloned().collect();
     let namespace = base_env.get(codeco_protocol::api::ENV_NAMESPACE).map_or("", String::as_str);
     let app = base_env.get(codeco_protocol::api::ENV_APP).map_or("", String::as_str);
@@ -257,6 +259,7 @@ pub(super) fn prepare(launch: Launch, setup: &Setup) -> Result<PreparedContainer
         stop_signal: None,
         post_start: None,
         storage: None,
+        termination_log: None,
         group,
     })
 }

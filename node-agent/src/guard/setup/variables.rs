@@ -6,13 +6,17 @@ use std::path::Path;
 use std::{fs, io};
 
 use codeco_protocol::api::{
-    ADDRESS_FIELDS, CONTAINER_ITEMS_MAX, ENV_APP, ENV_INDEX, ENV_NAMESPACE, ENV_SERVICE, RESERVED_ENV,
+    ADDRESS_FIELDS, CONTAINER_ITEMS_MAX, ENV_APP, ENV_FENCING_TOKEN, ENV_INDEX, ENV_NAMESPACE, ENV_SERVICE,
+    RESERVED_ENV, ResourceField, all_containers,
 };
+use codeco_protocol::objects::Digest;
+use codeco_protocol::resources::Resources;
 use codeco_protocol::text;
-use serde_json::Value;
+use codeco_protocol::units::{Bytes, MilliCpu};
+use serde_json::{Value, json};
 
 use super::{CONFIG_MAPS, NodeFiles, SECRETS, file_name, items};
-use crate::guard::spawn::{ENV_NODE, GUARD_VARIABLES};
+use crate::guard::spawn::{ENV_NODE, ENV_REPLICA, GUARD_VARIABLES};
 use crate::replica::containers;
 
 /// Maximum length of a variable or argument that the kernel accepts (execve(2), `MAX_ARG_STRLEN`).
@@ -52,6 +56,39 @@ pub(super) fn resolve(
     Ok(base_env.clone().into_iter().chain(declared).collect())
 }
 
+/// Returns `container` with a plain value in the place of each `resourceFieldRef`.
+pub(super) fn with_resource_values(pod: &Value, container: &Value) -> Result<Value, String> {
+    let mut changed = container.clone();
+    for variable in changed.get_mut("env").and_then(Value::as_array_mut).into_iter().flatten() {
+        let Some(field) = ResourceField::of(&variable["valueFrom"]["resourceFieldRef"]) else { continue };
+        let named = |name: &str| {
+            let found = all_containers(pod).map(|(_, other)| other).find(|other| other["name"] == name);
+            found.ok_or_else(|| format!("resourceFieldRef: the pod spec has no container {name:.64}"))
+        };
+        let value = field.value(field.container.map_or(Ok(container), named)?, &of_machine());
+        *variable = json!({ "name": variable["name"], "value": value.to_string() });
+    }
+    Ok(changed)
+}
+
+fn of_machine() -> Resources {
+    let cores = std::thread::available_parallelism().map_or(1, |cores| cores.get() as u64);
+    let system = rustix::system::sysinfo();
+    let memory = u128::from(system.totalram) * u128::from(system.mem_unit);
+    Resources {
+        cpu: MilliCpu(cores * 1_000),
+        memory: Bytes(memory.try_into().unwrap_or(u64::MAX)),
+        ..Resources::default()
+    }
+}
+
+/// Returns the uid of a copy, which all its containers and their restarts have in common.
+fn uid_of(replica: &str, token: &str) -> String {
+    let digest = Digest::of(format!("{replica} {token}").as_bytes());
+    let bytes = std::array::from_fn(|index| digest.as_bytes()[index]);
+    uuid::Builder::from_custom_bytes(bytes).into_uuid().to_string()
+}
+
 fn value_from(
     from: &Value,
     base_env: &Variables,
@@ -61,6 +98,9 @@ fn value_from(
     let base_value = |name: &str| base_env.get(name).cloned().unwrap_or_default();
     let (kind, source) = match from["fieldRef"]["fieldPath"].as_str() {
         Some("metadata.namespace") => return Ok(Some(base_value(ENV_NAMESPACE))),
+        Some("metadata.uid") => {
+            return Ok(Some(uid_of(&base_value(ENV_REPLICA), &base_value(ENV_FENCING_TOKEN))));
+        }
         Some("spec.nodeName") => return Ok(Some(base_value(ENV_NODE))),
         Some(field) if ADDRESS_FIELDS.contains(&field) => {
             let address = address.ok_or("this node has no address; name one in the agent's --listen")?;

@@ -38,6 +38,8 @@ struct Mount<'a> {
     sub_path: Option<&'a Path>,
     target: &'a Path,
     access: Access,
+    /// The targets of other mounts that lie in this one, as paths from its own.
+    nested: Vec<&'a Path>,
 }
 
 /// The part of a volume that a container gets.
@@ -63,8 +65,7 @@ pub(super) fn mount_all(
             .map_err(|error| format!("volumeMounts need an agent with CAP_SYS_ADMIN: {error}"))?;
     }
     // Open all sources first, because one mount may hide the source of the next.
-    let sources = all.iter().map(|mount| mount.open_source(files, run_as, None));
-    let sources: Vec<OwnedFd> = sources.collect::<Result<_, _>>()?;
+    let sources = open_sources(&all, files, run_as, None)?;
     for (mount, source) in all.iter().zip(&sources).filter(|(mount, _)| !mount.is_in_place()) {
         mounts::bind(source, mount.target, mount.access, run_as).map_err(|error| {
             format!("volumeMounts: {} at {}: {error}", mount.volume.display(), mount.target.display())
@@ -83,11 +84,37 @@ pub(super) fn open_all<'a>(
     run_as: RunAs,
     fs_group: Option<u32>,
 ) -> Result<Vec<OpenVolume<'a>>, String> {
-    let open = |mount: Mount<'a>| {
-        let source = mount.open_source(files, run_as, fs_group)?;
-        Ok(OpenVolume { source, target: mount.target, access: mount.access })
-    };
-    read_all(pod, container, files, scratch)?.into_iter().map(open).collect()
+    let all = read_all(pod, container, files, scratch)?;
+    let sources = open_sources(&all, files, run_as, fs_group)?;
+    let volumes = all.iter().zip(sources);
+    Ok(volumes
+        .map(|(mount, source)| OpenVolume { source, target: mount.target, access: mount.access })
+        .collect())
+}
+
+/// Opens the source of each mount. As a kubelet does, it makes the mount points that lie in secrets and config maps,
+/// which are read-only once they are mounted.
+fn open_sources(
+    all: &[Mount<'_>],
+    files: &NodeFiles<'_>,
+    run_as: RunAs,
+    fs_group: Option<u32>,
+) -> Result<Vec<OwnedFd>, String> {
+    let sources = all.iter().map(|mount| mount.open_source(files, run_as, fs_group));
+    let sources: Vec<OwnedFd> = sources.collect::<Result<_, _>>()?;
+    let opened = || all.iter().zip(&sources);
+    for (outer, folder) in opened().filter(|(mount, _)| mount.lacks_mount_point()) {
+        for (inner, source) in opened() {
+            let Ok(path) = inner.target.strip_prefix(outer.target) else { continue };
+            let make = || {
+                let is_folder = walk::is_folder(&rustix::fs::fstat(source)?);
+                let if_missing = if is_folder { IfMissing::MakeFolder } else { IfMissing::MakeFile };
+                walk::beneath(folder.try_clone()?, path, if_missing)
+            };
+            make().map_err(|error| format!("volumeMounts: {}: {error}", inner.target.display()))?;
+        }
+    }
+    Ok(sources)
 }
 
 /// Returns the mounts of `container`, parents before the paths below them.
@@ -105,6 +132,11 @@ fn read_all<'a>(
     let mut all: Vec<Mount<'a>> =
         items(container, "volumeMounts").filter_map(read_one).collect::<Result<_, _>>()?;
     all.sort_by_key(|mount| mount.target);
+    let targets: Vec<&Path> = all.iter().map(|mount| mount.target).collect();
+    for mount in &mut all {
+        let below = targets.iter().copied().filter_map(|target| target.strip_prefix(mount.target).ok());
+        mount.nested = below.filter(|path| !path.as_os_str().is_empty()).collect();
+    }
     Ok(all)
 }
 
@@ -146,13 +178,20 @@ impl<'a> Mount<'a> {
             || mount["readOnly"] == true
             || spec["persistentVolumeClaim"]["readOnly"] == true;
         let access = if is_read_only { Access::ReadOnly } else { Access::ReadWrite };
-        Ok(Some(Self { kind, volume, composed, sub_path, target, access }))
+        Ok(Some(Self { kind, volume, composed, sub_path, target, access, nested: Vec::new() }))
     }
 
     /// Returns `true` for a writable path at its own place, which needs no mount.
     fn is_in_place(&self) -> bool {
         self.access == Access::ReadWrite
             && self.volume.join(self.sub_path.unwrap_or(Path::new(""))) == self.target
+    }
+
+    /// Returns `true` for a secret or config map in which a mount point must be made. Its files are then a copy.
+    fn lacks_mount_point(&self) -> bool {
+        let mounted = self.volume.join(self.sub_path.unwrap_or(Path::new("")));
+        let is_missing = |path: &&Path| self.composed.is_some() || !mounted.join(path).exists();
+        matches!(self.kind, Kind::Keys(_)) && self.nested.iter().any(is_missing)
     }
 
     /// Opens the part of the volume that the container gets.
@@ -224,10 +263,12 @@ impl<'a> Mount<'a> {
         let volume = walk::open_trusted(path)?;
         // The next two steps are not fatal: the container may get along with the files as they are.
         if let Kind::Keys(mode) = self.kind {
-            let demands = Demands { user: run_as.user(), mode, sub_path: self.sub_path };
+            let lacks_mount_point = self.lacks_mount_point();
+            let demands = Demands { user: run_as.user(), mode, sub_path: self.sub_path, lacks_mount_point };
             match key_files::copy_if_needed(&volume, demands, files.folder) {
                 Ok(Some(copy)) => return Ok(copy),
                 Ok(None) => {}
+                Err(error) if lacks_mount_point => return Err(error),
                 Err(error) => {
                     shim::log_error(format!("{} keeps the node's owners and modes: {error}", path.display()));
                 }

@@ -34,7 +34,7 @@ const POD_GUARD: &str = "src/guard/pods";
 #[rustfmt::skip]
 const HARMLESS: &[&str] = &[
     // Texts for the program.
-    "args", "value", "prefix", "optional", "fieldRef", "fieldPath",
+    "args", "value", "prefix", "optional", "fieldRef", "fieldPath", "resourceFieldRef",
     // Amounts and times.
     "resources", "requests", "limits", "restartPolicy", "terminationGracePeriodSeconds",
     "initialDelaySeconds", "successThreshold", "failureThreshold", "sleep", "seconds",

@@ -142,6 +142,7 @@ pub(super) fn prepare(
     }
     let named_dir = setup.working_dir.as_deref().filter(|folder| !folder.is_empty());
     let working_dir = root.make_working_dir(named_dir.unwrap_or(&image.working_dir))?;
+    let termination_log = root.add_termination_log()?;
     let mut binds = root.binds.clone();
     if let Some(file) = launch.checkpoint.as_deref().map(path).filter(|file| make_checkpoint_file(file)) {
         binds.push(Bind { source: file.to_owned(), target: CHECKPOINT.into(), access: Access::ReadWrite });
@@ -189,6 +190,7 @@ pub(super) fn prepare(
         stop_signal: program::stop_signal(container, image),
         post_start: post_start(container),
         storage: Some(storage),
+        termination_log: Some(termination_log),
         group: Some(group),
     })
 }
@@ -225,7 +227,14 @@ fn open_volumes<'a>(
     identity: &Identity,
 ) -> Result<Vec<volumes::OpenVolume<'a>>, String> {
     let owner = User { uid: identity.uid, gid: identity.fs_group.unwrap_or(identity.gid) };
-    volumes::open_all(&with_key_modes(pod), container, files, scratch, RunAs::Named(owner), identity.fs_group)
+    volumes::open_all(
+        &with_volume_defaults(pod),
+        container,
+        files,
+        scratch,
+        RunAs::Named(owner),
+        identity.fs_group,
+    )
 }
 
 fn trust_of(pod: &Value) -> Result<Trust, String> {
@@ -251,11 +260,15 @@ fn name_files(network: Option<&CopyNetwork>, base_env: &Variables, node_folder: 
     [of_peers.unwrap_or_else(|| "/etc/hosts".into()), "/etc/resolv.conf".into()]
 }
 
-/// Returns the pod spec with Kubernetes' default mode for secrets and config maps. Many images start as root and
-/// read them as another user.
-fn with_key_modes(pod: &Value) -> Value {
+/// Returns the pod spec with the defaults that volumes have on Kubernetes. Many images start as root and read secrets
+/// as another user, and containerd makes a missing `hostPath`.
+fn with_volume_defaults(pod: &Value) -> Value {
     let mut pod = pod.clone();
     for volume in pod.get_mut("volumes").and_then(Value::as_array_mut).into_iter().flatten() {
+        let is_missing = volume["hostPath"]["path"].as_str().is_some_and(|path| !Path::new(path).exists());
+        if is_missing && volume["hostPath"]["type"].as_str().is_none_or(str::is_empty) {
+            volume["hostPath"]["type"] = "DirectoryOrCreate".into();
+        }
         for kind in ["secret", "configMap", "projected"] {
             if let Some(source) = volume.get_mut(kind).and_then(Value::as_object_mut) {
                 source.entry("defaultMode").or_insert(KEY_MODE.into());

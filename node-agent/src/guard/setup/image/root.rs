@@ -4,10 +4,10 @@
 //! descriptors, because another container may change the links in a shared one meanwhile.
 
 use std::ffi::CString;
-use std::fs::{self, DirBuilder, File};
+use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::{self, Read as _};
 use std::os::fd::OwnedFd;
-use std::os::unix::fs::{DirBuilderExt as _, symlink};
+use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{FileType, fstat};
@@ -27,6 +27,8 @@ use crate::guard::sandbox::UnpackedImage;
 const BUNDLE_FOLDER: &str = "bundle";
 /// The folders on which runc mounts the kernel's file systems.
 const OF_KERNEL: [&str; 3] = ["/dev", "/proc", "/sys"];
+/// The default of core/v1 `Container.terminationMessagePath`.
+const TERMINATION_LOG: &str = "/dev/termination-log";
 /// Maximum size of an image's /etc/passwd and /etc/group.
 const ACCOUNTS_LEN_MAX: u64 = 4 << 20;
 
@@ -163,6 +165,20 @@ impl Root {
         mounts::bind_at(&volume.source, staged, volume.access)?;
         self.binds.push(Bind { source: self.bundle.join(name), target, access: volume.access });
         Ok(())
+    }
+
+    /// Makes the file in which any user of the container may say why it ends, and returns its path for the init.
+    /// Must follow the volumes.
+    pub(super) fn add_termination_log(&mut self) -> Result<PathBuf, String> {
+        let (file, target) = (self.bundle.join("termination-log"), Path::new(TERMINATION_LOG));
+        File::create(&file)
+            .and_then(|made| made.set_permissions(Permissions::from_mode(0o666)))
+            .map_err(|error| format!("{TERMINATION_LOG}: {error}"))?;
+        // runc would leave the mount point behind in a volume at /dev.
+        if !self.binds.iter().any(|bind| target.starts_with(&bind.target)) {
+            self.binds.push(Bind { source: file.clone(), target: target.into(), access: Access::ReadWrite });
+        }
+        Ok(file)
     }
 
     /// Makes the working directory if it is missing, and returns its path without links.
