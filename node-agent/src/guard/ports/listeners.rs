@@ -28,7 +28,7 @@ const PARTS_MAX: usize = 256;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Listener {
     /// The address that it is bound to.
-    pub(super) ip: IpAddr,
+    pub(crate) ip: IpAddr,
     /// The number by which /proc names it.
     pub(super) inode: u32,
     /// A number that the kernel gives to no other socket until the next boot.

@@ -85,6 +85,7 @@ impl Carrier {
         if let Ground::Pods { runtime, .. } = &*self.ground {
             match runtime.exposed_endpoints(namespace, app).await {
                 Ok(exposed) => {
+                    endpoints.extend(self.refused_ports(&exposed));
                     let is_lead = member.fact().lead == Some(self.own.id);
                     endpoints.extend(
                         exposed.into_iter().filter(|it| is_lead || it.kind == EndpointKind::NodePort),
@@ -133,12 +134,42 @@ impl Carrier {
         endpoints
     }
 
+    fn is_under_a_host_port(&self, port: &ExposedPort) -> bool {
+        let socket = port.kind().zip(port.node_port);
+        self.ground
+            .network()
+            .zip(socket)
+            .is_some_and(|(network, (kind, number))| network.has_host_port(kind, number))
+    }
+
+    /// Returns the node ports that local pods ask for, and that are not among those `given` by Kubernetes.
+    fn refused_ports(&self, given: &[ServiceEndpointView]) -> Vec<ServiceEndpointView> {
+        let mut refused = Vec::new();
+        self.copies.for_each(|_, copy| {
+            for port in copy.exposed.iter().filter(|port| port.node_port.is_some()) {
+                let problem = "its Service does not have it; an event ServiceNotMade says why if that lasts";
+                let wanted = at_node(&copy.service, port, Some(problem.to_owned()));
+                let is_same = |it: &ServiceEndpointView| {
+                    (&it.namespace, &it.app, &it.service) == (&wanted.namespace, &wanted.app, &wanted.service)
+                        && (it.kind, it.port, it.protocol) == (wanted.kind, wanted.port, wanted.protocol)
+                };
+                if !given.iter().chain(&refused).any(is_same) {
+                    refused.push(wanted);
+                }
+            }
+        });
+        refused
+    }
+
     fn endpoints_of_ports(&self, node: Option<IpAddr>) -> Vec<ServiceEndpointView> {
         let Some(settings) = self.way_in.settings.get() else { return Vec::new() };
         let mut endpoints = Vec::new();
         for (entry, port) in self.way_in.ports.lock().iter() {
             let problem = match port {
                 Port::Refused(why) | Port::Blocked { why, .. } => Some(why.clone()),
+                Port::Open { .. } if self.is_under_a_host_port(&entry.port) => {
+                    Some("the hostPort of a copy on this node takes its clients".to_owned())
+                }
                 Port::Open { route, .. } => self.channels.view(route).forbidden,
             };
             endpoints.extend(settings.addresses.iter().map(|ip| ServiceEndpointView {

@@ -43,8 +43,11 @@ impl Network {
                 return check(Verdict::Failed, why).with_fix("install iptables, and run the agent as root");
             }
             Ok(false) if count > 0 => {
-                return check(Verdict::Failed, "another program has removed the agent's rules of iptables".to_owned())
-                    .with_fix("restart the agent, which stops no container; copies with a hostPort need `codeco restart`");
+                return check(
+                    Verdict::Failed,
+                    "another program has removed the agent's rules of iptables".to_owned(),
+                )
+                .with_fix("restart the agent, which stops no container");
             }
             Ok(_) => {}
         }

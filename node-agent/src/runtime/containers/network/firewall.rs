@@ -73,6 +73,13 @@ fn rules(subnet: Subnet) -> [Rule; 7] {
     ]
 }
 
+/// The state in which the rules were found.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Found {
+    Complete,
+    Incomplete,
+}
+
 #[derive(Debug)]
 pub(super) struct Firewall {
     rules: [Rule; 7],
@@ -86,18 +93,20 @@ impl Firewall {
     }
 
     /// Adds the rules that are missing. A reload of the machine's firewall removes them.
-    pub(super) async fn ensure(&self) -> Result<(), String> {
+    pub(super) async fn ensure(&self) -> Result<Found, String> {
         let mut seen_at = self.seen_at.lock().await;
         if seen_at.is_some_and(|at| at.elapsed() < TRUSTED_FOR) {
-            return Ok(());
+            return Ok(Found::Complete);
         }
+        let mut found = Found::Complete;
         for rule in &self.rules {
             if !rule.is_present().await? {
                 rule.add().await?;
+                found = Found::Incomplete;
             }
         }
         *seen_at = Some(Instant::now());
-        Ok(())
+        Ok(found)
     }
 
     /// Returns `true` if no rule is missing.

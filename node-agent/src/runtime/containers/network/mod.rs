@@ -26,6 +26,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fs, io};
 
+use codeco_protocol::channels::FlowKind;
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::token::Token;
 use codeco_protocol::workload::{Workload, WorkloadSpec};
@@ -38,10 +39,10 @@ use crate::guard::sandbox::CopyNetwork;
 use crate::replica::RunningReplica;
 use crate::runtime::entrances::{EntranceSockets, Listeners, redirect_in_namespace};
 use crate::runtime::process::call_log::CopyId;
-use firewall::Firewall;
+use firewall::{Firewall, Found};
 pub(crate) use names::entrance_of;
 use plugins::Plugins;
-use record::Record;
+use record::{HostPort, Record};
 pub use subnet::Subnet;
 
 /// The folder in the agent's state with a folder for each network.
@@ -71,6 +72,8 @@ pub(crate) struct Network {
     attached: Mutex<BTreeMap<CopyId, Attached>>,
     /// The networks whose removal has failed. It is tried again with each later one.
     stuck: Mutex<Vec<Record>>,
+    /// Held while host ports are opened again, so that none returns behind the removal of its network.
+    host_ports_turn: tokio::sync::Mutex<()>,
     /// The records of an earlier agent, until a listing tells which copies still run.
     inherited: tokio::sync::Mutex<Vec<Record>>,
     /// Marked when a network has come or gone.
@@ -111,6 +114,7 @@ impl Network {
             listeners,
             attached: Mutex::default(),
             stuck: Mutex::default(),
+            host_ports_turn: tokio::sync::Mutex::default(),
             inherited: tokio::sync::Mutex::new(Record::read_all(&folder)),
             changed: watch::Sender::new(()),
             folder,
@@ -178,7 +182,7 @@ impl Network {
         futures::stream::iter(settlements).buffer_unordered(CHANGES_MAX).collect::<()>().await;
         inherited.clear();
         let has_copies = !self.attached.lock().is_empty();
-        if has_copies && let Err(why) = self.firewall.ensure().await {
+        if has_copies && let Err(why) = self.ensure_rules().await {
             tracing::warn!(why, "the rules for the networks of containers are not in place");
         }
     }
@@ -202,6 +206,13 @@ impl Network {
     /// Returns `true` if a copy has this address.
     pub(crate) fn has_address(&self, address: IpAddr) -> bool {
         self.attached.lock().values().any(|attached| attached.record.address == Some(address))
+    }
+
+    /// Returns `true` if a copy has this port of the node as a host port.
+    pub(crate) fn has_host_port(&self, kind: FlowKind, port: u16) -> bool {
+        let attached = self.attached.lock();
+        let mut host_ports = attached.values().flat_map(|attached| &attached.record.host_ports);
+        host_ports.any(|host_port| host_port.socket() == Some((kind, port)))
     }
 
     /// Returns the sockets that a copy reaches at `dialled`, or the reason why they could not be opened. Returns `None`
@@ -251,10 +262,25 @@ impl Network {
         }
     }
 
+    /// A reload of the machine's firewall removes the rules of host ports together with the agent's own.
+    async fn ensure_rules(&self) -> Result<(), String> {
+        if self.firewall.ensure().await? == Found::Complete {
+            return Ok(());
+        }
+        let _turn = self.host_ports_turn.lock().await;
+        let records: Vec<_> = self.attached.lock().values().map(|attached| attached.record.clone()).collect();
+        for record in records {
+            if let Err(why) = self.plugins.reopen_host_ports(&record).await {
+                tracing::warn!(replica = %record.replica, why, "the host ports of a copy stay closed");
+            }
+        }
+        Ok(())
+    }
+
     async fn create(&self, workload: &Workload) -> Result<Record, String> {
         self.plugins.folder()?;
         self.check_subnet()?;
-        self.firewall.ensure().await?;
+        self.ensure_rules().await?;
         let stuck = self.stuck.lock().extract_if(.., |record| record.is_of(workload)).next();
         if let Some(record) = stuck
             && let Err(why) = self.tear_down(&record).await
@@ -264,6 +290,7 @@ impl Network {
         }
         let pod = pod_of(&workload.spec);
         let mut record = Record::new(workload, &pod, self.subnet);
+        record.host_ports.iter().try_for_each(HostPort::check_free)?;
         if let Err(why) = self.build(&mut record, workload, &pod).await {
             self.discard(record).await;
             return Err(why);
@@ -300,8 +327,15 @@ impl Network {
             let records = attached.values().map(|attached| &attached.record);
             records.filter(|record| record.shares_a_host_port_with(wanted)).cloned().collect()
         };
-        for holder in holders {
+        for mut holder in holders {
             self.plugins.close_host_ports(&holder).await?;
+            if let Some(attached) = self.attached.lock().get_mut(&(holder.replica.clone(), holder.token)) {
+                attached.record.host_ports.clear();
+            }
+            holder.host_ports.clear();
+            let networks = self.folder.clone();
+            blocking("the record of an ended copy cannot be changed", move || holder.write(&networks))
+                .await?;
         }
         Ok(())
     }
@@ -333,6 +367,7 @@ impl Network {
         let (path, folder) = (record.namespace(), record.folder(&self.folder));
         // The file is made first and removed last, and a reboot removes it with all the rest.
         if path.exists() {
+            drop(self.host_ports_turn.lock().await);
             self.plugins.close_host_ports(record).await?;
             self.plugins.disconnect(record).await?;
             blocking("its namespace stays", move || namespace::remove(&path)).await?;

@@ -74,6 +74,13 @@ impl Plugins {
         self.map_ports("ADD", json!({ "prevResult": link.result }), record).await
     }
 
+    /// Adds the rules of a complete network again. `portmap` reads only the copy's address from the link.
+    pub(super) async fn reopen_host_ports(&self, record: &Record) -> Result<(), String> {
+        let Some(address) = record.address else { return Ok(()) };
+        let ips = json!([{ "version": "4", "address": format!("{address}/32") }]);
+        self.map_ports("ADD", json!({ "prevResult": { "cniVersion": VERSION, "ips": ips } }), record).await
+    }
+
     pub(super) async fn close_host_ports(&self, record: &Record) -> Result<(), String> {
         self.map_ports("DEL", json!({}), record).await
     }

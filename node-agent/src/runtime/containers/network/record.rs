@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use codeco_protocol::atomic_file::{self, Durability};
+use codeco_protocol::channels::FlowKind;
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::token::Token;
 use codeco_protocol::workload::Workload;
@@ -12,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{Subnet, namespace};
+use crate::guard::ports::{listeners_on, reached_at};
 use crate::guard::replica_label;
 
 /// The folder of the namespaces and of the addresses in use. A reboot ends those, and empties it. All agents of a
@@ -45,6 +47,34 @@ impl HostPort {
             })
         };
         ports.filter_map(read).collect()
+    }
+
+    /// Returns its socket at the node, unless it is of SCTP.
+    pub(super) fn socket(&self) -> Option<(FlowKind, u16)> {
+        let kind = match self.protocol.as_str() {
+            "tcp" => FlowKind::Tcp,
+            "udp" => FlowKind::Udp,
+            _ => return None,
+        };
+        Some((kind, u16::try_from(self.at_node).ok()?))
+    }
+
+    /// Fails if its rule would take the clients of a program that listens at the node, as the agent does. One on
+    /// loopback alone does not count, so that a DNS server may run beside a stub resolver.
+    pub(super) fn check_free(&self) -> Result<(), String> {
+        let Some((kind, port)) = self.socket() else { return Ok(()) };
+        let listeners = listeners_on(kind, port).unwrap_or_default();
+        let is_held = match self.address.parse::<IpAddr>() {
+            Ok(address) if !address.is_unspecified() => !reached_at(address, &listeners).is_empty(),
+            _ => listeners.iter().any(|listener| !listener.ip.is_loopback()),
+        };
+        if is_held {
+            let protocol = self.protocol.to_ascii_uppercase();
+            return Err(format!(
+                "the agent or another program of the node listens on its hostPort {port}/{protocol}"
+            ));
+        }
+        Ok(())
     }
 }
 
