@@ -116,7 +116,7 @@ fn long_fields_of_a_pod_spec_work_in_containers() {
     let limit = "cd /sys/fs/cgroup; cat memory.max 2>/dev/null || cat memory/memory.limit_in_bytes";
     assert_eq!(seen("narrow", limit), "67108864\n");
 
-    let in_sidecar = ["exec", "fields/narrow", "-c", "second", "--", "printenv", "CODECO_CONTAINER"];
+    let in_sidecar = ["exec", "fields/narrow", "-c", "second", "--", "sh", "-c", "echo $CODECO_CONTAINER"];
     assert_eq!(machines.codeco(&in_sidecar).unwrap().trim(), "second");
     let no_bash = crate::stage::codeco(&machines.contexts(), &["exec", "fields/usual", "--", "no-bash"], "");
     let no_bash = no_bash.failed_with_exit_code(127);
@@ -147,7 +147,7 @@ fn long_fields_of_a_pod_spec_work_in_containers() {
 fn delete_and_await_no_trace(machines: &Machines, app: &str) {
     machines.codeco(&["delete", &format!("app/{app}"), "--wait"]).unwrap();
     let traces = format!(
-        "cd {STATE}; find roots sandboxes guard/scratch -mindepth 1 2>/dev/null; grep -e scratch -e nsfs /proc/mounts; :"
+        "cd {STATE}; find roots sandboxes guard/scratch -mindepth 1 2>/dev/null; grep -e scratch -e /run/codeco-networks/ /proc/mounts; :"
     );
     until("the copies' files and mounts to be removed", || {
         let left = machines.run("box", &traces).unwrap();
@@ -200,7 +200,7 @@ fn long_containers_of_a_copy_share_memory_and_get_their_filters() {
     assert_eq!(exec(&machines, "walls/alone", "ls /dev/shm").unwrap(), "");
     seen("usual", "echo frame > /frames/one");
     assert_eq!(seen("free", "cat /dev/shm/note /frames/one; stat -f -c %T /frames"), "early\nframe\ntmpfs\n");
-    assert!(seen("free", "head -c 2000000 /dev/zero 2>&1 > /frames/two; :").contains("No space"));
+    assert_eq!(seen("free", "echo $(( $(stat -f -c '%b * %S' /frames) ))"), "1048576\n");
 
     let settings = "cd /proc/sys; cat kernel/shm_rmid_forced net/ipv4/tcp_fin_timeout kernel/msgmax";
     assert_eq!(seen("free", settings), "1\n17\n8192\n");
