@@ -139,6 +139,25 @@ impl Part<'_> {
         self.await_words("service/site-exposed", shape, "NodePort 80 30082");
         self.apply("public", &site);
         self.await_words("service/site", shape, "NodePort 80 30082");
+
+        // Two services swap their node ports, and a third is told that it has none.
+        let at = |name: &str, node_port: u16| {
+            let mut service = site.clone();
+            service["serviceName"] = name.into();
+            service["service"]["ports"][0]["nodePort"] = node_port.into();
+            service
+        };
+        for [first, second] in [[30_082, 30_083], [30_083, 30_082]] {
+            self.apply_spec(
+                "public",
+                &json!({ "codecoapp-msspec": [at("site", first), at("twin", second)] }),
+                &[],
+            );
+            self.await_words("service/site", shape, &format!("NodePort 80 {first}"));
+            self.await_words("service/twin", shape, &format!("NodePort 80 {second}"));
+        }
+        self.apply("late", &at("clash", 30_082));
+        self.await_description("late", "clash 30082/TCP: closed on");
     }
 
     fn old_port_stays_and_the_service_returns_with_its_namespace(&self) {

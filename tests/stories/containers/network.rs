@@ -20,7 +20,7 @@ pub(crate) const STORIES: &[Story] = &[
 /// Every container listens on this port.
 const PORT: u16 = 8_000;
 /// The host port of the container `front`.
-const FRONT_PORT: u16 = 18_000;
+const FRONT_PORT: u16 = 30_800;
 /// The port of the process `legacy`, and of a program beside the containers.
 const NODE_PORT: u16 = 9_000;
 const SCRIPT: &str = include_str!("relay.py");
@@ -72,6 +72,13 @@ fn await_networks(machines: &Machines, count: usize) {
     until(&format!("the machine has {count} networks"), || {
         let found = machines.run("box", lines).map_err(|error| error.to_string())?;
         if found == format!("{count}\n").repeat(4) { Ok(()) } else { Err(found) }
+    });
+}
+
+fn await_listed(machines: &Machines, kind: &str, text: &str) {
+    until(&format!("the {kind} say {text:?}"), || {
+        let listed = json!(machines.listed(kind).map_err(|error| error.to_string())?).to_string();
+        if listed.contains(text) { Ok(()) } else { Err(listed) }
     });
 }
 
@@ -139,6 +146,14 @@ fn long_containers_call_by_name_and_port_and_pass_for_nobody_else() {
     // The guard waits only some seconds for an agent.
     machines.run("box", "systemctl stop codeco-agent").unwrap();
     await_answer(front, &format!("tcp back {PORT} who"), "ConnectionRefusedError");
+    // A reload of the firewall takes the rules of the host port too.
+    machines
+        .run(
+            "box",
+            "for table in raw mangle nat filter; do iptables -t $table -F; iptables -t $table -X; done",
+        )
+        .unwrap();
+    assert!(ask(front, "who").is_err());
     machines.run("box", "systemctl start codeco-agent").unwrap();
     all_channels_carry();
     assert_eq!(ask(front, "address").unwrap(), own_address);
@@ -168,10 +183,7 @@ fn long_broken_plugin_and_last_agent_leave_no_networks_behind() {
     let service = relay("front", "box", &json!({"containerPort": PORT, "hostPort": FRONT_PORT}), &[]);
     let file = manifest(&machines, "first", &json!([service]), &json!({"partitionPolicy": "autonomous"}));
     machines.codeco(&["apply", "-f", &file]).unwrap();
-    until("a further attempt has failed", || {
-        let replicas = json!(machines.listed("replicas").map_err(|error| error.to_string())?).to_string();
-        if replicas.contains("its last attempt cannot be removed") { Ok(()) } else { Err(replicas) }
-    });
+    await_listed(&machines, "replicas", "its last attempt cannot be removed");
     await_networks(&machines, 1);
     // The node's address would lead Prometheus to whatever has that port there.
     let endpoints: Value =
@@ -182,6 +194,17 @@ fn long_broken_plugin_and_last_agent_leave_no_networks_behind() {
     machines.run("box", "umount /usr/lib/cni/portmap").unwrap();
     await_answer(machines.address("box", FRONT_PORT).unwrap(), "who", "front");
     await_networks(&machines, 1);
+
+    // A host port takes no port of the agent, and a node port that comes later is not called open.
+    let on_api = relay("thief", "box", &json!({"containerPort": PORT, "hostPort": 7_402}), &[]);
+    let placement = json!({"partitionPolicy": "autonomous"});
+    machines.codeco(&["apply", "-f", &manifest(&machines, "second", &json!([on_api]), &placement)]).unwrap();
+    await_listed(&machines, "replicas", "listens on its hostPort 7402/TCP");
+    let mut late = relay("late", "box", &json!({"containerPort": PORT}), &[]);
+    late["service"] = json!({"type": "NodePort", "ports": [{"port": PORT, "nodePort": FRONT_PORT}]});
+    apply(&machines, "third", &json!([late]));
+    await_listed(&machines, "endpoints", "the hostPort of a copy on this node takes its clients");
+
     machines.run("box", "systemctl stop codeco-agent").unwrap();
     await_networks(&machines, 0);
 }

@@ -557,6 +557,9 @@ impl Fleet for MemberFleet {
     }
 
     async fn service_endpoints(&self, filter: Filter) -> Result<List<ServiceEndpointView>, ApiError> {
+        if let Some(cluster) = &filter.cluster {
+            self.ensure_reported(cluster).await?;
+        }
         let (mut endpoints, warnings) = self.endpoints_now(&filter).await;
         keep_newest(&mut endpoints, filter.limit, false);
         Ok(list_with_warnings("ServiceEndpoint", endpoints, warnings))

@@ -30,6 +30,8 @@ const OPEN_DEADLINE: Duration = Duration::from_secs(15);
 const WAKE_DEADLINE: Duration = Duration::from_secs(300);
 /// The longest wait for a node that is not heard and has no line.
 const UNHEARD_DEADLINE: Duration = Duration::from_secs(1);
+/// The longest wait for the line to a ready receiver, while a farther one has its line already.
+const NEARER_DEADLINE: Duration = Duration::from_millis(250);
 /// Pause before receivers that have refused are asked again.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// Time for which a receiver that has refused is tried after all others.
@@ -316,6 +318,8 @@ impl Channels {
         }
         // Each usable node with its rank and its line; this node has none.
         let (mut usable, mut down) = (Vec::new(), Vec::new());
+        // The ranks of the nodes whose lines are worth waiting for.
+        let mut awaited = Vec::new();
         for host in &candidates {
             let id = host.agent.identity.id;
             if let Some(why) = bars.exclusion(host) {
@@ -340,12 +344,19 @@ impl Channels {
                 Dial::Pending if host.serving == Serving::Unheard && waited >= UNHEARD_DEADLINE => {
                     down.push(format!("{} is not heard", host.agent.name));
                 }
+                Dial::Pending if host.serving == Serving::Ready && waited < NEARER_DEADLINE => {
+                    awaited.push(rank)
+                }
                 Dial::Done(_) | Dial::Pending => {}
             }
         }
         let Some(best) = usable.iter().map(|(rank, _)| *rank).min() else {
             return if down.len() == candidates.len() { Choice::None(down.join("; ")) } else { Choice::Wait };
         };
+        // A flow stays with its receiver, so it must not go to a far one for want of a handshake.
+        if awaited.iter().any(|rank| *rank < best) {
+            return Choice::Wait;
+        }
         // Among equals, flows go in turn to those that are not much farther than the nearest.
         let distance = |line: &Option<Arc<Line>>| line.as_ref()?.trunk.status().round_trip;
         usable.retain(|(rank, _)| *rank == best);

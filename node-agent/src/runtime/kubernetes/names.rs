@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use codeco_protocol::api::{
-    SERVICE_PORTS_MAX, ServiceSettings, ServiceType, is_reserved_annotation, is_reserved_label,
+    SERVICE_PORTS_MAX, ServiceSettings, ServiceType, is_reserved_annotation, is_reserved_label, items,
 };
 use codeco_protocol::ids::{AppName, Namespace, ServiceName};
 use codeco_protocol::workload::WorkloadSpec;
@@ -325,6 +325,11 @@ fn steps(
             steps.push(Step::Remove(key.clone(), service.uid()));
         }
     }
+    for (key, service) in existing {
+        steps.extend(
+            release_of_node_ports(key, service, claims).map(|patch| Step::Update(key.clone(), patch)),
+        );
+    }
     for (key, claim) in claims {
         let wanted = service_of(key, claim);
         let Some(service) = existing.get(key) else {
@@ -342,6 +347,30 @@ fn steps(
         }
     }
     steps
+}
+
+/// Returns the patch that frees the node ports which pass from `service` to another. Two Services that swap theirs
+/// would otherwise wait for each other. The API server keeps the number of a port that keeps its name
+/// (`patchAllocatedValues` in Kubernetes' pkg/registry/core/service/storage), so the port gets another for a moment.
+fn release_of_node_ports(key: &Key, service: &Service, claims: &BTreeMap<Key, Claim<'_>>) -> Option<Value> {
+    let has = |plan: &Value, number: i32| items(plan, "ports").any(|(_, port)| port["nodePort"] == number);
+    let (own, before) = (claims.get(key)?, plan_made_from(service));
+    // A number that the API server has chosen is in no plan, and stays.
+    let passes_on = |number: i32| {
+        has(&before, number)
+            && !has(&own.plan, number)
+            && claims.values().any(|other| has(&other.plan, number))
+    };
+    let mut ports = service.spec.as_ref()?.ports.clone()?;
+    let mut is_changed = false;
+    for port in &mut ports {
+        if let Some(number) = port.node_port.take_if(|number| passes_on(*number)) {
+            port.name =
+                Some(format!("was-{number}-{}", port.protocol.as_deref().unwrap_or("TCP").to_lowercase()));
+            is_changed = true;
+        }
+    }
+    is_changed.then(|| json!({ "spec": { "ports": ports } }))
 }
 
 /// Returns the merge patch from the plan `before` to `service`. Such a patch replaces lists whole, and removes a
