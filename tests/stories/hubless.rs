@@ -198,12 +198,14 @@ fn without_a_hub_every_site_is_asked_or_shown_as_unknown() {
         if is_unknown { Ok(()) } else { Err(format!("{clusters:#}{replicas:#}")) }
     });
     // An empty list would pass for the site's answer.
-    let refused =
-        stage.run_at(PLAIN_AGENT, &["get", "sources", "--cluster", "edge-2"]).failed_with_exit_code(5);
-    assert!(
-        refused.contains("cluster edge-2 is unknown") && !refused.contains("serves the API"),
-        "{refused}"
-    );
+    for kind in ["sources", "endpoints"] {
+        let refused =
+            stage.run_at(PLAIN_AGENT, &["get", kind, "--cluster", "edge-2"]).failed_with_exit_code(5);
+        assert!(
+            refused.contains("cluster edge-2 is unknown") && !refused.contains("serves the API"),
+            "{refused}"
+        );
+    }
     until("the lead that was connected to the dead one to know it as dead", || {
         let nodes = stage.list(&["get", "nodes", "--cluster", "edge-2"]);
         let is_dead = |node: &Value| node["status"] == "Unknown" && node["lead"] == false;
