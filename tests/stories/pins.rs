@@ -180,6 +180,24 @@ fn long_tag_is_resolved_once_and_its_digest_comes_back_with_a_rollback() {
         &format!("image web:2: pinned to {second}"),
     );
     apply(&fleet, "web:2");
+    let with_list = |fleet: &Fleet, images: Value, replicas: u32| {
+        let path = file(fleet, "web:2");
+        let text = fs::read_to_string(&path).unwrap();
+        let (secret, app) = text.split_once("\n---\n").unwrap();
+        let mut app: Value = serde_json::from_str(app).unwrap();
+        app["spec"]["images"] = images;
+        app["spec"]["placement"]["replicas"] = replicas.into();
+        fs::write(&path, format!("{secret}\n---\n{app}\n")).unwrap();
+        run(fleet, &["apply", "-f", &path])
+    };
+    let misspelt = with_list(&fleet, json!([{"name": "web:two", "digest": first}]), 1);
+    assert_says(&misspelt, "web:two has no effect");
+    let newer = registry.push("2", "newer");
+    with_list(&fleet, json!([]), 2);
+    assert_eq!(pin(&fleet), second, "a change of the number alone follows no tag");
+    with_list(&fleet, json!([]), 2);
+    assert_eq!(pin(&fleet), newer);
+    run(&fleet, &["rollback", "app/shop"]);
     drop(registry);
     let unanswered = codeco(fleet.contexts(), &["repin", "app/shop"], "").failed_with_exit_code(1);
     assert_says(&unanswered, "image web:2 cannot be looked up: its registry cannot be reached");

@@ -248,11 +248,9 @@ fn long_idle_services_keep_their_images_until_the_room_is_needed() {
     codeco(&["scale", "app/zero", "--replicas", "1", "--wait"]);
     assert_eq!(nodes_of(&machines, "zero/main"), ["box"]);
 
+    codeco(&["scale", "app/zero", "--replicas", "0", "--wait"]);
     machines.run("box", FILL_DISK).unwrap();
-    until("an idle service to give room", || {
-        let found = held(&machines);
-        if ["yearly zero", "job zero", "zero"].contains(&found.as_str()) { Ok(()) } else { Err(found) }
-    });
+    await_held(&machines, "job yearly");
 }
 
 fn long_restarted_hub_pins_and_its_automatic_rollback_runs_the_old_bytes() {

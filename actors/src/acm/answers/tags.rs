@@ -27,6 +27,10 @@ impl MemberFleet {
     pub(super) async fn pin_tags(&self, pinned: &mut Pinned) -> Result<(), ApiError> {
         let Pinned { app, parcels, warnings } = pinned;
         let tags = app.pins();
+        for entry in app.spec.images.iter().flatten().filter(|entry| !tags.contains_key(&entry.name)) {
+            let name = &entry.name;
+            warnings.push(format!("spec.images: {name} has no effect, because no container pulls that tag"));
+        }
         if tags.is_empty() {
             app.set_pins(tags);
             return Ok(());
@@ -34,11 +38,15 @@ impl MemberFleet {
         let resolved = self.resolved(app)?;
         let earlier = self.versions_to_continue(&resolved, app).await?;
         let present = earlier.first().map(CodecoApp::pins).unwrap_or_default();
+        // An autoscaler changes the number in an object, and must not roll a moved tag out with it.
+        if follows_tags(app) && earlier.first().is_some_and(|present| only_scales(app, present)) {
+            app.spec.images = None;
+        }
         let mut pins = app.settled_pins(&earlier.iter().collect::<Vec<_>>());
         let open: Vec<String> = tags.into_keys().filter(|image| !pins.contains_key(image)).collect();
         let registries = self.member.components.get::<Registries>();
         if !self.pins_tags(registries.pin_images, &present) {
-            if app.spec.images.as_ref().is_some_and(Vec::is_empty) {
+            if follows_tags(app) {
                 warnings.push(NOTHING_PINNED.to_owned());
             }
             pins.extend(open.into_iter().map(|image| (image, None)));
@@ -119,6 +127,18 @@ impl MemberFleet {
         });
         Ok(texts.await?.iter().flatten().filter_map(|text| serde_json::from_slice(text).ok()).collect())
     }
+}
+
+/// Returns `true` for a manifest with `images: []`.
+fn follows_tags(app: &CodecoApp) -> bool {
+    app.spec.images.as_ref().is_some_and(Vec::is_empty)
+}
+
+/// Returns `true` if `app` differs from `present` in its numbers of replicas, and in nothing else but its pins.
+fn only_scales(app: &CodecoApp, present: &CodecoApp) -> bool {
+    let mut alike = app.clone();
+    alike.spec.images.clone_from(&present.spec.images);
+    alike != *present && alike.is_same_but_for_counts(present)
 }
 
 fn unpinned_warning(app: &ResolvedApp, image: &str, why: &str) -> String {

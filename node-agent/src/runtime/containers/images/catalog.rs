@@ -71,7 +71,7 @@ struct Listing {
 }
 
 impl Service {
-    /// Returns `true` if it has had no copy for `keep`, as a service at zero, or a job between its runs.
+    /// Returns `true` if it has had no copy for `keep`, as a service at zero. A job that has ended keeps its copy.
     fn is_idle(&self, now: BootTime, keep: Micros) -> bool {
         now.since(BootTime(self.seen_us)) >= keep
     }
