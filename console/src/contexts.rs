@@ -112,8 +112,13 @@ impl Contexts {
     pub(crate) fn pick(&self, name: Option<&str>, path: &Path) -> Result<&Context, Failure> {
         let wanted = name.or(self.current.as_deref()).ok_or_else(|| {
             let message = format!("no context is in use: {} names none", path.display());
-            Failure::new(ExitClass::Usage, codes::NO_CONTEXT, message)
-                .next("start a fleet with `codeco dev`, or pick a context with `codeco context use NAME`")
+            let is_node = self.contexts.is_empty() && Path::new(crate::setup::node::FILE).exists();
+            Failure::new(ExitClass::Usage, codes::NO_CONTEXT, message).next(if is_node {
+                "a node has none of its own: give the output of `codeco hub --config /etc/codeco/hub.toml \
+                 --print-access` on the hub to `codeco context import -`"
+            } else {
+                "start a fleet with `codeco dev`, or pick a context with `codeco context use NAME`"
+            })
         })?;
         self.contexts.iter().find(|context| context.name == wanted).ok_or_else(|| {
             let names: Vec<&str> = self.contexts.iter().map(|context| context.name.as_str()).collect();

@@ -93,6 +93,14 @@ pub(crate) fn scaled(
         let present = placement.rules_for(&service);
         let own = placement.services.entry(service.clone()).or_default();
         set_count(own, present, count, &format!("service {service} of {object}"))?;
+        // A number for all services that none takes any longer would draw a warning.
+        let has_own = |name: &String| {
+            let own = placement.services.get(name);
+            own.is_some_and(|own| own.replicas.is_some() || own.each.is_some() || own.autoscale.is_some())
+        };
+        if app.spec.services.iter().all(|service| has_own(&service.service_name)) {
+            placement.all.replicas = None;
+        }
     }
     Ok(apps)
 }

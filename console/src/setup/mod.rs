@@ -7,7 +7,7 @@ mod address;
 mod config_file;
 mod hub;
 mod invite;
-mod node;
+pub(crate) mod node;
 mod registries;
 mod runtime;
 mod unit;

@@ -20,7 +20,7 @@ use super::{MachineArgs, address, ask, failed, refused};
 use crate::failure::Failure;
 use crate::session::Session;
 
-const FILE: &str = "/etc/codeco/agent.toml";
+pub(crate) const FILE: &str = "/etc/codeco/agent.toml";
 /// The unit reads the token from this file in memory, which is removed once it has served.
 const TOKEN_FOLDER: &str = "/run/codeco";
 const TOKEN_FILE: &str = "join.env";
