@@ -115,7 +115,7 @@ fn stock(generation: u64, stock: ImageStock) -> M {
 }
 
 /// Lets the time until the lead's question pass, without the end of any lease.
-fn await_question(harness: &mut Harness, copy: HeldBrief) -> Vec<NodeId> {
+fn await_question(harness: &mut Harness, copy: &HeldBrief) -> Vec<NodeId> {
     let mut asked = Vec::new();
     let end = harness.now + ASK_EVERY + Micros::from_millis(500);
     while harness.now < end {
@@ -141,7 +141,7 @@ fn await_question(harness: &mut Harness, copy: HeldBrief) -> Vec<NodeId> {
 #[test]
 fn copy_that_cannot_pull_goes_to_the_node_that_has_its_images() {
     let (mut harness, token) = serving();
-    assert_eq!(await_question(&mut harness, HeldBrief { run: RunPhase::Waiting, ..brief(token) }), [N1]);
+    assert_eq!(await_question(&mut harness, &HeldBrief { run: RunPhase::Waiting, ..brief(token) }), [N1]);
     harness.receive(N2, stock(1, ImageStock::Held));
     assert_eq!(asked_for_stock(&harness.receive(N1, stock(1, ImageStock::Missing))), []);
     assert_eq!(asked_for_stock(&harness.receive(N1, stock(1, ImageStock::Unreachable))), [N2]);
@@ -158,7 +158,7 @@ fn copy_that_cannot_pull_goes_to_the_node_that_has_its_images() {
 fn serving_copy_stops_once_another_node_has_the_images_that_its_own_cannot_pull() {
     let (mut harness, token) = serving();
     harness.send_offer(1, 2, PartitionPolicy::Fence);
-    assert_eq!(await_question(&mut harness, brief(token)), [N1]);
+    assert_eq!(await_question(&mut harness, &brief(token)), [N1]);
     harness.receive(N1, stock(2, ImageStock::Unreachable));
     harness.receive(N2, stock(2, ImageStock::Held));
     harness.feed(LeadInput::Tick);
