@@ -317,7 +317,7 @@ fn long_copies_go_to_the_node_with_their_images_while_the_registry_is_gone() {
     }
     // The image stays behind on `box`, whose ballast makes `spare` the better choice. That node never gets it.
     start_agent(&machines, "hub", &[]);
-    codeco(&["drain", "edge-1/box", "--wait"]);
+    codeco(&["drain", "edge-1/box"]);
     codeco(&["uncordon", "edge-1/box"]);
     machines.bed(&["add", "spare"]).unwrap();
     start_agent(&machines, "spare", &[]);
@@ -330,7 +330,7 @@ fn long_copies_go_to_the_node_with_their_images_while_the_registry_is_gone() {
     let mut job = scripted("1", "exit 0");
     job[0]["podspec"]["restartPolicy"] = "Never".into();
     job[0]["podspec"]["containers"][0]["resources"] = json!({"requests": {"cpu": "100m"}});
-    codeco(&["drain", "edge-1/hub", "--wait"]);
+    codeco(&["drain", "edge-1/hub"]);
     for policy in policies {
         assert_eq!(nodes_of(&machines, &format!("{policy}/main")), ["box"]);
     }
