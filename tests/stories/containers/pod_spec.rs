@@ -147,7 +147,7 @@ fn long_fields_of_a_pod_spec_work_in_containers() {
 fn delete_and_await_no_trace(machines: &Machines, app: &str) {
     machines.codeco(&["delete", &format!("app/{app}"), "--wait"]).unwrap();
     let traces = format!(
-        "cd {STATE}; find roots sandboxes guard/scratch -mindepth 1 2>/dev/null; grep -e scratch -e /run/codeco-networks/ /proc/mounts; :"
+        "cd {STATE}; find . -path './roots/*' -o -path './sandboxes/*' -o -path './guard/scratch/*'; grep -e /scratch/ -e /run/codeco-networks/ /proc/mounts || :"
     );
     until("the copies' files and mounts to be removed", || {
         let left = machines.run("box", &traces).unwrap();
