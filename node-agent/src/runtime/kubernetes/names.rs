@@ -45,6 +45,8 @@ struct Claim<'a> {
     service: &'a ServiceName,
     /// The service whose pods it selects; `None` if it leads to the agents.
     local: Option<&'a DesiredService>,
+    /// The ports that the application's senders in this cluster call at those pods.
+    called: BTreeSet<u16>,
     /// The Service's spec, under `metadata` the manifest's labels and annotations, and under `exposed` the plan of
     /// a second Service.
     plan: Value,
@@ -112,7 +114,7 @@ pub(super) async fn reconcile(
             existing.get(key).map_or(desired.state.outdated > 0, |it| plan_made_from(it) != claim.plan);
         if let Some(spec) = desired.newest().filter(|_| may_need_old_ports) {
             let pods = shared.pods_of(&key.0, claim.app.as_str(), claim.service.as_str()).await?;
-            let plan = plan_of(claim.app, claim.service, spec, &pods);
+            let plan = plan_of(claim.app, claim.service, spec, &claim.called, &pods);
             if plan != claim.plan && desired.state.outdated == 0 {
                 progress = Progress::Waiting;
             }
@@ -198,7 +200,13 @@ async fn carry_out(shared: &Shared, step: &Step) -> Result<(), CallError> {
 }
 
 /// Returns the plan of a service's own Service, with the ports of those `pods` that may still serve.
-fn plan_of(app: &AppName, service: &ServiceName, spec: &WorkloadSpec, pods: &[Pod]) -> Value {
+fn plan_of(
+    app: &AppName,
+    service: &ServiceName,
+    spec: &WorkloadSpec,
+    called: &BTreeSet<u16>,
+    pods: &[Pod],
+) -> Value {
     let mut running = Vec::new();
     for pod in
         pods.iter().filter(|pod| pod.metadata.deletion_timestamp.is_none() && !pod_status::has_ended(pod))
@@ -210,7 +218,11 @@ fn plan_of(app: &AppName, service: &ServiceName, spec: &WorkloadSpec, pods: &[Po
         }
     }
     running.sort_by_key(|(generation, _)| *generation);
-    let versions: Vec<_> = running.into_iter().map(|(_, it)| it).chain([Version::planned(spec)]).collect();
+    let mut versions: Vec<_> =
+        running.into_iter().map(|(_, it)| it).chain([Version::planned(spec)]).collect();
+    for version in &mut versions {
+        version.add_called(called);
+    }
     let (settings, ports) = (spec.service_settings(), ports::of_service(&versions));
     let service_type = settings.service_type.unwrap_or_default();
     let exposed: Vec<_> = ports.iter().filter(|port| ports::is_exposed(&versions, port)).cloned().collect();
@@ -253,18 +265,34 @@ fn plan_of_type(
     plan
 }
 
+/// Returns the ports of each receiver that senders of its own application call.
+fn calls_within_apps(
+    services: &DesiredServices,
+) -> BTreeMap<(&Namespace, &AppName, &ServiceName), BTreeSet<u16>> {
+    let mut calls = BTreeMap::<_, BTreeSet<u16>>::new();
+    for ((namespace, app, _), desired) in services {
+        let outlets = desired.specs.values().flat_map(|spec| &spec.settings.channel_ends.outlets);
+        for outlet in outlets.filter(|outlet| outlet.app.is_none()) {
+            calls.entry((namespace, app, &outlet.to)).or_default().insert(outlet.port);
+        }
+    }
+    calls
+}
+
 /// Returns the claim that gets each name, and the claims that lose their traffic to another application.
 fn choose<'a>(
     services: &'a DesiredServices,
     holders: &Holders,
 ) -> (BTreeMap<Key, Claim<'a>>, Vec<(Key, Claim<'a>)>) {
+    let mut calls = calls_within_apps(services);
     // Each claim has a rank: whether it expects traffic, and the age of its application.
     let mut contenders = BTreeMap::<Key, Vec<((bool, Reverse<u64>), Claim<'a>)>>::new();
     for ((namespace, app, service), desired) in services {
         let Some(spec) = desired.newest() else { continue };
         let Some(name) = spec.network_name(service) else { continue };
-        let claim =
-            Claim { namespace, app, service, local: Some(desired), plan: plan_of(app, service, spec, &[]) };
+        let called = calls.remove(&(namespace, app, service)).unwrap_or_default();
+        let plan = plan_of(app, service, spec, &called, &[]);
+        let claim = Claim { namespace, app, service, local: Some(desired), called, plan };
         let rank = (spec.expects_traffic(), Reverse(desired.state.created));
         contenders.entry((namespace.to_string(), name)).or_default().push((rank, claim));
     }
@@ -286,7 +314,7 @@ fn choose<'a>(
             .take(SERVICE_PORTS_MAX)
             .collect();
         let plan = json!({ "ports": ports, "internalTrafficPolicy": "Local" });
-        let claim = Claim { namespace, app, service, local: None, plan };
+        let claim = Claim { namespace, app, service, local: None, called: BTreeSet::new(), plan };
         contenders
             .entry((namespace.to_string(), service.to_string()))
             .or_default()

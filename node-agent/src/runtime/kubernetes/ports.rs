@@ -117,6 +117,13 @@ impl Version {
         Self { of_service: ports_of(spec), of_pod: declared(pod) }
     }
 
+    /// Adds those of its pods' ports that are `called`. A receiver is not replaced for a new channel, so its spec may
+    /// lack that.
+    pub(super) fn add_called(&mut self, called: &BTreeSet<u16>) {
+        let is_called = |port: &&Port| called.iter().any(|number| u64::from(*number) == port.number);
+        self.of_service.extend(self.of_pod.iter().filter(is_called).cloned());
+    }
+
     fn target_of(&self, port: &Port) -> Option<u64> {
         self.of_service.iter().find(|it| it.is_same(port)).map(|it| it.target)
     }
