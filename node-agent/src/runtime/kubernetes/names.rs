@@ -516,7 +516,7 @@ mod tests {
         let uncalled = names(&[("shop", "front", &fields)]);
         let mut called = names(&[("shop", "front", &fields)]);
         for spec in called.values_mut().flat_map(|desired| desired.specs.values_mut()) {
-            spec.settings.channel_ends.ports.insert(80);
+            spec.settings_mut().channel_ends.ports.insert(80);
         }
         let existing = made(&called);
         let shape = |name: &str| {
