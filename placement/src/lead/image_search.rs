@@ -12,8 +12,9 @@ use codeco_protocol::token::Token;
 use codeco_protocol::units::{BootTime, Micros};
 
 use super::images::PULLING_NODE;
+use super::replace::OutgoingCopy;
 use super::waits::WaitReason;
-use super::{Cause, Lead, LeadOutput, Mandate};
+use super::{Cause, Lead, LeadOutput, Mandate, Member};
 use crate::ranking::score;
 use crate::rules::attempt::Stage;
 
@@ -51,39 +52,52 @@ pub(super) struct Holder {
 }
 
 impl Mandate {
-    fn puller(&self) -> Option<Puller> {
-        let generation = self.spec.generation;
-        let Stage::Held(p) = self.stage else { return None };
-        if self.recalled {
-            return None;
-        }
-        if matches!(self.change.waits_for, Some(WaitReason::Images { .. })) {
-            return Some(Puller { node: self.fetching_node()?, generation, copy: None });
-        }
-        let is_starting = matches!(self.placed.run, RunPhase::Waiting | RunPhase::Starting);
-        // A planned move is given up by itself, and the last copy stays.
-        let is_planned = self.change.outgoing.as_ref().is_some_and(|it| it.deadline.is_some());
-        // A checkpoint is fresh only for the first copy that gets it.
-        let may_leave = !is_planned && self.checkpoint.is_none();
-        let waits = is_starting && may_leave && !self.is_outdated() && !self.has_ended();
-        waits.then_some(Puller { node: p.node, generation, copy: Some(p.token) })
-    }
-
     /// Returns the node that a search has found for the next copy.
     pub(super) fn image_holder(&self) -> Option<NodeId> {
         let holder = self.change.image_holder.as_deref()?;
         (holder.generation == self.spec.generation).then_some(holder.node)
     }
+
+    /// Lets the next copy go to `holder`, and gives up a copy that has not started at the puller.
+    fn leave_puller(&mut self, now: BootTime, puller: Puller, holder: NodeId) {
+        self.change.image_search = None;
+        self.change.image_holder = Some(Box::new(Holder { node: holder, generation: puller.generation }));
+        self.search.next_try = self.search.next_try.min(now);
+        if puller.copy.is_some() && self.stage.close() {
+            self.search.cause = Cause::ImagesElsewhere;
+            self.placed.next_send = now;
+        }
+    }
 }
 
 impl Lead {
+    fn puller_of(&self, m: &Mandate) -> Option<Puller> {
+        let generation = m.spec.generation;
+        let Stage::Held(p) = m.stage else { return None };
+        if m.recalled {
+            return None;
+        }
+        if matches!(m.change.waits_for, Some(WaitReason::Images { .. })) {
+            return Some(Puller { node: m.fetching_node()?, generation, copy: None });
+        }
+        let is_starting = matches!(m.placed.run, RunPhase::Waiting | RunPhase::Starting);
+        // A move to a better place gains nothing at another node, so it is given up at its deadline.
+        let is_optional = |old: &OutgoingCopy| {
+            old.deadline.is_some() && !self.members.get(&old.placement.node).is_some_and(Member::is_draining)
+        };
+        // A checkpoint is fresh only for the first copy that gets it.
+        let may_leave = !m.change.outgoing.as_ref().is_some_and(is_optional) && m.checkpoint.is_none();
+        let waits = is_starting && may_leave && !m.is_outdated() && !m.has_ended();
+        waits.then_some(Puller { node: p.node, generation, copy: Some(p.token) })
+    }
+
     fn pulls_images(&self, node: NodeId) -> bool {
         self.members.get(&node).is_some_and(|member| member.has_label(PULLING_NODE))
     }
 
     /// Asks the nodes that are slow to get a replica's images how things stand.
     pub(super) fn question_pullers(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
-        let pullers = self.mandates.awake().filter_map(|(replica, m)| Some((replica, m.puller()?)));
+        let pullers = self.mandates.awake().filter_map(|(replica, m)| Some((replica, self.puller_of(m)?)));
         let pullers: Vec<(ReplicaId, Puller)> = pullers
             .filter(|(_, puller)| self.pulls_images(puller.node))
             .map(|(replica, puller)| (replica.clone(), puller))
@@ -121,8 +135,9 @@ impl Lead {
         stock: ImageStock,
         out: &mut Vec<LeadOutput>,
     ) {
+        let puller = self.mandates.get(replica).and_then(|m| self.puller_of(m));
+        let Some(puller) = puller.filter(|puller| puller.generation == generation) else { return };
         let Some(m) = self.mandates.get_mut(replica) else { return };
-        let Some(puller) = m.puller().filter(|puller| puller.generation == generation) else { return };
         let Some(search) = m.change.image_search.as_deref_mut().filter(|it| it.puller == puller) else {
             return;
         };
@@ -162,19 +177,6 @@ impl Lead {
         search.asked.clone_from(&nodes);
         for node in nodes {
             self.ask_for_stock(replica, node, out);
-        }
-    }
-}
-
-impl Mandate {
-    /// Lets the next copy go to `holder`, and gives up a copy that has not started at the puller.
-    fn leave_puller(&mut self, now: BootTime, puller: Puller, holder: NodeId) {
-        self.change.image_search = None;
-        self.change.image_holder = Some(Box::new(Holder { node: holder, generation: puller.generation }));
-        self.search.next_try = self.search.next_try.min(now);
-        if puller.copy.is_some() && self.stage.close() {
-            self.search.cause = Cause::ImagesElsewhere;
-            self.placed.next_send = now;
         }
     }
 }
