@@ -272,7 +272,7 @@ describe("the console", () => {
     await sees(panel(viewer, "Images"), /once:1\s+sha256:abababababab/);
     await show(viewer, "apps/default/once/logs?part=10m");
     await sees(viewer.locator(".log"), /Z early end[\s\S]*Z goes on/);
-    await viewer.getByLabel("Show").selectOption("the run before");
+    await viewer.getByRole("combobox", { name: /^Show/ }).selectOption("the run before");
     await sees(viewer.locator(".log"), /Z early end\s*$/);
     await show(viewer, "");
     await fleet.codeco(["delete", "app/once"]);
