@@ -74,6 +74,8 @@ pub(crate) struct Network {
     stuck: Mutex<Vec<Record>>,
     /// Held while host ports are opened again, so that none returns behind the removal of its network.
     host_ports_turn: tokio::sync::Mutex<()>,
+    /// False once all networks were removed. Each start holds it for reading, because starts outlast the actors.
+    takes_copies: tokio::sync::RwLock<bool>,
     /// The records of an earlier agent, until a listing tells which copies still run.
     inherited: tokio::sync::Mutex<Vec<Record>>,
     /// Marked when a network has come or gone.
@@ -114,6 +116,7 @@ impl Network {
             listeners,
             attached: Mutex::default(),
             stuck: Mutex::default(),
+            takes_copies: tokio::sync::RwLock::new(true),
             host_ports_turn: tokio::sync::Mutex::default(),
             inherited: tokio::sync::Mutex::new(Record::read_all(&folder)),
             changed: watch::Sender::new(()),
@@ -128,6 +131,10 @@ impl Network {
     pub(crate) async fn add(&self, workload: &Workload) -> Result<Option<CopyNetwork>, String> {
         if is_in_host_network(&workload.spec) {
             return Ok(None);
+        }
+        let takes_copies = self.takes_copies.read().await;
+        if !*takes_copies {
+            return Err("the node stops its work".to_owned());
         }
         let copy = (workload.replica.clone(), workload.token);
         let inherited = self.inherited.lock().await.extract_if(.., |record| record.is_of(workload)).next();
@@ -154,8 +161,9 @@ impl Network {
         self.remove_if(|record| record.replica == *replica && record.token <= token).await;
     }
 
-    /// Removes all networks. No process of any copy may be left.
+    /// Removes all networks, and makes no further one. No process of any copy may be left.
     pub(crate) async fn remove_all(&self) {
+        *self.takes_copies.write().await = false;
         self.remove_if(|_| true).await;
     }
 
