@@ -85,7 +85,7 @@ impl MemberFleet {
 }
 
 /// Returns the tags that a request means.
-fn chosen_tags(app: &CodecoApp, images: Vec<String>) -> Result<Vec<String>, ApiError> {
+fn chosen_tags(app: &CodecoApp, images: &[String]) -> Result<Vec<String>, ApiError> {
     let name = &app.metadata.name;
     let mut tags: Vec<String> = app.pins().into_keys().collect();
     if tags.is_empty() {

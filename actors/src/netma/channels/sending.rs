@@ -345,7 +345,7 @@ impl Channels {
                     down.push(format!("{} is not heard", host.agent.name));
                 }
                 Dial::Pending if host.serving == Serving::Ready && waited < NEARER_DEADLINE => {
-                    awaited.push(rank)
+                    awaited.push(rank);
                 }
                 Dial::Done(_) | Dial::Pending => {}
             }
