@@ -3653,6 +3653,10 @@ function hostAndPort({ address: address2, port, protocol }) {
   if (address2 == null || port == null) return void 0;
   return `${address2.includes(":") ? `[${address2}]` : address2}:${port}/${protocol}`;
 }
+function stateOf({ ready, unknown }) {
+  if (unknown) return "unknown";
+  return ready ? "open" : "closed";
+}
 function Exposed({ app }) {
   const path = api("/service-endpoints", { namespace: app.namespace, app: app.name });
   const endpoints = useResource(path, { after: ofApp(app.namespace, app.name), everyMs: 3e4 });
@@ -3671,7 +3675,7 @@ function Exposed({ app }) {
         { title: "At", cell: ({ kind, node }) => kind === "NodePort" ? node : "load balancer" },
         {
           title: "State",
-          cell: ({ ready }) => /* @__PURE__ */ a4(Status, { tone: ready ? "well" : "warning", children: ready ? "open" : "closed" })
+          cell: (row) => /* @__PURE__ */ a4(Status, { tone: row.ready ? "well" : "warning", children: stateOf(row) })
         },
         { title: "Reason", cell: ({ problem }) => /* @__PURE__ */ a4(Prose, { text: problem }), kind: "prose", rank: "minor" }
       ]

@@ -28,7 +28,7 @@ impl MemberFleet {
         self.ensure_owned(namespace, name).await?;
         let unknown = || not_found(name, &format!("app {namespace}/{name}"));
         let before = self.present_manifest(namespace, name).await?.ok_or_else(unknown)?;
-        let found = self.look_up_again(namespace, &before, chosen_tags(&before, images)?).await?;
+        let found = self.look_up_again(namespace, &before, chosen_tags(&before, &images)?).await?;
         // The lookups take seconds, and an apply within them must not be undone.
         let mut app = self.present_manifest(namespace, name).await?.ok_or_else(unknown)?;
         let present = app.pins();

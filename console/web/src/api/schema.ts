@@ -4601,6 +4601,10 @@ export interface ServiceEndpointView {
    */
   node: string;
   /**
+   * True if only its own node reaches the address. Other nodes may have the same.
+   */
+  nodeLocal?: boolean;
+  /**
    * The port. Absent if the copy declares none, or the node has no number for it.
    */
   port?: number | null;
@@ -4609,7 +4613,7 @@ export interface ServiceEndpointView {
    */
   portName?: string | null;
   /**
-   * The reason why that port is not open.
+   * The reason why that port is not open, or unknown.
    */
   problem?: string | null;
   protocol: PortProtocol;
@@ -4625,6 +4629,10 @@ export interface ServiceEndpointView {
    * The service.
    */
   service: string;
+  /**
+   * True if the node could not find out whether that port is open.
+   */
+  unknown?: boolean;
 }
 /**
  * One target for Prometheus (prometheus.io/docs/prometheus/latest/http_sd).

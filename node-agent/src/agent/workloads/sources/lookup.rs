@@ -41,11 +41,11 @@ pub(super) enum Preferred {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum DeviceAccess {
     /// It opens whatever file has the path.
-    ByPath,
+    Path,
     /// Its access ends with the file that had the path at its start.
-    ByFile,
+    File,
     /// It opens whatever device has the number that its source had at its start.
-    ByNumber,
+    Number,
 }
 
 /// A reason to restart a copy.
@@ -150,7 +150,7 @@ impl Known<'_> {
             let has_new_file =
                 || (self.inode_of)(&given.device).is_some_and(|inode| Some(inode) != given.inode);
             let what = if listings.iter().any(is_in_place) {
-                let is_outdated = access != DeviceAccess::ByPath && has_new_file();
+                let is_outdated = access != DeviceAccess::Path && has_new_file();
                 is_outdated.then(|| format!("has a new device file at {}", given.device))?
             } else {
                 let place = listings
@@ -160,8 +160,7 @@ impl Known<'_> {
                 if let Some(place) = place.filter(|place| !place.is_empty()) {
                     format!("is now at {place}")
                 } else {
-                    let is_taken =
-                        access == DeviceAccess::ByNumber && given.inode.is_some() && has_new_file();
+                    let is_taken = access == DeviceAccess::Number && given.inode.is_some() && has_new_file();
                     is_taken.then(|| format!("has left {} to another device", given.device))?
                 }
             };
@@ -313,18 +312,18 @@ mod tests {
             watching(SourceState::Fresh, ""),
             watching(SourceState::Stale, "/dev/a"),
         ] {
-            assert_eq!(change(own.clone(), DeviceAccess::ByFile, Some(1)), None, "{own:?}");
+            assert_eq!(change(own.clone(), DeviceAccess::File, Some(1)), None, "{own:?}");
         }
         let fresh = |device| watching(SourceState::Fresh, device);
-        assert_eq!(change(fresh("/dev/a"), DeviceAccess::ByPath, Some(2)), None);
-        assert_eq!(change(fresh("/dev/a"), DeviceAccess::ByFile, None), None);
-        let renewed = change(fresh("/dev/a"), DeviceAccess::ByFile, Some(2));
+        assert_eq!(change(fresh("/dev/a"), DeviceAccess::Path, Some(2)), None);
+        assert_eq!(change(fresh("/dev/a"), DeviceAccess::File, None), None);
+        let renewed = change(fresh("/dev/a"), DeviceAccess::File, Some(2));
         assert_eq!(renewed.as_deref(), Some("camera/front has a new device file at /dev/a"));
         let gone = |access, inode| change(watching(SourceState::Gone, ""), access, inode);
-        assert_eq!([gone(DeviceAccess::ByNumber, None), gone(DeviceAccess::ByFile, Some(2))], [None, None]);
-        let taken = gone(DeviceAccess::ByNumber, Some(2));
+        assert_eq!([gone(DeviceAccess::Number, None), gone(DeviceAccess::File, Some(2))], [None, None]);
+        let taken = gone(DeviceAccess::Number, Some(2));
         assert_eq!(taken.as_deref(), Some("camera/front has left /dev/a to another device"));
-        let moved = change(fresh("/dev/b"), DeviceAccess::ByPath, None);
+        let moved = change(fresh("/dev/b"), DeviceAccess::Path, None);
         assert_eq!(moved.as_deref(), Some("camera/front is now at /dev/b"));
     }
 }

@@ -183,11 +183,11 @@ impl Workloads {
             return;
         }
         let access = if self.runtime.runs_images() {
-            DeviceAccess::ByNumber
+            DeviceAccess::Number
         } else if self.runtime.mounts_devices(&workload.spec) {
-            DeviceAccess::ByFile
+            DeviceAccess::File
         } else {
-            DeviceAccess::ByPath
+            DeviceAccess::Path
         };
         let mut copies = self.followed.copies.lock();
         let earlier = copies.get(&workload.replica).filter(|copy| copy.token == workload.token);
