@@ -27,7 +27,7 @@ const STEADY_REPLICAS: usize = AGENTS + 3;
 /// Answers each connection and each datagram on the port that is its first argument. The second is an address of the
 /// story's network: 0.2.0 sends datagrams only to its agent's address, and that changes.
 const SERVER: &str = "
-import socket, sys, threading
+import contextlib, socket, sys, threading
 def echo(datagrams):
     while True:
         datagrams.sendto(*datagrams.recvfrom(4000))
@@ -37,7 +37,7 @@ for host in (sys.argv[2].rpartition('.')[0] + '.%d' % last for last in range(1, 
     threading.Thread(target=echo, args=[datagrams], daemon=True).start()
 server = socket.create_server(('127.0.0.1', int(sys.argv[1])))
 while True:
-    with server.accept()[0] as caller:
+    with server.accept()[0] as caller, contextlib.suppress(ConnectionError):
         caller.sendall(b'.')
 ";
 
