@@ -25,6 +25,7 @@ mod mixed;
 mod net;
 mod packing;
 mod placement_trace;
+mod plot;
 mod pods;
 mod power;
 mod public_data;
@@ -82,7 +83,8 @@ enum Bench {
     Carbon(carbon::Options),
     /// Measure the forecast of the carbon intensity on real values, against yesterday's values.
     CarbonForecast(carbon::forecast::Options),
-    /// Measure a channel through two agents, direct and relayed, against plain TCP and a raw quinn stream.
+    /// Measure a channel through two agents, direct and relayed, against a TLS tunnel, a raw quinn stream and
+    /// plain TCP. Needs root and Debian's stunnel4.
     Channel(channel::Options),
     /// Run an end of `channel` (internal).
     #[command(hide = true)]
@@ -116,6 +118,8 @@ enum Bench {
     Packing(packing::Options),
     /// Place the pods of a real GPU cluster one by one, against the policies of known schedulers.
     PlacementTrace(placement_trace::Options),
+    /// Print a bar chart in SVG of the reports that benchmarks have written with `--output json`.
+    Plot(plot::Options),
     /// Measure pod scheduling, against kube-scheduler on the same API server.
     Pods(pods::Options),
     /// Compare the linear power model with measurements of real servers.
@@ -215,6 +219,7 @@ fn run(arguments: &Arguments) -> Result<Option<Report>, Box<dyn std::error::Erro
         Bench::Mixed(options) => Ok(Some(mixed::run(options, arguments.seed, bars)?)),
         Bench::Packing(options) => Ok(Some(packing::run(options, arguments.seed, bars)?)),
         Bench::PlacementTrace(options) => Ok(Some(placement_trace::run(options, arguments.seed, bars)?)),
+        Bench::Plot(options) => plot::run(options).map(|()| None),
         Bench::Pods(options) => Ok(Some(pods::run(options, arguments.seed, bars)?)),
         Bench::Power(options) => Ok(Some(power::run(options, arguments.seed, bars)?)),
         Bench::Reassignment(options) => Ok(Some(reassignment::run(options, arguments.seed, bars)?)),

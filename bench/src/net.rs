@@ -49,6 +49,11 @@ pub(crate) fn check_prerequisites(without_serf: bool) -> Result<(), Error> {
     Ok(())
 }
 
+/// Sets the MTU of the loopback device. Call it only after [`enter`] has returned `None`.
+pub(crate) fn set_mtu(bytes: u32) -> Result<(), Error> {
+    run("ip", &["link", "set", "lo", "mtu", &bytes.to_string()])
+}
+
 fn run(program: &str, arguments: &[&str]) -> Result<(), Error> {
     let output = Command::new(program).args(arguments).output().map_err(|e| format!("{program}: {e}"))?;
     if output.status.success() {

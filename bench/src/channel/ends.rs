@@ -42,6 +42,8 @@ pub(super) enum Way {
     Tcp,
     Quinn,
     Channel,
+    /// The TLS tunnel with this entrance.
+    Tunnel(SocketAddr),
 }
 
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
@@ -133,7 +135,12 @@ async fn client(
             let (send, receive) = quic.get_or_try_init(connect).await?.open_bi().await?;
             Box::new(tokio::io::join(receive, send))
         } else {
-            let connection = TcpStream::connect(if let Way::Tcp = way { server } else { entrance }).await?;
+            let address = match way {
+                Way::Channel => entrance,
+                Way::Tunnel(address) => address,
+                Way::Tcp | Way::Quinn => server,
+            };
+            let connection = TcpStream::connect(address).await?;
             connection.set_nodelay(true)?;
             Box::new(connection)
         };

@@ -1,11 +1,12 @@
-//! `channel`: one connection through two agents, beside plain TCP and a raw quinn stream between the same two
-//! processes. A second fleet, whose nodes cannot dial each other, has the relayed channel.
+//! `channel`: one connection through two agents, beside a TLS tunnel, a raw quinn stream and plain TCP between
+//! the same two processes. A second fleet, whose nodes cannot dial each other, has the relayed channel.
 
 mod ends;
+mod tunnel;
 
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Write as _};
-use std::net::{TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::time::Duration;
 
 use codeco_console::local::{LocalAgent, RuntimeKind, free_address};
@@ -13,11 +14,13 @@ use codeco_protocol::api::ReplicaView;
 use serde_json::json;
 
 use crate::bars::Bars;
+use crate::net;
 use crate::report::{Report, Samples};
 use crate::testbed::{Error, FleetShape, Polling, Testbed};
 use crate::usage::{Usage, usage};
 pub(crate) use ends::{EndOptions, run_end};
 use ends::{Job, Way};
+use tunnel::Tunnel;
 
 /// Deadline of one job.
 const DEADLINE: Duration = Duration::from_secs(120);
@@ -34,6 +37,9 @@ pub(crate) struct Options {
     /// Rounds.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=100))]
     rounds: u32,
+    /// MTU of the path in bytes. Loopback usually has 65536, which favours TCP.
+    #[arg(long, default_value_t = 1_500, value_parser = clap::value_parser!(u32).range(1_280..=65_536))]
+    mtu: u32,
 }
 
 /// Two clusters, with a client in one and a server in the other.
@@ -43,7 +49,9 @@ struct Pair {
     control: BufReader<TcpStream>,
     /// The pids of both ends.
     ends: Vec<u32>,
-    _folder: tempfile::TempDir,
+    /// The address of the server.
+    server: SocketAddr,
+    folder: tempfile::TempDir,
 }
 
 impl Pair {
@@ -81,7 +89,7 @@ impl Pair {
         control.set_nonblocking(true)?;
         let control = control.accept()?.0;
         control.set_read_timeout(Some(DEADLINE))?;
-        Ok(Self { testbed, control: BufReader::new(control), ends, _folder: folder })
+        Ok(Self { testbed, control: BufReader::new(control), ends, server, folder })
     }
 
     fn run(&mut self, way: Way, job: Job) -> Result<Vec<f64>, Error> {
@@ -91,11 +99,11 @@ impl Pair {
         Ok(serde_json::from_str::<Result<Vec<f64>, String>>(&line)??)
     }
 
-    /// Returns the sum over hub and agents, and with `ends` over client and server too.
-    fn usage(&self, ends: bool) -> Result<Usage, Error> {
+    /// Returns the sum over hub and agents, and the processes `others`.
+    fn usage(&self, others: &[u32]) -> Result<Usage, Error> {
         let fleet = &self.testbed.fleet;
         let members = fleet.agents().iter().filter_map(LocalAgent::pid).chain(fleet.hub_pid());
-        members.chain(self.ends.iter().copied().filter(|_| ends)).try_fold(Usage::default(), |sum, pid| {
+        members.chain(others.iter().copied()).try_fold(Usage::default(), |sum, pid| {
             let Usage { seconds, memory } = usage(pid)?;
             Ok(Usage { seconds: sum.seconds + seconds, memory: sum.memory + memory })
         })
@@ -105,54 +113,68 @@ impl Pair {
 /// The name and unit of each metric.
 const METRICS: [(&str, &str); 4] =
     [("time per GB", "s"), ("processor per GB", "s"), ("round trip p50", "µs"), ("round trip p99", "µs")];
-/// Each side: its name, its pair, and its way.
-const SIDES: [(&str, usize, Way); 4] = [
-    ("channel", 0, Way::Channel),
-    ("relayed channel", 1, Way::Channel),
-    ("raw quinn", 0, Way::Quinn),
-    ("plain TCP", 0, Way::Tcp),
-];
 
 /// Runs the benchmark.
 pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Error> {
+    // `true`: serf is not needed.
+    net::check_prerequisites(true)?;
+    tunnel::check_prerequisite()?;
+    if let Some(status) = net::enter()? {
+        std::process::exit(status.code().unwrap_or(1));
+    }
+    net::set_mtu(options.mtu)?;
     let mut pairs = [Pair::start(false)?, Pair::start(true)?];
-    let mut report = Report::new("channel", seed, options.megabytes.into(), "loopback", bars);
+    let tunnel = Tunnel::start(&pairs[0].testbed, pairs[0].folder.path(), pairs[0].server)?;
+    // Each side: its name, its pair, and its way.
+    let sides = [
+        ("channel", 0, Way::Channel),
+        ("relayed channel", 1, Way::Channel),
+        ("TLS tunnel", 0, Way::Tunnel(tunnel.entrance)),
+        ("raw quinn", 0, Way::Quinn),
+        ("plain TCP", 0, Way::Tcp),
+    ];
+    let setting = format!("loopback with an MTU of {}", options.mtu);
+    let mut report = Report::new("channel", seed, options.megabytes.into(), &setting, bars);
     // Memory goes first, because an allocator keeps what transfers have used.
     pairs[0].run(Way::Channel, Job::Echoes(10))?;
-    let before = pairs[0].usage(false)?.memory;
+    let before = pairs[0].usage(&[])?.memory;
     let opened = pairs[0].run(Way::Channel, Job::Hold(options.connections))?;
-    let memory = pairs[0].usage(false)?.memory - before;
+    let memory = pairs[0].usage(&[])?.memory - before;
     pairs[0].run(Way::Channel, Job::Hold(0))?;
 
     let mut figures: BTreeMap<(&str, &str), Vec<f64>> = BTreeMap::new();
     for round in 0..options.rounds {
         eprintln!("round {} of {}", round + 1, options.rounds);
-        for (name, pair, way) in SIDES {
+        for (name, pair, way) in sides {
             let (pair, gigabytes) = (&mut pairs[pair], f64::from(options.megabytes) / 1e3);
             let echoes = pair.run(way, Job::Echoes(5_000))?;
-            let before = pair.usage(true)?.seconds;
+            let others: Vec<u32> = pair.ends.iter().copied().chain(tunnel.pids()).collect();
+            let before = pair.usage(&others)?.seconds;
             let seconds = pair.run(way, Job::Transfer(options.megabytes))?;
             let costs =
-                seconds.into_iter().chain([pair.usage(true)?.seconds - before]).map(|it| it / gigabytes);
+                seconds.into_iter().chain([pair.usage(&others)?.seconds - before]).map(|it| it / gigabytes);
             for ((metric, _), value) in METRICS.into_iter().zip(costs.chain(echoes)) {
                 figures.entry((name, metric)).or_default().push(value);
             }
         }
     }
     for (metric, unit) in METRICS {
-        let [direct, relayed, quinn, tcp] = SIDES.map(|(name, ..)| Samples {
+        let [direct, relayed, tls, quinn, tcp] = sides.map(|(name, ..)| Samples {
             case: name.to_owned(),
             metric,
             unit,
             values: figures.remove(&(name, metric)).unwrap_or_default(),
         });
-        for (ours, theirs) in [(&direct, &quinn), (&direct, &tcp), (&relayed, &quinn)] {
+        for (ours, theirs) in
+            [(&direct, &tls), (&direct, &quinn), (&direct, &tcp), (&relayed, &direct), (&relayed, &quinn)]
+        {
             report.compare(ours, theirs);
         }
     }
     let case = format!("{} connections", options.connections);
     report.add(&Samples { case: case.clone(), metric: "until all have answered", unit: "s", values: opened });
     report.add(&Samples { case, metric: "more memory in both agents", unit: "MiB", values: vec![memory] });
+    drop(tunnel);
     pairs.into_iter().try_for_each(|pair| pair.testbed.stop())?;
     Ok(report)
 }
