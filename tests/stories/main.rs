@@ -71,6 +71,7 @@ mod scaling;
 mod second_hub;
 mod sign_in;
 mod sites;
+mod small_init;
 mod source_replicas;
 mod stage;
 mod streams;
@@ -178,6 +179,7 @@ fn main() -> ExitCode {
             upgrade::STORIES,
             brake::STORIES,
             restart::STORIES,
+            small_init::STORIES,
             adoption::STORIES,
             rebalance::STORIES,
             life::STORIES,

@@ -31,6 +31,7 @@ use rustix::process::{
 use super::failure::FailureSigns;
 use super::image::{Bundle, StartFailure};
 use super::init_socket::InitSocket;
+use super::orphans::ChildExits;
 use super::probes::{OwnPorts, ProbeVerdict, Probes};
 use super::setup::{self, PreparedContainer, Setup};
 use super::spawn::ENV_INIT_MAY_EVICT;
@@ -45,7 +46,7 @@ pub(super) const ARGUMENT: &str = "--init";
 /// Extra time after the lease expires, because an extension that the guard has just accepted may still be in
 /// transit.
 const LEASE_SLACK: Micros = Micros::from_millis(20);
-/// Interval for reaping exited orphans.
+/// Longest time for which an exited orphan stays unreaped, and between two looks at the disk of an image.
 const REAP_PAUSE: Micros = Micros::from_secs(2);
 /// Longest grace period of a container that has written too much. It may go on writing meanwhile.
 const EVICTION_GRACE_MAX: Micros = Micros::from_secs(2);
@@ -283,6 +284,8 @@ struct Init<'a> {
 impl Init<'_> {
     /// Supervises the program. Returns when the container must be killed.
     fn watch(&mut self, process: &OwnedFd, timer: &Timer) {
+        // Without a thread, the timer does its work.
+        let exits = ChildExits::watch(REAP_PAUSE).ok();
         loop {
             // Read the time first, so that every extension sent before this moment is applied.
             let now = boot_now();
@@ -292,6 +295,7 @@ impl Init<'_> {
                     Order::Terminate => self.begin_stop(now, self.grace),
                 }
             }
+            exits.iter().for_each(ChildExits::clear);
             self.reap(WAIT_OWN_THREAD_ONLY);
             let kill_at = self.lease.map_or(BootTime(u64::MAX), |lease| lease.until + LEASE_SLACK);
             if self.main.is_some() && now < kill_at {
@@ -312,12 +316,14 @@ impl Init<'_> {
                 return;
             };
             let count = self.storage.as_ref().and_then(|storage| storage.deadline(now));
-            let due = [self.probes.deadline(), count, self.stopping.signal_at(self.lease)];
+            let look = (exits.is_none() || self.storage.is_some()).then(|| now + REAP_PAUSE);
+            let due = [self.probes.deadline(), count, look, self.stopping.signal_at(self.lease)];
             let next = due.into_iter().flatten().fold(kill_at, BootTime::min);
-            if timer.set(Some(next.min(now + REAP_PAUSE))).is_err() {
+            if timer.set(Some(next).filter(|next| next.0 < u64::MAX)).is_err() {
                 return;
             }
             let fds = [guard, process.as_fd(), timer.as_fd()].into_iter().chain(self.probes.fd());
+            let fds = fds.chain(exits.as_ref().map(ChildExits::as_fd));
             let mut fds: Vec<PollFd<'_>> =
                 fds.map(|fd| PollFd::from_borrowed_fd(fd, PollFlags::IN)).collect();
             // A poll error is treated like any wake-up.

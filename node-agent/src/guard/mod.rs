@@ -21,7 +21,8 @@
 //! | `engine` | the interface that starts and stops containers: `processes` or `pods` |
 //! | `messages`, `codec`, `connection`, `socket` | the protocol between agent and guard |
 //! | `spawn`, `container`, `init_socket` | a container, from the guard's side |
-//! | `init`, `namespace`, `shim` | a container, from the inside |
+//! | `init_program` | the choice between `codeco-init` and the whole program |
+//! | `init`, `namespace`, `orphans`, `shim` | a container, from the inside |
 //! | `setup`, `probes` | pod spec features that the init implements: variables, volumes, user, probes |
 //! | `sandbox`, `setup::image` | a container that runs an image: the agent's part, and the init's |
 //! | `enter`, `start_variables` | an operator's command in a container |
@@ -58,12 +59,14 @@ pub(crate) mod groups;
 #[doc(hidden)]
 pub mod hostile;
 mod init;
+mod init_program;
 mod init_socket;
 mod lock;
 pub(crate) mod logs;
 pub(crate) mod messages;
 mod namespace;
 mod options;
+mod orphans;
 pub(crate) mod pods;
 pub(crate) mod ports;
 mod probes;

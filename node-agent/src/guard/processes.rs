@@ -17,6 +17,7 @@ use uuid::Uuid;
 
 use super::container::Container;
 use super::engine::{ContainerEvent, Engine, RecoveredState, SpawnProgress};
+use super::init_program::InitProgram;
 use super::options::GuardOptions;
 use super::scratch::Scratch;
 use super::server::OpenError;
@@ -31,10 +32,12 @@ const SWEEP_TIME_MAX: Duration = Duration::from_secs(10);
 /// The engine for child processes.
 #[derive(Debug)]
 pub(super) struct Processes {
+    /// The state folder and the shim in these are renewed before each start.
     options: GuardOptions,
     /// The state folder, kept open so that it can be found after a move.
     folder: File,
     settings: spawn::SpawnSettings,
+    init_program: InitProgram,
     containers: BTreeMap<Slot, Container>,
     /// The output of each container. It is kept across restarts.
     outputs: BTreeMap<Slot, logs::Output>,
@@ -62,6 +65,7 @@ impl Engine for Processes {
                 lease: BootTime::default(),
                 namespaces: namespace::probe().is_ok(),
             },
+            init_program: InitProgram::new(options.shim_command.clone()),
             containers: BTreeMap::new(),
             outputs: BTreeMap::new(),
             scratch: Scratch::open(&options.state_folder),
@@ -92,6 +96,7 @@ impl Engine for Processes {
             .begin_run(&self.options.state_folder, workload, &spec.name, running)
             .map_err(transient("no log"))?;
         let scratch = self.scratch.folder_for(&self.options.state_folder, workload);
+        self.options.shim_command = self.init_program.command();
         let spawned = spawn::spawn(
             &self.options,
             self.settings,

@@ -16,7 +16,7 @@ use std::process::{Command, ExitCode, Stdio};
 use codeco_protocol::checkpoint::ENV_CHECKPOINT_FILE;
 use rustix::process::{Pid, Signal, getppid, set_parent_process_death_signal};
 
-use super::{checkpoint_files, enter, init};
+use super::{checkpoint_files, enter, init, init_program};
 
 /// Maximum length of the shim's error report.
 const REPORT_LEN_MAX: usize = 1_024;
@@ -24,7 +24,8 @@ const REPORT_LEN_MAX: usize = 1_024;
 pub(super) const EXIT_NOT_RUN: u8 = 127;
 
 /// Executes `PROGRAM`, given the arguments `PARENT-PID -- PROGRAM [ARG]…`, and returns only on failure. With
-/// `--init`, it runs as a container's init instead. With `--enter`, it runs a command inside a container.
+/// `--init`, it runs as a container's init instead. With `--enter`, it runs a command inside a container. With
+/// `--build`, it prints the name of its build.
 pub fn shim(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     let mut args = args.into_iter().peekable();
     if args.peek().is_some_and(|first| first == init::ARGUMENT) {
@@ -32,6 +33,10 @@ pub fn shim(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     }
     if args.next_if(|first| first == enter::ARGUMENT).is_some() {
         return enter::run(args);
+    }
+    if args.peek().is_some_and(|first| first == init_program::ARGUMENT) {
+        let written = writeln!(std::io::stdout(), "{}", init_program::BUILD);
+        return written.map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS);
     }
     // Older guards start the shim without an init, and expect it to prepare the checkpoint file.
     if let Some(file) = std::env::var_os(ENV_CHECKPOINT_FILE) {

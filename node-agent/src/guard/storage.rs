@@ -3,7 +3,7 @@
 //! (kubernetes.io/docs/concepts/storage/ephemeral-storage).
 //!
 //! Counting walks the folders. Files can grow only by as much as the free space of their disk changes, so the init
-//! looks at that when it wakes anyway, and counts only once the changes add up to the room below a bound.
+//! looks at that every few seconds, and counts only once the changes add up to the room below a bound.
 
 use std::os::fd::{BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
