@@ -23,6 +23,7 @@ mod learners;
 mod machine;
 mod mixed;
 mod net;
+mod nomad;
 mod packing;
 mod placement_trace;
 mod plot;
@@ -114,6 +115,11 @@ enum Bench {
     Idle(learners::Options),
     /// Measure a short search on small fleets with every term of the objective, against the optimum.
     Mixed(mixed::Options),
+    /// Measure starts, memory, processor time at rest and a killed node with real processes, against Nomad.
+    Nomad(nomad::Options),
+    /// Measure one side of `nomad` (internal).
+    #[command(hide = true)]
+    NomadSide(nomad::SideOptions),
     /// Replay the real use of services on a lead that learns it, against requests, overcommit, VPA and KRR.
     Packing(packing::Options),
     /// Place the pods of a real GPU cluster one by one, against the policies of known schedulers.
@@ -217,6 +223,8 @@ fn run(arguments: &Arguments) -> Result<Option<Report>, Box<dyn std::error::Erro
         Bench::Hub(options) => Ok(Some(hub::run(options, arguments.seed, bars)?)),
         Bench::Idle(options) => Ok(Some(learners::run(options, arguments.seed, bars)?)),
         Bench::Mixed(options) => Ok(Some(mixed::run(options, arguments.seed, bars)?)),
+        Bench::Nomad(options) => Ok(Some(nomad::run(options, arguments.seed, bars)?)),
+        Bench::NomadSide(options) => nomad::run_side(options).map(|()| None),
         Bench::Packing(options) => Ok(Some(packing::run(options, arguments.seed, bars)?)),
         Bench::PlacementTrace(options) => Ok(Some(placement_trace::run(options, arguments.seed, bars)?)),
         Bench::Plot(options) => plot::run(options).map(|()| None),
