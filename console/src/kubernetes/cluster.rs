@@ -507,8 +507,19 @@ impl Cluster {
     /// [`KubernetesError::Refused`].
     pub fn install_crds(&self) -> Result<(), KubernetesError> {
         self.kubectl(&["apply", "--server-side", "-f", "-"], DEFINITIONS)?;
-        self.kubectl(&["wait", "--for=condition=Established", "--timeout=30s", "-f", "-"], DEFINITIONS)?;
-        Ok(())
+        let wait = ["wait", "--for=condition=Established", "--timeout=30s", "-f", "-"];
+        let deadline = Instant::now() + READY_DEADLINE;
+        loop {
+            match self.kubectl(&wait, DEFINITIONS) {
+                // kubectl fails at once on a definition that has no conditions yet (kubernetes/kubernetes#66439).
+                Err(KubernetesError::Refused { said, .. })
+                    if said.contains("accessor error") && Instant::now() < deadline =>
+                {
+                    std::thread::sleep(POLL_INTERVAL);
+                }
+                outcome => return outcome.map(drop),
+            }
+        }
     }
 
     /// Adds nodes, and waits until they are ready.
