@@ -431,7 +431,8 @@ impl Fleet {
         let guards = self.guards();
         guards.iter().copied().for_each(kill);
         self.until("the guards are gone", |fleet| {
-            let left = fleet.guards();
+            // An agent that still runs starts a new guard at once.
+            let left: Vec<u32> = fleet.guards().into_iter().filter(|pid| guards.contains(pid)).collect();
             if left.is_empty() { Ok(()) } else { Err(format!("{left:?} still run")) }
         })
     }
