@@ -107,6 +107,8 @@ impl Lead {
         let Some(member) = self.members.get_mut(&from) else { return };
         member.lease.on_grant_sent(now);
         member.rest = rest.unwrap_or_default();
+        // The request may have been overtaken by the node's departure, whose grace then begins anew.
+        member.has_left = false;
         self.next_loss_check = self.next_loss_check.min(member.lease.waited_out_at(&self.config.lease));
         if std::mem::take(&mut member.lost) {
             member.may_hold_lease = false;

@@ -75,6 +75,18 @@ fn node_that_fails_a_rule_of_compliance_gets_only_what_its_lowered_level_allows(
 }
 
 #[test]
+fn request_that_arrives_behind_the_departure_does_not_end_the_restart_grace() {
+    let mut harness = Harness::with_nodes();
+    harness.lead.config.restart_grace = Micros::from_secs(30);
+    let (_, token) = harness.place_replica(PartitionPolicy::Autonomous);
+    harness.lead.set_presence(Presence::new(REST_INTERVAL, [(N1, Seen::Left)]));
+    harness.advance(Micros::from_secs(1), N2, &[]);
+    harness.request_lease(N1, 800, vec![brief(token)]);
+    assert_eq!(find_reserve(&harness.advance(Micros::from_secs(29), N2, &[])), None);
+    assert!(find_reserve(&harness.advance(Micros::from_secs(2), N2, &[])).is_some());
+}
+
+#[test]
 fn only_a_node_that_has_left_in_order_gets_the_restart_grace() {
     // The lease is waited out within four seconds.
     for (seen, lost_within) in [(Seen::Silent, 4), (Seen::Left, 31)] {
