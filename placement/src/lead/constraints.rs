@@ -33,7 +33,7 @@ use super::binding::SourceRequest;
 use super::free_by_node::FreeByNode;
 use super::holders::Holders;
 use super::learned::UsageTerms;
-use super::links::{Links, usage};
+use super::links::{Links, reserves_bandwidth, usage};
 use super::loads::Newcomer;
 use super::node_loads::{NodeLoad, NodeLoads};
 use super::ports::Ports;
@@ -462,8 +462,8 @@ impl Lead {
     /// operator lowers a capacity below the reserved amount, the link is listed until copies have moved.
     #[must_use]
     pub fn overbooked_links(&self) -> Vec<String> {
-        let placed: Vec<Occupant<'_>> = self.all_copies().collect();
-        let mut overbooked: Vec<String> = usage(placed.iter())
+        let mut overbooked: Vec<String> = self
+            .link_reservations()
             .into_iter()
             .filter_map(|(node, used)| {
                 let member = self.members.get(&node)?;
@@ -483,6 +483,11 @@ impl Lead {
     /// and a link must not be overbooked.
     pub(super) fn reserve_for_adopted(&mut self, replica: &ReplicaId, out: &mut Vec<LeadOutput>) {
         let Some(m) = self.mandates.get_mut(replica) else { return };
+        // The comparison visits all copies, so a takeover with it for each would take their number squared.
+        if m.rules.uplink.0 == 0 && m.context.channels.iter().all(|it| it.reserved_bandwidth().is_none()) {
+            m.placed.channels.clone_from(&m.context.channels);
+            return;
+        }
         // Compare the overbooked links without and with this copy's reservations.
         let uplink = std::mem::take(&mut m.rules.uplink);
         m.placed.channels.clear();
@@ -509,8 +514,8 @@ impl Lead {
     /// Returns the bandwidth reserved on each node's link.
     #[must_use]
     pub fn link_reservations(&self) -> BTreeMap<NodeId, BitsPerSecond> {
-        let placed: Vec<Occupant<'_>> = self.all_copies().collect();
-        usage(placed.iter())
+        let reserving: Vec<Occupant<'_>> = self.all_copies().filter(|it| reserves_bandwidth(&it)).collect();
+        usage(reserving.iter())
     }
 
     /// Returns the cluster traits that this lead publishes.

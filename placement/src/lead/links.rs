@@ -132,7 +132,7 @@ impl Lead {
     }
 }
 
-fn reserves_bandwidth(occupant: &&Occupant<'_>) -> bool {
+pub(super) fn reserves_bandwidth(occupant: &&Occupant<'_>) -> bool {
     occupant.channels.iter().any(|channel| channel.reserved_bandwidth().is_some())
 }
 

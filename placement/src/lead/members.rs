@@ -5,6 +5,8 @@
 //! - A *fenced* copy has the partition policy `fence`, which is unrelated to that message.
 //! - An *owed* copy is one that the lead has given up and its node must still close.
 
+use std::collections::BTreeSet;
+
 use codeco_protocol::ids::{Incarnation, NodeId, ReplicaId};
 use codeco_protocol::messages::{ControlMessage, HeldBrief, HeldPhase, HeldReplica, NodeFacts, ReportOrder};
 use codeco_protocol::token::{Term, Token};
@@ -260,7 +262,8 @@ impl Lead {
         now: BootTime,
         out: &mut Vec<LeadOutput>,
     ) {
-        let is_listed = |token: Token| held.iter().any(|h| h.brief.token == token);
+        let listed: BTreeSet<Token> = held.iter().map(|h| h.brief.token).collect();
+        let is_listed = |token: Token| listed.contains(&token);
         let gone: Vec<(ReplicaId, Token)> = self
             .mandates
             .iter()
