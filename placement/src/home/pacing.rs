@@ -71,16 +71,14 @@ impl Home {
         Micros(ASK_AGAIN.0 * (self.index.mandates as u64).div_ceil(per_interval).next_power_of_two())
     }
 
-    /// Returns the time of the next poll of a copy at rest. In a large home each replica has its own turn in
-    /// the interval, so copies that were reported together are not polled together.
+    /// Returns the time of the next poll of a copy at rest. In a large home each replica has its turn in the
+    /// interval, so that the polls of copies that were reported together are spread.
     pub(super) fn next_poll(&self, now: BootTime, replica: &ReplicaId) -> BootTime {
         let (earliest, interval) = (now + ASK_AGAIN, self.poll_interval().0);
         if interval == ASK_AGAIN.0 {
             return earliest;
         }
-        let mix = |sum: u128, byte: u8| sum.rotate_left(8) ^ u128::from(byte);
-        let salt = replica.service.as_str().bytes().chain(replica.index.to_le_bytes()).fold(0, mix);
-        let turn = weight(replica.app, MemberId(salt)) % interval;
+        let turn = turn_of(replica, Micros(interval)).0;
         earliest + Micros((turn + interval - earliest.0 % interval) % interval)
     }
 
@@ -88,5 +86,34 @@ impl Home {
     pub(super) fn stretched(&self, delay: Micros) -> Micros {
         let stretch = self.agenda.waiting.len().div_ceil(WAITING_PER_STRETCH).clamp(1, STRETCH_MAX);
         Micros(delay.0 * stretch as u64)
+    }
+}
+
+/// Returns the time within a poll interval at which a replica is polled. Turns are [`ASK_AGAIN`] apart, because a poll
+/// costs home and lead a pass over its application, and the polls of one turn share that.
+fn turn_of(replica: &ReplicaId, interval: Micros) -> Micros {
+    let mix = |sum: u128, byte: u8| sum.rotate_left(8) ^ u128::from(byte);
+    let salt = replica.service.as_str().bytes().chain(replica.index.to_le_bytes()).fold(0, mix);
+    let turns = interval.0 / ASK_AGAIN.0;
+    Micros(weight(replica.app, MemberId(salt)) % turns * ASK_AGAIN.0)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use codeco_protocol::ids::AppUid;
+
+    use super::*;
+
+    #[test]
+    fn polls_share_a_turn_every_ten_seconds_and_are_spread_over_all_turns() {
+        let mut polls: BTreeMap<Micros, u32> = BTreeMap::new();
+        for index in 0..200 {
+            let replica = ReplicaId { app: AppUid(7), service: "web".parse().unwrap(), index };
+            *polls.entry(turn_of(&replica, Micros::from_secs(40))).or_default() += 1;
+        }
+        assert!(polls.keys().copied().eq([0, 10, 20, 30].map(Micros::from_secs)), "{polls:?}");
+        assert!(polls.values().all(|count| (25..=75).contains(count)), "{polls:?}");
     }
 }
