@@ -17,7 +17,7 @@ use quinn::{AsyncUdpSocket, ConnectionId, ConnectionIdGenerator, UdpPoller};
 use super::impair::Impairments;
 use super::pulse::{self, Pulses};
 use super::refusal::{Meter, RefusalReason};
-use super::relay::{self, DroppedPacket, HEADER_LEN, Incoming, RelayDrop, Relaying};
+use super::relay::{self, Convoy, DroppedPacket, HEADER_LEN, Hop, Incoming, RelayDrop, Relaying, Run};
 use super::trunk::frame::{self, TrunkId};
 use super::trunk::{Path, Switch};
 
@@ -164,16 +164,23 @@ impl FilteredSocket {
             return;
         }
         let direct = Path::Direct { to: meta.addr, source: meta.dst_ip };
-        if let Some(id) = frame::common_trunk(&buffer[..meta.len], meta.stride) {
-            // The usual case of bulk data needs no queue.
-            self.switch.on_packets(id, direct);
-            meta.len = frame::strip_headers(&mut buffer[..meta.len], meta.stride);
-            meta.stride -= frame::HEADER_LEN;
-            (meta.addr, meta.dst_ip) = (self.relaying.to_socket_family(id.address()), None);
-            return;
+        let batch = &mut buffer[..meta.len];
+        // The usual cases of bulk data need no queue.
+        if let Some(id) = frame::common_trunk(batch, meta.stride, 0) {
+            return self.pass_to_trunk(id, direct, 0, batch, meta);
+        }
+        if let Some(id) = frame::common_trunk(batch, meta.stride, HEADER_LEN)
+            && let Some((relay, from)) =
+                self.relaying.trunk_sender(meta.addr, &batch[..meta.stride.min(meta.len)])
+            && !self.impairments.drops_inbound(self.relaying.address_of(from))
+        {
+            return self.pass_to_trunk(id, Path::Relayed { relay, to: from }, HEADER_LEN, batch, meta);
         }
         let mut has_quic = false;
-        for datagram in buffer[..meta.len].chunks_mut(meta.stride.max(1)) {
+        let mut convoy = Convoy::new(meta.stride, self.max_transmit_segments());
+        for start in (0..batch.len()).step_by(meta.stride.max(1)) {
+            let place = start..batch.len().min(start + meta.stride.max(1));
+            let datagram = &mut batch[place.clone()];
             if frame::is_frame(datagram) {
                 self.receive_of_trunk(direct, datagram, meta);
                 continue;
@@ -181,7 +188,10 @@ impl FilteredSocket {
             if datagram.first() == Some(&relay::MARKER) {
                 // If the entry is passed on for its other datagrams, quinn drops this one because it lacks
                 // the fixed bit.
-                self.receive_relayed(datagram, meta);
+                if let Some(hop) = self.receive_relayed(datagram, meta) {
+                    datagram[..HEADER_LEN].copy_from_slice(&hop.header);
+                    self.forward(convoy.add(hop, place), batch, meta);
+                }
                 continue;
             }
             if datagram.first() == Some(&pulse::MARKER) {
@@ -196,8 +206,45 @@ impl FilteredSocket {
                 self.meter.record_garbage(meta.addr);
             }
         }
+        self.forward(convoy.finish(), batch, meta);
         if !has_quic {
             meta.len = 0;
+        }
+    }
+
+    /// Turns a batch of one trunk's packets, each behind `outer_len` bytes, into the entry that quinn reads.
+    fn pass_to_trunk(
+        &self,
+        id: TrunkId,
+        path: Path,
+        outer_len: usize,
+        batch: &mut [u8],
+        meta: &mut RecvMeta,
+    ) {
+        self.switch.on_packets(id, path);
+        meta.len = frame::strip_headers(batch, meta.stride, outer_len);
+        meta.stride -= outer_len + frame::HEADER_LEN;
+        meta.addr = self.relaying.to_socket_family(id.address());
+        meta.dst_ip = None;
+    }
+
+    /// Sends datagrams of `batch` on in one call. ECN marks from the path to the relay are preserved for the receiver.
+    fn forward(&self, run: Option<Run>, batch: &[u8], meta: &RecvMeta) {
+        let Some(Run { hop, bytes, count }) = run else { return };
+        let forwarded = Transmit {
+            destination: hop.to,
+            ecn: meta.ecn,
+            contents: &batch[bytes],
+            segment_size: (count > 1).then_some(meta.stride),
+            src_ip: hop.source,
+        };
+        if self.send(&forwarded).is_ok() {
+            self.relaying.record_forwarded(count, forwarded.contents.len());
+            return;
+        }
+        // If the socket is full, drop the packets as a router would.
+        for _ in 0..count {
+            self.relaying.count_drop(RelayDrop::SendFailed);
         }
     }
 
@@ -207,9 +254,8 @@ impl FilteredSocket {
         }
     }
 
-    /// Forwards a relayed packet with a new header, or queues its inner part for quinn. ECN marks from the
-    /// path to the relay are preserved for the receiver.
-    fn receive_relayed(&self, datagram: &mut [u8], meta: &RecvMeta) {
+    /// Queues the inner part of a relayed packet for quinn, or returns the hop on which the packet goes on.
+    fn receive_relayed(&self, datagram: &[u8], meta: &RecvMeta) -> Option<Hop> {
         match self.relaying.incoming(meta.addr, datagram) {
             Err(DroppedPacket { reason: RelayDrop::Malformed | RelayDrop::UnknownSender, .. }) => {
                 self.meter.record_garbage(meta.addr);
@@ -233,23 +279,9 @@ impl FilteredSocket {
                     self.receive_of_trunk(Path::Relayed { relay, to: from }, &datagram[HEADER_LEN..], meta);
                 }
             }
-            Ok(Incoming::Forward(hop)) => {
-                datagram[..HEADER_LEN].copy_from_slice(&hop.header);
-                let forwarded = Transmit {
-                    destination: hop.to,
-                    ecn: meta.ecn,
-                    contents: datagram,
-                    segment_size: None,
-                    src_ip: hop.source,
-                };
-                if self.send(&forwarded).is_ok() {
-                    self.relaying.record_forwarded(forwarded.contents.len());
-                } else {
-                    // If the socket is full, drop the packet as a router would.
-                    self.relaying.count_drop(RelayDrop::SendFailed);
-                }
-            }
+            Ok(Incoming::Forward(hop)) => return Some(hop),
         }
+        None
     }
 
     /// Sends packets for a relayed peer to its relay. Each is sent separately, because the header makes it

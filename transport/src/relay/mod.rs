@@ -16,6 +16,7 @@
 //! A relay itself can drop, delay and count packets, and lie about their sender; TLS proves the real sender.
 
 mod budget;
+mod convoy;
 mod frame;
 pub(crate) mod hostile;
 mod table;
@@ -31,6 +32,7 @@ use std::time::Instant;
 use parking_lot::{Mutex, MutexGuard};
 use quinn::udp::{EcnCodepoint, RecvMeta};
 
+pub(super) use convoy::{Convoy, Run};
 use frame::INNER_MAX;
 pub(super) use frame::{HEADER_LEN, MARKER, Tag};
 pub(super) use table::{Hop, Incoming};
@@ -233,6 +235,17 @@ impl Relaying {
         route.map_err(|reason| DroppedPacket { reason, so_far: self.count_drop(reason) })
     }
 
+    /// Returns the relay and the sender of a trunk's datagram that a relay has passed to this member. It counts and
+    /// charges nothing, so any other datagram can still be [routed](Self::incoming).
+    pub(super) fn trunk_sender(&self, from: SocketAddr, datagram: &[u8]) -> Option<(MemberId, MemberId)> {
+        frame::Frame::read(datagram).filter(|frame| frame.kind == frame::Kind::TrunkFrom)?;
+        let now = self.now();
+        match self.table().incoming(now, from, datagram) {
+            Ok(Incoming::Trunk { relay, from }) => Some((relay, from)),
+            Ok(Incoming::Forward(_) | Incoming::Deliver(_)) | Err(_) => None,
+        }
+    }
+
     /// Routes a packet addressed to a virtual address. Drops are counted.
     pub(super) fn outgoing(&self, to: SocketAddr, len: usize) -> Option<Hop> {
         if len > INNER_MAX {
@@ -252,8 +265,8 @@ impl Relaying {
         self.shared.counters.dropped[reason as usize].fetch_add(1, Ordering::Relaxed) + 1
     }
 
-    pub(super) fn record_forwarded(&self, len: usize) {
-        self.shared.counters.forwarded.fetch_add(1, Ordering::Relaxed);
+    pub(super) fn record_forwarded(&self, packets: usize, len: usize) {
+        self.shared.counters.forwarded.fetch_add(packets as u64, Ordering::Relaxed);
         self.shared.counters.forwarded_bytes.fetch_add(len as u64, Ordering::Relaxed);
     }
 

@@ -105,18 +105,20 @@ impl Frame {
     }
 }
 
-/// Returns the trunk of a batch of datagrams, if all are its packets.
-pub(crate) fn common_trunk(batch: &[u8], stride: usize) -> Option<TrunkId> {
-    let (id, Frame::Packet) = Frame::read(batch.get(..stride.min(batch.len()))?)? else { return None };
-    let header = id.packet_header();
-    batch.chunks(stride).all(|it| it.len() > HEADER_LEN && it.starts_with(&header)).then_some(id)
+/// Returns the trunk of a batch of datagrams, if all are its packets behind the same `outer_len` bytes.
+pub(crate) fn common_trunk(batch: &[u8], stride: usize, outer_len: usize) -> Option<TrunkId> {
+    let (id, Frame::Packet) = Frame::read(batch.get(outer_len..stride.min(batch.len()))?)? else {
+        return None;
+    };
+    let headers = &batch[..outer_len + HEADER_LEN];
+    batch.chunks(stride).all(|it| it.len() > headers.len() && it.starts_with(headers)).then_some(id)
 }
 
 /// Removes the headers of a batch that [`common_trunk`] has accepted. Returns its new length.
-pub(crate) fn strip_headers(batch: &mut [u8], stride: usize) -> usize {
+pub(crate) fn strip_headers(batch: &mut [u8], stride: usize, outer_len: usize) -> usize {
     let mut len = 0;
     for start in (0..batch.len()).step_by(stride) {
-        let packet = start + HEADER_LEN..batch.len().min(start + stride);
+        let packet = start + outer_len + HEADER_LEN..batch.len().min(start + stride);
         let packet_len = packet.len();
         batch.copy_within(packet, len);
         len += packet_len;
@@ -128,8 +130,10 @@ pub(crate) fn strip_headers(batch: &mut [u8], stride: usize) -> usize {
 #[must_use]
 pub fn trunk_datagrams(input: &[u8]) -> bool {
     let Some((stride, batch)) = input.split_first() else { return false };
-    if common_trunk(batch, usize::from(*stride)).is_some() {
-        strip_headers(&mut batch.to_vec(), usize::from(*stride));
+    for outer_len in [0, crate::relay::HEADER_LEN] {
+        if common_trunk(batch, usize::from(*stride), outer_len).is_some() {
+            strip_headers(&mut batch.to_vec(), usize::from(*stride), outer_len);
+        }
     }
     Frame::read(batch).is_some()
 }
@@ -157,10 +161,21 @@ mod tests {
         let (one, other) = (TrunkId::new([1; 5]), TrunkId::new([2; 5]));
         let packet = |id: TrunkId, payload: &[u8]| [&id.packet_header()[..], payload].concat();
         let mut batch = [packet(one, b"0123456789"), packet(one, b"abcdefghij"), packet(one, b"xy")].concat();
-        assert_eq!(common_trunk(&batch, 16), Some(one));
-        let len = strip_headers(&mut batch, 16);
+        assert_eq!(common_trunk(&batch, 16, 0), Some(one));
+        let len = strip_headers(&mut batch, 16, 0);
         assert_eq!(&batch[..len], b"0123456789abcdefghijxy");
-        assert_eq!(common_trunk(&[packet(one, b"0123456789"), packet(other, b"xy")].concat(), 16), None);
-        assert_eq!(common_trunk(&batch, 0), None);
+        assert_eq!(common_trunk(&[packet(one, b"0123456789"), packet(other, b"xy")].concat(), 16, 0), None);
+        assert_eq!(common_trunk(&batch, 0, 0), None);
+    }
+
+    #[test]
+    fn outer_headers_are_stripped_only_if_all_are_the_same() {
+        let id = TrunkId::new([1; 5]);
+        let packet = |outer: &[u8], payload: &[u8]| [outer, &id.packet_header()[..], payload].concat();
+        let mut batch = [packet(b"to", b"0123456789"), packet(b"to", b"xy")].concat();
+        assert_eq!(common_trunk(&batch, 18, 2), Some(id));
+        let len = strip_headers(&mut batch, 18, 2);
+        assert_eq!(&batch[..len], b"0123456789xy");
+        assert_eq!(common_trunk(&[packet(b"to", b"0123456789"), packet(b"of", b"xy")].concat(), 18, 2), None);
     }
 }
