@@ -17,8 +17,9 @@ use crate::testbed::{self, Error, FleetShape, Polling, Testbed};
 
 /// Poll rarely: polling takes CPU from the fleet, and replicas report their own start times.
 const POLLING: Polling = Polling { deadline: Duration::from_secs(120), pause: Duration::from_millis(500) };
-/// The pass threshold, in replicas started per second.
-const TARGET_RATE: f64 = 1_500.0;
+/// The pass thresholds, in replicas started per second. The second is three times the rate of commit 35b26b3 on two
+/// cores of an Intel Xeon at 2.0 GHz.
+const TARGET_RATES: [f64; 2] = [1_500.0, 2_640.0];
 
 /// Options of `submit`.
 #[derive(Debug, clap::Args)]
@@ -59,11 +60,11 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
     let row =
         |metric, unit, values| Samples { case: "replicas of applications".into(), metric, unit, values };
     let micros_per_replica = |seconds: &f64| seconds * 1e6 / wanted as f64;
-    report.against(
-        &row("time for each until started", "us", start_seconds.iter().map(micros_per_replica).collect()),
-        "allowed: 1500 per s",
-        1e6 / TARGET_RATE,
-    );
+    let each =
+        row("time for each until started", "us", start_seconds.iter().map(micros_per_replica).collect());
+    for rate in TARGET_RATES {
+        report.against(&each, &format!("allowed: {rate} per s"), 1e6 / rate);
+    }
     report.add(&row(
         "started",
         "per s",

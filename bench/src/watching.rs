@@ -3,7 +3,8 @@
 //!
 //! The API server is real, the tool kwok simulates nodes and pods, and real agents run for some of the nodes.
 //! Once the cluster has settled, each round records every agent's memory, CPU time, and requests in the API
-//! server's audit log. A few foreign pods are recreated all the time, as in a cluster in use.
+//! server's audit log. A few foreign pods are recreated all the time, as in a cluster in use. The reference is a fleet
+//! that ran on the same nodes before they had any pod.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -64,15 +65,17 @@ fn foreign_pod(number: u32, nodes: u32) -> Value {
     })
 }
 
-/// Creates the nodes and the foreign pods.
-fn fill(cluster: &Cluster, options: &Options) -> Result<(), Error> {
+fn add_nodes(cluster: &Cluster, options: &Options) -> Result<(), Error> {
     let node = |number: u32| KwokNode {
         name: format!("node-{number}"),
         labels: Vec::new(),
         cpu: "32".into(),
         memory: "128Gi".into(),
     };
-    cluster.add_nodes(&(1..=options.nodes).map(node).collect::<Vec<_>>())?;
+    Ok(cluster.add_nodes(&(1..=options.nodes).map(node).collect::<Vec<_>>())?)
+}
+
+fn add_pods(cluster: &Cluster, options: &Options) -> Result<(), Error> {
     let pods: Vec<Value> = (0..options.pods).map(|number| foreign_pod(number, options.nodes)).collect();
     for batch in pods.chunks(PODS_PER_BATCH) {
         let list = json!({ "apiVersion": "v1", "kind": "List", "items": batch });
@@ -83,10 +86,31 @@ fn fill(cluster: &Cluster, options: &Options) -> Result<(), Error> {
 
 /// Runs the benchmark.
 pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Error> {
-    let tools = Tools::pinned(&mut |progress| eprintln!("{progress}"))?;
+    let tools = Tools::find_or_build(&mut |progress| eprintln!("{progress}"))?;
     let folder = tempfile::tempdir()?;
     let cluster = Cluster::start(&tools, folder.path(), "watching")?;
-    fill(&cluster, options)?;
+    add_nodes(&cluster, options)?;
+    eprintln!("watching: without foreign pods");
+    let alone = measure(&cluster, options, 0)?;
+    eprintln!("watching: beside {} foreign pods", options.pods);
+    add_pods(&cluster, options)?;
+    let beside = measure(&cluster, options, options.pods)?;
+    let setting = format!("{} foreign pods on {} nodes", options.pods, options.nodes);
+    let mut report = Report::new("watching", seed, u64::from(options.pods), &setting, bars);
+    let added = beside[0].iter().zip(&alone[0]).map(|(beside, alone)| beside - alone).collect();
+    let metrics = [("memory", "MiB"), ("processor", "ms/s"), ("requests to the API server", "per minute")];
+    for ((metric, unit), (beside, alone)) in metrics.into_iter().zip(beside.into_iter().zip(alone)) {
+        let row = |case: &str, values| Samples { case: case.into(), metric, unit, values };
+        report.compare(&row("an agent", beside), &row("without foreign pods", alone));
+    }
+    let added = Samples { case: "an agent".into(), metric: "added memory", unit: "MiB", values: added };
+    report.against(&added, "allowed: 10 MiB", 10.0);
+    Ok(report)
+}
+
+/// Runs a new fleet beside `pods` foreign pods. Returns an agent's memory in MiB, its CPU milliseconds per second and
+/// its requests per minute, each for every round.
+fn measure(cluster: &Cluster, options: &Options, pods: u32) -> Result<[Vec<f64>; 3], Error> {
     let arguments = vec!["--kubeconfig".into(), cluster.kubeconfig().into_os_string()];
     let shape = FleetShape {
         clusters: 1,
@@ -102,7 +126,6 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
     })?;
     let pids: Vec<u32> =
         testbed.fleet.agents().iter().filter_map(codeco_console::local::LocalAgent::pid).collect();
-    // Three lists of values per agent: memory in MiB, CPU milliseconds per second, and requests per minute.
     let mut figures = [Vec::new(), Vec::new(), Vec::new()];
     let mut recreated = 0;
     for _ in 0..options.rounds {
@@ -110,8 +133,8 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
         let (began, before, requests_before) =
             (Instant::now(), sample()?, count_requests(&cluster.audit_log())?);
         while began.elapsed() < Duration::from_secs(options.seconds) {
-            if options.pods > 0 {
-                let number = recreated % options.pods;
+            if pods > 0 {
+                let number = recreated % pods;
                 recreated += 1;
                 cluster.kubectl(&["delete", "pod", &format!("other-{number}"), "--now"], "")?;
                 cluster.kubectl(&["create", "-f", "-"], &foreign_pod(number, options.nodes).to_string())?;
@@ -129,11 +152,5 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
         figures[2].push(request_count / agents / seconds * 60.0);
     }
     testbed.stop()?;
-    let setting = format!("{} foreign pods on {} nodes", options.pods, options.nodes);
-    let mut report = Report::new("watching", seed, u64::from(options.pods), &setting, bars);
-    let metrics = [("memory", "MiB"), ("processor", "ms/s"), ("requests to the API server", "per minute")];
-    for ((metric, unit), values) in metrics.into_iter().zip(figures) {
-        report.add(&Samples { case: "an agent".into(), metric, unit, values });
-    }
-    Ok(report)
+    Ok(figures)
 }

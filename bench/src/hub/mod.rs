@@ -161,7 +161,13 @@ fn measure_rest(pid: u32, seconds: u64, without_profiles: f64, report: &mut Repo
     std::thread::sleep(Duration::from_secs(seconds));
     let after = usage(pid)?;
     let percent = (after.seconds - before.seconds) / began.elapsed().as_secs_f64() * 100.0;
-    report.against(&row(CASE, "CPU at rest", "% of a core", percent), "allowed: 2 %", 2.0);
+    for allowed in [2.0, 1.15] {
+        report.against(
+            &row(CASE, "CPU at rest", "% of a core", percent),
+            &format!("allowed: {allowed} %"),
+            allowed,
+        );
+    }
     let megabytes = after.memory * 1_048_576.0 / 1e6;
     report.against(&row(CASE, "resident memory at rest", "MB", megabytes), "allowed: 200 MB", 200.0);
     let added = (after.memory - without_profiles) * 1_048_576.0 / 1e6;
