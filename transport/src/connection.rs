@@ -397,7 +397,7 @@ impl PeerConnection {
     /// Closes the connection because of bad input from the peer, and counts and reports the refusal.
     pub fn refuse(&self, reason: RefusalReason, problem: &str) {
         self.record_refusal(reason, problem);
-        self.inner.quic.close(CloseReason::Refused(reason).code(), problem.as_bytes());
+        self.close_if_open(CloseReason::Refused(reason), problem);
     }
 
     /// Counts and reports rejected input from the peer. The stream and the connection stay open.
@@ -468,7 +468,15 @@ impl PeerConnection {
     /// Closes the connection now and sends the reason. Unacknowledged data may be lost. A peer that is paused
     /// at that moment may see [`ConnectionEnd::Forgotten`] instead of the reason.
     pub fn close(&self, reason: CloseReason) {
-        self.inner.quic.close(reason.code(), reason.to_string().as_bytes());
+        self.close_if_open(reason, &reason.to_string());
+    }
+
+    /// A connection that has ended keeps its reason, which quinn would replace (`State::close` in its connection.rs).
+    /// A peer that has announced its stop would then count as lost.
+    fn close_if_open(&self, reason: CloseReason, detail: &str) {
+        if self.inner.quic.close_reason().is_none() {
+            self.inner.quic.close(reason.code(), detail.as_bytes());
+        }
     }
 
     /// Waits until the connection is over.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use codeco_membership::spread::direct::{DirectFacts, DirectUpdate, FactMap};
 use codeco_membership::spread::sender::Outgoing;
@@ -11,9 +12,11 @@ use codeco_protocol::units::{BootTime, Micros};
 use codeco_transport::CloseReason;
 use parking_lot::MutexGuard;
 
+use super::outbox::NotQueued;
 use super::shared_state::SharedState;
 use crate::clock::boot_now;
 use crate::privacy::Standing;
+use crate::supervision::spawn_after;
 
 /// A hub tells all its applications to all members while their product is at most this.
 const APPS_TIMES_MEMBERS_MAX: usize = 65_536;
@@ -22,6 +25,9 @@ const MEMBERS_FEW: usize = 8;
 /// Interval between signed samples of one kind, for each known member. So a member receives about two a
 /// minute from all others together.
 const SIGNED_SAMPLE_PAUSE: Micros = Micros::from_secs(60);
+/// Time that a peer gets to close its connection after it has stopped reading gossip. A member that stops does the
+/// one just before the other, and only its own close tells that it has left in order.
+const FAREWELL_WAIT: Duration = Duration::from_secs(2);
 
 /// The direct facts, and the state of their signed copies.
 #[derive(Debug, Default)]
@@ -50,9 +56,14 @@ impl SharedState {
         let Some(linked) = links.get(&to).filter(|_| update.replaces || !update.facts.is_empty()) else {
             return;
         };
-        if linked.outbox.try_send(Outgoing::Direct(update)).is_err() {
-            // A lost update would never be repeated, but a new connection begins with all facts.
-            linked.connection.close(CloseReason::Unneeded);
+        // A lost update would never be repeated, but a new connection begins with all facts.
+        match linked.outbox.try_send(Outgoing::Direct(update)) {
+            Ok(()) => {}
+            Err(NotQueued::Full) => linked.connection.close(CloseReason::Unneeded),
+            Err(NotQueued::Ended) => {
+                let connection = Arc::clone(&linked.connection);
+                spawn_after(FAREWELL_WAIT, move || connection.close(CloseReason::Unneeded));
+            }
         }
     }
 

@@ -166,6 +166,17 @@ async fn accepting_a_stream_is_cancel_safe() {
 }
 
 #[tokio::test]
+async fn closing_an_ended_connection_keeps_the_peers_reason() {
+    let fleet = Fleet::new();
+    let (hub, node) = (fleet.member(Role::Hub), fleet.member(node_of("north")));
+    let (near, far) = connected(&node, &hub).await;
+    far.close(CloseReason::Shutdown);
+    let end = soon("the end", near.closed()).await;
+    near.close(CloseReason::Unneeded);
+    assert_eq!(near.end(), Some(end));
+}
+
+#[tokio::test]
 async fn closing_everything_tells_each_peer_the_reason() {
     // A peer that is paused until the closed connection is forgotten may get a stateless reset instead of the
     // close reason. So one attempt in five must succeed; any outcome other than these two fails at once.
