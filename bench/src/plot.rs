@@ -159,7 +159,8 @@ fn draw(title: Option<&str>, panels: &[Panel]) -> String {
     let labels = panels.iter().flat_map(Panel::bars).map(|bar| pixels(&bar.label)).max().unwrap_or(0);
     let left = MARGIN + labels + CHARACTER;
     let mut right = left + usize::from(LONGEST) + FIGURE;
-    let (mut elements, mut y) = (Vec::new(), MARGIN / 2);
+    let mut elements = Vec::new();
+    let mut y = MARGIN / 2;
     if let Some(title) = title {
         y += LINE;
         right = right.max(MARGIN + pixels(title) * 5 / 4);
@@ -181,7 +182,9 @@ fn draw(title: Option<&str>, panels: &[Panel]) -> String {
             y += LINE;
             let fill = if index < panel.ours.len() { OURS } else { THEIRS };
             let length = bar.value.max(0.0) / largest * f64::from(LONGEST);
-            let (label, figure, unit) = (escape(&bar.label), figure(bar.value), escape(&panel.unit));
+            let label = escape(&bar.label);
+            let figure = figure(bar.value);
+            let unit = escape(&panel.unit);
             elements.extend([
                 format!(r#"<text x="{}" y="{y}" text-anchor="end">{label}</text>"#, left - CHARACTER),
                 format!(r#"<rect x="{left}" y="{}" width="{length:.1}" height="16" fill="{fill}"/>"#, y - 13),
@@ -190,7 +193,8 @@ fn draw(title: Option<&str>, panels: &[Panel]) -> String {
         }
         y += LINE / 2;
     }
-    let (width, height) = (right + MARGIN, y + MARGIN / 2);
+    let width = right + MARGIN;
+    let height = y + MARGIN / 2;
     format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{width}\" height=\"{height}\" \
          viewBox=\"0 0 {width} {height}\" font-family=\"sans-serif\" font-size=\"13\" fill=\"#1f2328\">\n\

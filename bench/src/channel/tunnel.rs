@@ -32,7 +32,8 @@ impl Tunnel {
         let made = rcgen::generate_simple_self_signed(["tunnel".to_owned()])?;
         let identity = folder.join("tunnel.pem");
         std::fs::write(&identity, [made.cert.pem(), made.signing_key.serialize_pem()].concat())?;
-        let (entrance, middle) = (free_address()?, free_address()?);
+        let entrance = free_address()?;
+        let middle = free_address()?;
         let mut tunnel = Self { entrance, processes: Vec::new() };
         for (is_client, accept, connect) in [("no", middle, server), ("yes", entrance, middle)] {
             let file = folder.join(format!("tunnel-{}.conf", accept.port()));

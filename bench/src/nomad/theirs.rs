@@ -107,7 +107,8 @@ impl Nomad {
 
 fn common_settings(index: u16, state: &Path) -> String {
     let http = HTTP_PORT + 10 * index;
-    let (rpc, serf) = (http + 1, http + 2);
+    let rpc = http + 1;
+    let serf = http + 2;
     let state = json!(state.to_string_lossy());
     format!(
         r#"name = "agent-{index}"
