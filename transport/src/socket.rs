@@ -172,8 +172,11 @@ impl FilteredSocket {
         if let Some(id) = frame::common_trunk(batch, meta.stride, HEADER_LEN)
             && let Some((relay, from)) =
                 self.relaying.trunk_sender(meta.addr, &batch[..meta.stride.min(meta.len)])
-            && !self.impairments.drops_inbound(self.relaying.address_of(from))
         {
+            if self.impairments.drops_inbound(self.relaying.address_of(from)) {
+                meta.len = 0;
+                return;
+            }
             return self.pass_to_trunk(id, Path::Relayed { relay, to: from }, HEADER_LEN, batch, meta);
         }
         let mut has_quic = false;
@@ -380,7 +383,11 @@ impl AsyncUdpSocket for FilteredSocket {
 
 #[cfg(test)]
 mod tests {
+    use codeco_protocol::ids::MemberId;
+    use quinn::Runtime as _;
+
     use super::*;
+    use crate::impair::{Impairment, Peers, RULE_LIFE_MAX};
 
     #[test]
     fn connection_id_is_recognised_only_by_its_generator() {
@@ -411,5 +418,41 @@ mod tests {
         for garbage in [&[][..], &[0x40], &[0xff; 5], b"\x16\x03\x01 not QUIC", &without_fixed_bit] {
             assert_eq!(classify(garbage, cid_generator), DatagramClass::Garbage, "{garbage:?}");
         }
+    }
+
+    #[tokio::test]
+    async fn injected_loss_is_drawn_once_for_a_relayed_packet_of_a_trunk() {
+        let sender = MemberId(2);
+        let relay = SocketAddr::from(([192, 0, 2, 1], 7_400));
+        let relaying = Relaying::new(MemberId(1), 1, false);
+        let impairments = Impairments::new(true, 1);
+        let half = Impairment { loss_per_million: 500_000, ..Impairment::default() };
+        impairments.add(Peers::Only(vec![relaying.address_of(sender)]), half, RULE_LIFE_MAX).unwrap();
+        let trunk = TrunkId::at(SocketAddr::from(([248, 0, 0, 1], 1))).unwrap();
+        let packet =
+            [&relaying.admit_relay_for(sender, relay)[..], &trunk.packet_header(), &[0x40; 40]].concat();
+        let inner =
+            quinn::TokioRuntime.wrap_udp_socket(std::net::UdpSocket::bind("127.0.0.1:0").unwrap()).unwrap();
+        let switch = Switch::new(Arc::clone(&impairments), relaying.clone());
+        let socket = FilteredSocket::new(
+            inner,
+            CidGenerator::new(),
+            Arc::default(),
+            impairments,
+            relaying,
+            Arc::default(),
+            switch,
+        );
+        let arrives = |_: &u32| {
+            let mut buffer = packet.clone();
+            let mut meta =
+                RecvMeta { addr: relay, len: buffer.len(), stride: buffer.len(), ..RecvMeta::default() };
+            socket.filter_entry(&mut buffer, &mut meta);
+            let mut context = Context::from_waker(std::task::Waker::noop());
+            meta.len > 0
+                || socket.poll_recv(&mut context, &mut [IoSliceMut::new(&mut buffer)], &mut [meta]).is_ready()
+        };
+        let arrived = (0..1_000).filter(arrives).count();
+        assert!((450..550).contains(&arrived), "{arrived} of 1,000");
     }
 }

@@ -314,3 +314,15 @@ impl fmt::Debug for Relaying {
         write!(f, "Relaying({:?})", self.stats())
     }
 }
+
+#[cfg(test)]
+impl Relaying {
+    /// Admits a relay at `address`, and returns the header with which it passes on a trunk's datagram of `sender`.
+    pub(crate) fn admit_relay_for(&self, sender: MemberId, address: SocketAddr) -> [u8; HEADER_LEN] {
+        let tag = [9; 8];
+        let relay =
+            Neighbour { connection: 0, address, source: None, send_tag: tag, receive_tag: tag, relays: true };
+        self.table().admit(MemberId::random(), relay);
+        frame::header(frame::Kind::TrunkFrom, tag, sender)
+    }
+}
