@@ -20,7 +20,9 @@ pub mod spread;
 mod state;
 
 pub use ring::{MEMBERS_MAX, Ring, RingConfig, SharedTopology};
-pub use state::{OwnState, SealError, Sign, Signer, StateError, View, Views, verify};
+pub use state::{
+    Head, IsSigned, OwnState, SealError, Sign, Signer, StateError, View, Views, verify, verify_last,
+};
 
 use codeco_protocol::gossip::{Probe, Rumor};
 use codeco_protocol::ids::{Identity, MemberId};

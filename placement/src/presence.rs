@@ -63,22 +63,25 @@ impl Presence {
         views: &Views,
         is_cut_off: bool,
     ) -> Self {
-        let living = members.iter().filter(|(_, liveness)| *liveness == Liveness::Alive && !is_cut_off);
-        let lives = living.filter_map(|(member, _)| Some(views.get(member.id)?.map_version().life));
-        let lives = Some(lives.fold(0, u64::wrapping_add));
-        let peers = members.into_iter().filter(|(member, _)| member.cluster() == own.cluster());
-        let peers = peers.filter_map(|(member, liveness)| {
+        let mut lives = 0_u64;
+        let mut peers = Vec::with_capacity(members.len() + 1);
+        for (member, liveness) in members {
+            let is_alive = liveness == Liveness::Alive && !is_cut_off;
+            let head = views.head(member.id).filter(|_| is_alive);
+            lives = lives.wrapping_add(head.map_or(0, |head| head.version.life));
             let seen = match liveness {
-                Liveness::Left => Seen::Left,
-                Liveness::Alive if !is_cut_off => {
-                    Seen::Alive(views.get(member.id).filter(|view| view.is_frugal())?.map_version().life)
+                _ if member.cluster() != own.cluster() => None,
+                _ if is_alive => {
+                    head.filter(|head| head.is_frugal).map(|head| Seen::Alive(head.version.life))
                 }
-                _ => Seen::Silent,
+                Liveness::Left => Some(Seen::Left),
+                _ => Some(Seen::Silent),
             };
-            Some((member.id, seen))
-        });
+            peers.extend(seen.map(|seen| (member.id, seen)));
+        }
         // A core never outlives its own process, so any life will do.
-        Self { lives, ..Self::new(interval, peers.chain([(own.id, Seen::Alive(0))])) }
+        peers.push((own.id, Seen::Alive(0)));
+        Self { lives: Some(lives), ..Self::new(interval, peers) }
     }
 
     /// Returns a value that changes when any member comes, goes or restarts.

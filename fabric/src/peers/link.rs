@@ -152,6 +152,9 @@ async fn send_gossip(
         // Drain the outbox before sending again.
         let mut next = outgoing;
         while let Some(outgoing) = next {
+            if let Outgoing::PeerAsks(versions) = &*outgoing {
+                shared_state.check_wanted_maps(versions).await;
+            }
             sender.handle(boot_now(), *outgoing, &&*shared_state);
             next = outbox_receiver.try_recv().ok();
         }

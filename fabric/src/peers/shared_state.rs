@@ -6,6 +6,7 @@
 //! is a network coordinate, from which delays are estimated. A hint is a member's address as another member
 //! reports it.
 
+mod forwarding;
 mod receiving;
 mod source;
 

@@ -29,7 +29,7 @@ impl Map {
                 "the sum of a map matches its facts"
             );
             let mut fixed = [const { None }; FactKey::FIXED_COUNT];
-            for (key, (_, fact)) in &self.facts {
+            for (key, (_, fact)) in &*self.facts {
                 FactKey::fixed_index_of(key).into_iter().for_each(|index| fixed[index] = Some(fact.clone()));
             }
             debug_assert_eq!(self.fixed, fixed, "the index of fixed keys matches the facts");

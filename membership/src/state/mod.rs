@@ -3,16 +3,19 @@
 //! one change.
 
 mod facts;
+mod heads;
 #[cfg(debug_assertions)]
 mod invariants;
 mod seal;
+mod unchecked;
 
 use codeco_protocol::gossip::FactKey;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+pub use heads::Head;
 use seal::entry_checksum;
-pub use seal::{SealError, Sign, Signer, verify};
+pub use seal::{IsSigned, SealError, Sign, Signer, verify, verify_last};
 
 use crate::spread::direct::{DIRECT_FACTS_MAX, FactMap};
 use codeco_protocol::extension::Extensions;
@@ -35,8 +38,8 @@ pub(super) const VIEWS_MAX: usize = super::MEMBERS_MAX;
 #[derive(Debug, Clone, PartialEq, Default)]
 struct Map {
     latest: MapVersion,
-    /// Facts are reference-counted, so that deltas can share them.
-    facts: BTreeMap<String, (u64, Arc<Fact>)>,
+    /// Facts are reference-counted, so that deltas can share them. So is the tree, which most answers copy.
+    facts: Arc<BTreeMap<String, (u64, Arc<Fact>)>>,
     /// The facts with fixed keys again. A hub reads them from every view for each `apply`, and a search among
     /// the keys of applications and copies would make that slower the more there are.
     fixed: [Option<Arc<Fact>>; FactKey::FIXED_COUNT],
@@ -49,6 +52,8 @@ struct Map {
     sum: u64,
     /// Signatures, by version.
     seals: BTreeMap<u64, Seal>,
+    /// The versions whose signatures have not been checked.
+    unchecked: BTreeSet<u64>,
 }
 
 impl Map {
@@ -56,12 +61,12 @@ impl Map {
         self.sum = self.sum.wrapping_add(entry_checksum(&key, version));
         if let Some((old, _)) = self.facts.get(&key) {
             self.sum = self.sum.wrapping_sub(entry_checksum(&key, *old));
-            self.seals.remove(old);
+            self.drop_seal(*old);
         }
         if let Some(index) = FactKey::fixed_index_of(&key) {
             self.fixed[index] = Some(Arc::clone(&fact));
         }
-        self.facts.insert(key, (version, fact));
+        Arc::make_mut(&mut self.facts).insert(key, (version, fact));
     }
 
     fn fact(&self, key: &FactKey) -> Option<&Fact> {
@@ -73,13 +78,18 @@ impl Map {
 
     /// Removes a fact. Returns `true` if it existed.
     fn drop_fact(&mut self, key: &str) -> bool {
-        let Some((old, _)) = self.facts.remove(key) else { return false };
+        let Some((old, _)) = Arc::make_mut(&mut self.facts).remove(key) else { return false };
         if let Some(index) = FactKey::fixed_index_of(key) {
             self.fixed[index] = None;
         }
         self.sum = self.sum.wrapping_sub(entry_checksum(key, old));
-        self.seals.remove(&old);
+        self.drop_seal(old);
         true
+    }
+
+    fn drop_seal(&mut self, version: u64) {
+        self.seals.remove(&version);
+        self.unchecked.remove(&version);
     }
 
     fn remember_removal(&mut self, version: u64, key: String) {
@@ -88,7 +98,7 @@ impl Map {
             && let Some((version, _)) = self.removals.pop_first()
         {
             self.forgotten_up_to = version;
-            self.seals.remove(&version);
+            self.drop_seal(version);
         }
     }
 
@@ -146,10 +156,13 @@ impl Map {
         Delta { life: self.latest.life, from, to, facts }
     }
 
-    /// Returns the seals for the facts in `delta`, or `None` if one is missing.
+    /// Returns the seals for the facts in `delta`, or `None` if one is missing or unchecked.
     fn seals_of(&self, delta: &Delta) -> Option<Vec<Seal>> {
         let seal = |(_, version, _): &(String, u64, Option<Arc<Fact>>)| {
-            self.seals.get(version).filter(|seal| !seal.signature.is_empty()).cloned()
+            self.seals
+                .get(version)
+                .filter(|seal| !seal.signature.is_empty() && !self.unchecked.contains(version))
+                .cloned()
         };
         delta.facts.iter().map(seal).collect()
     }
@@ -277,13 +290,20 @@ impl OwnState {
         self.map.fact(key)
     }
 
-    /// Returns this map as other members would see it now.
+    /// Returns this map as other members would see it now, without its signatures and tombstones.
     #[must_use]
     pub fn as_view(&self, identity: &Identity, now: BootTime) -> View {
         View {
             identity: identity.clone(),
             fresh_at: now,
-            map: self.map.clone(),
+            map: Map {
+                latest: self.map.latest,
+                facts: Arc::clone(&self.map.facts),
+                fixed: self.map.fixed.clone(),
+                forgotten_up_to: self.map.latest.version,
+                sum: self.map.sum,
+                ..Map::default()
+            },
             direct: FactMap::default(),
             direct_changes: 0,
         }
@@ -457,6 +477,7 @@ impl View {
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Views {
     views: BTreeMap<MemberId, View>,
+    heads: heads::Heads,
     /// Members that publish cluster or electorate facts. Indexed because they are few and are queried on
     /// every change.
     cluster_publishers: BTreeSet<MemberId>,
@@ -503,10 +524,8 @@ impl Views {
     /// Returns `true` if the delta contains anything new. Other deltas need not be verified.
     #[must_use]
     pub fn is_newer(&self, owner: MemberId, delta: &Delta) -> bool {
-        self.views.get(&owner).is_none_or(|view| {
-            let local = view.map_version();
-            delta.life != local.life || delta.to > local.version
-        })
+        self.head(owner)
+            .is_none_or(|Head { version: local, .. }| delta.life != local.life || delta.to > local.version)
     }
 
     fn merge_delta(
@@ -549,6 +568,7 @@ impl Views {
         view.map.apply(delta, seals);
         #[cfg(debug_assertions)]
         view.map.check_change(before);
+        self.heads.set(member, Head { version: view.map.latest, is_frugal: view.is_frugal() });
         if view.cluster().is_some() || view.electorate().is_some() {
             self.cluster_publishers.insert(member);
         } else {
@@ -630,6 +650,7 @@ impl Views {
     /// Forgets a member.
     pub fn forget(&mut self, member: MemberId) {
         self.views.remove(&member);
+        self.heads.remove(member);
         self.cluster_publishers.remove(&member);
     }
 
@@ -651,6 +672,12 @@ impl Views {
     /// All views.
     pub fn iter(&self) -> impl Iterator<Item = &View> {
         self.views.values()
+    }
+
+    /// The summary of one member's view, which is quicker to find than the view.
+    #[must_use]
+    pub fn head(&self, member: MemberId) -> Option<Head> {
+        self.heads.get(member)
     }
 
     /// The view of one member.

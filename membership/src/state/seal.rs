@@ -8,7 +8,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use bincode::{Decode, Encode};
-use codeco_protocol::gossip::{Fact, SealedDelta};
+use codeco_protocol::gossip::{Fact, Seal, SealedDelta};
 use codeco_protocol::ids::Identity;
 use codeco_protocol::wire;
 use codeco_protocol::wire::WireMessage;
@@ -118,37 +118,61 @@ pub enum SealError {
     },
 }
 
+/// Checks a text, the first argument, and its signature against the owner's key.
+pub type IsSigned<'a> = &'a dyn Fn(&[u8], &[u8]) -> bool;
+
 /// Checks that the owner has signed every fact, and that the delta claims no version beyond them.
-/// `is_signed(text, signature)` checks one signature against the owner's key.
 ///
 /// # Errors
 /// [`SealError`].
-pub fn verify(
+pub fn verify(sealed: &SealedDelta, domain: &str, is_signed: IsSigned<'_>) -> Result<(), SealError> {
+    verify_from(0, sealed, domain, is_signed)
+}
+
+/// Like [`verify`], but of the signatures it checks only the last. That is enough on the owner's own connection,
+/// where it shows a wrong key at once.
+///
+/// # Errors
+/// [`SealError`].
+pub fn verify_last(sealed: &SealedDelta, domain: &str, is_signed: IsSigned<'_>) -> Result<(), SealError> {
+    verify_from(sealed.seals.len().saturating_sub(1), sealed, domain, is_signed)
+}
+
+fn verify_from(
+    first: usize,
     sealed: &SealedDelta,
     domain: &str,
-    is_signed: &dyn Fn(&[u8], &[u8]) -> bool,
+    is_signed: IsSigned<'_>,
 ) -> Result<(), SealError> {
-    let owner = || sealed.owner.clone();
-    let (facts, mut last_version) = (&sealed.delta.facts, sealed.delta.from);
-    if facts.len() != sealed.seals.len() || sealed.chain.len() > CHAIN_MAX {
-        return Err(SealError::Shape { owner: owner() });
+    let SealedDelta { owner, chain, delta, seals } = sealed;
+    let misshapen = || Err(SealError::Shape { owner: owner.clone() });
+    if delta.facts.len() != seals.len() || chain.len() > CHAIN_MAX {
+        return misshapen();
     }
-    for ((key, version, fact), seal) in facts.iter().zip(&sealed.seals) {
+    let mut last_version = delta.from;
+    for (index, (entry @ (_, version, _), seal)) in delta.facts.iter().zip(seals).enumerate() {
         if *version <= last_version || seal.signature.len() != SIGNATURE_LEN {
-            return Err(SealError::Shape { owner: owner() });
+            return misshapen();
         }
         last_version = *version;
-        let bad_signature = || SealError::Signature {
-            owner: owner(),
-            key: key.chars().take(80).collect(),
-            version: *version,
-        };
-        let life = sealed.delta.life;
-        let message = signed_bytes(domain, &sealed.owner, life, (key, *version, fact.as_deref()), seal.sum)
-            .ok_or_else(bad_signature)?;
-        if !is_signed(&message, &seal.signature) {
-            return Err(bad_signature());
+        if index >= first {
+            verify_entry(domain, owner, delta.life, entry, seal, is_signed)?;
         }
     }
-    if last_version == sealed.delta.to { Ok(()) } else { Err(SealError::Shape { owner: owner() }) }
+    if last_version == delta.to { Ok(()) } else { misshapen() }
+}
+
+pub(super) fn verify_entry(
+    domain: &str,
+    owner: &Identity,
+    life: u64,
+    (key, version, fact): &(String, u64, Option<Arc<Fact>>),
+    seal: &Seal,
+    is_signed: IsSigned<'_>,
+) -> Result<(), SealError> {
+    let message = signed_bytes(domain, owner, life, (key, *version, fact.as_deref()), seal.sum);
+    if message.is_some_and(|message| is_signed(&message, &seal.signature)) {
+        return Ok(());
+    }
+    Err(SealError::Signature { owner: owner.clone(), key: key.chars().take(80).collect(), version: *version })
 }

@@ -337,3 +337,61 @@ fn direct_facts_hide_signed_ones_and_end_with_their_life() {
     views.apply(BootTime(2), &owner, OwnState::new(2).delta(0)).unwrap();
     assert_eq!(facts(&views), []);
 }
+
+/// Returns a member that has 300 facts from their owner, one of them altered if `forged` names its version.
+fn with_facts_from_owner(forged: Option<u64>) -> (Views, Vec<u8>) {
+    let (mut own, key) = signed_state();
+    for number in 0..300 {
+        own.set(&key_of(number), fact(number));
+    }
+    let mut views = Views::default();
+    for from in [0, FACTS_PER_DELTA as u64] {
+        let mut sealed = own.sealed(from, &[]).unwrap();
+        if let Some(entry) = sealed.delta.facts.iter_mut().find(|entry| Some(entry.1) == forged) {
+            entry.2 = Some(Arc::new(fact(999)));
+        }
+        assert!(verify_last(&sealed, "d", &|_, _| false).is_err());
+        views.apply_from_owner(BootTime(1), sealed).unwrap();
+    }
+    (views, key)
+}
+
+#[test]
+fn signatures_from_the_owner_are_checked_once_and_before_they_are_forwarded() {
+    let (mut views, key) = with_facts_from_owner(None);
+    let checks = std::cell::Cell::new(0);
+    let count = |_: &[u8], _: &[u8]| {
+        checks.set(checks.get() + 1);
+        true
+    };
+    assert!(views.get(owner().id).unwrap().sealed(0).is_none());
+    for _ in 0..2 {
+        let mut at_peer = MapVersion::default();
+        while let Some(next) = views.check_next_delta(owner().id, at_peer, "d", &count).unwrap() {
+            verify_with(&views.get(owner().id).unwrap().sealed(at_peer.version).unwrap(), "d", &key).unwrap();
+            at_peer = next;
+        }
+        assert_eq!((at_peer.version, checks.get()), (300, 298));
+    }
+    assert!(!views.has_unchecked(owner().id));
+}
+
+#[test]
+fn fact_that_its_owner_has_signed_wrongly_is_never_forwarded() {
+    let (mut views, key) = with_facts_from_owner(Some(7));
+    let is_signed = |text: &[u8], signature: &[u8]| {
+        UnparsedPublicKey::new(&ED25519, &key).verify(text, signature).is_ok()
+    };
+    let checked = views.check_next_delta(owner().id, MapVersion::default(), "d", &is_signed);
+    assert!(matches!(checked, Err(SealError::Signature { version: 7, .. })), "{checked:?}");
+    assert!(!views.has_unchecked(owner().id));
+    assert!(views.get(owner().id).unwrap().sealed(0).is_none());
+}
+
+#[test]
+fn head_follows_its_view() {
+    let (mut views, _) = with_facts_from_owner(None);
+    assert_eq!(views.head(owner().id).unwrap().version, MapVersion { life: 1, version: 300 });
+    views.forget(owner().id);
+    assert_eq!(views.head(owner().id), None);
+}

@@ -204,7 +204,7 @@ impl SimGossipState {
         }
         // Some facts matter to every member, and so count as a change of knowledge below.
         let concerns_all_members = has_new_facts && concerns_all(&sealed.delta);
-        let is_new_member = self.views.get(owner.id).is_none();
+        let is_new_member = self.views.head(owner.id).is_none();
         if has_new_facts {
             self.views.apply_sealed(now, sealed, is_direct)?;
         } else {
@@ -329,7 +329,7 @@ impl GossipSource for SimGossipState {
 
 impl SimGossipState {
     pub(crate) fn mark(&self, owner: MemberId) -> Option<MapVersion> {
-        self.views.get(owner).map(View::map_version)
+        self.views.head(owner).map(|head| head.version)
     }
 }
 

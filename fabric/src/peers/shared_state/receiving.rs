@@ -41,7 +41,8 @@ impl SharedState {
             let is_signed = |text: &[u8], signature: &[u8]| {
                 codeco_transport::identity::is_signed_by(&key, text, signature)
             };
-            codeco_membership::verify(&sealed, self.transport.trust().domain().as_str(), &is_signed)
+            let verify = if from_owner { codeco_membership::verify_last } else { codeco_membership::verify };
+            verify(&sealed, self.transport.trust().domain().as_str(), &is_signed)
                 .map_err(|e| LearnError::Forged(e.to_string()))?;
         } else if !from_owner {
             return Ok(());
@@ -66,7 +67,9 @@ impl SharedState {
             if is_out_of_touch {
                 views.drop_direct(owner.id);
             }
-            if is_new {
+            if is_new && from_owner {
+                views.apply_from_owner(now, sealed)
+            } else if is_new {
                 views.apply_sealed(now, sealed, from_owner)
             } else {
                 // A heartbeat or a duplicate, from the owner itself. An empty delta marks the view as fresh

@@ -50,6 +50,10 @@ impl GossipSource for &SharedState {
     }
 
     fn requested_deltas(&self, wants: &BTreeSet<MemberId>, known: &PeerVersions) -> Vec<SealedDelta> {
+        // More facts may have come since the request was checked.
+        for owner in wants {
+            self.check_next_delta(*owner, known.of(*owner));
+        }
         self.with_views(|views| maps::requested_deltas(self.own.cluster(), views, wants, known))
     }
 
