@@ -3,7 +3,6 @@
 use std::borrow::Cow;
 use std::fmt;
 use std::str::FromStr;
-use std::sync::Arc;
 
 use bincode::{Decode, Encode};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
@@ -68,7 +67,7 @@ macro_rules! name_type {
         ///
         /// Cloning shares the string, because names are copied into most facts about members.
         #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Encode)]
-        pub struct $name(Arc<str>);
+        pub struct $name(crate::shared_text::SharedText);
 
         impl $name {
             /// Checks `text` against RFC 1123.
@@ -78,7 +77,7 @@ macro_rules! name_type {
             pub fn new(text: impl Into<String>) -> Result<Self, NameError> {
                 let text = text.into();
                 check_name(&text, $is_right)?;
-                Ok(Self(crate::shared_text::shared(&text)))
+                Ok(Self(crate::shared_text::SharedText::new(&text)))
             }
 
             /// The name as text.
@@ -96,7 +95,7 @@ macro_rules! name_type {
 
         impl fmt::Debug for $name {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                write!(f, "{}", self.0)
+                f.write_str(&self.0)
             }
         }
 

@@ -79,16 +79,40 @@ impl Resources {
         max
     }
 
+    /// Returns the sum of `requests`, each [as a replica](Self::as_replica_of) of a node with `capacity`. It copies
+    /// none of them, because a node adds up all its replicas for each new one.
+    #[must_use]
+    pub fn of_replicas<'a>(requests: impl Iterator<Item = &'a Resources>, capacity: &Resources) -> Resources {
+        let mut sum = Resources::default();
+        let mut count = 0;
+        for request in requests {
+            sum.add(request);
+            count += 1;
+        }
+        if count > 0 && capacity.extended.contains_key(PODS) {
+            sum.extended.insert(PODS.to_owned(), count);
+        }
+        sum
+    }
+
+    #[inline]
+    fn add(&mut self, other: &Resources) {
+        self.cpu += other.cpu;
+        self.memory += other.memory;
+        if other.extended.is_empty() {
+            return;
+        }
+        for (name, amount) in &other.extended {
+            let entry = self.extended.entry(name.clone()).or_default();
+            *entry = entry.saturating_add(*amount);
+        }
+    }
+
     /// Returns the sum.
     #[must_use]
     pub fn plus(&self, other: &Resources) -> Resources {
         let mut sum = self.clone();
-        sum.cpu += other.cpu;
-        sum.memory += other.memory;
-        for (name, amount) in &other.extended {
-            let entry = sum.extended.entry(name.clone()).or_default();
-            *entry = entry.saturating_add(*amount);
-        }
+        sum.add(other);
         sum
     }
 
@@ -192,5 +216,18 @@ mod tests {
         let a = gpu(500, 10, 2);
         let b = gpu(250, 20, 1);
         assert_eq!(a.plus(&b).minus(&b), a);
+    }
+
+    #[test]
+    fn sum_of_replicas_equals_that_of_each_as_a_replica() {
+        let with = |name: &str| Resources { extended: [(name.to_owned(), 3)].into(), ..Resources::default() };
+        let requests = [Resources::new(MilliCpu(5), Bytes(7)), with("example.com/gpu"), with(PODS)];
+        for capacity in [Resources::default(), with(PODS)] {
+            for count in 0..=requests.len() {
+                let each = requests[..count].iter().map(|request| request.as_replica_of(&capacity));
+                let expected = each.fold(Resources::default(), |sum, request| sum.plus(&request));
+                assert_eq!(Resources::of_replicas(requests[..count].iter(), &capacity), expected);
+            }
+        }
     }
 }

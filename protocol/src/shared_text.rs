@@ -1,6 +1,9 @@
 //! One allocation for a name that many facts and messages repeat, such as that of a namespace.
 
 use std::cell::RefCell;
+use std::cmp::Ordering;
+use std::hash::{Hash, Hasher};
+use std::ops::Deref;
 use std::sync::Arc;
 
 use crate::splitmix::mix;
@@ -12,8 +15,55 @@ thread_local! {
     static RECENT: RefCell<[Option<Arc<str>>; SLOTS]> = const { RefCell::new([const { None }; SLOTS]) };
 }
 
+/// A text that compares like a `str`. Maps of replicas mostly compare a name with itself, which needs no look at it.
+#[derive(Clone, Eq, bincode::Encode)]
+pub(crate) struct SharedText(Arc<str>);
+
+impl SharedText {
+    pub(crate) fn new(text: &str) -> Self {
+        Self(shared(text))
+    }
+}
+
+impl Deref for SharedText {
+    type Target = str;
+
+    #[inline]
+    fn deref(&self) -> &str {
+        &self.0
+    }
+}
+
+impl PartialEq for SharedText {
+    #[inline]
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0) || self.0 == other.0
+    }
+}
+
+impl Ord for SharedText {
+    // Inlined, it would be compiled into every search and sort of every map of names.
+    #[inline(never)]
+    fn cmp(&self, other: &Self) -> Ordering {
+        if Arc::ptr_eq(&self.0, &other.0) { Ordering::Equal } else { self.0.cmp(&other.0) }
+    }
+}
+
+impl PartialOrd for SharedText {
+    #[inline]
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl Hash for SharedText {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.0.hash(state);
+    }
+}
+
 /// Returns `text`, in the allocation of an earlier call if this thread still remembers that.
-pub(crate) fn shared(text: &str) -> Arc<str> {
+fn shared(text: &str) -> Arc<str> {
     let hash = mix(text.bytes().fold(0_u64, |hash, byte| hash.wrapping_mul(31).wrapping_add(byte.into())));
     let slot = usize::from(hash.to_le_bytes()[0]) % SLOTS;
     let remembered = RECENT.try_with(|recent| {
@@ -34,6 +84,18 @@ mod tests {
         assert!(Arc::ptr_eq(&shared("default"), &shared("default")));
         for name in (0..4 * SLOTS).map(|number| format!("app-{number}")) {
             assert_eq!(*shared(&name), *name);
+        }
+    }
+
+    #[test]
+    fn texts_compare_by_content_whether_or_not_they_share_it() {
+        let texts =
+            [SharedText::new("a"), SharedText("a".into()), SharedText::new("ab"), SharedText::new("b")];
+        for one in &texts {
+            for other in &texts {
+                assert_eq!(one.cmp(other), (**one).cmp(other));
+                assert_eq!(one == other, **one == **other);
+            }
         }
     }
 }

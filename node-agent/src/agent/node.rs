@@ -132,13 +132,7 @@ impl LocalNode for Node {
     }
 
     fn run_details(&self, replica: &ReplicaId, token: Token) -> Option<RunDetails> {
-        let run = self.workloads.run_of(replica, token)?;
-        Some(RunDetails {
-            message: run.shown_message(self.workloads.member.shared_state.privacy()),
-            pid: run.pid,
-            restarts: run.restarts,
-            since: run.since,
-        })
+        self.workloads.run_details(replica, token)
     }
 
     fn on_copies_changed(&self, ledger: &Ledger) {

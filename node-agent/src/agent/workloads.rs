@@ -30,6 +30,7 @@ use codeco_fabric::mailbox::{MessageKind, Tracked};
 use codeco_fabric::privacy::Privacy;
 use codeco_fabric::process::Member;
 use codeco_fabric::supervision::{ChildRef, ChildSpec, OwnedTask, Policy, TaskGroup};
+use codeco_placement::facts::RunDetails;
 use codeco_placement::ledger::{Ledger, LedgerInput, RuntimeFact};
 use codeco_placement::run_list::RunEvent;
 use codeco_protocol::api::{EventType, StopCause};
@@ -203,6 +204,14 @@ impl Workloads {
     pub(super) fn run_of(&self, replica: &ReplicaId, token: Token) -> Option<RunStatus> {
         let runs = self.runs();
         runs.get(replica).filter(|run| run.token == token).cloned()
+    }
+
+    /// Returns the published part of a run. The ledger asks for that of every copy after each of its steps.
+    pub(super) fn run_details(&self, replica: &ReplicaId, token: Token) -> Option<RunDetails> {
+        let runs = self.runs();
+        let run = runs.get(replica).filter(|run| run.token == token)?;
+        let message = run.shown_message(self.member.shared_state.privacy());
+        Some(RunDetails { message, pid: run.pid, restarts: run.restarts, since: run.since })
     }
 
     /// Applies `change` to the copy's status. A missing status, or one with another token, is first replaced

@@ -315,8 +315,13 @@ impl Lead {
             recent.iter().enumerate().map(|(index, other)| (other.node, index)).collect();
         by_node.sort_unstable();
         let app = request.replica.app;
-        let of_app = copies_of(self.mandates.of_app(app)).filter_map(count_as).chain(tentative);
-        let of_app: Vec<Occupant<'a>> = of_app.filter(|other| other.replica.app == app).collect();
+        let copies_of_app = || {
+            let tentative = tentative.clone().filter(|other| other.replica.app == app);
+            copies_of(self.mandates.of_app(app)).filter_map(count_as).chain(tentative)
+        };
+        // Only ends and links need the list, which is long in a large application.
+        let uses_network = !context.channels.is_empty() || request.rules.uplink.0 > 0;
+        let of_app: Vec<Occupant<'a>> = if uses_network { copies_of_app().collect() } else { Vec::new() };
         let loads = match free_by_node {
             Some(cache) => cache.loads().map(Cow::Borrowed),
             None => self.node_loads(Some(request.replica)).map(Cow::Owned),
@@ -342,8 +347,8 @@ impl Lead {
             recent,
         };
         let is_same_service =
-            |other: &&Occupant<'_>| other.replica.service == request.replica.service && !other.outgoing;
-        for copy in of_app.iter().filter(is_same_service) {
+            |other: &Occupant<'_>| other.replica.service == request.replica.service && !other.outgoing;
+        copies_of_app().filter(is_same_service).for_each(|copy| {
             *occupants.copies.entry(copy.node).or_default() += 1;
             occupants.in_cluster += u32::from(copy.token.is_some());
             if request.rules.spread.per_zone.is_some()
@@ -351,7 +356,7 @@ impl Lead {
             {
                 *occupants.in_zone.entry(zone).or_default() += 1;
             }
-        }
+        });
         occupants
     }
 

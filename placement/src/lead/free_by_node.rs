@@ -36,7 +36,7 @@ impl FreeByNode {
         let (Some(free), Some(facts)) = (self.free.get(&node), &member.facts) else {
             return Resources::default();
         };
-        uncached.fold(free.clone(), |free, other| free.minus(&other.resources.as_replica_of(&facts.capacity)))
+        free.minus(&Resources::of_replicas(uncached.map(|other| other.resources), &facts.capacity))
     }
 
     /// Subtracts the resources of a replica that was just placed on `node`.

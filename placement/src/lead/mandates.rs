@@ -16,8 +16,12 @@ use super::score_scale::AppDemand;
 use super::{Mandate, is_available};
 use crate::rules::attempt::Stage;
 
-/// The mandates of one application.
-type Replicas = BTreeMap<ReplicaId, Mandate>;
+/// The mandates of one application. They are large, and a tree moves its values about at each insertion.
+type Replicas = BTreeMap<ReplicaId, Box<Mandate>>;
+
+fn entries(replicas: &Replicas) -> impl Iterator<Item = (&ReplicaId, &Mandate)> + Clone {
+    replicas.iter().map(|(replica, mandate)| (replica, &**mandate))
+}
 
 /// All mandates of a lead. Each one is either awake or at rest.
 #[derive(Debug, Clone, Default)]
@@ -88,12 +92,12 @@ impl Mandates {
 
     pub(super) fn get(&self, replica: &ReplicaId) -> Option<&Mandate> {
         let maps = [&self.awake, &self.resting].into_iter().filter_map(|apps| apps.get(&replica.app));
-        maps.filter_map(|replicas| replicas.get(replica)).next()
+        maps.filter_map(|replicas| replicas.get(replica)).next().map(Box::as_ref)
     }
 
     /// Returns a mandate if it is at rest.
     pub(super) fn resting(&self, replica: &ReplicaId) -> Option<&Mandate> {
-        self.resting.get(&replica.app)?.get(replica)
+        self.resting.get(&replica.app)?.get(replica).map(Box::as_ref)
     }
 
     pub(super) fn contains_key(&self, replica: &ReplicaId) -> bool {
@@ -102,12 +106,13 @@ impl Mandates {
 
     /// Iterates over all mandates, in replica order.
     pub(super) fn iter(&self) -> impl Iterator<Item = (&ReplicaId, &Mandate)> {
-        merge_sorted(self.awake(), self.resting.values().flatten())
+        merge_sorted(self.awake(), self.resting.values().flat_map(entries))
     }
 
     /// Iterates over the mandates of one application, in replica order.
     pub(super) fn of_app(&self, app: AppUid) -> impl Iterator<Item = (&ReplicaId, &Mandate)> {
-        let [awake, resting] = [&self.awake, &self.resting].map(|apps| apps.get(&app).into_iter().flatten());
+        let [awake, resting] =
+            [&self.awake, &self.resting].map(|apps| apps.get(&app).into_iter().flat_map(entries));
         merge_sorted(awake, resting)
     }
 
@@ -135,7 +140,7 @@ impl Mandates {
 
     /// Iterates over the awake mandates, in replica order.
     pub(super) fn awake(&self) -> impl Iterator<Item = (&ReplicaId, &Mandate)> {
-        self.awake.values().flatten()
+        self.awake.values().flat_map(entries)
     }
 
     /// Calls `act` on each awake mandate.
@@ -146,7 +151,7 @@ impl Mandates {
     /// Wakes a mandate and returns it for modification.
     pub(super) fn get_mut(&mut self, replica: &ReplicaId) -> Option<&mut Mandate> {
         self.wake(replica);
-        self.awake.get_mut(&replica.app)?.get_mut(replica)
+        self.awake.get_mut(&replica.app)?.get_mut(replica).map(Box::as_mut)
     }
 
     /// Modifies a mandate, and wakes it only if it is no longer at rest. `change` must not alter its demands
@@ -169,7 +174,7 @@ impl Mandates {
     pub(super) fn insert(&mut self, replica: &ReplicaId, mandate: Mandate) {
         self.remove(replica);
         *self.names.entry(name_of(replica, &mandate)).or_default() += 1;
-        self.awake_of(replica.app).insert(replica.clone(), mandate);
+        self.awake_of(replica.app).insert(replica.clone(), Box::new(mandate));
         self.len += 1;
     }
 
@@ -182,7 +187,7 @@ impl Mandates {
             Some(count @ 2..) => *count -= 1,
             _ => drop(self.names.remove(&name)),
         }
-        Some(removed)
+        Some(*removed)
     }
 
     /// Returns `true` if the mandate is awake.
@@ -242,9 +247,9 @@ impl Mandates {
             }
             // The whole application is at rest: cache its totals.
             if let Some(mandates) = resting.get(app) {
-                let copies: Vec<_> = copies_of(mandates.iter()).collect();
+                let copies: Vec<_> = copies_of(entries(mandates)).collect();
                 let totals =
-                    AppTotals { demand: AppDemand::of(mandates.iter()), reserved: usage(copies.iter()) };
+                    AppTotals { demand: AppDemand::of(entries(mandates)), reserved: usage(copies.iter()) };
                 for (node, bandwidth) in &totals.reserved {
                     *reserved.entry(*node).or_default() += u128::from(bandwidth.0);
                 }

@@ -522,12 +522,8 @@ impl Ledger {
     /// Returns the resources held by reservations and copies.
     #[must_use]
     pub fn allocated(&self) -> Resources {
-        self.entries.values().fold(Resources::default(), |sum, entry| {
-            if entry.slot.held.is_none() || entry.has_finished() {
-                return sum;
-            }
-            sum.plus(&entry.resources.as_replica_of(&self.capacity))
-        })
+        let held = self.entries.values().filter(|entry| entry.slot.held.is_some() && !entry.has_finished());
+        Resources::of_replicas(held.map(|entry| &entry.resources), &self.capacity)
     }
 
     /// Returns `true` if allocations fit the capacity, or the capacity is not known yet. Foreign use is

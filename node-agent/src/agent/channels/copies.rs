@@ -104,18 +104,31 @@ impl Copies {
         has_changed
     }
 
-    /// Replaces all copies. Returns `true` if that changes the senders.
+    /// Replaces all copies by `held`, which is in the order of replicas. Returns `true` if that changes the senders.
     pub(super) fn replace<'a>(
         &self,
         held: impl Iterator<Item = (&'a ReplicaId, Token, &'a WorkloadSpec, Serving)>,
     ) -> bool {
-        let (mut has_changed, mut states) = (false, BTreeMap::new());
-        for (replica, token, spec, serving) in held {
-            has_changed |= self.add(replica, token, spec);
-            states.insert(replica, serving);
+        let held: Vec<_> = held.collect();
+        debug_assert!(held.is_sorted_by_key(|(replica, ..)| *replica));
+        // Both lists are walked side by side, because this runs after each change of any copy.
+        let new: Vec<_> = {
+            let all = self.all();
+            let mut known = all.iter().peekable();
+            let is_new = |(replica, token, ..): &&(&ReplicaId, Token, &WorkloadSpec, Serving)| {
+                while known.next_if(|(other, _)| other < replica).is_some() {}
+                known.peek().is_none_or(|(other, copy)| other != replica || copy.token != *token)
+            };
+            held.iter().filter(is_new).collect()
+        };
+        let mut has_changed = false;
+        for (replica, token, spec, _) in new {
+            has_changed |= self.add(replica, *token, spec);
         }
+        let mut held = held.into_iter().peekable();
         self.all().retain(|replica, copy| {
-            let serving = states.get(replica).inspect(|serving| copy.serving = **serving);
+            let serving = held.next_if(|(other, ..)| *other == replica).map(|(.., serving)| serving);
+            copy.serving = serving.unwrap_or(copy.serving);
             has_changed |= serving.is_none() && !copy.ends.outlets.is_empty();
             serving.is_some()
         });
