@@ -1,4 +1,4 @@
-//! Containers run under `codeco-init` while it lies beside the program and is of the same build.
+//! Containers run under the smallest init that can do their work, lies beside the program and is of the same build.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -20,7 +20,14 @@ fn install(from: &Path, to: &Path) {
 
 /// Applies a program that leaves an orphan, which soon exits.
 fn apply(fleet: &Fleet, name: &str) {
-    let container = json!({"name": "main", "command": ["sh", "-c", "(sleep 0.2 &); exec sleep 600"]});
+    apply_with(fleet, name, None);
+}
+
+fn apply_with(fleet: &Fleet, name: &str, probe: Option<serde_json::Value>) {
+    let mut container = json!({"name": "main", "command": ["sh", "-c", "(sleep 0.2 &); exec sleep 600"]});
+    if let Some(probe) = probe {
+        container["livenessProbe"] = probe;
+    }
     let service = json!({"serviceName": "main", "podspec": {"containers": [container]}});
     let manifest = json!({
         "apiVersion": "codeco.he-codeco.eu/v1alpha1", "kind": "CodecoApp", "metadata": {"name": name},
@@ -50,21 +57,33 @@ fn await_init(fleet: &Fleet, app: &str, expected: &Path) {
 
 fn small_init_is_used_only_while_it_is_of_the_programs_build() {
     let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
-    let [whole, small] =
-        ["codeco", "codeco-init"].map(|name| folder.path().canonicalize().unwrap().join(name));
+    let [whole, small, lean] = ["codeco", "codeco-init", "codeco-init-lean"]
+        .map(|name| folder.path().canonicalize().unwrap().join(name));
     let built = Path::new(program()).canonicalize().unwrap();
     install(&built, &whole);
-    // The program that is built with the stories plays both parts.
-    let plays_both = built.ends_with("codeco-under-test");
-    install(&if plays_both { built } else { built.with_file_name("codeco-init") }, &small);
+    // The program that is built with the stories plays all parts.
+    let plays_all = built.ends_with("codeco-under-test");
+    for init in [&small, &lean] {
+        install(
+            &if plays_all { built.clone() } else { built.with_file_name(init.file_name().unwrap()) },
+            init,
+        );
+    }
     // The shell puts the installed program in the place of the built one.
     let launcher = vec!["sh".into(), "-c".into(), r#"shift; exec "$0" "$@""#.into(), whole.clone().into()];
     let fleet =
         Fleet::start_placed(SHAPE, false, |local| local.set_agent_launcher(0, launcher, host())).unwrap();
     apply(&fleet, "first");
-    await_init(&fleet, "first", &small);
+    await_init(&fleet, "first", &lean);
+    for (name, check) in [("http", "httpGet"), ("grpc", "grpc")] {
+        apply_with(&fleet, name, Some(json!({check: {"port": 1}, "initialDelaySeconds": 600})));
+        await_init(&fleet, name, &small);
+    }
 
-    // A rollback removes the file under the running guard.
+    // A rollback removes the files under the running guard.
+    fs::remove_file(&lean).unwrap();
+    apply(&fleet, "between");
+    await_init(&fleet, "between", &small);
     fs::remove_file(&small).unwrap();
     apply(&fleet, "second");
     await_init(&fleet, "second", &whole);

@@ -32,7 +32,7 @@ use super::failure::FailureSigns;
 use super::image::{Bundle, StartFailure};
 use super::init_socket::InitSocket;
 use super::orphans::ChildExits;
-use super::probes::{OwnPorts, ProbeVerdict, Probes};
+use super::probes::{Clients, OwnPorts, ProbeVerdict, Probes};
 use super::setup::{self, PreparedContainer, Setup};
 use super::spawn::ENV_INIT_MAY_EVICT;
 use super::stopping::Stopping;
@@ -92,8 +92,8 @@ pub(super) enum Report {
 }
 
 /// Runs one container. A successful exit proves that none of its processes is left.
-pub(super) fn run() -> ExitCode {
-    match serve() {
+pub(super) fn run(clients: Clients) -> ExitCode {
+    match serve(clients) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             let _ = writeln!(io::stderr(), "codeco: the container cannot be started: {error}");
@@ -102,7 +102,7 @@ pub(super) fn run() -> ExitCode {
     }
 }
 
-fn serve() -> io::Result<()> {
+fn serve(clients: Clients) -> io::Result<()> {
     // Change the process name, so that `killall codeco` spares the process that cleans up.
     rustix::thread::set_name(c"replica-init")?;
     set_child_subreaper(Some(getpid()))?;
@@ -160,8 +160,14 @@ fn serve() -> io::Result<()> {
     // Without this sign, `codeco exec` would take the container for a process, and keep the rights of root.
     let _sign = prepared.environment.bundle().map(Bundle::announce).transpose()?;
     let own_ports = OwnPorts::new(outer_proc, prepared.address, prepared.network);
-    let probes =
-        Probes::new(boot_now(), prepared.probes, prepared.post_start, prepared.environment, own_ports)?;
+    let probes = Probes::new(
+        boot_now(),
+        prepared.probes,
+        prepared.post_start,
+        prepared.environment,
+        own_ports,
+        clients,
+    )?;
     guard.send(&if probes.is_ready() { Report::Running(pid) } else { Report::Started(pid) });
     let container = container_of(&setup);
     let lifecycle = Lifecycle::from_container(&container);

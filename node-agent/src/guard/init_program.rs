@@ -1,5 +1,5 @@
-//! Chooses the program of a container's init: the small `codeco-init` beside the shim's program if both are of one
-//! build, and otherwise the shim itself.
+//! Chooses the program of a container's init: the smallest beside the shim's program that can do the work and is of
+//! the same build, and otherwise the shim itself.
 //!
 //! A guard outlives upgrades and rollbacks, which replace or remove either file. So it compares the two with each
 //! other, not with itself, and does so again after every change.
@@ -18,7 +18,8 @@ use std::time::{Duration, SystemTime};
 
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 
-const FILE_NAME: &str = "codeco-init";
+use super::probes::Clients;
+
 /// The shim argument that prints [`BUILD`]. The shims of earlier releases print nothing, and fail.
 pub(super) const ARGUMENT: &str = "--build";
 pub(super) const BUILD: &str = concat!(env!("CARGO_PKG_VERSION"), "+", env!("CODECO_INIT_SOURCES"));
@@ -59,35 +60,58 @@ enum Verdict {
     Unknown,
 }
 
-/// The choice, with the state of the two files for which it holds.
+/// The programs to choose from.
 #[derive(Debug)]
 pub(super) struct InitProgram {
+    shim: Vec<OsString>,
+    small: Candidate,
+    lean: Candidate,
+}
+
+impl InitProgram {
+    /// Waits for the first comparisons. No container runs yet.
+    pub(super) fn new(shim: Vec<OsString>) -> Self {
+        Self {
+            small: Candidate::new("codeco-init", shim.clone()),
+            lean: Candidate::new("codeco-init-lean", shim.clone()),
+            shim,
+        }
+    }
+
+    /// Returns the command line for an init of this pod. It never waits: the shim serves while a comparison runs.
+    pub(super) fn command(&mut self, pod_spec_json: &str) -> Vec<OsString> {
+        let needs_clients = Clients::are_needed_in(&serde_json::from_str(pod_spec_json).unwrap_or_default());
+        let lean = self.lean.fitting_path().filter(|_| !needs_clients);
+        lean.or(self.small.fitting_path()).map_or_else(|| self.shim.clone(), |path| vec![path.into()])
+    }
+}
+
+/// The verdict on one small program, with the state of the two files for which it holds.
+#[derive(Debug)]
+struct Candidate {
+    file_name: &'static str,
     shim: Vec<OsString>,
     stamps: Option<[Stamp; 2]>,
     verdict: Verdict,
 }
 
-impl InitProgram {
-    /// Waits for the first comparison. No container runs yet.
-    pub(super) fn new(shim: Vec<OsString>) -> Self {
-        let mut program = Self { shim, stamps: None, verdict: Verdict::Differs };
-        program.refresh(ANSWER_TIME_MAX);
-        program
+impl Candidate {
+    fn new(file_name: &'static str, shim: Vec<OsString>) -> Self {
+        let mut candidate = Self { file_name, shim, stamps: None, verdict: Verdict::Differs };
+        candidate.refresh(ANSWER_TIME_MAX);
+        candidate
     }
 
-    /// Returns the command line for the next init. It never waits: the shim serves while a comparison runs.
-    pub(super) fn command(&mut self) -> Vec<OsString> {
+    fn fitting_path(&mut self) -> Option<PathBuf> {
         self.refresh(Duration::ZERO);
-        match (&self.verdict, self.paths()) {
-            (Verdict::Fits, Some([_, small])) => vec![small.into()],
-            _ => self.shim.clone(),
-        }
+        let [_, small] = self.paths()?;
+        matches!(self.verdict, Verdict::Fits).then_some(small)
     }
 
     /// Returns the shim's program and the small one.
     fn paths(&self) -> Option<[PathBuf; 2]> {
         let whole = self.shim.first().map(Path::new).filter(|path| path.is_absolute())?;
-        Some([whole.to_owned(), whole.with_file_name(FILE_NAME)])
+        Some([whole.to_owned(), whole.with_file_name(self.file_name)])
     }
 
     fn refresh(&mut self, patience: Duration) {

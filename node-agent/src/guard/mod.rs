@@ -21,7 +21,7 @@
 //! | `engine` | the interface that starts and stops containers: `processes` or `pods` |
 //! | `messages`, `codec`, `connection`, `socket` | the protocol between agent and guard |
 //! | `spawn`, `container`, `init_socket` | a container, from the guard's side |
-//! | `init_program` | the choice between `codeco-init` and the whole program |
+//! | `init_program` | the choice among `codeco-init-lean`, `codeco-init` and the whole program |
 //! | `init`, `namespace`, `orphans`, `shim` | a container, from the inside |
 //! | `setup`, `probes` | pod spec features that the init implements: variables, volumes, user, probes |
 //! | `sandbox`, `setup::image` | a container that runs an image: the agent's part, and the init's |
@@ -101,7 +101,7 @@ pub(crate) use setup::{
     HOSTS_FOLDER, PROGRAMS_FOLDER, grant_devices, name_contents, name_programs, note_address, proposed_user,
     revoke_devices,
 };
-pub use shim::shim;
+pub use shim::{lean_shim, shim};
 pub(crate) use spawn::ENV_REPLICA;
 pub use spawn::replica_label;
 pub(crate) use spawn::replica_mark;

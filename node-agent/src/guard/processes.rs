@@ -96,7 +96,7 @@ impl Engine for Processes {
             .begin_run(&self.options.state_folder, workload, &spec.name, running)
             .map_err(transient("no log"))?;
         let scratch = self.scratch.folder_for(&self.options.state_folder, workload);
-        self.options.shim_command = self.init_program.command();
+        self.options.shim_command = self.init_program.command(&workload.spec.pod_spec_json);
         let spawned = spawn::spawn(
             &self.options,
             self.settings,

@@ -16,6 +16,7 @@ use std::process::{Command, ExitCode, Stdio};
 use codeco_protocol::checkpoint::ENV_CHECKPOINT_FILE;
 use rustix::process::{Pid, Signal, getppid, set_parent_process_death_signal};
 
+use super::probes::Clients;
 use super::{checkpoint_files, enter, init, init_program};
 
 /// Maximum length of the shim's error report.
@@ -27,9 +28,18 @@ pub(super) const EXIT_NOT_RUN: u8 = 127;
 /// `--init`, it runs as a container's init instead. With `--enter`, it runs a command inside a container. With
 /// `--build`, it prints the name of its build.
 pub fn shim(args: impl IntoIterator<Item = OsString>) -> ExitCode {
+    shim_with(Clients::ALL, args)
+}
+
+/// Like [`shim`], for containers that have no probe or hook over HTTP or gRPC.
+pub fn lean_shim(args: impl IntoIterator<Item = OsString>) -> ExitCode {
+    shim_with(Clients::NONE, args)
+}
+
+fn shim_with(clients: Clients, args: impl IntoIterator<Item = OsString>) -> ExitCode {
     let mut args = args.into_iter().peekable();
     if args.peek().is_some_and(|first| first == init::ARGUMENT) {
-        return init::run();
+        return init::run(clients);
     }
     if args.next_if(|first| first == enter::ARGUMENT).is_some() {
         return enter::run(args);

@@ -1,6 +1,6 @@
 //! The `codeco` command as the end-to-end tests run it: the same program, built with them. With `CODECO_TEST_TAP`,
 //! it appends each frame that it receives to that file: the time in milliseconds and the length as eight bytes
-//! each, little-endian, and then the frame. Under the name `codeco-init` it is that program.
+//! each, little-endian, and then the frame. Under the name of an init it is that program.
 
 use std::fs::File;
 use std::io::Write as _;
@@ -18,8 +18,12 @@ fn record(frame: &[u8]) {
 
 fn main() -> ExitCode {
     let mut arguments = std::env::args_os();
-    if arguments.next().is_some_and(|name| std::path::Path::new(&name).ends_with("codeco-init")) {
+    let invoked_as = std::path::PathBuf::from(arguments.next().unwrap_or_default());
+    if invoked_as.ends_with("codeco-init") {
         return codeco_node_agent::guard::shim(arguments);
+    }
+    if invoked_as.ends_with("codeco-init-lean") {
+        return codeco_node_agent::guard::lean_shim(arguments);
     }
     let path = std::env::var_os("CODECO_TEST_TAP");
     if let Some(file) = path.and_then(|path| File::options().create(true).append(true).open(path).ok()) {

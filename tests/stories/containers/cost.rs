@@ -122,9 +122,11 @@ fn measure(start: impl Fn(usize), stop: impl Fn(), memory: impl Fn() -> f64) -> 
 fn ours(machines: &Machines) -> Figures {
     // A copy of the program shares no page with other processes of this machine.
     fs::copy(program(), machines.folder().join("codeco")).unwrap();
-    let init = std::path::Path::new(program()).with_file_name("codeco-init");
-    if init.exists() {
-        fs::copy(init, machines.folder().join("codeco-init")).unwrap();
+    for name in ["codeco-init", "codeco-init-lean"] {
+        let init = std::path::Path::new(program()).with_file_name(name);
+        if init.exists() {
+            fs::copy(init, machines.folder().join(name)).unwrap();
+        }
     }
     machines.add_hub("box").unwrap();
     machines.start_agent("box", "edge-1", LEASE).unwrap();

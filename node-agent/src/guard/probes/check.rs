@@ -4,6 +4,7 @@ use std::net::{SocketAddr, TcpStream, ToSocketAddrs as _};
 use std::time::{Duration, Instant};
 
 use codeco_protocol::api::ProbeAction;
+use serde_json::Value;
 use tonic::codegen::http::uri::PathAndQuery;
 
 use super::http::Statuses;
@@ -16,6 +17,36 @@ const MESSAGE_LEN_MAX: usize = 300;
 const LISTEN_TIME_MAX: Duration = Duration::from_secs(10);
 const LISTEN_PAUSE: Duration = Duration::from_millis(100);
 
+type HttpGet =
+    fn(Location, &[(String, String)], Statuses, Duration, http::CheckPort<'_>) -> Result<(), String>;
+
+/// The clients that checks use. A program that never names [`Self::ALL`] links neither them nor TLS, whose tables
+/// are almost half of an init's memory.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::guard) struct Clients {
+    http: HttpGet,
+    grpc: fn(SocketAddr, &str, Duration) -> Result<(), String>,
+}
+
+impl Clients {
+    pub(in crate::guard) const ALL: Self = Self { http: http::get, grpc };
+    pub(in crate::guard) const NONE: Self = Self {
+        http: |_, _, _, _, _| Err("its init has no HTTP client".to_owned()),
+        grpc: |_, _, _| Err("its init has no gRPC client".to_owned()),
+    };
+
+    /// Returns `true` if a probe or hook in this part of a pod spec may need a client.
+    pub(in crate::guard) fn are_needed_in(spec: &Value) -> bool {
+        match spec {
+            Value::Object(fields) => fields
+                .iter()
+                .any(|(name, value)| name == "httpGet" || name == "grpc" || Self::are_needed_in(value)),
+            Value::Array(items) => items.iter().any(Self::are_needed_in),
+            _ => false,
+        }
+    }
+}
+
 /// Runs the check on a thread of its own; the error is the reason for its failure.
 pub(super) fn run(
     purpose: Purpose,
@@ -23,6 +54,7 @@ pub(super) fn run(
     timeout: Duration,
     environment: &ProcessEnvironment,
     own_ports: &OwnPorts,
+    clients: Clients,
 ) -> Result<(), String> {
     let own = |port: u16| {
         let address = SocketAddr::new(own_ports.address_for(port), port);
@@ -43,13 +75,13 @@ pub(super) fn run(
             let at = |host: String| Location::new(scheme, host, *port, path);
             let statuses = if purpose == Purpose::PostStart { Statuses::Any } else { Statuses::Good };
             if let Some(host) = host {
-                http::get(at(host.clone()), headers, statuses, timeout, |_| Ok(()))
+                (clients.http)(at(host.clone()), headers, statuses, timeout, &|_| Ok(()))
             } else {
                 if purpose == Purpose::PostStart {
                     await_listener(|| tcp(own(*port)?, LISTEN_TIME_MAX));
                 }
                 let address = own_ports.address_for(*port);
-                http::get(at(address.to_string()), headers, statuses, timeout, |port| {
+                (clients.http)(at(address.to_string()), headers, statuses, timeout, &|port| {
                     own_ports.check((address, port).into())
                 })
             }
@@ -59,7 +91,7 @@ pub(super) fn run(
             address.and_then(|address| tcp(address, timeout)).map_err(at_port(*port))
         }
         ProbeAction::Grpc { port, service } => {
-            own(*port).and_then(|address| grpc(address, service, timeout)).map_err(at_port(*port))
+            own(*port).and_then(|address| (clients.grpc)(address, service, timeout)).map_err(at_port(*port))
         }
     };
     outcome.map_err(|why| why[..why.floor_char_boundary(MESSAGE_LEN_MAX)].to_owned())

@@ -24,6 +24,8 @@ pub(super) enum Statuses {
     Any,
 }
 
+pub(super) type CheckPort<'a> = &'a dyn Fn(u16) -> Result<(), String>;
+
 /// Runs the check. `check_port` must allow the port of each request, so that a redirect cannot lead to another
 /// program of the node.
 pub(super) fn get(
@@ -31,7 +33,7 @@ pub(super) fn get(
     headers: &[(String, String)],
     statuses: Statuses,
     timeout: Duration,
-    check_port: impl Fn(u16) -> Result<(), String>,
+    check_port: CheckPort<'_>,
 ) -> Result<(), String> {
     let mut left = timeout;
     for _ in 0..REQUESTS_MAX {
@@ -131,7 +133,7 @@ mod tests {
                 &[("Host".to_owned(), "shop".to_owned())],
                 Statuses::Good,
                 Duration::from_secs(60),
-                own,
+                &own,
             )
         };
         let failure = |text: &str| Err(format!("http://127.0.0.1:{port}{text}"));

@@ -24,6 +24,7 @@ use super::init::log_aside;
 use super::init_socket::InitSocket;
 use super::setup::ProcessEnvironment;
 use super::shim;
+pub(super) use check::Clients;
 pub(super) use own_ports::OwnPorts;
 use post_start::PostStart;
 pub(super) use rules::ProbeVerdict;
@@ -49,6 +50,7 @@ pub(super) struct Probes {
     rules: Rules,
     environment: ProcessEnvironment,
     own_ports: Arc<OwnPorts>,
+    clients: Clients,
     post_start: PostStart,
     has_pre_stop_ended: bool,
     // The two ends of a socket pair: the checks' threads write to `sender`, and their results are read here.
@@ -65,12 +67,14 @@ impl Probes {
         post_start: Option<Hook>,
         environment: ProcessEnvironment,
         own_ports: OwnPorts,
+        clients: Clients,
     ) -> io::Result<Self> {
         let (receiver, sender) = UnixStream::pair()?;
         Ok(Self {
             rules: Rules::new(now, probes),
             environment,
             own_ports: Arc::new(own_ports),
+            clients,
             post_start: PostStart::new(now, post_start),
             has_pre_stop_ended: false,
             outcomes: InitSocket::new(receiver)?,
@@ -159,9 +163,10 @@ impl Probes {
         let mut sender = InitSocket::new(self.sender.try_clone()?)?;
         let environment = self.environment.clone();
         let own_ports = Arc::clone(&self.own_ports);
+        let clients = self.clients;
         let is_exec = matches!(action, ProbeAction::Exec(_));
         let run_check = move || {
-            let outcome = check::run(purpose, &action, timeout, &environment, &own_ports);
+            let outcome = check::run(purpose, &action, timeout, &environment, &own_ports, clients);
             if let (Purpose::PreStop, Err(why)) = (purpose, &outcome) {
                 shim::log_error(format!("its preStop hook has failed: {why}"));
             }
