@@ -41,6 +41,8 @@ use crate::fleet::Filter;
 
 /// Interval between reconciliations.
 const RECONCILE_INTERVAL: Duration = Duration::from_millis(500);
+/// Time that the watch gets after a reconciliation that has outlasted its interval.
+const WATCH_TURN: Duration = Duration::from_millis(100);
 /// Maximum back-off between attempts to restart the watch.
 const WATCH_BACKOFF_MAX: Duration = Duration::from_secs(3);
 /// Time that a stopping hub takes to release the Lease. Otherwise the next hub waits for it to expire.
@@ -202,7 +204,13 @@ async fn serve(server: Server, lease_expiry: LeaseExpiry, tasks: &TaskGroup) {
                 }
                 None => return,
             },
-            _ = ticks.tick() => controller.reconcile().await,
+            _ = ticks.tick() => {
+                controller.reconcile().await;
+                // After a long round the next is due at once, and would work on objects from before it.
+                if ticks.tick().now_or_never().is_some() {
+                    ticks.reset_after(WATCH_TURN);
+                }
+            }
         }
     }
 }

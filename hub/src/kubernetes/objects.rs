@@ -48,13 +48,14 @@ pub(super) fn manifest(object: &DynamicObject) -> Result<CodecoApp, String> {
     serde_json::from_value(value).map_err(|error| error.to_string())
 }
 
-/// Sends a merge patch to the object, or to its status subresource if `is_status`.
+/// Sends a merge patch to the object, or to its status subresource if `is_status`. Returns the patched object,
+/// unless it is gone.
 async fn patch(
     client: &Client,
     object: &DynamicObject,
     change: &Value,
     is_status: bool,
-) -> Result<(), String> {
+) -> Result<Option<DynamicObject>, String> {
     let namespace = object.namespace().unwrap_or_default();
     let api: Api<DynamicObject> = Api::namespaced_with(client.clone(), &namespace, &resource());
     let (name, parameters, change) = (object.name_any(), PatchParams::default(), Patch::Merge(change));
@@ -66,21 +67,21 @@ async fn patch(
         }
     };
     match tokio::time::timeout(REQUEST_TIMEOUT, request).await {
-        Ok(Ok(_)) => Ok(()),
+        Ok(Ok(patched)) => Ok(Some(patched)),
         // The object was deleted meanwhile.
-        Ok(Err(kube::Error::Api(answer))) if answer.code == 404 => Ok(()),
+        Ok(Err(kube::Error::Api(answer))) if answer.code == 404 => Ok(None),
         Ok(Err(error)) => Err(codeco_fabric::kubernetes::with_causes(&error)),
         Err(_) => Err(format!("no answer within {} s", REQUEST_TIMEOUT.as_secs())),
     }
 }
 
 /// Annotates an object as served by the hub `hub_id` and adds the finalizer. Fails if the object has changed
-/// since it was read, in particular by another hub's claim.
+/// since it was read, in particular by another hub's claim. Returns the claimed object, unless it is gone.
 pub(super) async fn claim_object(
     client: &Client,
     object: &DynamicObject,
     hub_id: MemberId,
-) -> Result<(), String> {
+) -> Result<Option<DynamicObject>, String> {
     let mut finalizers: Vec<&str> = object.finalizers().iter().map(String::as_str).collect();
     if !finalizers.contains(&FINALIZER) {
         finalizers.push(FINALIZER);
@@ -99,7 +100,7 @@ pub(super) async fn remove_finalizer(client: &Client, object: &DynamicObject) ->
     let others: Vec<&String> = object.finalizers().iter().filter(|name| *name != FINALIZER).collect();
     let change =
         json!({ "metadata": { "finalizers": others, "resourceVersion": object.resource_version() } });
-    patch(client, object, &change, false).await
+    patch(client, object, &change, false).await.map(drop)
 }
 
 /// Writes the status of an object.
@@ -117,5 +118,5 @@ pub(super) async fn write_status(
             status[field] = Value::Null;
         }
     }
-    patch(client, object, &json!({ "status": status }), true).await
+    patch(client, object, &json!({ "status": status }), true).await.map(drop)
 }

@@ -87,7 +87,12 @@ impl Round<'_> {
             ClaimAction::Serve if has_finalizer => self.serve(tracked, listed).await,
             // Add the finalizer before applying, or a deletion in between would leave the replicas running.
             ClaimAction::Claim | ClaimAction::Serve => {
-                claim_object(&self.server.client, &tracked.object, self.server.hub_id()).await
+                let claimed =
+                    claim_object(&self.server.client, &tracked.object, self.server.hub_id()).await?;
+                // The watch would bring the claimed object only for the next round.
+                let Some(claimed) = claimed.filter(|_| !is_deleted) else { return Ok(()) };
+                *tracked = TrackedObject::new(claimed);
+                self.serve(tracked, listed).await
             }
         }
     }
