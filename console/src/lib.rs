@@ -47,7 +47,7 @@ use session::Session;
 /// invalid manifest, 7 timeout.
 #[derive(Debug, Parser)]
 #[command(name = "codeco", version, arg_required_else_help = true)]
-struct Cli {
+struct Arguments<C: Subcommand> {
     /// Context to use instead of the current one.
     #[arg(long, global = true, env = "CODECO_CONTEXT", value_name = "NAME")]
     context: Option<String>,
@@ -59,8 +59,10 @@ struct Cli {
     // Not a `PathBuf`: clap rejects an empty path, but an empty variable should mean unset.
     contexts: Option<OsString>,
     #[command(subcommand)]
-    command: Command,
+    command: C,
 }
+
+type Cli = Arguments<Command>;
 
 #[derive(Debug, Subcommand)]
 enum Command {
@@ -163,9 +165,20 @@ fn invoked_name() -> &'static str {
     if is_plugin { "kubectl codeco" } else { "codeco" }
 }
 
+/// Tries the frequent commands first. Help and errors always come from the parser of all.
+fn parse(arguments: Vec<OsString>) -> Result<Cli, clap::Error> {
+    use codeco_fabric::process::parse_arguments;
+    match parse_arguments::<Arguments<commands::Frequent>>(arguments.clone()) {
+        Ok(Arguments { context, agent, contexts, command }) => {
+            Ok(Cli { context, agent, contexts, command: Command::Ask(command.into()) })
+        }
+        Err(_) => parse_arguments(arguments),
+    }
+}
+
 /// Parses `arguments`, runs the command and prints any error.
 fn run(arguments: impl IntoIterator<Item = OsString>, mut session: Session<'_>) -> ExitClass {
-    let cli = match codeco_fabric::process::parse_arguments::<Cli>(arguments) {
+    let cli = match parse(arguments.into_iter().collect()) {
         Ok(cli) => cli,
         Err(error) => return print_clap_error(&error, &mut session),
     };

@@ -187,6 +187,24 @@ pub(crate) enum Command {
     Fault(fault::FaultCommand),
 }
 
+/// The commands that scripts run again and again. Building the parser of all takes as long as such a request.
+#[derive(Debug, Subcommand)]
+pub(crate) enum Frequent {
+    Apply(apply::ApplyArgs),
+    Get(get::GetArgs),
+    Delete(delete::DeleteArgs),
+}
+
+impl From<Frequent> for Command {
+    fn from(command: Frequent) -> Self {
+        match command {
+            Frequent::Apply(args) => Self::Apply(args),
+            Frequent::Get(args) => Self::Get(args),
+            Frequent::Delete(args) => Self::Delete(args),
+        }
+    }
+}
+
 impl Command {
     /// Runs the command.
     pub(crate) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
