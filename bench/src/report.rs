@@ -111,6 +111,12 @@ impl Report {
         self.bench = bench;
     }
 
+    /// Adds a row of which more is better, so that its worst sample is the lowest.
+    pub(crate) fn add_rate(&mut self, samples: &Samples) {
+        let worst = samples.values.iter().copied().fold(f64::INFINITY, f64::min);
+        self.rows.push(Row { worst, ..self.row(samples) });
+    }
+
     /// Adds a row without a reference.
     pub(crate) fn add(&mut self, samples: &Samples) {
         let row = self.row(samples);
@@ -377,5 +383,12 @@ mod tests {
         }
         assert_eq!(rows[1]["reference"]["same_run"], true);
         assert!(rows[0]["reference"].is_null());
+    }
+
+    #[test]
+    fn worst_of_a_rate_is_its_lowest_sample() {
+        let mut report = report(1.0);
+        report.add_rate(&samples("ours", &[2.0, 1.0, 3.0]));
+        assert!((report.rows[0].worst - 1.0).abs() < 1e-9);
     }
 }

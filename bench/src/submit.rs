@@ -65,7 +65,7 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
     for rate in TARGET_RATES {
         report.against(&each, &format!("allowed: {rate} per s"), 1e6 / rate);
     }
-    report.add(&row(
+    report.add_rate(&row(
         "started",
         "per s",
         start_seconds.iter().map(|seconds| wanted as f64 / seconds).collect(),
