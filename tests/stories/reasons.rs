@@ -6,7 +6,10 @@ use serde_json::{Value, json};
 
 use crate::stage::{Stage, scripts, until};
 
-pub(crate) const STORIES: &[Story] = &[story!(reason_outlives_its_lead_and_its_hub, members: 4)];
+pub(crate) const STORIES: &[Story] = &[
+    story!(reason_outlives_its_lead_and_its_hub, members: 4),
+    story!(every_replica_of_a_large_application_has_its_reasons, members: 2),
+];
 
 fn reason_outlives_its_lead_and_its_hub() {
     let mut stage = Stage::new(1, 3, RuntimeKind::Simulated);
@@ -44,5 +47,18 @@ fn reason_outlives_its_lead_and_its_hub() {
         } else {
             Err(output.stdout + &output.stderr)
         }
+    });
+}
+
+/// Their reasons are about twice as long as one answer of their node.
+fn every_replica_of_a_large_application_has_its_reasons() {
+    let stage = Stage::new(1, 1, RuntimeKind::Simulated);
+    stage.clusters_ready();
+    let services = ["a", "b"].map(|name| (name, "exec sleep 1000", json!({})));
+    stage.apply_and_wait(&scripts("large", &services, &json!({"replicas": 250})));
+    until("each replica has the choice of its node", || {
+        let decisions = stage.list(&["explain", "app/large"]);
+        let count = decisions.iter().filter(|decision| decision["level"] == "Node").count();
+        if count == 500 { Ok(()) } else { Err(format!("{count} have it")) }
     });
 }

@@ -16,7 +16,7 @@ use crate::frames::{read_frame, write_frame};
 pub const PROTOCOL_MIN: u16 = 2;
 
 /// Newest supported protocol version.
-pub const PROTOCOL_MAX: u16 = 8;
+pub const PROTOCOL_MAX: u16 = 9;
 /// First version with pulses, direct facts, and gossip streams that are silent at rest.
 pub const PROTOCOL_FRUGAL: u16 = 3;
 /// First version that carries channels.
@@ -29,6 +29,8 @@ pub const PROTOCOL_CONSOLE: u16 = 6;
 pub const PROTOCOL_LEARNING: u16 = 7;
 /// First version that serves tunnels, and logs in pages.
 pub const PROTOCOL_TUNNELS: u16 = 8;
+/// First version whose nodes give the reasons of their copies in pages.
+pub const PROTOCOL_REASON_PAGES: u16 = 9;
 
 /// First message, from the side that dialled.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]

@@ -45,7 +45,7 @@ const CALL_MAX: Duration = Duration::from_secs(40);
 /// Number of learned agents that are tried while the hub is unreachable. Each may cost `CONNECT_MAX`.
 const FALLBACKS_MAX: usize = 8;
 /// Maximum size of a response, in bytes.
-pub(crate) const ANSWER_BYTES_MAX: u64 = 16 << 20;
+pub(crate) const ANSWER_BYTES_MAX: u64 = 64 << 20;
 
 /// Number of objects asked for at once in a list that has pages.
 const PAGE_ITEMS: u32 = 250;

@@ -16,8 +16,11 @@ use super::decisions::decision_view;
 use super::ring::RingFile;
 use crate::traces::TraceId;
 
-/// Maximum number of decisions in memory.
+/// Number of decisions that stay in memory.
 const DECISIONS_MAX: usize = 2_000;
+/// Age up to which further ones stay, so that the nodes can fetch all of a burst, and the bound for that.
+const FRESH_MS: u64 = 15_000;
+const FRESH_DECISIONS_MAX: usize = 20_000;
 /// Bytes of one segment on disk.
 const SEGMENT_BYTES: u64 = 4 << 20;
 
@@ -58,6 +61,17 @@ impl Entry {
     }
 }
 
+/// Drops the oldest decisions beyond the bounds.
+fn trim(entries: &mut VecDeque<Entry>) {
+    while let Some((oldest, newest)) = entries.front().zip(entries.back()) {
+        let is_fresh = newest.view.at.0.abs_diff(oldest.view.at.0) < FRESH_MS;
+        if entries.len() <= if is_fresh { FRESH_DECISIONS_MAX } else { DECISIONS_MAX } {
+            return;
+        }
+        entries.pop_front();
+    }
+}
+
 /// The decisions of one member. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct DecisionLog {
@@ -94,9 +108,7 @@ impl DecisionLog {
         let mut inner = self.inner.lock();
         inner.1.push(&view);
         inner.0.push_back(Entry::pack(view));
-        if inner.0.len() > DECISIONS_MAX {
-            inner.0.pop_front();
-        }
+        trim(&mut inner.0);
         id
     }
 
@@ -139,7 +151,7 @@ impl DecisionLog {
         let wanted = |Entry { view, .. }: &&Entry| {
             app.is_none_or(|(ns, name)| view.namespace == *ns && view.app == *name)
         };
-        inner.0.iter().rev().filter(wanted).map(Entry::unpack).collect()
+        inner.0.iter().rev().filter(wanted).take(DECISIONS_MAX).map(Entry::unpack).collect()
     }
 }
 
@@ -164,5 +176,23 @@ mod tests {
         let view: DecisionView = serde_json::from_str(&line).unwrap();
         assert!(Entry::pack(view.clone()).view.candidates.is_empty());
         assert_eq!(DecisionLog::open(&path).list(None), [view]);
+    }
+
+    #[test]
+    fn burst_stays_up_to_its_own_bound_until_it_is_old() {
+        let view = |at: u64| -> DecisionView {
+            let view = serde_json::json!({
+                "id": DecisionId::random(), "at": at, "level": "Node", "app": "web", "namespace": "default",
+                "service": "api", "index": 0, "action": "place", "reason": "new", "policy": "p", "profile": "Cost",
+                "inputs": [], "candidates": [],
+            });
+            serde_json::from_value(view).unwrap()
+        };
+        let mut entries = std::iter::repeat_n(view(0), FRESH_DECISIONS_MAX + 5).map(Entry::pack).collect();
+        trim(&mut entries);
+        assert_eq!(entries.len(), FRESH_DECISIONS_MAX);
+        entries.push_back(Entry::pack(view(FRESH_MS)));
+        trim(&mut entries);
+        assert_eq!(entries.len(), DECISIONS_MAX);
     }
 }

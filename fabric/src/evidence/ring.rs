@@ -47,13 +47,26 @@ impl RingFile {
 
     /// Appends one item. Errors are logged and only lose history.
     pub fn push(&mut self, item: &impl JsonLine) {
-        let Some(line) = item.to_line() else { return };
-        if self.len + line.len() as u64 > self.segment_max {
-            self.rotate();
+        self.push_lines(item.to_line());
+    }
+
+    /// Appends lines, each with its end, in one write for each segment.
+    pub fn push_lines(&mut self, lines: impl IntoIterator<Item = Vec<u8>>) {
+        let mut unwritten = Vec::new();
+        for line in lines {
+            if self.len + (unwritten.len() + line.len()) as u64 > self.segment_max {
+                self.write(&std::mem::take(&mut unwritten));
+                self.rotate();
+            }
+            unwritten.extend(line);
         }
+        self.write(&unwritten);
+    }
+
+    fn write(&mut self, lines: &[u8]) {
         let Some(file) = &mut self.file else { return };
-        match file.write_all(&line) {
-            Ok(()) => self.len += line.len() as u64,
+        match file.write_all(lines) {
+            Ok(()) => self.len += lines.len() as u64,
             Err(error) => {
                 tracing::warn!(path = %self.path.display(), %error, "history is not kept on disk any more");
                 self.file = None;
@@ -120,5 +133,15 @@ mod tests {
         let (_, kept) = RingFile::open::<u32>(&path, 1_000);
         assert!(kept.ends_with(&[1_098, 1_099, 7]), "{kept:?}");
         assert!(kept.len() <= 42, "two segments of twenty lines: {}", kept.len());
+    }
+
+    #[test]
+    fn lines_pushed_at_once_rotate_like_single_ones() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("numbers.jsonl");
+        RingFile::open::<u32>(&path, 6)
+            .0
+            .push_lines((1..=8).map(|number| format!("{number}\n").into_bytes()));
+        assert_eq!(RingFile::open::<u32>(&path, 6).1, [4, 5, 6, 7, 8]);
     }
 }

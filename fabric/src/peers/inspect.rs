@@ -5,12 +5,12 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bincode::{Decode, Encode};
 use codeco_protocol::api::{ExecStep, LogMark};
-use codeco_protocol::ids::{AppName, ClusterName, Identity, MemberId, Namespace, ReplicaId};
+use codeco_protocol::ids::{AppName, ClusterName, Identity, MemberId, Namespace, ReplicaId, ServiceName};
 use codeco_protocol::usage::ServiceKey;
 use codeco_protocol::wire::{Opaque, WireError, WireMessage};
 use codeco_transport::{
-    PROTOCOL_CONSOLE, PROTOCOL_EXTENSIONS, PROTOCOL_LEARNING, PROTOCOL_MIN, PROTOCOL_TUNNELS, PeerConnection,
-    StreamKind,
+    PROTOCOL_CONSOLE, PROTOCOL_EXTENSIONS, PROTOCOL_LEARNING, PROTOCOL_MIN, PROTOCOL_REASON_PAGES,
+    PROTOCOL_TUNNELS, PeerConnection, StreamKind,
 };
 
 use crate::process::Fault;
@@ -277,7 +277,7 @@ impl InspectRequest {
                 | Self::Apps(_)
                 | Self::Usage(..)
                 | Self::Decisions(_)
-                | Self::Choices(ChoicesRequest::ById(..))
+                | Self::Choices(ChoicesRequest::ById(..) | ChoicesRequest::Kept(..))
                 | Self::JudgeNodes(_)
                 | Self::Actors
                 | Self::Actor(ActorRequest::Digest | ActorRequest::Tree)
@@ -337,6 +337,7 @@ impl InspectRequest {
             }
             R::Scalers(_) | R::Scaling(_) | R::Federate(_) | R::Models(_) => PROTOCOL_LEARNING,
             R::Endpoints(..) | R::LogPage(..) => PROTOCOL_TUNNELS,
+            R::Choices(ChoicesRequest::Kept(..)) => PROTOCOL_REASON_PAGES,
             _ => PROTOCOL_CONSOLE,
         }
     }
@@ -351,6 +352,9 @@ pub enum ChoicesRequest {
     OfHome(Vec<PlacedCopy>),
     /// The decision with this id, if it is about this namespace.
     ById(Namespace, codeco_protocol::ids::DecisionId),
+    /// The next page of those that a node keeps about its copies of an application, behind a service and an index.
+    /// Only members of protocol 9 can read it.
+    Kept(Namespace, AppName, Option<(ServiceName, u32)>),
 }
 
 /// A copy, with the names by which decisions know it.

@@ -20,6 +20,7 @@ use codeco_protocol::api::{EventType, ExecStep, LogMark};
 use codeco_protocol::ids::{ClusterName, Identity, MemberId, ReplicaId};
 use codeco_protocol::token::Term;
 
+use super::bounded_json::{Keep, json};
 use super::workloads::Workloads;
 use crate::replica::{LogsError, RunningReplica};
 use crate::scheduler::LeadScheduler;
@@ -61,7 +62,7 @@ impl Inspector for AgentInspector {
                 json(&self.member.events.select(&query), Keep::Last)
             }
             InspectRequest::Decisions(app) => {
-                json(&decisions_known_to(&self.member, app.as_ref()), Keep::First)
+                json(&decisions_known_to(&self.member, app).await?, Keep::First)
             }
             InspectRequest::JudgeNodes(question) => judge_nodes(&self.elector, question).await,
             InspectRequest::LostNodes => answer_lost_nodes(&self.elector).await,
@@ -315,30 +316,5 @@ impl AgentInspector {
             }
         };
         serde_json::to_vec(&view).map_err(|e| e.to_string())
-    }
-}
-
-/// The end of a list that holds the newest items, and is kept when truncating.
-#[derive(Clone, Copy)]
-enum Keep {
-    First,
-    Last,
-}
-
-/// Serializes `items` as JSON, dropping the oldest if the response would be too large.
-fn json<T: serde::Serialize>(items: &[T], keep: Keep) -> Result<Vec<u8>, String> {
-    const RESPONSE_MAX: usize = 900 << 10;
-    let mut items = items;
-    loop {
-        let bytes = serde_json::to_vec(items).map_err(|e| e.to_string())?;
-        if bytes.len() <= RESPONSE_MAX || items.is_empty() {
-            return Ok(bytes);
-        }
-        // Drop a quarter of the items and try again.
-        let kept = items.len() - items.len().div_ceil(4);
-        items = match keep {
-            Keep::First => &items[..kept],
-            Keep::Last => &items[items.len() - kept..],
-        };
     }
 }

@@ -1,6 +1,7 @@
 //! The agent process: its startup and shutdown. `tree` lists its actors.
 
 mod accounts;
+mod bounded_json;
 mod carbon;
 mod channels;
 mod claims;

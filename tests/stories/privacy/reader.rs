@@ -91,6 +91,7 @@ fn seldom() -> Vec<InspectRequest> {
         R::SelectEvents("{}".to_owned()),
         R::Decisions(None),
         R::Choices(ChoicesRequest::ById("default".parse().unwrap(), DecisionId(1))),
+        R::Choices(ChoicesRequest::Kept("default".parse().unwrap(), "shop".parse().unwrap(), None)),
         R::Choices(ChoicesRequest::OfLead(Vec::new())),
         R::Choices(ChoicesRequest::OfHome(Vec::new())),
         R::Actors,

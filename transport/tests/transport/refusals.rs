@@ -242,16 +242,16 @@ async fn member_of_a_later_version_connects_and_loses_only_its_unknown_stream() 
     let (endpoint, config) = raw_client(&fleet, &fleet.credentials(node_of("north")));
     let connection = endpoint.connect_with(config, hub.addr, "codeco").unwrap().await.unwrap();
     let (mut send, mut receive) = connection.open_bi().await.unwrap();
-    // The control stream (1), then a hello (kind 1) whose body of 2 bytes offers the versions 1 to 9.
-    send.write_all(&[1, 1, 0, 0, 0, 2, 0, 0, 0, 1, 9]).await.unwrap();
+    // The control stream (1), then a hello (kind 1) whose body of 2 bytes offers the versions 1 to 10.
+    send.write_all(&[1, 1, 0, 0, 0, 2, 0, 0, 0, 1, 10]).await.unwrap();
     // A life announcement (kind 10) whose body of 1 byte is the start time 7.
     send.write_all(&[10, 0, 0, 0, 1, 0, 0, 0, 7]).await.unwrap();
     let welcome = soon("the welcome", receive.read_to_end(100)).await.unwrap();
-    // The hub's welcome (kind 2) chooses version 8, and its life announcement has the start time 5.
-    assert_eq!(welcome, [2, 0, 0, 0, 1, 0, 0, 0, 8, 10, 0, 0, 0, 1, 0, 0, 0, 5], "version 8, life 5");
+    // The hub's welcome (kind 2) chooses version 9, and its life announcement has the start time 5.
+    assert_eq!(welcome, [2, 0, 0, 0, 1, 0, 0, 0, 9, 10, 0, 0, 0, 1, 0, 0, 0, 5], "version 9, life 5");
 
     let far = soon("the connection", hub.transport.accept()).await.unwrap();
-    assert_eq!((far.protocol(), far.life()), (8, 7));
+    assert_eq!((far.protocol(), far.life()), (9, 7));
     let (mut unknown_stream, mut answer) = connection.open_bi().await.unwrap();
     // 0xee (238) is no stream kind.
     unknown_stream.write_all(&[0xee]).await.unwrap();
@@ -268,7 +268,7 @@ async fn member_of_a_later_version_connects_and_loses_only_its_unknown_stream() 
 #[tokio::test]
 async fn member_that_speaks_only_earlier_or_later_versions_is_refused() {
     let fleet = Fleet::new();
-    for (oldest, newest) in [(1, 1), (9, 10)] {
+    for (oldest, newest) in [(1, 1), (10, 11)] {
         let mut hub = fleet.member(Role::Hub);
         let (endpoint, config) = raw_client(&fleet, &fleet.credentials(node_of("north")));
         let connection = endpoint.connect_with(config, hub.addr, "codeco").unwrap().await.unwrap();

@@ -13,11 +13,10 @@ use codeco_protocol::api::{DecisionView, NodeView, codes};
 use codeco_protocol::ids::{ClusterName, DecisionId, Namespace, ServiceName};
 use futures::future::join_all;
 
-use super::fan_out::items_of;
 use super::fleet::{MemberFleet, error};
 use super::listing::ASK_ALL_MAX;
 use super::replica_views::ASKING_FOR_BIDS;
-use crate::swm::reasons::{decisions_known_to, find_decision};
+use crate::swm::reasons::find_decision;
 
 /// Maximum number of leads that one survey asks.
 const LEADS_ASKED_MAX: usize = 16;
@@ -34,8 +33,7 @@ impl MemberFleet {
         let row = rows.items.into_iter().find(|row| row.service == name.2 && row.index == name.3);
         let replica = row.ok_or_else(|| not_found(&name, &rows.warnings))?;
         let app = (name.0.clone(), name.1.clone());
-        let mut decisions =
-            self.local_items(&Filter::default(), decisions_known_to(&self.member, Some(&app)));
+        let mut decisions = self.own_decisions(&Filter::default(), Some(app.clone())).await?;
         let request = InspectRequest::Decisions(Some(app));
         let mut nodes = Vec::new();
         if replica.cluster.is_some() {
@@ -62,23 +60,6 @@ impl MemberFleet {
             warnings.extend(failures);
         }
         Ok((choices, warnings))
-    }
-
-    /// Asks these nodes for decisions. Each that does not answer adds a line to `failures`.
-    async fn collect_decisions(
-        &self,
-        nodes: &[NodeView],
-        request: &InspectRequest,
-        decisions: &mut Vec<DecisionView>,
-        failures: &mut Vec<String>,
-    ) {
-        let answers = join_all(nodes.iter().map(|node| self.inspect_node(node.id, request.clone()))).await;
-        for (node, answer) in nodes.iter().zip(answers) {
-            match items_of::<DecisionView>(node, answer) {
-                Ok(list) => decisions.extend(list),
-                Err(failure) => failures.push(failure),
-            }
-        }
     }
 
     /// Returns the application's home, if that is another agent. A hub gives its decisions only to its own API.

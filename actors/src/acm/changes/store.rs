@@ -84,7 +84,7 @@ impl TableFiles {
         let saved = std::mem::replace(&mut self.saved, version);
         let append = |file: &mut RingFile, ring: &Ring<S>| {
             let first = ring.records.partition_point(|record| record.version <= saved);
-            ring.records.range(first..).for_each(|record| file.push(&Line(record)));
+            file.push_lines(ring.records.range(first..).filter_map(|record| Line(record).to_line()));
             ring.records.len() - first
         };
         let appended = append(&mut self.told, &table.told) + append(&mut self.quiet, &table.quiet);

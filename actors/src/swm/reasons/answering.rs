@@ -1,6 +1,7 @@
 //! A member's answers to other members about decisions, and a lead's about its nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use codeco_api::reasons::{NodeVerdict, NodeVerdicts};
@@ -30,8 +31,23 @@ const HOME_DEADLINE: Duration = Duration::from_secs(1);
 
 /// Returns the decisions of a member, and for one application also those that it keeps about its copies. These
 /// come first, because an answer that is too long loses its end.
-#[must_use]
-pub fn decisions_known_to(member: &Member, app: Option<&(Namespace, AppName)>) -> Vec<DecisionView> {
+///
+/// # Errors
+/// The thread that reads them has failed.
+pub async fn decisions_known_to(
+    member: &Arc<Member>,
+    app: Option<(Namespace, AppName)>,
+) -> Result<Vec<DecisionView>, String> {
+    let member = Arc::clone(member);
+    aside(move || read_decisions(&member, app.as_ref())).await
+}
+
+/// Leaves the network's thread. A large application has megabytes of decisions, and leases would wait for them.
+pub(crate) async fn aside<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, String> {
+    tokio::task::spawn_blocking(work).await.map_err(|error| error.to_string())
+}
+
+fn read_decisions(member: &Member, app: Option<&(Namespace, AppName)>) -> Vec<DecisionView> {
     let kept = app.map(|(namespace, app)| KeptReasons::of(member).list(namespace, Some(app)));
     let own = member.decisions.list(app).into_iter().map(|decision| signed(member, decision));
     kept.into_iter().flatten().chain(own).collect()
@@ -72,6 +88,10 @@ pub async fn answer_choices(
             return Err("a hub answers this request only through its API".to_owned());
         }
         ChoicesRequest::ById(namespace, id) => Vec::from_iter(find_decision(member, &namespace, id)),
+        ChoicesRequest::Kept(namespace, app, after) => {
+            let kept = KeptReasons::of(member);
+            aside(move || kept.page(&namespace, &app, after.as_ref())).await?
+        }
     };
     serde_json::to_vec(&decisions).map_err(|error| error.to_string())
 }

@@ -13,7 +13,7 @@ use codeco_fabric::process::{Member, Metric, catalog};
 use codeco_protocol::api::DecisionView;
 use codeco_protocol::atomic_file::{self, Durability};
 use codeco_protocol::gossip::{FactKey, ReplicaFact};
-use codeco_protocol::ids::{AppName, Namespace, ReplicaId};
+use codeco_protocol::ids::{AppName, Namespace, ReplicaId, ServiceName};
 use codeco_protocol::messages::RunPhase;
 use codeco_protocol::token::Token;
 use codeco_protocol::units::WallTime;
@@ -23,6 +23,8 @@ use tokio::sync::Notify;
 
 /// Delay of the work for a copy. It lets the placement end first, and gathers a burst into few requests.
 const GATHER: Duration = Duration::from_millis(500);
+/// Longest further delay while more copies arrive, whose placement needs the same lead.
+const BURST_DELAY_MAX: Duration = Duration::from_millis(1_500);
 /// Delay before a missing decision is asked for again.
 const RETRY: Duration = Duration::from_secs(5);
 /// Maximum number of requests for the decisions about one copy.
@@ -30,6 +32,9 @@ const FETCHES_MAX: u8 = 3;
 /// Maximum number of files for replicas that have left. A job's next run or a changed copy takes the choice of
 /// cluster from there, which its home may have forgotten.
 const DEPARTED_MAX: usize = 32;
+
+/// Bytes from which a page is full. With the record that fills it, it still fits into an answer.
+const PAGE_LEN: usize = 512 << 10;
 
 /// The content of one file.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -60,6 +65,8 @@ pub(super) struct Watched {
 struct State {
     copies: BTreeMap<ReplicaId, Watched>,
     departed: VecDeque<ReplicaId>,
+    /// The time at which the work for the newest copy is due.
+    newest_due: Option<Instant>,
     /// False until the ledger has shown the copies of its journal.
     has_recovered: bool,
     has_stale_files: bool,
@@ -111,7 +118,9 @@ impl KeptReasons {
 
     /// Returns the time of the next work.
     pub(super) fn next_due(&self) -> Option<Instant> {
-        self.state.lock().copies.values().filter_map(|watched| watched.due).min()
+        let state = self.state.lock();
+        let first = state.copies.values().filter_map(|watched| watched.due).min()?;
+        Some(state.newest_due.map_or(first, |newest| newest.clamp(first, first + BURST_DELAY_MAX)))
     }
 
     /// Returns the copies whose work is due, or nearly so. They stay due until [`Self::finish`].
@@ -191,6 +200,31 @@ impl KeptReasons {
         }
     }
 
+    /// Returns the decisions about the next copies of an application, by service and index. Only the last page is empty.
+    pub(super) fn page(
+        &self,
+        namespace: &Namespace,
+        app: &AppName,
+        after: Option<&(ServiceName, u32)>,
+    ) -> Vec<DecisionView> {
+        let place = |it: &Watched| (it.copy.replica.service.clone(), it.copy.replica.index);
+        let is_wanted = |it: &&Watched| {
+            it.copy.namespace == *namespace && it.copy.app == *app && Some(&place(it)) > after
+        };
+        let mut copies: Vec<Watched> = self.state.lock().copies.values().filter(is_wanted).cloned().collect();
+        copies.sort_by_key(place);
+        let mut page = Vec::new();
+        let mut len = 0;
+        for record in copies.iter().map(|watched| self.load(watched)) {
+            len += serde_json::to_vec(&record).map_or(0, |bytes| bytes.len());
+            page.extend(record.cluster.into_iter().chain(record.node));
+            if len >= PAGE_LEN && !page.is_empty() {
+                break;
+            }
+        }
+        page
+    }
+
     /// Returns the decisions about the present copies of a namespace, or of one of its applications.
     pub(super) fn list(&self, namespace: &Namespace, app: Option<&AppName>) -> Vec<DecisionView> {
         let is_wanted =
@@ -228,6 +262,7 @@ impl State {
             let watched =
                 Watched { copy, committed_at, ready_at: None, fetches_left: FETCHES_MAX, due: Some(due) };
             self.copies.insert(fact.replica.clone(), watched);
+            self.newest_due = Some(due);
             self.departed.retain(|replica| *replica != fact.replica);
         }
         if let Some(watched) = self.copies.get_mut(&fact.replica)
@@ -340,5 +375,17 @@ mod tests {
         restarted.observe(&[]);
         restarted.sweep();
         assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0);
+    }
+
+    #[test]
+    fn work_waits_for_the_end_of_a_burst_but_not_for_ever() {
+        let folder = tempfile::tempdir().unwrap();
+        let kept = KeptReasons::new(folder.path().to_owned());
+        kept.observe(&copy(1, 1, RunPhase::Starting));
+        let first = kept.next_due().unwrap();
+        for (later_by, waits) in [(GATHER, GATHER), (RETRY, BURST_DELAY_MAX)] {
+            kept.state.lock().newest_due = Some(first + later_by);
+            assert_eq!(kept.next_due(), Some(first + waits));
+        }
     }
 }

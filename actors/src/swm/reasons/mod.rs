@@ -8,7 +8,7 @@ mod answering;
 mod keeper;
 mod kept;
 
-pub(crate) use answering::find_decision;
 pub use answering::{answer_choices, decisions_known_to, judge_nodes};
+pub(crate) use answering::{aside, find_decision};
 pub(super) use keeper::keeper_child;
 pub use kept::KeptReasons;
