@@ -55,7 +55,12 @@ fn every_replica_of_a_large_application_has_its_reasons() {
     let stage = Stage::new(1, 1, RuntimeKind::Simulated);
     stage.clusters_ready();
     let services = ["a", "b"].map(|name| (name, "exec sleep 1000", json!({})));
-    stage.apply_and_wait(&scripts("large", &services, &json!({"replicas": 250})));
+    let mut app = scripts("large", &services, &json!({"replicas": 250}));
+    for service in app["spec"]["codecoapp-msspec"].as_array_mut().unwrap() {
+        service["podspec"]["containers"][0]["resources"] =
+            json!({"requests": {"cpu": "1m", "memory": "1Mi"}});
+    }
+    stage.apply_and_wait(&app);
     until("each replica has the choice of its node", || {
         let decisions = stage.list(&["explain", "app/large"]);
         let count = decisions.iter().filter(|decision| decision["level"] == "Node").count();
