@@ -11,7 +11,7 @@ spec:
   codecoapp-msspec:
     # `web` and `db` ask for little and talk to each other, so they start on one node. Both are busy in the afternoon,
     # when that node lacks the CPU for both. A day of measurements shows that, and one of them moves. Delays on one
-    # machine are too short to hold them together against much. So their requests are small, and they are placed before
+    # machine are too short to hold them together against much. So both requests are tiny, and they are placed before
     # the workers, by the order of the names.
     - serviceName: web
       podspec:
@@ -21,7 +21,7 @@ spec:
             env:
               - {name: SIMULATED_USE, value: "cpu=100m memory=180Mi; 12-17 cpu=2400m"}
             resources:
-              requests: {cpu: 50m, memory: 256Mi}
+              requests: {cpu: 10m, memory: 16Mi}
       serviceChannels:
         - otherService: {serviceName: db, port: 5432}
 
@@ -33,7 +33,7 @@ spec:
             env:
               - {name: SIMULATED_USE, value: "cpu=150m memory=400Mi; 13-18 cpu=2400m"}
             resources:
-              requests: {cpu: 50m, memory: 512Mi}
+              requests: {cpu: 10m, memory: 16Mi}
 
     # `worker` asks for much and mostly sleeps. By its requests six replicas fill the nodes, and two wait. After a
     # week of measurements `admitBy` lets the nodes set aside less, and all eight run.
