@@ -133,7 +133,8 @@ pub fn requested_deltas(
         let from = if at_peer.life == local.life { at_peer.version } else { 0 };
         // Only signed facts are forwarded: `sealed` is `None` if the owner sent them unsigned.
         let sealed = is_behind(at_peer, local).then(|| view.sealed(from)).flatten();
-        sealed.filter(|sealed| !sealed.delta.facts.is_empty())
+        // The map of an owner that does not renew its old facts may begin again before the peer's version.
+        sealed.filter(|sealed| !sealed.delta.facts.is_empty() && sealed.delta.to > from)
     })
     .collect()
 }

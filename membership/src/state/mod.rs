@@ -274,10 +274,31 @@ impl OwnState {
         existed
     }
 
+    /// Gives new versions to old facts, if they would fill a delta once the oldest tombstone is forgotten. The first
+    /// delta of a whole map must end after all forgotten removals, or the next one would be the first again.
+    fn renew_old_facts(&mut self) {
+        let oldest_removal =
+            self.map.removals.keys().next().filter(|_| self.map.removals.len() >= REMOVALS_MAX);
+        let Some(&forgotten) = oldest_removal else { return };
+        // Each fact has a seal. The very oldest stay first, because they say who the owner is.
+        let mut old_versions = self.map.seals.range(..forgotten).map(|(version, _)| *version);
+        let fills_a_delta = old_versions.clone().nth(FACTS_PER_DELTA - 1).is_some();
+        let Some(first) = old_versions.nth(FACTS_PER_DELTA / 2).filter(|_| fills_a_delta) else { return };
+        for (key, (version, fact)) in &*Arc::clone(&self.map.facts) {
+            if (first..forgotten).contains(version) {
+                self.map.latest.version += 1;
+                self.map.put(key.clone(), self.map.latest.version, Arc::clone(fact));
+                self.record_seal();
+            }
+        }
+    }
+
     fn remove_entry(&mut self, key: &str) -> bool {
-        if !self.map.drop_fact(key) {
+        if !self.map.facts.contains_key(key) {
             return false;
         }
+        self.renew_old_facts();
+        self.map.drop_fact(key);
         self.map.latest.version += 1;
         self.map.remember_removal(self.map.latest.version, key.to_owned());
         self.record_seal();

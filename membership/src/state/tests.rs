@@ -395,3 +395,39 @@ fn head_follows_its_view() {
     views.forget(owner().id);
     assert_eq!(views.head(owner().id), None);
 }
+
+#[test]
+fn many_old_facts_reach_new_and_lagging_peers_after_removals_are_forgotten() {
+    let follow = |delta_from: &dyn Fn(u64) -> Delta, end: u64, views: &mut Views| {
+        let mut version = views.get(owner().id).map_or(0, |view| view.map_version().version);
+        while version < end {
+            let delta = delta_from(version);
+            assert!(delta.to > version, "the delta after version {version} ends at {}", delta.to);
+            version = delta.to;
+            views.apply(BootTime(1), &owner(), delta).unwrap();
+        }
+        views.get(owner().id).unwrap().facts().count()
+    };
+    for kept in [255, 256, 257, 700] {
+        let mut own = OwnState::new(1);
+        for number in 0..=kept {
+            own.set(&key_of(number), fact(0));
+        }
+        let mut lagging = Views::default();
+        catch_up(&own, &mut lagging, 0);
+        let mut forwarder = lagging.clone();
+        own.remove(&key_of(0));
+        for number in 1_000..3_200 {
+            own.set(&key_of(number), fact(0));
+            own.remove(&key_of(number));
+            if number % 100 == 99 {
+                follow(&|from| own.delta(from), own.version(), &mut forwarder);
+            }
+        }
+        let forwarded = forwarder.get(owner().id).unwrap();
+        for mut views in [Views::default(), lagging] {
+            assert_eq!(follow(&|from| own.delta(from), own.version(), &mut views.clone()), kept as usize);
+            assert_eq!(follow(&|from| forwarded.delta(from), own.version(), &mut views), kept as usize);
+        }
+    }
+}
