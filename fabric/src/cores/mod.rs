@@ -2,7 +2,6 @@
 //! passes their messages within the process and to other members.
 
 mod early_orders;
-mod inbox;
 pub mod router;
 pub mod shell;
 mod trace;

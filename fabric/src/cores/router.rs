@@ -337,10 +337,8 @@ impl ControlRouter {
         if !new_kinds.is_empty() {
             self.send(from.id, new_kinds);
         }
-        // A reply holds one batch.
-        let mut batches = split_into_batches(answers).into_iter();
-        let first = batches.next().unwrap_or_default();
-        batches.for_each(|batch| self.send(from.id, batch));
+        // Answers that do not fit in one batch are dropped; the cores ask again.
+        let first = split_into_batches(answers).into_iter().next().unwrap_or_default();
         wire::encode(&ControlBatch { messages: first }).unwrap_or_default()
     }
 
@@ -421,16 +419,15 @@ fn split_into_batches(messages: Vec<ControlMessage>) -> Vec<Vec<ControlMessage>>
     let mut batches = Vec::new();
     let mut batch: Vec<ControlMessage> = Vec::new();
     let mut size = 0;
-    let mut single = ControlBatch { messages: Vec::new() };
     for message in messages {
-        single.messages.push(message);
-        let message_size = wire::encode(&single).map_or(0, |bytes| bytes.len());
+        let message_size =
+            wire::encode(&ControlBatch { messages: vec![message.clone()] }).map_or(0, |bytes| bytes.len());
         if !batch.is_empty() && (size + message_size > BATCH_BYTES || batch.len() >= BATCH_MAX) {
             batches.push(std::mem::take(&mut batch));
             size = 0;
         }
         size += message_size;
-        batch.append(&mut single.messages);
+        batch.push(message);
     }
     if !batch.is_empty() {
         batches.push(batch);

@@ -292,7 +292,6 @@ mod adoption;
 mod attempts;
 mod bid_hints;
 mod brake;
-mod bursts;
 mod contact;
 mod data;
 mod disks;
