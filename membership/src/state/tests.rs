@@ -2,7 +2,7 @@
 //! member's facts between two versions; a seal is the owner's signature of one change.
 
 use aws_lc_rs::signature::{ED25519, Ed25519KeyPair, KeyPair as _, UnparsedPublicKey};
-use codeco_protocol::extension::{Extension, numbers};
+use codeco_protocol::extension::{Extension, Extensions, numbers};
 use codeco_protocol::gossip::GossipMessage;
 use codeco_protocol::ids::{ClusterName, NodeName, Role};
 use codeco_protocol::resources::Resources;
@@ -430,4 +430,25 @@ fn many_old_facts_reach_new_and_lagging_peers_after_removals_are_forgotten() {
             assert_eq!(follow(&|from| forwarded.delta(from), own.version(), &mut views), kept as usize);
         }
     }
+}
+
+#[test]
+fn renewed_facts_are_signed_and_match_the_checksum() {
+    let (mut own, key) = signed_state();
+    for number in 0..300 {
+        own.set(&key_of(number), fact(0));
+    }
+    for number in 1_000..2_100 {
+        own.set(&key_of(number), fact(0));
+        own.remove(&key_of(number));
+    }
+    let mut views = Views::default();
+    let mut version = 0;
+    while version < own.version() {
+        let sealed = own.sealed(version, &[]).unwrap();
+        assert!(sealed.delta.to > version, "the delta after version {version} ends at {}", sealed.delta.to);
+        version = sealed.delta.to;
+        deliver(sealed, &key, &mut views);
+    }
+    assert_eq!(views.get(owner().id).unwrap().map.facts, own.map.facts);
 }
