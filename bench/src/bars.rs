@@ -1,5 +1,6 @@
 //! Parses the bars (pass thresholds of benchmarks) in `bench/bars.toml`.
 
+use std::fmt;
 use std::str::FromStr;
 
 use serde::Deserialize;
@@ -20,6 +21,12 @@ pub(crate) struct Bar {
     pub(crate) ratio_max: f64,
     /// Target ratio; shown in reports, but not required to pass.
     pub(crate) stretch: Option<f64>,
+}
+
+impl fmt::Display for Bar {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}: {}, against \"{}\"", self.bench, self.case, self.metric, self.reference)
+    }
 }
 
 /// All bars.
@@ -55,10 +62,9 @@ impl Bars {
         self.bar.iter().find(matches)
     }
 
-    /// Returns the number of bars of a benchmark.
-    #[must_use]
-    pub(crate) fn count(&self, bench: &str) -> usize {
-        self.bar.iter().filter(|bar| bar.bench == bench).count()
+    /// Returns the bars of a benchmark.
+    pub(crate) fn of<'a>(&'a self, bench: &'a str) -> impl Iterator<Item = &'a Bar> {
+        self.bar.iter().filter(move |bar| bar.bench == bench)
     }
 }
 

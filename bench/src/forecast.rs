@@ -188,7 +188,7 @@ mod tests {
             });
             let mut report = Report::new("forecast", 1, 1, "", Bars::built_in().unwrap());
             add_bars(&mut report, &results);
-            report.passes()
+            report.misses().is_empty()
         };
         assert_eq!([1.06, 1.08].map(passes), [true, false]);
     }

@@ -45,6 +45,7 @@ mod usage;
 mod watching;
 
 use std::ffi::OsString;
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
@@ -63,7 +64,10 @@ struct Arguments {
     /// Output format.
     #[arg(long, global = true, value_enum, default_value = "table")]
     output: Output,
-    /// Exit with status 2 if a bar in bench/bars.toml is missed.
+    /// Also write the report to this file, as JSON.
+    #[arg(long, global = true, value_name = "FILE")]
+    save_report: Option<PathBuf>,
+    /// Name each bar in bench/bars.toml that is missed or not measured, and then exit with status 2.
     #[arg(long, global = true)]
     check: bool,
     /// Random seed.
@@ -176,21 +180,25 @@ fn main() -> ExitCode {
         return codeco_console::main_after(&[CODECO]);
     }
     let arguments = Arguments::parse();
-    match run(&arguments) {
-        Ok(Some(report)) => match report.render(arguments.output) {
-            Ok(text) => {
-                println!("{text}");
-                if arguments.check && !report.passes() {
-                    ExitCode::from(BAR_MISSED)
-                } else {
-                    ExitCode::SUCCESS
-                }
-            }
-            Err(error) => fail(&error),
-        },
-        Ok(None) => ExitCode::SUCCESS,
-        Err(error) => fail(error.as_ref()),
+    let outcome = run(&arguments).and_then(|report| match report {
+        Some(report) => publish(&report, &arguments),
+        None => Ok(ExitCode::SUCCESS),
+    });
+    outcome.unwrap_or_else(|error| fail(error.as_ref()))
+}
+
+/// Prints, saves and checks the report. It is printed first, so that a wrong path does not lose a long run.
+fn publish(report: &Report, arguments: &Arguments) -> Result<ExitCode, Box<dyn std::error::Error>> {
+    println!("{}", report.render(arguments.output)?);
+    if let Some(path) = &arguments.save_report {
+        let rows = report.render(Output::Json)?;
+        std::fs::write(path, rows + "\n").map_err(|error| format!("{}: {error}", path.display()))?;
     }
+    let misses = if arguments.check { report.misses() } else { Vec::new() };
+    for miss in &misses {
+        eprintln!("{miss}");
+    }
+    Ok(if misses.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(BAR_MISSED) })
 }
 
 fn fail(error: &dyn std::error::Error) -> ExitCode {

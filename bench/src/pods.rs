@@ -211,7 +211,7 @@ const METRICS: [(&str, &str); 6] = [
 
 /// Runs the benchmark.
 pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Error> {
-    let tools = Tools::pinned(&mut |progress| eprintln!("{progress}"))?;
+    let tools = Tools::find_or_build(&mut |progress| eprintln!("{progress}"))?;
     let folder = tempfile::tempdir()?;
     let mut cluster = Cluster::start(&tools, folder.path(), "pods")?;
     if options.nodes > LARGE_CLUSTER_NODES {

@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 
 use serde::Serialize;
 
-use crate::bars::Bars;
+use crate::bars::{Bar, Bars};
 use crate::machine;
 
 /// Output format.
@@ -67,6 +67,15 @@ pub(crate) struct Row {
     pub(crate) stretch: Option<f64>,
     /// True if the bar is met; absent without a bar.
     pub(crate) pass: Option<bool>,
+}
+
+impl Row {
+    fn is_held_to(&self, bar: &Bar) -> bool {
+        self.bench == bar.bench
+            && self.case == bar.case
+            && self.metric == bar.metric
+            && self.reference.as_ref().is_some_and(|reference| reference.name == bar.reference)
+    }
 }
 
 /// Collects the rows of one benchmark.
@@ -159,13 +168,21 @@ impl Report {
         self.rows.push(row);
     }
 
-    /// Returns `true` if every bar of each benchmark in this report was measured and met.
+    /// Describes each bar of this report's benchmarks that was missed or not measured.
     #[must_use]
-    pub(crate) fn passes(&self) -> bool {
+    pub(crate) fn misses(&self) -> Vec<String> {
         let benches: BTreeSet<&str> = self.rows.iter().map(|row| row.bench).chain([self.bench]).collect();
-        let bars: usize = benches.into_iter().map(|bench| self.bars.count(bench)).sum();
-        let measured = self.rows.iter().filter(|row| row.bar.is_some()).count();
-        measured == bars && self.rows.iter().all(|row| row.pass != Some(false))
+        let bars = benches.into_iter().flat_map(|bench| self.bars.of(bench));
+        bars.filter_map(|bar| self.miss_of(bar)).collect()
+    }
+
+    fn miss_of(&self, bar: &Bar) -> Option<String> {
+        let rows: Vec<&Row> = self.rows.iter().filter(|row| row.is_held_to(bar)).collect();
+        if rows.is_empty() {
+            return Some(format!("not measured with these options: {bar}"));
+        }
+        let ratio = rows.into_iter().find(|row| row.pass == Some(false))?.ratio.unwrap_or(f64::NAN);
+        Some(format!("missed: {bar}: the ratio is {ratio:.3}, and the bar {}", bar.ratio_max))
     }
 
     /// Renders the report as text.
@@ -332,15 +349,18 @@ mod tests {
         let row = &report.rows[0];
         assert!((row.ratio.unwrap() - 1.1).abs() < 1e-9);
         assert_eq!((row.bar, row.pass), (Some(1.2), Some(true)));
-        assert!(report.passes());
+        assert!(report.misses().is_empty());
     }
 
     #[test]
     fn report_fails_if_a_bar_is_unmeasured_or_exceeded() {
         let mut report = report(1.05);
-        assert!(!report.passes(), "the bar was left out");
+        assert_eq!(report.misses(), [r#"not measured with these options: b: ours: p50, against "theirs""#]);
         report.compare(&samples("ours", &[11.0]), &samples("theirs", &[10.0]));
-        assert!(!report.passes());
+        assert_eq!(
+            report.misses(),
+            [r#"missed: b: ours: p50, against "theirs": the ratio is 1.100, and the bar 1.05"#]
+        );
         assert!(report.render(Output::Table).unwrap().contains("FAIL"));
     }
 
@@ -352,7 +372,7 @@ mod tests {
         assert_eq!((row.ratio, row.pass), (Some(0.5), Some(true)));
         assert!(row.reference.as_ref().is_some_and(|reference| !reference.same_run));
         report.against(&samples("ours", &[5.0]), "theirs", 4.0);
-        assert!(!report.passes());
+        assert_eq!(report.misses().len(), 1);
     }
 
     #[test]

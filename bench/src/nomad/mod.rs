@@ -176,7 +176,7 @@ mod tests {
     fn passes(ours: &Figures, theirs: Option<&Figures>) -> bool {
         let mut report = Report::new("nomad", 1, 1, "", Bars::built_in().unwrap());
         add_rows(&mut report, SIZE, ours, theirs);
-        report.passes()
+        report.misses().is_empty()
     }
 
     #[test]

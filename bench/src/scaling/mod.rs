@@ -211,7 +211,7 @@ mod tests {
             });
             let mut report = Report::new("scaling", 1, 1, "", Bars::built_in().unwrap());
             [5, 1].into_iter().for_each(|start| add_bars(&mut report, start, &measured));
-            report.passes()
+            report.misses().is_empty()
         };
         assert_eq!([1.04, 1.06].map(passes), [true, false]);
     }

@@ -57,7 +57,7 @@ pub struct Tools {
 /// The way in which Go compiles.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Build {
-    /// The machine code of Kubernetes' releases, against which the benchmarks compare CODECO.
+    /// The machine code of Kubernetes' releases, so that benchmarks can compare CODECO with it.
     Optimised,
     /// Only Go's own library is optimised. For kwok beside ready servers: it mostly waits for them.
     Quick,
@@ -116,17 +116,6 @@ impl Tools {
         Ok(tools)
     }
 
-    /// Finds or builds all programs in the versions of `go.mod`, and takes no ready one. Figures that are
-    /// measured against them can thus be repeated.
-    ///
-    /// # Errors
-    /// As [`Tools::find_or_build`].
-    pub fn pinned(report: &mut dyn FnMut(&str)) -> Result<Self, KubernetesError> {
-        let tools = Self::locate(None, cache_folder(), etcd()?);
-        tools.complete(report)?;
-        Ok(tools)
-    }
-
     /// Describes the prerequisites of [`Tools::find_or_build`] that this machine lacks. Builds nothing.
     #[must_use]
     pub fn missing() -> Option<String> {
@@ -143,7 +132,7 @@ impl Tools {
         };
         let ready: BTreeMap<_, _> = PROGRAMS.iter().filter_map(|(program, _)| find(*program)).collect();
         if PROGRAMS.iter().all(|(program, _)| *program == "kwok" || ready.contains_key(program)) {
-            // A folder of its own keeps this build from the benchmarks.
+            // A folder of its own keeps this build from a run without ready programs.
             Self { ready, folder: cache.join("quick"), build: Build::Quick, etcd }
         } else {
             Self { ready, folder: cache, build: Build::Optimised, etcd }
@@ -329,7 +318,7 @@ mod tests {
         assert_eq!(tools.program("helm"), ready.join("bin/helm"));
 
         put(&tools.folder, ["kwok"]);
-        assert_eq!(lacking(&locate(None)), all_but(&[]), "benchmarks take neither kind");
+        assert_eq!(lacking(&locate(None)), all_but(&[]), "a run without ready programs takes neither kind");
     }
 
     #[test]
