@@ -40,16 +40,16 @@ pub(crate) struct Options {
 /// Runs the benchmark.
 pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Error> {
     let mut random = fastrand::Rng::with_seed(seed);
-    let agent_args = vec!["--lease-ms".into(), options.lease_ms.to_string().into()];
-    let shape = FleetShape { clusters: 1, nodes: options.nodes, runtime: RuntimeKind::Process, agent_args };
-    let mut failover = Failover(Testbed::start(shape, POLLING)?);
     let mut figures = Figures::default();
-    for _ in 0..options.trials {
+    for number in 1..=options.trials {
+        eprintln!("failover: trial {number} of {}", options.trials);
         // Kill at a random point between two lease renewals.
         let pause = Duration::from_millis(random.u64(0..=options.lease_ms / 3));
+        // Each trial has a fleet of its own, because a lead avoids the nodes that have failed within a day.
+        let mut failover = Failover::start(options)?;
         figures.add(&failover.trial(options, pause)?);
+        failover.0.stop()?;
     }
-    failover.0.stop()?;
     Ok(report(options, seed, bars, figures))
 }
 
@@ -106,6 +106,13 @@ impl Figures {
 struct Failover(Testbed);
 
 impl Failover {
+    fn start(options: &Options) -> Result<Self, Error> {
+        let agent_args = vec!["--lease-ms".into(), options.lease_ms.to_string().into()];
+        let shape =
+            FleetShape { clusters: 1, nodes: options.nodes, runtime: RuntimeKind::Process, agent_args };
+        Ok(Self(Testbed::start(shape, POLLING)?))
+    }
+
     /// Applies the application, waits for `pause`, kills the node with the most replicas, and times the
     /// recovery.
     fn trial(&mut self, options: &Options, pause: Duration) -> Result<Trial, Error> {
@@ -151,7 +158,7 @@ impl Failover {
         Ok(Trial { moved, lost_after_ms: lost, ready_after_ms: milliseconds(ready) })
     }
 
-    /// Restores the fleet to its state before the trial.
+    /// Brings the killed agent back and ends the work, so that the fleet can stop in order.
     fn reset(&mut self, victim: usize) -> Result<(), Error> {
         self.0.fleet.start_agent(victim)?;
         self.0.fleet.wait_agent(victim)?;
