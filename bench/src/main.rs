@@ -194,6 +194,9 @@ fn publish(report: &Report, arguments: &Arguments) -> Result<ExitCode, Box<dyn s
         let rows = report.render(Output::Json)?;
         std::fs::write(path, rows + "\n").map_err(|error| format!("{}: {error}", path.display()))?;
     }
+    if let Some(failure) = report.failure() {
+        return Err(failure.into());
+    }
     let misses = if arguments.check { report.misses() } else { Vec::new() };
     for miss in &misses {
         eprintln!("{miss}");
@@ -250,5 +253,28 @@ fn run(arguments: &Arguments) -> Result<Option<Report>, Box<dyn std::error::Erro
         Bench::Submit(options) => Ok(Some(submit::run(options, arguments.seed, bars)?)),
         Bench::Burst(options) => Ok(Some(burst::run(options, arguments.seed, bars)?)),
         Bench::Watching(options) => Ok(Some(watching::run(options, arguments.seed, bars)?)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use report::Samples;
+
+    #[test]
+    fn run_that_ends_early_keeps_its_rows_and_fails() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("report.json");
+        let arguments =
+            Arguments::parse_from(["codeco-bench", "--save-report", file.to_str().unwrap(), "hub"]);
+        let mut report = Report::new("hub", 1, 1, "small", Bars::built_in().unwrap());
+        report.add(&Samples { case: "hub".into(), metric: "memory", unit: "MB", values: vec![7.0] });
+        assert_eq!(publish(&report, &arguments).unwrap(), ExitCode::SUCCESS);
+
+        std::fs::remove_file(&file).unwrap();
+        report.end_early("the hub has not recovered".into());
+        assert_eq!(publish(&report, &arguments).unwrap_err().to_string(), "the hub has not recovered");
+        let rows: serde_json::Value = serde_json::from_slice(&std::fs::read(&file).unwrap()).unwrap();
+        assert_eq!(rows[0]["median"], 7.0);
     }
 }

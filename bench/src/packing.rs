@@ -32,6 +32,7 @@ const TIMED_BATCHES: [usize; 2] = [1, 100];
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
     /// Folder of public data, with `usage/NAME-cpu.csv`, `usage/NAME-memory.csv` and `usage/NAME-requests.csv`.
+    /// They may also be in `learning` below it.
     ///
     /// The first two have the column `minute`, and one column for each service in millicores or MiB. They cover at
     /// least eight days, and an empty cell is a gap. The third has the columns `name`, `cpu_milli` and `memory_mib`.
@@ -78,7 +79,9 @@ impl Options {
 /// # Errors
 /// If a trace cannot be read, or does not fit the nodes.
 pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Box<dyn std::error::Error>> {
-    let data = data_folder(options.data.as_deref())?;
+    let named = data_folder(options.data.as_deref())?;
+    let below = named.join("learning");
+    let data = if !named.join("usage").is_dir() && below.join("usage").is_dir() { &below } else { named };
     let settings = Settings {
         node_size: Use {
             cpu: MilliCpu(u64::from(options.cores) * 1_000),

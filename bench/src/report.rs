@@ -91,6 +91,8 @@ pub(crate) struct Report {
     rows: Vec<Row>,
     /// The benchmark's own tables, if it has any.
     tables: String,
+    /// The failure that has ended the run after these rows.
+    failure: Option<String>,
 }
 
 /// Samples of one metric, one per round.
@@ -112,7 +114,17 @@ impl Report {
     #[must_use]
     pub(crate) fn new(bench: &'static str, seed: u64, n: u64, setting: &str, bars: Bars) -> Self {
         let (commit, machine) = (machine::commit(), format!("{}, {setting}", machine::describe()));
-        Self { bench, seed, n, commit, machine, bars, rows: Vec::new(), tables: String::new() }
+        Self { bench, seed, n, commit, machine, bars, rows: Vec::new(), tables: String::new(), failure: None }
+    }
+
+    /// Notes the failure that ends a long run, whose rows so far are still worth printing.
+    pub(crate) fn end_early(&mut self, failure: String) {
+        self.failure = Some(failure);
+    }
+
+    #[must_use]
+    pub(crate) fn failure(&self) -> Option<&str> {
+        self.failure.as_deref()
     }
 
     /// Counts all further rows to another benchmark, which has shared this run.

@@ -35,6 +35,8 @@ const PAGE_ITEMS: usize = 250;
 const SETTLE_PROFILES: Duration = Duration::from_secs(5);
 /// A wait that takes longer aborts the run.
 const WAIT_MAX: Duration = Duration::from_secs(300);
+/// Pause between two looks at a condition, in milliseconds.
+const POLL_MS: u64 = 250;
 const CASE: &str = "hub";
 
 /// Options of `hub`.
@@ -45,6 +47,10 @@ pub(crate) struct Options {
     /// Sources, dealt out to the clusters: at most 256 to each.
     #[arg(long, default_value_t = 20_000, value_parser = clap::value_parser!(u32).range(1_000..=25_000))]
     sources: u32,
+    /// Pause between two lists of all applications or clusters after the hub's restart, in milliseconds. They time its
+    /// recovery, and also load it.
+    #[arg(long, default_value_t = POLL_MS, value_parser = clap::value_parser!(u64).range(1..=60_000))]
+    restart_poll_ms: u64,
     /// Afterwards run the benchmark `console` on the same fleet, which saves building a second one.
     #[arg(long)]
     console: bool,
@@ -107,7 +113,11 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
     check_profiles(&stage.fleet, shared)?;
     measure_requests(&stage.api, apps, seed, &mut report)?;
     let published = sources::measure(&stage, options.sources as usize, &mut report)?;
-    measure_restart(&mut stage.fleet, clusters, apps + 1, &mut report)?;
+    let pause = Duration::from_millis(options.restart_poll_ms);
+    if let Err(error) = measure_restart(&mut stage.fleet, clusters, apps + 1, pause, &mut report) {
+        report.end_early(format!("after the hub's restart: {error}"));
+        return Ok(report);
+    }
     stage.api = Api::new(&stage.fleet.access()?, Vec::new())?;
     published.measure_after_restart(&stage, &mut report)?;
     if options.console {
@@ -222,6 +232,7 @@ fn measure_restart(
     fleet: &mut LocalFleet,
     clusters: usize,
     apps: usize,
+    pause: Duration,
     report: &mut Report,
 ) -> Result<(), Error> {
     eprintln!("hub: killing and restarting it");
@@ -229,14 +240,14 @@ fn measure_restart(
     fleet.kill_hub();
     fleet.start_hub()?;
     fleet.wait_hub()?;
-    until("all applications are listed", || Ok(list::<AppView>(&api, "apps")?.len() == apps))?;
+    poll("all applications are listed", pause, || Ok(list::<AppView>(&api, "apps")?.len() == apps))?;
     until("an apply is accepted", || apply(&api, "after-restart", "1m").map(|()| true))?;
     let serving = began.elapsed().as_secs_f64();
     eprintln!("hub: lists and applies after {serving:.1} s");
     report.against(&row(CASE, "restart until it lists and applies", "s", serving), "allowed: 10 s", 10.0);
-    until("all clusters are ready again", || Ok(ready_clusters(&api)? == clusters))?;
+    poll("all clusters are ready again", pause, || Ok(ready_clusters(&api)? == clusters))?;
     report.add(&row(CASE, "restart until all clusters are connected", "s", began.elapsed().as_secs_f64()));
-    until("all replicas are ready again", || Ok(ready_apps(&api)? == apps + 1))?;
+    poll("all replicas are ready again", pause, || Ok(ready_apps(&api)? == apps + 1))?;
     report.add(&row(CASE, "restart until all replicas are reported", "s", began.elapsed().as_secs_f64()));
     Ok(())
 }
@@ -274,8 +285,12 @@ fn list<T: DeserializeOwned>(api: &Api, path: &str) -> Result<Vec<T>, Error> {
     Ok(all.items)
 }
 
-/// Polls until a condition holds. An error counts as «not yet», because the hub may be starting.
 fn until(description: &str, holds: impl Fn() -> Result<bool, Error>) -> Result<(), Error> {
+    poll(description, Duration::from_millis(POLL_MS), holds)
+}
+
+/// Polls until a condition holds. An error counts as «not yet», because the hub may be starting.
+fn poll(description: &str, pause: Duration, holds: impl Fn() -> Result<bool, Error>) -> Result<(), Error> {
     let began = Instant::now();
     loop {
         match holds() {
@@ -286,7 +301,7 @@ fn until(description: &str, holds: impl Fn() -> Result<bool, Error>) -> Result<(
                     format!("waited {} s in vain until {description}{error}", WAIT_MAX.as_secs()).into()
                 );
             }
-            _ => std::thread::sleep(Duration::from_millis(250)),
+            _ => std::thread::sleep(pause),
         }
     }
 }
