@@ -25,6 +25,17 @@ pub enum ClassifiedOutput<R, O> {
     Other(O),
 }
 
+/// The control messages that a core takes at present. Its shell keeps the others waiting.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Intake {
+    /// Every message.
+    All,
+    /// All but the offers, recalls and bid requests of homes.
+    NoNewWork,
+    /// Only those between voters. The core would drop the others.
+    OnlyVotes,
+}
+
 /// A pure core, as its shell sees it.
 pub trait Core: Sized + Send + 'static {
     /// Name of its actor.
@@ -50,6 +61,10 @@ pub trait Core: Sized + Send + 'static {
     }
     /// Tells the core when its long work has ended, which it cannot see without a clock.
     fn end_long_work(&mut self, _began: BootTime, _ended: BootTime) {}
+    /// Returns the control messages that the core takes now.
+    fn intake(&self, _now: BootTime) -> Intake {
+        Intake::All
+    }
     /// Converts a control message to an input. Returns `None` if it is not for this core.
     fn message(from: &Identity, message: ControlMessage) -> Option<Self::Input>;
     /// Returns the input for a timer tick.
@@ -128,6 +143,10 @@ impl Core for Elector {
 
     fn handle_all(&mut self, now: BootTime, inputs: Vec<ElectorInput>, out: &mut Vec<ElectorOutput>) {
         Elector::handle_all(self, now, inputs, out);
+    }
+
+    fn intake(&self, now: BootTime) -> Intake {
+        Elector::intake(self, now)
     }
 
     fn message(from: &Identity, message: ControlMessage) -> Option<ElectorInput> {

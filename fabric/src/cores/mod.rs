@@ -2,6 +2,7 @@
 //! passes their messages within the process and to other members.
 
 mod early_orders;
+mod inbox;
 pub mod router;
 pub mod shell;
 mod trace;

@@ -337,8 +337,10 @@ impl ControlRouter {
         if !new_kinds.is_empty() {
             self.send(from.id, new_kinds);
         }
-        // Answers that do not fit in one batch are dropped; the cores ask again.
-        let first = split_into_batches(answers).into_iter().next().unwrap_or_default();
+        // A reply holds one batch.
+        let mut batches = split_into_batches(answers).into_iter();
+        let first = batches.next().unwrap_or_default();
+        batches.for_each(|batch| self.send(from.id, batch));
         wire::encode(&ControlBatch { messages: first }).unwrap_or_default()
     }
 
@@ -419,15 +421,16 @@ fn split_into_batches(messages: Vec<ControlMessage>) -> Vec<Vec<ControlMessage>>
     let mut batches = Vec::new();
     let mut batch: Vec<ControlMessage> = Vec::new();
     let mut size = 0;
+    let mut single = ControlBatch { messages: Vec::new() };
     for message in messages {
-        let message_size =
-            wire::encode(&ControlBatch { messages: vec![message.clone()] }).map_or(0, |bytes| bytes.len());
+        single.messages.push(message);
+        let message_size = wire::encode(&single).map_or(0, |bytes| bytes.len());
         if !batch.is_empty() && (size + message_size > BATCH_BYTES || batch.len() >= BATCH_MAX) {
             batches.push(std::mem::take(&mut batch));
             size = 0;
         }
         size += message_size;
-        batch.push(message);
+        batch.append(&mut single.messages);
     }
     if !batch.is_empty() {
         batches.push(batch);

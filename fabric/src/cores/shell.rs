@@ -1,9 +1,11 @@
 //! The shell around a core: an actor that feeds the core, writes its journal and carries out its outputs.
 //!
-//! The ledger, the lead and the home share this shell. For every message it runs the core, writes and syncs
+//! The ledger, the lead and the home share this shell. In every step it runs the core, writes and syncs
 //! the resulting journal records, and only then carries out the other outputs. If the journal cannot be
 //! written, the actor fails and its supervisor restarts it from disk. So no other member ever learns of state
 //! that was not persisted.
+//!
+//! Control messages that arrive while it is busy share a step: see `inbox.rs`.
 //!
 //! At level `trace` the log has a line for each input and each output: see `trace.rs`.
 
@@ -12,15 +14,16 @@ use std::fmt::{self, Debug};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use codeco_placement::cores::{ClassifiedOutput, Core};
+use codeco_placement::cores::{ClassifiedOutput, Core, Intake};
 use codeco_protocol::ids::{Identity, MemberId};
 use codeco_protocol::journal::JournalError;
 use codeco_protocol::messages::ControlMessage;
-use codeco_protocol::units::BootTime;
+use codeco_protocol::units::{BootTime, Micros};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use ractor::{Actor, ActorProcessingErr, ActorRef, RpcReplyPort};
 
+use super::inbox::{Delivery, Inbox};
 use super::{router::ControlRouter, trace};
 use crate::clock::{Alarm, boot_now};
 use crate::journal::Journal;
@@ -35,7 +38,7 @@ pub const WRITER: &str = concat!("codeco ", env!("CARGO_PKG_VERSION"));
 pub trait Effects<C: Core>: Send + Sync + 'static {
     /// Carries out an output that is neither a record nor a message.
     fn carry_out(&self, output: C::Output);
-    /// Publishes the core's externally visible state. Called after each message, once its records are on disk
+    /// Publishes the core's externally visible state. Called after each step, once its records are on disk
     /// and before any output is carried out.
     fn observe(&self, core: &C);
     /// Returns the recorder of the core's spans, if the process exports traces. Called at each start.
@@ -84,6 +87,8 @@ pub enum CoreMessage<C: Core> {
     Job(&'static str, Job<C>),
     /// A timer went off.
     Wake,
+    /// The actor's reminder to itself that control messages wait.
+    Resume,
 }
 
 impl<C: Core> Debug for CoreMessage<C> {
@@ -101,6 +106,7 @@ impl<C: Core> MessageKind for CoreMessage<C> {
             Self::Deliver { messages, .. } => messages.first().map_or("Deliver", trace::kind_of),
             Self::Job(..) => "Job",
             Self::Wake => "Wake",
+            Self::Resume => "Resume",
         }
     }
 }
@@ -167,6 +173,7 @@ pub struct CoreActor<C: Core> {
     pub effects: Arc<dyn Effects<C>>,
     /// Time at which the ticker wakes the actor, in microseconds of the boot clock.
     alarm: Arc<Alarm>,
+    own_ref: ChildRef<CoreMessage<C>>,
 }
 
 /// State of the actor.
@@ -174,9 +181,27 @@ pub struct CoreState<C: Core> {
     core: C,
     journal: Journal<C::Record>,
     recorder: Option<Recorder<C>>,
+    inbox: Inbox,
+    /// The members that wait for the answers of the next step.
+    callers: Vec<(MemberId, RpcReplyPort<Vec<ControlMessage>>)>,
+    /// True while a [`CoreMessage::Resume`] is in the mailbox.
+    will_resume: bool,
 }
 
 impl<C: Core> CoreState<C> {
+    fn new(core: C, journal: Journal<C::Record>, recorder: Option<Recorder<C>>) -> Self {
+        Self { core, journal, recorder, inbox: Inbox::default(), callers: Vec::new(), will_resume: false }
+    }
+
+    fn is_new_work_due(&self) -> bool {
+        self.inbox.has_new_work() && self.core.intake(boot_now()) == Intake::All
+    }
+
+    fn is_any_message_due(&self) -> bool {
+        self.is_new_work_due()
+            || (self.inbox.has_gathered() && self.core.intake(boot_now()) != Intake::OnlyVotes)
+    }
+
     fn note_input(&mut self, now: BootTime, input: &C::Input) {
         trace::log_input(C::NAME, now, input);
         if let Some(recorder) = &mut self.recorder {
@@ -195,59 +220,108 @@ impl<C: Core> CoreState<C> {
         }
         self.core.handle_all(now, inputs, out);
     }
+
+    fn feed_gathered(&mut self, now: BootTime, out: &mut Vec<C::Output>) {
+        let deliveries = match self.core.intake(now) {
+            Intake::OnlyVotes => self.inbox.take_votes(),
+            Intake::NoNewWork | Intake::All => self.inbox.take(),
+        };
+        let mut inputs = Vec::new();
+        for Delivery { from, messages } in deliveries {
+            inputs.extend(messages.into_iter().filter_map(|message| C::message(&from, message)));
+        }
+        if inputs.is_empty() {
+            return;
+        }
+        self.feed_all(now, inputs, out);
+        self.inbox.adapt_portion(boot_now().since(now));
+    }
 }
 
 impl<C: Core> CoreActor<C> {
-    /// Feeds one message to the core and carries out the outputs.
+    /// Feeds one message to the core and carries out the outputs. Control messages wait for the `queued` ones
+    /// behind them in the mailbox.
     fn handle_message(
         &self,
         state: &mut CoreState<C>,
         message: CoreMessage<C>,
+        queued: u64,
     ) -> Result<(), ActorProcessingErr> {
-        let now = boot_now();
-        let mut outputs = Vec::new();
         match message {
-            CoreMessage::Input(input) => {
-                state.feed(now, input, &mut outputs);
-                self.commit_outputs(state, now, outputs, None)?;
-            }
-            CoreMessage::Batch(batch) => {
-                state.feed_all(now, batch.take(), &mut outputs);
-                self.commit_outputs(state, now, outputs, None)?;
-            }
             CoreMessage::Deliver { from, messages, reply } => {
-                let inputs = messages.into_iter().filter_map(|message| C::message(&from, message));
-                state.feed_all(now, inputs.collect(), &mut outputs);
-                let caller = reply.as_ref().map(|_| from.id);
-                let answers = self.commit_outputs(state, now, outputs, caller)?;
-                if let Some(reply) = reply {
-                    // A caller that has timed out will retry.
-                    let _ = reply.send(answers);
+                state.callers.extend(reply.map(|reply| (from.id, reply)));
+                state.inbox.add(from, messages);
+                if queued > 0 && !state.inbox.fills_a_step() && self.resume_later(state) {
+                    return Ok(());
                 }
+                self.deliver_with_new_work(state)?;
             }
+            CoreMessage::Resume => {
+                state.will_resume = false;
+                self.deliver_with_new_work(state)?;
+            }
+            CoreMessage::Input(input) => self.step(state, |state, now, out| state.feed(now, input, out))?,
+            CoreMessage::Batch(batch) => {
+                self.step(state, |state, now, out| state.feed_all(now, batch.take(), out))?;
+            }
+            CoreMessage::Wake => self.step(state, |state, now, out| state.feed(now, C::tick(), out))?,
             CoreMessage::Job(name, job) => {
-                trace::log_input(C::NAME, now, &format_args!("Job({name})"));
-                let finish = job(&mut state.core, now, &mut outputs);
-                self.commit_outputs(state, now, outputs, None)?;
+                // A job may use what it reads at once, so it must see only state that is on disk.
+                self.deliver(state)?;
+                let finish = self.step(state, |state, now, out| {
+                    trace::log_input(C::NAME, now, &format_args!("Job({name})"));
+                    job(&mut state.core, now, out)
+                })?;
                 finish();
             }
-            CoreMessage::Wake => {
-                state.feed(now, C::tick(), &mut outputs);
-                self.commit_outputs(state, now, outputs, None)?;
-            }
+        }
+        if state.is_any_message_due() {
+            self.resume_later(state);
         }
         Ok(())
     }
 
-    /// Journals the records in `outputs`, then carries out the rest. Returns the messages for `caller` and
-    /// routes all others.
+    /// Returns `true` if a [`CoreMessage::Resume`] will follow.
+    fn resume_later(&self, state: &mut CoreState<C>) -> bool {
+        state.will_resume = state.will_resume || self.own_ref.send(CoreMessage::Resume).is_ok();
+        state.will_resume
+    }
+
+    fn deliver_with_new_work(&self, state: &mut CoreState<C>) -> Result<(), ActorProcessingErr> {
+        if state.is_new_work_due() {
+            state.inbox.admit_portion();
+        }
+        self.deliver(state)
+    }
+
+    fn deliver(&self, state: &mut CoreState<C>) -> Result<(), ActorProcessingErr> {
+        if state.inbox.has_gathered() || !state.callers.is_empty() {
+            self.step(state, |_, _, _| {})?;
+        }
+        Ok(())
+    }
+
+    /// Feeds the gathered control messages, does `work`, and commits the outputs of both.
+    fn step<T>(
+        &self,
+        state: &mut CoreState<C>,
+        work: impl FnOnce(&mut CoreState<C>, BootTime, &mut Vec<C::Output>) -> T,
+    ) -> Result<T, ActorProcessingErr> {
+        let now = boot_now();
+        let mut outputs = Vec::new();
+        state.feed_gathered(now, &mut outputs);
+        let result = work(state, now, &mut outputs);
+        self.commit_outputs(state, now, outputs)?;
+        Ok(result)
+    }
+
+    /// Journals the records in `outputs`, then carries out the rest. Messages for a waiting caller go into its reply.
     fn commit_outputs(
         &self,
         state: &mut CoreState<C>,
         now: BootTime,
         outputs: Vec<C::Output>,
-        caller: Option<MemberId>,
-    ) -> Result<Vec<ControlMessage>, ActorProcessingErr> {
+    ) -> Result<(), ActorProcessingErr> {
         if let Some(recorder) = &mut state.recorder {
             recorder.handle_outputs(now, &outputs);
         }
@@ -279,12 +353,15 @@ impl<C: Core> CoreActor<C> {
                 ClassifiedOutput::Journal(_) => unreachable!("journal records were taken out above"),
             }
         }
-        let answers = caller.and_then(|caller| batches.remove(&caller)).unwrap_or_default();
+        // The latest call has the most time left. Answers to one that has timed out travel by themselves.
+        for (caller, reply) in state.callers.drain(..).rev().filter(|(_, reply)| !reply.is_closed()) {
+            let _ = reply.send(batches.remove(&caller).unwrap_or_default());
+        }
         for (to, messages) in batches {
             self.router.send(to, messages);
         }
         self.alarm.set(state.core.next_tick(boot_now()));
-        Ok(answers)
+        Ok(())
     }
 }
 
@@ -292,21 +369,22 @@ impl<C: Core> Actor for CoreActor<C> {
     type Msg = Tracked<CoreMessage<C>>;
     /// The task is the timer.
     type State = (CoreState<C>, OwnedTask);
-    type Arguments = ChildRef<CoreMessage<C>>;
+    type Arguments = ();
 
     async fn pre_start(
         &self,
         myself: ActorRef<Self::Msg>,
-        own_ref: Self::Arguments,
+        (): Self::Arguments,
     ) -> Result<Self::State, ActorProcessingErr> {
         let RestoredCore { core, journal, mut outputs, inputs } = (self.restore)().await?;
         let now = boot_now();
-        let mut state = CoreState { core, journal, recorder: self.effects.recorder() };
+        let mut state = CoreState::new(core, journal, self.effects.recorder());
         for input in inputs {
             state.feed(now, input, &mut outputs);
         }
-        self.commit_outputs(&mut state, now, outputs, None)?;
-        let timer = OwnedTask::spawn(myself.get_cell(), "timer", tick(own_ref, Arc::clone(&self.alarm)));
+        self.commit_outputs(&mut state, now, outputs)?;
+        let timer =
+            OwnedTask::spawn(myself.get_cell(), "timer", tick(self.own_ref.clone(), Arc::clone(&self.alarm)));
         Ok((state, timer))
     }
 
@@ -316,18 +394,27 @@ impl<C: Core> Actor for CoreActor<C> {
         mut message: Self::Msg,
         (state, _): &mut Self::State,
     ) -> Result<(), ActorProcessingErr> {
-        let message = message.open();
+        let opened = message.open();
+        let queued = message.mailbox_depth();
         let began = boot_now();
         if state.core.has_long_work(began) {
             // Probes are answered meanwhile, or a busy member would lose the connections that it works for.
-            tokio::task::block_in_place(|| self.handle_message(state, message))?;
+            tokio::task::block_in_place(|| self.handle_message(state, opened, 0))?;
             state.core.end_long_work(began, boot_now());
             return Ok(());
         }
-        self.handle_message(state, message)
+        self.handle_message(state, opened, queued)?;
+        drop(message);
+        if boot_now().since(began) >= YIELD_AFTER {
+            tokio::task::yield_now().await;
+        }
+        Ok(())
     }
 }
 
+/// Length of a step after which the network gets a turn. It shares the thread, and tokio would first let the actor
+/// take up to 128 messages (`Budget::initial` in its `task/coop/mod.rs`).
+const YIELD_AFTER: Micros = Micros::from_millis(2);
 /// Time limit for a job, including its wait in the mailbox.
 pub const JOB_TIMEOUT: Duration = Duration::from_secs(5);
 /// Capacity of a core's mailbox. Further messages are rejected, and their senders retry.
@@ -346,8 +433,9 @@ pub fn core_child<C: Core>(
             router: Arc::clone(&router),
             effects: Arc::clone(&effects),
             alarm: Arc::default(),
+            own_ref,
         };
-        (actor, own_ref)
+        (actor, ())
     })
 }
 
@@ -398,7 +486,6 @@ mod tests {
     };
     use codeco_protocol::resources::Resources;
     use codeco_protocol::token::Token;
-    use codeco_protocol::units::Micros;
     use codeco_protocol::workload::{ContainerSpec, PartitionPolicy, RestartPolicy, Workload, WorkloadSpec};
     use tracing_subscriber::EnvFilter;
 
@@ -492,12 +579,13 @@ mod tests {
             first_nonce: 1,
         };
         let (core, _) = Ledger::recover(config, &[], Incarnation(5));
-        let mut state = CoreState { core, journal, recorder: None };
+        let mut state = CoreState::new(core, journal, None);
         let actor = CoreActor {
             restore: Arc::new(|| unreachable!("it is there")),
             router: ControlRouter::new(Identity { role: Role::Hub, id: MemberId(1) }),
             effects: Arc::new(NoEffects),
             alarm: Arc::default(),
+            own_ref: crate::supervision::ChildSlot::new("ledger").child_ref(),
         };
         let mut logged = |filter: &str, input| {
             let (log, filter) = (Log::default(), EnvFilter::new(filter));
@@ -505,7 +593,7 @@ mod tests {
             let subscriber = tracing_subscriber::fmt().with_env_filter(filter).with_ansi(false);
             let subscriber = subscriber.with_writer(move || writer.clone()).finish();
             tracing::subscriber::with_default(subscriber, || {
-                actor.handle_message(&mut state, CoreMessage::Input(input)).unwrap();
+                actor.handle_message(&mut state, CoreMessage::Input(input), 0).unwrap();
             });
             let bytes = log.0.lock().clone();
             String::from_utf8(bytes).unwrap()

@@ -43,6 +43,12 @@ impl<M> Tracked<M> {
     fn new(message: Option<M>, entry: &Arc<ActorEntry>) -> Self {
         Self { message, stage: Stage::Waiting { sent_at: entry.now() }, entry: Arc::clone(entry) }
     }
+
+    /// Returns the number of messages that wait in the mailbox; this one counts until it is opened.
+    #[must_use]
+    pub fn mailbox_depth(&self) -> u64 {
+        self.entry.counters().snapshot().depth
+    }
 }
 
 impl<M: MessageKind> Tracked<M> {

@@ -162,7 +162,7 @@ impl Home {
         } else {
             self.bidders(app, &wanted, request)
         };
-        let (bid_wait, has_no_bidders) = (self.bid_wait(bidders.len()), bidders.is_empty());
+        let (bid_wait, has_no_bidders) = (self.bid_wait(bidders.len(), wanted.len()), bidders.is_empty());
         let retry_max = self.stretched(RETRY_MAX);
         let Some(app) = self.apps.get_mut(&uid) else { return };
         for (key, wait) in judged {
@@ -365,7 +365,10 @@ impl Home {
             && current_mandate.is_none()
             && with_needs.is_some_and(|service| self.has_no_source_anywhere(app, service, key));
         let is_reported = |entry: &HomeReplica| entry.reported_waiting.as_ref() == Some(&kinds);
-        let is_news = chosen.is_some() || !app.replicas.get(key).is_some_and(|entry| is_reported(entry));
+        // A lead that is busy with a burst bids late, so silence is no event in the first, quick tries.
+        let may_be_late = |entry: &HomeReplica| bidding.answers.is_empty() && entry.retry_delay < RETRY_MAX;
+        let is_news = chosen.is_some()
+            || !app.replicas.get(key).is_some_and(|entry| is_reported(entry) || may_be_late(entry));
         let decided = is_news.then(|| {
             HomeOutput::Decided(Box::new(self.decision(
                 app,

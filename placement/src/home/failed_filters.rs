@@ -163,7 +163,9 @@ impl Home {
         let candidates = ranking.candidates.iter().enumerate();
         let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
         Round {
-            began: BootTime(bidding.deadline.0.saturating_sub(self.bid_wait(bidding.asked.len()).0)),
+            began: BootTime(
+                bidding.deadline.0.saturating_sub(self.bid_wait(bidding.asked.len(), bidding.wanted.len()).0),
+            ),
             counts: CandidateCounts {
                 known: count(self.clusters.len()),
                 allowed: count(allowed),

@@ -198,7 +198,7 @@ impl Home {
             });
             bidding.asked.insert(facts.name.clone());
         }
-        bidding.deadline = now + self.bid_wait(bidders.len());
+        bidding.deadline = now + self.bid_wait(bidders.len(), bidding.wanted.len());
         self.plans.insert(request, planning);
     }
 

@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use codeco_protocol::api::REPLICAS_PER_APP_MAX;
 use codeco_protocol::ids::{ClusterName, ServiceName};
 use codeco_protocol::units::Micros;
 
@@ -15,6 +16,8 @@ use super::{App, ClusterFacts, Home, ServiceSpec};
 
 /// Factor by which a round waits longer if it asks more clusters than a small fleet has.
 const WIDE_ROUND_STRETCH: u64 = 4;
+/// Number of replicas for whose bid the configured wait is meant.
+const REPLICAS_PER_BID_WAIT: usize = 200;
 
 type Key = (ServiceName, u32);
 
@@ -123,9 +126,12 @@ impl Home {
         self.clusters.values().filter(|facts| facts.reachable && !self.drained.contains(&facts.name))
     }
 
-    /// Returns the time to wait for the bids of this many clusters.
-    pub(super) fn bid_wait(&self, asked: usize) -> Micros {
-        Micros(self.config.bid_wait.0 * if asked > SMALL_FLEET_MAX { WIDE_ROUND_STRETCH } else { 1 })
+    /// Returns the time to wait for the bids of this many clusters. A lead needs longer for many replicas, and with
+    /// a fixed time a slow one would never get them.
+    pub(super) fn bid_wait(&self, asked: usize, replicas: usize) -> Micros {
+        let for_clusters = if asked > SMALL_FLEET_MAX { WIDE_ROUND_STRETCH } else { 1 };
+        let for_replicas = replicas.min(REPLICAS_PER_APP_MAX as usize).div_ceil(REPLICAS_PER_BID_WAIT);
+        Micros(self.config.bid_wait.0 * for_clusters.max(for_replicas as u64))
     }
 }
 

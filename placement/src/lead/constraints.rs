@@ -55,6 +55,8 @@ pub(super) struct NodeRequest<'a> {
     pub(super) refused: &'a BTreeSet<NodeId>,
     /// The other replicas of the same bid, with their tentative nodes.
     pub(super) tentative: &'a [Tentative<'a>],
+    /// The bid's replicas of the same service that are in `free_by_node` instead of `tentative`, by node.
+    pub(super) summed: Option<&'a BTreeMap<NodeId, u32>>,
     pub(super) terms: UsageTerms,
     /// Resources that count as free on top of the node's report, because its copy would stop first.
     pub(super) freed: Option<&'a Resources>,
@@ -98,11 +100,16 @@ impl<'a> NodeRequest<'a> {
             generation,
             free_by_node,
             ports,
+            summed: None,
             claims: &[],
             sources: SourceRequest::default(),
             terms: UsageTerms::default(),
             freed: None,
         }
+    }
+
+    pub(super) fn summed_siblings(&self) -> impl Iterator<Item = (NodeId, u32)> {
+        self.summed.into_iter().flatten().map(|(node, count)| (*node, *count))
     }
 
     /// Creates a request from a home's demand in a bid, before there is a mandate.
@@ -348,15 +355,19 @@ impl Lead {
         };
         let is_same_service =
             |other: &Occupant<'_>| other.replica.service == request.replica.service && !other.outgoing;
-        copies_of_app().filter(is_same_service).for_each(|copy| {
+        occupants.copies.extend(request.summed_siblings());
+        let placed = copies_of(self.mandates.of_service(request.replica)).filter_map(count_as);
+        let in_bid = tentative.filter(|other| other.replica.app == app);
+        placed.chain(in_bid).filter(is_same_service).for_each(|copy| {
             *occupants.copies.entry(copy.node).or_default() += 1;
             occupants.in_cluster += u32::from(copy.token.is_some());
-            if request.rules.spread.per_zone.is_some()
-                && let Some(zone) = self.zone_of(copy.node)
-            {
-                *occupants.in_zone.entry(zone).or_default() += 1;
-            }
         });
+        if request.rules.spread.per_zone.is_some() {
+            for (node, count) in &occupants.copies {
+                let Some(zone) = self.zone_of(*node) else { continue };
+                *occupants.in_zone.entry(zone).or_default() += count;
+            }
+        }
         occupants
     }
 

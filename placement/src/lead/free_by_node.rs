@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use codeco_protocol::ids::NodeId;
 use codeco_protocol::resources::Resources;
 
-use super::constraints::{Occupant, copies_of};
-use super::node_loads::{NodeLoad, NodeLoads};
+use super::constraints::{NodeRequest, Occupant, copies_of};
+use super::node_loads::NodeLoads;
 use super::{Lead, Member};
 
 /// The free resources of each node, and its expected load if profiles are in use.
@@ -19,10 +19,6 @@ pub(super) struct FreeByNode {
 impl FreeByNode {
     pub(super) fn loads(&self) -> Option<&NodeLoads> {
         self.loads.as_ref()
-    }
-
-    pub(super) fn load_mut(&mut self, node: NodeId) -> Option<&mut NodeLoad> {
-        self.loads.as_mut()?.get_mut(&node)
     }
 
     /// Returns the free resources of a node after subtracting `uncached`, copies that the cache does not
@@ -38,16 +34,27 @@ impl FreeByNode {
         };
         free.minus(&Resources::of_replicas(uncached.map(|other| other.resources), &facts.capacity))
     }
-
-    /// Subtracts the resources of a replica that was just placed on `node`.
-    pub(super) fn subtract(&mut self, node: NodeId, member: &Member, resources: &Resources) {
-        if let (Some(free), Some(facts)) = (self.free.get_mut(&node), &member.facts) {
-            *free = free.minus(&resources.as_replica_of(&facts.capacity));
-        }
-    }
 }
 
 impl Lead {
+    /// Counts a replica that has just been given a promise on `node`.
+    pub(super) fn count_in(
+        &self,
+        cache: &mut FreeByNode,
+        request: &NodeRequest<'_>,
+        node: NodeId,
+        promise: &Resources,
+    ) {
+        let facts = self.members.get(&node).and_then(|member| member.facts.as_ref());
+        if let Some((free, facts)) = cache.free.get_mut(&node).zip(facts) {
+            *free = free.minus(&promise.as_replica_of(&facts.capacity));
+        }
+        if let Some(load) = cache.loads.as_mut().and_then(|loads| loads.get_mut(&node)) {
+            let expected = self.expected(request.replica, request.context, request.resources);
+            load.add(&expected, request.resources, promise);
+        }
+    }
+
     /// Computes the free resources of every node. Only the copies of awake mandates (those that may need
     /// work) are subtracted; the others are already in their nodes' reports.
     pub(super) fn free_by_node(&self) -> FreeByNode {

@@ -116,6 +116,16 @@ impl Mandates {
         merge_sorted(awake, resting)
     }
 
+    /// Iterates over the mandates of a replica's service, in no particular order.
+    pub(super) fn of_service<'a>(
+        &'a self,
+        of: &ReplicaId,
+    ) -> impl Iterator<Item = (&'a ReplicaId, &'a Mandate)> + use<'a> {
+        let [first, last] = [0, u32::MAX].map(|index| ReplicaId { index, ..of.clone() });
+        let ranges = [&self.awake, &self.resting].map(|apps| Some(apps.get(&of.app)?.range(&first..=&last)));
+        ranges.into_iter().flatten().flatten().map(|(replica, mandate)| (replica, &**mandate))
+    }
+
     /// Iterates over the mandates with the same service and index in other applications of the same name.
     pub(super) fn with_same_name(
         &self,

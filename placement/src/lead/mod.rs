@@ -177,6 +177,8 @@ pub struct Lead {
     carbon: Option<codeco_protocol::carbon::CarbonForecast>,
     /// True if the last input did more than renew a lease, so `reconcile` must run.
     needs_reconcile: bool,
+    /// True if the last pass has left work that is due to the next one.
+    has_work_left: bool,
     /// The time of the last `reconcile` pass.
     reconciled_at: BootTime,
     /// The earliest time at which a member's lease can be waited out.
@@ -234,6 +236,7 @@ impl Lead {
             next_nonce: 0,
             leading_since: BootTime(0),
             needs_reconcile: true,
+            has_work_left: false,
             reconciled_at: BootTime(0),
             next_loss_check: BootTime(0),
             longest_lease: lease_rules::LongestLease::default(),
@@ -487,6 +490,7 @@ impl Lead {
     /// Runs timers and does all pending work.
     fn reconcile(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
         self.reconciled_at = now;
+        self.has_work_left = false;
         self.track_data(out);
         self.note_ended_runs(now, out);
         self.fence_unreported(now, out);
@@ -607,7 +611,7 @@ impl Lead {
     /// Returns the time at which the next [`LeadInput::Tick`] is due.
     #[must_use]
     pub fn next_tick(&self, now: BootTime) -> BootTime {
-        let mut next = now + self.config.resend;
+        let mut next = if self.has_work_left { now } else { now + self.config.resend };
         next = self.next_permission_expiry().map_or(next, |end| next.min(end));
         next = self.next_source_look().map_or(next, |look| next.min(look));
         for (_, mandate) in self.mandates.awake() {

@@ -1,10 +1,12 @@
 //! Handling of messages from homes: bid requests, offers and recalls.
 
+use std::collections::BTreeMap;
+
 use codeco_protocol::api::REPLICAS_PER_APP_MAX;
 use codeco_protocol::claims::NeededClaims;
 use codeco_protocol::demands::PlaceRules;
 use codeco_protocol::growth::GrowFor;
-use codeco_protocol::ids::{MemberId, NodeId, ReplicaId};
+use codeco_protocol::ids::{MemberId, NodeId, ReplicaId, ServiceName};
 use codeco_protocol::messages::{
     AppContext, BidLine, ControlMessage, Demand, DrainOutlook, FILTER_REASONS_MAX, FilterReason, Refusal,
     ReplacePolicy, Rollback, RunPhase,
@@ -487,7 +489,7 @@ impl Lead {
         let new_demands = demands.iter().zip(&lacks_mandate).filter(|(_, is_new)| **is_new);
         let scale =
             self.score_scale(new_demands.map(|(demand, _)| (&demand.replica, context, &demand.resources)));
-        let free_by_node = (demands.len() > 1).then(|| self.free_by_node());
+        let mut free_by_node = (demands.len() > 1).then(|| self.free_by_node());
         let work_per_round =
             demands.len() * (self.mandates.awake().count() + self.members.len() + demands.len());
         let is_placed_jointly = |index: usize| {
@@ -506,20 +508,31 @@ impl Lead {
             demands.iter().map(|demand| needs_in_bid(&asked.sources, &demand.replica)).collect();
         let mut bound: Vec<Vec<BoundSource>> = vec![Vec::new(); demands.len()];
         let mut scores = vec![0.0; demands.len()];
+        // A list of the earlier replicas makes a bid quadratic. Sums will do, unless something depends on each one.
+        let may_sum = !self.is_private
+            && context.channels.is_empty()
+            && needs.iter().all(Vec::is_empty)
+            && lacks_mandate.iter().all(|is_new| *is_new)
+            && demands.iter().all(|demand| demand.rules.uplink.0 == 0);
+        let listed = if may_sum { 0 } else { demands.len() };
+        let mut summed: BTreeMap<&ServiceName, BTreeMap<NodeId, u32>> = BTreeMap::new();
         let nodes = place_jointly(demands.len(), is_placed_jointly, |index, nodes: &[Option<NodeId>]| {
-            let tentative = (0..demands.len()).filter(|other| lacks_mandate[*other]).filter_map(|other| {
+            let tentative = (0..listed).filter(|other| lacks_mandate[*other]).filter_map(|other| {
                 let Demand { replica, resources: requested, .. } = &demands[other];
                 let (promised, sources) = (&promises[other], bound[other].as_slice());
                 Some(Tentative { replica, node: nodes[other]?, requested, promised, sources })
             });
             let tentative: Vec<_> = tentative.collect();
+            let service = &demands[index].replica.service;
+            let alone = NodeRequest::from_demand(context, &demands[index], &refused);
             let node_request = NodeRequest {
                 tentative: &tentative,
+                summed: summed.get(service),
                 claims: asked.claims_of(&demands[index]),
                 sources: SourceRequest::of(&needs[index]),
                 terms: UsageTerms::in_bid(&asked.usage, &demands[index].replica),
                 free_by_node: free_by_node.as_ref(),
-                ..NodeRequest::from_demand(context, &demands[index], &refused)
+                ..alone
             };
             let (place, mut line, is_short) = match self.rule_against_demand(context, &demands[index]) {
                 Some(rule) => (None, refused_line(&demands[index].replica, rule), false),
@@ -535,6 +548,10 @@ impl Lead {
             reason_count += line.filter_reasons.len();
             bids[index] = Some((line, is_short));
             let BidPlace { node, promise, sources, score } = place?;
+            if let Some(cache) = free_by_node.as_mut().filter(|_| may_sum) {
+                self.count_in(cache, &alone, node, &promise);
+                *summed.entry(service).or_default().entry(node).or_default() += 1;
+            }
             scores[index] = score;
             promises[index] = promise;
             bound[index] = sources;

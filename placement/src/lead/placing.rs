@@ -33,6 +33,9 @@ pub(super) const RETRY: Micros = Micros::from_secs(1);
 /// Maximum number of times the retry delay doubles for a replica that nodes commit and then reject. Each try
 /// costs a pod.
 const REJECTED_RETRY_DOUBLINGS_MAX: u32 = 4;
+/// Maximum number of attempts that one pass opens, because leases are not renewed meanwhile. A new lead may find
+/// thousands of replicas without a node.
+const ATTEMPTS_PER_PASS: u64 = 128;
 
 /// Returns the score weights for an application.
 pub(super) fn weighing(context: &AppContext) -> ScoreWeights {
@@ -66,7 +69,7 @@ impl Mandate {
 }
 
 impl Lead {
-    /// Opens an attempt for every mandate that has none and is due.
+    /// Opens an attempt for the mandates that have none and are due.
     pub(super) fn place_all(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
         let idle = self.mandates.awake().filter(|(_, m)| m.stage == Stage::Idle);
         // A replica is due if:
@@ -99,7 +102,12 @@ impl Lead {
         let (scale, earmarked) = (self.score_scale(std::iter::empty()), self.earmarked_nodes(now));
         // A cache of each node's free resources. It is built on first use, if several replicas are due.
         let (mut free_by_node, is_worth_caching) = (None, due.len() > 1);
+        let attempts_before = self.attempts;
         for (_, _, replica) in due {
+            if self.attempts - attempts_before == ATTEMPTS_PER_PASS {
+                self.has_work_left = true;
+                break;
+            }
             if self.mandates.get(&replica).is_some_and(|m| m.recalled) {
                 self.close_if_unwanted(now, &replica, out);
                 // Anything but a successful placement may change free resources, so the cache is dropped.
@@ -207,10 +215,7 @@ impl Lead {
         let incarnation = member.reported?;
         let promise = sites.iter().find(|site| site.id == node)?.promise_for(&m.spec.resources);
         if let Some(free_by_node) = free_by_node {
-            free_by_node.subtract(node, member, &promise);
-            if let Some(load) = free_by_node.load_mut(node) {
-                load.add(&self.expected(replica, &m.context, &m.spec.resources), &m.spec.resources, &promise);
-            }
+            self.count_in(free_by_node, &request, node, &promise);
         }
         self.bid_hints.on_placed(replica, node);
         self.attempts += 1;

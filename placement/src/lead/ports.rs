@@ -88,7 +88,8 @@ impl Lead {
             member.held.values().any(|copy| copy.replica != *request.replica && self.is_stray(copy))
         };
         let with_strays = self.members.iter().filter(|(_, member)| has_stray(member)).map(|(node, _)| *node);
-        let assumed = with_strays.chain(tentative.map(|copy| copy.node)).map(|node| (node, wanted));
+        let in_bid = tentative.map(|copy| copy.node).chain(request.summed_siblings().map(|(node, _)| node));
+        let assumed = with_strays.chain(in_bid).map(|node| (node, wanted));
         assumed.chain(placed).filter_map(conflict).collect()
     }
 

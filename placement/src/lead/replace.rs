@@ -28,6 +28,9 @@ use crate::rules::attempt::{Placement, Stage};
 
 /// Maximum number of copies of one service that are moved off draining nodes by overlap at the same time.
 const MOVES_PER_SERVICE_MAX: usize = 1;
+/// Maximum number of replacements that one pass decides about. Each ranks the nodes several times, and leases are not
+/// renewed meanwhile.
+const REPLACEMENTS_PER_PASS: usize = 32;
 /// The time a ready copy is still assumed to be ready while its restarted agent waits for the runtime's
 /// status.
 const READY_GRACE: Micros = Micros::from_secs(5);
@@ -83,10 +86,10 @@ enum ReplaceStep {
 }
 
 impl Lead {
-    /// Takes the next step for every copy whose replacement is due.
+    /// Takes the next step for the copies whose replacement is due. Of many, those that have waited longest come first.
     pub(super) fn replace_due_copies(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
         let draining = self.draining();
-        let due: Vec<ReplicaId> = self
+        let mut due: Vec<(BootTime, ReplicaId)> = self
             .mandates
             .awake()
             .filter(|(_, m)| {
@@ -95,10 +98,18 @@ impl Lead {
                     && matches!(m.stage, Stage::Held(_) | Stage::Committing(_))
             })
             .filter(|(_, m)| m.is_outdated() || m.must_leave(&draining))
-            .map(|(replica, _)| replica.clone())
+            .map(|(replica, m)| (m.search.next_try, replica.clone()))
             .collect();
+        if due.len() > REPLACEMENTS_PER_PASS {
+            due.sort_unstable();
+        }
         let planned: BTreeSet<Token> = self.transfers.copies().collect();
-        for replica in due {
+        let mut decided = 0;
+        for (_, replica) in due {
+            if decided == REPLACEMENTS_PER_PASS {
+                self.has_work_left = true;
+                return;
+            }
             let Some(m) = self.mandates.get(&replica) else { continue };
             let is_left_to_planner =
                 |p: Placement| planned.contains(&p.token) || self.awaits_plan(now, p.node);
@@ -109,6 +120,7 @@ impl Lead {
                 m.placed.run == RunPhase::Leaving || (self.must_leave_node(&replica) && !awaits_plan);
             if m.is_outdated() || must_leave_now {
                 self.replace(now, &replica, out);
+                decided += 1;
             }
         }
     }
@@ -302,8 +314,7 @@ impl Lead {
     pub(super) fn moves_in_progress(&self, now: BootTime, replica: &ReplicaId) -> usize {
         let is_moving =
             |m: &Mandate| m.change.outgoing.as_ref().is_some_and(|o| now.since(o.since) < MOVE_TIMEOUT);
-        let of_app = self.mandates.of_app(replica.app);
-        of_app.filter(|(id, m)| id.service == replica.service && is_moving(m)).count()
+        self.mandates.of_service(replica).filter(|(_, m)| is_moving(m)).count()
     }
 
     /// Returns `true` if the next copy fits on a node other than `node`. With `overlaps`, the current copy
@@ -455,7 +466,18 @@ impl Lead {
             .filter(|(_, m)| !m.recalled && self.may_place(m) && m.has_unreported_change(&draining))
             .map(|(replica, _)| replica.clone())
             .collect();
+        // The report of a copy that must leave says if it fits elsewhere, which costs as much as a replacement.
+        let mut leaving = 0;
         for replica in changed {
+            let must_leave = self
+                .mandates
+                .get(&replica)
+                .is_some_and(|m| m.must_leave(&draining) && !m.has_finished_copy());
+            if must_leave && leaving == REPLACEMENTS_PER_PASS {
+                self.has_work_left = true;
+                continue;
+            }
+            leaving += usize::from(must_leave);
             self.report_to_home(now, &replica, out);
         }
     }

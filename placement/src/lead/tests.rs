@@ -292,6 +292,7 @@ mod adoption;
 mod attempts;
 mod bid_hints;
 mod brake;
+mod bursts;
 mod contact;
 mod data;
 mod disks;

@@ -69,6 +69,15 @@ impl<I, O> SyncQueue<I, O> {
     fn next(&mut self) -> Option<I> {
         if self.is_syncing() { None } else { self.inputs.pop_front() }
     }
+
+    /// Like `next`, but messages that follow each other share a step whoever has sent them, as in the real shell.
+    fn next_step(&mut self, is_message: fn(&I) -> bool) -> Option<Vec<I>> {
+        let mut step = vec![self.next()?];
+        if is_message(&step[0]) {
+            step.extend(std::iter::from_fn(|| self.inputs.pop_front_if(|input| is_message(input))));
+        }
+        Some(step)
+    }
 }
 
 /// The sync queues of all cores of a process.
@@ -156,16 +165,23 @@ impl World {
                 let Some(outputs) = process.syncing.elector.finish_sync(now) else { return Ok(()) };
                 machine.disk.election.sync();
                 self.finish_elector_step(host, outputs, StepExtent::Whole, false)?;
-                while let Some(input) = self.next_queued_input(host, |syncing| syncing.elector.next()) {
-                    self.feed_elector(host, input)?;
+                let is_message = |input: &ElectorInput| matches!(input, ElectorInput::Message { .. });
+                while let Some(inputs) =
+                    self.next_queued_input(host, |syncing| syncing.elector.next_step(is_message))
+                {
+                    self.feed_elector_all(host, inputs)?;
                 }
             }
             Core::Home => {
                 let Some(outputs) = process.syncing.home.finish_sync(now) else { return Ok(()) };
                 machine.disk.home.sync();
                 self.finish_home_step(host, outputs, StepExtent::Whole)?;
-                while let Some(input) = self.next_queued_input(host, |syncing| syncing.home.next()) {
-                    self.feed_home(host, input)?;
+                let is_message =
+                    |input: &HomeInput| matches!(input, HomeInput::Message { .. } | HomeInput::Backup { .. });
+                while let Some(inputs) =
+                    self.next_queued_input(host, |syncing| syncing.home.next_step(is_message))
+                {
+                    self.feed_home_all(host, inputs)?;
                 }
             }
         }

@@ -25,11 +25,20 @@ use super::versions::withdrawn_warning;
 /// Maximum duration of a plan.
 const PLAN_DEADLINE: Duration = Duration::from_secs(3);
 
+/// The use of a dry run.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Purpose {
+    /// A person reads the plan, with the reasons of each choice.
+    Plan,
+    /// An apply needs only the replicas that would wait.
+    Check,
+}
+
 impl MemberFleet {
     pub(super) async fn plan_one(&self, app: &CodecoApp) -> Result<PlanView, ApiError> {
         let stand_in = self.stand_in_for(app).await;
         let app = stand_in.as_ref().map_or(app, |(manifest, _)| manifest);
-        let mut plan = self.dry_run(app).await?;
+        let mut plan = self.dry_run(app, Purpose::Plan).await?;
         let idle = self.idle_warnings(app, &plan).await?;
         plan.warnings.extend(idle);
         plan.warnings.extend(stand_in.as_ref().map(|(_, rollback)| withdrawn_warning(rollback)));
@@ -46,7 +55,7 @@ impl MemberFleet {
         Ok(warnings)
     }
 
-    async fn dry_run(&self, app: &CodecoApp) -> Result<PlanView, ApiError> {
+    async fn dry_run(&self, app: &CodecoApp, purpose: Purpose) -> Result<PlanView, ApiError> {
         let resolved = self.resolved(app)?;
         let (namespace, name) = (resolved.namespace.clone(), resolved.name.clone());
         let mut warnings = self.warnings(app, &resolved);
@@ -112,6 +121,9 @@ impl MemberFleet {
         warnings.extend(window_warning(&closed));
         warnings.extend(silent.iter().map(|cluster| format!("cluster {cluster} did not bid in time")));
         let has_changes = existing.map(|(old_generation, _)| old_generation) != Some(generation);
+        if purpose == Purpose::Check {
+            replicas.iter_mut().for_each(|planned| planned.decision = None);
+        }
         let replicas = replicas.into_iter().map(|planned| planned_view(planned, &sources)).collect();
         let before = old_manifest.and_then(|text| serde_json::from_str(&text).ok());
         let is_new = before.is_none();
@@ -133,7 +145,7 @@ impl MemberFleet {
     /// Returns a warning for each service of `app` that no node can take. Empty if no plan can be made now.
     /// Refuses a new or changed application whose ASSURED channels a link has no room for.
     pub(super) async fn check_feasibility(&self, app: &CodecoApp) -> Result<Vec<String>, ApiError> {
-        let Ok(plan) = self.dry_run(app).await else { return Ok(Vec::new()) };
+        let Ok(plan) = self.dry_run(app, Purpose::Check).await else { return Ok(Vec::new()) };
         let mut warnings = self.idle_warnings(app, &plan).await?;
         for replica in plan.replicas.iter().filter(|r| r.action == PlannedAction::Wait) {
             // A cluster whose bid is late may well have a node.

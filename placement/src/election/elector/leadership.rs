@@ -115,6 +115,13 @@ impl Leadership {
         !self.held_back.is_empty()
     }
 
+    pub(super) fn holds_back_a_grant(&self) -> bool {
+        let mut outputs = self.held_back.iter().map(|(_, output)| output);
+        outputs.any(|output| {
+            matches!(output, LeadOutput::Send { message: ControlMessage::LeaseGrant { .. }, .. })
+        })
+    }
+
     /// Makes the next heartbeat due at once, for a voter that has just caught up.
     pub(super) fn heartbeat_now(&mut self, now: BootTime) {
         self.next_heartbeat = self.next_heartbeat.min(now);

@@ -369,20 +369,32 @@ impl Elector {
     /// them.
     pub fn handle_all(&mut self, now: BootTime, inputs: Vec<ElectorInput>, out: &mut Vec<ElectorOutput>) {
         let mut to_lead = Vec::new();
+        let mut has_acknowledgements = false;
         for input in inputs {
             match input {
                 ElectorInput::Message { from, message } if !message.is_between_voters() => {
                     to_lead.push(LeadInput::Message { from, message });
                 }
+                // A voter acknowledges each record, so these too are acted on once.
+                ElectorInput::Message {
+                    from,
+                    message: ControlMessage::Election(ElectionMessage::Stored { life, last }),
+                } => {
+                    self.handle_stored(now, from, life, last, out);
+                    has_acknowledgements = true;
+                }
                 other => self.handle(now, other, out),
             }
         }
-        if !to_lead.is_empty() {
+        if has_acknowledgements || !to_lead.is_empty() {
             #[cfg(debug_assertions)]
             let before = self.before_step(out);
             self.excuse_rest(now);
-            self.feed_lead(now, to_lead, out);
-            self.tick_role(now, true, out);
+            let lead_ticked = !to_lead.is_empty() || self.lead_ticked_recently(now);
+            if !to_lead.is_empty() {
+                self.feed_lead(now, to_lead, out);
+            }
+            self.tick_role(now, lead_ticked, out);
             #[cfg(debug_assertions)]
             self.check_step(now, &before, out);
         }

@@ -10,10 +10,11 @@ use codeco_protocol::wire::{self, Opaque};
 use super::super::electorate::Voter;
 use super::record::{ElectionRecord, Entry, from_pages, to_pages};
 use super::{Elector, ElectorNote, ElectorOutput, RaftRole};
+use crate::cores::Intake;
 use crate::lead::Lead;
 
 /// Maximum number of records in flight to one voter.
-const IN_FLIGHT_MAX: u64 = 64;
+const IN_FLIGHT_MAX: u64 = 256;
 
 /// A snapshot being received.
 #[derive(Debug, Clone, PartialEq)]
@@ -76,6 +77,24 @@ impl FollowerProgress {
 }
 
 impl Elector {
+    /// Returns the messages that this member takes now. A grant to a node waits until the voters have renewed the lead's
+    /// lease and stored its records, so a lead that ran far ahead of them would let the leases of its nodes end.
+    #[must_use]
+    pub fn intake(&self, now: BootTime) -> Intake {
+        let RaftRole::Leader(leadership) = &self.role else { return Intake::All };
+        let stored = leadership.quorum.committed().unwrap_or_default();
+        let unstored = leadership.quorum.last().sequence.saturating_sub(stored);
+        if !leadership.elected || self.is_resting() {
+            Intake::All
+        } else if now >= leadership.decides_until() {
+            Intake::OnlyVotes
+        } else if unstored > IN_FLIGHT_MAX / 2 || leadership.holds_back_a_grant() {
+            Intake::NoNewWork
+        } else {
+            Intake::All
+        }
+    }
+
     /// Updates a voter's progress with the position it reports.
     pub(super) fn update_progress(&mut self, now: BootTime, voter: Voter, last: Position) {
         let RaftRole::Leader(leadership) = &mut self.role else { return };
@@ -136,8 +155,10 @@ impl Elector {
                     follower.sent.saturating_add(1).max(first_missing)
                 };
                 let to = last_record.sequence.min(last.sequence.saturating_add(IN_FLIGHT_MAX));
-                let records = leadership.log.iter().filter(|(sequence, _)| (from..=to).contains(sequence));
-                for (sequence, record) in records {
+                let log = &leadership.log;
+                let records_from =
+                    |first| log.range(log.partition_point(|(sequence, _)| *sequence < first)..);
+                for (sequence, record) in records_from(from).take_while(|(sequence, _)| *sequence <= to) {
                     let Some(record) = record.clone().map(Opaque) else { break };
                     let at = Position { sequence: *sequence, ..last_record };
                     follower.sent = *sequence;
@@ -146,10 +167,8 @@ impl Elector {
                 }
                 // A snapshot is needed after all if the next record is too large for one message, which
                 // `None` in the log marks.
-                let needs_snapshot = leadership
-                    .log
-                    .iter()
-                    .any(|(sequence, record)| *sequence == first_missing && record.is_none());
+                let needs_snapshot =
+                    records_from(first_missing).next().is_some_and(|(_, record)| record.is_none());
                 if !needs_snapshot {
                     next_wakeup = next_wakeup.min(follower.next_send);
                     continue;

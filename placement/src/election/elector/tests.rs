@@ -241,6 +241,27 @@ fn elector_without_a_majority_neither_leads_nor_releases_outputs() {
 }
 
 #[test]
+fn lead_takes_no_new_work_until_a_burst_is_stored_and_only_votes_without_its_lease() {
+    use crate::cores::Intake;
+    let mut net = Net::of(&three_voters(), &[]);
+    net.advance(Micros::from_secs(3));
+    let lead = net.lead();
+    let intake = |net: &Net| net.electors[&lead].intake(net.now);
+    assert!(net.electors.values().all(|elector| elector.intake(net.now) == Intake::All));
+    let mut out = Vec::new();
+    net.electors.get_mut(&lead).unwrap().command(net.now, &mut out, |_, _, out| {
+        out.extend((0..600).map(|_| LeadOutput::Journal(LeadRecord::HistoryForgotten)));
+    });
+    net.apply_outputs(lead, out);
+    assert_eq!(intake(&net), Intake::NoNewWork);
+    net.advance(Micros::from_millis(200));
+    assert_eq!(intake(&net), Intake::All);
+    net.cut_off = vec![lead];
+    net.advance(net.config[&lead].lease.duration);
+    assert_eq!(intake(&net), Intake::OnlyVotes);
+}
+
+#[test]
 fn elector_returning_from_a_partition_does_not_depose_the_lead() {
     let mut net = Net::of(&three_voters(), &[]);
     net.advance(Micros::from_secs(3));

@@ -117,3 +117,29 @@ fn replica_that_was_given_back_is_asked_for_after_one_that_has_had_no_try() {
     let Some((_, M::BidRequest { demands, .. })) = asked.first() else { panic!("{asked:?}") };
     assert_eq!(Vec::from_iter(demands.iter().map(|demand| demand.replica.index)), [1, 0]);
 }
+
+#[test]
+fn bid_for_many_replicas_counts_after_a_second_and_one_for_a_few_does_not() {
+    for (replicas, is_offered) in [(1_000, true), (3, false)] {
+        let mut fixture = Fixture::new();
+        let asked = fixture.apply(app(replicas, 1));
+        fixture.advance(Micros::from_secs(1));
+        assert_eq!(!offers(&fixture.answer_bids(&asked, EAST)).is_empty(), is_offered, "{replicas}");
+    }
+}
+
+#[test]
+fn silence_of_all_bidders_is_an_event_only_when_it_lasts() {
+    let mut fixture = Fixture::new();
+    fixture.apply(app(1, 100));
+    let mut events_within = |seconds: u64| {
+        let mut out = vec![];
+        for _ in 0..seconds * 20 {
+            fixture.now = fixture.now + Micros::from_millis(50);
+            fixture.home.handle(fixture.now, HomeInput::Tick, &mut out);
+        }
+        out.iter().filter(|output| matches!(output, HomeOutput::Note(HomeNote::Unplaceable(..)))).count()
+    };
+    assert_eq!(events_within(2), 0);
+    assert_eq!(events_within(8), 1);
+}

@@ -148,7 +148,7 @@ proptest! {
         // One copy in four has bandwidth reserved on the uplink.
         let placed = placed.into_iter().map(|(service, node, n)| copy(service, MemberId(node), n == 0));
         let all: Vec<_> = placed.collect();
-        let request = NodeRequest { ports: None,
+        let request = NodeRequest { ports: None, summed: None,
             replica: &replicas[service],
             context: &context,
             rules: &rules,

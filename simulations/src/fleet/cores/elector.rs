@@ -308,14 +308,14 @@ fn is_plain_grant(output: &ElectorOutput) -> bool {
     )
 }
 
-/// Collects the replicas that these inputs report on, and the sending node if it reported all its copies.
+/// Collects the replicas that these inputs report on, and the nodes that reported all their copies.
 fn node_report_of(inputs: &[ElectorInput]) -> NodeReportSummary {
     let mut summary = NodeReportSummary::default();
     for input in inputs {
         let ElectorInput::Message { from, message } = input else { continue };
         let message = message.plain();
         if matches!(message, ControlMessage::Report { .. } | ControlMessage::LeaseRequest { .. }) {
-            summary.full_report_from = Some(*from);
+            summary.full_reports_from.push(*from);
         }
         match message {
             ControlMessage::Closed { replica, .. } => summary.replicas.push(replica.clone()),

@@ -17,7 +17,8 @@ use crate::engine::invariant::{Invariant, Violation, check};
 #[derive(Debug, Default)]
 pub(crate) struct NodeReportSummary {
     pub(crate) replicas: Vec<ReplicaId>,
-    pub(crate) full_report_from: Option<MemberId>,
+    /// The nodes that have reported all their copies.
+    pub(crate) full_reports_from: Vec<MemberId>,
 }
 
 /// The replicas whose nodes are lost, captured before a lead takes a step.
@@ -110,10 +111,10 @@ impl BrakeOracle {
             // - A node has just reported on this replica.
             let is_still_lost = |name: &NodeName| {
                 lead.members()
-                    .any(|(node, m)| m.lost && m.name == *name && Some(node) != report.full_report_from)
+                    .any(|(node, m)| m.lost && m.name == *name && !report.full_reports_from.contains(&node))
             };
-            let node_is_back = report.full_report_from.is_some()
-                && self.ordered.get(replica) == report.full_report_from.as_ref();
+            let node_is_back =
+                self.ordered.get(replica).is_some_and(|node| report.full_reports_from.contains(node));
             let was_on_lost_node =
                 !node_is_back && places.last(replica).is_some_and(|(_, name, _)| is_still_lost(name));
             let is_moved = was_on_lost_node
