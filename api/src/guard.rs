@@ -67,7 +67,12 @@ pub(super) async fn guard(
     call.caller = Some(caller);
     let credential = bearer_token(&call.head.headers).unwrap_or_default();
     let work = on_behalf_of(credential, as_author(&author, handler(Input { call: &call, body })));
-    let answer = timeout(shared.limits.request, work).await.unwrap_or_else(|_| {
+    let work = timeout(shared.limits.request, work);
+    let answer = match policy.effect {
+        Effect::Reads | Effect::Reveals => shared.give_way.after(work).await,
+        Effect::Changes => work.await,
+    };
+    let answer = answer.unwrap_or_else(|_| {
         let message = format!("the fleet did not answer within {:?}", shared.limits.request);
         Err(ApiError::new(StatusCode::GATEWAY_TIMEOUT, codes::TIMEOUT, message)
             .about(&call.line)

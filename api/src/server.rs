@@ -9,6 +9,7 @@ use std::time::Duration;
 use axum::{Extension, Router};
 use codeco_fabric::evidence::AuditTrail;
 use codeco_fabric::http::{ConnectionPermit, Limits, Peers, Retirement};
+use codeco_fabric::process::GiveWay;
 use codeco_protocol::ids::MemberId;
 use codeco_transport::identity::{CredentialsSlot, TrustClock, provider};
 use futures::future::BoxFuture;
@@ -91,6 +92,7 @@ pub(super) struct Shared {
     pub(super) alto_streams: Arc<tokio::sync::Semaphore>,
     pub(super) tunnels: Arc<tokio::sync::Semaphore>,
     pub(super) query_turns: Arc<tokio::sync::Semaphore>,
+    pub(super) give_way: GiveWay,
     /// Name of the member that answers.
     pub(super) member: String,
 }
@@ -117,9 +119,10 @@ impl ApiServer {
         let alto_streams = super::alto_routes::stream_permits();
         let query_turns = super::query::turns();
         let tunnels = super::tunnel_routes::permits();
+        let give_way = GiveWay::default();
         let shared =
-            Arc::new(Shared { fleet, access, refusals, limits, alto_streams, tunnels, query_turns, member });
-        Self { tls: TlsAcceptor::from(tls), shared }
+            Shared { fleet, access, refusals, limits, alto_streams, tunnels, query_turns, give_way, member };
+        Self { tls: TlsAcceptor::from(tls), shared: Arc::new(shared) }
     }
 
     /// Serves until `shutdown` completes, then gives requests in flight [`Limits::grace`] to finish. Both

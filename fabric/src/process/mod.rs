@@ -8,6 +8,7 @@ mod config;
 mod daemon;
 mod drill;
 mod faults;
+mod give_way;
 mod health;
 mod hubs;
 mod identity;
@@ -29,6 +30,7 @@ pub use config::{
 pub use daemon::{DaemonOptions, LogFormat, run_daemon};
 pub use drill::{AffectedPeers, Fault, PAUSE_SECONDS_MAX};
 pub use faults::Faults;
+pub use give_way::GiveWay;
 pub use health::HealthServer;
 pub use hubs::{HubAddress, Hubs};
 pub use identity::{IdentityState, TrustUpdater};

@@ -15,6 +15,9 @@ const MULTIPLIER_INITIAL: u64 = 3;
 const GROWS_EVERY: Micros = Micros::from_millis(500);
 /// Time without a sign of overload after which the multiplier is decremented.
 const FALLS_AFTER: Micros = Micros::from_secs(2);
+/// Number of outsiders whose late answers, within `GROWS_EVERY`, show that this member is slow. Fewer may just have
+/// bad links.
+const LATE_ANSWERS_MANY: u32 = 16;
 
 /// The local health multiplier of this member.
 #[derive(Debug, Clone, Copy)]
@@ -22,11 +25,20 @@ pub(super) struct LocalHealth {
     multiplier: u64,
     last_increase: BootTime,
     next_decrease: BootTime,
+    /// Number of suspected outsiders that have answered since `late_answers_since`.
+    late_answers: u32,
+    late_answers_since: BootTime,
 }
 
 impl LocalHealth {
     pub(super) fn new(now: BootTime) -> Self {
-        Self { multiplier: MULTIPLIER_INITIAL, last_increase: now, next_decrease: now + FALLS_AFTER }
+        Self {
+            multiplier: MULTIPLIER_INITIAL,
+            last_increase: now,
+            next_decrease: now + FALLS_AFTER,
+            late_answers: 0,
+            late_answers_since: now,
+        }
     }
 
     /// Records evidence that this member, rather than a peer, is slow.
@@ -35,6 +47,17 @@ impl LocalHealth {
         if now.since(self.last_increase) >= GROWS_EVERY {
             self.last_increase = now;
             self.multiplier = (self.multiplier + 1).min(MULTIPLIER_MAX);
+        }
+    }
+
+    /// Records that a suspected outsider has answered after all.
+    pub(super) fn record_late_answer(&mut self, now: BootTime) {
+        if now.since(self.late_answers_since) >= GROWS_EVERY {
+            (self.late_answers, self.late_answers_since) = (0, now);
+        }
+        self.late_answers += 1;
+        if self.late_answers >= LATE_ANSWERS_MANY {
+            self.record_slowness(now);
         }
     }
 

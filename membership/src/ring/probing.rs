@@ -85,8 +85,12 @@ impl Ring {
             Probe::Echo { .. } | Probe::Echoed { .. } => return,
             Probe::Pace { period_ms } => return self.on_pace(from, period_ms),
         };
+        let outsider_liveness = self.outsiders.get(&from).map(|outsider| outsider.liveness);
+        if is_sign_of_life && outsider_liveness.is_some_and(|liveness| liveness != Liveness::Alive) {
+            self.health.record_late_answer(now);
+        }
         // An outsider's digest covers another cluster, so it is not compared.
-        let differs = peer_view != view && !self.outsiders.contains_key(&from);
+        let differs = peer_view != view && outsider_liveness.is_none();
         let edge =
             if is_sign_of_life { self.record_contact(now, from, out) } else { self.edge_mut(from, now) };
         let Some(edge) = edge else { return };

@@ -71,3 +71,26 @@ fn member_of_a_crowd_waits_longer_and_then_dials_one_neighbour_a_second() {
     assert_eq!(dials_in_ten_seconds(true), 3);
     assert!(dials_in_ten_seconds(false) > 5);
 }
+
+#[test]
+fn many_late_answers_at_once_lengthen_the_timeouts_of_a_hub_and_a_few_do_not() {
+    let window_after = |late: u128| {
+        let site = |id: u128| Identity {
+            role: Role::Node(ClusterName::new(format!("site-{id}")).unwrap()),
+            id: MemberId(id),
+        };
+        let mut ring = Ring::new(RingConfig::lan(), hub(), 1, 7, ms(0));
+        (1..=40).for_each(|id| drop(feed(&mut ring, 0, MembershipInput::Connected(site(id)))));
+        run(&mut ring, 0, 10_000, &Vec::from_iter(1..=40));
+        (1..=late).for_each(|id| drop(feed(&mut ring, 10_000, MembershipInput::Doubt(MemberId(id)))));
+        let suspected = changes(&run(&mut ring, 10_000, 11_200, &Vec::from_iter(late + 1..=40)));
+        assert_eq!(suspected, Vec::from_iter((1..=late).map(|id| (id, Liveness::Suspect))));
+        for id in 1..=late {
+            let probe = Probe::Pong { sequence: 0, view: 0 };
+            feed(&mut ring, 11_200, MembershipInput::Probe { from: MemberId(id), probe });
+        }
+        ring.window()
+    };
+    assert_eq!(window_after(3), Micros::from_millis(900));
+    assert_eq!(window_after(20), Micros::from_millis(1_800));
+}
