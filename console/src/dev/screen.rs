@@ -3,7 +3,7 @@
 
 use std::fmt::Write as _;
 
-use codeco_protocol::api::{NodeView, ReplicaView};
+use codeco_protocol::api::{NodeView, ReplicaPhase, ReplicaView};
 
 use crate::failure::Failure;
 use crate::session::Session;
@@ -103,7 +103,7 @@ fn table(nodes: &[NodeView], replicas: &[ReplicaView]) -> String {
     }
     let unplaced: Vec<String> = replicas
         .iter()
-        .filter(|replica| replica.node.is_none() && !replica.is_scheduled())
+        .filter(|replica| replica.node.is_none() && replica.phase != ReplicaPhase::Finished)
         .map(|replica| format!("{}-{}: {}", replica.service, replica.index, replica.message))
         .collect();
     let mut text = String::new();

@@ -98,7 +98,7 @@ impl fmt::Display for Cause {
             Self::New => cause_words::NEW,
             Self::ReserveTimedOut => cause_words::RESERVE_TIMED_OUT,
             Self::Placed => "placed",
-            Self::NewLead => "a new lead took over",
+            Self::NewLead => cause_words::NEW_LEAD,
             Self::NodeRefused => "node refused",
             Self::Rejected => cause_words::REJECTED,
             Self::NodeRestarted => cause_words::NODE_RESTARTED,

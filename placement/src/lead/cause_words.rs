@@ -5,6 +5,8 @@
 pub const NEW: &str = "new replica";
 /// The replica is new, and a node has not answered its reservation.
 pub const RESERVE_TIMED_OUT: &str = "node did not answer";
+/// A new lead has taken over, and no node has reported a copy to it.
+pub const NEW_LEAD: &str = "a new lead took over";
 /// The node's runtime has rejected the copy.
 pub const REJECTED: &str = "rejected by its node";
 /// The copy's node has restarted.

@@ -5,8 +5,10 @@ use codeco_placement::lead::cause_words;
 use codeco_protocol::api::DecisionView;
 
 /// The causes that take a copy from its place, each with the clause that follows the name of the new place.
-const MOVES: [(&str, &str); 14] = [
+const MOVES: [(&str, &str); 15] = [
     (cause_words::NODE_LOST, "moved there because its node was lost"),
+    // A new lead does not know where copies ran, so it cannot tell a lost one from one that had yet to start.
+    (cause_words::NEW_LEAD, "placed there after a change of lead, because no node that answered had a copy"),
     (cause_words::NODE_FORGOTTEN, "moved there because its node was removed"),
     (cause_words::DRAINED, "moved there because its node was drained"),
     (cause_words::NODE_RESTARTED, "placed anew because its node restarted"),
@@ -68,6 +70,7 @@ mod tests {
             "node restarted",
             "node lost its copy",
             "node lost",
+            "a new lead took over",
             "node forgotten",
             "node drained",
             "preempted by a higher class",
