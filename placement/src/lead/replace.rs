@@ -383,11 +383,21 @@ impl Lead {
         }
         let fits_in_place = !must_leave && self.fits_in_its_place(now, replica, p);
         // A replica that its data ties to this cluster waits here, whether or not it fits.
-        match fits_in_place || self.tie(m).is_some() || self.fits_elsewhere(now, replica, p.node, false) {
+        let may_stay = fits_in_place
+            || self.tie(m).is_some()
+            || self.awaits_reports()
+            || self.fits_elsewhere(now, replica, p.node, false);
+        match may_stay {
             true if must_leave => DrainOutlook::MovableInCluster,
             true => DrainOutlook::NotDraining,
             false => DrainOutlook::MustLeaveCluster,
         }
+    }
+
+    /// Returns `true` while a live node has yet to report, as in a takeover. Unknown room is no lack of room, for which
+    /// the home would stop a copy before its successor starts.
+    fn awaits_reports(&self) -> bool {
+        self.members.values().any(|member| !member.lost && member.reported.is_none())
     }
 
     /// Cancels a replacement for which no other node had room, and keeps the outgoing copy. Returns `true` if

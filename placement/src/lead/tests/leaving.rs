@@ -31,6 +31,14 @@ fn status(run: RunPhase, token: Token) -> M {
     M::Status { replica: replica(), token, run, order: ReportOrder::default() }
 }
 
+/// Returns the outlook in the last report to the home.
+fn outlook(sent: Vec<(MemberId, M)>) -> Option<DrainOutlook> {
+    sent.into_iter().rev().find_map(|(_, message)| match message.plain() {
+        M::Accepted { leaving, .. } => Some(*leaving),
+        _ => None,
+    })
+}
+
 #[test]
 fn lead_respects_taints() {
     let mut harness = Harness::with_nodes();
@@ -216,12 +224,6 @@ fn node_is_found_by_either_name_of_its_architecture() {
 
 #[test]
 fn version_that_fits_nowhere_is_no_reason_to_leave_the_cluster_once_it_is_withheld() {
-    let outlook = |sent: Vec<(MemberId, M)>| {
-        sent.iter().rev().find_map(|(_, message)| match message.plain() {
-            M::Accepted { leaving, .. } => Some(*leaving),
-            _ => None,
-        })
-    };
     let mut harness = Harness::with_nodes();
     let (node, token) = harness.place_replica(PartitionPolicy::Autonomous);
     harness.receive(node, status(RunPhase::Ready, token));
@@ -233,4 +235,23 @@ fn version_that_fits_nowhere_is_no_reason_to_leave_the_cluster_once_it_is_withhe
     assert_eq!(outlook(harness.receive(HOME, slip)), Some(DrainOutlook::MustLeaveCluster));
     let withheld = harness.send_offer(1, crate::home::KEEP_VERSION, PartitionPolicy::Autonomous);
     assert_eq!(outlook(withheld), Some(DrainOutlook::NotDraining));
+}
+
+#[test]
+fn new_lead_sends_a_drained_copy_out_of_the_cluster_only_once_it_knows_the_other_nodes() {
+    let mut former = Harness::with_nodes();
+    let (node, token) = former.place_replica(PartitionPolicy::Autonomous);
+    assert_eq!(node, N1);
+    let mut harness = Harness::from_journal(former.journal);
+    let report = M::Report {
+        term: harness.lead.term(),
+        facts: NodeFacts { cordoned: true, draining: true, ..facts(N1, 900) },
+        held: vec![HeldReplica { brief: brief(token), spec: spec(1, PartitionPolicy::Autonomous) }],
+        order: ReportOrder::default(),
+    };
+    assert_eq!(outlook(harness.receive(N1, report)), Some(DrainOutlook::MovableInCluster));
+
+    harness.send_report(N2, 0, vec![]);
+    let answer = harness.send_offer(1, 1, PartitionPolicy::Autonomous);
+    assert_eq!(outlook(answer), Some(DrainOutlook::MustLeaveCluster), "the other node is full");
 }
