@@ -162,7 +162,7 @@ impl Home {
         } else {
             self.bidders(app, &wanted, request)
         };
-        let (bid_wait, has_no_bidders) = (self.bid_wait(bidders.len(), wanted.len()), bidders.is_empty());
+        let bid_wait = self.bid_wait(bidders.len(), wanted.len());
         let retry_max = self.stretched(RETRY_MAX);
         let Some(app) = self.apps.get_mut(&uid) else { return };
         for (key, wait) in judged {
@@ -177,7 +177,7 @@ impl Home {
         if wanted.is_empty() {
             return;
         }
-        if has_no_bidders {
+        if bidders.is_empty() {
             for key in &wanted {
                 if let Some(replica) = app.replicas.get_mut(key) {
                     replica.waiting = Some(match cluster_count {
@@ -344,8 +344,15 @@ impl Home {
             return;
         }
         let Some(app) = self.apps.get(&uid) else { return };
-        let reasons =
-            if chosen.is_none() { filter_reasons(&ranking, &demand.replica, bidding) } else { Vec::new() };
+        let own_node = app.pinned_node(key);
+        let reasons = match chosen {
+            Some(_) => Vec::new(),
+            None => filter_reasons(&ranking, &demand.replica, own_node, bidding),
+        };
+        // A lead's report of a drain may outrun the node's own facts, which end the pin and with it the replica.
+        let ends_with_drain = own_node.is_some()
+            && current_mandate.is_some()
+            && matches!(reasons[..], [(_, FilterReason::Cordoned)]);
         let requests = app.service(&key.0).map(|it| app.requests_of(it, key.1).clone()).unwrap_or_default();
         let is_spare = app.is_idle_spare(&key.0, key.1);
         let growth =
@@ -414,7 +421,8 @@ impl Home {
                 out.extend(decided);
                 let note =
                     if current_mandate.is_some() { HomeNote::CannotMigrate } else { HomeNote::Unplaceable };
-                out.extend((!is_spare).then(|| HomeOutput::Note(note(demand.replica, reason))));
+                let is_trouble = !is_spare && !ends_with_drain;
+                out.extend(is_trouble.then(|| HomeOutput::Note(note(demand.replica, reason))));
             }
             return;
         };
@@ -563,10 +571,12 @@ pub(super) fn score_weights(app: &App) -> ScoreWeights {
     ScoreWeights { profile: context.profile, apart: context.demands.apart == SpreadPreference::Clusters }
 }
 
-/// Returns the filter reasons for a replica: per node if a cluster's bid lists them, otherwise per cluster.
+/// Returns the filter reasons for a replica: per node if a cluster's bid lists them, otherwise per cluster. For one
+/// that is pinned to `own_node`, the other nodes are left out, because no change of theirs would help.
 pub(super) fn filter_reasons(
     ranking: &Ranking,
     replica: &ReplicaId,
+    own_node: Option<&NodeName>,
     bidding: &Bidding,
 ) -> Vec<(String, FilterReason)> {
     let mut reasons = Vec::new();
@@ -586,7 +596,10 @@ pub(super) fn filter_reasons(
                 let named = |(node, why): &(NodeName, FilterReason)| {
                     (format!("{}/{node}", candidate.name), why.clone())
                 };
-                reasons.extend(node_reasons.iter().map(named));
+                match node_reasons.iter().find(|(node, _)| Some(node) == own_node) {
+                    Some(own) => reasons.push(named(own)),
+                    None => reasons.extend(node_reasons.iter().map(named)),
+                }
             }
             _ => reasons.push((format!("cluster {}", candidate.name), cluster_reason.clone())),
         }

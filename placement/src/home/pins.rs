@@ -202,6 +202,10 @@ impl App {
         self.replicas.get(key)?.pin.as_ref()
     }
 
+    pub(super) fn pinned_node(&self, key: &(ServiceName, u32)) -> Option<&NodeName> {
+        self.pin(key)?.target().1
+    }
+
     /// Returns the labels that a replica's node must have, including the host name of a pinned node.
     pub(super) fn selector(&self, service: &ServiceSpec, index: u32) -> Vec<(String, String)> {
         // A job may end its run in a place that has lost its pin, and must not go on elsewhere.

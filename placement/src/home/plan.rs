@@ -334,7 +334,7 @@ impl Home {
         bidding: &Bidding,
         resources: &Resources,
     ) -> PlanEntry {
-        let reasons = filter_reasons(&ranking, &replica, bidding);
+        let reasons = filter_reasons(&ranking, &replica, app.pinned_node(key), bidding);
         let chosen = ranking.best().map(|best| best.name.clone());
         let decision = self.decision(app, &replica, ranking, chosen.clone(), bidding);
         let Some(cluster) = chosen.and_then(|name| ClusterName::new(name).ok()) else {

@@ -2,7 +2,7 @@
 
 use codeco_protocol::api::Each;
 use codeco_protocol::ids::Incarnation;
-use codeco_protocol::messages::NodeFacts;
+use codeco_protocol::messages::{FilterReason, NodeFacts};
 use codeco_protocol::taints::{Taint, TaintEffect, UNSCHEDULABLE};
 
 use super::*;
@@ -210,4 +210,59 @@ fn home_that_has_restarted_takes_the_replica_from_a_node_that_kubernetes_drains(
     fixture.return_mandate(EAST, 0);
     fixture.advance(Micros::from_secs(1));
     assert!(wanted_indices(&fixture).is_empty());
+}
+
+/// Refuses the next request for a bid: the node `n` for the reason `own`, and another node for its copy of the service.
+/// Returns the text of the warning, if the home raises one.
+fn refuse_on_each_node(
+    fixture: &mut Fixture,
+    mut sent: Vec<(MemberId, M)>,
+    own: FilterReason,
+) -> Option<String> {
+    let request_in = |sent: &[(MemberId, M)]| {
+        sent.iter().find_map(|(_, message)| match message.plain() {
+            M::BidRequest { request, demands, .. } => Some((*request, demands.first()?.clone())),
+            _ => None,
+        })
+    };
+    if request_in(&sent).is_none() {
+        sent = fixture.advance(Micros::from_secs(1));
+    }
+    let (request, demand) = request_in(&sent).expect("asks for bids");
+    let taken = FilterReason::Spread { place: "node".into(), present: 1, max: 1 };
+    let filter_reasons = vec![(NodeName::new("m").unwrap(), taken), (NodeName::new("n").unwrap(), own)];
+    let lines = vec![BidLine { filter_reasons, ..no_room(&demand) }];
+    let message = M::Bid { request, term: term(1, EAST), cluster: cluster(EAST), lines };
+    let mut out = vec![];
+    fixture.home.handle(
+        fixture.now,
+        HomeInput::Message { from: EAST, cluster: cluster(EAST), message },
+        &mut out,
+    );
+    out.into_iter().find_map(|output| match output {
+        HomeOutput::Note(HomeNote::Unplaceable(_, why) | HomeNote::CannotMigrate(_, why)) => Some(why),
+        _ => None,
+    })
+}
+
+#[test]
+fn replica_of_a_silent_node_gets_no_advice_about_other_nodes() {
+    let mut fixture = placed_on_each_node("");
+    let sent = fixture.return_mandate(EAST, 0);
+    let warning = refuse_on_each_node(&mut fixture, sent, FilterReason::Silent(None));
+    assert_eq!(warning.as_deref(), Some("1 node: 1 not heard since this lead took over"));
+}
+
+#[test]
+fn replica_of_a_node_raises_no_warning_if_the_lead_is_the_first_to_report_the_drain() {
+    let warning_for = |own| {
+        let mut fixture = placed_on_each_node("");
+        let held = fixture.home.replica_mut(&replica(0)).unwrap().mandate.as_mut().unwrap();
+        held.leaving = DrainOutlook::MustLeaveCluster;
+        fixture.home.agenda.wake(AppUid(1));
+        let sent = fixture.advance(Micros::from_secs(1));
+        refuse_on_each_node(&mut fixture, sent, own)
+    };
+    assert_eq!(warning_for(FilterReason::Cordoned), None);
+    assert!(warning_for(FilterReason::Unfenced).is_some());
 }
