@@ -29,6 +29,11 @@ impl EarlyOrders {
         self.voters = voters.map(|voter| (voter, self.voters.get(&voter).copied().flatten())).collect();
     }
 
+    /// Ends all runs at a change of the lead. Otherwise those of several quick changes would add up to a long one.
+    pub(super) fn end_runs(&mut self) {
+        self.voters.values_mut().for_each(|run| *run = None);
+    }
+
     /// Notes a refused order of a node of this cluster. Returns `true` if a change of the lead explains it.
     pub(super) fn excuse(&mut self, now: BootTime, from: MemberId) -> bool {
         let run = if self.voters.is_empty() { Some(&mut self.of_anyone) } else { self.voters.get_mut(&from) };
@@ -56,5 +61,16 @@ mod tests {
             orders.excuse(at(seconds), voter)
         });
         assert_eq!(excused, [true, true, false, false, true]);
+    }
+
+    #[test]
+    fn each_change_of_the_lead_excuses_a_voter_anew() {
+        let voter = MemberId(1);
+        let mut orders = EarlyOrders::default();
+        orders.set_voters([voter].into_iter());
+        for seconds in [10, 30, 50, 70] {
+            assert!(orders.excuse(BootTime(0) + Micros::from_secs(seconds), voter), "at {seconds} s");
+            orders.end_runs();
+        }
     }
 }

@@ -184,7 +184,10 @@ impl ControlRouter {
 
     /// Sets the lead of this node's cluster. Only the lead's orders are passed to the ledger.
     pub fn set_lead(&self, lead: MemberId) {
-        *self.lead.write() = Some(lead);
+        let former = self.lead.write().replace(lead);
+        if former != Some(lead) {
+            self.early_orders.lock().end_runs();
+        }
     }
 
     /// Sets the voters of this node's cluster, one of which is its next lead.
