@@ -60,19 +60,26 @@ fn as_app(fact: &Fact) -> Option<&AppFact> {
 
 impl Entries {
     fn catch_up(&mut self, views: &Views) {
-        let mut count = 0;
+        let versions_of = |view: &View| Some((view.map_version(), apps_version(view)));
+        let mut gone = Vec::new();
+        let mut changed = Vec::new();
+        // Both are in the order of members, so they are walked side by side.
+        let mut listed = self.members.iter().peekable();
         for view in views.iter() {
-            count += 1;
-            let (id, versions) = (view.identity.id, Some((view.map_version(), apps_version(view))));
-            if self.members.get(&id).is_none_or(|listing| listing.versions != versions) {
-                self.remove(id);
-                let listing = Listing { versions, ..self.add(view) };
-                self.members.insert(id, listing);
+            while let Some((id, _)) = listed.next_if(|(id, _)| **id < view.identity.id) {
+                gone.push(*id);
+            }
+            let listing = listed.next_if(|(id, _)| **id == view.identity.id);
+            if listing.is_none_or(|(_, listing)| listing.versions != versions_of(view)) {
+                changed.push(view);
             }
         }
-        if self.members.len() > count {
-            let gone: Vec<_> = self.members.keys().copied().filter(|id| views.get(*id).is_none()).collect();
-            gone.into_iter().for_each(|id| self.remove(id));
+        gone.extend(listed.map(|(id, _)| *id));
+        gone.into_iter().for_each(|id| self.remove(id));
+        for view in changed {
+            self.remove(view.identity.id);
+            let listing = Listing { versions: versions_of(view), ..self.add(view) };
+            self.members.insert(view.identity.id, listing);
         }
     }
 

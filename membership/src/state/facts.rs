@@ -157,7 +157,7 @@ impl View {
 
     /// Iterates over the replicas that the member holds.
     pub fn replicas(&self) -> impl Iterator<Item = &gossip::ReplicaFact> {
-        self.facts().filter_map(|(_, fact)| match fact {
+        self.facts_of_copies().filter_map(|fact| match fact {
             Fact::Replica(replica) => Some(&**replica),
             _ => None,
         })

@@ -12,6 +12,7 @@ mod unchecked;
 
 use codeco_protocol::gossip::FactKey;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 use std::sync::Arc;
 
 pub use heads::Head;
@@ -264,6 +265,13 @@ impl View {
     /// Iterates over the member's facts: the signed ones by key, then the direct ones.
     pub fn facts(&self) -> impl Iterator<Item = (&str, &Fact)> {
         self.shared_facts().map(|(key, fact)| (key, &**fact))
+    }
+
+    /// Iterates over the facts of the member's copies and their added fields, without a look at any other.
+    pub fn facts_of_copies(&self) -> impl Iterator<Item = &Fact> {
+        // Their keys follow each other, and none is that of a direct fact.
+        let from_first = self.map.facts.range::<str, _>((Bound::Included("replica/"), Bound::Unbounded));
+        from_first.take_while(|(key, _)| FactKey::is_replica(key)).map(|(_, (_, fact))| &**fact)
     }
 
     /// Like `facts`, for a reader that keeps some.

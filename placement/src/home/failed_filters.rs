@@ -72,7 +72,7 @@ impl Home {
     ) -> Option<NodeQuestion> {
         let facts = self.clusters.get(cluster)?;
         let (demand, service) = app.demand(app.spec.context.uid, key)?;
-        if self.rule_against(app, service, cluster).is_some() {
+        if self.rule_against(app, service, facts).is_some() {
             return None;
         }
         let demand = self.demand_in(app, key, service, facts, demand);
@@ -88,7 +88,7 @@ impl Home {
     }
 
     fn bars(&self, app: &App, key: &Key, service: &ServiceSpec, facts: &ClusterFacts) -> Vec<FilterReason> {
-        let mut bars = Vec::from_iter(self.rule_against(app, service, &facts.name));
+        let mut bars = Vec::from_iter(self.rule_against(app, service, facts));
         bars.extend(self.tied_cluster(app, key).filter(|tied| **tied != facts.name).map(data_elsewhere));
         let pin = app.pin(key).filter(|pin| pin.cluster != facts.name);
         bars.extend(pin.map(|pin| format!("this replica belongs to cluster {}", pin.cluster)));

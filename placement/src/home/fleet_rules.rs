@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use codeco_protocol::api::{FleetRules, rules_against};
-use codeco_protocol::ids::{ClusterName, MemberId};
+use codeco_protocol::ids::MemberId;
 use codeco_protocol::messages::NodeFacts;
 use codeco_protocol::ocm::is_placement_label;
 
@@ -26,9 +26,10 @@ impl Home {
         &self,
         app: &App,
         service: &ServiceSpec,
-        cluster: &ClusterName,
+        facts: &ClusterFacts,
     ) -> Option<String> {
-        if let Some(taint) = self.clusters.get(cluster).and_then(|facts| facts.taint.as_ref())
+        let cluster = &facts.name;
+        if let Some(taint) = &facts.taint
             && !service.cluster_selector.iter().any(|(label, _)| is_placement_label(label))
         {
             return Some(format!("its ManagedCluster has the taint {taint}"));
@@ -53,7 +54,7 @@ impl Home {
 
     /// Returns `true` if neither the service's selector nor a rule excludes a cluster.
     pub(super) fn is_selected(&self, app: &App, service: &ServiceSpec, facts: &ClusterFacts) -> bool {
-        facts.missing_label(service).is_none() && self.rule_against(app, service, &facts.name).is_none()
+        facts.missing_label(service).is_none() && self.rule_against(app, service, facts).is_none()
     }
 
     /// Returns those of `candidates` that may store an application's backup: all if it may run everywhere, else
@@ -62,11 +63,11 @@ impl Home {
         let mut allowed = candidates.to_vec();
         allowed.retain(|member| !self.is_too_old_to_keep(app, member));
         if self.fleet_rules.is_some() {
-            let may_run = |name| {
-                app.spec.services.iter().all(|service| self.rule_against(app, service, name).is_none())
+            let may_run = |facts: &ClusterFacts| {
+                app.spec.services.iter().all(|service| self.rule_against(app, service, facts).is_none())
             };
             let leads: std::collections::BTreeSet<MemberId> =
-                self.clusters.values().filter(|facts| may_run(&facts.name)).map(|facts| facts.lead).collect();
+                self.clusters.values().filter(|facts| may_run(facts)).map(|facts| facts.lead).collect();
             if leads.len() < self.clusters.len() {
                 allowed.retain(|member| leads.contains(member) || self.peers.overview.hubs.contains(member));
             }

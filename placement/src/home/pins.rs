@@ -389,7 +389,7 @@ impl Home {
         let is_open = |facts: &&ClusterFacts| {
             facts.reachable
                 && facts.suits(service)
-                && self.rule_against(app, service, &facts.name).is_none()
+                && self.rule_against(app, service, facts).is_none()
                 && !self.drained.contains(&facts.name)
                 && !self.written_off.clusters.contains(&facts.name)
         };

@@ -142,8 +142,7 @@ impl Home {
                 let without_data = tied_to.filter(|cluster| **cluster != facts.name).map(data_elsewhere);
                 // A veto, the fleet's rules and the data take precedence; the constraints on spread and uplinks
                 // count only if nothing else applies.
-                let barred =
-                    veto.clone().or_else(|| self.rule_against(app, service, &facts.name)).or(without_data);
+                let barred = veto.clone().or_else(|| self.rule_against(app, service, facts)).or(without_data);
                 let exclusion = barred.map(FilterReason::Other).or(exclusion);
                 let exclusion = exclusion
                     .or_else(|| self.cluster_filter_reason(app, key, service, facts, bidding.is_plan()));
@@ -255,9 +254,13 @@ impl Home {
             return (self.clusters.values().collect(), Vec::new());
         }
         let (mut asked, mut unasked) = (Vec::new(), BTreeMap::<_, (usize, &ClusterFacts)>::new());
+        // Both are in the order of names, which saves a search for each of a thousand clusters.
+        let mut bidders = bidding.asked.iter().filter_map(|name| self.clusters.get(name)).peekable();
         for facts in self.clusters.values() {
+            let is_asked =
+                bidders.next_if(|bidder| bidder.lead == facts.lead && bidder.name == facts.name).is_some();
             let reason = match facts.missing_label(service) {
-                _ if bidding.asked.contains(&facts.name) => {
+                _ if is_asked => {
                     asked.push(facts);
                     continue;
                 }

@@ -372,7 +372,7 @@ impl Home {
         };
         let demand = self.demand_in(app, &key, service, facts, demand);
         !node.facts.cordoned
-            && self.rule_against(app, service, &facts.name).is_none()
+            && self.rule_against(app, service, facts).is_none()
             && is_eligible_for_demand(&app.spec.context, &demand, &node.facts)
     }
 

@@ -84,7 +84,7 @@ impl Facts for Gossip<'_> {
         let mut users = Vec::new();
         self.read(node.id, |view| {
             // Most nodes have no such copy, and a lookup for each of theirs would format its key.
-            view.facts().find(|(_, fact)| names_bound_sources(fact))?;
+            view.facts_of_copies().find(|fact| names_bound_sources(fact))?;
             for copy in view.replicas() {
                 let user = || SourceUser {
                     namespace: copy.namespace.clone(),
