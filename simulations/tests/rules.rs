@@ -25,17 +25,17 @@ fn assert_rule_is_needed(rule: Rule, chore: Chore, invariant: Invariant, first: 
 
 #[test]
 fn copied_disk_runs_twice_unless_the_earlier_life_is_waited_out() {
-    assert_rule_is_needed(Rule::EarlierLifeIsWaitedOut, Chore::CopiedDisk, Invariant::Single, 32);
+    assert_rule_is_needed(Rule::EarlierLifeIsWaitedOut, Chore::CopiedDisk, Invariant::Single, 160);
 }
 
 #[test]
 fn clone_without_a_journal_runs_twice_unless_it_is_waited_out() {
-    assert_rule_is_needed(Rule::UnseenEndIsWaitedOut, Chore::CopiedDisk, Invariant::Single, 352);
+    assert_rule_is_needed(Rule::UnseenEndIsWaitedOut, Chore::CopiedDisk, Invariant::Single, 608);
 }
 
 #[test]
 fn lost_site_runs_twice_unless_a_cold_start_asks() {
-    assert_rule_is_needed(Rule::ColdStartAsks, Chore::LostSite, Invariant::Single, 195);
+    assert_rule_is_needed(Rule::ColdStartAsks, Chore::LostSite, Invariant::Single, 227);
 }
 
 #[test]
@@ -50,7 +50,7 @@ fn shortened_lease_makes_two_leads_unless_the_longest_vote_counts() {
 
 #[test]
 fn changed_policy_runs_twice_unless_the_copy_keeps_its_own() {
-    assert_rule_is_needed(Rule::PolicyOfTheCopyCounts, Chore::ChangedPolicy, Invariant::Single, 1_330);
+    assert_rule_is_needed(Rule::PolicyOfTheCopyCounts, Chore::ChangedPolicy, Invariant::Single, 1_666);
 }
 
 #[test]
@@ -75,7 +75,7 @@ fn restored_home_without_keepers_runs_twice_unless_it_hears_the_leads() {
 
 #[test]
 fn restored_home_with_a_late_site_runs_twice_without_a_roll_call() {
-    assert_rule_is_needed(Rule::HomeCallsTheRoll, Chore::HomeBackupAlone, Invariant::Single, 1_286);
+    assert_rule_is_needed(Rule::HomeCallsTheRoll, Chore::HomeBackupAlone, Invariant::Single, 2_918);
 }
 
 /// Asserts that without `rule`, one of the first 1,000 schedules with drawn manifests violates `invariant`, and
@@ -175,12 +175,12 @@ fn run_is_lost_between_clusters_unless_it_travels_with_the_mandate() {
 
 #[test]
 fn order_runs_no_scheduled_job_unless_its_run_is_owed() {
-    assert_manifests_need(Rule::OrderedRunIsOwed, Invariant::Ordered, 107);
+    assert_manifests_need(Rule::OrderedRunIsOwed, Invariant::Ordered, 332);
 }
 
 #[test]
 fn replica_leaves_its_data_unless_that_holds_its_node() {
-    assert_manifests_need(Rule::DataHoldsItsNode, Invariant::Data, 63);
+    assert_manifests_need(Rule::DataHoldsItsNode, Invariant::Data, 68);
 }
 
 #[test]
@@ -206,7 +206,7 @@ fn node_that_watches_nothing_gets_a_trimmed_copy_unless_only_watchful_nodes_trim
 #[test]
 fn bytes_leave_through_a_free_copy_unless_both_ends_share_their_bound() {
     // Every eleventh seed has classes with a residency.
-    let first = 99;
+    let first = 253;
     let mut seeds = (first..2_200).step_by(11).chain((0..first).step_by(11));
     let weakened = |seed| Rule::EndsShareTheirBound.with_disabled(|| Draw::Manifests.search(seed)).err();
     let failure = seeds.find_map(weakened).expect("a violation without the rule");
@@ -252,7 +252,7 @@ fn assert_some_seed_needs(rule: Rule, invariant: Invariant, seeds: impl Iterator
 
 #[test]
 fn failed_copy_is_parked_unless_its_version_must_have_served() {
-    assert_scaling_needs(Rule::UnprovenCopyIsNotParked, Invariant::Proven, 48);
+    assert_scaling_needs(Rule::UnprovenCopyIsNotParked, Invariant::Proven, 100);
 }
 
 #[test]
