@@ -4,7 +4,6 @@
 //! So presence affects liveness only: it may be late or wrong, and no rule in [`crate::rules`] reads it.
 //! Without it nothing rests.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use codeco_membership::{Liveness, Views};
@@ -34,7 +33,8 @@ pub enum Seen {
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub struct Presence {
     interval: Micros,
-    members: Arc<BTreeMap<MemberId, Seen>>,
+    /// Sorted by member. It is built and compared after each change of any view, which costs more with a tree.
+    members: Arc<[(MemberId, Seen)]>,
     is_crowded: bool,
     /// A digest of the lives of all living members, those outside the cluster too; `None` if they are unknown.
     lives: Option<u64>,
@@ -44,7 +44,12 @@ impl Presence {
     /// Creates a presence under which resting members report every `interval`.
     #[must_use]
     pub fn new(interval: Micros, members: impl IntoIterator<Item = (MemberId, Seen)>) -> Self {
-        Self { interval, members: Arc::new(members.into_iter().collect()), is_crowded: false, lives: None }
+        let mut members: Vec<_> = members.into_iter().collect();
+        // The last entry of a member counts.
+        members.reverse();
+        members.sort_by_key(|(member, _)| *member);
+        members.dedup_by_key(|(member, _)| *member);
+        Self { interval, members: members.into(), is_crowded: false, lives: None }
     }
 
     /// Sets whether many members have just started, so that the lead is likely to answer late.
@@ -103,7 +108,8 @@ impl Presence {
     }
 
     pub(crate) fn of(&self, member: MemberId) -> Option<Seen> {
-        self.members.get(&member).copied()
+        let index = self.members.binary_search_by_key(&member, |(known, _)| *known).ok()?;
+        Some(self.members[index].1)
     }
 
     /// Returns the life of a member that is alive and able to rest.

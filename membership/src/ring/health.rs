@@ -53,7 +53,8 @@ impl LocalHealth {
     /// Records that a suspected outsider has answered after all.
     pub(super) fn record_late_answer(&mut self, now: BootTime) {
         if now.since(self.late_answers_since) >= GROWS_EVERY {
-            (self.late_answers, self.late_answers_since) = (0, now);
+            self.late_answers = 0;
+            self.late_answers_since = now;
         }
         self.late_answers += 1;
         if self.late_answers >= LATE_ANSWERS_MANY {
@@ -64,7 +65,8 @@ impl LocalHealth {
     /// Raises the multiplier to its initial value.
     pub(super) fn keep_initial(&mut self, now: BootTime) {
         if self.multiplier <= MULTIPLIER_INITIAL {
-            (self.multiplier, self.next_decrease) = (MULTIPLIER_INITIAL, now + FALLS_AFTER);
+            self.multiplier = MULTIPLIER_INITIAL;
+            self.next_decrease = now + FALLS_AFTER;
         }
     }
 

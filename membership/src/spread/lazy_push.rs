@@ -146,11 +146,21 @@ impl MapRequests {
         if !self.may_request(now, owner, peer) {
             return false;
         }
+        self.record(now, owner, peer);
+        true
+    }
+
+    /// Notes that an owner has pushed changes of its map, which counts like a request to it. In a burst its next ones
+    /// reach some peers first, and fetching them there would have both ends check each signature.
+    pub fn on_pushed(&mut self, now: BootTime, owner: MemberId) {
+        self.record(now, owner, owner);
+    }
+
+    fn record(&mut self, now: BootTime, owner: MemberId, peer: MemberId) {
         if self.asked.len() >= LIST_MAX {
             self.asked.retain(|_, (_, asked_at)| now.since(*asked_at) < SAME_PEER_RETRY);
         }
         self.asked.insert(owner, (peer, now));
-        true
     }
 
     /// Clears the request for a map that has arrived.
@@ -248,5 +258,14 @@ mod tests {
         assert_eq!(lazy_push.take_wanted(), BTreeSet::from([OWNER]));
         assert!(lazy_push.take_wanted().is_empty());
         assert_eq!(request_due(&mut lazy_push, ms(0), |_, _| true, |_| true), [], "we had it");
+    }
+
+    #[test]
+    fn map_is_fetched_from_others_only_once_its_owner_has_stopped_pushing() {
+        let mut requests = MapRequests::default();
+        requests.on_pushed(ms(0), OWNER);
+        requests.on_pushed(ms(300), OWNER);
+        assert!(!requests.try_request(ms(500), OWNER, A));
+        assert!(requests.try_request(ms(700), OWNER, A));
     }
 }

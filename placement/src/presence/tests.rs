@@ -3,6 +3,8 @@
 mod sources;
 mod turnover;
 
+use std::collections::BTreeMap;
+
 use std::collections::{BTreeSet, VecDeque};
 
 use codeco_protocol::ids::{

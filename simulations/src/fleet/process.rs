@@ -221,6 +221,9 @@ impl SimGossipState {
         }
         if has_new_facts && owner.cluster().is_some() && owner.cluster() == self.own.cluster() {
             self.relayed.record(owner.id, self.mark(owner.id).unwrap_or_default());
+            if is_direct {
+                self.requests.on_pushed(now, owner.id);
+            }
         }
         self.member_count += usize::from(is_new_member);
         if is_new_member || concerns_all_members {

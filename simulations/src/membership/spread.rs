@@ -61,6 +61,9 @@ impl SpreadMember {
             let owner = sealed.owner.id;
             self.views.apply_sealed(now, sealed, is_direct)?;
             self.relayed.record(owner, self.version_of(owner).unwrap_or_default());
+            if is_direct {
+                self.requests.on_pushed(now, owner);
+            }
         }
         Ok(())
     }

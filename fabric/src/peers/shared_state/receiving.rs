@@ -50,6 +50,8 @@ impl SharedState {
         if owner.cluster().is_none() || owner.cluster() != self.own.cluster() {
             // Facts are forwarded only within their cluster, so no other member needs these signatures.
             sealed.seals.iter_mut().for_each(|seal| seal.signature = Vec::new());
+        } else if from_owner && is_new {
+            self.map_requests.lock().on_pushed(now, owner.id);
         }
         let concerns_fleet = is_new && concerns_all(&sealed.delta);
         let names = |is_key: fn(&str) -> bool| {
