@@ -20,7 +20,7 @@ use crate::election::elector::Elector;
 use crate::election::electorate::{Electorate, Voter, VoterRole};
 use crate::home::{App, ChangeMark, Home};
 use crate::lead::{Lead, Member};
-use crate::ledger::{Entry, Ledger};
+use crate::ledger::{Entry, Ledger, TouchMark};
 use crate::rules::brake::Missing;
 
 fn count(number: usize) -> u32 {
@@ -148,6 +148,8 @@ pub struct PublishedCopies {
     digests: BTreeMap<ReplicaId, CopyDigest>,
     /// The added fields of the facts that are built and not yet published, if they have any.
     fields: BTreeMap<ReplicaId, Extensions>,
+    /// The ledger's position at the last update; `None` if the next one must read all copies.
+    mark: Option<TouchMark>,
 }
 
 /// A copy's token, its phase in the ledger, its phase in the runtime, its generation and its runtime details.
@@ -157,46 +159,49 @@ type CopyDigest = (Token, HeldPhase, RunPhase, u64, RunDetails);
 pub type CopyUpdates = Vec<(FactKey, Option<ReplicaFact>)>;
 
 impl PublishedCopies {
-    /// Returns facts for the copies that have changed since the last call, and marks them as published.
+    /// Returns facts for the copies that have changed since the last call, and marks them as published. `changed_runs`
+    /// MUST name the replicas for which `run_of` has another answer than at that call.
     #[must_use]
     pub fn updates(
         &mut self,
         ledger: &Ledger,
+        changed_runs: BTreeSet<ReplicaId>,
         run_of: impl Fn(&ReplicaId, Token) -> Option<RunDetails>,
     ) -> CopyUpdates {
-        let (mut facts, mut published_count) = (Vec::new(), 0);
-        for (replica, entry) in ledger.entries() {
-            let Some((token, held, spec)) = published_part(entry) else { continue };
-            published_count += 1;
-            let details = run_of(replica, token).unwrap_or_default();
+        let touched = self.mark.replace(ledger.touch_mark()).and_then(|mark| ledger.touched_since(mark));
+        let all =
+            || ledger.entries().map(|(replica, _)| replica).chain(self.digests.keys()).cloned().collect();
+        let mut due: BTreeSet<ReplicaId> = touched.unwrap_or_else(all);
+        due.extend(changed_runs);
+        let mut facts = CopyUpdates::new();
+        let mut removals = CopyUpdates::new();
+        for replica in due {
+            let entry = ledger.entry(&replica);
+            let Some((entry, (token, held, spec))) = entry.zip(entry.and_then(Entry::copy)) else {
+                removals.extend(self.digests.remove(&replica).map(|_| (FactKey::Replica(replica), None)));
+                continue;
+            };
+            let details = run_of(&replica, token).unwrap_or_default();
             let digest = (token, held, entry.run, spec.generation, details);
-            if self.digests.get(replica) != Some(&digest) {
-                facts.push((FactKey::Replica(replica.clone()), Some(copy_fact(replica, spec, &digest))));
-                self.digests.insert(replica.clone(), digest);
+            if self.digests.get(&replica) != Some(&digest) {
+                facts.push((FactKey::Replica(replica.clone()), Some(copy_fact(&replica, spec, &digest))));
                 self.fields.extend(copy_fields(spec).map(|fields| (replica.clone(), fields)));
+                self.digests.insert(replica, digest);
             }
         }
-        // Every current copy is in the map by now, so equal counts mean that none has gone.
-        if self.digests.len() == published_count {
-            return facts;
-        }
-        let held: BTreeSet<&ReplicaId> = ledger
-            .entries()
-            .filter(|(_, entry)| published_part(entry).is_some())
-            .map(|(replica, _)| replica)
-            .collect();
-        let mut removals: CopyUpdates = Vec::new();
-        self.digests.retain(|replica, _| {
-            let stays = held.contains(replica);
-            if !stays {
-                removals.push((FactKey::Replica(replica.clone()), None));
-            }
-            stays
-        });
+        debug_assert!(self.agrees_with(ledger), "the ledger's log names every changed copy");
         removals.sort_by_cached_key(|(key, _)| key.text());
         removals.extend(facts);
         // Removals come first, so that they make room in the member's gossip state, whose size is limited.
         removals
+    }
+
+    fn agrees_with(&self, ledger: &Ledger) -> bool {
+        let held = ledger.entries().filter_map(|(replica, entry)| {
+            let (token, held, _) = entry.copy()?;
+            Some((replica, token, held, entry.run))
+        });
+        held.eq(self.digests.iter().map(|(replica, (token, held, run, ..))| (replica, *token, *held, *run)))
     }
 
     /// Publishes the updates. A fact that is refused because the state is full is included in the next
@@ -213,21 +218,17 @@ impl PublishedCopies {
             // again.
             if !state.set(&key, Fact::Replica(Box::new(fact))) && state.fact(&key).is_none() {
                 self.digests.remove(&replica);
+                self.mark = None;
                 continue;
             }
             let has_fields = !fields.is_empty();
             if !state.set_fields(&key, fields) && has_fields && !state.has_fields(&key) {
                 // A digest that matches no copy repeats the update, and still removes the fact with its copy.
                 self.digests.entry(replica).and_modify(|(token, ..)| *token = Token::default());
+                self.mark = None;
             }
         }
     }
-}
-
-/// Returns the published part of an entry; `None` for a mere reservation.
-fn published_part(entry: &Entry) -> Option<(Token, HeldPhase, &WorkloadSpec)> {
-    let (token, held) = entry.slot.held.filter(|(_, held)| *held != HeldPhase::Reserved)?;
-    Some((token, held, entry.spec.as_ref()?))
 }
 
 /// Returns the added fields of a copy's fact, if it has any: the sources that it is bound to.
@@ -384,6 +385,10 @@ mod tests {
     }
 
     fn ledger() -> Ledger {
+        ledger_in_life(1)
+    }
+
+    fn ledger_in_life(first_nonce: u64) -> Ledger {
         let config = LedgerConfig {
             id: MemberId(1),
             name: NodeName::new("n1").unwrap(),
@@ -392,7 +397,7 @@ mod tests {
             traits: Default::default(),
             lease: LeaseConfig::default(),
             failover: None,
-            first_nonce: 1,
+            first_nonce,
         };
         Ledger::recover(config, &[], Incarnation(5)).0
     }
@@ -401,7 +406,7 @@ mod tests {
     fn copy_that_a_full_state_refuses_is_published_once_there_is_room() {
         let (mut ledger, mut published, mut state) = (ledger(), PublishedCopies::default(), OwnState::new(1));
         ledger.handle(BootTime(1), LedgerInput::Listed(vec![workload(0)]), &mut Vec::new());
-        let updates = published.updates(&ledger, |_, _| None);
+        let updates = published.updates(&ledger, BTreeSet::new(), |_, _| None);
         let (key, fact) = updates[0].clone();
         let filler = Fact::Replica(Box::new(fact.unwrap()));
         // Fill the state until it refuses a fact.
@@ -409,7 +414,7 @@ mod tests {
         published.publish(&mut state, updates);
         assert!(state.fact(&key).is_none());
         state.remove(&FactKey::App(AppUid(0)));
-        let updates = published.updates(&ledger, |_, _| None);
+        let updates = published.updates(&ledger, BTreeSet::new(), |_, _| None);
         published.publish(&mut state, updates);
         assert!(state.fact(&key).is_some());
     }
@@ -420,8 +425,9 @@ mod tests {
         let (mut published, mut state) = (PublishedCopies::default(), OwnState::new(1));
         // Returns the number of updates, and the indices of the copies that are published afterwards.
         let mut publish = |ledger: &Ledger, restarts: u32| {
-            let updates =
-                published.updates(ledger, |_, _| Some(RunDetails { restarts, ..RunDetails::default() }));
+            let runs = (0..3).map(|index| workload(index).replica).collect();
+            let updates = published
+                .updates(ledger, runs, |_, _| Some(RunDetails { restarts, ..RunDetails::default() }));
             let count = updates.len();
             published.publish(&mut state, updates);
             let copies =
@@ -437,5 +443,40 @@ mod tests {
         let fact = RuntimeFact::Rejected("gone".into());
         ledger.handle(BootTime(2), LedgerInput::Runtime { replica, token, fact }, &mut out);
         assert_eq!(publish(&ledger, 1), (1, vec![0, 2]));
+    }
+
+    #[test]
+    fn update_reads_only_the_touched_copies_unless_they_outrun_the_log() {
+        let mut ledger = ledger();
+        let mut published = PublishedCopies::default();
+        ledger.handle(BootTime(1), LedgerInput::Listed((0..300).map(workload).collect()), &mut Vec::new());
+        // Returns the numbers of copies that are read and published after these have become ready.
+        let mut update_after = |ready: std::ops::Range<u32>| {
+            for Workload { replica, token, .. } in ready.map(workload) {
+                let input = LedgerInput::Runtime { replica, token, fact: RuntimeFact::Ready };
+                ledger.handle(BootTime(2), input, &mut Vec::new());
+            }
+            let reads = std::cell::Cell::new(0);
+            let updates = published.updates(&ledger, BTreeSet::new(), |_, _| {
+                reads.set(reads.get() + 1);
+                None
+            });
+            (reads.get(), updates.len())
+        };
+        assert_eq!(update_after(0..0), (300, 300));
+        assert_eq!(update_after(0..0), (0, 0));
+        assert_eq!(update_after(0..2), (2, 2));
+        assert_eq!(update_after(2..202), (300, 200));
+    }
+
+    #[test]
+    fn restarted_ledger_is_read_whole_although_its_log_is_as_long() {
+        let mut published = PublishedCopies::default();
+        let counts = [1, 2].map(|life: u32| {
+            let mut ledger = ledger_in_life(life.into());
+            ledger.handle(BootTime(1), LedgerInput::Listed(vec![workload(life)]), &mut Vec::new());
+            published.updates(&ledger, BTreeSet::new(), |_, _| None).len()
+        });
+        assert_eq!(counts, [1, 2], "the first copy is withdrawn, and the second published");
     }
 }

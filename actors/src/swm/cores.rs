@@ -21,7 +21,7 @@ use codeco_placement::ledger::{Ledger, LedgerConfig, LedgerInput, LedgerNote, Le
 use codeco_protocol::api::EventType;
 use codeco_protocol::extension::Extensions;
 use codeco_protocol::gossip::{Fact, FactKey, ForgottenNodes};
-use codeco_protocol::ids::{ClusterName, Incarnation, MemberId, NodeName};
+use codeco_protocol::ids::{ClusterName, Incarnation, MemberId, NodeName, ReplicaId};
 use codeco_protocol::journal::JournalError;
 use codeco_protocol::messages::NodeFacts;
 use codeco_protocol::token::Term;
@@ -216,13 +216,16 @@ impl Effects<Ledger> for LedgerEffects {
             fact.not_ready = (!reasons.is_empty()).then(|| reasons.join("; "));
         });
         let mut published = self.published.lock();
-        let updates = published.updates(ledger, |replica, token| self.node.run_details(replica, token));
+        let updates = published.updates(ledger, self.node.take_changed_runs(), |replica, token| {
+            self.node.run_details(replica, token)
+        });
         self.reasons.observe(&updates);
-        self.deliveries.observe_ledger(ledger, !updates.is_empty());
+        let changed: Vec<_> = updates.iter().filter_map(|(key, _)| replica_of(key)).collect();
+        self.deliveries.observe_ledger(ledger, &changed);
         self.room.send_if_modified(|known| std::mem::replace(known, room) != room || !updates.is_empty());
         if !updates.is_empty() {
-            self.node.on_copies_changed(ledger);
-            OwnSources::of(&self.member).observe_copies(ledger);
+            self.node.on_copies_changed(ledger, &changed);
+            OwnSources::of(&self.member).observe_copies(ledger, &changed);
         }
         for fact in updates.iter().filter_map(|(_, fact)| fact.as_ref()) {
             self.member.learn_app(fact.replica.app, &fact.namespace, &fact.app);
@@ -231,6 +234,13 @@ impl Effects<Ledger> for LedgerEffects {
         if has_changed {
             self.member.shared_state.flush_facts_soon();
         }
+    }
+}
+
+fn replica_of(key: &FactKey) -> Option<&ReplicaId> {
+    match key {
+        FactKey::Replica(replica) => Some(replica),
+        _ => None,
     }
 }
 
@@ -388,8 +398,12 @@ impl Effects<Elector> for ElectorEffects {
 
 impl ElectorEffects {
     fn publish(&self, lead: &Lead, elector: &Elector, now: BootTime) {
+        let mut last_app = None;
         for (replica, mandate) in lead.mandates() {
-            self.member.learn_app(replica.app, &mandate.context.namespace, &mandate.context.name);
+            // The replicas of an application follow each other.
+            if last_app.replace(replica.app) != Some(replica.app) {
+                self.member.learn_app(replica.app, &mandate.context.namespace, &mandate.context.name);
+            }
         }
         let fact = cluster_fact(&self.cluster, &self.name, &self.labels, lead);
         self.node.on_leading(lead, &fact);

@@ -21,6 +21,7 @@ mod rebalancing;
 mod sources;
 mod watch;
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -120,8 +121,10 @@ pub trait LocalNode: Send + Sync {
     fn extend_lease(&self, until: BootTime);
     /// Returns what users are shown of a running copy.
     fn run_details(&self, replica: &ReplicaId, token: Token) -> Option<RunDetails>;
-    /// Called when the copies in the ledger have changed.
-    fn on_copies_changed(&self, ledger: &Ledger);
+    /// Returns the replicas whose [`Self::run_details`] may have changed since the last call.
+    fn take_changed_runs(&self) -> BTreeSet<ReplicaId>;
+    /// Called when the copies of these replicas have come, changed or gone.
+    fn on_copies_changed(&self, ledger: &Ledger, changed: &[&ReplicaId]);
     /// Called with each placement that this node decides as the lead.
     fn on_decision(&self, decision: &Decision);
     /// Called when the lead on this node publishes its cluster's state.

@@ -226,7 +226,7 @@ impl<C: Core> CoreState<C> {
             Intake::OnlyVotes => self.inbox.take_votes(),
             Intake::NoNewWork | Intake::All => self.inbox.take(),
         };
-        let mut inputs = Vec::new();
+        let mut inputs = Vec::with_capacity(deliveries.iter().map(|delivery| delivery.messages.len()).sum());
         for Delivery { from, messages } in deliveries {
             inputs.extend(messages.into_iter().filter_map(|message| C::message(&from, message)));
         }
@@ -326,12 +326,14 @@ impl<C: Core> CoreActor<C> {
             recorder.handle_outputs(now, &outputs);
         }
         let mut records = Vec::new();
-        let mut rest = Vec::with_capacity(outputs.len());
+        let mut batches: BTreeMap<MemberId, Vec<ControlMessage>> = BTreeMap::new();
+        let mut others = Vec::new();
         for output in outputs {
             trace::log_output(C::NAME, now, &output);
             match C::classify(output) {
                 ClassifiedOutput::Journal(record) => records.push(record),
-                other => rest.push(other),
+                ClassifiedOutput::Send(to, message) => batches.entry(to).or_default().push(message),
+                ClassifiedOutput::Other(output) => others.push(output),
             }
         }
         if !records.is_empty() {
@@ -345,13 +347,8 @@ impl<C: Core> CoreActor<C> {
             })?;
         }
         self.effects.observe(&state.core);
-        let mut batches: BTreeMap<MemberId, Vec<ControlMessage>> = BTreeMap::new();
-        for classified in rest {
-            match classified {
-                ClassifiedOutput::Send(to, message) => batches.entry(to).or_default().push(message),
-                ClassifiedOutput::Other(output) => self.effects.carry_out(output),
-                ClassifiedOutput::Journal(_) => unreachable!("journal records were taken out above"),
-            }
+        for output in others {
+            self.effects.carry_out(output);
         }
         // The latest call has the most time left. Answers to one that has timed out travel by themselves.
         for (caller, reply) in state.callers.drain(..).rev().filter(|(_, reply)| !reply.is_closed()) {

@@ -1,5 +1,6 @@
 //! This node as SWM sees it: passes the decisions of ledger and lead to the runtime and the channels.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -135,8 +136,12 @@ impl LocalNode for Node {
         self.workloads.run_details(replica, token)
     }
 
-    fn on_copies_changed(&self, ledger: &Ledger) {
-        self.carrier.follow(ledger);
+    fn take_changed_runs(&self) -> BTreeSet<ReplicaId> {
+        self.workloads.take_changed_runs()
+    }
+
+    fn on_copies_changed(&self, ledger: &Ledger, changed: &[&ReplicaId]) {
+        self.carrier.follow(ledger, changed);
     }
 
     /// Holds the capacity reserved for a replica, so that foreign pods are not scheduled into it.

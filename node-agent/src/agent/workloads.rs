@@ -14,10 +14,11 @@ mod probation;
 mod programs;
 mod promises;
 mod run_log;
+mod runs;
 mod sources;
 mod wanted;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -56,6 +57,7 @@ use lease_stops::LeaseStops;
 use probation::Probation;
 use promises::Promises;
 pub(super) use run_log::RunLog;
+use runs::Runs;
 use sources::Followed;
 use wanted::{DesiredCopies, StartGate};
 
@@ -118,6 +120,23 @@ pub(super) struct RunStatus {
 }
 
 impl RunStatus {
+    fn new(token: Token, earlier_age: Micros) -> Self {
+        Self {
+            token,
+            pid: None,
+            restarts: 0,
+            message: None,
+            lease_stops: LeaseStops::default(),
+            since: wall_now(),
+            first_start: boot_now(),
+            earlier_age,
+            probation: Probation::default(),
+            peers: Vec::new(),
+            container_count: 0,
+            init_containers: Vec::new(),
+        }
+    }
+
     /// Returns `true` if the copy passes its probes, but has not done so for long enough to be reported as ready.
     pub(super) fn is_on_probation(&self) -> bool {
         self.probation.until.is_some()
@@ -151,7 +170,7 @@ pub(super) struct Workloads {
     pub(super) run_log: Arc<RunLog>,
     /// The times for which the copies have run, until their energy is counted.
     pub(super) stints: Mutex<Stints<(ReplicaId, Token)>>,
-    runs: Mutex<BTreeMap<ReplicaId, RunStatus>>,
+    runs: Mutex<Runs>,
     // The copies that should run. Each has a gate: a lock that is held while the copy is being started.
     wanted: DesiredCopies,
     /// Notified when a probation starts without a runtime event.
@@ -197,19 +216,26 @@ impl Workloads {
         })
     }
 
-    fn runs(&self) -> MutexGuard<'_, BTreeMap<ReplicaId, RunStatus>> {
+    fn runs(&self) -> MutexGuard<'_, Runs> {
         self.runs.lock()
     }
 
     pub(super) fn run_of(&self, replica: &ReplicaId, token: Token) -> Option<RunStatus> {
-        let runs = self.runs();
-        runs.get(replica).filter(|run| run.token == token).cloned()
+        self.runs().get(replica, token).cloned()
     }
 
-    /// Returns the published part of a run. The ledger asks for that of every copy after each of its steps.
+    /// Returns the replicas whose [`Self::run_details`] may have changed since the last call.
+    pub(super) fn take_changed_runs(&self) -> BTreeSet<ReplicaId> {
+        let is_private = self.member.shared_state.privacy().is_closed();
+        let mut runs = self.runs();
+        runs.set_private(is_private);
+        runs.take_changed()
+    }
+
+    /// Returns the published part of a run.
     pub(super) fn run_details(&self, replica: &ReplicaId, token: Token) -> Option<RunDetails> {
         let runs = self.runs();
-        let run = runs.get(replica).filter(|run| run.token == token)?;
+        let run = runs.get(replica, token)?;
         let message = run.shown_message(self.member.shared_state.privacy());
         Some(RunDetails { message, pid: run.pid, restarts: run.restarts, since: run.since })
     }
@@ -218,25 +244,10 @@ impl Workloads {
     /// by a fresh one.
     fn update_run(&self, replica: &ReplicaId, token: Token, change: impl FnOnce(&mut RunStatus)) {
         let mut runs = self.runs();
-        let fresh = || RunStatus {
-            token,
-            pid: None,
-            restarts: 0,
-            message: None,
-            lease_stops: LeaseStops::default(),
-            since: wall_now(),
-            first_start: boot_now(),
-            earlier_age: self.run_log.age_of(wall_now(), replica, token),
-            probation: Probation::default(),
-            peers: Vec::new(),
-            container_count: 0,
-            init_containers: Vec::new(),
-        };
-        let run = runs.entry(replica.clone()).or_insert_with(fresh);
-        if run.token != token {
-            *run = fresh();
+        if runs.get(replica, token).is_none() {
+            runs.insert(replica, RunStatus::new(token, self.run_log.age_of(wall_now(), replica, token)));
         }
-        change(run);
+        runs.update(replica, token, change);
     }
 
     /// Sets up the parts of a workload that the runtime does not handle: probation length and hosts file.
@@ -266,10 +277,7 @@ impl Workloads {
         self.promises.remove(replica, token);
         self.followed.remove(replica, token);
         self.stints.lock().note_removal(boot_now(), &(replica.clone(), token));
-        let mut runs = self.runs();
-        if runs.get(replica).is_some_and(|run| run.token == token) {
-            runs.remove(replica);
-        }
+        self.runs().remove(replica, token);
     }
 
     async fn report_to_ledger(&self, replica: &ReplicaId, token: Token, fact: RuntimeFact) {

@@ -26,7 +26,7 @@ impl Ledger {
             return;
         }
         let running: BTreeSet<_> = running.iter().map(|run| (&run.replica, run.token)).collect();
-        for (replica, entry) in &mut self.entries {
+        for (replica, entry) in self.entries.all_mut() {
             let is_fenced = entry.spec.as_ref().is_some_and(|spec| spec.partition == PartitionPolicy::Fence);
             let is_running = entry.slot.held.is_some_and(|(token, _)| running.contains(&(replica, token)));
             // A copy that has finished or left a checkpoint has ended here, so it has not vanished.
@@ -50,7 +50,7 @@ impl Ledger {
         if self.earlier_life_ends.take_if(|end| *end <= now).is_none() {
             return;
         }
-        for (replica, entry) in &mut self.entries {
+        for (replica, entry) in self.entries.all_mut() {
             // A copy that has left a checkpoint meanwhile is closed when the lead acknowledges that.
             if std::mem::take(&mut entry.vanished) && entry.checkpoint.is_none() {
                 stop(replica, entry, out);
@@ -63,7 +63,7 @@ impl Ledger {
     pub(super) fn stop_former_copies(&mut self, out: &mut Vec<LedgerOutput>) {
         let Some((former, _)) = self.former_owner else { return };
         out.push(LedgerOutput::Note(LedgerNote::ForeignJournal(former)));
-        for (replica, entry) in &mut self.entries {
+        for (replica, entry) in self.entries.all_mut() {
             entry.checkpoint = None;
             stop(replica, entry, out);
         }

@@ -6,6 +6,7 @@
 //! [`LedgerInput::Listed`] with the workloads that the runtime still runs.
 
 mod clones;
+mod entries;
 mod handover;
 #[cfg(debug_assertions)]
 mod invariants;
@@ -17,8 +18,6 @@ mod recover;
 mod rest;
 mod runtime_events;
 mod sources;
-
-use std::collections::BTreeMap;
 
 use codeco_protocol::checkpoint::Reference;
 use codeco_protocol::coordinate::Coordinate;
@@ -37,6 +36,7 @@ use crate::presence::Presence;
 use crate::rules::lease::{LeaseConfig, NodeLease};
 use crate::rules::slot::Slot;
 
+pub(crate) use entries::TouchMark;
 pub use promises::CopyNeed;
 pub use record::{LedgerRecord, Maintenance};
 pub(crate) use rest::same_but_for_measurements;
@@ -228,6 +228,13 @@ pub struct Entry {
 }
 
 impl Entry {
+    /// Returns the token, phase and specification of its copy; `None` for a mere reservation.
+    #[must_use]
+    pub fn copy(&self) -> Option<(Token, HeldPhase, &WorkloadSpec)> {
+        let (token, held) = self.slot.held.filter(|(_, held)| *held != HeldPhase::Reserved)?;
+        Some((token, held, self.spec.as_ref()?))
+    }
+
     /// Returns `true` for a finished job, which occupies no resources and never restarts under its token.
     fn has_finished(&self) -> bool {
         self.run == RunPhase::Finished && self.spec.as_ref().is_some_and(WorkloadSpec::is_job)
@@ -258,7 +265,7 @@ pub struct Ledger {
     // reserve or commit are not answered.
     admitted: bool,
     term: Term,
-    entries: BTreeMap<ReplicaId, Entry>,
+    entries: entries::Entries,
     capacity: Resources,
     foreign: Resources,
     taints: Vec<Taint>,
@@ -463,7 +470,13 @@ impl Ledger {
     /// Drops closed tokens that the current term refuses anyway.
     fn prune(&mut self) {
         let term = self.term;
-        self.entries.retain(|_, entry| {
+        let is_pruned =
+            |slot: &Slot| slot.is_worth_keeping(term) && slot.closed.is_none_or(|closed| closed.term >= term);
+        // Most stops leave nothing to prune, and readers then need not read all entries.
+        if self.entries.values().all(|entry| is_pruned(&entry.slot)) {
+            return;
+        }
+        self.entries.all_mut().retain(|_, entry| {
             if !entry.slot.is_worth_keeping(term) {
                 return false;
             }

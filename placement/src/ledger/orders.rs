@@ -208,7 +208,7 @@ impl Ledger {
         let is_cordoned = self.maintenance != Maintenance::Open;
         // The slot may raise this copy of the term; `raise_term` then adopts and journals it.
         let mut term = self.term;
-        let entry = self.entries.entry(replica.clone()).or_default();
+        let entry = self.entries.get_or_default(&replica);
         let verdict = entry.slot.reserve(&mut term, token, shortage.is_none() && !is_cordoned);
         match verdict {
             OrderOutcome::Done => {
@@ -277,7 +277,7 @@ impl Ledger {
             return;
         }
         let mut term = self.term;
-        let entry = self.entries.entry(replica.clone()).or_default();
+        let entry = self.entries.get_or_default(&replica);
         if is_reserved && !spec.resources.fits_in(&entry.resources) {
             // A Commit for more than was reserved would allocate unchecked resources. That is a fault and is
             // not answered. An already committed token is still answered, because a lead that rechecks it
@@ -333,7 +333,7 @@ impl Ledger {
             return;
         }
         let mut term = self.term;
-        let entry = self.entries.entry(replica.clone()).or_default();
+        let entry = self.entries.get_or_default(replica);
         // A vanished copy (not found at startup, and perhaps running on a clone's original) is stopped only
         // after a wait: see `close_vanished`.
         let stop = (!entry.vanished).then(|| LedgerOutput::Stop { replica: replica.clone(), token });

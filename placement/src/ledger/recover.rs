@@ -1,7 +1,5 @@
 //! Recovery of a ledger from its journal, and compaction of the journal.
 
-use std::collections::BTreeMap;
-
 use codeco_protocol::ids::Incarnation;
 use codeco_protocol::messages::{HeldPhase, RunPhase};
 use codeco_protocol::resources::Resources;
@@ -38,7 +36,7 @@ impl Ledger {
             incarnation: fresh,
             admitted: false,
             term: Term::default(),
-            entries: BTreeMap::new(),
+            entries: super::entries::Entries::default(),
             capacity: Resources::default(),
             foreign: Resources::default(),
             taints: Vec::new(),
@@ -75,19 +73,19 @@ impl Ledger {
                 // copies have ended.
                 self.former_owner = (*node != self.config.id).then_some((*node, fresh));
                 (self.incarnation, self.admitted, self.term) = (*incarnation, false, Term::default());
-                self.entries.clear();
+                self.entries.all_mut().clear();
             }
             LedgerRecord::Admitted => self.admitted = true,
             LedgerRecord::Term(term) => self.term = self.term.max(*term),
             LedgerRecord::Maintenance(maintenance) => self.maintenance = *maintenance,
             LedgerRecord::Reserved { replica, token, resources } => {
-                let entry = self.entries.entry(replica.clone()).or_default();
+                let entry = self.entries.get_or_default(replica);
                 entry.slot.held = Some((*token, HeldPhase::Reserved));
                 entry.resources = resources.clone();
                 entry.extensions = JournalledExtensions::default();
             }
             LedgerRecord::Committed { replica, token, spec } => {
-                let entry = self.entries.entry(replica.clone()).or_default();
+                let entry = self.entries.get_or_default(replica);
                 entry.slot.held = Some((*token, HeldPhase::Committed));
                 entry.resources = spec.resources.clone();
                 // The copy may have run before this restart, so the checkpoint it was given may no longer be
@@ -121,7 +119,7 @@ impl Ledger {
                 }
             }
             LedgerRecord::Closed { replica, token } => {
-                let entry = self.entries.entry(replica.clone()).or_default();
+                let entry = self.entries.get_or_default(replica);
                 if entry.slot.held.is_some_and(|(held, _)| held == *token) {
                     *entry = Entry { slot: Slot { held: None, ..entry.slot }, ..Entry::default() };
                 }
@@ -166,7 +164,7 @@ impl Ledger {
             records.push(LedgerRecord::Maintenance(self.maintenance));
         }
         records.extend(self.extensions.changes().map(|change| LedgerRecord::Extended { copy: None, change }));
-        for (replica, entry) in &self.entries {
+        for (replica, entry) in &*self.entries {
             if let Some(token) = entry.slot.closed {
                 records.push(LedgerRecord::Closed { replica: replica.clone(), token });
             }

@@ -92,7 +92,7 @@ impl Ledger {
     /// with.
     fn take_over(&mut self, workload: &Workload, out: &mut Vec<LedgerOutput>) {
         let replica = workload.replica.clone();
-        let entry = self.entries.entry(replica.clone()).or_default();
+        let entry = self.entries.get_or_default(&replica);
         entry.slot.held = Some((workload.token, HeldPhase::Committed));
         entry.resources = workload.spec.resources.clone();
         entry.spec.insert(workload.spec.clone()).mark_checkpoint_stale();

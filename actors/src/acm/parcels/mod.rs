@@ -25,6 +25,7 @@ use codeco_fabric::process::{Member, Metric, catalog};
 use codeco_placement::election::elector::Elector;
 use codeco_placement::home::Home;
 use codeco_placement::ledger::Ledger;
+use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::objects::Digest;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
@@ -90,9 +91,9 @@ impl Deliveries {
         self.update(|needs| needs.follow_elector(elector));
     }
 
-    /// Follows the ledger. It is read only at first, and if `have_copies_changed`.
-    pub(crate) fn observe_ledger(&self, ledger: &Ledger, have_copies_changed: bool) {
-        if have_copies_changed || !self.needs.lock().knows_copies() {
+    /// Follows the ledger. It is read only if the `changed` copies may have changed the needs.
+    pub(crate) fn observe_ledger(&self, ledger: &Ledger, changed: &[&ReplicaId]) {
+        if self.needs.lock().may_lag_behind(ledger, changed) {
             self.update(|needs| needs.follow_ledger(ledger));
         }
     }

@@ -9,7 +9,7 @@ use codeco_placement::election::electorate::Electorate;
 use codeco_placement::home::{ChangeMark, Home};
 use codeco_placement::ledger::Ledger;
 use codeco_protocol::election::Position;
-use codeco_protocol::ids::{AppName, AppUid, Identity, MemberId, Namespace};
+use codeco_protocol::ids::{AppName, AppUid, Identity, MemberId, Namespace, ReplicaId};
 use codeco_protocol::objects::{Digest, ObjectName, Parcel};
 use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::workload::WorkloadSpec;
@@ -183,6 +183,15 @@ impl Needs {
         change
     }
 
+    /// Returns `true` unless it is certain that the `changed` copies have named no parcels, and name none now.
+    pub(super) fn may_lag_behind(&self, ledger: &Ledger, changed: &[&ReplicaId]) -> bool {
+        let Some(wants) = &self.copies else { return true };
+        changed.iter().any(|replica| {
+            let spec = ledger.entry(replica).and_then(|entry| entry.spec.as_ref());
+            !wants.0.is_empty() || spec.is_some_and(|spec| !spec.carried().is_empty())
+        })
+    }
+
     pub(super) fn follow_ledger(&mut self, ledger: &Ledger) -> Change {
         let mut wants = Wants::default();
         for (_, entry) in ledger.entries() {
@@ -225,10 +234,6 @@ impl Needs {
     /// Returns `true` if a change of the voters can change the needs.
     pub(super) fn depends_on_seat(&self) -> bool {
         self.kept_mandates().is_some_and(|wants| !wants.0.is_empty())
-    }
-
-    pub(super) fn knows_copies(&self) -> bool {
-        self.copies.is_some()
     }
 
     fn kept_mandates(&self) -> Option<&Wants> {

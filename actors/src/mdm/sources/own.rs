@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use codeco_fabric::process::Member;
 use codeco_placement::ledger::Ledger;
+use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::resources::Resources;
 use codeco_protocol::sources::NodeSources;
 use parking_lot::Mutex;
@@ -60,7 +61,11 @@ impl OwnSources {
     }
 
     /// Keeps the sources of the ledger's copies in the fact, however many others there are.
-    pub(crate) fn observe_copies(&self, ledger: &Ledger) {
+    pub(crate) fn observe_copies(&self, ledger: &Ledger, changed: &[&ReplicaId]) {
+        let mut changed_specs = changed.iter().filter_map(|replica| ledger.entry(replica)?.spec.as_ref());
+        if !self.book.lock().has_any_in_use() && changed_specs.all(|spec| spec.bound_sources().is_empty()) {
+            return;
+        }
         let mut in_use = InUse::new();
         let specs = ledger.entries().filter_map(|(_, entry)| entry.spec.as_ref());
         for bound in specs.flat_map(codeco_protocol::workload::WorkloadSpec::bound_sources) {

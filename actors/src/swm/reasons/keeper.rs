@@ -10,7 +10,7 @@ use codeco_fabric::supervision::{ChildSpec, loop_child};
 use codeco_protocol::ids::MemberId;
 
 use super::answering::{COPIES_PER_REQUEST_MAX, ask_for_choices, choices_of_lead, chose_cluster, placed};
-use super::kept::{KeptReasons, Watched};
+use super::kept::{GATHER, KeptReasons, Watched};
 
 /// Returns the actor `reasons`.
 pub(in crate::swm) fn keeper_child(member: &Arc<Member>) -> ChildSpec {
@@ -22,14 +22,17 @@ async fn keep(member: Arc<Member>) {
     let kept = KeptReasons::of(&member);
     loop {
         kept.sweep();
-        let changed = kept.changed.notified();
+        let now = Instant::now();
+        // Each turn looks at all copies, so changes do not end a wait. The work for one is never due sooner than `GATHER`.
         match kept.next_due() {
-            None => changed.await,
-            Some(due)
-                if tokio::time::timeout_at(due.into(), changed).await.is_ok() && Instant::now() < due => {}
+            None => {
+                kept.changed.notified().await;
+                tokio::time::sleep(GATHER).await;
+            }
+            Some(due) if now < due => tokio::time::sleep(GATHER.min(due - now)).await,
             Some(_) => {
                 let mut by_lead: BTreeMap<MemberId, Vec<Watched>> = BTreeMap::new();
-                for watched in kept.due(Instant::now()) {
+                for watched in kept.due(now) {
                     by_lead.entry(watched.copy.token.term.owner).or_default().push(watched);
                 }
                 for (lead, copies) in &by_lead {

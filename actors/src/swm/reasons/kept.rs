@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
 /// Delay of the work for a copy. It lets the placement end first, and gathers a burst into few requests.
-const GATHER: Duration = Duration::from_millis(500);
+pub(super) const GATHER: Duration = Duration::from_millis(500);
 /// Longest further delay while more copies arrive, whose placement needs the same lead.
 const BURST_DELAY_MAX: Duration = Duration::from_millis(1_500);
 /// Delay before a missing decision is asked for again.

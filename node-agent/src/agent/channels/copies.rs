@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use async_trait::async_trait;
 use codeco_actors::netma::channels::{PodCheck, Receivers};
+use codeco_placement::ledger::{Entry, Ledger};
 use codeco_protocol::channels::{ChannelEnds, FlowKind, FlowRequest, Outlet, ServiceKey, Serving};
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::node_ports::{DeclaredPort, ExposedPort};
@@ -104,34 +105,29 @@ impl Copies {
         has_changed
     }
 
-    /// Replaces all copies by `held`, which is in the order of replicas. Returns `true` if that changes the senders.
-    pub(super) fn replace<'a>(
-        &self,
-        held: impl Iterator<Item = (&'a ReplicaId, Token, &'a WorkloadSpec, Serving)>,
-    ) -> bool {
-        let held: Vec<_> = held.collect();
-        debug_assert!(held.is_sorted_by_key(|(replica, ..)| *replica));
-        // Both lists are walked side by side, because this runs after each change of any copy.
-        let new: Vec<_> = {
-            let all = self.all();
-            let mut known = all.iter().peekable();
-            let is_new = |(replica, token, ..): &&(&ReplicaId, Token, &WorkloadSpec, Serving)| {
-                while known.next_if(|(other, _)| other < replica).is_some() {}
-                known.peek().is_none_or(|(other, copy)| other != replica || copy.token != *token)
-            };
-            held.iter().filter(is_new).collect()
-        };
+    /// Follows the `changed` copies of the ledger. Returns `true` if that changes the senders.
+    pub(super) fn follow(&self, ledger: &Ledger, changed: &[&ReplicaId]) -> bool {
         let mut has_changed = false;
-        for (replica, token, spec, _) in new {
-            has_changed |= self.add(replica, *token, spec);
+        let mut is_any_gone = false;
+        for replica in changed {
+            let entry = ledger.entry(replica);
+            let Some((entry, (token, phase, spec))) = entry.zip(entry.and_then(Entry::copy)) else {
+                is_any_gone = true;
+                continue;
+            };
+            has_changed |= self.add(replica, token, spec);
+            if let Some(copy) = self.all().get_mut(*replica) {
+                copy.serving = Serving::of(phase, entry.run);
+            }
         }
-        let mut held = held.into_iter().peekable();
-        self.all().retain(|replica, copy| {
-            let serving = held.next_if(|(other, ..)| *other == replica).map(|(.., serving)| serving);
-            copy.serving = serving.unwrap_or(copy.serving);
-            has_changed |= serving.is_none() && !copy.ends.outlets.is_empty();
-            serving.is_some()
-        });
+        if is_any_gone {
+            // All are checked, because a late start may have added a copy after its end.
+            self.all().retain(|replica, copy| {
+                let is_held = ledger.entry(replica).and_then(Entry::copy).is_some();
+                has_changed |= !is_held && !copy.ends.outlets.is_empty();
+                is_held
+            });
+        }
         has_changed
     }
 

@@ -35,9 +35,8 @@ use codeco_fabric::process::Member;
 use codeco_fabric::supervision::{ChildSpec, Policy, TaskGroup, task_child};
 use codeco_placement::ledger::Ledger;
 use codeco_protocol::api::{LossReason, TrafficView};
-use codeco_protocol::channels::{Outlet, ServiceKey, Serving};
+use codeco_protocol::channels::{Outlet, ServiceKey};
 use codeco_protocol::ids::{Identity, ReplicaId};
-use codeco_protocol::messages::HeldPhase;
 use codeco_protocol::sources::residency::CopyBound;
 use codeco_protocol::token::Token;
 use codeco_protocol::workload::WorkloadSpec;
@@ -144,12 +143,8 @@ impl Carrier {
     }
 
     /// Takes over the copies that the ledger holds.
-    pub(super) fn follow(self: &Arc<Self>, ledger: &Ledger) {
-        let held = ledger.entries().filter_map(|(replica, entry)| {
-            let (token, phase) = entry.slot.held.filter(|(_, phase)| *phase != HeldPhase::Reserved)?;
-            Some((replica, token, entry.spec.as_ref()?, Serving::of(phase, entry.run)))
-        });
-        if self.copies.replace(held) {
+    pub(super) fn follow(self: &Arc<Self>, ledger: &Ledger, changed: &[&ReplicaId]) {
+        if self.copies.follow(ledger, changed) {
             self.find_senders();
         }
     }

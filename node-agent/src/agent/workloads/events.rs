@@ -55,7 +55,7 @@ impl Workloads {
     async fn forward_events(self: Arc<Self>, reports: Arc<Mutex<mpsc::Receiver<RuntimeEvent>>>) {
         let mut reports = reports.lock().await;
         loop {
-            let next_probation_end = self.runs().values().filter_map(|run| run.probation.until).min();
+            let next_probation_end = self.runs().next_probation_end();
             let wait =
                 next_probation_end.map_or(Duration::MAX, |until| until.since(boot_now()).to_duration());
             tokio::select! {
@@ -75,13 +75,7 @@ impl Workloads {
 
     /// Reports the copies that have passed their probation to the ledger as ready.
     async fn finish_probations(&self) {
-        let (now, mut passed) = (boot_now(), Vec::new());
-        for (replica, run) in self.runs().iter_mut() {
-            if run.probation.passes(now) {
-                run.message = None;
-                passed.push((replica.clone(), run.token));
-            }
-        }
+        let passed = self.runs().finish_probations(boot_now());
         for (replica, token) in passed {
             self.report_to_ledger(&replica, token, RuntimeFact::Ready).await;
         }
@@ -117,9 +111,7 @@ impl Workloads {
     }
 
     pub(super) async fn report_event(&self, RuntimeEvent { replica, token, kind }: RuntimeEvent) {
-        if let Some(run) = self.runs().get_mut(&replica).filter(|run| run.token == token) {
-            run.probation.on_event(boot_now(), &kind);
-        }
+        self.runs().update(&replica, token, |run| run.probation.on_event(boot_now(), &kind));
         self.run_log.note_runtime_event(&replica, token, &kind);
         self.note_stint(&(replica.clone(), token), &kind);
         let fact = match kind {
@@ -179,9 +171,7 @@ impl Workloads {
             }
             RuntimeEventKind::LeaseExpired => {
                 self.record_event(&replica, EventType::Warning, "LeaseExpired", LEASE_EXPIRED.into());
-                if let Some(run) = self.runs().get_mut(&replica).filter(|run| run.token == token) {
-                    run.lease_stops.note(wall_now());
-                }
+                self.runs().update(&replica, token, |run| run.lease_stops.note(wall_now()));
                 RuntimeFact::Fenced
             }
             // The copy is confirmed not to run. The ledger restarts it if it is still wanted.

@@ -18,7 +18,7 @@ mod replica;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use codeco_protocol::ids::ReplicaId;
@@ -106,6 +106,8 @@ pub(crate) struct Supervisor {
     lease_end: LeaseEnd,
     init_containers: InitContainers,
     replicas: BTreeMap<ReplicaId, Replica>,
+    /// The replicas that time may change. Most wait for nothing, and the shell passes the time after every event.
+    timed: BTreeSet<ReplicaId>,
 }
 
 impl Supervisor {
@@ -191,7 +193,7 @@ impl Supervisor {
         if has_fence_policy(&workload) && now >= self.lease.until {
             return Err(StartError::NoLease { replica, lease_until: self.lease.until });
         }
-        self.replicas.insert(replica, Replica::start(now, workload, containers, out));
+        self.insert(Replica::start(now, workload, containers, out));
         Ok(())
     }
 
@@ -199,7 +201,12 @@ impl Supervisor {
     /// accepted even if the lease has expired, and is then killed as usual.
     pub(crate) fn handle_recovered(&mut self, now: BootTime, workload: Workload, out: &mut Vec<Action>) {
         let containers = self.containers_of(&workload);
-        self.replicas.insert(workload.replica.clone(), Replica::start(now, workload, containers, out));
+        self.insert(Replica::start(now, workload, containers, out));
+    }
+
+    fn insert(&mut self, replica: Replica) {
+        self.timed.insert(replica.workload.replica.clone());
+        self.replicas.insert(replica.workload.replica.clone(), replica);
     }
 
     /// See [`crate::runtime::Runtime::stop`]. `waiter` is a number that identifies the caller, and comes back
@@ -230,7 +237,7 @@ impl Supervisor {
         }
         existing.waiters.push(waiter);
         existing.stop(now, out);
-        self.forget_if_stopped(replica, out);
+        self.after_change(replica, out);
         Ok(())
     }
 
@@ -248,7 +255,7 @@ impl Supervisor {
             if let Some(existing) = self.replicas.get_mut(&replica) {
                 existing.stop(now, out);
             }
-            self.forget_if_stopped(&replica, out);
+            self.after_change(&replica, out);
         }
     }
 
@@ -270,18 +277,25 @@ impl Supervisor {
     /// [`Supervisor::handle_lease`].
     pub(crate) fn deadline(&self) -> Option<BootTime> {
         let deadlines = |replica: &Replica| [replica.deadline(), replica.lease_deadline(self.lease)];
-        self.replicas.values().flat_map(deadlines).flatten().min()
+        self.timed.iter().filter_map(|id| self.replicas.get(id)).flat_map(deadlines).flatten().min()
     }
 
     /// Handles the lease, grace periods and back-offs.
     pub(crate) fn handle_time(&mut self, now: BootTime, out: &mut Vec<Action>) {
+        debug_assert!(
+            self.replicas.iter().all(|(id, replica)| !is_timed(replica) || self.timed.contains(id))
+        );
         // Issue all kills first, so that nothing slow comes between lease expiry and the last kill.
-        for replica in self.replicas.values_mut() {
-            replica.follow_lease(now, self.lease, out);
+        for id in &self.timed {
+            if let Some(replica) = self.replicas.get_mut(id) {
+                replica.follow_lease(now, self.lease, out);
+            }
         }
-        for replica in self.replicas.values_mut() {
+        self.timed.retain(|id| {
+            let Some(replica) = self.replicas.get_mut(id) else { return false };
             replica.handle_time(now, out);
-        }
+            is_timed(replica)
+        });
     }
 
     /// Handles the creation of the container's process.
@@ -356,17 +370,24 @@ impl Supervisor {
     ) {
         if let Some(replica) = self.replicas.get_mut(&slot.replica) {
             change(replica, out);
-            self.forget_if_stopped(&slot.replica, out);
+            self.after_change(&slot.replica, out);
         }
     }
 
-    fn forget_if_stopped(&mut self, replica: &ReplicaId, out: &mut Vec<Action>) {
+    /// Follows a change of a replica, which may have a new deadline, or be stopped and so forgotten.
+    fn after_change(&mut self, replica: &ReplicaId, out: &mut Vec<Action>) {
+        self.timed.insert(replica.clone());
         if self.replicas.get(replica).is_some_and(Replica::is_stopped)
             && let Some(stopped) = self.replicas.remove(replica)
         {
+            self.timed.remove(replica);
             out.extend(stopped.waiters.into_iter().map(Action::StopProven));
         }
     }
+}
+
+fn is_timed(replica: &Replica) -> bool {
+    has_fence_policy(&replica.workload) || replica.deadline().is_some()
 }
 
 fn has_fence_policy(workload: &Workload) -> bool {

@@ -209,7 +209,7 @@ impl World {
         process.fact.not_ready = (!ready).then(|| "the cluster's lead has not granted a lease".to_owned());
         process.fact.term = term;
         process.fact.node = Some(NodeFacts { round_trips: Vec::new(), coordinate: None, ..ledger.facts() });
-        let copies = process.copies.updates(ledger, |_, _| None);
+        let copies = process.copies.updates(ledger, Default::default(), |_, _| None);
         let fact = Fact::Member(Box::new(process.fact.clone()));
         process.knowledge.publish_fact(now, &FactKey::Member, fact);
         let copies_changed = process.knowledge.publish(now, |state| process.copies.publish(state, copies));

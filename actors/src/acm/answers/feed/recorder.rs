@@ -22,8 +22,11 @@ use crate::acm::changes::{Changes, HomeNews, HomeWatch};
 use crate::acm::home::HomeRef;
 
 /// The longest interval is that of resting actors, so this one adds no wake-up.
-const INTERVALS: IntervalBounds =
+const INTERVALS_AT_HUB: IntervalBounds =
     IntervalBounds { min: Duration::from_millis(30), max: Duration::from_secs(10) };
+/// Every agent of a small cluster judges all its copies, while they need the processor to start.
+const INTERVALS_AT_AGENT: IntervalBounds =
+    IntervalBounds { min: Duration::from_millis(120), ..INTERVALS_AT_HUB };
 /// Number of known members up to which every agent keeps a log. In larger clusters the voters do, so that the log
 /// outlasts the lead, and any agent while somebody reads it.
 const SMALL_MAX: usize = 16;
@@ -83,7 +86,8 @@ pub(in crate::acm) fn recorder_child(member: &Arc<Member>, home: &HomeRef, polic
         faults: Faults::new(false, member),
         objects: Default::default(),
     };
-    let cadence = Cadence::OnChange(INTERVALS, vec![member.shared_state.touched.subscribe()]);
+    let intervals = if member.shared_state.own.is_hub() { INTERVALS_AT_HUB } else { INTERVALS_AT_AGENT };
+    let cadence = Cadence::OnChange(intervals, vec![member.shared_state.touched.subscribe()]);
     routine_child("changes", policy, cadence, move || Recorder { fleet: fleet.clone(), keeping: None })
 }
 

@@ -124,6 +124,10 @@ impl Book {
         is_new
     }
 
+    pub(super) fn has_any_in_use(&self) -> bool {
+        !self.in_use.is_empty()
+    }
+
     /// Returns the fact, if it has changed and may be published now.
     pub(super) fn poll_fact(&mut self, now: BootTime) -> Option<NodeSources> {
         for entry in self.entries.values_mut() {

@@ -294,11 +294,11 @@ impl Workloads {
             }
             tokio::time::sleep(RETRY).await;
         }
-        if let Some(run) = self.runs().get_mut(&replica).filter(|run| run.token == token) {
+        self.runs().update(&replica, token, |run| {
             run.probation.on_event(boot_now(), &RuntimeEventKind::Stopped);
             run.pid = None;
             run.restarts += 1;
-        }
+        });
         // `Fenced` ends no promise, and the ledger starts the copy again if it is still wanted.
         self.report_to_ledger(&replica, token, RuntimeFact::Fenced).await;
     }
