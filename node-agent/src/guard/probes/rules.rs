@@ -2,6 +2,7 @@
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
+use std::cmp::Ordering;
 use std::time::Duration;
 
 use codeco_protocol::api::{Probe, ProbeKind};
@@ -10,6 +11,8 @@ use codeco_protocol::units::{BootTime, Micros};
 /// Maximum interval between readiness checks while a container is not ready. Kubernetes also probes sooner in
 /// that state.
 const UNREADY_PERIOD_MAX: Duration = Duration::from_secs(1);
+/// Minimum interval between reports of one spell of failures. Each is an event, and a probe may print the time.
+const REPORT_INTERVAL: Micros = Micros::from_secs(30);
 
 /// A change in a container's health, as determined by its probes.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,6 +32,27 @@ struct ScheduledProbe {
     /// Consecutive successes and failures.
     passed: u64,
     failed: u64,
+    /// The time and the reason of the last reported failure.
+    reported: Option<(BootTime, String)>,
+}
+
+impl ScheduledProbe {
+    /// Returns the message of a failure that reaches the threshold, or of a later one with another reason.
+    fn report(&mut self, now: BootTime, why: String) -> Option<String> {
+        let is_outdated =
+            |(at, reason): &(BootTime, String)| *reason != why && now.since(*at) >= REPORT_INTERVAL;
+        let is_news = match self.failed.cmp(&self.probe.failures) {
+            Ordering::Less => false,
+            Ordering::Equal => true,
+            Ordering::Greater => self.reported.as_ref().is_some_and(is_outdated),
+        };
+        if !is_news {
+            return None;
+        }
+        let message = format!("its {} fails: {why}", self.kind.field());
+        self.reported = Some((now, why));
+        Some(message)
+    }
 }
 
 #[derive(Debug)]
@@ -55,6 +79,7 @@ impl Rules {
             probe,
             passed: 0,
             failed: 0,
+            reported: None,
         };
         Self { probes: probes.into_iter().map(schedule).collect(), started, ready }
     }
@@ -109,9 +134,7 @@ impl Rules {
         let scheduled = self.probes.get_mut(usize::from(number))?;
         (scheduled.passed, scheduled.failed) =
             if outcome.is_ok() { (scheduled.passed + 1, 0) } else { (0, scheduled.failed + 1) };
-        // A failure is reported exactly once: when the consecutive failures reach the threshold.
-        let failure = outcome.err().filter(|_| scheduled.failed == scheduled.probe.failures);
-        let failure = failure.map(|why| format!("its {} fails: {why}", scheduled.kind.field()));
+        let failure = outcome.err().and_then(|why| scheduled.report(now, why));
         let was_ready = self.ready;
         let mut period = scheduled.probe.period;
         match (scheduled.kind, &failure) {
@@ -189,6 +212,22 @@ mod tests {
     fn readiness_follows_thresholds_and_is_probed_sooner_while_unready() {
         let trace = run_script(vec![(ProbeKind::Readiness, probe(5, 2))], "+-++-+---++");
         assert_eq!(trace, "5#0 6#0 7#0 8#0:ready 18#0 28#0 38#0 48#0:unready 49#0 50#0 51#0:ready");
+    }
+
+    #[test]
+    fn changed_reason_of_a_failure_is_reported_twice_a_minute_at_most() {
+        let seconds_of_reports = |reason: fn(u64) -> u64| {
+            let mut rules = Rules::new(BootTime(0), vec![(ProbeKind::Readiness, probe(0, 1))]);
+            let is_reported = |second: &u64| {
+                let why = reason(*second).to_string();
+                let expected = ProbeVerdict::Unready(format!("its readinessProbe fails: {why}"));
+                rules.handle_outcome(BootTime(second * 1_000_000), 0, Err(why)) == Some(expected)
+            };
+            (0..100).filter(is_reported).collect::<Vec<_>>()
+        };
+        assert_eq!(seconds_of_reports(|_| 0), [1]);
+        assert_eq!(seconds_of_reports(|second| second / 50), [1, 50]);
+        assert_eq!(seconds_of_reports(|second| second), [1, 31, 61, 91]);
     }
 
     #[test]
