@@ -98,9 +98,10 @@ impl Bed {
         // The first file names the current context, which is that of the management cluster.
         let kubeconfigs: Vec<String> =
             self.clusters.iter().map(|cluster| cluster.kubeconfig().display().to_string()).collect();
+        // nsenter's own choice is a login shell, which resets the path.
         let enter = format!(
             "export PATH='{}':\"$PATH\" KUBECONFIG='{}' CODECO_CONFIG='{}'\n\
-             exec nsenter --net=/run/netns/{} \"$@\"",
+             exec nsenter --net=/run/netns/{} \"${{@:-bash}}\"",
             commands.display(),
             kubeconfigs.join(":"),
             self.contexts().display(),
