@@ -10,6 +10,7 @@ use rustix::process::{Pid, Signal, kill_process};
 pub(crate) const STORIES: &[Story] = &[
     story!(restarted_node_stays_a_member_and_a_leaving_one_is_removed_at_once, members: 4),
     story!(update_of_every_agent_moves_nothing_under_a_short_lease, members: 4),
+    story!(drain_of_an_empty_lead_ends_when_another_node_leads_alone, members: 3),
 ];
 
 /// Index of the agent that stops and leaves: node-3.
@@ -133,4 +134,16 @@ fn update_of_every_agent_moves_nothing_under_a_short_lease() {
     // A crash gets no grace.
     fleet.local.kill_agent(LAST);
     until("the node is lost", || event_messages(&fleet, "NodeLost").pop().ok_or_else(String::new)).unwrap();
+}
+
+fn drain_of_an_empty_lead_ends_when_another_node_leads_alone() {
+    let fleet = Fleet::start(FleetShape { clusters: 1, nodes: 2, lease: Lease::Long }).unwrap();
+    let cluster = || fleet.get::<ClusterView>("clusters").unwrap().remove(0);
+    let old_lead = until("a lead", || cluster().lead.ok_or_else(String::new)).unwrap();
+    fleet.codeco(&["drain", &format!("edge-1/{old_lead}")]).unwrap();
+    let after = cluster();
+    let new_lead = after.lead.unwrap();
+    assert_ne!(new_lead, old_lead);
+    let voters: Vec<String> = after.electorate.unwrap().voters.into_iter().map(|voter| voter.node).collect();
+    assert_eq!(voters, [new_lead.to_string()]);
 }

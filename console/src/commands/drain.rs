@@ -13,13 +13,14 @@ use codeco_protocol::ids::{ClusterName, NodeName};
 use serde::Serialize;
 
 use super::fates::{Fate, tally};
+use super::succession::Succession;
 use crate::client::Client;
 use crate::failure::{ExitClass, Failure};
 use crate::render::numbers::seconds_or_zero;
 use crate::session::{Output, Session};
 
-/// Interval between polls for the remaining replicas.
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// Interval between polls for the progress of a drain.
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Time without progress after which a drain names the sources that may hold it up.
 const HELD_AFTER: Duration = Duration::from_secs(10);
 /// Maximum number of applications that are fetched one by one. Beyond it, the list of all is quicker.
@@ -111,6 +112,10 @@ impl DrainArgs {
         let apps = apps_of(&client, &initial)?;
         let mut warnings = data_warnings(&target, &initial, &apps);
         session.warn(&warnings)?;
+        let succession = match &target {
+            MaintenanceTarget::Node(cluster, node) => Succession::expected(&client, cluster, node)?,
+            MaintenanceTarget::Cluster(_) => None,
+        };
         let unreached_homes = request_maintenance(&client, &target, mode)?;
         session.warn(&unreached_homes)?;
         warnings.extend(unreached_homes);
@@ -152,6 +157,16 @@ impl DrainArgs {
                     .next("the drain continues; `codeco explain app/NAME` says what a replica waits for"));
             }
             std::thread::sleep(POLL_INTERVAL);
+        }
+        if let Some(succession) = succession {
+            if prints_progress {
+                writeln!(session.stdout, "{target} hands over the lead")?;
+                session.stdout.flush()?;
+            }
+            let time_left = Duration::from_secs(self.timeout).saturating_sub(began.elapsed());
+            let warning = succession.wait(&client, time_left)?;
+            session.warn(warning.as_slice())?;
+            warnings.extend(warning);
         }
         let object = target.to_string();
         match self.output.yaml() {

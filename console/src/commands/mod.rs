@@ -49,6 +49,7 @@ pub(crate) mod scale;
 mod simulate;
 mod site;
 mod status;
+mod succession;
 mod take_over;
 mod token;
 mod version;
