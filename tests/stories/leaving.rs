@@ -139,7 +139,14 @@ fn update_of_every_agent_moves_nothing_under_a_short_lease() {
 fn drain_of_an_empty_lead_ends_when_another_node_leads_alone() {
     let fleet = Fleet::start(FleetShape { clusters: 1, nodes: 2, lease: Lease::Long }).unwrap();
     let cluster = || fleet.get::<ClusterView>("clusters").unwrap().remove(0);
-    let old_lead = until("a lead", || cluster().lead.ok_or_else(String::new)).unwrap();
+    // The drain waits only for a successor that the hub shows as ready.
+    let old_lead = until("a lead and a second ready node", || {
+        let mut nodes = fleet.nodes().unwrap();
+        nodes.retain(|node| node.ready);
+        assert_eq!(nodes.len(), 2);
+        nodes.into_iter().find(|node| node.lead).map(|node| node.name).ok_or_else(String::new)
+    })
+    .unwrap();
     fleet.codeco(&["drain", &format!("edge-1/{old_lead}")]).unwrap();
     let after = cluster();
     let new_lead = after.lead.unwrap();
