@@ -10,7 +10,7 @@ metadata:
     app.kubernetes.io/name: codeco-hub
     app.kubernetes.io/instance: codeco-hub
     app.kubernetes.io/part-of: codeco
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
 spec:
   podSelector:
     matchLabels:
@@ -58,7 +58,7 @@ metadata:
     app.kubernetes.io/name: codeco-hub
     app.kubernetes.io/instance: codeco-hub
     app.kubernetes.io/part-of: codeco
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
 spec:
   maxUnavailable: 1
   selector:
@@ -76,7 +76,7 @@ metadata:
     app.kubernetes.io/name: codeco-hub
     app.kubernetes.io/instance: codeco-hub
     app.kubernetes.io/part-of: codeco
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
 automountServiceAccountToken: false
 ---
 # Source: codeco-hub/templates/definition.yaml
@@ -89,7 +89,7 @@ metadata:
     app.kubernetes.io/instance: codeco-hub
     app.kubernetes.io/name: codeco-hub
     app.kubernetes.io/part-of: codeco
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
   name: codecoapps.codeco.he-codeco.eu
 spec:
   group: codeco.he-codeco.eu
@@ -1501,7 +1501,7 @@ metadata:
     app.kubernetes.io/name: codeco-hub
     app.kubernetes.io/instance: codeco-hub
     app.kubernetes.io/part-of: codeco
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
 rules:
   - apiGroups: [codeco.he-codeco.eu]
     resources: [codecoapps]
@@ -1530,7 +1530,7 @@ metadata:
     app.kubernetes.io/name: codeco-hub
     app.kubernetes.io/instance: codeco-hub
     app.kubernetes.io/part-of: codeco
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     rbac.authorization.k8s.io/aggregate-to-view: "true"
 rules:
   - apiGroups: [codeco.he-codeco.eu]
@@ -1549,7 +1549,7 @@ metadata:
     app.kubernetes.io/name: codeco-hub
     app.kubernetes.io/instance: codeco-hub
     app.kubernetes.io/part-of: codeco
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -1570,7 +1570,7 @@ metadata:
     app.kubernetes.io/name: codeco-hub
     app.kubernetes.io/instance: codeco-hub
     app.kubernetes.io/part-of: codeco
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -1586,7 +1586,7 @@ metadata:
     app.kubernetes.io/name: codeco-hub
     app.kubernetes.io/instance: codeco-hub
     app.kubernetes.io/part-of: codeco
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -1607,7 +1607,7 @@ metadata:
     app.kubernetes.io/name: codeco-hub
     app.kubernetes.io/instance: codeco-hub
     app.kubernetes.io/part-of: codeco
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
 spec:
   type: ClusterIP
   selector:
@@ -1634,7 +1634,7 @@ metadata:
     app.kubernetes.io/name: codeco-hub
     app.kubernetes.io/instance: codeco-hub
     app.kubernetes.io/part-of: codeco
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
 spec:
   clusterIP: None
   selector:
@@ -1659,7 +1659,7 @@ metadata:
     app.kubernetes.io/name: codeco-hub
     app.kubernetes.io/instance: codeco-hub
     app.kubernetes.io/part-of: codeco
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
 spec:
   replicas: 1
   serviceName: codeco-hub-metrics
@@ -1673,7 +1673,7 @@ spec:
         app.kubernetes.io/name: codeco-hub
         app.kubernetes.io/instance: codeco-hub
         app.kubernetes.io/part-of: codeco
-        app.kubernetes.io/version: "0.3.0"
+        app.kubernetes.io/version: "0.4.0"
       annotations:
         kubectl.kubernetes.io/default-container: hub
     spec:
@@ -1691,7 +1691,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: hub
-          image: "codeco-hub:0.3.0"
+          image: "codeco-hub:0.4.0"
           imagePullPolicy: IfNotPresent
           env:
             - name: CODECO_HUB_NAME

@@ -10,7 +10,7 @@ metadata:
     app.kubernetes.io/name: codeco-node-agent
     app.kubernetes.io/instance: codeco-node-agent
     app.kubernetes.io/part-of: codeco
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
 value: -10
 preemptionPolicy: Never
 description: Pods that stand for replicas which wait for room.
@@ -25,7 +25,7 @@ metadata:
     app.kubernetes.io/name: codeco-node-agent
     app.kubernetes.io/instance: codeco-node-agent
     app.kubernetes.io/part-of: codeco
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
 spec:
   podSelector:
     matchLabels:
@@ -92,7 +92,7 @@ metadata:
     app.kubernetes.io/name: codeco-node-agent
     app.kubernetes.io/instance: codeco-node-agent
     app.kubernetes.io/part-of: codeco
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
 spec:
   hard:
     pods: 10k
@@ -112,7 +112,7 @@ metadata:
     app.kubernetes.io/name: codeco-node-agent
     app.kubernetes.io/instance: codeco-node-agent
     app.kubernetes.io/part-of: codeco
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
 spec:
   minAvailable: 1
   selector:
@@ -130,7 +130,7 @@ metadata:
     app.kubernetes.io/name: codeco-node-agent
     app.kubernetes.io/instance: codeco-node-agent
     app.kubernetes.io/part-of: codeco
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
 automountServiceAccountToken: false
 ---
 # Source: codeco-node-agent/templates/standing-token.yaml
@@ -144,7 +144,7 @@ metadata:
     app.kubernetes.io/name: codeco-node-agent
     app.kubernetes.io/instance: codeco-node-agent
     app.kubernetes.io/part-of: codeco
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
 ---
 # Source: codeco-node-agent/templates/definition.yaml
 apiVersion: apiextensions.k8s.io/v1
@@ -156,7 +156,7 @@ metadata:
     app.kubernetes.io/instance: codeco-node-agent
     app.kubernetes.io/name: codeco-node-agent
     app.kubernetes.io/part-of: codeco
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
   name: edgeclusters.codeco.he-codeco.eu
 spec:
   group: codeco.he-codeco.eu
@@ -397,7 +397,7 @@ metadata:
     app.kubernetes.io/name: codeco-node-agent
     app.kubernetes.io/instance: codeco-node-agent
     app.kubernetes.io/part-of: codeco
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
 rules:
   - apiGroups: [""]
     resources: [nodes]
@@ -478,7 +478,7 @@ metadata:
     app.kubernetes.io/name: codeco-node-agent
     app.kubernetes.io/instance: codeco-node-agent
     app.kubernetes.io/part-of: codeco
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -499,7 +499,7 @@ metadata:
     app.kubernetes.io/name: codeco-node-agent
     app.kubernetes.io/instance: codeco-node-agent
     app.kubernetes.io/part-of: codeco
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -524,7 +524,7 @@ metadata:
     app.kubernetes.io/name: codeco-node-agent
     app.kubernetes.io/instance: codeco-node-agent
     app.kubernetes.io/part-of: codeco
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -544,7 +544,7 @@ metadata:
     app.kubernetes.io/name: codeco-node-agent
     app.kubernetes.io/instance: codeco-node-agent
     app.kubernetes.io/part-of: codeco
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
 spec:
   selector:
     matchLabels:
@@ -561,7 +561,7 @@ spec:
         app.kubernetes.io/name: codeco-node-agent
         app.kubernetes.io/instance: codeco-node-agent
         app.kubernetes.io/part-of: codeco
-        app.kubernetes.io/version: "0.3.0"
+        app.kubernetes.io/version: "0.4.0"
       annotations:
         kubectl.kubernetes.io/default-container: agent
     spec:
@@ -578,7 +578,7 @@ spec:
       initContainers:
         # Kubelet makes the folder for root. This gives it to the agent, and may do nothing else.
         - name: folder
-          image: "codeco-agent:0.3.0"
+          image: "codeco-agent:0.4.0"
           imagePullPolicy: IfNotPresent
           args: [give, /var/lib/codeco/agent, "65532"]
           resources:
@@ -600,7 +600,7 @@ spec:
               mountPath: /var/lib/codeco/agent
       containers:
         - name: agent
-          image: "codeco-agent:0.3.0"
+          image: "codeco-agent:0.4.0"
           imagePullPolicy: IfNotPresent
           env:
             - name: CODECO_NODE_NAME
@@ -702,7 +702,7 @@ metadata:
     app.kubernetes.io/instance: codeco-node-agent
     app.kubernetes.io/name: codeco-guard
     app.kubernetes.io/part-of: codeco
-    app.kubernetes.io/version: 0.3.0
+    app.kubernetes.io/version: 0.4.0
 spec:
   selector:
     matchLabels:
@@ -723,7 +723,7 @@ spec:
         app.kubernetes.io/instance: codeco-node-agent
         app.kubernetes.io/name: codeco-guard
         app.kubernetes.io/part-of: codeco
-        app.kubernetes.io/version: 0.3.0
+        app.kubernetes.io/version: 0.4.0
     spec:
       # The account is for OpenShift's constraints. The guard gets no token.
       serviceAccountName: codeco-node-agent
@@ -744,7 +744,7 @@ spec:
       initContainers:
         # Kubelet makes the folder for root. This gives it to the agent, and may do nothing else.
         - name: folder
-          image: "codeco-agent:0.3.0"
+          image: "codeco-agent:0.4.0"
           imagePullPolicy: IfNotPresent
           args: [give, /var/lib/codeco/agent, "65532"]
           resources:
@@ -766,7 +766,7 @@ spec:
       containers:
         # It changes from root to the agent's user.
         - name: guard
-          image: "codeco-agent:0.3.0"
+          image: "codeco-agent:0.4.0"
           imagePullPolicy: IfNotPresent
           args:
             - guard
@@ -860,7 +860,7 @@ metadata:
     app.kubernetes.io/name: codeco-node-agent
     app.kubernetes.io/instance: codeco-node-agent
     app.kubernetes.io/part-of: codeco
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
 spec:
   matchConstraints:
     matchPolicy: Equivalent
@@ -916,7 +916,7 @@ metadata:
     app.kubernetes.io/name: codeco-node-agent
     app.kubernetes.io/instance: codeco-node-agent
     app.kubernetes.io/part-of: codeco
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
 spec:
   matchConstraints:
     matchPolicy: Equivalent
@@ -976,7 +976,7 @@ metadata:
     app.kubernetes.io/name: codeco-node-agent
     app.kubernetes.io/instance: codeco-node-agent
     app.kubernetes.io/part-of: codeco
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
 spec:
   policyName: codeco-node-agent
   validationActions: [Deny]
@@ -990,7 +990,7 @@ metadata:
     app.kubernetes.io/name: codeco-node-agent
     app.kubernetes.io/instance: codeco-node-agent
     app.kubernetes.io/part-of: codeco
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
 spec:
   policyName: codeco-node-agent-objects
   validationActions: [Deny]
