@@ -12,7 +12,7 @@ use crate::mosquitto::missing_mosquitto;
 use crate::netlab::{faketime, missing};
 use crate::real_node::{missing_for_containers, missing_for_pod_networks};
 use crate::story::Need;
-use crate::{AGENT_OF_0_1_0, CODECO_OF_0_2_0, outside};
+use crate::{AGENT_OF_0_1_0, CODECO_OF_0_2_0, CODECO_OF_0_3_0, outside};
 
 /// Network namespaces with packet filters, queues and TUN devices.
 pub static NETWORKS: Need = Need::without_preparation(missing);
@@ -135,7 +135,7 @@ pub static MACHINES_AND_BED: Need = Need {
 
 /// Plain Linux machines, and the program of 0.2.0.
 pub static MACHINES_AND_RELEASE_0_2_0: Need = Need {
-    missing: || missing_for_machines().or_else(RELEASE_0_2_0.missing),
+    missing: || missing_for_machines().or_else(|| CODECO_OF_0_2_0.missing()),
     prepare: || Stock::Small.make().and_then(|()| CODECO_OF_0_2_0.build()),
 };
 
@@ -151,10 +151,10 @@ fn missing_for_servers() -> Option<String> {
     missing_for_machines().or_else(|| (!has_all).then(|| packages.to_owned()))
 }
 
-/// The Kubernetes binaries and the program of 0.2.0.
-pub static KUBERNETES_AND_RELEASE_0_2_0: Need = Need {
-    missing: || Tools::missing().or_else(|| CODECO_OF_0_2_0.missing()),
-    prepare: || build().and_then(|()| CODECO_OF_0_2_0.build()),
+/// The Kubernetes binaries and the binary of 0.3.0.
+pub static KUBERNETES_AND_RELEASE_0_3_0: Need = Need {
+    missing: || Tools::missing().or_else(|| CODECO_OF_0_3_0.missing()),
+    prepare: || build().and_then(|()| CODECO_OF_0_3_0.build()),
 };
 
 /// Prometheus and promtool.
@@ -202,21 +202,21 @@ pub static KEPLER: Need =
 pub static RELEASE_0_1_0: Need =
     Need { missing: || AGENT_OF_0_1_0.missing(), prepare: || AGENT_OF_0_1_0.build() };
 
-/// The program of 0.2.0, built from its commit, and python3 for workloads that use channels.
-pub static RELEASE_0_2_0: Need = Need {
-    missing: || CODECO_OF_0_2_0.missing().or_else(|| missing_program("python3")),
-    prepare: || CODECO_OF_0_2_0.build(),
+/// The binary of 0.3.0, built from its commit, and python3 for workloads that use channels.
+pub static RELEASE_0_3_0: Need = Need {
+    missing: || CODECO_OF_0_3_0.missing().or_else(|| missing_program("python3")),
+    prepare: || CODECO_OF_0_3_0.build(),
 };
 
-/// Debian's PostgreSQL and Redis, the right to run them as their users, and the program of 0.2.0.
+/// Debian's PostgreSQL and Redis, the right to run them as their users, and the binary of 0.3.0.
 pub static DATABASES: Need = Need {
     missing: || {
         let postgresql =
             postgresql_programs().is_none().then(|| "PostgreSQL: apt-get install postgresql".to_owned());
         let databases = postgresql.or_else(|| missing_program("redis-server"));
-        databases.or_else(ROOT.missing).or_else(|| CODECO_OF_0_2_0.missing())
+        databases.or_else(ROOT.missing).or_else(|| CODECO_OF_0_3_0.missing())
     },
-    prepare: || CODECO_OF_0_2_0.build(),
+    prepare: || CODECO_OF_0_3_0.build(),
 };
 
 /// Returns the folder with the programs of a PostgreSQL server. Debian has one for each version, off the path.

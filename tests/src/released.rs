@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use codeco_hub::api::feed::{ChangesView, SummaryView};
 use codeco_protocol::api::{self, List};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -46,15 +47,26 @@ fn journals_of_release_9b392f5_recover_all_replicas() {
 
 #[test]
 fn journals_of_release_35b26b3_recover_all_replicas() {
+    assert_journals_recover_all_replicas("35b26b3", 0);
+}
+
+#[test]
+fn journals_of_release_9a2661a_recover_all_replicas() {
+    // `elastic` runs two of at most six replicas.
+    assert_journals_recover_all_replicas("9a2661a", 4);
+}
+
+/// `parked` counts the replicas that an autoscaler has stopped. They are stored, but not listed.
+fn assert_journals_recover_all_replicas(release: &str, parked: usize) {
     let unpacked = tempfile::tempdir().unwrap();
     let mut tar = Command::new("tar");
-    tar.args(["--no-same-owner", "-xzf"]).arg(released("35b26b3").join("state.tgz"));
+    tar.args(["--no-same-owner", "-xzf"]).arg(released(release).join("state.tgz"));
     assert!(tar.current_dir(&unpacked).status().unwrap().success());
     let journals = FleetJournals::read(&unpacked.path().join("s")).unwrap();
 
-    let apps: List<api::AppView> = serde_json::from_str(&output("35b26b3", "get-apps")).unwrap();
-    let replicas: List<api::ReplicaView> = serde_json::from_str(&output("35b26b3", "get-replicas")).unwrap();
-    assert_eq!(journals.home.replicas.len(), replicas.items.len());
+    let apps: List<api::AppView> = serde_json::from_str(&output(release, "get-apps")).unwrap();
+    let replicas: List<api::ReplicaView> = serde_json::from_str(&output(release, "get-replicas")).unwrap();
+    assert_eq!(journals.home.replicas.len(), replicas.items.len() + parked);
     for replica in replicas.items {
         let app = apps.items.iter().find(|app| app.name == replica.app).unwrap();
         let name = format!("{}/{}-{}", app.uid, replica.service, replica.index);
@@ -91,7 +103,9 @@ fn fields_lost_by<T: Serialize + DeserializeOwned>(release: &str, command: &str)
     let stored: Value = serde_json::from_str(&text).unwrap();
     assert_ne!(stored["items"], Value::Array(Vec::new()), "{command}");
     let today: T = serde_json::from_str(&text).unwrap();
-    lost_fields(&stored, &serde_json::to_value(today).unwrap(), &format!("{release} {command}"))
+    // Through text, because `to_value` widens an `f32` and so changes its digits.
+    let printed = serde_json::to_string(&today).unwrap();
+    lost_fields(&stored, &serde_json::from_str(&printed).unwrap(), &format!("{release} {command}"))
 }
 
 // A type that drops nearly every field, to test the check itself.
@@ -102,7 +116,7 @@ struct OnlyName {
 
 #[test]
 fn json_fields_of_every_release_keep_their_names_and_values() {
-    let of_both = ["9b392f5", "35b26b3"].map(|release| {
+    let of_all = ["9b392f5", "35b26b3", "9a2661a"].map(|release| {
         [
             fields_lost_by::<List<api::ActorView>>(release, "get-actors"),
             fields_lost_by::<List<api::AppView>>(release, "get-apps"),
@@ -117,15 +131,29 @@ fn json_fields_of_every_release_keep_their_names_and_values() {
         ]
         .concat()
     });
-    assert_eq!(of_both.concat(), [""; 0]);
+    assert_eq!(of_all.concat(), [""; 0]);
     // The story of the stored fleet compares the output of `token list`, `rules show` and `audit`.
-    let since_0_2_0 = [
-        fields_lost_by::<api::DoctorView>("35b26b3", "doctor"),
-        fields_lost_by::<List<api::TrafficView>>("35b26b3", "get-channels"),
-        fields_lost_by::<List<api::RevisionView>>("35b26b3", "history"),
-        fields_lost_by::<List<api::RolloutView>>("35b26b3", "rollout-status"),
-    ];
+    let since_0_2_0 = ["35b26b3", "9a2661a"].map(|release| {
+        [
+            fields_lost_by::<api::DoctorView>(release, "doctor"),
+            fields_lost_by::<List<api::TrafficView>>(release, "get-channels"),
+            fields_lost_by::<List<api::RevisionView>>(release, "history"),
+            fields_lost_by::<List<api::RolloutView>>(release, "rollout-status"),
+        ]
+        .concat()
+    });
     assert_eq!(since_0_2_0.concat(), [""; 0]);
+    let since_0_3_0 = [
+        fields_lost_by::<List<api::DecisionView>>("9a2661a", "explain"),
+        fields_lost_by::<ChangesView>("9a2661a", "get-changes"),
+        fields_lost_by::<List<api::RunView>>("9a2661a", "get-runs"),
+        fields_lost_by::<List<api::ScalerView>>("9a2661a", "get-scalers"),
+        fields_lost_by::<List<api::ClassDocument>>("9a2661a", "get-sourceclasses"),
+        fields_lost_by::<List<api::ReplicaUsageView>>("9a2661a", "get-usage"),
+        fields_lost_by::<List<api::RecommendationView>>("9a2661a", "recommend"),
+        fields_lost_by::<SummaryView>("9a2661a", "status"),
+    ];
+    assert_eq!(since_0_3_0.concat(), [""; 0]);
     let lost = fields_lost_by::<List<OnlyName>>("9b392f5", "get-apps");
     assert!(!lost.is_empty(), "the check notices a lost field");
 }

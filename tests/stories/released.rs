@@ -26,12 +26,23 @@ pub(crate) const STORIES: &[Story] = &[
         .needs(&RELEASE_0_1_0),
     story!(fleet_stored_by_9b392f5_opens_whole, members: 7).in_first_tier(),
     story!(fleet_stored_by_35b26b3_opens_whole, members: 7).in_first_tier(),
+    story!(fleet_stored_by_9a2661a_opens_whole, members: 7).in_first_tier(),
     story!(routes_and_metrics_of_every_release_answer, members: 2).in_first_tier(),
 ];
 
 const SHAPE: FleetShape = FleetShape { clusters: 2, nodes: 3, lease: Lease::Long };
 
-const RELEASES: [&str; 2] = ["9b392f5", "35b26b3"];
+const RELEASES: [&str; 3] = ["9b392f5", "35b26b3", "9a2661a"];
+
+/// Prefixes of the metrics that only optional features export. The test of the catalog holds them.
+const OPTIONAL_METRICS: &[&str] = &[
+    "codeco_addon_",
+    "codeco_compliance_rule_",
+    "codeco_image",
+    "codeco_journald_",
+    "codeco_remote_write_",
+    "codeco_trace_",
+];
 
 fn released(release: &str, file: &str) -> String {
     std::fs::read_to_string(workspace("tests/released").join(release).join(file)).unwrap()
@@ -117,8 +128,23 @@ fn fleet_stored_by_9b392f5_opens_whole() {
 }
 
 fn fleet_stored_by_35b26b3_opens_whole() {
-    let (fleet, stored_promises) = open_stored_fleet("35b26b3", "edge-2/node-3");
-    let stored = |name: &str| released("35b26b3", &format!("json/{name}.json"));
+    delete_keeper_and_stop(open_without_restarts("35b26b3"));
+}
+
+fn fleet_stored_by_9a2661a_opens_whole() {
+    let fleet = open_without_restarts("9a2661a");
+    let classes = fleet.codeco(&["get", "sourceclasses", "-o", "json"]).unwrap();
+    let stored = released("9a2661a", "json/get-sourceclasses.json");
+    assert_eq!(fields(&classes, &["metadata", "spec"]), fields(&stored, &["metadata", "spec"]));
+    // The first generation starts only if the content of its ConfigMap was kept too.
+    fleet.codeco(&["rollback", "app/reader", "--wait"]).unwrap();
+    delete_keeper_and_stop(fleet);
+}
+
+/// Opens a fleet of 0.2.0 or later, and also checks its tokens, rules, history and audit log.
+fn open_without_restarts(release: &str) -> Fleet {
+    let (fleet, stored_promises) = open_stored_fleet(release, "edge-2/node-3");
+    let stored = |name: &str| released(release, &format!("json/{name}.json"));
     for (name, command) in [
         ("token-list", &["token", "list"][..]),
         ("rules-show", &["rules", "show"]),
@@ -145,7 +171,7 @@ fn fleet_stored_by_35b26b3_opens_whole() {
         let is_of_app = |promise: &&Promise| promise.replica.starts_with(&app.uid.to_string());
         never(&format!("a replica of {} is started anew", app.name), new_promises.iter().filter(is_of_app));
     }
-    delete_keeper_and_stop(fleet);
+    fleet
 }
 
 /// Sends a request without a body to the hub's API, and returns the whole response.
@@ -163,7 +189,9 @@ fn request(local: &LocalFleet, method: &str, path: &str) -> String {
     write!(stream, "{method} {path} HTTP/1.1\r\n{headers}content-length: 0\r\n\r\n").unwrap();
     let mut response = Vec::new();
     // The server may close the socket without TLS' closing message; the response is complete by then.
-    let _ = stream.read_to_end(&mut response);
+    // The body of a watch never ends.
+    let limit = if path == "/api/v1/watch" { "HTTP/1.1 200".len() as u64 } else { u64::MAX };
+    let _ = stream.take(limit).read_to_end(&mut response);
     String::from_utf8(response).unwrap()
 }
 
@@ -178,8 +206,7 @@ fn routes_and_metrics_of_every_release_answer() {
         }
     }
     for metric in RELEASES.map(|release| released(release, "metrics.txt")).concat().lines() {
-        // Only an agent with `--remote-write` exports these. The test of the catalog holds them.
-        if metric.starts_with("codeco_remote_write_") {
+        if OPTIONAL_METRICS.iter().any(|prefix| metric.starts_with(prefix)) {
             continue;
         }
         let name_and_type = metric.split(' ').take(2).collect::<Vec<_>>().join(" ");
@@ -200,7 +227,10 @@ fn routes_and_metrics_of_every_release_answer() {
     routes.sort_by_key(|route| *route == "POST /api/v1/ca/rotate");
     for route in routes {
         let (method, path) = route.split_once(' ').unwrap();
-        assert!(exists(method, &path.replace("{index}", "0").replace(['{', '}'], "")), "{route}");
+        assert!(
+            exists(method, &path.replace("{index}", "0").replace("{port}", "80").replace(['{', '}'], "")),
+            "{route}"
+        );
     }
     assert_eq!(fleet.stop().unwrap(), Vec::<String>::new());
 }

@@ -7,14 +7,14 @@ use std::path::{Path, PathBuf};
 use codeco_console::local::{self, LocalAgent, LocalFleet};
 use codeco_protocol::api::{ClusterView, List, ModelState, ModelView};
 use codeco_tests::{
-    CODECO_OF_0_2_0, FENCED, Fleet, FleetShape, Lease, RELEASE_0_2_0, Story, Watch, host, never, program,
+    CODECO_OF_0_3_0, FENCED, Fleet, FleetShape, Lease, RELEASE_0_3_0, Story, Watch, host, never, program,
     story,
 };
 use serde_json::{Value, json};
 
 pub(crate) const STORIES: &[Story] =
-    &[story!(fleet_of_35b26b3_is_upgraded_and_rolled_back_member_by_member, members: 7)
-        .needs(&RELEASE_0_2_0)];
+    &[story!(fleet_of_9a2661a_is_upgraded_and_rolled_back_member_by_member, members: 7)
+        .needs(&RELEASE_0_3_0)];
 
 const SHAPE: FleetShape = FleetShape { clusters: 2, nodes: 3, lease: Lease::Long };
 const AGENTS: usize = 6;
@@ -75,7 +75,7 @@ pub(crate) fn install(local: &mut LocalFleet, member: Member, version: Version) 
     let launcher: Vec<OsString> = match version {
         // The shell drops today's program from the command line, and passes the rest to the released one.
         Version::Released => {
-            vec!["sh".into(), "-c".into(), r#"shift; exec "$0" "$@""#.into(), CODECO_OF_0_2_0.path().into()]
+            vec!["sh".into(), "-c".into(), r#"shift; exec "$0" "$@""#.into(), CODECO_OF_0_3_0.path().into()]
         }
         Version::Today => Vec::new(),
     };
@@ -107,7 +107,7 @@ pub(crate) fn assert_runs(local: &LocalFleet, member: Member, version: Version) 
         Member::Agent(agent) => local.agents()[agent].pid(),
     };
     let expected = match version {
-        Version::Released => CODECO_OF_0_2_0.path(),
+        Version::Released => CODECO_OF_0_3_0.path(),
         Version::Today => PathBuf::from(program()),
     };
     let running = std::fs::read_link(format!("/proc/{}/exe", pid.unwrap())).unwrap();
@@ -263,7 +263,7 @@ fn unreadable_messages(local: &LocalFleet) -> Vec<String> {
     found
 }
 
-fn fleet_of_35b26b3_is_upgraded_and_rolled_back_member_by_member() {
+fn fleet_of_9a2661a_is_upgraded_and_rolled_back_member_by_member() {
     let mut fleet = Fleet::start_placed(SHAPE, false, |local| {
         members().for_each(|member| install(local, member, Version::Released));
         for agent in 0..AGENTS {

@@ -32,6 +32,7 @@ fn commands_options_and_variables_of_every_release_still_exist() {
     let releases = [
         include_str!("../../../tests/released/9b392f5/surface.txt"),
         include_str!("../../../tests/released/35b26b3/surface.txt"),
+        include_str!("../../../tests/released/9a2661a/surface.txt"),
     ];
     let missing: Vec<&str> =
         releases.into_iter().flat_map(str::lines).filter(|line| !today.contains(*line)).collect();

@@ -300,6 +300,7 @@ mod tests {
         let releases = [
             include_str!("../../../tests/released/9b392f5/metrics.txt"),
             include_str!("../../../tests/released/35b26b3/metrics.txt"),
+            include_str!("../../../tests/released/9a2661a/metrics.txt"),
         ];
         for line in releases.into_iter().flat_map(str::lines) {
             // A line is a name, a type, then the labels, as the release with that commit id exported them.

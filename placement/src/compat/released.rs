@@ -13,7 +13,7 @@ use crate::lead::LeadRecord;
 use crate::ledger::LedgerRecord;
 use crate::spec::app_spec;
 
-const RELEASES: [&str; 2] = ["9b392f5", "35b26b3"];
+const RELEASES: [&str; 3] = ["9b392f5", "35b26b3", "9a2661a"];
 
 /// Returns the content of every file called `name` in the stored fleets.
 fn stored_files(name: &str) -> Vec<Vec<u8>> {

@@ -40,7 +40,7 @@ struct Site {
 }
 
 impl Site {
-    /// Starts a fleet of 0.2.0, the databases and their clients.
+    /// Starts a fleet of the previous release, the databases and their clients.
     fn start() -> Self {
         let began = Instant::now();
         let servers = [Product::Postgresql, Product::Redis].map(Server::new);

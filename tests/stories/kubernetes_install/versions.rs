@@ -2,17 +2,17 @@
 
 use std::process::Command;
 
-use codeco_tests::{CODECO_OF_0_2_0, KUBERNETES_AND_RELEASE_0_2_0, Story, story, until};
+use codeco_tests::{CODECO_OF_0_3_0, KUBERNETES_AND_RELEASE_0_3_0, Story, story, until};
 
 use super::life::{NODES, WEB, agent_programs, install_both, pods};
 use super::pods::Program;
 use super::stage::Stage;
 
 pub(crate) const STORIES: &[Story] =
-    &[story!(upgrade_from_35b26b3_and_back_replaces_no_pod, members: 8).needs(&KUBERNETES_AND_RELEASE_0_2_0)];
+    &[story!(upgrade_from_9a2661a_and_back_replaces_no_pod, members: 8).needs(&KUBERNETES_AND_RELEASE_0_3_0)];
 
 fn start_released(agent: &mut Program) {
-    let mut command = Command::new(CODECO_OF_0_2_0.path());
+    let mut command = Command::new(CODECO_OF_0_3_0.path());
     command.arg("agent");
     agent.start_with(command);
 }
@@ -31,9 +31,8 @@ fn scale(stage: &Stage, replicas: usize) -> Vec<String> {
     running
 }
 
-fn upgrade_from_35b26b3_and_back_replaces_no_pod() {
+fn upgrade_from_9a2661a_and_back_replaces_no_pod() {
     let stage = Stage::start(NODES);
-    // A release of 0.2.0 has this value, and keeps it with `--reuse-values`.
     let _hub = install_both(&stage, "guard.enabled=false");
     let mut agents = agent_programs(&stage, "codeco");
     agents.iter_mut().for_each(start_released);
