@@ -104,7 +104,7 @@ pub struct Agent {
     pub identity: Identity,
     /// Its name, as `CLUSTER/NODE`.
     pub name: String,
-    /// Its address within its cluster, if known.
+    /// The address that it advertises to other clusters, or else the one within its cluster, if known.
     pub address: Option<SocketAddr>,
     /// True if other clusters can dial that address too.
     pub is_public: bool,

@@ -106,6 +106,8 @@ pub mod numbers {
         IMAGES_STATE = 256;
         /// Fact of a lead: [`crate::node_ports::NodePortsFact`].
         NODE_PORTS = 270;
+        /// Field of the fact `Dialable`: [`crate::gossip::AdvertisedAddress`].
+        ADVERTISED_ADDRESS = 300;
 
         // 1000 to 1999: specifications and journal records.
 

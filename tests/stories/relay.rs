@@ -18,6 +18,7 @@ use tempfile::TempDir;
 pub(crate) const STORIES: &[Story] = &[
     story!(members_that_reach_only_the_hub_connect_through_its_relay, members: 4).needs(&NETWORKS),
     story!(direct_path_replaces_the_relay_once_it_opens, members: 4).needs(&NETWORKS),
+    story!(channel_between_host_ports_follows_its_backend_without_the_hub, members: 4).needs(&NETWORKS),
 ];
 
 /// Node name and cluster of each site.
@@ -70,6 +71,26 @@ impl Sites {
         match self.command("hub", "sh").args(["-c", &script]).output().map(|output| output.status.success()) {
             Ok(true) => Ok(()),
             _ => Err("forwarding cannot be switched in a network namespace".into()),
+        }
+    }
+
+    /// Gives each site a pod address, which only its own cluster can reach, and a host port that leads there.
+    fn add_pod_networks(&self) {
+        for (index, (_, cluster)) in SITES.iter().enumerate() {
+            let (site, pod) = (self.namespace(&index.to_string()), format!("10.78.{index}.2"));
+            ip(&format!("-n {site} addr add {pod}/32 dev lo")).unwrap();
+            ip(&format!("-n {} route add {pod} via 10.77.{index}.2", self.namespace("hub"))).unwrap();
+            for foreign in (0..SITES.len()).filter(|other| SITES[*other].1 != *cluster) {
+                ip(&format!("-n {site} route add blackhole 10.78.{foreign}.2")).unwrap();
+            }
+            let rules = format!(
+                "add table ip node; \
+                 add chain ip node in {{ type nat hook prerouting priority -100; }}; \
+                 add chain ip node out {{ type nat hook postrouting priority 100; }}; \
+                 add rule ip node in udp dport 7500 dnat to {pod}:7400; \
+                 add rule ip node out ip saddr {pod} ip daddr 10.77.0.0/16 masquerade random"
+            );
+            ip(&format!("netns exec {site} nft {rules}")).unwrap();
         }
     }
 
@@ -192,6 +213,14 @@ impl RelayFleet {
 }
 
 fn start(sites: Sites) -> RelayFleet {
+    start_with(sites, |index| {
+        let reach = if index == 0 { "--dial-out-only" } else { "" };
+        format!("--listen 10.77.{index}.2:7400 --runtime simulated --cpu 4 {reach}")
+    })
+}
+
+/// Starts the hub, and in each site an agent with the options for that site's index.
+fn start_with(sites: Sites, options: impl Fn(usize) -> String) -> RelayFleet {
     let folder = codeco_tests::folder("codeco-relay-").unwrap();
     let mut fleet = RelayFleet { processes: Vec::new(), sites, folder };
     fleet.start_member("hub", "hub", &["hub", "--listen", "0.0.0.0:7300"], None);
@@ -203,13 +232,8 @@ fn start(sites: Sites) -> RelayFleet {
             arguments.push("--founds");
         }
         let token = fleet.until("a join token", || fleet.codeco(&arguments));
-        let (hub, listen) = (format!("10.77.{index}.1:7300"), format!("10.77.{index}.2:7400"));
-        let mut arguments =
-            vec!["agent", "--hub", &hub, "--listen", &listen, "--runtime", "simulated", "--cpu", "4"];
-        arguments.extend(["--memory", "4Gi"]);
-        if *name == "a" {
-            arguments.push("--dial-out-only");
-        }
+        let line = format!("agent --hub 10.77.{index}.1:7300 --memory 4Gi {}", options(index));
+        let arguments: Vec<&str> = line.split_whitespace().collect();
         fleet.start_member(&index.to_string(), name, &arguments, Some(token.trim()));
         if *name != "b" {
             // The founder of the electorate must be up before the other members of its cluster.
@@ -321,4 +345,83 @@ fn direct_path_replaces_the_relay_once_it_opens() {
         std::thread::sleep(Duration::from_millis(500));
     }
     fleet.until("b is still ready", || fleet.ready("b"));
+}
+
+/// A client in the east, which writes each answer to the file ANSWERS, and a server in the west, which names its node.
+const CALLS: &str = r#"
+apiVersion: codeco.he-codeco.eu/v1alpha1
+kind: CodecoApp
+metadata: {name: calls}
+spec:
+  codecoapp-msspec:
+    - serviceName: client
+      serviceChannels: [{channelName: api, otherService: {serviceName: api, port: 8080}}]
+      podspec:
+        containers:
+          - name: main
+            command: [bash, -c]
+            args: ['while sleep 0.1; do head -1 </dev/tcp/$API_CHANNEL_HOST/$API_CHANNEL_PORT || echo failed; done >>ANSWERS']
+    - serviceName: api
+      podspec:
+        containers:
+          - name: main
+            command: [python3, -c]
+            args:
+              - |
+                import os, socket
+                server = socket.create_server(("", 8080))
+                while True:
+                    server.accept()[0].sendall(os.environ["CODECO_NODE"].encode() + b"\n")
+  placement:
+    services:
+      client: {clusterSelector: {site: east}}
+      api: {clusterSelector: {site: west}}
+"#;
+
+fn channel_between_host_ports_follows_its_backend_without_the_hub() {
+    let sites = Sites::build().unwrap();
+    sites.add_pod_networks();
+    sites.forward(true).unwrap();
+    let hub = sites.namespace("hub");
+    let firewall = |verb: &str| ip(&format!("-n {hub} rule {verb} iif s2 blackhole")).unwrap();
+    firewall("add");
+    let mut fleet = start_with(sites, |index| {
+        // The leader of the west is small, so the server starts on the other node.
+        let cpu = if index == 0 { "120m" } else { "4" };
+        format!(
+            "--listen 10.78.{index}.2:7400 --dial-out-only --advertise 10.77.{index}.2:7500 --runtime process \
+             --cpu {cpu} --stop-workloads-on-exit --cluster-label site={}",
+            SITES[index].1
+        )
+    });
+    fleet.until("b is ready", || fleet.ready("b"));
+    let (manifest, answers) = (fleet.path("calls.yaml"), fleet.path("answers"));
+    std::fs::write(&manifest, CALLS.replace("ANSWERS", answers.to_str().unwrap())).unwrap();
+    fleet.codeco(&["apply", "--wait", "-f", manifest.to_str().unwrap()]).unwrap();
+    let await_answers = |fleet: &RelayFleet, node: &str| {
+        fleet.until(&format!("ten answers of {node}"), || {
+            let text = std::fs::read_to_string(&answers).unwrap_or_default();
+            if text.ends_with(&format!("{node}\n").repeat(10)) { Ok(text) } else { Err(text) }
+        })
+    };
+    let warning = || {
+        let output = fleet.codeco_in("hub", "https://127.0.0.1:7443", &["doctor", "-o", "json"]);
+        let doctor: DoctorView = serde_json::from_slice(&output.stdout).unwrap();
+        doctor.checks.into_iter().find(|check| check.check == "channel paths")
+    };
+
+    // While the nodes cannot reach each other, the hub relays.
+    await_answers(&fleet, "b");
+    let found = fleet.until("doctor warns", || warning().ok_or_else(String::new)).found;
+    assert!(found.starts_with("hub is the only path of default/calls/api"), "{found}");
+    firewall("del");
+    fleet.until("the path is direct", || warning().map_or(Ok(()), |check| Err(check.found)));
+
+    std::fs::write(&answers, "").unwrap();
+    fleet.processes[0].kill().unwrap();
+    let without_hub = await_answers(&fleet, "b");
+    assert!(!without_hub.contains("failed"), "{without_hub}");
+    // Only the leader of the west can tell the east where the server goes now.
+    fleet.processes[2].kill().unwrap();
+    await_answers(&fleet, "a");
 }

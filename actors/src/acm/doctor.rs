@@ -115,7 +115,8 @@ pub async fn check_up(member: &Arc<Member>) -> CheckUp {
     checks.extend(check_actors(member));
     checks.extend(own_port);
     checks.extend(check_links(member));
-    checks.extend(RelayStatus::of(member).check());
+    let relays = RelayStatus::of(member);
+    checks.extend(relays.check());
     checks.extend(member.components.get::<GuardCheck>().0.get().map(|check| check()));
     checks.extend(crate::mdm::sources::checks(member));
     checks.extend(member.components.get::<CarbonCheck>().0.get().and_then(|check| check()));
@@ -126,6 +127,7 @@ pub async fn check_up(member: &Arc<Member>) -> CheckUp {
     checks.extend(member.components.get::<AddonChecks>().0.get().into_iter().flat_map(|checks| checks()));
     let channels = member.components.get::<OwnChannels>().0.get().map(|list| list()).unwrap_or_default();
     checks.extend(check_channels(&channels));
+    checks.extend(relays.check_channel_paths(&channels));
     checks.extend(super::channel_losses::checks(&channels));
     checks.push(check_certificate(member.fact().certificate_expires, wall_now()));
     // The task is cancelled only when the process is ending.

@@ -79,6 +79,7 @@ pub(super) async fn start(
         name: NODE_NAME.into(),
         state: state.clone(),
         listen,
+        advertise: None,
         dial_out_only: false,
         began: wall_now(),
         conditions: Vec::new(),

@@ -91,6 +91,10 @@ struct AgentFeatures {
     /// Serve the API at TCP port 7402 of each node, so that this command works while no hub answers.
     #[arg(long)]
     expose_api: bool,
+    /// Open this UDP port of each node, such as 7400, to other clusters. Where nodes can reach each other, traffic
+    /// between clusters then needs no hub.
+    #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
+    host_port: Option<u16>,
     /// Grant the permissions for `codeco exec`, and for `codeco port-forward` to a pod's loopback. They cover every pod
     /// of the cluster.
     #[arg(long)]
@@ -128,7 +132,11 @@ impl AgentFeatures {
 
     fn install_settings(&self, target: &TargetArgs) -> Result<InstallSettings, Failure> {
         let cri_socket = self.guard.cri_socket.clone();
-        Ok(InstallSettings { cri_socket, ..target.install_settings(&self.chart_values())? })
+        Ok(InstallSettings {
+            cri_socket,
+            host_port: self.host_port,
+            ..target.install_settings(&self.chart_values())?
+        })
     }
 }
 

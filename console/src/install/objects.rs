@@ -64,6 +64,8 @@ pub(super) struct InstallSettings {
     pub(super) token: Option<String>,
     /// Socket of the container runtime, if the user has named it.
     pub(super) cri_socket: Option<PathBuf>,
+    /// The chart's value `hostPort`.
+    pub(super) host_port: Option<u16>,
     /// Objects to apply before the chart's.
     pub(super) further: Vec<Value>,
 }
@@ -117,6 +119,20 @@ fn name_socket(pod: &mut Value, socket: &Path) {
     {
         *argument = format!("{CRI_MOUNT}{file}").into();
     }
+}
+
+/// Changes an agent's container as the chart's value `hostPort` does.
+fn open_host_port(container: &mut Value, port: u16) {
+    let ports = container["ports"].as_array_mut().into_iter().flatten();
+    for quic in ports.filter(|declared| declared["name"] == "quic") {
+        quic["hostPort"] = port.into();
+    }
+    let Some(variables) = container["env"].as_array_mut() else { return };
+    if !variables.iter().any(|variable| variable["name"] == "CODECO_HOST_IP") {
+        let source = json!({ "fieldRef": { "fieldPath": "status.hostIP" } });
+        variables.push(json!({ "name": "CODECO_HOST_IP", "valueFrom": source }));
+    }
+    variables.push(json!({ "name": "CODECO_ADVERTISE", "value": format!("$(CODECO_HOST_IP):{port}") }));
 }
 
 /// Returns the objects in the order in which they must be applied.
@@ -173,6 +189,11 @@ fn adapt(object: &mut Value, settings: &InstallSettings) {
     if let Some(socket) = settings.cri_socket.as_deref().filter(|_| runs_guard) {
         name_socket(pod, socket);
     }
+    if let Some(port) = settings.host_port
+        && !runs_guard
+    {
+        open_host_port(&mut pod["containers"][0], port);
+    }
     for list in ["initContainers", "containers"] {
         for container in pod.get_mut(list).and_then(Value::as_array_mut).into_iter().flatten() {
             if let Some(image) = &settings.image {
@@ -225,6 +246,7 @@ mod tests {
         let settings = InstallSettings {
             further: Vec::new(),
             cri_socket: None,
+            host_port: None,
             namespace: "fleet".into(),
             image: Some("registry.example/agent:3".into()),
             settings: vec![("CODECO_HUBS".into(), "203.0.113.7:7300".into())],

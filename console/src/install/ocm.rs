@@ -77,6 +77,7 @@ impl OcmArgs {
         let mut agent = InstallSettings {
             image: self.agent_image.clone(),
             values: format!("preset={preset},{}", self.features.chart_values()),
+            host_port: self.features.host_port,
             cri_socket: self.features.guard.cri_socket.clone(),
             ..self.target.install_settings("")?
         };

@@ -25,6 +25,10 @@ imagePullSecrets: []
 # Whether members of other clusters cannot dial the pods of this one, as is usual: they come through a hub then.
 dialOutOnly: true
 
+# A UDP port of each node, such as 7400, at which other clusters reach its agent. Where nodes can reach each other,
+# traffic between clusters then needs no hub (docs/install.md). It overrides dialOutOnly; 0 opens no port.
+hostPort: 0
+
 # Whether agents serve the API at TCP port 7402 of their nodes, so that `codeco` works while no hub answers.
 exposeApi: false
 # Names at which curl and other ordinary clients reach that API (docs/api.md). Kubernetes fills in $(CODECO_NODE_NAME)

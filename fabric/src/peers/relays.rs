@@ -84,11 +84,12 @@ impl SharedState {
 
     /// Returns the address at which members of `from_cluster` can dial the owner of `view`: the address it
     /// publishes, or, if it listens on all addresses, the one that its connection comes from. Returns the
-    /// placeholder [`NOWHERE`] if there is no such address, or if only its own cluster can dial it.
+    /// placeholder [`NOWHERE`] if there is no such address, or if only its own cluster can dial it. Other
+    /// clusters get the advertised address, if there is one.
     pub(super) fn dialable(&self, view: &View, from_cluster: Option<&ClusterName>) -> Option<SocketAddr> {
         let published = view.member()?.address;
         if view.dials_out_only() && view.identity.cluster() != from_cluster {
-            return Some(NOWHERE);
+            return Some(view.advertised_address().unwrap_or(NOWHERE));
         }
         if let Some(address) = published.filter(|address| !address.ip().is_unspecified()) {
             return Some(address);
@@ -100,12 +101,25 @@ impl SharedState {
     /// Returns the owner of `view` as channels reach it.
     pub fn agent_of(&self, view: &View) -> Option<Agent> {
         let cluster = view.identity.cluster()?;
+        let advertised = view.advertised_address();
+        let address = advertised.or_else(|| self.dialable(view, Some(cluster)));
         Some(Agent {
             identity: view.identity.clone(),
             name: format!("{cluster}/{:.253}", view.member()?.name),
-            address: self.dialable(view, Some(cluster)).filter(|address| *address != NOWHERE),
-            is_public: !view.dials_out_only(),
+            address: address.filter(|address| *address != NOWHERE),
+            is_public: advertised.is_some() || !view.dials_out_only(),
         })
+    }
+
+    /// Returns the address at which this member can reach `agent` without a relay.
+    pub fn direct_address(&self, agent: &Agent) -> Option<SocketAddr> {
+        let cluster = self.own.cluster();
+        if agent.identity.cluster() != cluster {
+            return if agent.is_public { agent.address } else { None };
+        }
+        // An advertised address may be unreachable from inside, as behind a NAT without hairpinning.
+        let inside = self.with_views(|views| self.dialable(views.get(agent.identity.id)?, cluster));
+        inside.filter(|address| *address != NOWHERE).or(agent.address)
     }
 
     /// Translates received hints (addresses of members, as another member reports them) to local addresses: a

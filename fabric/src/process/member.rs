@@ -9,7 +9,8 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
 use codeco_protocol::api::{ComplianceView, EventType};
-use codeco_protocol::gossip::{Fact, FactKey, MemberFact};
+use codeco_protocol::extension::Extensions;
+use codeco_protocol::gossip::{AdvertisedAddress, Fact, FactKey, MemberFact};
 use codeco_protocol::ids::{AppName, AppUid, Identity, Namespace, ReplicaId};
 use codeco_protocol::token::Term;
 use codeco_protocol::units::WallTime;
@@ -51,7 +52,9 @@ pub struct MemberConfig {
     pub state: PathBuf,
     /// UDP address.
     pub listen: SocketAddr,
-    /// True if members of other clusters cannot dial this one.
+    /// The UDP address for other clusters, if it differs from `listen`.
+    pub advertise: Option<SocketAddr>,
+    /// True if members of other clusters cannot dial `listen`.
     pub dial_out_only: bool,
     /// Start of the member's current life. Always later than any earlier life, even if the wall clock went
     /// back.
@@ -215,7 +218,7 @@ impl Member {
             state: config.state,
             hubs: OnceLock::new(),
             traces: OnceLock::new(),
-            dial_out_only: config.dial_out_only,
+            dial_out_only: config.dial_out_only && config.advertise.is_none(),
             shared_state,
             events,
             decisions,
@@ -230,8 +233,17 @@ impl Member {
         };
         // Publish the certificate first, so that peers learn this member's key before any other fact.
         super::identity::publish(&member, super::IdentityState::default());
-        if member.dial_out_only {
-            member.shared_state.publish_fact(&FactKey::Dialable, Fact::Dialable(false));
+        // Members of 0.3.0 read only the fact, so they keep using a relay.
+        if config.dial_out_only || config.advertise.is_some() {
+            let advertised =
+                config.advertise.map(|address| AdvertisedAddress { address: address.to_string() });
+            member.shared_state.publish(|facts| {
+                facts.set(&FactKey::Dialable, Fact::Dialable(false));
+                facts.set_fields(
+                    &FactKey::Dialable,
+                    advertised.as_ref().map(Extensions::of).unwrap_or_default(),
+                );
+            });
         }
         member.shared_state.publish_fact(&FactKey::Frugal, Fact::Frugal);
         member.shared_state.review_privacy();

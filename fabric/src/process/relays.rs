@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use codeco_protocol::api::{CheckView, Verdict};
+use codeco_protocol::api::{CheckView, TrafficStatus, TrafficView, Verdict};
 use codeco_protocol::ids::ClusterName;
 
 use super::Member;
@@ -45,14 +45,40 @@ impl RelayStatus {
         status
     }
 
+    /// Returns the relays outside this member's cluster. Its own leader reaches no more clusters than it does.
+    fn outside_relays(&self) -> Vec<&String> {
+        let Some(own_cluster) = &self.own_cluster else { return Vec::new() };
+        let own_prefix = format!("{own_cluster}/");
+        self.relays.iter().filter(|relay| !relay.starts_with(&own_prefix)).collect()
+    }
+
+    /// Returns a warning if any of these channels reaches all its backends through this member's only relay.
+    #[must_use]
+    pub fn check_channel_paths(&self, channels: &[TrafficView]) -> Option<CheckView> {
+        let [relay] = self.outside_relays()[..] else { return None };
+        let depends_on_relay = |channel: &&TrafficView| {
+            let mut usable =
+                channel.receivers.iter().filter(|it| it.status != TrafficStatus::Down).peekable();
+            usable.peek().is_some() && usable.all(|receiver| receiver.via.as_ref() == Some(relay))
+        };
+        let name = |channel: &TrafficView| format!("{}/{}/{}", channel.namespace, channel.app, channel.name);
+        let names: BTreeSet<String> = channels.iter().filter(depends_on_relay).map(name).collect();
+        if names.is_empty() {
+            return None;
+        }
+        let method = "looked at the paths of the channels that begin on this node";
+        let found = format!("{relay} is the only path of {}; calls fail while it is down", listed(&names));
+        Some(CheckView::new("channel paths", Verdict::Warning, method, found).with_fix(
+            "if the clusters' nodes can reach each other, allow UDP 7400 between them and set hostPort=7400 in the \
+             agents' chart (`codeco join --host-port 7400`, or an agent's --advertise); otherwise add a second hub",
+        ))
+    }
+
     /// Returns a warning if the member can only dial out and has no relay to other clusters.
     #[must_use]
     pub fn isolation_warning(&self) -> Option<String> {
         let own_cluster = self.own_cluster.as_ref()?;
-        // No warning if others can dial this member, or if it has a relay outside its own cluster. The lead
-        // of the own cluster does not count: it reaches no more clusters than this member.
-        let own_prefix = format!("{own_cluster}/");
-        if !self.dial_out_only || self.relays.iter().any(|relay| !relay.starts_with(&own_prefix)) {
+        if !self.dial_out_only || !self.outside_relays().is_empty() {
             return None;
         }
         let reached = if self.connected_clusters.is_empty() {
@@ -130,6 +156,27 @@ mod tests {
         status.relays.clear();
         status.dial_out_only = false;
         assert_eq!(status.isolation_warning(), None, "others may dial it");
+    }
+
+    #[test]
+    fn channel_gets_a_warning_unless_it_has_a_direct_backend_or_a_second_relay() {
+        let warns = |relays: &[&str], receivers: &[(&str, Option<&str>)]| {
+            let receiver =
+                |(status, via): &(_, _)| serde_json::json!({"node": "east/n", "status": status, "via": via});
+            let channel = serde_json::json!({
+                "namespace": "shop", "app": "web", "name": "db", "from": "a", "node": "west/n", "to": "web/db:80",
+                "status": "Up", "connections": 0, "failed": 0, "sent": 0, "received": 0,
+                "receivers": receivers.iter().map(receiver).collect::<Vec<_>>(),
+            });
+            let relays = relays.iter().map(ToString::to_string).collect();
+            let status = RelayStatus { own_cluster: Some(cluster("west")), relays, ..RelayStatus::default() };
+            status.check_channel_paths(&[serde_json::from_value(channel).unwrap()]).is_some()
+        };
+        let relayed = ("Up", Some("hub"));
+        assert!(warns(&["hub", "west/leader"], &[relayed, ("Down", None)]));
+        assert!(!warns(&["hub"], &[relayed, ("Up", None)]));
+        assert!(!warns(&["hub", "hub-2"], &[relayed]));
+        assert!(!warns(&["hub"], &[]));
     }
 
     #[test]

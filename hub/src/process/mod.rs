@@ -121,6 +121,7 @@ async fn run_until(config: HubConfig, shutdown: BoxFuture<'static, ()>) -> Resul
         name: config.name.to_string(),
         state: config.state.clone(),
         listen: config.listen,
+        advertise: None,
         dial_out_only: false,
         began: time.began(),
         // Readiness conditions, each with the reason why it is not met yet.

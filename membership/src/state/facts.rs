@@ -50,6 +50,13 @@ impl View {
         matches!(self.fact(&FactKey::Dialable), Some(Fact::Dialable(false)))
     }
 
+    /// Returns the address that the member advertises to other clusters. It overrides [`Self::dials_out_only`].
+    #[must_use]
+    pub fn advertised_address(&self) -> Option<std::net::SocketAddr> {
+        let advertised: gossip::AdvertisedAddress = self.fields(&FactKey::Dialable)?.get().ok()??;
+        advertised.address.parse().ok()
+    }
+
     /// Returns `true` if the member may rest, and lets its peers rest.
     #[must_use]
     pub fn is_frugal(&self) -> bool {

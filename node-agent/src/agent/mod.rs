@@ -167,6 +167,7 @@ async fn run_until(
         name: config.name.to_string(),
         state: config.state.clone(),
         listen: config.listen,
+        advertise: config.advertise,
         dial_out_only: config.dial_out_only,
         began,
         // The conditions of readiness, each with the reason that is shown until it is met.

@@ -87,6 +87,18 @@ impl NodeAddresses {
     }
 }
 
+/// The UDP address at which other clusters reach an agent, such as a host port of its node.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct AdvertisedAddress {
+    /// The address as `IP:PORT`.
+    #[prost(string, tag = "1")]
+    pub address: String,
+}
+
+impl Content for AdvertisedAddress {
+    const NUMBER: u16 = numbers::ADVERTISED_ADDRESS;
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

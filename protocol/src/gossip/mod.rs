@@ -14,7 +14,7 @@ mod learning;
 mod message;
 mod models;
 
-pub use addresses::{NODE_ADDRESSES_MAX, NodeAddresses, Prefix};
+pub use addresses::{AdvertisedAddress, NODE_ADDRESSES_MAX, NodeAddresses, Prefix};
 pub use delta::{Delta, DirectDelta, MapVersion, Seal, SealedDelta};
 pub use drains::{DRAINS_MAX, DrainOrder, Drains};
 pub use energy::{

@@ -15,9 +15,12 @@ const fn topic_of_extension(number: u16) -> Option<Topic> {
         n::ROLLBACK | n::RUN_PROGRESS | n::AFTER_RUN | n::GROW_FOR | n::MAY_GROW => Topic::Placement,
         n::RANGE_TERMS | n::RANGE_REPORT | n::SPARES | n::SCALERS | n::NODE_PORTS => Topic::Placement,
         n::NAME_OFFERED | n::NAME_KEPT | n::SUCCESSOR | n::NEEDED_CLAIMS => Topic::Applications,
-        n::NODE_CLAIMS | n::FORGOTTEN_NODES | n::CARBON_READING | n::NODE_ADDRESSES | n::PRIVACY => {
-            Topic::Members
-        }
+        n::NODE_CLAIMS
+        | n::FORGOTTEN_NODES
+        | n::CARBON_READING
+        | n::NODE_ADDRESSES
+        | n::ADVERTISED_ADDRESS
+        | n::PRIVACY => Topic::Members,
         n::NODE_SOURCES | n::NEEDED_SOURCES | n::WITHOUT_SOURCE | n::SERVED_SOURCE => Topic::Sources,
         n::DRAINS | n::CLASSES_VERSION => Topic::Orders,
         n::MODEL_CARD | n::FEDERATING => Topic::Models,

@@ -230,6 +230,21 @@ fn install_command_reports_progress_and_is_idempotent() {
     };
     assert!(may_exec(&["--allow-exec"]) && !may_exec(&[]));
 
+    let agent_container = |rendered: &str| {
+        let mut daemon_sets = documents(rendered).into_iter().filter(|object| object["kind"] == "DaemonSet");
+        let agents = daemon_sets.find(|object| object["metadata"]["name"] == "codeco-node-agent").unwrap();
+        let mut container = agents["spec"]["template"]["spec"]["containers"][0].clone();
+        let text = container["env"].to_string();
+        let (before_use, _) = text.split_once("$(CODECO_HOST_IP):7500").unwrap();
+        assert!(before_use.contains("status.hostIP"), "Kubernetes expands only earlier variables: {text}");
+        container["env"].as_array_mut().unwrap().sort_by_key(|variable| variable["name"].to_string());
+        container
+    };
+    let of_chart = agent_container(&stage.render("node-agent", "hostPort=7500"));
+    assert_eq!(of_chart["ports"][0]["hostPort"], 7500);
+    let of_cli = install(&["agent", "--hub=192.0.2.1:7300", "--host-port=7500", "-o=yaml"]).unwrap();
+    assert_eq!(agent_container(&of_cli), of_chart);
+
     let printed = documents(&install(&[&agent[..], &["-o", "yaml", "-n", "fleet"]].concat()).unwrap());
     assert!(
         printed

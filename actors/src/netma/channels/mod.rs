@@ -233,8 +233,7 @@ impl Channels {
 
     /// Returns the paths that may lead to a peer: its address, and the relays of this member.
     fn paths_to(&self, peer: &Identity, agent: Option<&Agent>) -> Vec<Path> {
-        let is_near = peer.cluster() == self.shared_state().own.cluster();
-        let address = agent.filter(|agent| is_near || agent.is_public).and_then(|agent| agent.address);
+        let address = agent.and_then(|agent| self.shared_state().direct_address(agent));
         let relays = self.shared_state().relays().into_iter().filter(|relay| *relay != peer.id);
         let direct = address.map(|to| Path::Direct { to, source: None });
         direct.into_iter().chain(relays.map(|relay| Path::Relayed { relay, to: peer.id })).collect()
@@ -343,7 +342,11 @@ impl Channels {
             _ if host.serving == Serving::Unheard => (TrafficStatus::Down, None),
             _ => (TrafficStatus::Idle, None),
         };
-        let via = match path.and_then(|path| path.current) {
+        let current_or_next = match status {
+            TrafficStatus::Idle => self.paths_to(&host.agent.identity, Some(&host.agent)).first().copied(),
+            _ => path.and_then(|path| path.current),
+        };
+        let via = match current_or_next {
             Some(Path::Relayed { relay, .. }) => Some(self.shared_state().name_of(relay)),
             _ => None,
         };

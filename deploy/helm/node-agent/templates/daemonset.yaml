@@ -102,7 +102,7 @@ spec:
               value: {{ join "," $labels | quote }}
             {{- end }}
             {{- end }}
-            {{- if or .Values.kepler.enabled .Values.exposeApi }}
+            {{- if or .Values.kepler.enabled .Values.exposeApi .Values.hostPort }}
             - name: CODECO_HOST_IP
               valueFrom:
                 fieldRef:
@@ -130,6 +130,9 @@ spec:
             {{- if .Values.guard.enabled }}
             {{- $_ := set $defaults "CODECO_FAILOVER_MS" "5000" }}
             {{- end }}
+            {{- with .Values.hostPort }}
+            {{- $_ := set $defaults "CODECO_ADVERTISE" (printf "$(CODECO_HOST_IP):%d" (int .)) }}
+            {{- end }}
             {{- if $sources.featuresFolder }}
             {{- $_ := set $defaults "CODECO_FEATURES_DIR" "/run/codeco/features.d" }}
             {{- end }}
@@ -155,6 +158,9 @@ spec:
           ports:
             - name: quic
               containerPort: 7400
+              {{- with .Values.hostPort }}
+              hostPort: {{ . }}
+              {{- end }}
               protocol: UDP
             - name: http
               containerPort: 7401

@@ -66,6 +66,8 @@ pub struct AgentConfig {
     pub peers: Vec<SocketAddr>,
     /// Relays to try first.
     pub relays: Vec<SocketAddr>,
+    /// The UDP address for other clusters, if it differs from `listen`.
+    pub advertise: Option<SocketAddr>,
     /// True if members of other clusters cannot connect to this agent.
     pub dial_out_only: bool,
     /// The treatment of containers' output.
@@ -266,6 +268,7 @@ impl AgentOptions {
             hubs: Hubs::new(&self.hubs),
             peers: self.peers.clone(),
             relays: relays(&self.relays)?,
+            advertise: self.advertise.map(check_advertised).transpose()?,
             dial_out_only: self.dial_out_only,
             logs: super::logs::settings(self)?,
             join: self.join.as_deref().map(parse_join).transpose()?,
@@ -449,6 +452,17 @@ impl AgentOptions {
         }
         Ok(Resources { cpu, memory, extended: resources(&self.resources)? })
     }
+}
+
+fn check_advertised(address: SocketAddr) -> Result<SocketAddr, ConfigError> {
+    if address.ip().is_unspecified() || address.port() == 0 {
+        return Err(invalid_value(
+            "advertise",
+            &address.to_string(),
+            "an address and port that other clusters can dial",
+        ));
+    }
+    Ok(address)
 }
 
 #[cfg(test)]

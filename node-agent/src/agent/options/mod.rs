@@ -73,6 +73,10 @@ pub struct AgentOptions {
     /// UDP address for incoming and outgoing connections [default: 0.0.0.0:7400].
     #[arg(long, env = "CODECO_LISTEN", value_parser = parse_listen)]
     pub listen: Option<SocketAddr>,
+    /// UDP address at which other clusters reach this agent, such as a host port or a forwarded port. It overrides
+    /// --dial-out-only. The agent's own cluster keeps using --listen [default: that of --listen].
+    #[arg(long, env = "CODECO_ADVERTISE", value_parser = parse_listen, value_name = "ADDRESS")]
+    pub advertise: Option<SocketAddr>,
     /// Address of this agent's pod. If it is an IPv6 address, `0.0.0.0` in --listen, --http and --api stands for
     /// `[::]` [default: none].
     #[arg(long, env = "CODECO_POD_IP", value_name = "IP")]
