@@ -37,6 +37,7 @@ spec:
 
                 http.server.ThreadingHTTPServer(("", int(port)), Page).serve_forever()
             args: ["9080", "The Lighthouse Log", DETAILS, REVIEWS]
+            ports: [{containerPort: 9080}]
       serviceChannels:
         - {channelName: details, otherService: {serviceName: details, port: 9081}}
         - {channelName: reviews, otherService: {serviceName: reviews, port: 9082}}
@@ -47,6 +48,7 @@ spec:
           - name: details
             command: *program
             args: ["9081", "312 pages"]
+            ports: [{containerPort: 9081}]
 
     - serviceName: reviews
       podspec:
@@ -54,6 +56,7 @@ spec:
           - name: reviews
             command: *program
             args: ["9082", "Hard to put down", RATINGS]
+            ports: [{containerPort: 9082}]
       serviceChannels:
         - {channelName: ratings, otherService: {serviceName: ratings, port: 9083}}
 
@@ -63,6 +66,7 @@ spec:
           - name: ratings
             command: *program
             args: ["9083", "4 of 5"]
+            ports: [{containerPort: 9083}]
 
   placement:
     services:

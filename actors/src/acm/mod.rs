@@ -52,6 +52,7 @@ mod privacy;
 mod removals;
 mod runtimes;
 pub mod serve;
+pub mod shared_network;
 mod source_feed;
 mod tree;
 

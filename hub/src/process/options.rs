@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use codeco_actors::acm::shared_network::NodeNetwork;
 use codeco_actors::pdlc::usage::PastUsage;
 use codeco_api::ApiNames;
 use codeco_fabric::monitoring::{Access, Server};
@@ -201,6 +202,10 @@ pub struct HubOptions {
     /// The value of `--log-format` in the configuration file.
     #[arg(skip)]
     pub log_format: Option<LogFormat>,
+    /// Declare that all nodes run processes on one machine, as in `codeco dev`. A service with a fixed port is then
+    /// `fence` by default, so its old copy stops before the new one starts.
+    #[arg(long, env = "CODECO_SHARED_NETWORK")]
+    pub shared_network: bool,
     /// Allow faults to be injected.
     #[arg(long, env = "CODECO_FAULTS")]
     pub faults: bool,
@@ -265,6 +270,8 @@ pub struct HubConfig {
     pub past_usage: Option<PastUsage>,
     /// The receiver of traces.
     pub traces: Option<Receiver>,
+    /// The network of the fleet's nodes.
+    pub node_network: NodeNetwork,
     /// True if faults may be injected.
     pub faults: bool,
     /// Likely mistakes in the options, which are logged at the start.
@@ -398,6 +405,7 @@ impl HubOptions {
             past_usage: prometheus.clone().map(past_usage).transpose()?,
             prometheus,
             traces: Receiver::new(self.otlp_endpoint.as_deref(), otlp_files)?,
+            node_network: if self.shared_network { NodeNetwork::Shared } else { NodeNetwork::Separate },
             faults: self.faults,
             warnings: self.path_warnings.clone(),
         })

@@ -55,6 +55,7 @@ pub(super) fn build(
 ) -> Result<(SupervisorSpec, HealthServer), HubError> {
     let HubParts { registrar, keys, tokens, api, http, kubernetes } = parts;
     member.components.get_or_insert_with(|| config.registries.clone());
+    member.components.get_or_insert_with(|| config.node_network);
     let mut acm = Acm::new(member, &tokens);
     // Without a cluster to serve, no object owns an application.
     let objects = match &kubernetes {

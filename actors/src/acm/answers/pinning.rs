@@ -13,11 +13,15 @@ use codeco_protocol::ocm::is_placement_label;
 
 use super::fleet::{MemberFleet, error};
 use super::missing_keys::missing_key_warnings;
+use crate::acm::shared_network::NodeNetwork;
 
 impl MemberFleet {
     /// Returns `app` with the digests of its images and of the objects that travel with it. Nothing is stored yet.
     pub(super) async fn pinned(&self, app: &CodecoApp, given: &[GivenObject]) -> Result<Pinned, ApiError> {
-        let mut pinned = self.with_contents(app, given).await?;
+        let mut app = app.clone();
+        let port_warnings = self.member.components.get::<NodeNetwork>().apply_defaults(&mut app);
+        let mut pinned = self.with_contents(&app, given).await?;
+        pinned.warnings.extend(port_warnings);
         self.pin_tags(&mut pinned).await?;
         Ok(pinned)
     }
