@@ -3,19 +3,24 @@
 
 use std::collections::BTreeSet;
 use std::io::{BufRead as _, BufReader};
+use std::net::SocketAddr;
+use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 
 use crate::console_server::Page;
 use crate::stage::{codeco, until, workspace};
-use codeco_tests::{Story, story};
+use codeco_console::local;
+use codeco_tests::{PYTHON, Story, story};
 use codeco_tests::{WAIT_TIMEOUT, program};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 pub(crate) const STORIES: &[Story] = &[
     story!(dev_fleet_stops_cleanly_and_restarts_unchanged, members: 5).in_first_tier(),
+    story!(demo_page_outlasts_each_node_that_answered_without_root, members: 7),
+    story!(server_with_a_fixed_port_is_updated_drained_and_scaled, members: 5).needs(&PYTHON),
     story!(commands_of_the_pages_make_work_follow_its_sources, members: 5),
     story!(time_lapse_parts_two_peaks_and_makes_room_for_waiting_replicas, members: 4),
     story!(dev_names_a_damaged_journal_and_runs_once_it_is_moved_away, members: 2),
@@ -36,8 +41,28 @@ impl Dev {
     }
 
     fn start_with(folder: &Path, options: &[&str]) -> Self {
+        Self::spawn(Command::new(program()), folder, options)
+    }
+
+    fn start_without_root(folder: &Path, options: &[&str]) -> Self {
+        const NOBODY: u32 = 65_534;
+        if !rustix::process::geteuid().is_root() {
+            return Self::start_with(folder, options);
+        }
+        // That user may have no access to the build folder.
+        let binary = folder.join("codeco");
+        std::fs::hard_link(program(), &binary)
+            .or_else(|_| std::fs::copy(program(), &binary).map(drop))
+            .unwrap();
+        std::os::unix::fs::chown(folder, Some(NOBODY), Some(NOBODY)).unwrap();
+        let mut command = Command::new(binary);
+        command.uid(NOBODY).gid(NOBODY).current_dir(folder);
+        Self::spawn(command, folder, options)
+    }
+
+    fn spawn(mut command: Command, folder: &Path, options: &[&str]) -> Self {
         let contexts = folder.join("contexts.yaml");
-        let mut child = Command::new(program())
+        let mut child = command
             .arg("dev")
             .args(options)
             .arg("--state")
@@ -214,9 +239,119 @@ fn dev_fleet_stops_cleanly_and_restarts_unchanged() {
     let mut dev = Dev::start(folder.path());
     dev.await_line("5 of 5 replicas ready in ");
     assert_eq!(dev.identities(), before);
+    let reset = codeco(
+        &dev.contexts,
+        &["dev", "--reset", "--state", folder.path().join("state").to_str().unwrap()],
+        "",
+    );
+    assert!(reset.failed_with_exit_code(1).contains("a fleet is running in it"));
+    dev.signal(Signal::INT);
+    assert!(dev.child.wait().unwrap().success());
+
+    let mut dev = Dev::start_with(folder.path(), &["--reset", "--clusters=1", "--nodes=1"]);
+    dev.await_line("3 of 3 replicas ready in ");
+    assert!(dev.identities().is_disjoint(&before));
     dev.signal(Signal::INT);
     assert!(dev.child.wait().unwrap().success());
     wait_until_no_process_is_left(folder.path());
+}
+
+/// Loads the demo's page, and returns the node and the agent's process of each replica that answered.
+fn demo_hops(page: SocketAddr) -> Result<Vec<(String, Pid)>, String> {
+    let (_, html) = local::get(page, "/").map_err(|error| error.to_string())?;
+    let hop = |row: &str| {
+        let pid = row.split_once("kill -9 ")?.1.strip_suffix("</code>")?.parse().ok()?;
+        Some((row.split("<td>").nth(2)?.to_owned(), Pid::from_raw(pid)?))
+    };
+    let hops: Vec<_> = html.lines().filter_map(hop).collect();
+    if hops.len() == 3 { Ok(hops) } else { Err(html) }
+}
+
+fn demo_page_outlasts_each_node_that_answered_without_root() {
+    // The cache, the transcoder and the origin. A fleet for each, because no killed agent comes back to help.
+    for victim in 0..3 {
+        let folder = codeco_tests::folder("dev-").unwrap();
+        let mut dev = Dev::start_without_root(folder.path(), &["--restart-after=0"]);
+        dev.await_line("open the demo");
+        let page =
+            dev.await_line("http://").trim_start_matches("http://").trim_end_matches('/').parse().unwrap();
+        let hops = until("the page", || demo_hops(page));
+        assert!(hops[0].0.starts_with("edge-2/") && hops[2].0.starts_with("edge-1/"), "{hops:?}");
+
+        let (node, agent) = &hops[victim];
+        kill_process(*agent, Signal::KILL).unwrap();
+        let killed_at = std::time::Instant::now();
+        until("an answer of other nodes", || {
+            let hops = demo_hops(page)?;
+            if hops.iter().all(|(other, _)| other != node) { Ok(()) } else { Err(format!("{hops:?}")) }
+        });
+        println!("the page answered {:?} after {node} was killed", killed_at.elapsed());
+        dev.signal(Signal::INT);
+        assert!(dev.child.wait().unwrap().success());
+        wait_until_no_process_is_left(folder.path());
+    }
+}
+
+/// A server that answers with VERSION, on 127.0.0.1 unless it has the variable `IP`.
+const SERVER: &str = r#"
+apiVersion: codeco.he-codeco.eu/v1alpha1
+kind: CodecoApp
+metadata: {name: shop}
+spec:
+  codecoapp-msspec:
+    - serviceName: web
+      podspec:
+        containers:
+          - name: main
+            command: [sh, -c, 'cd FOLDER && mkdir -p VERSION && cd VERSION && echo VERSION >index.html && exec python3 -m http.server -b ${IP:-127.0.0.1} PORT']
+            env: [VARIABLES]
+            ports: [{containerPort: PORT}]
+            readinessProbe: {tcpSocket: {port: PORT}, periodSeconds: 1}
+"#;
+
+fn server_with_a_fixed_port_is_updated_drained_and_scaled() {
+    let folder = codeco_tests::folder("dev-").unwrap();
+    let mut dev = Dev::start_with(folder.path(), &["--no-example", "--nodes=2"]);
+    dev.await_line("Ctrl-C stops everything.");
+    let port = local::free_address().unwrap().port();
+    let run = |line: &str| codeco(&dev.contexts, &line.split(' ').collect::<Vec<_>>(), "").ok();
+    let apply = |version: &str, variables: &str| {
+        let manifest = SERVER
+            .replace("VERSION", version)
+            .replace("VARIABLES", variables)
+            .replace("PORT", &port.to_string())
+            .replace("FOLDER", folder.path().to_str().unwrap());
+        let output = codeco(&dev.contexts, &["apply", "--wait", "-f", "-"], &manifest);
+        let warnings = output.stderr.clone();
+        output.ok();
+        warnings
+    };
+    let await_answers = |version: &str, addresses: usize| {
+        until(&format!("{version} at {addresses} addresses"), || {
+            let answers = (1..=4).filter_map(|node| local::get(([127, 0, 0, node], port).into(), "/").ok());
+            let answers: Vec<String> = answers.map(|(_, body)| body.trim().to_owned()).collect();
+            if answers == vec![version; addresses] { Ok(()) } else { Err(format!("{answers:?}")) }
+        });
+    };
+    apply("one", "");
+    let warnings = apply("two", "");
+    assert!(warnings.contains("stops the old copy first"), "{warnings}");
+    await_answers("two", 1);
+    // Draining both nodes also moves the server to the other cluster.
+    let cluster = dev.items("replicas")[0]["cluster"].as_str().unwrap().to_owned();
+    for verb in ["drain", "uncordon"] {
+        for node in ["node-1", "node-2"] {
+            run(&format!("{verb} {cluster}/{node}"));
+            await_answers("two", 1);
+        }
+    }
+
+    let warnings = apply("three", "{name: IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}");
+    assert!(!warnings.contains("share port"), "{warnings}");
+    run("scale app/shop --replicas 3 --wait");
+    await_answers("three", 3);
+    dev.signal(Signal::INT);
+    assert!(dev.child.wait().unwrap().success());
 }
 
 /// Returns the commands of the block in a page that applies the doorbell, without their comments.

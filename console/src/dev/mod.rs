@@ -1,19 +1,22 @@
 //! `codeco dev`: a whole fleet on this machine, in one command.
 
 mod console;
+mod demo;
 mod kubernetes;
 mod readiness;
 mod screen;
 mod shadow;
 mod sources;
+mod state_folder;
 mod time_lapse;
 
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use clap::{Args, ValueEnum};
+use clap::{Args, Subcommand, ValueEnum};
 use codeco_hub::fleet::Filter;
 use codeco_protocol::api::{AppView, NodeView, ReplicaView, codes};
 
@@ -27,13 +30,12 @@ use crate::local::{
 use crate::render::numbers::counted;
 use crate::session::Session;
 use console::DevConsole;
+use demo::{Balancer, Demo};
 use kubernetes::Kubernetes;
 use screen::Screen;
 use sources::SourceCommand;
 use time_lapse::Narrator;
 
-/// The example, in a form that runs on any Linux.
-const PROCESS_EXAMPLE: &str = include_str!("../../../deploy/examples/media-streaming-process.yaml");
 /// The example, with container images.
 const IMAGE_EXAMPLE: &str = include_str!("../../../deploy/examples/media-streaming.yaml");
 /// The example that runs as pods, with `--kubernetes`.
@@ -52,11 +54,20 @@ enum Runtime {
     Process,
 }
 
+#[derive(Debug, Subcommand)]
+enum DevSubcommand {
+    #[command(flatten)]
+    Source(SourceCommand),
+    /// Run one replica of the demo application.
+    #[command(hide = true)]
+    DemoServer(demo::ReplicaArgs),
+}
+
 /// Options of `codeco dev`.
 #[derive(Debug, Args)]
 pub(crate) struct DevCommand {
     #[command(subcommand)]
-    source: Option<SourceCommand>,
+    subcommand: Option<DevSubcommand>,
     /// Number of edge clusters [default: 2, or 3 with --kubernetes].
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=250))]
     clusters: Option<u32>,
@@ -70,6 +81,10 @@ pub(crate) struct DevCommand {
     /// ~/.local/state/codeco/dev].
     #[arg(long, global = true, env = "CODECO_DEV_STATE")]
     state: Option<PathBuf>,
+    /// Delete the fleet in the state directory, with its applications and their data, and start a new one. Refused
+    /// while that fleet runs, and for a directory that held other files before.
+    #[arg(long, conflicts_with_all = ["kubeconfig", "time_lapse"])]
+    reset: bool,
     /// Do not apply the example application, nor the classes and sources of the examples.
     #[arg(long)]
     no_example: bool,
@@ -109,11 +124,23 @@ fn default_state() -> PathBuf {
     state.unwrap_or_else(|| PathBuf::from(".codeco-state")).join("codeco").join("dev")
 }
 
+/// Returns the address of the agent with this index. Its exposed ports and `status.podIP` have it too.
+fn node_address(agent: usize) -> IpAddr {
+    Ipv4Addr::from_bits(Ipv4Addr::LOCALHOST.to_bits() + u32::try_from(agent).unwrap_or(0)).into()
+}
+
 impl DevCommand {
     pub(crate) fn run(mut self, session: &mut Session<'_>) -> Result<(), Failure> {
-        if let Some(command) = self.source.take() {
-            return command.run(&self.state_folder()?, &own_command_line()?, session);
+        match self.subcommand.take() {
+            Some(DevSubcommand::Source(command)) => {
+                command.run(&self.state_folder()?, &own_command_line()?, session)
+            }
+            Some(DevSubcommand::DemoServer(replica)) => replica.run(session),
+            None => self.run_fleet(session),
         }
+    }
+
+    fn run_fleet(&self, session: &mut Session<'_>) -> Result<(), Failure> {
         let stop = stop_flag()?;
         if let Some(kubeconfig) = &self.kubeconfig {
             return shadow::watch_cluster(kubeconfig, self.once, &stop, session);
@@ -121,12 +148,8 @@ impl DevCommand {
         let options = self.fleet_options()?;
         let clusters = options.clusters;
         let state = options.state.clone();
-        let mut fleet = LocalFleet::prepare(options).map_err(|e| failed(&e))?;
-        // The agents share this machine, so each opens exposed ports at an address of its own.
-        for (agent, number) in (0..fleet.agents().len()).zip(1..) {
-            let address = std::net::Ipv4Addr::from_bits(0x7f00_0000 + number);
-            fleet.add_agent_args(agent, ["--node-port-addresses".to_owned(), address.to_string()]);
-        }
+        let mut fleet = self.prepare_fleet(options)?;
+        let demo = if self.runs_processes() { Some(Demo::prepare(&state)?) } else { None };
         if self.time_lapse {
             // The fleet's lock is held now, so no member of the earlier run is started again.
             time_lapse::forget_earlier_run(&state).map_err(|e| failed(&file(&state, "empty")(e)))?;
@@ -169,9 +192,13 @@ impl DevCommand {
             play_examples(&client, &state)?;
         }
         if !self.no_example {
-            self.place_example(&client, kubernetes.as_ref(), &stop, session)?;
+            self.place_example(&client, kubernetes.as_ref(), demo.as_ref(), &stop, session)?;
         }
         if !self.once && !stop.load(Ordering::Acquire) {
+            let balancer = match &demo {
+                Some(demo) if !self.no_example => offer_demo(demo, &fleet, session)?,
+                _ => None,
+            };
             let console = DevConsole::start(context, session)?;
             if self.time_lapse && !self.no_example {
                 time_lapse::print_guide(&own_command_line()?, session)?;
@@ -180,7 +207,7 @@ impl DevCommand {
                 let app = if self.no_example { "NAME" } else { example };
                 print_hints(&fleet, &client, kubernetes.as_ref(), app, session)?;
             }
-            self.watch(&mut fleet, &client, console, &stop, session)?;
+            self.watch(&mut fleet, &client, console, balancer.as_deref(), &stop, session)?;
         }
         writeln!(session.stdout, "stopping the fleet; its state stays in {}", state.display())?;
         let killed = fleet.stop();
@@ -188,6 +215,38 @@ impl DevCommand {
             writeln!(session.stdout, "killed because they did not stop in time: {}", killed.join(", "))?;
         }
         Ok(())
+    }
+
+    fn runs_processes(&self) -> bool {
+        self.runtime == Runtime::Process && !self.kubernetes && !self.time_lapse
+    }
+
+    fn clusters(&self) -> u32 {
+        self.clusters.unwrap_or(if self.kubernetes { 3 } else { 2 })
+    }
+
+    fn prepare_fleet(&self, options: LocalOptions) -> Result<LocalFleet, Failure> {
+        let folder = self.state_folder()?;
+        state_folder::claim(&folder).map_err(|e| failed(&file(&folder, "make the folder")(e)))?;
+        if self.reset {
+            state_folder::reset(&folder).map_err(|why| {
+                Failure::new(
+                    ExitClass::Error,
+                    codes::DEV_FAILED,
+                    format!("cannot reset {}: {why}", folder.display()),
+                )
+                .next("or name another folder with --state")
+            })?;
+        }
+        let mut fleet = LocalFleet::prepare(options).map_err(|e| failed(&e))?;
+        for agent in 0..fleet.agents().len() {
+            let listen = SocketAddr::new(node_address(agent), fleet.agents()[agent].udp().port());
+            fleet.add_agent_args(agent, ["--listen".to_owned(), listen.to_string()]);
+        }
+        if self.runs_processes() {
+            fleet.add_hub_arg("--shared-network".into());
+        }
+        Ok(fleet)
     }
 
     fn state_folder(&self) -> std::io::Result<PathBuf> {
@@ -200,7 +259,7 @@ impl DevCommand {
         let options = LocalOptions {
             program: crate::own_command()?,
             state: self.state_folder()?,
-            clusters: self.clusters.unwrap_or(if self.kubernetes { 3 } else { 2 }),
+            clusters: self.clusters(),
             nodes: self.nodes,
             runtime: match self.runtime {
                 Runtime::Simulated => RuntimeKind::Simulated,
@@ -230,6 +289,7 @@ impl DevCommand {
         &self,
         client: &Client,
         kubernetes: Option<&Kubernetes>,
+        demo: Option<&Demo>,
         stop: &AtomicBool,
         session: &mut Session<'_>,
     ) -> Result<(), Failure> {
@@ -240,11 +300,12 @@ impl DevCommand {
         }
         let began = Instant::now();
         if existing.items.is_empty() {
-            let (name, text) = match self.runtime {
-                _ if self.time_lapse => time_lapse::EXAMPLE,
-                _ if kubernetes.is_some() => ("deploy/examples/smart-buildings.yaml", POD_EXAMPLE),
-                Runtime::Process => ("deploy/examples/media-streaming-process.yaml", PROCESS_EXAMPLE),
-                Runtime::Simulated => ("deploy/examples/media-streaming.yaml", IMAGE_EXAMPLE),
+            let written = demo.map(|demo| demo.write_manifest(self.clusters(), self.nodes)).transpose()?;
+            let (name, text) = match &written {
+                Some((path, text)) => (path.as_str(), text.as_str()),
+                None if self.time_lapse => time_lapse::EXAMPLE,
+                None if kubernetes.is_some() => ("deploy/examples/smart-buildings.yaml", POD_EXAMPLE),
+                None => ("deploy/examples/media-streaming.yaml", IMAGE_EXAMPLE),
             };
             if let Some(kubernetes) = kubernetes {
                 writeln!(session.stdout, "{} from {name}", kubernetes.apply(text)?)?;
@@ -287,6 +348,7 @@ impl DevCommand {
         fleet: &mut LocalFleet,
         client: &Client,
         mut console: Option<DevConsole>,
+        balancer: Option<&Balancer>,
         stop: &AtomicBool,
         session: &mut Session<'_>,
     ) -> Result<(), Failure> {
@@ -331,6 +393,9 @@ impl DevCommand {
                 };
                 screen.print_line(session, &message)?;
             }
+            if let Some(balancer) = balancer {
+                balancer.set_nodes(fleet);
+            }
             if next_poll <= now {
                 next_poll = now + POLL_INTERVAL;
                 let state = fetch_state(client);
@@ -348,6 +413,24 @@ impl DevCommand {
         }
         Ok(())
     }
+}
+
+/// Starts the demo's load balancer and prints its URL.
+fn offer_demo(
+    demo: &Demo,
+    fleet: &LocalFleet,
+    session: &mut Session<'_>,
+) -> Result<Option<Arc<Balancer>>, Failure> {
+    let Some(balancer) = demo.start_balancer()? else {
+        writeln!(
+            session.stdout,
+            "this fleet has no demo page; --reset replaces it with a fleet that has one"
+        )?;
+        return Ok(None);
+    };
+    balancer.set_nodes(fleet);
+    writeln!(session.stdout, "\nopen the demo; it shows which replicas answered:\n{}", balancer.url())?;
+    Ok(Some(balancer))
 }
 
 /// Gives a fleet the classes and the sources of the examples, once: a later start leaves the user's changes alone.
