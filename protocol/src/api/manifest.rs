@@ -17,6 +17,7 @@ use super::placement::Placement;
 use super::pod::PodSpec;
 use super::programs::FetchedProgram;
 use super::read;
+use super::stateful::StatefulSettings;
 
 /// The only supported `apiVersion`.
 pub const API_VERSION: &str = "codeco.he-codeco.eu/v1alpha1";
@@ -96,6 +97,9 @@ pub struct AppSpec {
     /// The services, 1 to [`SERVICES_MAX`].
     #[serde(rename = "codecoapp-msspec")]
     pub services: Vec<ServiceSpec>,
+    /// If `true`, all workloads of the application may call all its Services without declaring channels.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub open_services: Option<bool>,
     /// Replica counts, placement constraints and partition behaviour.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub placement: Option<Placement>,
@@ -131,6 +135,9 @@ pub struct ServiceSpec {
     /// The Service that leads to the pods. Only Kubernetes uses it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub service: Option<ServiceSettings>,
+    /// Stable host names and per-replica claims, as in a Kubernetes `StatefulSet`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stateful_set: Option<StatefulSettings>,
     /// Outgoing channels of this service, at most [`CHANNELS_PER_SERVICE_MAX`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub service_channels: Vec<Channel>,

@@ -8,6 +8,7 @@ use super::images::{read_images, read_programs};
 use super::objects::{read_contents, read_listed};
 use super::placement::{check_placement, read_placement};
 use super::pod::read_pod;
+use super::stateful::read_stateful_set;
 use super::{Fields, Node, foreign, quoted};
 use crate::api::manifest::{
     API_VERSION, AppSpec, CHANNELS_PER_SERVICE_MAX, Channel, ChannelSettings, CodecoApp, KIND, Metadata,
@@ -90,6 +91,7 @@ fn read_spec(fields: &Fields<'_>, metadata_name: &str) -> AppSpec {
         "appFailureTolerance",
         "performanceProfile",
         "codecoapp-msspec",
+        "openServices",
         "placement",
         "objects",
         "contents",
@@ -105,6 +107,7 @@ fn read_spec(fields: &Fields<'_>, metadata_name: &str) -> AppSpec {
         app_failure_tolerance: fields.choice("appFailureTolerance"),
         performance_profile: fields.choice("performanceProfile"),
         services: read_services(fields),
+        open_services: fields.get("openServices").and_then(|node| node.boolean()),
         placement: fields.get("placement").and_then(|node| node.object()).map(|f| read_placement(&f)),
         objects: read_listed(fields),
         contents: read_contents(fields),
@@ -142,7 +145,8 @@ fn read_service(node: &Node<'_>, names: &mut UniqueNames) -> ServiceSpec {
     let Some(fields) = node.object() else { return ServiceSpec::default() };
     // Fields of an earlier CRD version; accepted and ignored.
     let obsolete = ["nwbandwidth", "nwlatency"];
-    let known = ["serviceName", "podspec", "programs", "podMetadata", "service", "serviceChannels"];
+    let known =
+        ["serviceName", "podspec", "programs", "podMetadata", "service", "statefulSet", "serviceChannels"];
     fields.reject_unknown(&known, &obsolete, &[REPLICAS_HINT, ("metadata", "did you mean \"podMetadata\"?")]);
     let service_name = fields.require("serviceName", "the name of the service").and_then(|n| n.name());
     if let Some(name) = &service_name {
@@ -157,6 +161,7 @@ fn read_service(node: &Node<'_>, names: &mut UniqueNames) -> ServiceSpec {
         service_name: service_name.unwrap_or_default(),
         pod_metadata: fields.get("podMetadata").and_then(|node| read_pod_metadata(&node)),
         service: fields.get("service").and_then(|node| read_service_settings(&node, &pod_spec)),
+        stateful_set: fields.get("statefulSet").and_then(|node| read_stateful_set(&node)),
         pod_spec,
         programs: read_programs(&fields),
         service_channels: channels.iter().map(|n| read_channel(n, &mut channel_names)).collect(),

@@ -19,6 +19,7 @@ pub(super) mod pod_fields;
 pub(super) mod probe;
 mod rollout;
 pub(super) mod source_class;
+mod stateful;
 
 use std::cell::RefCell;
 
@@ -224,6 +225,13 @@ impl<'a> Node<'a> {
             None => self.report_expected(expected),
         }
         None
+    }
+
+    pub(super) fn boolean(&self) -> Option<bool> {
+        if !self.value.is_boolean() {
+            self.report_expected("true or false");
+        }
+        self.value.as_bool()
     }
 
     /// Reads an integer from `min` to `max`.

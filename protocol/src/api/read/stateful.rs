@@ -1,0 +1,30 @@
+//! Reads `statefulSet`.
+
+use serde_json::{Map, Value};
+
+use super::Node;
+use super::fields::UniqueNames;
+use crate::api::stateful::{CLAIM_TEMPLATES_MAX, StatefulSettings};
+
+pub(super) fn read_stateful_set(node: &Node<'_>) -> Option<StatefulSettings> {
+    let fields = node.object()?;
+    fields.reject_unknown(&["serviceName", "volumeClaimTemplates"], &[], &[]);
+    let templates = fields.get("volumeClaimTemplates").map(|list| list.list(CLAIM_TEMPLATES_MAX));
+    let mut names = UniqueNames::default();
+    let templates = templates.iter().flatten().filter_map(|node| read_template(node, &mut names));
+    Some(StatefulSettings {
+        service_name: fields.non_empty("serviceName").and_then(|name| name.name()),
+        volume_claim_templates: templates.collect(),
+    })
+}
+
+fn read_template(node: &Node<'_>, names: &mut UniqueNames) -> Option<Map<String, Value>> {
+    let fields = node.object()?;
+    let ignored = ["apiVersion", "kind", "status"];
+    fields.reject_unknown(&["metadata", "spec"], &ignored, &[]);
+    fields.require("spec", "the spec of a PersistentVolumeClaim")?.object()?;
+    let metadata = fields.require("metadata", "an object with a name")?.object()?;
+    let name = metadata.require("name", "the name of the volume")?.name()?;
+    names.check(&metadata, "name", &name, "claim template of this service");
+    Some(fields.rest(&ignored))
+}
