@@ -4,12 +4,16 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::net::SocketAddr;
 
+use bincode::de::Decoder;
+use bincode::enc::Encoder;
+use bincode::error::{DecodeError, EncodeError};
 use bincode::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 
-use crate::api::LossReason;
+use crate::api::{LossReason, PortProtocol};
 use crate::ids::{AppName, Identity, Namespace, ServiceName};
 use crate::messages::{HeldPhase, RunPhase};
+use crate::services::Address;
 use crate::sources::residency::CopyBound;
 use crate::units::BitsPerSecond;
 use crate::wire::WireMessage;
@@ -161,8 +165,29 @@ pub enum FlowKind {
     Udp,
 }
 
+impl FlowKind {
+    /// Returns `None` for a protocol that agents do not carry.
+    #[must_use]
+    pub fn of(protocol: PortProtocol) -> Option<Self> {
+        match protocol {
+            PortProtocol::Tcp => Some(Self::Tcp),
+            PortProtocol::Udp => Some(Self::Udp),
+            PortProtocol::Sctp => None,
+        }
+    }
+
+    /// Returns the protocol as manifests name it.
+    #[must_use]
+    pub fn protocol(self) -> PortProtocol {
+        match self {
+            Self::Tcp => PortProtocol::Tcp,
+            Self::Udp => PortProtocol::Udp,
+        }
+    }
+}
+
 /// A sender's request for a flow to a receiver.
-#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FlowRequest {
     /// The protocol.
     pub kind: FlowKind,
@@ -174,17 +199,26 @@ pub struct FlowRequest {
     pub port: u16,
     /// The channel's reserved bandwidth.
     pub rate: Option<BitsPerSecond>,
+    /// The Service address that the sender has dialled. The layout of 0.3.0 has no room for it, so
+    /// [`Opening::ServiceFlow`] sends it beside the request.
+    pub address: Option<Address>,
 }
 
-impl FlowRequest {
-    /// Returns `true` if the port is open to the sender. The receiver has these `ends`, and its pod spec the
-    /// `declared` ports, which are open to the namespace as those of a Kubernetes Service are.
-    #[must_use]
-    pub fn is_admitted_by(&self, ends: &ChannelEnds, declared: &BTreeSet<u16>) -> bool {
-        let is_own_channel = self.from.app == self.to.app && ends.ports.contains(&self.port);
-        self.from.namespace == self.to.namespace && (is_own_channel || declared.contains(&self.port))
+impl Encode for FlowRequest {
+    fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
+        let Self { kind, from, to, port, rate, address: _ } = self;
+        (kind, from, to, port, rate).encode(encoder)
     }
 }
+
+impl<Context> Decode<Context> for FlowRequest {
+    fn decode<D: Decoder<Context = Context>>(decoder: &mut D) -> Result<Self, DecodeError> {
+        let (kind, from, to, port, rate) = Decode::decode(decoder)?;
+        Ok(Self { kind, from, to, port, rate, address: None })
+    }
+}
+
+bincode::impl_borrow_decode!(FlowRequest);
 
 /// An agent's word on the residency of the copy at its end of a flow. The default stands for an agent that says
 /// nothing, as one of 0.2.0.
@@ -209,6 +243,9 @@ pub enum Opening {
     /// Begins a connection whose stream carries [`Record`]s. It is answered like an [`Opening::StatedFlow`] if it
     /// has a statement. An agent of 0.2.0 ends the stream without an answer.
     FlowOfRecords(FlowRequest, Option<Standing>),
+    /// Begins a flow to a Service. TCP is carried as after [`Opening::FlowOfRecords`], and UDP as after
+    /// [`Opening::StatedFlow`]. An agent of 0.3.0 ends the stream without an answer.
+    ServiceFlow(FlowRequest, Address, Standing),
 }
 
 /// The answer to an [`Opening`]. New variants must be appended.

@@ -9,7 +9,10 @@
 //! extensions = count varint  | extension, `count` times, by ascending number
 //! ```
 
+use std::cell::RefCell;
 use std::fmt;
+use std::ops::Deref;
+use std::sync::{Arc, Weak};
 
 use bincode::de::Decoder;
 use bincode::error::DecodeError;
@@ -106,6 +109,8 @@ pub mod numbers {
         IMAGES_STATE = 256;
         /// Fact of a lead: [`crate::node_ports::NodePortsFact`].
         NODE_PORTS = 270;
+        /// Fact: [`crate::services::UnreachableFact`].
+        UNREACHABLE_SERVICES = 271;
         /// Field of the fact `Dialable`: [`crate::gossip::AdvertisedAddress`].
         ADVERTISED_ADDRESS = 300;
 
@@ -133,6 +138,8 @@ pub mod numbers {
         POD_METADATA = 1085;
         /// Field of a specification: its `service`, unless that is empty.
         SERVICE = 1086;
+        /// Field of a specification: [`crate::services::Catalog`].
+        SERVICE_CATALOG = 1087;
         /// Field of a specification in a lead's journal: no `fence` copy of an earlier version is left.
         UNFENCED = 1090;
         /// Field of a specification at its home: the overrides of its containers.
@@ -199,7 +206,25 @@ pub struct Extension {
     /// The meaning of the bytes, from [`numbers`].
     pub number: u16,
     /// The encoded [`Content`].
-    pub bytes: Opaque,
+    pub bytes: SharedBytes,
+}
+
+/// Encoded content, which clones share.
+#[derive(Clone, PartialEq, Eq, Hash, Encode, Decode)]
+pub struct SharedBytes(Arc<Opaque>);
+
+impl From<Vec<u8>> for SharedBytes {
+    fn from(bytes: Vec<u8>) -> Self {
+        Self(Arc::new(bytes.into()))
+    }
+}
+
+impl Deref for SharedBytes {
+    type Target = [u8];
+
+    fn deref(&self) -> &[u8] {
+        &self.0
+    }
 }
 
 impl Extension {
@@ -207,6 +232,24 @@ impl Extension {
     #[must_use]
     pub fn of<C: Content>(content: &C) -> Self {
         Self { number: C::NUMBER, bytes: content.encode_to_vec().into() }
+    }
+
+    /// Reuses the allocation of the previous Service catalog or list of objects if that is equal. Every workload
+    /// carries those of its whole application, so separate copies would grow with the square of its size.
+    fn deduplicate(&mut self) {
+        thread_local! {
+            static CATALOG: RefCell<Weak<Opaque>> = const { RefCell::new(Weak::new()) };
+            static OBJECTS: RefCell<Weak<Opaque>> = const { RefCell::new(Weak::new()) };
+        }
+        let previous = match self.number {
+            numbers::SERVICE_CATALOG => &CATALOG,
+            numbers::CARRIED => &OBJECTS,
+            _ => return,
+        };
+        previous.with_borrow_mut(|previous| match previous.upgrade() {
+            Some(equal) if equal == self.bytes.0 => self.bytes.0 = equal,
+            _ => *previous = Arc::downgrade(&self.bytes.0),
+        });
     }
 
     /// Decodes the content; `None` if the extension has another number than `C`.
@@ -226,7 +269,7 @@ impl Extension {
 /// The content may hold an application's secrets, so only its length and a checksum are printed.
 impl fmt::Debug for Extension {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "#{} {:?}", self.number, self.bytes)
+        write!(f, "#{} {:?}", self.number, self.bytes.0)
     }
 }
 
@@ -278,7 +321,8 @@ impl Extensions {
     ///
     /// # Errors
     /// [`ExtensionError::Full`].
-    pub fn insert(&mut self, extension: Extension) -> Result<(), ExtensionError> {
+    pub fn insert(&mut self, mut extension: Extension) -> Result<(), ExtensionError> {
+        extension.deduplicate();
         match self.position(extension.number) {
             Ok(index) => self.0[index] = extension,
             Err(_) if self.0.len() == EXTENSIONS_MAX => {
@@ -313,13 +357,14 @@ impl fmt::Debug for Extensions {
 
 impl<Context> Decode<Context> for Extensions {
     fn decode<D: Decoder<Context = Context>>(decoder: &mut D) -> Result<Self, DecodeError> {
-        let list: Vec<Extension> = Decode::decode(decoder)?;
+        let mut list: Vec<Extension> = Decode::decode(decoder)?;
         if list.len() > EXTENSIONS_MAX {
             return Err(DecodeError::Other("too many extensions"));
         }
         if !list.is_sorted_by(|earlier, later| earlier.number < later.number) {
             return Err(DecodeError::Other("extensions are not in ascending order"));
         }
+        list.iter_mut().for_each(Extension::deduplicate);
         Ok(Self(list))
     }
 }

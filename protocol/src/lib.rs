@@ -40,6 +40,7 @@ pub mod run;
 pub mod scaling;
 pub mod schedule;
 pub mod serial;
+pub mod services;
 pub mod settings;
 mod shared_text;
 pub mod sources;

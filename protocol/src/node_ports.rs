@@ -4,9 +4,10 @@ use std::net::IpAddr;
 
 use serde_json::Value;
 
-use crate::api::{PortProtocol, ServiceType, TargetPort, items};
+use crate::api::{PortProtocol, ServiceType, items};
 use crate::channels::{FlowKind, FlowRequest, ServiceKey};
 use crate::extension::{Content, numbers};
+use crate::ids::ServiceName;
 use crate::workload::WorkloadSpec;
 
 /// Maximum number of exposed ports in one cluster. They are one fact, which every node gets.
@@ -44,11 +45,7 @@ impl ExposedPort {
     /// Returns the kind of its flows, if agents carry its protocol.
     #[must_use]
     pub fn kind(&self) -> Option<FlowKind> {
-        match self.protocol {
-            PortProtocol::Tcp => Some(FlowKind::Tcp),
-            PortProtocol::Udp => Some(FlowKind::Udp),
-            PortProtocol::Sctp => None,
-        }
+        FlowKind::of(self.protocol)
     }
 
     /// Returns `true` if `request` has come in at this port.
@@ -71,7 +68,7 @@ impl FlowRequest {
     /// stands for its clients, because no manifest can declare a channel from a service to itself.
     #[must_use]
     pub fn comes_from_outside(&self) -> bool {
-        self.from == self.to
+        self.from == self.to && self.address.is_none()
     }
 }
 
@@ -104,9 +101,24 @@ impl WorkloadSpec {
             .collect()
     }
 
-    /// Returns the ports that the manifest exposes at the nodes.
+    /// Returns the ports that nodes expose for `workload`, through its own Service and listed ones.
     #[must_use]
-    pub fn exposed_ports(&self) -> Vec<ExposedPort> {
+    pub fn exposed_ports(&self, workload: &ServiceName) -> Vec<ExposedPort> {
+        let mut exposed = self.own_exposed_ports();
+        for port in self.catalog().served_by(workload).filter(|port| port.node_port.is_some()) {
+            let Some(target) = port.target.number_among(&self.declared_ports()) else { continue };
+            let name = Some(port.name.clone()).filter(|name| !name.is_empty());
+            exposed.push(ExposedPort {
+                node_port: port.node_port,
+                protocol: port.kind.protocol(),
+                target,
+                name,
+            });
+        }
+        exposed
+    }
+
+    pub(crate) fn own_exposed_ports(&self) -> Vec<ExposedPort> {
         let settings = self.service_settings();
         if !matches!(settings.service_type, Some(ServiceType::NodePort | ServiceType::LoadBalancer)) {
             return Vec::new();
@@ -122,15 +134,7 @@ impl WorkloadSpec {
         }
         let mut exposed = Vec::new();
         for port in settings.ports {
-            let target = match port.target_port {
-                None => Some(port.port),
-                Some(TargetPort::Number(number)) => Some(number),
-                Some(TargetPort::Name(name)) => self
-                    .declared_ports()
-                    .iter()
-                    .find(|it| it.name.as_ref() == Some(&name))
-                    .map(|it| it.number),
-            };
+            let target = port.target().number_among(&self.declared_ports());
             let (node_port, protocol) = (port.node_port, port.protocol.unwrap_or_default());
             exposed.extend(target.map(|target| ExposedPort { node_port, protocol, target, name: port.name }));
         }
@@ -237,7 +241,7 @@ spec:
         );
         load_manifests("shop.yaml", &text).unwrap()[0].resolve(1).unwrap().services[0]
             .workload
-            .exposed_ports()
+            .own_exposed_ports()
     }
 
     #[test]

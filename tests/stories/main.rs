@@ -69,6 +69,7 @@ mod rules;
 mod runs;
 mod scaling;
 mod second_hub;
+mod services;
 mod sign_in;
 mod sites;
 mod small_init;
@@ -125,6 +126,8 @@ fn main() -> ExitCode {
             channels::panics::STORIES,
             channels::residency::STORIES,
             channels::everyday::STORIES,
+            services::STORIES,
+            services::kubernetes::STORIES,
             channels::datagrams::STORIES,
             channels::callers::STORIES,
             exposing::STORIES,

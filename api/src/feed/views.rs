@@ -245,6 +245,8 @@ pub enum AttentionCause {
     AppsAwaitData,
     /// Scaled services cannot follow their load.
     ScalingImpaired,
+    /// Replicas fail to reach Services.
+    ServicesUnreachable,
     /// Residency forbids channels. Only `codeco status` adds this cause, from the list of channels.
     ChannelsForbidden,
     /// Clusters are not heard.

@@ -544,6 +544,22 @@ impl SharedState {
         }
     }
 
+    /// Publishes or withdraws a fact, and sends that soon if it is a change.
+    pub fn replace_fact(&self, key: &FactKey, fact: Option<Fact>) {
+        if self.own_fact(key) == fact {
+            return;
+        }
+        match fact {
+            Some(fact) => self.publish_fact(key, fact),
+            None => {
+                self.publish(|state| {
+                    state.remove(key);
+                });
+            }
+        }
+        self.flush_facts_soon();
+    }
+
     pub(super) fn sign_fact(&self, key: &FactKey, fact: Fact) {
         let has_changed = self.write_own(|state| {
             state.set(key, fact);

@@ -23,9 +23,16 @@ impl TouchedMembers {
     pub(super) fn is_state(key: &str) -> bool {
         FactKey::is_replica(key)
             || FactKey::is_app(key)
-            || [FactKey::Member, FactKey::Cluster, FactKey::Brake, FactKey::Electorate, FactKey::Scalers]
-                .iter()
-                .any(|it| it.text() == key)
+            || [
+                FactKey::Member,
+                FactKey::Cluster,
+                FactKey::Brake,
+                FactKey::Electorate,
+                FactKey::Scalers,
+                FactKey::Unreachable,
+            ]
+            .iter()
+            .any(|it| it.text() == key)
     }
 
     /// Notes a member, and wakes the reader.

@@ -6,6 +6,7 @@ pub(crate) mod wire_channels {
         Answer, Datagram, FlowKind, FlowRequest, HostList, Opening, Part, Record, RecordHead, Records,
         ServiceKey, Subscription,
     };
+    use codeco_protocol::services::{Address, HostName};
 
     use crate::input::{read, seeds_of};
 
@@ -37,14 +38,23 @@ pub(crate) mod wire_channels {
             })
         };
         let Some(key) = key() else { return Vec::new() };
-        let request =
-            FlowRequest { kind: FlowKind::Udp, from: key.clone(), to: key.clone(), port: 80, rate: None };
+        let request = FlowRequest {
+            kind: FlowKind::Udp,
+            from: key.clone(),
+            to: key.clone(),
+            port: 80,
+            rate: None,
+            address: None,
+        };
+        let host = HostName { service: key.service.clone(), replica: Some((key.service.clone(), 1)) };
+        let address = Address { host, kind: FlowKind::Udp, port: 80 };
         let part = Datagram::Part(Part { flow: 1, number: 2, index: 0, count: 2 }, b"payload");
         // The size of a batch's datagrams, then two packets of one trunk.
         let batch = [&[16][..], &b"\x08trunk0123456789".repeat(2)].concat();
         let messages = [
             seeds_of(&Opening::StatedFlow(request.clone(), Default::default())),
             seeds_of(&Opening::FlowOfRecords(request.clone(), None)),
+            seeds_of(&Opening::ServiceFlow(request.clone(), address, Default::default())),
             seeds_of(&Opening::Flow(request)),
             seeds_of(&Answer::AcceptedBy(Default::default())),
             seeds_of(&Answer::Refused("no".to_owned())),

@@ -56,8 +56,8 @@ pub(crate) mod usage_profiles {
             profile().to_bytes(),
             batch.to_bytes(),
             encode_page(&batch),
-            Extension::of(&bid_usage()).bytes.0,
-            Extension::of(&promises()).bytes.0,
+            Extension::of(&bid_usage()).bytes.to_vec(),
+            Extension::of(&promises()).bytes.to_vec(),
             serde_json::to_vec(&report()).unwrap_or_default(),
         ]
     }

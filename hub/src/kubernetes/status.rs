@@ -11,6 +11,7 @@ use codeco_protocol::api::{
     AppPhase, AppView, ConditionStatus, EnergyView, ReplicaPhase, ReplicaView, SCALING_ACTIVE,
     SOURCES_AVAILABLE, StatusCondition,
 };
+use codeco_protocol::services::SERVICES_REACHABLE;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -189,6 +190,7 @@ impl AppStatus {
         self.placements = replicas.iter().filter_map(placed).take(PLACEMENTS_MAX).collect();
         self.repeat_condition(app, SOURCES_AVAILABLE);
         self.repeat_condition(app, SCALING_ACTIVE);
+        self.repeat_condition(app, SERVICES_REACHABLE);
         // The failed run of a scheduled job holds up no change, as with a CronJob, but it deserves a warning.
         let failed_run = replicas.iter().find(|replica| replica.phase == ReplicaPhase::Failed);
         if let Some(run) =

@@ -11,6 +11,7 @@ use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::node_ports::NodePortsFact;
 use codeco_protocol::privacy::{Grounds, PrivacyFact};
 use codeco_protocol::scaling::ScalersFact;
+use codeco_protocol::services::UnreachableFact;
 use codeco_protocol::sources::{BoundSource, BoundSources, ClassesVersion, NodeSources};
 use codeco_protocol::units::WallTime;
 
@@ -246,6 +247,12 @@ impl View {
     #[must_use]
     pub fn node_ports(&self) -> Option<NodePortsFact> {
         self.extensions(&FactKey::NodePorts)?.get().ok()?
+    }
+
+    /// Returns the Services that a node fails to reach.
+    #[must_use]
+    pub fn unreachable_services(&self) -> Option<UnreachableFact> {
+        self.extensions(&FactKey::Unreachable)?.get().ok()?
     }
 
     /// Returns the member's use of its cluster's uplink, if it has any to tell.

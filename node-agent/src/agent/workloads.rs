@@ -18,7 +18,9 @@ mod runs;
 mod sources;
 mod wanted;
 
-use std::collections::BTreeSet;
+pub(super) use hosts::AppNames;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -36,7 +38,7 @@ use codeco_placement::ledger::{Ledger, LedgerInput, RuntimeFact};
 use codeco_placement::run_list::RunEvent;
 use codeco_protocol::api::{EventType, StopCause};
 use codeco_protocol::checkpoint::Reference;
-use codeco_protocol::ids::ReplicaId;
+use codeco_protocol::ids::{AppUid, ReplicaId};
 use codeco_protocol::privacy::without_figures;
 use codeco_protocol::token::Token;
 use codeco_protocol::units::{BootTime, Micros, WallTime};
@@ -178,6 +180,8 @@ pub(super) struct Workloads {
     /// Notified when a copy with peers starts.
     peer_copy_started: Notify,
     hosts: tokio::sync::Mutex<hosts::HostsByApp>,
+    /// The Service names that the hosts files need.
+    pub(super) service_names: Mutex<BTreeMap<AppUid, AppNames>>,
     /// The addresses at which processes reach a channel on its receiver's own port.
     pub(super) redirects: NodeRedirects,
     start_permits: tokio::sync::Semaphore,
@@ -206,6 +210,7 @@ impl Workloads {
             probation_started: Notify::new(),
             peer_copy_started: Notify::new(),
             hosts: tokio::sync::Mutex::default(),
+            service_names: Mutex::default(),
             redirects: NodeRedirects::default(),
             start_permits: tokio::sync::Semaphore::new(STARTS_MAX),
             stops: Mutex::default(),
@@ -550,7 +555,7 @@ pub(super) fn workloads_child(shared: &Arc<Workloads>) -> (ChildSpec, ChildRef<W
 #[cfg(test)]
 mod tests {
     use codeco_protocol::api::load_manifests;
-    use codeco_protocol::ids::{AppUid, ServiceName};
+    use codeco_protocol::ids::ServiceName;
 
     use super::*;
 

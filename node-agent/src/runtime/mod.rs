@@ -31,6 +31,7 @@ use crate::replica::{
 
 pub use containers::images::{ImageSettings, check_containerd};
 pub use containers::network::Subnet;
+pub(crate) use kubernetes::cluster_service_of;
 pub(crate) use kubernetes::run_of;
 pub use kubernetes::{
     ChannelSlice, ChannelSlices, GuardSettings, KubeletSettings, KubernetesError, KubernetesRuntime,

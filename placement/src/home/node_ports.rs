@@ -20,12 +20,13 @@ impl Home {
                     (true, false) => format!("application {}", context.name),
                     (false, _) => "an application of another namespace".to_owned(),
                 };
-            let ports = other.spec.services.iter().flat_map(|service| service.spec.exposed_ports());
+            let ports =
+                other.spec.services.iter().flat_map(|service| service.spec.exposed_ports(&service.name));
             held.extend(ports.map(|port| (port, holder.clone())));
         }
         let mut warnings = Vec::new();
         for service in &spec.services {
-            for port in service.spec.exposed_ports() {
+            for port in service.spec.exposed_ports(&service.name) {
                 let holder = held.iter().find(|(other, _)| port.collides_with(other));
                 if let Some(((_, holder), number)) = holder.zip(port.node_port) {
                     warnings.push(format!(

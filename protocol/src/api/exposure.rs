@@ -15,6 +15,8 @@ use super::manifest::{CodecoApp, ServiceSpec};
 use super::process_support::items;
 use crate::extension::{Content, ExtensionError, numbers};
 use crate::ids::ServiceName;
+use crate::node_ports::DeclaredPort;
+use crate::services::Origin;
 use crate::workload::WorkloadSpec;
 
 /// Maximum number of labels, and of annotations, of a pod or a Service.
@@ -85,13 +87,35 @@ pub struct ServicePort {
 }
 
 /// A port of a container.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, bincode::Encode, bincode::Decode)]
 #[serde(untagged)]
 pub enum TargetPort {
     /// Its number.
     Number(u16),
     /// Its name.
     Name(String),
+}
+
+impl ServicePort {
+    /// Returns its `targetPort`, or the default. Kubernetes treats zero as unset.
+    #[must_use]
+    pub fn target(&self) -> TargetPort {
+        match &self.target_port {
+            None | Some(TargetPort::Number(0)) => TargetPort::Number(self.port),
+            Some(target) => target.clone(),
+        }
+    }
+}
+
+impl TargetPort {
+    /// Returns its number in a pod with these ports, or `None` if the pod has no port of that name.
+    #[must_use]
+    pub fn number_among(&self, declared: &[DeclaredPort]) -> Option<u16> {
+        match self {
+            Self::Number(number) => Some(*number),
+            Self::Name(name) => declared.iter().find(|it| it.name.as_ref() == Some(name)).map(|it| it.number),
+        }
+    }
 }
 
 impl JsonSchema for TargetPort {
@@ -108,6 +132,12 @@ impl JsonSchema for TargetPort {
     fn json_schema(_: &mut SchemaGenerator) -> Schema {
         json_schema!({ "x-kubernetes-int-or-string": true })
     }
+}
+
+/// Returns the labels that CODECO gives all pods of a service.
+#[must_use]
+pub fn own_labels<'a>(app: &'a str, service: &'a str) -> BTreeMap<&'static str, &'a str> {
+    OWN_LABELS.into_iter().zip(["codeco", app, service, service]).collect()
 }
 
 /// Returns `true` for a label that only CODECO sets.
@@ -196,9 +226,7 @@ impl WorkloadSpec {
 
     fn listed_services(&self) -> impl Iterator<Item = String> {
         let objects = self.carried().into_iter().map(|carried| carried.object);
-        objects
-            .filter(|object| object.kind == "Service" && object.group().is_empty())
-            .map(|object| object.name)
+        objects.filter(crate::objects::ObjectName::is_service).map(|object| object.name)
     }
 
     /// Returns the names of all Services that a copy of `service` brings to its cluster: its own, those that the
@@ -207,7 +235,11 @@ impl WorkloadSpec {
     pub fn held_names(&self, service: &ServiceName) -> BTreeSet<String> {
         let outlets = self.settings.channel_ends.outlets.iter().filter(|outlet| outlet.app.is_none());
         let receivers = outlets.map(|outlet| outlet.to.to_string());
-        receivers.chain(self.listed_services()).chain(self.network_name(service)).collect()
+        receivers
+            .chain(self.listed_services())
+            .chain(self.network_name(service))
+            .chain(self.open_names())
+            .collect()
     }
 
     /// Returns those of [`Self::held_names`] without which traffic would go astray. Applications may share a
@@ -216,17 +248,28 @@ impl WorkloadSpec {
     pub fn needed_names(&self, service: &ServiceName) -> BTreeSet<String> {
         let outlets = self.settings.channel_ends.outlets.iter().filter(|outlet| outlet.app.is_none());
         let own = self.network_name(service).filter(|_| self.expects_traffic());
-        outlets.map(|outlet| outlet.to.to_string()).chain(own).collect()
+        outlets.map(|outlet| outlet.to.to_string()).chain(own).chain(self.open_names()).collect()
+    }
+
+    /// Returns the Services that `openServices` makes leaders create in every cluster of the application.
+    fn open_names(&self) -> impl Iterator<Item = String> {
+        let catalog = self.catalog();
+        let services = if catalog.is_open { catalog.services } else { Vec::new() };
+        services.into_iter().filter(|it| it.origin == Origin::Workload).map(|it| it.name.to_string())
     }
 
     /// Returns the fields of the manifest that are set and have an effect only on Kubernetes.
     #[must_use]
     pub fn fields_for_kubernetes(&self) -> Vec<String> {
+        // The catalog is compiled from both, and counts on every runtime.
+        if !self.catalog().services.is_empty() {
+            return Vec::new();
+        }
         let service = self.service_settings();
         // Other nodes open the ports of the types `NodePort` and `LoadBalancer` too.
         let has_service = service != ServiceSettings::default()
             && service.service_type != Some(ServiceType::None)
-            && self.exposed_ports().is_empty();
+            && self.own_exposed_ports().is_empty();
         let fields =
             [("podMetadata", self.pod_metadata() != PodMetadata::default()), ("service", has_service)];
         fields.into_iter().filter(|(_, is_set)| *is_set).map(|(field, _)| field.to_owned()).collect()
@@ -256,9 +299,8 @@ impl ServiceSpec {
 impl CodecoApp {
     /// Warns of labels and annotations that are left out.
     pub(super) fn metadata_warnings(&self, service: &ServiceSpec) -> Vec<String> {
-        let own_values = ["codeco", &self.metadata.name, &service.service_name, &service.service_name];
-        let is_set_anyway =
-            |key: &str, value: &str| OWN_LABELS.iter().zip(own_values).any(|it| it == (&key, value));
+        let own = own_labels(&self.metadata.name, &service.service_name);
+        let is_set_anyway = |key: &str, value: &str| own.get(key) == Some(&value);
         let of_pods = service.pod_metadata.iter().map(|it| ("podMetadata", &it.labels, &it.annotations));
         let of_service = service.service.iter().map(|it| ("service", &it.labels, &it.annotations));
         let mut warnings = Vec::new();

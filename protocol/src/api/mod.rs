@@ -73,7 +73,7 @@ pub use edge_cluster::{EdgeClusterSpec, EdgeClusterStatus, StatusCondition};
 pub use error::ManifestError;
 pub use exposure::{
     ANNOTATIONS_BYTES_MAX, METADATA_ENTRIES_MAX, PodMetadata, SERVICE_PORTS_MAX, ServicePort,
-    ServiceSettings, TargetPort, is_reserved_annotation, is_reserved_label,
+    ServiceSettings, TargetPort, is_reserved_annotation, is_reserved_label, own_labels,
 };
 pub use fields::manifest_fields;
 pub use fleet_rules::{FleetRules, RULES_BYTES_MAX, RULES_KIND, listed_namespaces};

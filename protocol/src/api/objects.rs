@@ -35,6 +35,9 @@ pub struct PinnedObject {
     /// The Secrets that a service account names as `imagePullSecrets`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub pull_secrets: Vec<String>,
+    /// The spec of a Service or NetworkPolicy as JSON, if calls between clusters depend on it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub network: Option<String>,
 }
 
 impl ListedObject {
@@ -57,7 +60,7 @@ impl PinnedObject {
     pub(crate) fn new(object: &ObjectName, digest: Digest, pull_secrets: &[ObjectName]) -> Self {
         let ObjectName { api_version, kind, name } = object.clone();
         let pull_secrets = pull_secrets.iter().map(|secret| secret.name.clone()).collect();
-        Self { api_version, kind, name, digest: digest.to_string(), pull_secrets }
+        Self { api_version, kind, name, digest: digest.to_string(), pull_secrets, network: None }
     }
 
     /// Returns the object's name.

@@ -179,6 +179,7 @@ impl CodecoApp {
             }
             services.push(resolved);
         }
+        self.add_catalog(&mut services, &channels)?;
         Ok(ResolvedApp {
             namespace,
             name: app,
@@ -196,6 +197,24 @@ impl CodecoApp {
             services,
             channels,
         })
+    }
+
+    fn add_catalog(
+        &self,
+        services: &mut [ResolvedService],
+        channels: &[ChannelSpec],
+    ) -> Result<(), ResolveError> {
+        let field = "spec.openServices";
+        let compiled = crate::services::compile(self, services, channels);
+        let Some(catalog) = compiled.map_err(|error| self.field_error(field, &error.expected(), &error))?
+        else {
+            return Ok(());
+        };
+        for service in services {
+            let added = service.workload.extensions.set(&catalog);
+            added.map_err(|error| self.field_error(field, "room for it in the workload", &error))?;
+        }
+        Ok(())
     }
 
     fn service_name(&self, field: &str, text: &str) -> Result<ServiceName, ResolveError> {

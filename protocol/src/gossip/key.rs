@@ -133,6 +133,8 @@ fact_keys! {
     Scalers = "scalers", Fleet;
     /// The exposed ports of a lead's cluster without Kubernetes, if there are any.
     NodePorts = "node-ports", Fleet;
+    /// The Services that a node fails to reach, if there are any.
+    Unreachable = "unreachable", Fleet;
     /// State of a lead's gate, which decides if load forecasts are used.
     Gate = "gate", Member;
     /// Set by a lead that takes part in federated rounds, and by a hub that sums them.

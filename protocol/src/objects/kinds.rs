@@ -37,6 +37,18 @@ const CLUSTER_SCOPED: [(&str, &str); 15] = [
 ];
 
 impl ObjectName {
+    /// Returns `true` for a Service.
+    #[must_use]
+    pub fn is_service(&self) -> bool {
+        self.kind == "Service" && self.group().is_empty()
+    }
+
+    /// Returns `true` for a NetworkPolicy.
+    #[must_use]
+    pub fn is_network_policy(&self) -> bool {
+        self.kind == "NetworkPolicy" && self.group() == "networking.k8s.io"
+    }
+
     /// Returns `true` if applications may list this kind without a rule.
     #[must_use]
     pub fn is_of_default_kind(&self) -> bool {

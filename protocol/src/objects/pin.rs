@@ -12,6 +12,7 @@ use super::{
 };
 use crate::api::{CodecoApp, PinnedObject};
 use crate::ids::{AppName, Namespace};
+use crate::services::network_summary;
 
 /// The reason why the objects of an application cannot travel. Nothing was stored.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -120,7 +121,16 @@ impl Pinning<'_> {
                 Some(given) => self.packed(given, need, &mut warnings)?,
                 None => self.earlier(manifest, &name, need, &mut warnings)?,
             };
-            if let Some(content) = content {
+            if let Some(mut content) = content {
+                if let Some(parcel) = &content.parcel {
+                    content.entry.network = network_summary(manifest, parcel);
+                } else if content.entry.network.is_none()
+                    && manifest.spec.open_services == Some(true)
+                    && name.is_network_policy()
+                {
+                    // Opening the Services without this policy would bypass it.
+                    return Err(PinError::Gone(name));
+                }
                 open.extend(content.entry.pull_secrets.iter().map(|secret| ObjectName::secret(secret)));
                 contents.insert(name, content);
             }

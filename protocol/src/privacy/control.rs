@@ -14,6 +14,7 @@ const fn topic_of_extension(number: u16) -> Option<Topic> {
     Some(match number {
         n::ROLLBACK | n::RUN_PROGRESS | n::AFTER_RUN | n::GROW_FOR | n::MAY_GROW => Topic::Placement,
         n::RANGE_TERMS | n::RANGE_REPORT | n::SPARES | n::SCALERS | n::NODE_PORTS => Topic::Placement,
+        n::UNREACHABLE_SERVICES => Topic::Placement,
         n::NAME_OFFERED | n::NAME_KEPT | n::SUCCESSOR | n::NEEDED_CLAIMS => Topic::Applications,
         n::NODE_CLAIMS
         | n::FORGOTTEN_NODES

@@ -52,7 +52,7 @@ impl FactKey {
             Self::Sources => Topic::Sources,
             Self::Uplink => Topic::Links,
             Self::App(_) => Topic::Applications,
-            Self::Replica(_) | Self::Scalers | Self::NodePorts => Topic::Placement,
+            Self::Replica(_) | Self::Scalers | Self::NodePorts | Self::Unreachable => Topic::Placement,
             Self::Gate => Topic::Gate,
             Self::Load => Topic::Load,
             Self::Energy | Self::Accounts => Topic::Energy,

@@ -73,6 +73,7 @@ fn change_a_content(manifest: &mut CodecoApp, rng: &mut fastrand::Rng) {
         return;
     }
     let entry = PinnedObject {
+        network: None,
         api_version: "v1".to_owned(),
         kind: "ConfigMap".to_owned(),
         name: "settings".to_owned(),

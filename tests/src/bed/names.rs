@@ -1,4 +1,4 @@
-//! A stand-in for the DNS of the bed's clusters. It knows the Services of the namespace `default` by their short names.
+//! A stand-in for the DNS of the bed's clusters. It knows the Services of the namespace `default` and their pods' names.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
@@ -56,7 +56,12 @@ impl Server {
         let mut buffer = [0; 512];
         let (length, SocketAddr::V4(pod)) = self.socket.recv_from(&mut buffer).ok()? else { return None };
         let question = buffer.get(HEADER_LEN..length)?;
-        let name = String::from_utf8_lossy(question.get(1..=usize::from(*question.first()?))?).into_owned();
+        let mut labels = Vec::new();
+        let mut rest = question;
+        while let len @ 1.. = *rest.split_off_first()? {
+            labels.push(String::from_utf8_lossy(rest.split_off(..usize::from(len))?));
+        }
+        let name = labels.split(|label| label == "default").next()?.join(".");
         let name_len = question.iter().position(|byte| *byte == 0)? + 1;
         let question = question.get(..name_len + ADDRESS_RECORD.len())?;
         let address = self.address(pod.ip().octets()[2], name);
@@ -81,9 +86,22 @@ impl Server {
         if let Some((address, _)) = self.known.get(&key) {
             return Some(*address);
         }
-        let mut command = Command::new(&self.kubectl);
-        command.env("KUBECONFIG", &key.0).args(["get", "service", &key.1, "-o=jsonpath={.spec.clusterIP}"]);
-        let address = run(&mut command, "").ok()?.parse().ok()?;
+        let get = |arguments: &[&str]| {
+            run(Command::new(&self.kubectl).env("KUBECONFIG", &key.0).arg("get").args(arguments), "").ok()
+        };
+        let (host, service) = key.1.split_once('.').unwrap_or(("", &key.1));
+        let mut address = get(&["service", service, "-o=jsonpath={.spec.clusterIP}"])?;
+        if address == "None" {
+            let slices =
+                get(&["endpointslices", &format!("-lkubernetes.io/service-name={service}"), "-ojson"])?;
+            let slices: serde_json::Value = serde_json::from_str(&slices).ok()?;
+            let mut endpoints =
+                slices["items"].as_array()?.iter().filter_map(|it| it["endpoints"].as_array()).flatten();
+            let found = endpoints
+                .find(|it| it["conditions"]["ready"] == true && (host.is_empty() || it["hostname"] == host));
+            address = found?["addresses"][0].as_str()?.to_owned();
+        }
+        let address = address.parse().ok()?;
         self.known.insert(key, (address, Instant::now()));
         Some(address)
     }

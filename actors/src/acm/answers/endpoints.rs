@@ -26,7 +26,7 @@ impl MemberFleet {
 
     /// Returns warnings about the exposed ports that would stay closed.
     pub(super) async fn node_port_warnings(&self, spec: &AppSpec) -> Vec<String> {
-        if spec.services.iter().all(|service| service.spec.exposed_ports().is_empty()) {
+        if spec.services.iter().all(|service| service.spec.exposed_ports(&service.name).is_empty()) {
             return Vec::new();
         }
         let has_plain_linux = ["process", "containers"].into_iter().any(|it| self.has_runtime(it));
@@ -43,7 +43,7 @@ impl MemberFleet {
 fn unopened_ports(spec: &AppSpec) -> Vec<String> {
     let mut warnings = Vec::new();
     for service in &spec.services {
-        for port in service.spec.exposed_ports() {
+        for port in service.spec.exposed_ports(&service.name) {
             let why = match (port.kind(), port.node_port) {
                 (None, _) => "only TCP and UDP are carried there",
                 (_, None) => "give it a nodePort in service.ports",

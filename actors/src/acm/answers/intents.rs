@@ -332,6 +332,13 @@ fn unused_objects_warning(resolved: &ResolvedApp, runtime: PlainRuntime) -> Opti
     let is_named =
         |object: &ObjectName| carried.iter().any(|it| it.need == Need::NamedByPod && it.object == *object);
     let unused = carried.iter().map(|it| &it.object).filter(|object| !is_named(object));
+    let catalog = resolved.services.first()?.workload.catalog();
+    let unused = unused.filter(|object| {
+        let is_served =
+            object.is_service() && catalog.services.iter().any(|it| it.name.as_str() == object.name);
+        let is_enforced = object.is_network_policy() && catalog.is_open;
+        !is_served && !is_enforced
+    });
     let unused: std::collections::BTreeSet<String> = unused.map(ToString::to_string).collect();
     let names: Vec<String> = unused.into_iter().take(FIELDS_NAMED_MAX).collect();
     (!names.is_empty()).then(|| {

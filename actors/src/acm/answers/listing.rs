@@ -14,6 +14,7 @@ use codeco_protocol::ids::{AppUid, ClusterName, NodeName};
 use super::copies::Copies;
 use super::fleet::MemberFleet;
 use super::intents::effective_intents;
+use super::reachability::Reachability;
 use super::replica_views::replica_views;
 use super::residency::residency_intents;
 use super::views::{AppSnapshot, app_view};
@@ -152,6 +153,7 @@ impl MemberFleet {
         let closure = self.closure_around(filter, &apps).await;
         let borders = borders_of(&self.member);
         let scaler_news = self.scaler_news();
+        let reachability = Reachability::read(&self.member.shared_state);
         let views = apps.iter().map(|snapshot| {
             let mut view = app_view(snapshot, &replica_views(snapshot, &copies), &copies);
             view.intents = effective_intents(&snapshot.app.spec.manifest_json);
@@ -166,6 +168,7 @@ impl MemberFleet {
                 self.member.components.get::<DuplicateReplicas>().condition(&view.namespace, &view.name),
             );
             view.conditions.extend(scaler_news.condition(&snapshot.app));
+            reachability.apply_to(&mut view);
             view.energy.last_day =
                 self.member.components.get::<LastDay>().of(view.namespace.as_str(), view.name.as_str());
             view

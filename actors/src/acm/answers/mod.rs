@@ -89,6 +89,7 @@ mod pinning;
 mod planning;
 mod privacy;
 mod quotas;
+mod reachability;
 mod reasons;
 mod rebalancing;
 mod recommending;

@@ -188,8 +188,9 @@ fn lack_of_channel(app: &ResolvedApp, service: &ResolvedService, scaling: &Scali
     let counts_channels =
         matches!(scaling.signal_kind(), Some(SignalKind::Connections | SignalKind::Traffic));
     let has_channel =
-        app.channels.iter().any(|channel| channel.to_app.is_none() && channel.to == service.name);
-    (counts_channels && !has_channel && service.workload.exposed_ports().is_empty()).then(|| {
+        app.channels.iter().any(|channel| channel.to_app.is_none() && channel.to == service.name)
+            || service.workload.catalog().served_by(&service.name).next().is_some();
+    (counts_channels && !has_channel && service.workload.exposed_ports(&service.name).is_empty()).then(|| {
         format!(
             "service {} is scaled by its channels, and no channel of this application ends at it; other callers are \
              not counted",

@@ -79,7 +79,9 @@ pub(super) fn release_warnings(released: &[ReleasedChannel], apps: &[&AppSpec]) 
     let mut channels: BTreeSet<(ServiceKey, ServiceKey)> = ends.collect();
     // The exposed ports of a service count as a channel to itself.
     for app in apps {
-        for service in app.services.iter().filter(|service| !service.spec.exposed_ports().is_empty()) {
+        for service in
+            app.services.iter().filter(|service| !service.spec.exposed_ports(&service.name).is_empty())
+        {
             let (namespace, app) = (app.context.namespace.clone(), app.context.name.clone());
             let key = ServiceKey { namespace, app, service: service.name.clone() };
             channels.insert((key.clone(), key));

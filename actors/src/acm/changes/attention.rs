@@ -10,7 +10,7 @@ use codeco_protocol::units::WallTime;
 
 use super::health::LACKS_A_SOURCE;
 use super::reading::Scene;
-use super::states::{AppKey, AppState, AppTrouble, ClusterState, ClusterTrouble, NodeState, Tense};
+use super::states::{AppKey, AppState, AppTrouble, ClusterState, ClusterTrouble, Impaired, NodeState, Tense};
 use super::table::{Row, State};
 use super::wording::{app_name, failed_run, hub_name, node_trouble};
 
@@ -71,7 +71,8 @@ pub(super) fn attention(scene: &Scene<'_>) -> Vec<Attention> {
     all.extend(waiting_apps(&waiting, tense));
     all.extend(apps_with_taken_names(&nameless, tense));
     all.extend(apps_without_data(&apps_with(AppTrouble::AwaitsData), tense));
-    all.extend(impaired_scaling(scene));
+    all.extend(impaired_apps(scene, Impaired::Services));
+    all.extend(impaired_apps(scene, Impaired::Scaling));
     all.extend(silent_clusters(scene));
     all.extend(unknown_clusters(scene));
     all.extend(leaderless_clusters(scene));
@@ -232,17 +233,33 @@ fn apps_without_data(rows: &[&Row<'_, AppState>], tense: Tense) -> Option<Attent
     Some(app_entry(AttentionCause::AppsAwaitData, rows, words))
 }
 
-fn impaired_scaling(scene: &Scene<'_>) -> Option<Attention> {
-    let rows: Vec<_> = scene.apps.iter().filter(|row| row.state.impairment.is_some()).collect();
+fn impaired_apps(scene: &Scene<'_>, part: Impaired) -> Option<Attention> {
+    let rows: Vec<_> = scene
+        .apps
+        .iter()
+        .filter(|row| row.state.impairment.as_ref().is_some_and(|it| it.part == part))
+        .collect();
     let first = rows.first()?;
     let why = first.state.impairment.as_ref()?.explanation.text(scene.tense);
-    let message = match rows.len() {
-        1 => format!("app {} cannot follow its load: {why}", app_name(first.key)),
-        count => format!("{count} apps cannot follow their load"),
+    let app = app_name(first.key);
+    let message = match (part, rows.len()) {
+        (Impaired::Scaling, 1) => format!("app {app} cannot follow its load: {why}"),
+        (Impaired::Scaling, count) => format!("{count} apps cannot follow their load"),
+        (Impaired::Services, 1) => format!("calls fail in app {app}: {why}"),
+        (Impaired::Services, count) => format!("calls to Services fail in {count} apps"),
     };
-    let next = "see the problem of each scaler; then mend its signal, or make room for its replicas";
+    let (cause, next) = match part {
+        Impaired::Scaling => (
+            AttentionCause::ScalingImpaired,
+            "see the problem of each scaler; then fix its signal, or make room for its replicas",
+        ),
+        Impaired::Services => (
+            AttentionCause::ServicesUnreachable,
+            "check the Service's backends and target port; `codeco get channels -o wide` lists the failed calls",
+        ),
+    };
     let words = Words::new(message, next, app_command("explain", first.key));
-    Some(entry(AttentionCause::ScalingImpaired, &rows, |state| state.impairment.as_ref()?.since, words))
+    Some(entry(cause, &rows, |state| state.impairment.as_ref()?.since, words))
 }
 
 /// Returns the entry for the clusters that `is_concerned`. `one` and `many` continue their name or number.

@@ -13,9 +13,10 @@ use codeco_protocol::api::{
     SOURCES_AVAILABLE, SiteState,
 };
 use codeco_protocol::ids::{ClusterName, ServiceName};
+use codeco_protocol::services::SERVICES_REACHABLE;
 use codeco_protocol::units::{Micros, WallTime};
 
-use super::states::{AppState, AppTrouble, Dated, Explanation, FailedRun, Impairment, Rollback};
+use super::states::{AppState, AppTrouble, Dated, Explanation, FailedRun, Impaired, Impairment, Rollback};
 use super::wording::counted;
 use crate::acm::answers::ASKING_FOR_BIDS;
 
@@ -245,10 +246,17 @@ pub(in crate::acm) fn judge_app(
 }
 
 fn impairment_of(view: &AppView, now: WallTime) -> Option<Impairment> {
-    let condition =
-        view.conditions.iter().find(|it| it.kind == SCALING_ACTIVE && it.status == ConditionStatus::False)?;
+    let failing = |(part, kind): (Impaired, &str)| {
+        Some((
+            part,
+            view.conditions.iter().find(|it| it.kind == kind && it.status == ConditionStatus::False)?,
+        ))
+    };
+    let (part, condition) = [(Impaired::Services, SERVICES_REACHABLE), (Impaired::Scaling, SCALING_ACTIVE)]
+        .into_iter()
+        .find_map(failing)?;
     let explanation = Explanation { detail: detail(&condition.message), ..plain(condition.reason.clone()) };
-    Some(Impairment { explanation, since: Some(now) })
+    Some(Impairment { part, explanation, since: Some(now) })
 }
 
 fn explain_sources(view: &AppView) -> Option<Explanation> {

@@ -265,10 +265,20 @@ pub(in crate::acm) struct Rollback {
     pub(in crate::acm) at: Option<WallTime>,
 }
 
-/// A problem that keeps a scaled service from following its load. The application may be well meanwhile.
+/// The part of an application that is impaired.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub(in crate::acm) enum Impaired {
+    #[default]
+    Scaling,
+    Services,
+}
+
+/// A problem that an application can have while all its replicas are ready.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::acm) struct Impairment {
-    /// The reason of the condition `ScalingActive`, with its message as the detail.
+    #[serde(default)]
+    pub(super) part: Impaired,
+    /// The reason of the condition that is false, with its message as the detail.
     pub(super) explanation: Explanation,
     /// `None` if it has begun before this member looked.
     pub(super) since: Option<WallTime>,

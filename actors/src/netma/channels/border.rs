@@ -147,20 +147,9 @@ impl Bars {
         Some(Forbidden::Outside { service: service.clone(), region, allowed: allowed.clone() })
     }
 
-    pub(super) fn has_refused(&self, host: &Host) -> bool {
-        self.refusals.contains_key(&host.agent.identity.id)
-    }
-
-    /// Returns the reason why a node is excluded or has refused.
-    pub(super) fn reason(&self, host: &Host) -> Option<String> {
-        let excluded = self.exclusion(host).map(|why| why.to_string());
-        excluded.or_else(|| self.refusals.get(&host.agent.identity.id).cloned())
-    }
-
-    /// Returns the reason against the first of `hosts`, if there is one against each.
-    pub(super) fn reason_against_all(&self, hosts: &[Host]) -> Option<String> {
-        let reasons: Option<Vec<String>> = hosts.iter().map(|host| self.reason(host)).collect();
-        reasons?.into_iter().next()
+    /// Returns the reason for which a node has refused lately.
+    pub(super) fn refusal(&self, host: &Host) -> Option<String> {
+        self.refusals.get(&host.agent.identity.id).cloned()
     }
 }
 
@@ -310,14 +299,14 @@ impl Channels {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use codeco_protocol::api::API_VERSION;
     use codeco_protocol::channels::{Agent, Serving};
     use codeco_protocol::ids::Role;
 
     use super::*;
 
-    fn host(cluster: &str, id: u128) -> Host {
+    pub(in super::super) fn host(cluster: &str, id: u128) -> Host {
         let identity = Identity { role: Role::Node(cluster.parse().unwrap()), id: MemberId(id) };
         Host {
             agent: Agent { identity, name: String::new(), address: None, is_public: true },
@@ -355,16 +344,16 @@ mod tests {
         assert_eq!(law.region_of(&hosts[1].agent.identity, Some("eu")), Some(NO_REGION));
         let bars = bars(&law, &Refusals::default());
         assert_eq!(hosts.each_ref().map(|host| bars.exclusion(host).is_some()), [false, true]);
-        assert_eq!(bars.reason_against_all(&hosts), None);
+        assert_eq!(bars.refusal(&hosts[0]), None);
     }
 
     #[test]
     fn refusal_of_a_node_counts_until_the_law_changes() {
         let (before, after) = (law(None), law(None));
         let (hosts, refusals) = ([host("ohio", 2)], Refusals::default());
-        assert_eq!(bars(&before, &refusals).reason_against_all(&hosts), None);
+        assert_eq!(bars(&before, &refusals).refusal(&hosts[0]), None);
         refusals.note(MemberId(2), "in us".to_owned(), Arc::clone(&before));
-        assert_eq!(bars(&before, &refusals).reason_against_all(&hosts).as_deref(), Some("in us"));
-        assert_eq!(bars(&after, &refusals).reason_against_all(&hosts), None);
+        assert_eq!(bars(&before, &refusals).refusal(&hosts[0]).as_deref(), Some("in us"));
+        assert_eq!(bars(&after, &refusals).refusal(&hosts[0]), None);
     }
 }

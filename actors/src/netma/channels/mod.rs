@@ -4,6 +4,8 @@
 //! | file | concept |
 //! |---|---|
 //! | `finder`, `subscription` | the nodes that run a service |
+//! | `route` | the sender's state for a channel or a Service address |
+//! | `health` | the addresses whose calls fail |
 //! | `sending`, `receiving` | both ends of a flow's opening |
 //! | `border` | the flows that residency forbids |
 //! | `tcp`, `udp` | the bytes of a flow |
@@ -18,6 +20,7 @@
 mod border;
 mod diagnosis;
 mod finder;
+mod health;
 mod inflow;
 mod known_hosts;
 mod line;
@@ -25,6 +28,7 @@ mod losses;
 mod measuring;
 mod receiving;
 mod room;
+mod route;
 mod sending;
 mod shares;
 mod subscription;
@@ -54,12 +58,13 @@ use crate::pdlc::scaling::Scalers;
 
 pub use diagnosis::{Buffer, Diagnosis, diagnose, read_diagnosis};
 pub(super) use finder::finder_child;
+pub use health::Health;
 pub use inflow::Inflow;
 pub(super) use known_hosts::{KnownHosts, KnownService};
 use line::{Line, Reservation};
 pub use losses::Loss;
 pub use receiving::Receivers;
-pub use sending::Route;
+pub use route::{Locations, Route};
 pub use tally::Counts;
 pub use udp::{
     Backlog, Offered, PAYLOAD_LEN_MAX, PodCheck, SenderEnd, SocketState, Witness, buffer_cost,
@@ -101,6 +106,8 @@ struct Lines {
 
 /// An agent's lines to other agents. Without flows it has no timer and sends nothing.
 pub struct Channels {
+    /// The addresses whose calls fail.
+    pub health: Health,
     member: Arc<Member>,
     receivers: Arc<dyn Receivers>,
     capacities: Capacities,
@@ -146,6 +153,7 @@ impl Channels {
         let flows = (descriptors.saturating_sub(DESCRIPTORS_KEPT) / 2).min(FLOWS_MAX);
         let trunks = member.shared_state.transport.accept_trunks();
         Arc::new(Self {
+            health: Health::default(),
             scalers: Scalers::of(&member),
             member,
             receivers,
@@ -172,7 +180,11 @@ impl Channels {
             let channels = Arc::clone(&channels);
             async move {
                 let work = async {
-                    tokio::select! { () = channels.accept() => {}, () = channels.follow_law() => {} }
+                    tokio::select! {
+                        () = channels.accept() => {}
+                        () = channels.follow_law() => {}
+                        () = channels.health.publish(channels.shared_state()) => {}
+                    }
                 };
                 channels.tasks.own(work).await
             }

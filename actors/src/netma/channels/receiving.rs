@@ -107,6 +107,9 @@ impl Channels {
             Ok(Opening::Flow(request)) => (request, None, tcp::Form::Plain),
             Ok(Opening::StatedFlow(request, standing)) => (request, Some(standing), tcp::Form::Plain),
             Ok(Opening::FlowOfRecords(request, standing)) => (request, standing, tcp::Form::Records),
+            Ok(Opening::ServiceFlow(request, address, standing)) => {
+                (FlowRequest { address: Some(address), ..request }, Some(standing), tcp::Form::Records)
+            }
             Ok(Opening::Train(count)) => {
                 let answer = measuring::answer_train(line, count);
                 return drop(write_frame(&mut send, &answer, FRAME_DEADLINE).await);

@@ -1,27 +1,24 @@
 //! The sender's side of a channel: chooses a receiver for each flow, and tries the next if one fails.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use codeco_protocol::api::{LossReason, ReceiverView, TrafficStatus, TrafficView};
 use codeco_protocol::channels::{
-    Answer, FlowKind, FlowRequest, Host, Opening, Outlet, ServiceKey, Serving, Standing,
+    Answer, FlowKind, FlowRequest, Host, Opening, ServiceKey, Serving, Standing,
 };
-use codeco_protocol::ids::{Identity, MemberId};
-use codeco_protocol::sources::residency::CopyBound;
+use codeco_protocol::ids::Identity;
 use codeco_protocol::units::{Bytes, Micros};
 use codeco_protocol::wire::WireError;
 use codeco_transport::{read_frame, write_frame};
-use parking_lot::Mutex;
 use tokio::net::TcpStream;
 
-use super::border::{Bars, FORBIDDEN, Passage, Refusals, Side, unless};
-use super::finder::{Hosts, Reach, watch_hosts};
-use super::line::{Flow, Line, Reservation};
+use super::border::{Bars, FORBIDDEN, Passage, Side, unless};
+use super::line::{Flow, Line};
 use super::receiving::{Receiver, Refused};
-use super::tally::Tally;
+use super::route::{Endpoint, Locations, Route};
 use super::{Channels, Dial, Loss, tcp, udp};
 
 /// The longest wait for a receiver. A `fence` receiver that moves has no copy for a moment.
@@ -34,61 +31,31 @@ const UNHEARD_DEADLINE: Duration = Duration::from_secs(1);
 const NEARER_DEADLINE: Duration = Duration::from_millis(250);
 /// Pause before receivers that have refused are asked again.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
-/// Time for which a receiver that has refused is tried after all others.
-const SHUNNED_FOR: Duration = Duration::from_secs(1);
 /// Silence after which a flow that a node has not accepted yet goes to another.
 const ABANDON_AFTER: Micros = Micros::from_secs(1);
 /// Maximum number of nodes that one channel uses at a time.
 const RECEIVERS_MAX: usize = 8;
 
-/// A channel that begins on this node.
-#[derive(Debug)]
-pub struct Route {
-    /// The sender.
-    pub from: ServiceKey,
-    /// The channel.
-    pub outlet: Outlet,
-    /// The bound of the sender's copies. Copies that differ in it, as in a rollout, have a route each.
-    pub bound: CopyBound,
-    /// The nodes of the receiver.
-    hosts: Hosts,
-    pub(super) tally: Arc<Tally>,
-    refusals: Refusals,
-    turn: AtomicUsize,
-    /// The nodes that have refused lately.
-    shunned: Mutex<BTreeMap<MemberId, Instant>>,
-    pub(super) problem: Mutex<Option<String>>,
-    /// Each open flow holds a clone.
-    pub(super) open: Arc<()>,
+/// An endpoint that a flow may go to.
+struct Candidate {
+    endpoint: Endpoint,
+    host: Host,
+    /// The reason why residency rules it out.
+    exclusion: Option<String>,
+    /// The reason for which it has lately refused on grounds of residency.
+    refusal: Option<String>,
 }
 
-impl Route {
-    /// Returns `true` if a receiver is known in another cluster than that of `own`.
-    #[must_use]
-    pub fn leaves_cluster_of(&self, own: &Identity) -> bool {
-        let hosts = self.hosts.borrow();
-        hosts.iter().flat_map(|hosts| hosts.iter()).any(|host| host.agent.identity.cluster() != own.cluster())
+impl Candidate {
+    fn reason_against(&self) -> Option<&String> {
+        self.exclusion.as_ref().or(self.refusal.as_ref())
     }
+}
 
-    fn request(&self, kind: FlowKind) -> FlowRequest {
-        let Outlet { port, rate, .. } = self.outlet;
-        FlowRequest { kind, from: self.from.clone(), to: self.from.receiver(&self.outlet), port, rate }
-    }
-
-    fn side(&self) -> Side {
-        Side::Here(BTreeSet::from([self.bound.clone()]))
-    }
-
-    /// A channel with a reservation has lines of its own, so it never waits behind other traffic.
-    fn reservation(&self) -> Option<Reservation> {
-        self.outlet.rate.map(|_| (self.from.clone(), self.from.receiver(&self.outlet), self.outlet.port))
-    }
-
-    fn shunned(&self) -> parking_lot::MutexGuard<'_, BTreeMap<MemberId, Instant>> {
-        let mut shunned = self.shunned.lock();
-        shunned.retain(|_, since| since.elapsed() < SHUNNED_FOR);
-        shunned
-    }
+/// Returns the reason against the first candidate, if residency bars them all.
+fn reason_against_all(candidates: &[Candidate]) -> Option<String> {
+    let reasons: Option<Vec<&String>> = candidates.iter().map(Candidate::reason_against).collect();
+    reasons?.into_iter().next().cloned()
 }
 
 /// A flow that has reached a receiver.
@@ -99,8 +66,8 @@ pub(super) enum Reached {
 
 /// The next step towards a receiver.
 enum Choice {
-    Here,
-    There(Arc<Line>),
+    /// This endpoint is next. One on this node has no line.
+    Try(Endpoint, Option<Arc<Line>>),
     /// A receiver may yet be reached.
     Wait,
     /// None can, for this reason.
@@ -108,23 +75,6 @@ enum Choice {
 }
 
 impl Channels {
-    /// Begins to follow the receivers of a channel of `from`.
-    #[must_use]
-    pub fn route(&self, from: ServiceKey, outlet: Outlet, bound: CopyBound) -> Route {
-        Route {
-            hosts: watch_hosts(self.shared_state(), from.receiver(&outlet), Reach::Fleet),
-            tally: self.tallies.of(&from, &outlet.name),
-            from,
-            outlet,
-            bound,
-            refusals: Refusals::default(),
-            turn: 0.into(),
-            shunned: Mutex::default(),
-            problem: Mutex::default(),
-            open: Arc::default(),
-        }
-    }
-
     /// Carries a sender's connection to its end. It is reset if no receiver can be reached.
     pub async fn carry_tcp(self: &Arc<Self>, route: &Route, connection: TcpStream) {
         let socket = tcp::Socket::new(connection);
@@ -152,15 +102,9 @@ impl Channels {
         self.count_loss(route, Loss::connection(LossReason::Forbidden, format!("ended a connection: {why}")));
     }
 
-    fn bars(&self, route: &Route) -> Bars {
-        let receiver = route.from.receiver(&route.outlet);
-        Bars::new(self.law(), route.from.clone(), receiver, &route.bound, &route.refusals)
-    }
-
     /// Returns `true` if residency bars every receiver of a channel.
     fn is_forbidden(&self, route: &Route) -> bool {
-        let bars = self.bars(route);
-        bars.reason_against_all(&self.candidates(route, &bars)).is_some()
+        reason_against_all(&self.candidates(route)).is_some()
     }
 
     /// Opens a flow to a receiver. A failure is counted already.
@@ -169,6 +113,11 @@ impl Channels {
         route: &Route,
         kind: FlowKind,
     ) -> Result<(Reached, Passage), Loss> {
+        if route.backends.is_empty() {
+            let loss = Loss::connection(LossReason::Refused, "a NetworkPolicy forbids the call");
+            self.count_loss(route, loss.clone());
+            return Err(loss);
+        }
         let detail = format!("no node with a copy of {} answers", route.from.receiver(&route.outlet));
         let mut why = Loss::connection(LossReason::Unreachable, detail);
         let mut is_reported = false;
@@ -185,15 +134,16 @@ impl Channels {
         };
         if let Some(reached) = reached {
             *route.problem.lock() = None;
+            self.health.note_success(route);
             return Ok(reached);
         }
         let is_forbidden = self.is_forbidden(route);
         if is_forbidden {
             why.reason = LossReason::Forbidden;
         } else if why.reason == LossReason::Refused {
-            let hosts = route.hosts.borrow().clone().unwrap_or_default();
-            why.reason = reason_of_refusals(hosts.iter().map(|host| host.serving));
+            why.reason = reason_of_refusals(route.locations().filter_map(Locations::best));
         }
+        self.health.note_failure(route, &why.detail);
         route.tally.add(&why);
         if !(is_forbidden && is_reported) {
             self.report_loss(route, &why);
@@ -212,21 +162,15 @@ impl Channels {
         is_reported: &mut bool,
         is_woken: &AtomicBool,
     ) -> Option<(Reached, Passage)> {
-        let (request, began) = (route.request(kind), Instant::now());
-        let (mut hosts, mut dialled) = (route.hosts.clone(), self.dialled.subscribe());
+        let began = Instant::now();
+        let mut locations: Vec<_> = route.locations().map(Locations::subscribe).collect();
+        let mut dialled = self.dialled.subscribe();
         let mut tried = BTreeSet::new();
         // The lead that wakes the receiver. One cluster is enough, so no other is asked unless it has a ready copy.
         let mut waker: Option<Identity> = None;
         loop {
-            let (peer, attempt) = match self.choose(route, &tried, waker.as_ref(), began.elapsed(), why) {
-                Choice::Here => {
-                    let connected = self.connect_here(&request, route.side()).await;
-                    (
-                        self.shared_state().own.clone(),
-                        connected.map(|(it, passage)| (Reached::Here(it), passage)),
-                    )
-                }
-                Choice::There(line) => (line.trunk.peer().clone(), self.open(&line, route, &request).await),
+            let (endpoint, line) = match self.choose(route, &tried, waker.as_ref(), began.elapsed(), why) {
+                Choice::Try(endpoint, line) => (endpoint, line),
                 // The next lead of that cluster, or another cluster, may still wake it.
                 Choice::None(_) if waker.take().is_some() => continue,
                 Choice::None(reason) => {
@@ -236,21 +180,29 @@ impl Channels {
                 Choice::Wait => {
                     // The pause grows, so that many waiting connections do not flood a receiver that starts.
                     tokio::select! {
-                        _ = hosts.changed() => tried.retain(|_| waker.is_none()),
+                        () = Locations::any_change(&mut locations) => tried.retain(|_| waker.is_none()),
                         _ = dialled.changed() => {}
                         () = tokio::time::sleep(RETRY_PAUSE.max(began.elapsed() / 8)) => tried.clear(),
                     }
                     continue;
                 }
             };
-            let node = peer.id;
+            let backend = &route.backends[endpoint.backend];
+            let request = route.request(backend, kind);
+            let attempt = if let Some(line) = &line {
+                self.open(line, route, &request).await
+            } else {
+                self.connect_here(&request, route.side())
+                    .await
+                    .map(|(it, passage)| (Reached::Here(it), passage))
+            };
             match attempt {
                 Ok(reached) => {
-                    route.refusals.forget(node);
+                    backend.refusals.forget(endpoint.node);
                     return Some(reached);
                 }
                 Err(Refused::Forbidden(reason)) => {
-                    route.refusals.note(node, reason.clone(), self.law());
+                    backend.refusals.note(endpoint.node, reason.clone(), self.law());
                     // The flow waits on for a permitted receiver, but its owner learns at once why it hangs.
                     if !*is_reported && self.is_forbidden(route) {
                         self.report(
@@ -266,48 +218,74 @@ impl Channels {
                     let detail = format!("{} was woken from zero, and no copy got ready in time", request.to);
                     *why = Loss::connection(LossReason::NoReceiver, detail);
                     is_woken.store(true, Relaxed);
-                    waker = Some(peer);
+                    waker = Some(
+                        line.as_ref().map_or(&self.shared_state().own, |line| line.trunk.peer()).clone(),
+                    );
                     // It is not shunned, or the next connection would wake another cluster.
-                    tried.insert(node);
+                    tried.insert(endpoint);
                     continue;
                 }
                 Err(Refused::Otherwise(reason)) => *why = Loss::connection(LossReason::Refused, reason),
             }
-            tried.insert(node);
-            route.shunned().insert(node, Instant::now());
+            tried.insert(endpoint);
+            route.shunned().insert(endpoint, Instant::now());
         }
     }
 
     /// Returns the nodes to use: those that residency permits first, then ready ones, then the nearer. Each sender
     /// prefers others among equals.
-    fn candidates(&self, route: &Route, bars: &Bars) -> Vec<Host> {
-        let own = &self.shared_state().own;
-        let hosts = route.hosts.borrow().clone().unwrap_or_default();
-        let mut hosts: Vec<&Host> = hosts.iter().filter(|host| host.serving != Serving::Stopping).collect();
-        hosts.sort_by_cached_key(|host| {
-            let barred = (bars.exclusion(host).is_some(), bars.has_refused(host));
-            (barred, self.rank(host), host.agent.identity.id.0 ^ own.id.0)
-        });
-        hosts.into_iter().take(RECEIVERS_MAX).cloned().collect()
+    fn candidates(&self, route: &Route) -> Vec<Candidate> {
+        let mut candidates = Vec::new();
+        for (position, backend) in route.backends.iter().enumerate() {
+            let bars = Bars::new(
+                self.law(),
+                route.from.clone(),
+                backend.key.clone(),
+                &route.bound,
+                &backend.refusals,
+            );
+            let hosts = backend.locations.hosts();
+            let mut hosts: Vec<&Host> =
+                hosts.iter().filter(|host| host.serving != Serving::Stopping).collect();
+            hosts.sort_by_cached_key(|host| {
+                let barred = (bars.exclusion(host).is_some(), bars.refusal(host).is_some());
+                (barred, self.rank(route, host), host.agent.identity.id.0 ^ self.shared_state().own.id.0)
+            });
+            // A Service address may mean one replica, and lists of nodes do not say which has it.
+            if route.address.is_none() {
+                hosts.truncate(RECEIVERS_MAX);
+            }
+            candidates.extend(hosts.into_iter().map(|host| Candidate {
+                endpoint: Endpoint { backend: position, node: host.agent.identity.id },
+                host: host.clone(),
+                exclusion: bars.exclusion(host).map(|why| why.to_string()),
+                refusal: bars.refusal(host),
+            }));
+        }
+        candidates
+            .sort_by_key(|it| (it.exclusion.is_some(), it.refusal.is_some(), self.rank(route, &it.host)));
+        candidates
     }
 
-    fn rank(&self, host: &Host) -> (Serving, bool, bool) {
+    /// A channel prefers this node. A Service balances over the whole cluster, as kube-proxy does.
+    fn rank(&self, route: &Route, host: &Host) -> (Serving, bool, bool) {
         let (own, identity) = (&self.shared_state().own, &host.agent.identity);
-        (host.serving, identity.cluster() != own.cluster(), identity != own)
+        (host.serving, identity.cluster() != own.cluster(), route.address.is_none() && identity != own)
     }
 
     fn choose(
         self: &Arc<Self>,
         route: &Route,
-        tried: &BTreeSet<MemberId>,
+        tried: &BTreeSet<Endpoint>,
         waker: Option<&Identity>,
         waited: Duration,
         why: &mut Loss,
     ) -> Choice {
-        let bars = self.bars(route);
-        let (mut candidates, shunned) = (self.candidates(route, &bars), route.shunned().clone());
-        if let Some(waker) = waker.filter(|it| candidates.iter().any(|host| host.agent.identity == **it)) {
-            candidates.retain(|host| {
+        let (mut candidates, shunned) = (self.candidates(route), route.shunned().clone());
+        if let Some(waker) =
+            waker.filter(|it| candidates.iter().any(|candidate| candidate.endpoint.node == it.id))
+        {
+            candidates.retain(|Candidate { host, .. }| {
                 host.serving == Serving::Ready || host.agent.identity.cluster() == waker.cluster()
             });
         }
@@ -320,23 +298,25 @@ impl Channels {
         let (mut usable, mut down) = (Vec::new(), Vec::new());
         // The ranks of the nodes whose lines are worth waiting for.
         let mut awaited = Vec::new();
-        for host in &candidates {
-            let id = host.agent.identity.id;
-            if let Some(why) = bars.exclusion(host) {
+        for Candidate { endpoint, host, exclusion, refusal } in &candidates {
+            if let Some(why) = exclusion {
                 down.push(format!("{}: {why}", host.agent.name));
                 continue;
             }
-            let rank = (bars.has_refused(host), shunned.contains_key(&id), self.rank(host));
+            let rank = (refusal.is_some(), shunned.contains_key(endpoint), self.rank(route, host));
             // No line is dialled to a node that would not be chosen.
-            if tried.contains(&id) || usable.iter().any(|(best, _)| *best < rank) {
+            if tried.contains(endpoint) || usable.iter().any(|(best, _, _)| *best < rank) {
                 continue;
             }
-            if id == self.shared_state().own.id {
-                usable.push((rank, None));
+            if usable.len() + awaited.len() >= RECEIVERS_MAX * route.backends.len() {
+                break;
+            }
+            if endpoint.node == self.shared_state().own.id {
+                usable.push((rank, *endpoint, None));
                 continue;
             }
             match self.line_to(&host.agent, route.reservation()) {
-                Dial::Done(line) if line.is_usable() => usable.push((rank, Some(line))),
+                Dial::Done(line) if line.is_usable() => usable.push((rank, *endpoint, Some(line))),
                 Dial::Done(line) if line.is_down() => {
                     down.push(format!("{} does not answer", host.agent.name));
                 }
@@ -350,7 +330,7 @@ impl Channels {
                 Dial::Done(_) | Dial::Pending => {}
             }
         }
-        let Some(best) = usable.iter().map(|(rank, _)| *rank).min() else {
+        let Some(best) = usable.iter().map(|(rank, ..)| *rank).min() else {
             return if down.len() == candidates.len() { Choice::None(down.join("; ")) } else { Choice::Wait };
         };
         // A flow stays with its receiver, so it must not go to a far one for want of a handshake.
@@ -359,29 +339,29 @@ impl Channels {
         }
         // Among equals, flows go in turn to those that are not much farther than the nearest.
         let distance = |line: &Option<Arc<Line>>| line.as_ref()?.trunk.status().round_trip;
-        usable.retain(|(rank, _)| *rank == best);
-        let nearest = usable.iter().filter_map(|(_, line)| distance(line)).min().unwrap_or_default();
-        usable.retain(|(_, line)| {
+        usable.retain(|(rank, ..)| *rank == best);
+        let nearest = usable.iter().filter_map(|(.., line)| distance(line)).min().unwrap_or_default();
+        usable.retain(|(.., line)| {
             distance(line).is_none_or(|it| it <= nearest + nearest + Micros::from_millis(5))
         });
         let turn = route.turn.fetch_add(1, Relaxed) % usable.len();
-        usable.swap_remove(turn).1.map_or(Choice::Here, Choice::There)
+        let (_, endpoint, line) = usable.swap_remove(turn);
+        Choice::Try(endpoint, line)
     }
 
     /// Returns the state and the counts of a channel.
     #[must_use]
     pub fn view(&self, route: &Route) -> TrafficView {
-        let bars = self.bars(route);
-        let candidates = self.candidates(route, &bars);
-        let receiver = |host: &Host| {
-            let view = self.receiver_view(host, route.reservation());
-            if bars.reason(host).is_some() {
+        let candidates = self.candidates(route);
+        let receiver = |candidate: &Candidate| {
+            let view = self.receiver_view(&candidate.host, route.reservation());
+            if candidate.reason_against().is_some() {
                 ReceiverView { status: TrafficStatus::Down, ..view }
             } else {
                 view
             }
         };
-        let receivers: Vec<_> = candidates.iter().map(receiver).collect();
+        let receivers: Vec<_> = candidates.iter().take(RECEIVERS_MAX).map(receiver).collect();
         let ServiceKey { namespace, app, service } = route.from.clone();
         route.counts().put_into(TrafficView {
             namespace,
@@ -402,7 +382,7 @@ impl Channels {
             sent: Bytes(0),
             received: Bytes(0),
             problem: route.problem.lock().clone(),
-            forbidden: bars.reason_against_all(&candidates),
+            forbidden: reason_against_all(&candidates),
         })
     }
 
@@ -425,7 +405,12 @@ impl Channels {
             let law = self.law();
             let mut answered = None;
             let is_udp = request.kind == FlowKind::Udp;
-            if is_udp {
+            if let Some(address) = &request.address {
+                let opening =
+                    Opening::ServiceFlow(request.clone(), address.clone(), law.standing(&route.bound));
+                let outdated = || "its agent is older than 0.4.0, and takes no calls to Services".to_owned();
+                answered = Some(ask(line, &opening).await?.ok_or_else(outdated)?);
+            } else if is_udp {
                 answered =
                     ask(line, &Opening::StatedFlow(request.clone(), law.standing(&route.bound))).await?;
             } else if !line.state().is_plain {
@@ -485,8 +470,11 @@ fn reason_of_refusals(states: impl IntoIterator<Item = Serving>) -> LossReason {
 async fn ask(line: &Line, opening: &Opening) -> Result<Option<(Answer, tcp::Stream)>, String> {
     let (mut send, mut receive) = line.trunk.quic().open_bi().await.map_err(|e| e.to_string())?;
     write_frame(&mut send, opening, OPEN_DEADLINE).await.map_err(|e| e.to_string())?;
-    let form =
-        if matches!(opening, Opening::FlowOfRecords(..)) { tcp::Form::Records } else { tcp::Form::Plain };
+    let form = if matches!(opening, Opening::FlowOfRecords(..) | Opening::ServiceFlow(..)) {
+        tcp::Form::Records
+    } else {
+        tcp::Form::Plain
+    };
     match read_frame(&mut receive, OPEN_DEADLINE).await {
         Ok(answer) => Ok(Some((answer, tcp::Stream { send, receive, form }))),
         Err(WireError::Ended { .. }) => Ok(None),
@@ -497,6 +485,20 @@ async fn ask(line: &Line, opening: &Opening) -> Result<Option<(Answer, tcp::Stre
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn route_is_forbidden_only_if_every_candidate_is_barred() {
+        let host = super::super::border::tests::host("ohio", 1);
+        let endpoint = Endpoint { backend: 0, node: host.agent.identity.id };
+        let candidates = [Some("in us".to_owned()), None].map(|exclusion| Candidate {
+            endpoint,
+            host: host.clone(),
+            exclusion,
+            refusal: None,
+        });
+        assert_eq!(reason_against_all(&candidates), None);
+        assert_eq!(reason_against_all(&candidates[..1]).as_deref(), Some("in us"));
+    }
 
     #[test]
     fn refusal_counts_as_a_lack_of_receivers_while_no_copy_is_ready() {

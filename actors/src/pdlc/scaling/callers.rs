@@ -14,7 +14,12 @@ pub(super) fn unseen_callers(lead: &Lead, range: &Range) -> Option<ScalingProble
     let mut mandates = lead.mandates().filter(|(_, mandate)| mandate.context.namespace == range.namespace);
     let way = mandates.find_map(|(replica, mandate)| {
         // A Service has the name of the receiver, whichever application a channel names.
-        if mandate.spec.settings.channel_ends.outlets.iter().any(|outlet| outlet.to == range.service) {
+        let has_channel =
+            mandate.spec.settings.channel_ends.outlets.iter().any(|outlet| outlet.to == range.service);
+        let is_neighbour = replica.app == range.uid && replica.service != range.service;
+        if has_channel
+            || (is_neighbour && mandate.spec.catalog().backends_of(&replica.service).contains(&range.service))
+        {
             return Some(format!(
                 "{}/{} calls it from the same cluster",
                 mandate.context.name, replica.service

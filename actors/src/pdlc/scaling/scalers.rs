@@ -11,6 +11,7 @@ use codeco_placement::lead::{Lead, Range};
 use codeco_protocol::api::EventType;
 use codeco_protocol::channels::{FlowRequest, ServiceKey};
 use codeco_protocol::ids::{AppUid, ServiceName};
+use codeco_protocol::services::Inbound;
 use codeco_protocol::workload::WorkloadSpec;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
@@ -136,10 +137,7 @@ impl Scalers {
             let own =
                 || lead.mandates().filter(|(replica, _)| replica.app == uid && replica.service == service);
             let admits = |spec: &WorkloadSpec| {
-                if flow.comes_from_outside() {
-                    return spec.exposed_ports().iter().any(|port| port.takes(&flow));
-                }
-                flow.is_admitted_by(&spec.channel_ends(), &spec.container_ports())
+                Inbound::new(spec, &service, spec.catalog().into()).target_of(&flow).is_some()
             };
             if !own().any(|(_, it)| admits(&it.spec)) {
                 return Waking::PortClosed;

@@ -3,14 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use async_trait::async_trait;
 use codeco_actors::netma::channels::{PodCheck, Receivers};
 use codeco_placement::ledger::{Entry, Ledger};
 use codeco_protocol::channels::{ChannelEnds, FlowKind, FlowRequest, Outlet, ServiceKey, Serving};
 use codeco_protocol::ids::ReplicaId;
-use codeco_protocol::node_ports::{DeclaredPort, ExposedPort};
+use codeco_protocol::services::{Catalog, Inbound};
 use codeco_protocol::sources::residency::CopyBound;
 use codeco_protocol::token::Token;
 use codeco_protocol::workload::WorkloadSpec;
@@ -29,10 +28,9 @@ pub(super) struct LocalCopy {
     pub(super) bound: CopyBound,
     pub(super) ends: ChannelEnds,
     pub(super) is_in_host_network: bool,
-    /// The ports of its pod spec.
-    declared: BTreeSet<u16>,
-    pub(super) named_ports: Vec<DeclaredPort>,
-    pub(super) exposed: Vec<ExposedPort>,
+    /// Copies with equal catalogs share one.
+    pub(super) catalog: Arc<Catalog>,
+    pub(super) inbound: Inbound,
     pub(super) serving: Serving,
 }
 
@@ -48,7 +46,7 @@ impl LocalCopy {
         Target { replica: replica.clone(), token: self.token, is_in_host_network: self.is_in_host_network }
     }
 
-    fn new(replica: &ReplicaId, token: Token, spec: &WorkloadSpec) -> Self {
+    fn new(replica: &ReplicaId, token: Token, spec: &WorkloadSpec, catalog: Arc<Catalog>) -> Self {
         let (namespace, app, service) = (spec.namespace.clone(), spec.app.clone(), replica.service.clone());
         Self {
             token,
@@ -56,21 +54,14 @@ impl LocalCopy {
             bound: spec.copy_bound(),
             ends: spec.channel_ends(),
             is_in_host_network: is_in_host_network(spec),
-            declared: spec.container_ports(),
-            named_ports: spec.declared_ports(),
-            exposed: spec.exposed_ports(),
+            inbound: Inbound::new(spec, &replica.service, Arc::clone(&catalog)),
+            catalog,
             serving: Serving::Unready,
         }
     }
 
-    fn is_open_to(&self, request: &FlowRequest) -> bool {
-        if request.comes_from_outside() {
-            return self
-                .exposed
-                .iter()
-                .any(|it| it.target == request.port && it.kind() == Some(request.kind));
-        }
-        request.is_admitted_by(&self.ends, &self.declared)
+    pub(super) fn sends(&self) -> bool {
+        !self.ends.outlets.is_empty() || !self.catalog.services.is_empty()
     }
 }
 
@@ -78,29 +69,35 @@ pub(super) struct Copies {
     ground: Arc<Ground>,
     workloads: Arc<Workloads>,
     all: Mutex<BTreeMap<ReplicaId, LocalCopy>>,
-    turn: AtomicUsize,
     /// Marked for each new copy.
     added: watch::Sender<()>,
 }
 
 impl Copies {
     pub(super) fn new(ground: Arc<Ground>, workloads: Arc<Workloads>) -> Self {
-        Self { ground, workloads, all: Mutex::default(), turn: 0.into(), added: watch::Sender::new(()) }
+        Self { ground, workloads, all: Mutex::default(), added: watch::Sender::new(()) }
     }
 
     fn all(&self) -> MutexGuard<'_, BTreeMap<ReplicaId, LocalCopy>> {
         self.all.lock()
     }
 
-    /// Adds a copy, unless it is known. Returns `true` if that changes the senders.
+    /// Adds a copy, or takes over its new catalog. Returns `true` if that changes the senders.
     pub(super) fn add(&self, replica: &ReplicaId, token: Token, spec: &WorkloadSpec) -> bool {
         let mut all = self.all();
-        if all.get(replica).is_some_and(|copy| copy.token == token) {
+        let catalog = spec.catalog();
+        let known = all.get(replica).filter(|copy| copy.token == token);
+        if known.is_some_and(|copy| *copy.catalog == catalog) {
             return false;
         }
-        let (copy, sends) =
-            (LocalCopy::new(replica, token, spec), |copy: &LocalCopy| !copy.ends.outlets.is_empty());
-        let has_changed = sends(&copy) | all.insert(replica.clone(), copy).as_ref().is_some_and(sends);
+        let serving = known.map_or(Serving::Unready, |copy| copy.serving);
+        let shared = all.values().map(|copy| &copy.catalog).find(|known| ***known == catalog).cloned();
+        let copy = LocalCopy {
+            serving,
+            ..LocalCopy::new(replica, token, spec, shared.unwrap_or_else(|| catalog.into()))
+        };
+        let has_changed =
+            copy.sends() | all.insert(replica.clone(), copy).as_ref().is_some_and(LocalCopy::sends);
         self.added.send_replace(());
         has_changed
     }
@@ -124,18 +121,11 @@ impl Copies {
             // All are checked, because a late start may have added a copy after its end.
             self.all().retain(|replica, copy| {
                 let is_held = ledger.entry(replica).and_then(Entry::copy).is_some();
-                has_changed |= !is_held && !copy.ends.outlets.is_empty();
+                has_changed |= !is_held && copy.sends();
                 is_held
             });
         }
         has_changed
-    }
-
-    /// Returns the labels by which the guard knows those copies of a service that have one of the `bounds`.
-    fn labels_of(&self, service: &ServiceKey, bounds: &BTreeSet<CopyBound>) -> BTreeSet<String> {
-        let all = self.all();
-        let copies = all.iter().filter(|(_, copy)| copy.service == *service && bounds.contains(&copy.bound));
-        copies.map(|(replica, _)| replica_label(replica)).collect()
     }
 
     /// Returns the addresses at which a TCP port belongs to one copy, and to no other program.
@@ -152,27 +142,19 @@ impl Copies {
         };
         let ips = self.ground.addresses_of(&[target]);
         let addresses = ips.into_iter().map(|ip| SocketAddr::new(ip, port)).collect();
-        let request =
-            FlowRequest { kind: FlowKind::Tcp, from: service.clone(), to: service, port, rate: None };
+        let request = FlowRequest {
+            kind: FlowKind::Tcp,
+            from: service.clone(),
+            to: service,
+            port,
+            rate: None,
+            address: None,
+        };
         self.ground.keep_own(&request, addresses, &[replica_label(replica)].into()).await
     }
 
     pub(super) fn for_each(&self, mut visit: impl FnMut(&ReplicaId, &LocalCopy)) {
         self.all().iter().for_each(|(replica, copy)| visit(replica, copy));
-    }
-
-    /// Returns a request with the port of the copy in place of that of the node. Each version has its own.
-    fn aimed(&self, request: &FlowRequest) -> Result<FlowRequest, String> {
-        if !request.comes_from_outside() {
-            return Ok(request.clone());
-        }
-        let all = self.all();
-        let target =
-            |copy: &LocalCopy| Some((copy.serving, copy.exposed.iter().find(|it| it.takes(request))?.target));
-        let best = all.values().filter(|copy| copy.service == request.to).filter_map(target).min();
-        let (_, port) =
-            best.ok_or_else(|| format!("no copy of {} has the nodePort {} here", request.to, request.port))?;
-        Ok(FlowRequest { port, ..request.clone() })
     }
 
     /// Visits each channel that begins at a copy, with its position among those of the copy.
@@ -186,52 +168,81 @@ impl Copies {
         }
     }
 
-    /// Returns the addresses of those copies of a flow's receiver whose bound `is_meant`.
-    fn addresses_of(
-        &self,
-        request: &FlowRequest,
-        is_meant: impl Fn(&CopyBound) -> bool,
-    ) -> Result<Vec<SocketAddr>, String> {
-        let mut copies: Vec<_> = {
-            let all = self.all();
-            let copies = all.iter().filter(|(_, copy)| {
-                copy.service == request.to && copy.serving != Serving::Stopping && is_meant(&copy.bound)
-            });
-            copies
-                .map(|(replica, copy)| (copy.is_open_to(request), copy.serving, copy.as_target(replica)))
-                .collect()
-        };
-        if copies.is_empty() {
-            return Err(format!("no copy of {} runs here", request.to));
+    /// Chooses among those copies of a flow's receiver whose bound `is_meant`.
+    fn choose(&self, request: &FlowRequest, is_meant: impl Fn(&CopyBound) -> bool) -> Result<Chosen, String> {
+        let FlowRequest { from, to, port, .. } = request;
+        let (mut labels, mut open, mut is_any_running) = (BTreeSet::new(), Vec::new(), false);
+        for (replica, copy) in self.all().iter() {
+            if copy.service != *to
+                || !is_meant(&copy.bound)
+                || copy.inbound.wanted_replica(request).is_some_and(|index| index != replica.index)
+            {
+                continue;
+            }
+            labels.insert(replica_label(replica));
+            if copy.serving == Serving::Stopping {
+                continue;
+            }
+            is_any_running = true;
+            if let Some(port) = copy.inbound.target_of(request) {
+                let serving =
+                    if copy.inbound.accepts_unready(request) { Serving::Ready } else { copy.serving };
+                open.push((serving, port, copy.as_target(replica)));
+            }
         }
-        copies.retain(|(is_open, ..)| *is_open);
-        if copies.is_empty() {
-            let FlowRequest { from, to, port, .. } = request;
-            return Err(format!("port {port} of {to} is closed to {from}: declare it as a containerPort"));
+        if !is_any_running {
+            return Err(match &request.address {
+                Some(address) => format!("no backend of {} runs here", address.host),
+                None => format!("no copy of {to} runs here"),
+            });
+        }
+        if open.is_empty() {
+            return Err(if request.comes_from_outside() {
+                format!("no copy of {to} has the nodePort {port} here, or a NetworkPolicy closes it")
+            } else {
+                format!(
+                    "port {port} of {to} is closed to {from}: declare it as a containerPort, and check NetworkPolicies"
+                )
+            });
         }
         // Probation only paces a rollout, as `minReadySeconds` does on Kubernetes.
-        copies.retain(|(_, serving, Target { replica, token, .. })| {
+        open.retain(|(serving, _, Target { replica, token, .. })| {
             *serving == Serving::Ready
                 || self.workloads.run_of(replica, *token).as_ref().is_some_and(RunStatus::is_on_probation)
         });
-        let Some(turn) = self.turn.fetch_add(1, Relaxed).checked_rem(copies.len()) else {
-            return Err(format!("no copy of {} is ready", request.to));
-        };
-        copies.rotate_left(turn);
-        copies.sort_by_key(|(_, serving, ..)| *serving);
-        let targets: Vec<_> = copies.into_iter().map(|(_, _, target)| target).collect();
-        let addresses = self.ground.addresses_of(&targets);
-        if addresses.is_empty() {
-            return Err(format!("{} has no address yet", request.to));
+        if open.is_empty() {
+            return Err(format!("no copy of {to} is ready"));
         }
-        Ok(addresses.into_iter().map(|ip| SocketAddr::new(ip, request.port)).collect())
+        // A shared counter would fall into step with the flows to other workloads, and skip some copies for good.
+        fastrand::shuffle(&mut open);
+        open.sort_by_key(|(serving, ..)| *serving);
+        // Versions may differ in their target port.
+        let (_, port, _) = open[0];
+        let targets: Vec<_> =
+            open.into_iter().filter(|(_, own, _)| *own == port).map(|(.., it)| it).collect();
+        let addresses: Vec<_> =
+            self.ground.addresses_of(&targets).into_iter().map(|ip| SocketAddr::new(ip, port)).collect();
+        if addresses.is_empty() {
+            return Err(format!("{to} has no address yet"));
+        }
+        Ok(Chosen { port, addresses, labels })
     }
+}
+
+/// The copies at which a flow may end.
+struct Chosen {
+    /// The container port.
+    port: u16,
+    /// The best first.
+    addresses: Vec<SocketAddr>,
+    /// The labels by which the guard knows the copies that may hold the port.
+    labels: BTreeSet<String>,
 }
 
 #[async_trait]
 impl Receivers for Copies {
     fn addresses(&self, request: &FlowRequest) -> Result<Vec<SocketAddr>, String> {
-        self.addresses_of(&self.aimed(request)?, |_| true)
+        Ok(self.choose(request, |_| true)?.addresses)
     }
 
     async fn own_addresses(
@@ -239,9 +250,8 @@ impl Receivers for Copies {
         request: &FlowRequest,
         bounds: &BTreeSet<CopyBound>,
     ) -> Result<Vec<SocketAddr>, String> {
-        let request = &self.aimed(request)?;
-        let addresses = self.addresses_of(request, |bound| bounds.contains(bound))?;
-        self.ground.keep_own(request, addresses, &self.labels_of(&request.to, bounds)).await
+        let Chosen { port, addresses, labels } = self.choose(request, |bound| bounds.contains(bound))?;
+        self.ground.keep_own(&FlowRequest { port, ..request.clone() }, addresses, &labels).await
     }
 
     fn pod_check(&self, service: &ServiceKey, ip: IpAddr) -> Option<PodCheck> {
@@ -263,47 +273,5 @@ impl Receivers for Copies {
 
     fn subscribe_new_copies(&self) -> watch::Receiver<()> {
         self.added.subscribe()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn service(name: &str) -> ServiceKey {
-        let [namespace, app, service] = name.split('/').collect::<Vec<_>>()[..] else { panic!("{name}") };
-        ServiceKey {
-            namespace: namespace.parse().unwrap(),
-            app: app.parse().unwrap(),
-            service: service.parse().unwrap(),
-        }
-    }
-
-    #[test]
-    fn other_applications_reach_declared_ports_and_other_namespaces_none() {
-        let copy = LocalCopy {
-            token: Token::default(),
-            service: service("shop/web/db"),
-            bound: CopyBound::default(),
-            ends: ChannelEnds { outlets: Vec::new(), ports: [1].into() },
-            is_in_host_network: false,
-            declared: [2].into(),
-            named_ports: Vec::new(),
-            exposed: Vec::new(),
-            serving: Serving::Ready,
-        };
-        let open = |from: &str| {
-            let request = |port| FlowRequest {
-                kind: FlowKind::Tcp,
-                from: service(from),
-                to: copy.service.clone(),
-                port,
-                rate: None,
-            };
-            [1, 2, 3].map(|port| copy.is_open_to(&request(port)))
-        };
-        assert_eq!(open("shop/web/front"), [true, true, false]);
-        assert_eq!(open("shop/till/front"), [false, true, false]);
-        assert_eq!(open("bank/web/front"), [false; 3]);
     }
 }

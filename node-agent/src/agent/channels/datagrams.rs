@@ -142,7 +142,7 @@ impl Sorter {
             if inode.is_none() && self.is_outsider(*peer) {
                 let (reason, why) = stranger();
                 let detail = format!("refused {}: {why}", peer.ip());
-                self.carrier.count_at(&self.door, Loss::datagrams(reason, 1, detail));
+                self.carrier.count_at(&self.door, FlowKind::Udp, Loss::datagrams(reason, 1, detail));
             } else {
                 self.sort(*peer, inode, payload);
             }
@@ -163,9 +163,11 @@ impl Sorter {
         if offered == Offered::Closed {
             if !self.has_room() {
                 let detail = format!("more than {CALLERS_MAX} sockets send at once");
-                return self
-                    .carrier
-                    .count_at(&self.door, Loss::datagrams(LossReason::TooManyFlows, 1, detail));
+                return self.carrier.count_at(
+                    &self.door,
+                    FlowKind::Udp,
+                    Loss::datagrams(LossReason::TooManyFlows, 1, detail),
+                );
             }
             let backlog = self.carrier.channels.backlog();
             offered = backlog.offer(payload);
@@ -206,7 +208,11 @@ impl Sorter {
 
     fn count_overload(&self, count: u64) {
         let detail = "more are sent to the receiver than the channel carries";
-        self.carrier.count_at(&self.door, Loss::datagrams(LossReason::Overload, count, detail));
+        self.carrier.count_at(
+            &self.door,
+            FlowKind::Udp,
+            Loss::datagrams(LossReason::Overload, count, detail),
+        );
     }
 
     /// Ends the flows of closed sockets, behind all that those have sent.
@@ -251,9 +257,10 @@ impl Call {
         };
         let Self { carrier, entrance, local, peer, backlog, .. } = self;
         let end = SenderEnd { entrance, local, peer, witness, backlog };
+        let route = sender.route(&carrier.channels);
         while !end.backlog.close_if_empty() {
             let next_try = Instant::now() + RETRY_PAUSE;
-            if !carrier.channels.carry_udp(&sender.route, &end).await {
+            if !carrier.channels.carry_udp(&route, &end).await {
                 sleep_until(next_try).await;
             }
         }
@@ -261,7 +268,7 @@ impl Call {
 
     async fn identify(&self) -> Result<(Sender, Witness), (LossReason, String)> {
         let ground = &self.carrier.ground;
-        let senders = || self.carrier.senders_at(&self.door);
+        let senders = || self.carrier.senders_at(&self.door, FlowKind::Udp);
         if self.inode.is_none() && self.door.is_in_node_network() {
             return self.take_closed();
         }
@@ -286,13 +293,14 @@ impl Call {
         let Ground::Processes { calls, closed_senders, .. } = &*self.carrier.ground else {
             return Err(stranger());
         };
-        let mut senders = self.carrier.senders_at(&self.door);
+        let mut senders = self.carrier.senders_at(&self.door, FlowKind::Udp);
         let noted = calls.caller(FlowKind::Udp, self.peer, self.local);
         if let Some(copy) = owner_of_closed(noted, *closed_senders)? {
             return Ok((sender_among(senders, &copy)?, Witness::Closed));
         }
         let sender = senders.pop().ok_or_else(stranger)?;
-        if senders.iter().any(|other| other.route.bound != sender.route.bound) {
+        let channels = &self.carrier.channels;
+        if senders.iter().any(|other| other.route(channels).bound != sender.route(channels).bound) {
             let why =
                 "its socket was closed, and the copies that may have sent it are bound to different regions";
             return Err((LossReason::Unchecked, why.to_owned()));
@@ -305,7 +313,7 @@ impl Call {
             let dropped = self.backlog.clear();
             if dropped > 0 {
                 let detail = format!("refused {}: {why}", self.peer.ip());
-                self.carrier.count_at(&self.door, Loss::datagrams(reason, dropped, detail));
+                self.carrier.count_at(&self.door, FlowKind::Udp, Loss::datagrams(reason, dropped, detail));
             }
         };
         count();

@@ -12,7 +12,7 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::datagrams::receive;
 use super::{Carrier, Door, Sender};
-use crate::runtime::entrances::{EntranceSockets, Listener};
+use crate::runtime::entrances::{EntranceSockets, Listener, SHARED_ENTRANCE};
 
 /// Pause after a failed accept, whose usual cause is a lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -47,26 +47,25 @@ impl Carrier {
         kind: FlowKind,
         ends: (SocketAddr, SocketAddr),
     ) -> Option<(Sender, OwnedSemaphorePermit)> {
-        let senders = || self.senders_at(door);
+        let senders = || self.senders_at(door, kind);
         let admitted = async {
             let permit = self.channels.permit().map_err(|why| (LossReason::TooManyFlows, why))?;
             Ok((self.ground.identify(door, senders, kind, ends).await?, permit))
         };
         let count = |(reason, why): &(LossReason, String)| {
-            self.count_at(door, Loss::connection(*reason, format!("refused {}: {why}", ends.0.ip())));
+            self.count_at(door, kind, Loss::connection(*reason, format!("refused {}: {why}", ends.0.ip())));
         };
         admitted.await.inspect_err(count).ok()
     }
 
-    pub(super) fn senders_at(&self, door: &Door) -> Vec<Sender> {
-        self.state().senders.get(door).cloned().unwrap_or_default()
+    pub(super) fn senders_at(&self, door: &Door, kind: FlowKind) -> Vec<Sender> {
+        self.state().senders_at(door, kind)
     }
 
     /// Counts a loss at a door, whose caller is not known, for the channel of its first sender.
-    pub(super) fn count_at(&self, door: &Door, loss: Loss) {
-        let sender = self.state().senders.get(door).and_then(|senders| senders.first().cloned());
-        if let Some(sender) = sender {
-            self.channels.count_loss(&sender.route, loss);
+    pub(super) fn count_at(&self, door: &Door, kind: FlowKind, loss: Loss) {
+        if let Some(sender) = self.senders_at(door, kind).first() {
+            self.channels.count_loss(&sender.route(&self.channels), loss);
         }
     }
 }
@@ -78,12 +77,18 @@ async fn accept(carrier: Arc<Carrier>, door: Door, listener: Arc<Listener>, loca
             continue;
         };
         let tasks = &carrier.tasks;
-        let (carrier, door) = (Arc::clone(&carrier), door.clone());
+        let (carrier, mut door) = (Arc::clone(&carrier), door.clone());
+        if let Door::Inside(_, dialled) = &mut door
+            && *dialled == SHARED_ENTRANCE
+            && let Ok(original) = rustix::net::sockopt::ip_original_dst(&connection)
+        {
+            *dialled = original;
+        }
         tasks.spawn(async move {
             // A refusal is a reset, which no client takes for an empty answer.
             let _ = rustix::net::sockopt::set_socket_linger(&connection, Some(Duration::ZERO));
             if let Some((sender, _permit)) = carrier.admit(&door, FlowKind::Tcp, (peer, local)).await {
-                carrier.channels.carry_tcp(&sender.route, connection).await;
+                carrier.channels.carry_tcp(&sender.route(&carrier.channels), connection).await;
             }
         });
     }

@@ -9,10 +9,12 @@ use codeco_actors::netma::channels::{PodCheck, SocketState, diagnose, find_socke
 use codeco_protocol::api::LossReason;
 use codeco_protocol::channels::{FlowKind, FlowRequest, Outlet};
 use codeco_protocol::ids::{AppUid, Identity, Namespace, ReplicaId, ServiceName};
+use codeco_protocol::services::Service;
 use codeco_protocol::token::Token;
 use codeco_protocol::workload::Workload;
 
 use super::copies::{LocalCopy, Target};
+use super::directory::process_address;
 use super::{Listening, Sender};
 use crate::agent::options::ClosedSenders;
 use crate::agent::workloads::Workloads;
@@ -55,6 +57,16 @@ impl Door {
     pub(super) fn is_in_node_network(&self) -> bool {
         matches!(self, Self::Address(_) | Self::OwnPort(_))
     }
+}
+
+/// The network from which a copy calls.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Attachment {
+    /// That of the node, for a process or a container with `hostNetwork`.
+    NodeNetwork,
+    /// The namespace of a container.
+    OwnNetwork,
+    Pod,
 }
 
 /// The runtime, as channels need it.
@@ -113,6 +125,10 @@ impl super::Carrier {
                     let address = process_entrance(&self.own, app, index, outlet);
                     (address.ip().to_string(), address.port())
                 });
+                // A guard mounts the hosts file only for a process that has peers.
+                if workload.spec.settings.peers.is_empty() && workload.spec.catalog().is_open {
+                    workload.spec.settings_mut().peers.push(workload.replica.service.to_string());
+                }
             }
             Ground::Processes { .. } | Ground::Pods { .. } => {
                 workload.spec.add_channel_variables(|_, outlet| (outlet.to.to_string(), outlet.port));
@@ -144,6 +160,15 @@ impl Ground {
                 entrances.push(process_entrance(&own, app, index, outlet));
                 entrances.push(own_port_entrance(&own, app, outlet).into());
             }
+            // A closed TCP socket still names its cgroup, so one entry that makes the cgroup known serves all TCP
+            // ports. One for each would grow with the product of workloads and Services.
+            let catalog = workload.spec.catalog();
+            let addresses = catalog.visible_to(&workload.replica.service).flat_map(Service::addresses);
+            for (position, address) in addresses.enumerate() {
+                if position == 0 || address.kind == FlowKind::Udp {
+                    entrances.push(process_address(&own, app, &address).into());
+                }
+            }
             entrances
         }));
         Self::Processes {
@@ -164,6 +189,18 @@ impl Ground {
         }
     }
 
+    /// Returns `None` if copies have no sockets.
+    pub(super) fn attachment(&self, copy: &LocalCopy) -> Option<Attachment> {
+        match self {
+            Self::Simulated => None,
+            Self::Processes { network: Some(_), .. } if !copy.is_in_host_network => {
+                Some(Attachment::OwnNetwork)
+            }
+            Self::Processes { .. } => Some(Attachment::NodeNetwork),
+            Self::Pods { .. } => Some(Attachment::Pod),
+        }
+    }
+
     /// Returns the doors at which a copy enters one of its channels, which has the position `index`.
     pub(super) fn doors(
         &self,
@@ -173,16 +210,16 @@ impl Ground {
         index: usize,
         outlet: &Outlet,
     ) -> Vec<Door> {
-        match self {
-            Self::Simulated => Vec::new(),
-            Self::Processes { network: Some(_), .. } if !copy.is_in_host_network => {
+        match self.attachment(copy) {
+            None => Vec::new(),
+            Some(Attachment::OwnNetwork) => {
                 vec![Door::Inside((replica.clone(), copy.token), entrance_of(&copy.ends.outlets, outlet))]
             }
-            Self::Processes { .. } => vec![
+            Some(Attachment::NodeNetwork) => vec![
                 Door::Address(process_entrance(own, replica.app, index, outlet)),
                 Door::OwnPort(own_port_entrance(own, replica.app, outlet)),
             ],
-            Self::Pods { .. } => {
+            Some(Attachment::Pod) => {
                 vec![Door::Service(copy.service.namespace.clone(), outlet.to.clone(), outlet.port)]
             }
         }
@@ -329,7 +366,7 @@ impl Ground {
                         format!("the kernel does not tell who has called (sock_diag: {error})"),
                     )
                 })?;
-                if let Some(copy) = found.and_then(|found| calls.copy_in(found.group?, local)) {
+                if let Some(copy) = found.and_then(|found| calls.copy_in(found.group?)) {
                     return sender_among(senders(), &copy);
                 }
                 let Some(socket) = found.and_then(|found| found.inode) else {

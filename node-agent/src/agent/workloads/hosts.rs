@@ -1,21 +1,22 @@
 //! Service discovery for replicas on plain Linux: one file per application, in the format of /etc/hosts.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, File, Permissions};
-use std::io;
-use std::os::unix::fs::{FileExt as _, PermissionsExt as _};
+use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fs, io};
 
 use codeco_fabric::clock::boot_now;
 use codeco_fabric::supervision::{ChildSpec, loop_child};
 use codeco_membership::{Liveness, View};
-use codeco_protocol::ids::AppUid;
+use codeco_protocol::ids::{AppUid, Namespace};
 use codeco_protocol::messages::{HeldPhase, RunPhase};
+use codeco_protocol::services::dns_aliases;
 
 use super::Workloads;
 use crate::agent::channels::{loopback_address, own_port_address};
+use crate::runtime::containers::network::write_in_place;
 
 /// Refresh interval while a replica with peers is running. Its peers are the services to which it has
 /// channels.
@@ -23,6 +24,14 @@ const REFRESH_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The most recently written lines, by application.
 pub(super) type HostsByApp = BTreeMap<AppUid, String>;
+
+/// The Service names of one application.
+#[derive(Debug)]
+pub(in crate::agent) struct AppNames {
+    pub(in crate::agent) namespace: Namespace,
+    /// The names that lead to the agent, wherever their backends run.
+    pub(in crate::agent) proxied: BTreeSet<String>,
+}
 
 impl Workloads {
     /// Returns the actor `hosts-files`, which keeps them up to date as replicas move, if the runtime uses any.
@@ -49,20 +58,7 @@ impl Workloads {
         for (replica, run) in self.runs().iter().filter(|(_, run)| !run.peers.is_empty()) {
             apps.entry(replica.app).or_default().extend(run.peers.iter().cloned());
         }
-        let lines_of = |app: AppUid, peers: BTreeSet<String>| {
-            let own = &self.member.shared_state.own;
-            let has_channel = |peer: &str| self.redirects.has(own_port_address(own, app, peer));
-            let mut lines = vec![self.addresses(app, has_channel)];
-            for peer in peers {
-                let is_listed = lines[0].lines().any(|line| line.split('\t').nth(1) == Some(peer.as_str()));
-                if !is_listed && has_channel(&peer) {
-                    lines.push(format!("{}\t{peer}\n", own_port_address(own, app, &peer)));
-                }
-                lines.push(format!("{}\t{peer}.channel\n", loopback_address(own, app, &peer)));
-            }
-            lines.concat()
-        };
-        let lines: HostsByApp = apps.into_iter().map(|(app, peers)| (app, lines_of(app, peers))).collect();
+        let lines: HostsByApp = apps.iter().map(|(app, peers)| (*app, self.lines_of(*app, peers))).collect();
         if lines != *written {
             let (before, after) = (written.clone(), lines.clone());
             match tokio::task::spawn_blocking(move || write_all(&folder, &before, &after)).await {
@@ -73,10 +69,40 @@ impl Workloads {
         !lines.is_empty()
     }
 
-    /// Returns one line per known copy, local copies first. Lists only the ready copies of a service, or all
+    fn lines_of(&self, app: AppUid, peers: &BTreeSet<String>) -> String {
+        let own = &self.member.shared_state.own;
+        let has_entrance = |name: &str| self.redirects.has(own_port_address(own, app, name));
+        let mut addresses = self.addresses(app, has_entrance);
+        let service_names = self.service_names.lock();
+        let services = service_names.get(&app);
+        let absent: Vec<_> = peers.iter().filter(|peer| !addresses.contains_key(*peer)).collect();
+        let proxied = services.into_iter().flat_map(|services| &services.proxied);
+        for name in proxied.chain(absent).filter(|name| has_entrance(name)) {
+            addresses.insert(name.clone(), vec![own_port_address(own, app, name).into()]);
+        }
+        let mut lines = Vec::new();
+        for (name, addresses) in addresses {
+            for address in addresses {
+                // A StatefulSet replica must be able to resolve its own host name.
+                if let Some((host_name, _)) = name.split_once('.') {
+                    lines.push(format!("{address}\t{host_name}\n"));
+                }
+                // A guard looks for a line that has only the short name.
+                lines.push(format!("{address}\t{name}\n"));
+                lines
+                    .extend(services.map(|it| format!("{address}\t{}\n", dns_aliases(&name, &it.namespace))));
+            }
+        }
+        lines.extend(
+            peers.iter().map(|peer| format!("{}\t{peer}.channel\n", loopback_address(own, app, peer))),
+        );
+        lines.concat()
+    }
+
+    /// Returns the nodes of each service, local copies first. Lists only the ready copies of a service, or all
     /// if none is ready. A container does not listen at its node's address, so it is left to the channel. So is
     /// a copy in another cluster if its name `has_channel`: that node may be behind NAT.
-    fn addresses(&self, app: AppUid, has_channel: impl Fn(&str) -> bool) -> String {
+    fn addresses(&self, app: AppUid, has_channel: impl Fn(&str) -> bool) -> BTreeMap<String, Vec<IpAddr>> {
         let shared_state = &self.member.shared_state;
         let own = shared_state.own_view(boot_now());
         // The tuples sort by service, then ready before unready, then local before remote.
@@ -111,11 +137,18 @@ impl Workloads {
         let listed = copies
             .iter()
             .filter(|(service, unready, ..)| !unready || !services_with_ready_copy.contains(service));
-        listed
-            .map(|(service, .., address)| {
-                [address.to_string(), "\t".into(), service.to_string(), "\n".into()].concat()
-            })
-            .collect()
+        let mut addresses = BTreeMap::<_, Vec<_>>::new();
+        for (service, .., address) in listed {
+            addresses.entry(service.to_string()).or_default().push(*address);
+        }
+        // The nodes of `codeco dev` have loopback addresses, and a server there may listen on 127.0.0.1 alone.
+        let localhost = IpAddr::from(Ipv4Addr::LOCALHOST);
+        for nodes in addresses.values_mut() {
+            if nodes.iter().all(|node| node.is_loopback() && *node != localhost) {
+                nodes.push(localhost);
+            }
+        }
+        addresses
     }
 }
 
@@ -130,14 +163,7 @@ fn write_all(folder: &Path, before: &HostsByApp, after: &HostsByApp) -> io::Resu
     fs::create_dir_all(folder)?;
     let machine_hosts = fs::read_to_string("/etc/hosts").unwrap_or_default();
     for (app, lines) in after.iter().filter(|(app, lines)| before.get(app) != Some(lines)) {
-        // Write in place, because a bind mount refers to the inode and not the name. Pad the text, so that no
-        // reader sees the tail of the old content.
-        let file =
-            File::options().write(true).create(true).truncate(false).open(folder.join(app.to_string()))?;
-        let mut text = format!("{machine_hosts}\n{lines}").into_bytes();
-        text.resize(text.len().max(usize::try_from(file.metadata()?.len()).unwrap_or(0)), b'\n');
-        file.set_permissions(Permissions::from_mode(0o644))?;
-        file.write_all_at(&text, 0)?;
+        write_in_place(&folder.join(app.to_string()), &format!("{machine_hosts}\n{lines}"))?;
     }
     for app in before.keys().filter(|app| !after.contains_key(app)) {
         let _ = fs::remove_file(folder.join(app.to_string()));

@@ -11,7 +11,7 @@ use codeco_actors::netma::channels::enlarge_buffer;
 use tokio::net::UdpSocket;
 
 pub(crate) use listeners::{Listener, Listeners};
-pub(crate) use redirects::{NodeRedirects, Redirect, redirect_in_namespace};
+pub(crate) use redirects::{NodeRedirects, Redirect, SHARED_ENTRANCE, redirect_in_namespace};
 
 /// The two sockets of an entrance. They close with their last clone.
 #[derive(Debug, Clone)]

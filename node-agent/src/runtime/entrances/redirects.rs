@@ -18,12 +18,15 @@ use std::net::{Ipv4Addr, SocketAddrV4};
 use parking_lot::Mutex;
 
 use crate::runtime::process::call_log::netlink::{
-    ACCEPT, Command, EQUAL, IP_HEADER, Netfilter, REGISTER, TCP, TRANSPORT_HEADER, UDP, UNEQUAL, attribute,
-    compare, data, expression, message, nested, number, payload, text, verdict,
+    ACCEPT, AT_LEAST, AT_MOST, Command, EQUAL, IP_HEADER, Netfilter, REGISTER, TCP, TRANSPORT_HEADER, UDP,
+    UNEQUAL, attribute, compare, data, expression, message, nested, number, payload, text, verdict,
 };
 
 /// The table in a copy's own network.
 const COPY_TABLE: &str = "codeco-channels";
+/// The entrance of a copy's network that takes all TCP connections to this address and higher ones on loopback.
+/// NAT leads them there, and remembers the dialled address (`SO_ORIGINAL_DST`).
+pub(crate) const SHARED_ENTRANCE: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(127, 192, 0, 0), 0);
 
 /// The ports of the entrance behind one dialled address, which is on loopback.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -125,11 +128,40 @@ fn contents(table: &str, redirects: &[Redirect]) -> Vec<Vec<u8>> {
     messages
 }
 
+/// Returns the messages for `ip daddr 127.192.0.0/10 meta l4proto tcp dnat to 127.192.0.0:PORT`.
+fn shared_chain(port: u16) -> [Vec<u8>; 3] {
+    let (table, chain) = (text(1, COPY_TABLE), "services");
+    let address = SHARED_ENTRANCE.ip().octets();
+    // The hook `NF_INET_LOCAL_OUT`, at the priority `NF_IP_PRI_NAT_DST`.
+    let hook = nested(4, &[number(1, 3), number(2, (-100_i32).cast_unsigned())]);
+    let rule = [
+        payload(REGISTER, IP_HEADER, Chain::Calls.address_offset(), 4),
+        compare(AT_LEAST, &address),
+        compare(AT_MOST, &[127, 255, 255, 255]),
+        // `NFT_META_L4PROTO`.
+        expression("meta", &[number(1, REGISTER), number(2, 16)]),
+        compare(EQUAL, &[TCP]),
+        expression("immediate", &[number(1, REGISTER), data(2, &address)]),
+        expression("immediate", &[number(1, REGISTER + 1), data(2, &port.to_be_bytes())]),
+        // `NFT_NAT_DNAT` for IPv4, with the registers of the address and the port.
+        expression("nat", &[number(1, 1), number(2, 2), number(3, REGISTER), number(5, REGISTER + 1)]),
+    ];
+    [
+        message(Command::NewChain, &[table.clone(), text(3, chain), hook, text(7, "nat")]),
+        message(Command::DeleteRules, &[table.clone(), text(2, chain)]),
+        message(Command::NewRule, &[table, text(2, chain), nested(4, &rule)]),
+    ]
+}
+
 /// Replaces the redirects in the network of the calling thread, which is that of a copy. They end with that network,
 /// so a call reaches no other program while the agent is away. This may block.
 pub(crate) fn redirect_in_namespace(redirects: &[Redirect]) -> io::Result<()> {
-    let table = message(Command::NewTable, &[text(1, COPY_TABLE)]);
-    Netfilter::open()?.change(&[vec![table], contents(COPY_TABLE, redirects)].concat())
+    let (shared, single): (Vec<Redirect>, Vec<Redirect>) =
+        redirects.iter().partition(|it| it.dialled == SHARED_ENTRANCE);
+    let mut messages = vec![message(Command::NewTable, &[text(1, COPY_TABLE)])];
+    messages.extend(contents(COPY_TABLE, &single));
+    messages.extend(shared.iter().flat_map(|redirect| shared_chain(redirect.tcp_port)));
+    Netfilter::open()?.change(&messages)
 }
 
 /// A table that the kernel removes when its socket closes.

@@ -16,6 +16,7 @@ use kube::api::{Api, ListParams};
 use tokio::sync::watch;
 
 use super::pods::{APP, MANAGED_BY, MANAGER, SERVICE};
+use super::routing::{Presence, Router};
 use super::{Shared, budgets, names, revisions};
 use crate::kubernetes::call::{CallError, call};
 
@@ -48,6 +49,15 @@ pub(super) struct ServiceState {
     /// Number of ready copies. It changes when pods return, as after their namespace was deleted, so their
     /// objects return too without a watch.
     pub(super) ready: usize,
+    pub(super) presence: Presence,
+    /// Bit N is set if the replica with the index N is to run in this cluster.
+    pub(super) indexes: u64,
+}
+
+impl ServiceState {
+    pub(super) fn has_replica(&self, index: u32) -> bool {
+        self.indexes.checked_shr(index).is_some_and(|bits| bits & 1 == 1)
+    }
 }
 
 impl DesiredService {
@@ -76,6 +86,8 @@ struct Tally<'a> {
     created: Option<u64>,
     replicas: u32,
     ready: usize,
+    presence: Presence,
+    indexes: u64,
 }
 
 impl Tally<'_> {
@@ -87,6 +99,8 @@ impl Tally<'_> {
             min_available: self.replicas.saturating_sub(evictable),
             outdated: self.copies.iter().filter(|generation| Some(*generation) != newest).count(),
             ready: self.ready,
+            presence: self.presence,
+            indexes: self.indexes,
         }
     }
 }
@@ -100,6 +114,16 @@ pub(super) fn update(current: &mut Option<DesiredServices>, lead: Option<&Lead>)
         tally.specs.insert(m.spec.generation, &m.spec);
         tally.copies.extend(m.generations_of_copies());
         tally.created = Some(tally.created.map_or(m.epoch.number, |known| known.min(m.epoch.number)));
+        let presence = match m.placed.run {
+            _ if m.is_parked() => Presence::Absent,
+            _ if m.recalled => Presence::Leaving,
+            RunPhase::Ready => Presence::Ready,
+            _ => Presence::Unready,
+        };
+        tally.presence = tally.presence.max(presence);
+        if !m.recalled {
+            tally.indexes |= 1_u64.checked_shl(replica.index).unwrap_or(0);
+        }
         // A job ends, and a replica that belongs to its node goes with it.
         tally.replicas +=
             u32::from(!m.recalled && !m.is_parked() && !m.spec.is_job() && m.spec.each().is_none());
@@ -227,19 +251,29 @@ impl Pace {
 pub(super) async fn maintain(shared: Arc<Shared>, mut wanted: watch::Receiver<Option<DesiredServices>>) {
     let (mut warnings, mut pace) = (Warnings::default(), Pace::default());
     let (mut holders, mut sweep) = (names::Holders::new(), revisions::Sweep::default());
+    let mut router = Router::default();
     loop {
         let services = wanted.borrow_and_update().clone();
         let round = if let Some(services) = services {
-            let named = names::reconcile(&shared, &services, &mut holders, &mut warnings).await;
+            let called = router.decide(&shared, &services);
+            let named = names::reconcile(&shared, &services, &called, &mut holders, &mut warnings).await;
             let budgeted = budgets::reconcile(&shared.client, &services, &mut warnings).await;
             let swept = sweep.run(&shared, &services).await;
-            Some(budgeted.and(named).and_then(|named| Ok(named.max(swept?))))
+            // This comes last, because an update of a listed Service may reset its routing.
+            let routed = router.reconcile(&shared, &called).await;
+            Some(budgeted.and(named).and_then(|named| Ok(named.max(swept?).max(routed?))))
         } else {
             sweep = revisions::Sweep::default();
+            router = Router::default();
             None
         };
-        if !pace.wait(round, &mut wanted).await {
-            return;
+        let backends_changed = async {
+            tokio::time::sleep(PAUSE).await;
+            router.changed().await;
+        };
+        tokio::select! {
+            is_wanted = pace.wait(round, &mut wanted) => if !is_wanted { return },
+            () = backends_changed => {}
         }
     }
 }

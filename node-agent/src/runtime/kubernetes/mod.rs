@@ -31,6 +31,7 @@
 //! | `desired` | the services of the cluster, whose objects the lead maintains |
 //! | `names`, `ports` | their Kubernetes Services, and the ports of those |
 //! | `endpoints` | the ports that those have at nodes and load balancers |
+//! | `routing` | the choice between local pods and other clusters |
 //! | `slices` | the endpoints of Services whose receivers are in other clusters |
 //! | `ways` | the wait of a new pod for those endpoints |
 //! | `budgets` | their disruption budgets |
@@ -63,6 +64,7 @@ mod references;
 mod requests;
 mod resize;
 mod revisions;
+mod routing;
 mod slices;
 mod sources;
 mod unready;
@@ -70,6 +72,7 @@ mod volumes;
 mod ways;
 
 pub(crate) use pods::{name_of as pod_name, run_of};
+pub(crate) use routing::cluster_service_of;
 
 use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
@@ -339,6 +342,11 @@ impl KubernetesRuntime {
         &self.slices
     }
 
+    /// Returns a receiver that is marked when a pod of this node changes.
+    pub(crate) fn watch_pod_events(&self) -> watch::Receiver<u64> {
+        self.shared.watch_events.subscribe()
+    }
+
     /// Returns the pod of a run, once the API server has reported it.
     #[must_use]
     pub fn pod_of(&self, replica: &ReplicaId, token: Token) -> Option<PodIdentity> {
@@ -497,6 +505,7 @@ impl Runtime for KubernetesRuntime {
     }
 
     async fn stop(&self, replica: &ReplicaId, token: Token) -> Result<(), StopError> {
+        self.await_rerouting(replica, token).await;
         self.stop_within(replica, token, Micros(u64::MAX)).await
     }
 

@@ -1,6 +1,8 @@
 //! Network names for services: one Kubernetes `Service` for each, as its manifest describes it. Agents only create
-//! pods that match the selector. A receiver of channels that has no Service of its name in this cluster gets one
-//! without a selector, which leads each pod to its node's agent. Kubernetes exposes all ports of a Service or none, so
+//! pods that match the selector. A name that is called in this cluster and has no Service here gets a *stand-in*
+//! without a selector, which leads each pod to its node's agent.
+//!
+//! Kubernetes exposes all ports of a Service or none, so
 //! a service with ports of both kinds gets a second Service for the exposed ones.
 
 use std::cmp::Reverse;
@@ -10,16 +12,18 @@ use codeco_protocol::api::{
     SERVICE_PORTS_MAX, ServiceSettings, ServiceType, is_reserved_annotation, is_reserved_label, items,
 };
 use codeco_protocol::ids::{AppName, Namespace, ServiceName};
+use codeco_protocol::services::Origin;
 use codeco_protocol::workload::WorkloadSpec;
 use k8s_openapi::api::core::v1::{Pod, Service};
 use kube::ResourceExt as _;
-use kube::api::{Api, DeleteParams, ListParams, Patch, PatchParams, PostParams, Preconditions};
+use kube::api::{Api, DeleteParams, Patch, PatchParams, PostParams, Preconditions};
 use serde_json::{Value, json};
 
 use super::desired::{Progress, Warnings};
 use super::pod_status;
 use super::pods::{self, APP, MANAGED_BY, MANAGER, SERVICE};
 use super::ports::{self, Version};
+use super::routing::{Called, DRAINING, Routing};
 use super::slices::channel_ports;
 use super::{DesiredService, DesiredServices, Shared};
 use crate::kubernetes::call::{CallError, call};
@@ -47,6 +51,7 @@ struct Claim<'a> {
     local: Option<&'a DesiredService>,
     /// The ports that the application's senders in this cluster call at those pods.
     called: BTreeSet<u16>,
+    routing: Routing,
     /// The Service's spec, under `metadata` the manifest's labels and annotations, and under `exposed` the plan of
     /// a second Service.
     plan: Value,
@@ -61,12 +66,16 @@ impl Claim<'_> {
 
     /// Returns `true` if it expects traffic, and its application lists no Service of this name in place of ours.
     fn needs_service(&self, name: &str, services: &DesiredServices) -> bool {
-        let of_app = services.iter().filter(|((n, a, _), _)| n == self.namespace && a == self.app);
-        let mut listed =
-            of_app.flat_map(|(_, desired)| desired.specs.values()).flat_map(WorkloadSpec::carried);
         self.local.and_then(DesiredService::newest).is_some_and(WorkloadSpec::expects_traffic)
-            && !listed.any(|it| it.object.kind == "Service" && it.object.name == name)
+            && !is_listed(services, (self.namespace.as_str(), self.app.as_str()), name)
     }
+}
+
+/// Returns `true` if an application lists a Service of this name.
+fn is_listed(services: &DesiredServices, (namespace, app): (&str, &str), name: &str) -> bool {
+    let of_app = services.iter().filter(|((n, a, _), _)| n.as_str() == namespace && a.as_str() == app);
+    let mut listed = of_app.flat_map(|(_, desired)| desired.specs.values()).flat_map(WorkloadSpec::carried);
+    listed.any(|it| it.object.is_service() && it.object.name == name)
 }
 
 /// One reconciliation step.
@@ -75,10 +84,6 @@ enum Step {
     Create(Key, Value),
     Update(Key, Value),
     Remove(Key, Option<String>),
-}
-
-fn key_of(service: &Service) -> Key {
-    (service.namespace().unwrap_or_default(), service.name_any())
 }
 
 fn label_of<'a>(service: &'a Service, label: &str) -> &'a str {
@@ -92,14 +97,13 @@ fn plan_made_from(service: &Service) -> Value {
 pub(super) async fn reconcile(
     shared: &Shared,
     services: &DesiredServices,
+    called: &[Called<'_>],
     holders: &mut Holders,
     warnings: &mut Warnings,
 ) -> Result<Progress, CallError> {
-    let managed = ListParams::default().labels(&format!("{MANAGED_BY}={MANAGER}"));
-    let existing = call(Api::<Service>::all(shared.client.clone()).list(&managed)).await?.items;
-    let existing: BTreeMap<Key, Service> = existing.into_iter().map(|it| (key_of(&it), it)).collect();
+    let existing = shared.services_with(&format!("{MANAGED_BY}={MANAGER}")).await?;
     holders.extend(existing.iter().map(|(key, it)| (key.clone(), label_of(it, APP).to_owned())));
-    let (mut claims, losers) = choose(services, holders);
+    let (mut claims, losers) = choose(services, called, holders);
     *holders = claims.iter().map(|(key, claim)| (key.clone(), claim.app.to_string())).collect();
     for (key, loser) in losers {
         let holder = holders.get(&key).map_or("", String::as_str);
@@ -114,7 +118,8 @@ pub(super) async fn reconcile(
             existing.get(key).map_or(desired.state.outdated > 0, |it| plan_made_from(it) != claim.plan);
         if let Some(spec) = desired.newest().filter(|_| may_need_old_ports) {
             let pods = shared.pods_of(&key.0, claim.app.as_str(), claim.service.as_str()).await?;
-            let plan = plan_of(claim.app, claim.service, spec, &claim.called, &pods);
+            let mut plan = plan_of(claim.app, claim.service, spec, &claim.called, &pods);
+            claim.routing.apply_to(&mut plan);
             if plan != claim.plan && desired.state.outdated == 0 {
                 progress = Progress::Waiting;
             }
@@ -138,8 +143,10 @@ pub(super) async fn reconcile(
             {
                 progress = Progress::Waiting;
             }
-            // A Service that is not ours has the name, and is left alone.
+            // A Service that is not ours has the name, and is left alone. It may be one that was listed until
+            // now, and that the garbage collector is about to delete.
             (Err(CallError::Refused(409, _)), claim) if matches!(step, Step::Create(..)) => {
+                progress = Progress::Waiting;
                 if let Some(claim) = claim.filter(|claim| claim.needs_service(&key.1, services)) {
                     let message =
                         format!("the cluster has its own Service {}; delete it, or set service.name", key.1);
@@ -279,9 +286,66 @@ fn calls_within_apps(
     calls
 }
 
+/// A Service for a name whose backends are all in other clusters.
+#[derive(Default)]
+struct StandIn<'a> {
+    created: u64,
+    ports: BTreeSet<u16>,
+    /// The workload of a headless Service. Its mirrors lead to the agents, so it only has to exist.
+    headless_for: Option<&'a ServiceName>,
+}
+
+impl StandIn<'_> {
+    fn plan(&self, app: &AppName) -> Value {
+        if let Some(workload) = self.headless_for {
+            return json!({ "clusterIP": "None", "selector": labels_of(app, workload) });
+        }
+        let ports =
+            self.ports.iter().take(SERVICE_PORTS_MAX).flat_map(|port| channel_ports(*port, (*port, *port)));
+        json!({ "ports": Vec::from_iter(ports), "internalTrafficPolicy": "Local" })
+    }
+}
+
+/// Returns the stand-ins and mirrors that channels and called Services need.
+fn stand_ins<'a>(
+    services: &'a DesiredServices,
+    called: &'a [Called<'a>],
+    has_pods: impl Fn(&Key, Option<&AppName>) -> bool,
+) -> BTreeMap<(&'a Namespace, &'a AppName, &'a ServiceName), StandIn<'a>> {
+    let mut all = BTreeMap::new();
+    let empty = |created| StandIn { created, ..StandIn::default() };
+    for ((namespace, app, _), desired) in services {
+        for outlet in desired.specs.values().flat_map(|spec| &spec.settings.channel_ends.outlets) {
+            let own_app = if outlet.app.is_none() { Some(app) } else { None };
+            if !has_pods(&(namespace.to_string(), outlet.to.to_string()), own_app) {
+                let key = (namespace, outlet.app.as_ref().unwrap_or(app), &outlet.to);
+                all.entry(key).or_insert(empty(desired.state.created)).ports.insert(outlet.port);
+            }
+        }
+    }
+    for Called { namespace, app, created, service, mirrors, .. } in called {
+        let ports = || service.ports.iter().map(|port| port.number);
+        for mirror in mirrors.keys() {
+            all.insert((namespace, app, mirror), StandIn { ports: ports().collect(), ..empty(*created) });
+        }
+        let key = (namespace.to_string(), service.name.to_string());
+        if service.origin == Origin::Listed || has_pods(&key, Some(app)) {
+            all.remove(&(*namespace, *app, &service.name));
+            continue;
+        }
+        let stand_in = all.entry((namespace, app, &service.name)).or_insert(empty(*created));
+        stand_in.ports.extend(ports());
+        if service.is_headless {
+            stand_in.headless_for = service.backends().pop_first();
+        }
+    }
+    all
+}
+
 /// Returns the claim that gets each name, and the claims that lose their traffic to another application.
 fn choose<'a>(
     services: &'a DesiredServices,
+    called: &'a [Called<'a>],
     holders: &Holders,
 ) -> (BTreeMap<Key, Claim<'a>>, Vec<(Key, Claim<'a>)>) {
     let mut calls = calls_within_apps(services);
@@ -290,35 +354,34 @@ fn choose<'a>(
     for ((namespace, app, service), desired) in services {
         let Some(spec) = desired.newest() else { continue };
         let Some(name) = spec.network_name(service) else { continue };
+        let entry = called
+            .iter()
+            .find(|it| (it.namespace, it.app, it.service.name.as_str()) == (namespace, app, &name));
+        let routing = entry.map_or(Routing::Pods, |it| it.routing);
         let called = calls.remove(&(namespace, app, service)).unwrap_or_default();
-        let plan = plan_of(app, service, spec, &called, &[]);
-        let claim = Claim { namespace, app, service, local: Some(desired), called, plan };
+        let mut plan = plan_of(app, service, spec, &called, &[]);
+        routing.apply_to(&mut plan);
+        let claim = Claim { namespace, app, service, local: Some(desired), called, routing, plan };
         let rank = (spec.expects_traffic(), Reverse(desired.state.created));
         contenders.entry((namespace.to_string(), name)).or_default().push((rank, claim));
     }
-    let mut abroad = BTreeMap::<(&Namespace, &AppName, &ServiceName), (u64, BTreeSet<u16>)>::new();
-    for ((namespace, app, _), desired) in services {
-        for outlet in desired.specs.values().flat_map(|spec| &spec.settings.channel_ends.outlets) {
-            let local = contenders.get(&(namespace.to_string(), outlet.to.to_string()));
-            // A channel to another application may name it by its `appName`, which leads do not know.
-            if !local.into_iter().flatten().any(|(_, claim)| claim.app == app || outlet.app.is_some()) {
-                let key = (namespace, outlet.app.as_ref().unwrap_or(app), &outlet.to);
-                abroad.entry(key).or_insert((desired.state.created, BTreeSet::new())).1.insert(outlet.port);
-            }
-        }
-    }
-    for ((namespace, app, service), (created, ports)) in abroad {
-        let ports: Vec<_> = ports
-            .iter()
-            .flat_map(|port| channel_ports(*port, (*port, *port)))
-            .take(SERVICE_PORTS_MAX)
-            .collect();
-        let plan = json!({ "ports": ports, "internalTrafficPolicy": "Local" });
-        let claim = Claim { namespace, app, service, local: None, called: BTreeSet::new(), plan };
-        contenders
-            .entry((namespace.to_string(), service.to_string()))
-            .or_default()
-            .push(((true, Reverse(created)), claim));
+    // A channel to another application may name it by its `appName`, so any application's Service will do for it.
+    let has_pods = |key: &Key, app: Option<&AppName>| {
+        contenders.get(key).into_iter().flatten().any(|(_, claim)| app.is_none_or(|app| claim.app == app))
+    };
+    for ((namespace, app, service), stand_in) in stand_ins(services, called, has_pods) {
+        let plan = stand_in.plan(app);
+        let claim = Claim {
+            namespace,
+            app,
+            service,
+            local: None,
+            called: BTreeSet::new(),
+            routing: Routing::Agents,
+            plan,
+        };
+        let rank = (true, Reverse(stand_in.created));
+        contenders.entry((namespace.to_string(), service.to_string())).or_default().push((rank, claim));
     }
     let (mut claims, mut losers) = (BTreeMap::new(), Vec::new());
     for (key, mut rivals) in contenders {
@@ -346,8 +409,10 @@ fn steps(
     for (key, service) in existing.iter().filter(|(key, _)| !claims.contains_key(*key)) {
         let first = key.1.strip_suffix(EXPOSED_SUFFIX).map(|name| (key.0.clone(), name.to_owned()));
         let is_second = first.is_some_and(|first| claims.contains_key(&first));
-        // A former name stays as long as the copies that had it. A second Service must free its node ports at once.
+        // A former name stays as long as the copies that had it. A second Service must free its node ports at once,
+        // and any must free its name for a listed Service.
         if is_second
+            || is_listed(services, (&key.0, label_of(service, APP)), &key.1)
             || !changing.contains(&(key.0.as_str(), label_of(service, APP), label_of(service, SERVICE)))
         {
             steps.push(Step::Remove(key.clone(), service.uid()));
@@ -406,6 +471,9 @@ fn release_of_node_ports(key: &Key, service: &Service, claims: &BTreeMap<Key, Cl
 fn patch_of(before: &Value, mut service: Value) -> Value {
     for field in ["selector", "internalTrafficPolicy", "ports"] {
         service["spec"][field] = service["spec"][field].clone();
+    }
+    if service["spec"]["selector"].is_object() {
+        service["spec"]["selector"][DRAINING] = service["spec"]["selector"][DRAINING].clone();
     }
     // A type that an operator has set by hand stays until the manifest names one.
     if before["type"].is_string() && service["spec"].get("type").is_none() {
@@ -471,7 +539,8 @@ mod tests {
 
     fn steps_from(existing: &BTreeMap<Key, Service>, services: &DesiredServices) -> Vec<Step> {
         let holders = existing.iter().map(|(key, it)| (key.clone(), label_of(it, APP).to_owned())).collect();
-        let mut claims = choose(services, &holders).0;
+        let called = super::super::routing::decide(services, |_| true);
+        let mut claims = choose(services, &called, &holders).0;
         assert!(add_exposed(&mut claims).is_empty());
         steps(existing, &claims, services)
     }
@@ -534,7 +603,7 @@ mod tests {
     #[test]
     fn only_a_service_with_ports_misses_its_name() {
         let services = names(&[("shop", "front", PORTS), ("shop", "back", NO_PORTS)]);
-        let claims = choose(&services, &Holders::new()).0;
+        let claims = choose(&services, &[], &Holders::new()).0;
         let needs = ["front", "back"].map(|name| claims[&key(name)].needs_service(name, &services));
         assert_eq!(needs, [true, false]);
     }
@@ -542,7 +611,7 @@ mod tests {
     #[test]
     fn only_the_deletion_of_a_claimed_service_is_awaited() {
         let services = names(&[("shop", "front", PORTS)]);
-        let (mut existing, claims) = (made(&services), choose(&services, &Holders::new()).0);
+        let (mut existing, claims) = (made(&services), choose(&services, &[], &Holders::new()).0);
         assert!(!awaits_a_deletion(&existing, &claims));
         existing.get_mut(&key("front")).unwrap().metadata.deletion_timestamp =
             serde_json::from_value(json!("2026-01-01T00:00:00Z")).unwrap();
@@ -555,7 +624,7 @@ mod tests {
         let rivals = names(&[("idle", "db", NO_PORTS), ("shop", "db", PORTS), ("art", "db", PORTS)]);
         assert_eq!(label_of(&made(&rivals)[&key("db")], APP), "shop");
         assert_eq!(steps_from(&made(&names(&[("art", "db", PORTS)])), &rivals), []);
-        let (claims, losers) = choose(&rivals, &[(key("db"), "art".to_owned())].into());
+        let (claims, losers) = choose(&rivals, &[], &[(key("db"), "art".to_owned())].into());
         assert_eq!(claims[&key("db")].app.as_str(), "art", "it had the Service that was deleted");
         assert!(matches!(&losers[..], [(_, loser)] if loser.app.as_str() == "shop"), "{losers:?}");
     }

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use codeco_protocol::api::items;
 use codeco_protocol::messages::Rejection;
 use codeco_protocol::objects::{Carried, Need, ObjectName};
+use codeco_protocol::services::Direction;
 use codeco_protocol::workload::{Workload, WorkloadSpec};
 use k8s_openapi::api::core::v1::{ConfigMap, Secret, ServiceAccount};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
@@ -88,6 +89,22 @@ fn failure(object: &ObjectName, error: CallError) -> NotCreated {
 fn name_with_digest(carried: &Carried) -> String {
     let stem = format!("{:.STEM_LEN_MAX$}", carried.object.name);
     format!("{}-{}", stem.trim_end_matches('.'), carried.digest.short())
+}
+
+/// Adds the agents' pods as peers to a NetworkPolicy. A call between clusters passes through them, so the network
+/// plugin cannot see its real ends. The agents enforce the policy on it instead.
+fn admit_agents(policy: &mut Value, namespace: &str) {
+    let agents = json!({
+        "namespaceSelector": { "matchLabels": { "kubernetes.io/metadata.name": namespace } },
+        "podSelector": { "matchLabels": { pods::APP: "codeco-node-agent" } },
+    });
+    for direction in [Direction::Ingress, Direction::Egress] {
+        if policy.is_object() && direction.is_restricted_by(policy) {
+            let (rules, peers) = direction.fields();
+            let own = items(policy, rules).map(|(_, rule)| rule.clone());
+            policy[rules] = own.chain([json!({ peers: [agents] })]).collect();
+        }
+    }
 }
 
 fn annotation<'a>(object: &'a ObjectMeta, key: &str) -> Option<&'a str> {
@@ -197,6 +214,11 @@ impl Shared {
         metadata["labels"][CARRIED] = "true".into();
         metadata["annotations"][APPLICATION] = spec.app.as_str().into();
         metadata["annotations"][DIGEST] = digest.to_string().into();
+        if object.is_network_policy() && spec.catalog().is_open {
+            admit_agents(&mut content["spec"], self.client.default_namespace());
+            // The object is then written again when `openServices` changes.
+            content["metadata"]["annotations"][DIGEST] = format!("{digest}+agents").into();
+        }
         Ok(content)
     }
 

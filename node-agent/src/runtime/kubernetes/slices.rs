@@ -1,11 +1,16 @@
-//! The `EndpointSlice`s that lead the pods of this node to their agent, for receivers in other clusters. The
-//! lead makes the Service (see `names`). Its ports have these slices' names only while the cluster has no copy
-//! of the receiver, and kube-proxy matches ports by name (pkg/proxy/endpointslicecache.go).
+//! The `EndpointSlice`s that lead the pods of this node to their agent, for backends in other clusters.
+//!
+//! The agent is a standby endpoint: serving and terminating, but not ready. kube-proxy uses such an endpoint only if
+//! no other is ready (`CategorizeEndpoints` in pkg/proxy/topology.go), so it never takes calls from a ready pod.
+//! kube-proxy matches ports by name. Each is listed under the name that it has in the user's Service, and under
+//! the one that it has in the leader's stand-in for an absent Service (see `names`).
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
+use codeco_protocol::channels::FlowKind;
 use codeco_protocol::ids::{Namespace, ServiceName};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube::Client;
@@ -28,16 +33,18 @@ pub struct ChannelSlice {
     pub address: IpAddr,
     /// The agent's ports for TCP and UDP, by the receiver's port.
     pub ports: BTreeMap<u16, (u16, u16)>,
+    /// The agent's ports, by the names of the Service's ports.
+    pub named_ports: BTreeMap<String, (FlowKind, u16)>,
     /// The names and uids of the senders' pods. Kubernetes deletes the slice with the last, even without an agent.
     /// There is none while the first pod waits for the slice.
-    pub owners: BTreeMap<String, String>,
+    pub owners: Arc<BTreeMap<String, String>>,
 }
 
 impl ChannelSlice {
     /// Returns a slice without ports.
     #[must_use]
     pub fn at(address: IpAddr) -> Self {
-        Self { address, ports: BTreeMap::new(), owners: BTreeMap::new() }
+        Self { address, ports: BTreeMap::new(), named_ports: BTreeMap::new(), owners: Arc::default() }
     }
 }
 
@@ -72,21 +79,34 @@ fn name_of(service: &ServiceName, node: &str) -> String {
     format!("{service}-{node:.150}-{:08x}", crc32fast::hash(node.as_bytes())).replace('.', "-")
 }
 
-fn object_of(service: &ServiceName, node: &str, slice: &ChannelSlice) -> Value {
-    let owner = |(name, uid)| json!({ "apiVersion": "v1", "kind": "Pod", "name": name, "uid": uid });
+pub(super) fn port(name: &str, kind: FlowKind, number: u16) -> Value {
+    json!({ "name": name, "protocol": kind.protocol(), "port": number })
+}
+
+/// Returns a slice of `service` without ports and conditions.
+pub(super) fn with_one_endpoint(name: &str, service: &ServiceName, address: IpAddr, node: &str) -> Value {
     json!({
         "metadata": {
-            "name": name_of(service, node),
+            "name": name,
             "labels": {
                 "kubernetes.io/service-name": service.as_str(),
                 "endpointslice.kubernetes.io/managed-by": "codeco.he-codeco.eu",
             },
-            "ownerReferences": slice.owners.iter().map(owner).collect::<Vec<_>>(),
         },
-        "addressType": if slice.address.is_ipv4() { "IPv4" } else { "IPv6" },
-        "endpoints": [{ "addresses": [slice.address], "nodeName": node, "conditions": { "ready": true } }],
-        "ports": slice.ports.iter().flat_map(|(port, numbers)| channel_ports(*port, *numbers)).collect::<Vec<_>>(),
+        "addressType": if address.is_ipv4() { "IPv4" } else { "IPv6" },
+        "endpoints": [{ "addresses": [address], "nodeName": node }],
     })
+}
+
+fn object_of(service: &ServiceName, node: &str, slice: &ChannelSlice) -> Value {
+    let owner = |(name, uid)| json!({ "apiVersion": "v1", "kind": "Pod", "name": name, "uid": uid });
+    let of_stand_in = slice.ports.iter().flat_map(|(port, numbers)| channel_ports(*port, *numbers));
+    let named = slice.named_ports.iter().map(|(name, (kind, number))| port(name, *kind, *number));
+    let mut object = with_one_endpoint(&name_of(service, node), service, slice.address, node);
+    object["metadata"]["ownerReferences"] = slice.owners.iter().map(owner).collect();
+    object["endpoints"][0]["conditions"] = json!({ "ready": false, "serving": true, "terminating": true });
+    object["ports"] = of_stand_in.chain(named).collect();
+    object
 }
 
 async fn write(api: &Api<EndpointSlice>, name: &str, object: Option<Value>) -> Result<(), CallError> {

@@ -1,12 +1,15 @@
 //! The wait of a new pod for the *ways* of its channels: the Services that lead it to its agent. Without one its first
-//! connection would be refused, and its first datagram lost where no agent can count it.
+//! connection would be refused, and its first datagram lost where no agent can count it. Likewise, a pod that stops
+//! waits until its callers have been rerouted.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use codeco_protocol::channels::Outlet;
-use codeco_protocol::ids::{Namespace, ServiceName};
-use codeco_protocol::workload::Workload;
+use codeco_protocol::channels::{Outlet, ServiceKey, Serving};
+use codeco_protocol::ids::{Namespace, ReplicaId, ServiceName};
+use codeco_protocol::services::Origin;
+use codeco_protocol::token::Token;
+use codeco_protocol::workload::{PartitionPolicy, Workload};
 use k8s_openapi::api::core::v1::Service;
 use kube::api::{Api, ListParams};
 use tokio::sync::watch;
@@ -23,6 +26,8 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(250);
 /// Time that kube-proxy gets for a change, because it does not tell when it has made one. It pauses a second between
 /// two by default (`MinSyncPeriod` in pkg/proxy/apis/config/v1alpha1/defaults.go).
 const PROXY_DELAY: Duration = Duration::from_millis(1_500);
+/// Time that the leader gets to reroute a Service.
+const LEADER_DELAY: Duration = Duration::from_millis(1_500);
 
 /// The ways that pods wait for, once for each pod.
 pub type AwaitedWays = Vec<(Namespace, ServiceName)>;
@@ -51,15 +56,77 @@ impl KubernetesRuntime {
 
     pub(super) async fn await_ways(&self, workload: &Workload) {
         let outlets = workload.spec.channel_ends().outlets;
-        if outlets.is_empty() || self.pod_of(&workload.replica, workload.token).is_some() {
+        if self.pod_of(&workload.replica, workload.token).is_some() {
             return;
         }
         let namespace = &workload.spec.namespace;
         let receivers: BTreeSet<&ServiceName> = outlets.iter().map(|outlet| &outlet.to).collect();
         let waits = receivers.into_iter().map(|to| self.await_way(namespace, to, &outlets));
+        let waits =
+            futures::future::try_join(futures::future::try_join_all(waits), self.await_services(workload));
         // The start itself reports an API server that fails.
-        if timeout(WAIT_MAX, futures::future::try_join_all(waits)).await.is_err() {
+        if timeout(WAIT_MAX, waits).await.is_err() {
             tracing::warn!(replica = %workload.replica, "the pod starts before the Services of its channels are ready");
+        }
+    }
+
+    /// Waits for the Services that a pod can call. Some programs resolve names only once, when they start.
+    async fn await_services(&self, workload: &Workload) -> Result<(), CallError> {
+        let (catalog, namespace) = (workload.spec.catalog(), &workload.spec.namespace);
+        let visible = || catalog.visible_to(&workload.replica.service);
+        if visible().next().is_none() {
+            return Ok(());
+        }
+        self.shared.namespace_uid(namespace.as_str()).await?;
+        let api = Api::<Service>::namespaced(self.client(), namespace.as_str());
+        loop {
+            // The first pause lets the agent locate the backends.
+            sleep(LOOK_INTERVAL).await;
+            let existing = call(api.list_metadata(&ListParams::default())).await?;
+            let exists = |name: &str| existing.iter().any(|it| it.metadata.name.as_deref() == Some(name));
+            // This node writes the listed Services itself, after this wait.
+            if visible().all(|service| service.origin == Origin::Listed || exists(service.name.as_str()))
+                && let Some(usable_at) = self.slices_usable_at(namespace)
+            {
+                sleep_until(usable_at).await;
+                return Ok(());
+            }
+        }
+    }
+
+    /// Returns the time at which kube-proxy has this node's slices of a namespace, or `None` while one is unwritten.
+    fn slices_usable_at(&self, namespace: &Namespace) -> Option<Instant> {
+        let mut usable_at = Instant::now();
+        for key in self.slices.borrow().keys().filter(|key| key.0 == *namespace) {
+            usable_at = usable_at.max(self.written_slices.borrow().get(key)?.since + PROXY_DELAY);
+        }
+        Some(usable_at)
+    }
+
+    /// Keeps a backend's pod serving until the leader and kube-proxy have sent its callers to another cluster. A
+    /// `fence` pod stops at once, because other members count on its stop time.
+    pub(super) async fn await_rerouting(&self, replica: &ReplicaId, token: Token) {
+        let workload = {
+            let state = self.shared.state();
+            let Some(run) = state.runs.get(replica).filter(|run| run.pod_confirmed && !run.stopping) else {
+                return;
+            };
+            let Workload { spec, token: running, .. } = &run.replica.workload;
+            if *running != token
+                || spec.partition == PartitionPolicy::Fence
+                || spec.catalog().services.is_empty()
+            {
+                return;
+            }
+            ServiceKey {
+                namespace: spec.namespace.clone(),
+                app: spec.app.clone(),
+                service: replica.service.clone(),
+            }
+        };
+        let remote = self.shared.locate(workload).and_then(|locations| locations.best_remote());
+        if remote.is_some_and(|serving| serving != Serving::Stopping) {
+            sleep(LEADER_DELAY + PROXY_DELAY).await;
         }
     }
 

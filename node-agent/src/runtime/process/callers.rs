@@ -70,10 +70,21 @@ impl Findings {
             }
             None
         };
+        // A command of `codeco exec` descends from the agent, but has entered the container's mount namespace.
+        let mut by_mounts = BTreeMap::new();
+        for (replica, _, guard) in &lineages {
+            let programs = suspects.iter().filter(|suspect| suspect.replica == *replica);
+            for mounts in programs.filter_map(|suspect| mount_namespace_of(suspect.program)) {
+                if mount_namespace_of(guard).is_some_and(|of_node| of_node != mounts) {
+                    by_mounts.insert(mounts, replica);
+                }
+            }
+        }
+        let entered_by = |pid: Pid| by_mounts.get(&mount_namespace_of(pid)?).copied();
         self.passed.clear();
         // All processes are listed only if no recent one holds the socket.
         for pid in self.recent.clone().into_iter().chain(std::iter::once(()).flat_map(|()| pids())) {
-            let Some(replica) = copy_of(pid) else { continue };
+            let Some(replica) = copy_of(pid).or_else(|| entered_by(pid)) else { continue };
             for held in sockets_of(pid) {
                 if held == socket {
                     self.recent.retain(|recent| *recent != pid);
@@ -86,6 +97,10 @@ impl Findings {
         }
         None
     }
+}
+
+fn mount_namespace_of(pid: impl std::fmt::Display) -> Option<std::path::PathBuf> {
+    fs::read_link(format!("/proc/{pid}/ns/mnt")).ok()
 }
 
 /// Returns the inodes of a process's sockets, from its highest descriptor down, where new ones tend to be.

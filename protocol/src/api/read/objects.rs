@@ -45,14 +45,15 @@ pub(super) fn read_contents(spec: &Fields<'_>) -> Option<Vec<PinnedObject>> {
     let mut seen = Seen::new();
     let read = |node: &Node<'_>| {
         let fields = node.object()?;
-        fields.reject_unknown(&["apiVersion", "kind", "name", "digest", "pullSecrets"], &[], &[]);
+        fields.reject_unknown(&["apiVersion", "kind", "name", "digest", "pullSecrets", "network"], &[], &[]);
         let object = read_name(&fields, &mut seen);
         let digest =
             fields.require("digest", "the digest that the home has written").and_then(|it| read_digest(&it));
         let secrets = fields.get("pullSecrets").map(|list| list.list(OBJECTS_MAX)).unwrap_or_default();
         let secrets: Vec<ObjectName> =
             secrets.iter().filter_map(Node::text).map(|name| ObjectName::secret(&name)).collect();
-        Some(PinnedObject::new(&object?, digest?, &secrets))
+        let network = fields.get("network").and_then(|node| node.text());
+        Some(PinnedObject { network, ..PinnedObject::new(&object?, digest?, &secrets) })
     };
     Some(spec.get("contents")?.list(OBJECTS_MAX).iter().filter_map(read).collect())
 }

@@ -38,6 +38,10 @@ impl Wiring {
         for (name, spec) in services {
             self.add_service(key(app, name), spec.needs().into_iter().map(|need| need.class));
             self.remember(spec);
+            // An open Service carries data just as a declared channel does.
+            for backend in spec.catalog().backends_of(name).into_iter().filter(|backend| *backend != name) {
+                self.add_channel(key(app, name), key(app, backend));
+            }
         }
         for channel in channels {
             let receiver = key(channel.to_app.as_ref().unwrap_or(app), &channel.to);

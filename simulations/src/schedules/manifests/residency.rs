@@ -46,6 +46,16 @@ pub(crate) struct Residency {
     first_nodes: BTreeMap<ReplicaId, usize>,
 }
 
+/// Returns the other workloads that `caller` reaches through `openServices`.
+fn open_receivers(caller: &ServiceKey, spec: &codeco_protocol::workload::WorkloadSpec) -> Vec<ServiceKey> {
+    let catalog = spec.catalog();
+    if !catalog.is_open {
+        return Vec::new();
+    }
+    let others = catalog.backends_of(&caller.service).into_iter().filter(|it| **it != caller.service);
+    others.map(|service| ServiceKey { service: service.clone(), ..caller.clone() }).collect()
+}
+
 /// A running process, as an end of channels.
 struct Party {
     key: ProcessKey,
@@ -246,6 +256,7 @@ impl World {
                     .outlets
                     .iter()
                     .map(|outlet| service.receiver(outlet))
+                    .chain(open_receivers(&service, spec))
                     .collect(),
                 region: self.labels_of(self.nodes[node].cluster).remove(REGION_LABEL),
                 bound: spec.copy_bound(),

@@ -14,6 +14,7 @@ use codeco_protocol::units::{BootTime, Micros, WallTime};
 use super::super::copies::Copies;
 use super::super::fleet::MemberFleet;
 use super::super::node_views::liveness;
+use super::super::reachability::CallingApps;
 use super::super::replica_views::replica_views;
 use super::super::views::{AppSnapshot, app_view, snapshot_of};
 use super::look::{AppsSeen, Lookout};
@@ -88,6 +89,7 @@ pub(super) struct Apps {
     maybe_gone: BTreeSet<AppKey>,
     unsettled: BTreeMap<AppUid, Unsettled>,
     scaled: ScaledApps,
+    calling: CallingApps,
     /// The time before which the home is not asked again, after it has not answered.
     paused_until: BootTime,
     /// True once an application that is new to the log has been left out, because its cluster is not heard yet.
@@ -127,6 +129,7 @@ impl Apps {
             maybe_gone: BTreeSet::new(),
             unsettled: BTreeMap::new(),
             scaled: ScaledApps::default(),
+            calling: CallingApps::default(),
             paused_until: BootTime(0),
             has_skipped: false,
         }
@@ -152,9 +155,10 @@ impl Apps {
         self.queue.extend(apps);
     }
 
-    /// Queues the applications whose scalers tell of another problem.
-    pub(super) fn touch_scaled(&mut self) {
+    /// Queues the applications whose scalers or callers report another problem.
+    pub(super) fn touch_impaired(&mut self) {
         self.queue.extend(self.scaled.changed(&self.fleet));
+        self.queue.extend(self.calling.changed(&self.fleet.member.shared_state));
     }
 
     /// Queues the applications that lack replicas in clusters whose contact has changed. Their patience begins anew.
@@ -192,6 +196,7 @@ impl Apps {
             log.apps.iter().filter(|row| is_old(row.state)).map(|row| row.key.clone()).collect();
         for key in old {
             self.scaled.forget(&key);
+            self.calling.forget(&key);
             log.set_app(now, &key, None, Voice::Quiet, None);
             self.set_replicas(log, &key, self.foreign_rows(), &[], Voice::Quiet);
         }
@@ -370,6 +375,7 @@ impl Apps {
             log.set_app(wall_now(), key, None, voice, order);
         }
         self.scaled.forget(key);
+        self.calling.forget(key);
         // Namesakes of other namespaces only begin their patience anew.
         let namesakes = self.unsettled.extract_if(.., |_, app| app.name == key.name);
         self.queue.extend(namesakes.map(|(uid, _)| uid));
@@ -407,6 +413,7 @@ impl Apps {
         let rows = replica_views(snapshot, round.copies);
         let mut view = app_view(snapshot, &rows, round.copies);
         view.conditions.extend(self.scaled.enter(&self.fleet, &key, snapshot));
+        self.calling.enter(&self.fleet.member.shared_state, &key, &snapshot.app, &mut view);
         let repeated = self.watch.repeated_by(snapshot.uid, view.generation);
         let lineage = Lineage::of(&snapshot.app, &view, &rows, repeated);
         let progress =

@@ -232,7 +232,7 @@ impl Keeping {
         }
 
         if touched.as_ref().is_none_or(|members| !members.is_empty()) {
-            self.apps.touch_scaled();
+            self.apps.touch_impaired();
         }
         let effects = self.places.update(&member, &mut self.changes.log(), touched);
         self.apps.touch(effects.apps);

@@ -113,8 +113,14 @@ impl Bench {
             app: "line".parse().unwrap(),
             service: "dns".parse().unwrap(),
         };
-        let request =
-            FlowRequest { kind: FlowKind::Udp, from: service.clone(), to: service, port: 53, rate: None };
+        let request = FlowRequest {
+            kind: FlowKind::Udp,
+            from: service.clone(),
+            to: service,
+            port: 53,
+            rate: None,
+            address: None,
+        };
         let wanted = Wanted { receivers: Arc::new(node), request, bounds: BTreeSet::new() };
         let receiver =
             ReceiverEnd::connect(wanted, Arc::clone(&self.shared.refusals), addresses.to_vec()).unwrap();

@@ -17,6 +17,7 @@ const CAUSES: Record<AttentionCause, { tone: Tone; list?: string; state?: string
   AppsShort: { tone: "warning", list: "apps", state: "short" },
   AppsWaiting: { tone: "warning", list: "apps", state: "short" },
   ScalingImpaired: { tone: "warning" },
+  ServicesUnreachable: { tone: "warning" },
   ChannelsForbidden: { tone: "failed" },
   ClustersSilent: { tone: "silent", list: "clusters" },
   NoLead: { tone: "failed", list: "clusters", state: "degraded" },

@@ -97,7 +97,7 @@ impl Carrier {
                         unknown: true,
                         ..at_node(&copy.service, port, problem())
                     };
-                    endpoints.extend(copy.exposed.iter().map(unknown));
+                    endpoints.extend(copy.inbound.exposed.iter().map(unknown));
                 }),
             }
         }
@@ -115,7 +115,7 @@ impl Carrier {
                     ready: copy.serving == Serving::Ready,
                     ..endpoint(&copy.service, EndpointKind::Replica)
                 };
-                copies.push((copy.as_target(replica), copy.named_ports.clone(), view));
+                copies.push((copy.as_target(replica), copy.inbound.declared.clone(), view));
             }
         });
         let mut endpoints = Vec::new();
@@ -146,7 +146,7 @@ impl Carrier {
     fn refused_ports(&self, given: &[ServiceEndpointView]) -> Vec<ServiceEndpointView> {
         let mut refused = Vec::new();
         self.copies.for_each(|_, copy| {
-            for port in copy.exposed.iter().filter(|port| port.node_port.is_some()) {
+            for port in copy.inbound.exposed.iter().filter(|port| port.node_port.is_some()) {
                 let problem = "its Service does not have it; an event ServiceNotMade says why if that lasts";
                 let wanted = at_node(&copy.service, port, Some(problem.to_owned()));
                 let is_same = |it: &ServiceEndpointView| {
@@ -180,7 +180,7 @@ impl Carrier {
         let mut unlisted = BTreeSet::new();
         self.copies.for_each(|_, copy| {
             if copy.serving == Serving::Ready && endpoints.iter().all(|it| !is_of(it, &copy.service)) {
-                unlisted.extend(copy.exposed.iter().map(|port| (copy.service.clone(), port.clone())));
+                unlisted.extend(copy.inbound.exposed.iter().map(|port| (copy.service.clone(), port.clone())));
             }
         });
         endpoints.extend(unlisted.iter().map(|(key, port)| at_node(key, port, Some(UNLISTED.to_owned()))));

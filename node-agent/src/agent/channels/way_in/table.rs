@@ -30,7 +30,7 @@ fn wishes(lead: &Lead) -> Vec<NodePort> {
     }
     let mut wishes = Vec::new();
     for ((_, service), mandate) in newest {
-        for port in mandate.spec.exposed_ports() {
+        for port in mandate.spec.exposed_ports(service) {
             let (namespace, app) = (mandate.context.namespace.clone(), mandate.context.name.clone());
             let service = ServiceKey { namespace, app, service: service.clone() };
             // Epochs start at the time at which an application was created.
@@ -98,19 +98,7 @@ impl Carrier {
         }
         let fact = (!table.is_empty()).then(|| Fact::Extensions(Extensions::of(&NodePortsFact::of(&table))));
         way_in.set_table(table);
-        let shared_state = &member.shared_state;
-        if shared_state.own_fact(&FactKey::NodePorts) == fact {
-            return;
-        }
-        match fact {
-            Some(fact) => shared_state.publish_fact(&FactKey::NodePorts, fact),
-            None => {
-                shared_state.publish(|state| {
-                    state.remove(&FactKey::NodePorts);
-                });
-            }
-        }
-        shared_state.flush_facts_soon();
+        member.shared_state.replace_fact(&FactKey::NodePorts, fact);
     }
 }
 

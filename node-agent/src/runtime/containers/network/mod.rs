@@ -7,10 +7,12 @@
 //! | `record` | all that a later agent must know of one |
 //! | `namespace` | the kernel's part |
 //! | `plugins`, `firewall`, `programs` | the CNI plugins and iptables |
+//! | `addresses` | the loopback addresses of channels and Services |
 //! | `names` | /etc/hosts and /etc/resolv.conf |
 //! | `subnet` | the range of addresses |
 //! | `check` | the check of `doctor` |
 
+mod addresses;
 mod check;
 mod firewall;
 mod names;
@@ -28,6 +30,7 @@ use std::{fs, io};
 
 use codeco_protocol::channels::FlowKind;
 use codeco_protocol::ids::ReplicaId;
+use codeco_protocol::services::Catalog;
 use codeco_protocol::token::Token;
 use codeco_protocol::workload::{Workload, WorkloadSpec};
 use futures::StreamExt as _;
@@ -39,8 +42,10 @@ use crate::guard::sandbox::CopyNetwork;
 use crate::replica::RunningReplica;
 use crate::runtime::entrances::{EntranceSockets, Listeners, redirect_in_namespace};
 use crate::runtime::process::call_log::CopyId;
+pub(crate) use addresses::{AddressPlan, entrance_of};
 use firewall::{Firewall, Found};
-pub(crate) use names::entrance_of;
+use names::Names;
+pub(crate) use names::write_in_place;
 use plugins::Plugins;
 use record::{HostPort, Record};
 pub use subnet::Subnet;
@@ -58,6 +63,7 @@ type Entrances = BTreeMap<SocketAddrV4, EntranceSockets>;
 #[derive(Debug, Clone)]
 struct Attached {
     record: Record,
+    names: Names,
     entrances: Result<Entrances, String>,
 }
 
@@ -236,6 +242,40 @@ impl Network {
         }
     }
 
+    /// Updates the entrances and the hosts file of a copy, if it has a network. A failure is retried by the next call.
+    pub(crate) async fn set_catalog(&self, copy: &CopyId, catalog: Arc<Catalog>) {
+        // An equal catalog is written once too, because an earlier agent may have left another one in the file.
+        let is_outdated = |attached: &&Attached| {
+            let known = &attached.names.catalog;
+            !Arc::ptr_eq(known, &catalog) && (!known.services.is_empty() || !catalog.services.is_empty())
+        };
+        let attached = self.attached.lock().get(copy).filter(is_outdated).cloned();
+        let Some(Attached { record, mut names, entrances: Ok(open) }) = attached else { return };
+        let Some(address) = record.address else { return };
+        names.catalog = catalog;
+        let (dialled, hosts) = (names.plan().entrances(), names.hosts(address));
+        let (file, namespace) = (record.folder(&self.folder).join(HOSTS_FILE), record.namespace());
+        let listeners = Arc::clone(&self.listeners);
+        let update = move || {
+            let entrances = open_entrances(&record, &dialled, open, &listeners)?;
+            write_in_place(&file, &hosts)?;
+            Ok(entrances)
+        };
+        match blocking("its network cannot be updated", update).await {
+            Ok(entrances) => {
+                if let Some(attached) = self.attached.lock().get_mut(copy)
+                    && attached.record.namespace() == namespace
+                {
+                    attached.names = names;
+                    attached.entrances = Ok(entrances);
+                }
+            }
+            Err(why) => {
+                tracing::warn!(replica = %copy.0, why, "a replica cannot use its application's new Services");
+            }
+        }
+    }
+
     /// Returns a receiver that is marked when a network has come or gone.
     pub(crate) fn subscribe(&self) -> watch::Receiver<()> {
         self.changed.subscribe()
@@ -315,13 +355,13 @@ impl Network {
         self.free_host_ports(record).await?;
         self.plugins.open_host_ports(record, &link).await?;
         record.address = Some(link.address);
-        let hosts = names::hosts_of(workload, pod, link.address);
+        let hosts = Names::of(workload, pod).hosts(link.address);
         let (complete, networks, pod) = (record.clone(), self.folder.clone(), pod.clone());
         let finish = move || {
             namespace::guard_link(&link.interface, firewall::GROUP)?;
             let folder = complete.folder(&networks);
-            names::write(&folder.join(HOSTS_FILE), &hosts)?;
-            names::write(&folder.join(RESOLVER_FILE), &names::Resolver::of_node().text_for(&pod))?;
+            write_in_place(&folder.join(HOSTS_FILE), &hosts)?;
+            write_in_place(&folder.join(RESOLVER_FILE), &names::Resolver::of_node().text_for(&pod))?;
             complete.write(&networks)
         };
         blocking("its link and its files cannot be set up", finish).await
@@ -350,14 +390,16 @@ impl Network {
 
     /// Opens the entrances of a complete network, and makes it known even if that fails.
     async fn attach(&self, record: Record, workload: &Workload) -> Result<(), String> {
-        let outlets = workload.spec.channel_ends().outlets;
-        let dialled: BTreeSet<_> = outlets.iter().map(|outlet| entrance_of(&outlets, outlet)).collect();
+        let names = Names::of(workload, &pod_of(&workload.spec));
+        let dialled = names.plan().entrances();
         let (network, listeners) = (record.clone(), Arc::clone(&self.listeners));
-        let open = move || open_entrances(&network, &dialled, &listeners);
+        let open = move || open_entrances(&network, &dialled, Entrances::new(), &listeners);
         let entrances =
             blocking("the entrances of its channels, which need nftables, cannot be opened", open).await;
         let outcome = entrances.as_ref().map(drop).map_err(String::clone);
-        self.attached.lock().insert((record.replica.clone(), record.token), Attached { record, entrances });
+        self.attached
+            .lock()
+            .insert((record.replica.clone(), record.token), Attached { record, names, entrances });
         self.changed.send_replace(());
         outcome
     }
@@ -386,14 +428,15 @@ impl Network {
     }
 }
 
-/// Opens the entrances inside a namespace, where no other copy can reach them.
+/// Opens the entrances inside a namespace, where no other copy can reach them. Those that are `open` are reused.
 fn open_entrances(
     network: &Record,
     dialled: &BTreeSet<SocketAddrV4>,
+    mut open: Entrances,
     listeners: &Arc<Listeners>,
 ) -> io::Result<Entrances> {
-    if dialled.is_empty() {
-        return Ok(Entrances::new());
+    if open.keys().eq(dialled) {
+        return Ok(open);
     }
     let executor = tokio::runtime::Handle::current();
     namespace::inside(&network.namespace(), || {
@@ -402,7 +445,11 @@ fn open_entrances(
         for address in dialled {
             let name = format!("{address} in {}", network.id);
             let free_port = SocketAddr::from((*address.ip(), 0));
-            entrances.insert(*address, EntranceSockets::lasting(listeners, name, free_port)?);
+            let sockets = match open.remove(address) {
+                Some(sockets) => sockets,
+                None => EntranceSockets::lasting(listeners, name, free_port)?,
+            };
+            entrances.insert(*address, sockets);
         }
         let redirects: Vec<_> =
             entrances.iter().map(|(address, sockets)| sockets.redirect_from(*address)).collect();

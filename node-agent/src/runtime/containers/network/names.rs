@@ -1,69 +1,89 @@
 //! The names that a copy can resolve: its /etc/hosts and its /etc/resolv.conf.
 
 use std::collections::BTreeSet;
-use std::fs::{self, Permissions};
+use std::fs::{self, File, Permissions};
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
-use std::os::unix::fs::PermissionsExt as _;
+use std::net::{IpAddr, Ipv4Addr};
+use std::os::unix::fs::{FileExt as _, PermissionsExt as _};
 use std::path::Path;
+use std::sync::Arc;
 
 use codeco_protocol::channels::Outlet;
+use codeco_protocol::ids::{Namespace, ReplicaId};
+use codeco_protocol::services::{Catalog, dns_aliases};
 use codeco_protocol::workload::Workload;
 use serde_json::Value;
 
+use super::addresses::{AddressPlan, entrance_of};
 use crate::guard::image::host_name;
 
 /// The node's resolver, then the upstream servers behind the stubs of systemd-resolved (systemd-resolved(8)) and of
 /// NetworkManager. A stub listens on the node's loopback, which a copy does not reach.
 const RESOLVER_FILES: [&str; 3] =
     ["/etc/resolv.conf", "/run/systemd/resolve/resolv.conf", "/run/NetworkManager/no-stub-resolv.conf"];
-/// The address of a copy's first receiver, on the copy's own loopback.
-const FIRST_RECEIVER: Ipv4Addr = Ipv4Addr::new(127, 128, 0, 1);
-
-/// Returns the address that a copy with these `outlets` dials for one of them. It depends on nothing else, so it holds
-/// before any receiver exists, and wherever that moves.
-pub(crate) fn entrance_of(outlets: &[Outlet], outlet: &Outlet) -> SocketAddrV4 {
-    let position = outlets.iter().position(|other| other.to == outlet.to).unwrap_or_default();
-    let address = FIRST_RECEIVER.to_bits() + u32::from(u16::try_from(position).unwrap_or(u16::MAX));
-    SocketAddrV4::new(Ipv4Addr::from_bits(address), outlet.port)
-}
-
-/// The copy for which a hosts file is written.
-struct Host<'a> {
-    name: &'a str,
-    address: IpAddr,
-    namespace: &'a str,
-}
 
 fn texts(list: &Value) -> impl Iterator<Item = &str> {
     list.as_array().into_iter().flatten().filter_map(Value::as_str)
 }
 
-/// Returns the text of /etc/hosts for a copy at `address`.
-pub(super) fn hosts_of(workload: &Workload, pod: &Value, address: IpAddr) -> String {
-    let Workload { replica, spec, .. } = workload;
-    let name = host_name(pod, &format!("{}-{}-{}", spec.app, replica.service, replica.index));
-    let host = Host { name: &name, address, namespace: spec.namespace.as_str() };
-    hosts(&host, &spec.channel_ends().outlets, pod)
+/// The names that one copy resolves without DNS.
+#[derive(Debug, Clone)]
+pub(super) struct Names {
+    replica: ReplicaId,
+    namespace: Namespace,
+    host_name: String,
+    outlets: Vec<Outlet>,
+    /// The lines for the pod's `hostAliases`.
+    aliases: Vec<String>,
+    /// The only part that changes while the copy runs.
+    pub(super) catalog: Arc<Catalog>,
 }
 
-/// A receiver has the names of its Service on Kubernetes.
-fn hosts(host: &Host<'_>, outlets: &[Outlet], pod: &Value) -> String {
-    let mut lines = vec![
-        "127.0.0.1\tlocalhost".to_owned(),
-        "::1\tlocalhost ip6-localhost ip6-loopback".to_owned(),
-        format!("{}\t{}", host.address, host.name),
-    ];
-    let receivers: BTreeSet<_> = outlets.iter().map(|it| (*entrance_of(outlets, it).ip(), &it.to)).collect();
-    for (address, name) in receivers {
-        let long = format!("{name}.{}", host.namespace);
-        lines.push(format!("{address}\t{name} {name}.channel {long} {long}.svc {long}.svc.cluster.local"));
+impl Names {
+    pub(super) fn of(workload: &Workload, pod: &Value) -> Self {
+        let Workload { replica, spec, .. } = workload;
+        let line = |alias: &Value| {
+            let names: Vec<_> = texts(&alias["hostnames"]).collect();
+            Some(format!("{}\t{}", alias["ip"].as_str()?, names.join(" ")))
+        };
+        Self {
+            replica: replica.clone(),
+            namespace: spec.namespace.clone(),
+            host_name: host_name(pod, &format!("{}-{}-{}", spec.app, replica.service, replica.index)),
+            outlets: spec.channel_ends().outlets,
+            aliases: pod["hostAliases"].as_array().into_iter().flatten().filter_map(line).collect(),
+            catalog: spec.catalog().into(),
+        }
     }
-    for alias in pod["hostAliases"].as_array().into_iter().flatten() {
-        let names: Vec<_> = texts(&alias["hostnames"]).collect();
-        lines.extend(alias["ip"].as_str().map(|address| format!("{address}\t{}", names.join(" "))));
+
+    pub(super) fn plan(&self) -> AddressPlan<'_> {
+        AddressPlan::new(&self.replica.service, &self.outlets, &self.catalog)
     }
-    lines.join("\n") + "\n"
+
+    /// Returns the text of /etc/hosts for the copy, whose address is `own`.
+    pub(super) fn hosts(&self, own: IpAddr) -> String {
+        let Self { replica, namespace, host_name, outlets, .. } = self;
+        let mut lines =
+            vec!["127.0.0.1\tlocalhost".to_owned(), "::1\tlocalhost ip6-localhost ip6-loopback".to_owned()];
+        let mut own_names = host_name.clone();
+        let receivers: BTreeSet<_> =
+            outlets.iter().map(|it| (*entrance_of(outlets, it).ip(), &it.to)).collect();
+        for (address, name) in receivers {
+            lines.push(format!("{address}\t{name} {name}.channel {}", dns_aliases(name.as_str(), namespace)));
+        }
+        for (address, host) in self.plan().service_hosts() {
+            let names = format!("{host} {}", dns_aliases(&host.to_string(), namespace));
+            // A replica may listen at its own name, and `hostname -f` prints the first name of the line.
+            if host.replica == Some((replica.service.clone(), replica.index)) {
+                own_names = format!("{host}.{namespace}.svc.cluster.local {host_name} {names}");
+            } else {
+                lines.push(format!("{address}\t{names}"));
+            }
+        }
+        lines.insert(2, format!("{own}\t{own_names}"));
+        lines.extend_from_slice(&self.aliases);
+        lines.join("\n") + "\n"
+    }
 }
 
 /// The settings of resolv.conf(5) that a copy gets.
@@ -124,10 +144,14 @@ impl Resolver {
     }
 }
 
-/// Writes a file that every user of a container can read.
-pub(super) fn write(path: &Path, text: &str) -> io::Result<()> {
-    fs::write(path, text)?;
-    fs::set_permissions(path, Permissions::from_mode(0o644))
+/// Writes a file that every user of a container can read. A bind mount refers to the inode, so the file is not
+/// replaced. Blank lines pad the text, so that no reader sees the tail of the old content.
+pub(crate) fn write_in_place(path: &Path, text: &str) -> io::Result<()> {
+    let file = File::options().write(true).create(true).truncate(false).open(path)?;
+    let mut bytes = text.as_bytes().to_vec();
+    bytes.resize(bytes.len().max(usize::try_from(file.metadata()?.len()).unwrap_or(0)), b'\n');
+    file.set_permissions(Permissions::from_mode(0o644))?;
+    file.write_all_at(&bytes, 0)
 }
 
 #[cfg(test)]
@@ -148,13 +172,21 @@ mod tests {
         let outlets = [outlet("db", 5432), outlet("app", 80), outlet("db", 9187)];
         let entrances = outlets.each_ref().map(|it| entrance_of(&outlets, it).to_string());
         assert_eq!(entrances, ["127.128.0.1:5432", "127.128.0.2:80", "127.128.0.1:9187"]);
-        let host = Host { name: "web-0", address: [10, 227, 128, 2].into(), namespace: "shop" };
         let pod = json!({ "hostAliases": [{ "ip": "192.0.2.1", "hostnames": ["a", "b"] }] });
-        let text = hosts(&host, &outlets, &pod);
+        let manifest = json!({
+            "apiVersion": "codeco.he-codeco.eu/v1alpha1", "kind": "CodecoApp", "metadata": { "name": "a", "namespace": "shop" },
+            "spec": { "codecoapp-msspec": [{ "serviceName": "web", "podspec": { "containers": [{ "name": "c", "image": "i" }] } }] },
+        });
+        let app: codeco_protocol::api::CodecoApp = serde_json::from_value(manifest).unwrap();
+        let web = app.resolve(1).unwrap().services.remove(0);
+        let replica = ReplicaId { app: codeco_protocol::ids::AppUid(1), service: web.name, index: 0 };
+        let mut workload = Workload { replica, token: Default::default(), spec: web.workload };
+        workload.spec.settings_mut().channel_ends.outlets = outlets.into();
+        let text = Names::of(&workload, &pod).hosts([10, 227, 128, 2].into());
         let expected = [
-            "10.227.128.2\tweb-0",
-            "127.128.0.1\tdb db.channel db.shop db.shop.svc db.shop.svc.cluster.local",
-            "127.128.0.2\tapp app.channel app.shop app.shop.svc app.shop.svc.cluster.local",
+            "10.227.128.2\ta-web-0",
+            "127.128.0.1\tdb db.channel db.shop db.shop.svc db.shop.svc.cluster.local db.shop.svc.cluster.local.",
+            "127.128.0.2\tapp app.channel app.shop app.shop.svc app.shop.svc.cluster.local app.shop.svc.cluster.local.",
             "192.0.2.1\ta b",
         ];
         assert_eq!(text.lines().skip(2).collect::<Vec<_>>(), expected);

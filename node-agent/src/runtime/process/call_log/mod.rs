@@ -125,9 +125,9 @@ impl CallLog {
         drop(before);
     }
 
-    /// Returns the copy that may call at `entrance` from the control group with this id.
-    pub(crate) fn copy_in(&self, group: u64, entrance: SocketAddr) -> Option<CopyId> {
-        self.known.lock().senders.get(&ipv4(entrance)?)?.get(&group).cloned()
+    /// Returns the sender that has the cgroup with this id.
+    pub(crate) fn copy_in(&self, group: u64) -> Option<CopyId> {
+        self.known.lock().senders.values().find_map(|groups| groups.get(&group)).cloned()
     }
 
     /// Returns the party that has called from `peer` at `entrance`. The kernel answers from memory.

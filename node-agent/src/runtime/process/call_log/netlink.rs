@@ -30,6 +30,9 @@ pub(crate) const ACCEPT: u32 = 1;
 /// `NFT_CMP_EQ` and `NFT_CMP_NEQ`.
 pub(crate) const EQUAL: u32 = 0;
 pub(crate) const UNEQUAL: u32 = 1;
+/// `NFT_CMP_LTE` and `NFT_CMP_GTE`.
+pub(crate) const AT_MOST: u32 = 3;
+pub(crate) const AT_LEAST: u32 = 5;
 /// `NFT_PAYLOAD_NETWORK_HEADER` and `NFT_PAYLOAD_TRANSPORT_HEADER`.
 pub(crate) const IP_HEADER: u32 = 1;
 pub(crate) const TRANSPORT_HEADER: u32 = 2;

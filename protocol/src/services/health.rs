@@ -1,0 +1,43 @@
+//! The fact by which a node reports Services that its replicas fail to reach. A healthy node publishes none.
+
+use crate::extension::{Content, numbers};
+
+/// The condition of an application that is `False` while calls to one of its Services fail.
+pub const SERVICES_REACHABLE: &str = "ServicesReachable";
+
+/// The Services that a node cannot reach.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct UnreachableFact {
+    /// The first failure of each application.
+    #[prost(message, repeated, tag = "1")]
+    pub entries: Vec<Unreachable>,
+}
+
+impl UnreachableFact {
+    /// Maximum number of entries.
+    pub const ENTRIES_MAX: usize = 16;
+}
+
+impl Content for UnreachableFact {
+    const NUMBER: u16 = numbers::UNREACHABLE_SERVICES;
+}
+
+/// A Service whose calls fail.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
+pub struct Unreachable {
+    /// The namespace of the caller.
+    #[prost(string, tag = "1")]
+    pub namespace: String,
+    /// The application of the caller.
+    #[prost(string, tag = "2")]
+    pub app: String,
+    /// The address, as `NAME:PORT`.
+    #[prost(string, tag = "3")]
+    pub address: String,
+    /// The cause of the first failure, for people.
+    #[prost(string, tag = "4")]
+    pub cause: String,
+    /// The time of the first failure, as a `WallTime`.
+    #[prost(uint64, tag = "5")]
+    pub since: u64,
+}
