@@ -11,6 +11,7 @@ use codeco_protocol::ids::{ClusterName, ServiceName};
 use codeco_protocol::units::Micros;
 
 use super::bidding::Bidding;
+use super::colocation::Colocation;
 use super::pacing::SMALL_FLEET_MAX;
 use super::{App, ClusterFacts, Home, ServiceSpec};
 
@@ -75,6 +76,7 @@ impl Home {
             .into_iter()
             .chain(with_data)
             .chain(growing)
+            .chain(Colocation::of(app).into_iter().flat_map(Colocation::clusters))
             .chain(app.hosts_for(keys))
             .filter_map(|name| self.clusters.get(name));
         bidders.extend(pinned.filter(|facts| facts.reachable));

@@ -11,6 +11,7 @@ use codeco_protocol::usage::Use;
 use codeco_protocol::workload::ChannelSpec;
 
 use super::bidding::{Bidding, score_weights};
+use super::colocation::Colocation;
 use super::failed_filters::{DRAINED, data_elsewhere, declined_lately, label_missing};
 use super::{App, ClusterFacts, Home, HomeReplica, ServiceSpec};
 use crate::ranking::decision::Absence;
@@ -66,6 +67,9 @@ impl Home {
         }
         app.prefer_data_cluster(key, &mut ranking);
         app.prefer_host_short_of_spares(key, &mut ranking);
+        if let Some(colocation) = Colocation::of(app) {
+            colocation.narrow(&mut ranking, service, bidding, |name| self.clusters.get(name));
+        }
         ranking
     }
 

@@ -574,6 +574,7 @@ mod assured_channels;
 mod backups;
 mod bidding;
 mod brake;
+mod colocation;
 mod contact;
 mod data;
 mod data_messages;
