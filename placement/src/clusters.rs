@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use codeco_membership::sites::{NEIGHBOURS_DEFAULT, position};
 use codeco_membership::{Liveness, View, Views};
 use codeco_protocol::coordinate::Coordinate;
+use codeco_protocol::demands::CLUSTER_LABEL;
 use codeco_protocol::ids::{ClusterName, Identity, MemberId};
 use codeco_protocol::units::{BootTime, Micros};
 
@@ -46,6 +47,7 @@ pub fn clusters_of(
         }
         let is_own_view = view.identity == own.identity;
         let is_alive = matches!(connectivity.liveness(lead), Some(Liveness::Alive | Liveness::Suspect));
+        let name_label = (CLUSTER_LABEL.to_owned(), fact.cluster.to_string());
         clusters.insert(
             fact.cluster.clone(),
             ClusterFacts {
@@ -54,7 +56,7 @@ pub fn clusters_of(
                 term: fact.term,
                 capacity: fact.capacity.clone(),
                 free: fact.free.clone(),
-                labels: fact.labels.iter().cloned().collect(),
+                labels: fact.labels.iter().cloned().chain([name_label]).collect(),
                 round_trip: if is_own_view { Some(Micros(0)) } else { connectivity.round_trip(lead) },
                 coordinate: connectivity.coordinate(lead),
                 age: view.age(now),

@@ -15,6 +15,8 @@ use crate::units::{BitsPerSecond, Micros, MilliWatts};
 pub const REGION_LABEL: &str = "topology.kubernetes.io/region";
 /// Label of the group that a cluster belongs to, such as a region, an owner or a line.
 pub const GROUP_LABEL: &str = "codeco.he-codeco.eu/group";
+/// Implicit label of every cluster, with its name.
+pub const CLUSTER_LABEL: &str = "codeco.he-codeco.eu/cluster";
 /// Label of a node with its name.
 pub const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
 /// Label of a node with its [`architecture`].
