@@ -392,6 +392,24 @@ spec:
                       description: Name, unique in the application (RFC 1123 label).
                       maxLength: 63
                       type: string
+                    statefulSet:
+                      description: Stable host names and per-replica claims, as in
+                        a Kubernetes `StatefulSet`.
+                      nullable: true
+                      properties:
+                        serviceName:
+                          description: Name of the governing headless Service, which
+                            is the subdomain of each replica.
+                          nullable: true
+                          type: string
+                        volumeClaimTemplates:
+                          description: Templates of `PersistentVolumeClaims`. Replica
+                            N mounts the claim `<template>-<service>-N`.
+                          items:
+                            type: object
+                            x-kubernetes-preserve-unknown-fields: true
+                          type: array
+                      type: object
                   required:
                   - podspec
                   - serviceName
@@ -430,6 +448,11 @@ spec:
                       type: string
                     name:
                       description: Name of the object.
+                      type: string
+                    network:
+                      description: The spec of a Service or NetworkPolicy as JSON,
+                        if calls between clusters depend on it.
+                      nullable: true
                       type: string
                     pullSecrets:
                       description: The Secrets that a service account names as `imagePullSecrets`.
@@ -488,6 +511,11 @@ spec:
                   - name
                   type: object
                 type: array
+              openServices:
+                description: If `true`, all workloads of the application may call
+                  all its Services without declaring channels.
+                nullable: true
+                type: boolean
               performanceProfile:
                 description: Main optimisation goal of placement.
                 enum:

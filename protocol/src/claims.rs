@@ -39,7 +39,8 @@ impl Content for NeededClaims {
 }
 
 impl WorkloadSpec {
-    /// Returns the claims that a container mounts, if only to read them, each as `NAMESPACE/NAME`.
+    /// Returns the claims that a container mounts, if only to read them, each as `NAMESPACE/NAME`. Those from
+    /// templates are left out, because nodes create them.
     #[must_use]
     pub fn needed_claims(&self) -> Vec<String> {
         if !self.pod_spec_json.contains("\"claimName\"") {
@@ -48,8 +49,12 @@ impl WorkloadSpec {
         let pod: Value = serde_json::from_str(&self.pod_spec_json).unwrap_or_default();
         let mounts = items(&pod, "containers").flat_map(|(_, container)| items(container, "volumeMounts"));
         let mounted: BTreeSet<&str> = mounts.filter_map(|(_, mount)| mount["name"].as_str()).collect();
+        let own = self.own_claims();
         let claim_of = |(_, volume): (usize, &Value)| {
             let name = volume["persistentVolumeClaim"]["claimName"].as_str()?;
+            if own.iter().any(|claim| claim.name == name) {
+                return None;
+            }
             mounted.contains(volume["name"].as_str()?).then(|| format!("{}/{name}", self.namespace))
         };
         items(&pod, "volumes").filter_map(claim_of).collect()

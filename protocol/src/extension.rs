@@ -166,6 +166,8 @@ pub mod numbers {
         RANGE_STATE = 1201;
         /// Field of a specification: its `programs`, if it has any.
         PROGRAMS = 1260;
+        /// Field of a specification: its `statefulSet`, if it has one.
+        STATEFUL_SET = 1290;
 
         /// Never given a meaning, so that tests can play a later version.
         UNASSIGNED = 65535;

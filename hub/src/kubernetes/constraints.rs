@@ -28,6 +28,9 @@ pub(super) fn add_constraints(spec: &mut Value) {
     let channel = &mut service["serviceChannels"]["items"]["properties"];
     channel["chanelName"] =
         json!({ "type": "string", "description": "The same as channelName, as samples write it." });
+    // Without this, the API server prunes the fields inside a template's `metadata` and `spec`.
+    service["statefulSet"]["properties"]["volumeClaimTemplates"]["items"] =
+        json!({ "type": "object", "x-kubernetes-preserve-unknown-fields": true });
     // The pod spec is validated by the API servers of the clusters that run the pod.
     service["podspec"] = json!({
         "type": "object",

@@ -40,6 +40,7 @@ fn needs_agents(
     let obstacles = [
         (service.spec.is_job(), "it is a job"),
         (service.spec.scaling().is_some(), "only a lead can follow its autoscale"),
+        (service.spec.stateful_set().is_some(), "it has a statefulSet"),
         (service.has_needs(), "it needs a source"),
         (service.spec.bound().is_some(), "a class of sources binds it to regions"),
         (service.spec.partition == PartitionPolicy::Fence, "it has the policy fence"),

@@ -232,7 +232,7 @@ fn enter_environment(program: Pid, command: &mut Command, mode: Mode) -> io::Res
         Mode::Terminal => std::os::unix::fs::fchown(io::stdin(), Some(uid), None),
     };
     let folder = File::open(process.join("cwd"))?;
-    join_namespaces(program, &["ns/pid", "ns/mnt"])?;
+    join_namespaces(program, &["ns/pid", "ns/uts", "ns/mnt"])?;
     Ok(fchdir(folder)?)
 }
 

@@ -200,7 +200,7 @@ impl Home {
         // `replace` is the lead's permission to replace the copy in a rollout, and `replaces` is that copy's
         // token.
         let (replace, replaces) = if is_lost { Default::default() } else { self.replace_permission(replica) };
-        let mut spec = app.workload_in(service, &cluster);
+        let mut spec = app.workload_in(service, &cluster).for_replica(replica.index);
         spec.generation = self.offered_generation(app, service, replica);
         // The node that the replica is pinned to, if any.
         let node =

@@ -6,8 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use codeco_protocol::api::DataPolicy;
 use codeco_protocol::ids::NodeId;
 use codeco_protocol::messages::FilterReason;
+use codeco_protocol::workload::WorkloadSpec;
 
 use super::Lead;
 use super::constraints::NodeRequest;
@@ -15,6 +17,15 @@ use crate::rules::Rule;
 
 /// The claims of the nodes that report theirs, each as `NAMESPACE/NAME`.
 pub type ClaimsByNode = Arc<BTreeMap<NodeId, BTreeSet<String>>>;
+
+/// Returns the claims from templates that a replica must not leave behind, each as `NAMESPACE/NAME`.
+pub(super) fn own_claims_of(spec: &WorkloadSpec) -> Vec<String> {
+    let claims = spec.own_claims();
+    if claims.is_empty() || spec.local_data().is_none_or(|data| data.policy == DataPolicy::LeaveBehind) {
+        return Vec::new();
+    }
+    claims.iter().map(|claim| format!("{}/{}", spec.namespace, claim.name)).collect()
+}
 
 impl Lead {
     pub(crate) fn set_claims(&mut self, claims: ClaimsByNode) {
@@ -24,7 +35,10 @@ impl Lead {
     /// Returns a filter reason if the node is known to lack a claim of the replica.
     pub(super) fn claim_filter(&self, request: &NodeRequest<'_>, node: NodeId) -> Option<FilterReason> {
         let is_missing = |claim: &&String| self.claims.get(&node).is_some_and(|has| !has.contains(*claim));
-        let missing = request.claims.iter().find(is_missing)?;
+        // A node would create an empty folder for a template's claim, although another node has the data.
+        let exists = |claim: &&String| self.claims.values().any(|has| has.contains(*claim));
+        let missing =
+            request.claims.iter().chain(request.own_claims.iter().filter(exists)).find(is_missing)?;
         let reason = || FilterReason::Other(format!("node has no folder for the claim {missing:.320}"));
         Rule::ClaimsFilterNodes.is_enabled().then(reason)
     }

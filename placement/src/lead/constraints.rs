@@ -70,6 +70,8 @@ pub(super) struct NodeRequest<'a> {
     pub(super) ports: Option<&'a Ports>,
     /// The claims that its node must have.
     pub(super) claims: &'a [String],
+    /// The claims from templates. Its node must have those that exist in the cluster.
+    pub(super) own_claims: &'a [String],
     pub(super) sources: SourceRequest<'a>,
     /// The free resources of each node, if already computed.
     pub(super) free_by_node: Option<&'a FreeByNode>,
@@ -102,6 +104,7 @@ impl<'a> NodeRequest<'a> {
             ports,
             summed: None,
             claims: &[],
+            own_claims: &[],
             sources: SourceRequest::default(),
             terms: UsageTerms::default(),
             freed: None,

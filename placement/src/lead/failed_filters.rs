@@ -124,9 +124,14 @@ impl Lead {
         failed.extend(property_filters(request, facts));
         failed.extend(self.class_region_filter(request, facts));
         failed.extend(self.compliance_filters(request.context, facts));
-        let of_claim =
-            |claim| self.claim_filter(&NodeRequest { claims: slice::from_ref(claim), ..*request }, node);
+        let of_claim = |claim| {
+            self.claim_filter(
+                &NodeRequest { claims: slice::from_ref(claim), own_claims: &[], ..*request },
+                node,
+            )
+        };
         failed.extend(request.claims.iter().filter_map(of_claim));
+        failed.extend(self.claim_filter(&NodeRequest { claims: &[], ..*request }, node));
         failed.extend(self.binder(now, request, &occupants.holders).filters(node));
         // The room and the links of a silent node are unknown.
         if member.lost || member.reported.is_none() {

@@ -61,6 +61,7 @@ impl Mandate {
             generation: Some(self.spec.generation),
             ports: Some(&self.ports),
             claims: &self.claims,
+            own_claims: &self.own_claims,
             sources: self.source_request(),
             terms: self.terms,
             ..NodeRequest::new(replica, &self.context, rules, selector, resources, refused)

@@ -95,6 +95,8 @@ pub struct Mandate {
     pub(super) ports: Ports,
     /// The claims that its node must have.
     pub(super) claims: Vec<String>,
+    /// The claims from templates. Its node must have those that exist in the cluster.
+    pub(super) own_claims: Vec<String>,
     /// The sources that each copy needs.
     pub(super) needs: Vec<Need>,
     pub(super) terms: UsageTerms,
@@ -310,6 +312,7 @@ impl Mandate {
             checkpoint: StoredCheckpoint::from_spec(&spec),
             ports: Ports::of(&spec),
             claims: spec.needed_claims(),
+            own_claims: super::claims::own_claims_of(&spec),
             needs: spec.needs(),
             terms: UsageTerms::of(&spec),
             reporting: HomeExchange { newest_generation: spec.generation, ..HomeExchange::default() },

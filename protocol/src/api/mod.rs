@@ -124,7 +124,7 @@ pub use selector::{LabelCondition, REQUIREMENTS_MAX, Selector, SelectorError};
 pub use sign_in_rule::{Grant, SignInRule, is_private_url};
 pub use single::load_single;
 pub use source_class::{CLASS_BYTES_MAX, CLASS_KIND, ClassDocument};
-pub use stateful::{CLAIM_TEMPLATES_MAX, StatefulSettings};
+pub use stateful::{CLAIM_TEMPLATES_MAX, OwnClaim, POD_INDEX_LABEL, POD_NAME_LABEL, StatefulSettings};
 pub use suggest::nearest;
 pub use times::{http_date, parse_rfc3339, rfc3339};
 pub use token_scope::{TOKEN_NAMESPACES_MAX, TokenScope};

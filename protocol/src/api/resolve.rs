@@ -249,7 +249,7 @@ impl CodecoApp {
         for container in &pod.containers {
             containers.push(self.resolve_container(container, namespace, app, &name)?);
         }
-        let partition = rules.partition_policy.unwrap_or_else(|| pod.partition_default()).into();
+        let partition = rules.partition_policy.unwrap_or_else(|| service.partition_default()).into();
         let settings = self.resolve_settings(&rules, partition)?.shared();
         let mut node_selector = pod.node_selector.clone();
         node_selector.extend(rules.node_selector.unwrap_or_default());
@@ -281,6 +281,9 @@ impl CodecoApp {
         workload
             .set_service_settings(service.service.as_ref())
             .map_err(|error| self.field_error("service", "room for it in the workload", &error))?;
+        workload
+            .set_stateful_set(service, pod)
+            .map_err(|error| self.field_error("statefulSet", "room for it in the workload", &error))?;
         workload
             .set_programs(&service.programs)
             .map_err(|error| self.field_error("programs", "room for them in the workload", &error))?;

@@ -192,6 +192,12 @@ impl Generator {
         spec.set("placement", placement);
         // A generator of its own leaves the other draws of a seed as they are.
         objects(&mut spec, &mut fastrand::Rng::with_seed(!rng.get_seed()));
+        spec.draw(
+            &mut fastrand::Rng::with_seed(rng.get_seed().rotate_left(13)),
+            20,
+            "openServices",
+            &["true", "true", "false"],
+        );
         pins(&mut spec, &services[0], &mut fastrand::Rng::with_seed(rng.get_seed().rotate_left(7)));
         format!("apiVersion: {API_VERSION}\nkind: {KIND}\nmetadata: {metadata}\nspec: {spec}\n")
     }
@@ -370,6 +376,11 @@ fn exposure(service: &mut Mapping, name: &str, rng: &mut fastrand::Rng) {
     let program =
         format!("name: serve, architecture: arm64, url: 'https://f.example/s', sha256: {}", "a".repeat(64));
     service.draw(rng, SELDOM, "programs", &[&format!("[{{{program}}}]")]);
+    // A service with a claim is fenced already, so this changes none of its rules.
+    if service.to_string().contains("claimName") {
+        let settings = "{serviceName: peers, volumeClaimTemplates: [{metadata: {name: own}, spec: {}}]}";
+        service.draw(rng, SELDOM, "statefulSet", &[settings]);
+    }
 }
 
 /// Lets objects travel, as a home has pinned them. To the cores another digest is another workload, and the

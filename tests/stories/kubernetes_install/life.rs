@@ -109,6 +109,25 @@ spec:
   containers: [{name: main, image: example.com/none, resources: {requests: {cpu: 1000}}}]
 ";
 
+/// One replica with a claim of its own, of the storage class `made` in [`FOREIGN_PODS`]. It is autonomous,
+/// because no guard runs here.
+const DATABASE: &str = "
+apiVersion: codeco.he-codeco.eu/v1alpha1
+kind: CodecoApp
+metadata: {name: database}
+spec:
+  codecoapp-msspec:
+  - serviceName: db
+    statefulSet:
+      volumeClaimTemplates:
+      - metadata: {name: data}
+        spec: {accessModes: [ReadWriteOnce], storageClassName: made, resources: {requests: {storage: 1Gi}}}
+    podspec:
+      containers:
+      - {name: main, image: example.com/none, volumeMounts: [{name: data, mountPath: /data}]}
+  placement: {partitionPolicy: autonomous}
+";
+
 /// Stands in for qos-scheduler's definition.
 const TOPOLOGIES: &str = "
 apiVersion: apiextensions.k8s.io/v1
@@ -289,6 +308,7 @@ fn helm_installation_uses_exactly_its_rights_and_never_disturbs_user_pods() {
     super::sources::carry_objects_of_the_cluster(&stage);
     super::carried::write_objects_and_placeholders(&stage);
     schedule_foreign_pods(&stage);
+    create_claim_from_template(&stage);
     let written = until("the lead has written the links between all nodes", || {
         let spec = &object(&stage.cluster, &["-n", "agents", "networktopology", "codeco"])["spec"];
         let has_latency = |link: &&serde_json::Value| link["capabilities"]["latencyNanos"].is_string();
@@ -457,4 +477,15 @@ fn schedule_foreign_pods(stage: &Stage) {
     kubectl(&["uncordon", "node-2.edge.internal"], "");
     await_message("3 Insufficient cpu");
     kubectl(&["delete", "pods", "-l", "of=others"], "");
+}
+
+/// An agent creates the claim of a stateful replica, and the claim outlives its application.
+fn create_claim_from_template(stage: &Stage) {
+    let kubectl = |arguments: &[&str], input: &str| stage.cluster.kubectl(arguments, input).unwrap();
+    kubectl(&["apply", "-f", "-"], DATABASE);
+    kubectl(&["wait", "--for=create", "pvc/data-db-0", "--timeout=60s"], "");
+    kubectl(&["delete", "codecoapp/database", "--timeout=60s"], "");
+    let claim = object(&stage.cluster, &["pvc", "data-db-0"]);
+    assert_eq!(claim["spec"]["storageClassName"], "made");
+    assert!(claim["metadata"]["ownerReferences"].is_null(), "{claim}");
 }

@@ -236,7 +236,9 @@ impl PlainRuntime {
     /// the start take precedence over fields that are merely ignored.
     fn unsupported(self, workload: &WorkloadSpec, enforces_limits: bool) -> (Vec<String>, &'static str) {
         let pod = serde_json::from_str(&workload.pod_spec_json).unwrap_or_default();
-        let needs = needs_kubernetes(&pod);
+        // A stateful replica gets some values of the downward API without Kubernetes.
+        let of_replica = workload.clone().for_replica(0).pod_spec_json;
+        let needs = needs_kubernetes(&serde_json::from_str(&of_replica).unwrap_or_default());
         if !needs.is_empty() {
             return (needs, "needs Kubernetes: it does not start");
         }

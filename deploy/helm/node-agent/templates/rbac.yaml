@@ -70,7 +70,7 @@ rules:
   # Where a pod's volumes are, or can be made.
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
-    verbs: [get, patch]
+    verbs: [get, create, patch]
   - apiGroups: [""]
     resources: [persistentvolumes]
     verbs: [get, list, patch]

@@ -34,7 +34,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use bincode::{Decode, Encode};
-use codeco_protocol::api::{Hook, Probe, ProbeAction, ProbeKind, all_containers, items, needs_kubernetes};
+use codeco_protocol::api::{
+    ENV_INDEX, ENV_SERVICE, Hook, Probe, ProbeAction, ProbeKind, all_containers, items, needs_kubernetes,
+};
 use codeco_protocol::checkpoint::ENV_CHECKPOINT_FILE;
 use codeco_protocol::units::Micros;
 use rustix::process::Signal;
@@ -182,6 +184,20 @@ pub(super) fn mount_shared(launch: &Launch, setup: &Setup) -> Result<(), String>
     memory::mount_volumes(&pod, setup.container_in(&pod), scratch)
 }
 
+/// Gives the replica of a `statefulSet` its host name. Other processes keep the node's.
+fn set_stable_host_name(pod: &Value, environment: &mut BTreeMap<String, String>) {
+    let name = [ENV_SERVICE, ENV_INDEX].map(|key| environment.get(key).map_or("", String::as_str)).join("-");
+    if pod["hostname"] != name {
+        return;
+    }
+    let renamed = super::unshare(rustix::thread::UnshareFlags::NEWUTS)
+        .and_then(|()| Ok(rustix::system::sethostname(name.as_bytes())?));
+    if let Err(error) = renamed {
+        shim::log_error(format!("cannot set the host name, so only $HOSTNAME is {name}: {error}"));
+    }
+    environment.entry("HOSTNAME".to_owned()).or_insert(name);
+}
+
 /// Sets up this process for the container. The process must still be single-threaded.
 ///
 /// # Errors
@@ -215,6 +231,7 @@ pub(super) fn prepare(launch: Launch, setup: &Setup) -> Result<PreparedContainer
     let container = &hosts::set_up_peer_names(container, &base_env, files.folder);
     let address = address::if_asked_for(&pod, files.folder);
     let mut environment = variables::resolve(container, &base_env, address, &files)?;
+    set_stable_host_name(&pod, &mut environment);
     let run_as = user::resolve(&pod, container, &files)?;
     let user = run_as.user();
     // A volume could put another file in the place of /etc/passwd.

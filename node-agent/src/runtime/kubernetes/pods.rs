@@ -344,6 +344,7 @@ pub(super) mod tests {
     fn workload_annotation_keeps_its_bytes() {
         let mut workload = workload(1);
         workload.spec.pod_spec_json = r#"{"containers":[]}"#.into();
+        workload.spec.extensions = codeco_protocol::extension::Extensions::NONE;
         let container = &mut workload.spec.containers[0];
         (container.image, container.env) = ("i".into(), vec![("A".into(), "b".into())]);
         (container.command, container.args) = (vec!["c".into()], Vec::new());

@@ -99,7 +99,9 @@ pub(super) fn decide(
     let mut called = Vec::new();
     for ((namespace, app), workloads) in apps {
         let specs = workloads.values().filter_map(|desired| desired.newest());
-        let Some(catalog) = specs.max_by_key(|spec| spec.generation).map(WorkloadSpec::catalog) else {
+        let Some(catalog) =
+            specs.max_by_key(|spec| (spec.in_place_version(), spec.generation)).map(WorkloadSpec::catalog)
+        else {
             continue;
         };
         let created = workloads.values().map(|desired| desired.state.created).min().unwrap_or_default();

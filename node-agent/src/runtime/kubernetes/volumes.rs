@@ -3,13 +3,18 @@
 //! elsewhere (kubernetes.io/docs/concepts/storage/storage-classes, «Volume binding mode»).
 
 use codeco_fabric::clock::boot_now;
+use codeco_protocol::api::OwnClaim;
 use codeco_protocol::messages::Rejection;
 use codeco_protocol::units::Micros;
 use codeco_protocol::workload::Workload;
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use kube::api::{Api, PostParams};
+use serde_json::json;
 
 use super::create::NotCreated;
 use super::{Shared, pods};
 use crate::kubernetes::binding::BindError;
+use crate::kubernetes::call::{CallError, call};
 use crate::kubernetes::claims::{VolumeError, volume_constraints};
 
 /// Time after which a replica stops waiting for its volumes here; the same as kube-scheduler's
@@ -21,12 +26,38 @@ fn elsewhere(reason: &dyn std::fmt::Display) -> NotCreated {
 }
 
 impl Shared {
+    /// Creates the missing claims of a `statefulSet`. They have no owner, so they outlive the application.
+    async fn create_own_claims(&self, workload: &Workload) -> Result<(), CallError> {
+        let namespace = workload.spec.namespace.as_str();
+        let api: Api<PersistentVolumeClaim> = Api::namespaced(self.client.clone(), namespace);
+        for OwnClaim { name, template } in workload.spec.own_claims() {
+            if call(api.get_opt(&name)).await?.is_some() {
+                continue;
+            }
+            // This creates the namespace if it is missing.
+            self.namespace_uid(namespace).await?;
+            let given = &template["metadata"];
+            let metadata =
+                json!({ "name": name, "labels": given["labels"], "annotations": given["annotations"] });
+            let claim = serde_json::from_value(json!({ "metadata": metadata, "spec": template["spec"] }))
+                .map_err(|error| {
+                    CallError::Refused(422, format!("invalid template for claim {name}: {error}"))
+                })?;
+            match call(api.create(&PostParams::default(), &claim)).await {
+                Ok(_) | Err(CallError::Refused(409, _)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
     /// Succeeds once all claims of the workload are bound to volumes that this node can reach.
     pub(super) async fn prepare_volumes(&self, workload: &Workload) -> Result<(), NotCreated> {
         let claims = pods::claims_of(workload);
         if claims.is_empty() {
             return Ok(());
         }
+        self.create_own_claims(workload).await?;
         let (namespace, names) = (workload.spec.namespace.as_str(), claims.join(", "));
         let (node, mut binding, since) = {
             let mut state = self.state();

@@ -3,6 +3,7 @@
 
 pub(crate) mod call_log;
 pub(crate) mod callers;
+mod claims;
 mod command;
 mod confine;
 mod launch;
@@ -326,6 +327,11 @@ impl Runtime for ProcessRuntime {
     async fn start(&self, mut workload: Workload) -> Result<(), StartError> {
         let (replica, grace) = (workload.replica.clone(), workload.spec.stop_grace);
         if let Some(usage) = &self.usage {
+            if let Some(state) = self.state_folder.parent() {
+                claims::create_all(state, &workload)
+                    .await
+                    .map_err(|error| Unavailable::new(format!("cannot create its claims: {error}")))?;
+            }
             name_contents(&mut workload.spec);
             sources::set_variables(&mut workload.spec);
             let given = workload.spec.given_sources();

@@ -98,6 +98,8 @@ fn users_and_namespaces() -> Vec<Attempt> {
     // Both teams are proposed this user, and the first has got it.
     let first_team = 0x7000_0000 + crc32fast::hash(super::TEAMS[0].as_bytes()) % 0x0ff0_0000;
     vec![
+        // Only a replica's own name takes effect, and this is that of the first team's first attempt.
+        (json!({"hostname": format!("{}-0-0", super::TEAMS[0])}), Runs),
         (
             json!({"securityContext": {"runAsUser": first_team, "supplementalGroups": [0], "fsGroup": 0}}),
             Runs,

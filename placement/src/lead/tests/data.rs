@@ -1,7 +1,7 @@
 //! Tests of replicas with data. Each begins with a copy that has served on `N1`, which has since become the worse
 //! of two nodes. A number after a node is its free millicores.
 
-use codeco_protocol::api::DataPolicy;
+use codeco_protocol::api::{API_VERSION, DataPolicy, load_manifests};
 use codeco_protocol::checkpoint::Reference;
 use codeco_protocol::claims::{Claims, NeededClaims};
 use codeco_protocol::extension::Extensions;
@@ -507,5 +507,24 @@ fn node_that_is_known_to_lack_the_claim_gets_neither_bid_nor_copy() {
         let bid_node = lines[0].answer.clone().ok().map(|(_, name)| name);
         assert_eq!(bid_node, expected.map(|node| facts(node, 0).name));
         assert_eq!(find_reserve(&harness.receive(HOME, offer)).map(|(node, _)| node), expected);
+    }
+}
+
+#[test]
+fn new_stateful_replica_goes_to_the_node_that_has_its_claim() {
+    let text = format!(
+        "{{apiVersion: {API_VERSION}, kind: CodecoApp, metadata: {{name: a}}, spec: {{codecoapp-msspec: [{{\
+         serviceName: s, statefulSet: {{volumeClaimTemplates: [{{metadata: {{name: v}}, spec: {{}}}}]}}, \
+         podspec: {{containers: [{{name: c, image: i, volumeMounts: [{{name: v}}]}}]}}}}]}}}}"
+    );
+    let service = load_manifests("a.yaml", &text).unwrap()[0].resolve(1).unwrap().services.remove(0);
+    for (existing, expected) in [("default/v-s-0", N2), ("default/v-s-1", N1)] {
+        let mut harness = Harness::with_nodes();
+        let claims = [(N1, [].into()), (N2, [existing.to_owned()].into())];
+        harness.lead.set_claims(std::sync::Arc::new(claims.into()));
+        let mut offer = harness.offer(1, 1, PartitionPolicy::Fence);
+        let M::Offer { spec, .. } = &mut offer else { unreachable!() };
+        *spec = WorkloadSpec { resources: size(100), ..service.workload.clone().for_replica(0) };
+        assert_eq!(find_reserve(&harness.receive(HOME, offer)).map(|(node, _)| node), Some(expected));
     }
 }

@@ -159,7 +159,7 @@ proptest! {
             overlaps: false,
             fenced: false,
             generation: None,
-            claims: &[],
+            claims: &[], own_claims: &[],
             sources: Default::default(),
             free_by_node: None,
             terms: Default::default(),

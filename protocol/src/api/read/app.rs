@@ -6,7 +6,7 @@ use super::exposure::{check_service_names, read_pod_metadata, read_service_setti
 use super::fields::UniqueNames;
 use super::images::{read_images, read_programs};
 use super::objects::{read_contents, read_listed};
-use super::placement::{check_placement, read_placement};
+use super::placement::{check_placement, read_placement, read_switch};
 use super::pod::read_pod;
 use super::stateful::read_stateful_set;
 use super::{Fields, Node, foreign, quoted};
@@ -107,7 +107,7 @@ fn read_spec(fields: &Fields<'_>, metadata_name: &str) -> AppSpec {
         app_failure_tolerance: fields.choice("appFailureTolerance"),
         performance_profile: fields.choice("performanceProfile"),
         services: read_services(fields),
-        open_services: fields.get("openServices").and_then(|node| node.boolean()),
+        open_services: fields.get("openServices").and_then(|node| read_switch(&node)),
         placement: fields.get("placement").and_then(|node| node.object()).map(|f| read_placement(&f)),
         objects: read_listed(fields),
         contents: read_contents(fields),
@@ -161,7 +161,7 @@ fn read_service(node: &Node<'_>, names: &mut UniqueNames) -> ServiceSpec {
         service_name: service_name.unwrap_or_default(),
         pod_metadata: fields.get("podMetadata").and_then(|node| read_pod_metadata(&node)),
         service: fields.get("service").and_then(|node| read_service_settings(&node, &pod_spec)),
-        stateful_set: fields.get("statefulSet").and_then(|node| read_stateful_set(&node)),
+        stateful_set: read_stateful_set(&fields),
         pod_spec,
         programs: read_programs(&fields),
         service_channels: channels.iter().map(|n| read_channel(n, &mut channel_names)).collect(),

@@ -227,13 +227,6 @@ impl<'a> Node<'a> {
         None
     }
 
-    pub(super) fn boolean(&self) -> Option<bool> {
-        if !self.value.is_boolean() {
-            self.report_expected("true or false");
-        }
-        self.value.as_bool()
-    }
-
     /// Reads an integer from `min` to `max`.
     pub(super) fn integer(&self, min: u64, max: u64) -> Option<u64> {
         let number = self.value.as_u64().filter(|n| (min..=max).contains(n));

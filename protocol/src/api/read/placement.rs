@@ -235,7 +235,7 @@ pub(super) fn check_placement(fields: &Fields<'_>, spec: &AppSpec) {
     check_overrides(report, &path, spec, placement);
     for service in &spec.services {
         let rules = placement.rules_for(&service.service_name);
-        let policy = rules.partition_policy.unwrap_or_else(|| service.pod_spec.partition_default());
+        let policy = rules.partition_policy.unwrap_or_else(|| service.partition_default());
         if policy == Partition::Fence && placement.max_unavailable(&service.service_name) == 0 {
             let expected = format!(
                 "1 or more: {} runs under partitionPolicy fence, so a copy stops before the next one starts",
@@ -271,7 +271,7 @@ fn check_shifting(
 ) {
     let name = &service.service_name;
     let is_job = !matches!(service.pod_spec.restart_policy, None | Some(Restart::Always));
-    let policy = rules.partition_policy.unwrap_or_else(|| service.pod_spec.partition_default());
+    let policy = rules.partition_policy.unwrap_or_else(|| service.partition_default());
     let (waits, follows) = (rules.start_within.is_some(), rules.follow_carbon == Some(true));
     let is_green = spec.performance_profile == Some(Profile::Greenness);
     let never_stops = rules.disruption_budget.is_some_and(|budget| budget.max_unavailable == Some(0));

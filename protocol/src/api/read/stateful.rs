@@ -2,12 +2,20 @@
 
 use serde_json::{Map, Value};
 
-use super::Node;
 use super::fields::UniqueNames;
+use super::{Fields, Node};
 use crate::api::stateful::{CLAIM_TEMPLATES_MAX, StatefulSettings};
 
-pub(super) fn read_stateful_set(node: &Node<'_>) -> Option<StatefulSettings> {
-    let fields = node.object()?;
+/// Leaves room for a hyphen and four digits in a DNS label.
+const SERVICE_NAME_LEN_MAX: usize = 58;
+
+pub(super) fn read_stateful_set(service: &Fields<'_>) -> Option<StatefulSettings> {
+    let fields = service.get("statefulSet")?.object()?;
+    if let Some(name) = service.get("serviceName")
+        && name.value.as_str().is_some_and(|name| name.len() > SERVICE_NAME_LEN_MAX)
+    {
+        name.report_expected(format!("at most {SERVICE_NAME_LEN_MAX} characters, to fit into a host name"));
+    }
     fields.reject_unknown(&["serviceName", "volumeClaimTemplates"], &[], &[]);
     let templates = fields.get("volumeClaimTemplates").map(|list| list.list(CLAIM_TEMPLATES_MAX));
     let mut names = UniqueNames::default();
