@@ -14,8 +14,10 @@ use crate::kubernetes_guard::{GuardStage, fenced_app, processes};
 use crate::kubernetes_install::documents;
 use crate::stage::{until, workspace};
 
-pub(crate) const STORIES: &[Story] =
-    &[story!(stateful_application_stays_with_its_volume_and_under_its_guard, members: 8).needs(&CONTAINERS)];
+pub(crate) const STORIES: &[Story] = &[
+    story!(stateful_application_stays_with_its_volume_and_under_its_guard, members: 8).needs(&CONTAINERS),
+    story!(stateful_set_gets_claims_that_outlive_it, members: 8).needs(&CONTAINERS),
+];
 
 const CLAIM: &str = "
 apiVersion: storage.k8s.io/v1
@@ -163,4 +165,56 @@ fn stateful_application_stays_with_its_volume_and_under_its_guard() {
             "{pod}: {event:?}"
         );
     }
+}
+
+fn stateful_set_gets_claims_that_outlive_it() {
+    let stage = GuardStage::start();
+    let create = |object: Value| stage.cluster.kubectl(&["create", "-f", "-"], &object.to_string()).unwrap();
+    create(json!({
+        "apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": { "name": "local" },
+        "provisioner": "kubernetes.io/no-provisioner", "volumeBindingMode": "WaitForFirstConsumer",
+    }));
+    let size = json!({ "storage": "1Gi" });
+    let folders = ["a", "b"].map(|name| {
+        let folder = stage.folder.path().join(name);
+        create(json!({
+            "apiVersion": "v1", "kind": "PersistentVolume", "metadata": { "name": name },
+            "spec": {
+                "capacity": size, "accessModes": ["ReadWriteOnce"], "storageClassName": "local",
+                "hostPath": { "path": folder, "type": "DirectoryOrCreate" },
+            },
+        }));
+        folder
+    });
+    let container = json!({
+        "name": "db", "image": IMAGE, "command": ["/bin/sh", "-c", "echo $POD >/data/name; exec sleep 1000"],
+        "env": [{ "name": "POD", "valueFrom": { "fieldRef": { "fieldPath": "metadata.name" } } }],
+        "volumeMounts": [{ "name": "data", "mountPath": "/data" }],
+    });
+    let claim = json!({ "accessModes": ["ReadWriteOnce"], "storageClassName": "local", "resources": { "requests": size } });
+    let set = json!({
+        "apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": { "name": "db", "namespace": "new" },
+        "spec": {
+            "replicas": 2, "serviceName": "peers", "podManagementPolicy": "Parallel",
+            "template": { "spec": { "hostNetwork": true, "terminationGracePeriodSeconds": 1, "containers": [container] } },
+            "volumeClaimTemplates": [{ "metadata": { "name": "data" }, "spec": claim }],
+        },
+    });
+    stage.apply("db", &set.to_string());
+    until("each replica has written to its own volume", || {
+        let mut names =
+            folders.each_ref().map(|it| std::fs::read_to_string(it.join("name")).unwrap_or_default());
+        names.sort();
+        if names == ["db-0\n", "db-1\n"] { Ok(()) } else { Err(format!("{names:?}")) }
+    });
+    let host = "-o=jsonpath={.items[0].spec.hostname}.{.items[0].spec.subdomain}";
+    assert_eq!(
+        stage.kubectl(&["get", "pods", "-n=new", "-l=apps.kubernetes.io/pod-index=1", host]),
+        "db-1.peers"
+    );
+    assert_eq!(stage.kubectl(&["get", "services", "-n=new", "-o=name"]), "");
+
+    stage.fleet.codeco(&["delete", "app/db", "-n", "new", "--wait"]).unwrap();
+    let fields = "-o=jsonpath={.items[*].metadata.name}{..ownerReferences}{..deletionTimestamp}";
+    assert_eq!(stage.kubectl(&["get", "pvc", "-n=new", fields]), "data-db-0 data-db-1");
 }

@@ -58,6 +58,7 @@ mod objects;
 mod once;
 mod partition;
 mod pins;
+mod plain_manifests;
 mod privacy;
 mod reasons;
 mod rebalance;
@@ -170,6 +171,7 @@ fn main() -> ExitCode {
             kubernetes::STORIES,
             objects::STORIES,
             pins::STORIES,
+            plain_manifests::STORIES,
             crash::STORIES,
             partition::STORIES,
             election::STORIES,

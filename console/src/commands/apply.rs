@@ -1,7 +1,5 @@
 //! `codeco apply`: creates or updates applications and classes of sources. A generation is the version number of an application.
 
-use std::path::PathBuf;
-
 use clap::Args;
 use codeco_hub::api::note_partial_change;
 use codeco_hub::fleet::Applied;
@@ -9,7 +7,8 @@ use codeco_protocol::api::{CodecoApp, Submission, codes};
 use codeco_protocol::objects::GivenObject;
 
 use super::bypass::BypassArg;
-use super::manifests::{explain_refused_objects, read_all, request_body};
+use super::manifests::{explain_refused_objects, request_body};
+use super::plain::InputArgs;
 use super::rollout::EmergencyArg;
 use super::waiting::{WaitArgs, Waiter};
 use crate::client::Client;
@@ -20,9 +19,8 @@ use crate::session::Session;
 /// Arguments of `apply`.
 #[derive(Debug, Args)]
 pub(crate) struct ApplyArgs {
-    /// Manifest file, directory of .yaml, .yml and .json files, or - for standard input. Can be repeated.
-    #[arg(short, long = "filename", required = true, value_name = "FILE|-|DIR")]
-    files: Vec<PathBuf>,
+    #[command(flatten)]
+    input: InputArgs,
     #[command(flatten)]
     wait: WaitArgs,
     #[command(flatten)]
@@ -33,7 +31,10 @@ pub(crate) struct ApplyArgs {
 
 impl ApplyArgs {
     pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
-        let Submission { mut apps, classes, objects, warnings } = read_all(&self.files, session)?;
+        let (Submission { mut apps, classes, objects, warnings }, refusal) = self.input.read(session)?;
+        if let Some(refusal) = refusal {
+            return Err(refusal);
+        }
         session.warn(&warnings)?;
         super::receivers::warn_of_missing(session, &apps)?;
         let printed = super::classes::apply(session, &classes)?;

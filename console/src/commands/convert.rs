@@ -3,11 +3,12 @@
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
-use codeco_protocol::api::{CodecoApp, NAMESPACE_DEFAULT, load_manifests};
+use codeco_protocol::api::{CodecoApp, Submission};
 use serde_json::{Value, json};
 
 use super::manifests::{read_objects, to_yaml};
-use crate::convert::{Converted, Losses, Names, convert};
+use super::plain::ConversionArgs;
+use crate::convert::Losses;
 use crate::failure::Failure;
 use crate::session::Session;
 
@@ -17,12 +18,11 @@ pub(crate) struct ConvertArgs {
     /// Manifest file or directory; `-` is standard input. Can be repeated.
     #[arg(short = 'f', long = "filename", required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
-    /// Name of the application. The default is that of the first workload.
+    #[command(flatten)]
+    conversion: ConversionArgs,
+    /// Fail, as `apply` does, if the conversion changes behaviour in a way that is not accepted.
     #[arg(long)]
-    name: Option<String>,
-    /// Namespace of the documents that name none.
-    #[arg(short = 'n', long, default_value = NAMESPACE_DEFAULT)]
-    namespace: String,
+    strict: bool,
     /// Output format.
     #[arg(short, long, value_enum, default_value_t)]
     output: Format,
@@ -41,20 +41,17 @@ impl ConvertArgs {
     pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
         let documents = read_objects(&self.files, session)?;
         let mut losses = Losses::default();
-        let names = Names { app: self.name.as_deref(), namespace: &self.namespace };
-        let converted = convert(&documents, names, &mut losses);
-        if converted.is_empty() {
-            return Err(Failure::usage("found no Deployment, StatefulSet, DaemonSet, Job, CronJob or Pod")
-                .next("render a chart or an overlay first: helm template CHART | codeco convert -f -"));
+        let Submission { apps, objects, .. } = self.conversion.convert(&documents, &mut losses)?;
+        if let Some(refusal) = self.conversion.report(&losses, session)?
+            && self.strict
+        {
+            return Err(refusal);
         }
-        session.warn(&losses.0)?;
         let mut results: Vec<(CodecoApp, Vec<Value>)> = Vec::new();
-        for Converted { app, objects } in converted {
-            let app = load_manifests("the converted application", &app.to_string())
-                .map_err(Failure::manifests)?
-                .remove(0);
+        for app in apps {
             session.warn(&app.warnings())?;
-            results.push((app, objects));
+            let own = app.objects_among(&objects).iter().map(|object| object.to_document()).collect();
+            results.push((app, own));
         }
         if self.output == Format::Json {
             let all =

@@ -4,12 +4,16 @@ use std::path::PathBuf;
 
 use clap::Args;
 use codeco_hub::api::note_partial_change;
+use codeco_protocol::api::Submission;
 use codeco_protocol::ids::{AppName, Namespace, ServiceName};
 
 use super::NamespaceArg;
 use super::bypass::BypassArg;
-use super::manifests::read_all;
+use super::manifests::{Input, read_input};
+use super::plain::ConversionArgs;
+use super::replacing::Running;
 use super::waiting::{WaitArgs, Waiter};
+use crate::convert::Losses;
 use crate::failure::Failure;
 use crate::object::{self, Kind, parse_arg};
 use crate::session::Session;
@@ -23,6 +27,9 @@ pub(crate) struct DeleteArgs {
     /// Delete the applications defined in these files instead, and then their classes of sources.
     #[arg(short, long = "filename", value_name = "FILE|-|DIR")]
     files: Vec<PathBuf>,
+    /// Name that the application of these plain Kubernetes manifests was applied with.
+    #[arg(long, conflicts_with = "object")]
+    name: Option<AppName>,
     #[command(flatten)]
     namespace: NamespaceArg,
     #[command(flatten)]
@@ -32,10 +39,24 @@ pub(crate) struct DeleteArgs {
 }
 
 impl DeleteArgs {
+    fn read_files(&self, session: &mut Session<'_>) -> Result<Submission, Failure> {
+        let documents = match read_input(&self.files, session)? {
+            Input::Plain(documents) => documents,
+            Input::Native(submission) if self.name.is_none() => return Ok(submission),
+            Input::Native(_) => return Err(Failure::usage("--name is only for plain Kubernetes manifests")),
+        };
+        let conversion = ConversionArgs::named(self.name.clone(), parse_arg(&self.namespace.namespace)?);
+        let submission = conversion.convert(&documents, &mut Losses::default())?;
+        for app in &submission.apps {
+            Running::in_namespace_of(app, session)?.check_deletion(app)?;
+        }
+        Ok(submission)
+    }
+
     pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
         let mut targets: Vec<(Namespace, AppName)> = Vec::new();
         // Exactly one of the names and `--filename` is given.
-        let submission = read_all(&self.files, session)?;
+        let submission = self.read_files(session)?;
         let mut classes: Vec<String> =
             submission.classes.iter().map(|class| class.name().to_owned()).collect();
         for (kind, name) in object::parse_several(&self.object)? {

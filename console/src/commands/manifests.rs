@@ -5,41 +5,82 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use codeco_protocol::api::{
-    CodecoApp, Documents, FILE_BYTES_MAX, FILE_DOCUMENTS_MAX, ManifestError, Submission, codes,
-    has_no_document, load_objects,
+    API_VERSION, CodecoApp, Documents, FILE_BYTES_MAX, FILE_DOCUMENTS_MAX, KIND, ManifestError, Submission,
+    codes, has_no_document, load_objects,
 };
 use codeco_protocol::objects::{GivenObject, PARCELS_LEN_MAX, PinError};
 use codeco_protocol::text;
 use serde::Serialize;
 use serde_json::Value;
 
+use crate::convert::is_workload;
 use crate::failure::{ExitClass, Failure};
 use crate::session::Session;
 
 /// Maximum number of applications, and therefore of files, in one command.
 const APPS_MAX: usize = FILE_DOCUMENTS_MAX;
 
-/// Reads and validates every file. An application may use the objects of any of them.
-pub(super) fn read_all(paths: &[PathBuf], session: &mut Session<'_>) -> Result<Submission, Failure> {
-    let files = paths.iter().map(|path| files_of(path)).collect::<Result<Vec<_>, _>>()?.concat();
+/// Maximum size of all files of one command.
+const INPUT_BYTES_MAX: usize = 64 * FILE_BYTES_MAX;
+
+/// The content of the files of a command.
+pub(super) enum Input {
+    /// `CodecoApp` and `SourceClass` documents, with their objects.
+    Native(Submission),
+    /// Kubernetes workloads and other objects, without any document of CODECO.
+    Plain(Vec<Value>),
+}
+
+pub(super) fn read_input(paths: &[PathBuf], session: &mut Session<'_>) -> Result<Input, Failure> {
+    let files = read_files(paths, session)?;
+    let refusal = match submission_in(&files) {
+        Ok(submission) => return Ok(Input::Native(submission)),
+        Err(refusal) => refusal,
+    };
+    let is_native = |object: &Value| object["apiVersion"] == API_VERSION || object["kind"] == KIND;
+    match objects_in(&files) {
+        Ok(objects) if objects.iter().any(is_workload) && !objects.iter().any(is_native) => {
+            Ok(Input::Plain(objects))
+        }
+        _ => Err(refusal),
+    }
+}
+
+/// Returns the path and the text of every file.
+fn read_files(paths: &[PathBuf], session: &mut Session<'_>) -> Result<Vec<(PathBuf, String)>, Failure> {
+    let mut files = Vec::new();
+    let mut bytes = 0;
+    for file in paths.iter().map(|path| files_of(path)).collect::<Result<Vec<_>, _>>()?.concat() {
+        let text = read_text(&file, session)?;
+        bytes += text.len();
+        if bytes > INPUT_BYTES_MAX {
+            return Err(Failure::usage(format!("more than {} MiB of manifests", INPUT_BYTES_MAX >> 20))
+                .next("split them over several commands"));
+        }
+        files.push((file, text));
+    }
+    Ok(files)
+}
+
+/// Validates every file. An application may use the objects of any of them.
+fn submission_in(files: &[(PathBuf, String)]) -> Result<Submission, Failure> {
     let mut all = Documents::default();
     let mut errors = Vec::new();
     let mut empty_files = Vec::new();
     let mut file_by_app: BTreeMap<(String, String), &Path> = BTreeMap::new();
     let mut file_by_class: BTreeMap<String, &Path> = BTreeMap::new();
-    for file in &files {
+    for (file, text) in files {
         if files.len().max(all.apps.len()) > APPS_MAX {
             return Err(Failure::usage(format!("more than {APPS_MAX} files or applications"))
                 .next("split them over several commands"));
         }
         let name = file.display().to_string();
-        let text = read_text(file, session)?;
         // A template may render to nothing. If all files are such, the last one fails below.
-        if has_no_document(&text) && empty_files.len() + 1 < files.len() {
+        if has_no_document(text) && empty_files.len() + 1 < files.len() {
             empty_files.push(format!("{name} holds no document"));
             continue;
         }
-        let loaded = Documents::load(&name, &text);
+        let loaded = Documents::load(&name, text);
         // Collect the errors of an invalid file and continue, so that all errors are reported at once.
         let mut documents = loaded.map_err(|file_errors| errors.extend(file_errors)).unwrap_or_default();
         all.take_objects_of(&mut documents);
@@ -70,10 +111,13 @@ pub(super) fn read_all(paths: &[PathBuf], session: &mut Session<'_>) -> Result<S
 
 /// Reads the objects of Kubernetes in every file, whatever their kind.
 pub(super) fn read_objects(paths: &[PathBuf], session: &mut Session<'_>) -> Result<Vec<Value>, Failure> {
+    objects_in(&read_files(paths, session)?)
+}
+
+fn objects_in(files: &[(PathBuf, String)]) -> Result<Vec<Value>, Failure> {
     let mut objects = Vec::new();
-    for file in paths.iter().map(|path| files_of(path)).collect::<Result<Vec<_>, _>>()?.concat() {
-        let text = read_text(&file, session)?;
-        objects.extend(load_objects(&file.display().to_string(), &text).map_err(Failure::manifests)?);
+    for (file, text) in files {
+        objects.extend(load_objects(&file.display().to_string(), text).map_err(Failure::manifests)?);
         if objects.len() > FILE_DOCUMENTS_MAX {
             return Err(Failure::usage(format!("more than {FILE_DOCUMENTS_MAX} objects"))
                 .next("split them over several commands"));

@@ -31,6 +31,7 @@ mod manifests;
 mod measure;
 mod models;
 mod node;
+mod plain;
 mod plan;
 mod port_forward;
 mod privacy;
@@ -39,6 +40,7 @@ mod rebalance;
 mod receivers;
 mod recommend;
 mod repin;
+mod replacing;
 mod replica;
 mod report;
 mod restart;
@@ -75,7 +77,7 @@ use crate::session::Session;
 /// Commands that talk to a hub.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Create or update applications from manifest files.
+    /// Create or update applications from CodecoApp or plain Kubernetes manifests.
     Apply(apply::ApplyArgs),
     /// Preview the changes that `apply` would make, and where each replica would be placed.
     Plan(plan::PlanArgs),

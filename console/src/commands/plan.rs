@@ -1,14 +1,13 @@
 //! `codeco plan`: previews the effect of applying manifests.
 
-use std::path::PathBuf;
-
 use clap::Args;
 use codeco_protocol::api::{
     ClassDocument, CodecoApp, PlanView, PlannedAction, PlannedReplica, Submission, codes,
 };
 use codeco_protocol::sources::ClassOutcome;
 
-use super::manifests::{explain_refused_objects, read_all, request_body, to_yaml};
+use super::manifests::{explain_refused_objects, request_body, to_yaml};
+use super::plain::InputArgs;
 use crate::client::Client;
 use crate::failure::{ExitClass, Failure};
 use crate::render::{clean, differences, weeks};
@@ -17,9 +16,8 @@ use crate::session::{Output, Session};
 /// Arguments of `plan`.
 #[derive(Debug, Args)]
 pub(crate) struct PlanArgs {
-    /// Manifest file, directory of .yaml, .yml and .json files, or - for standard input. Can be repeated.
-    #[arg(short, long = "filename", required = true, value_name = "FILE|-|DIR")]
-    files: Vec<PathBuf>,
+    #[command(flatten)]
+    input: InputArgs,
     /// Output format. `wide` adds a breakdown of the scores.
     #[arg(short, long, value_enum, default_value_t)]
     output: Output,
@@ -30,7 +28,10 @@ pub(crate) struct PlanArgs {
 
 impl PlanArgs {
     pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
-        let Submission { apps, classes, objects, warnings } = read_all(&self.files, session)?;
+        let (Submission { apps, classes, objects, mut warnings }, refusal) = self.input.read(session)?;
+        if let Some(Failure { body, .. }) = refusal {
+            warnings.push(format!("apply would refuse: {}; {}", body.message, body.next.unwrap_or_default()));
+        }
         session.warn(&warnings)?;
         super::receivers::warn_of_missing(session, &apps)?;
         let client = session.client()?;

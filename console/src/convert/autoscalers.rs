@@ -5,30 +5,31 @@ use codeco_protocol::api::{TARGET_PERCENT_DEFAULT, TARGET_PERCENT_MIN};
 use serde_json::{Value, json};
 
 use super::workloads::Workload;
-use super::{Losses, entries, kind_of};
+use super::{Loss, Losses, entries, kind_of, name_of};
 
 /// Returns `true` if `object` is an autoscaler that one of the workloads has taken over.
-pub(super) fn attach(object: &Value, workloads: &mut [Workload], losses: &mut Losses) -> bool {
+pub(super) fn attach(object: &Value, workloads: &mut [Workload<'_>], losses: &mut Losses) -> bool {
     let spec = &object["spec"];
-    let is_scaled = |workload: &&mut Workload| {
-        workload.origin.0 == spec["scaleTargetRef"]["kind"]
-            && workload.origin.1 == spec["scaleTargetRef"]["name"]
-    };
-    let workload =
-        workloads.iter_mut().find(is_scaled).filter(|_| kind_of(object) == "HorizontalPodAutoscaler");
-    let Some((workload, (signal, target))) = workload.zip(measure(spec)) else { return false };
-    // All replicas of a service would share the claims that a StatefulSet has for each.
-    let mut volumes = workload.pod["volumes"].as_array().into_iter().flatten();
-    if workload.origin.0 == "StatefulSet" && volumes.any(|volume| volume["persistentVolumeClaim"].is_object())
-    {
+    if kind_of(object) != "HorizontalPodAutoscaler" {
         return false;
     }
+    let is_scaled = |workload: &&mut Workload<'_>| {
+        kind_of(workload.document) == spec["scaleTargetRef"]["kind"]
+            && name_of(workload.document) == spec["scaleTargetRef"]["name"]
+    };
+    let Some(workload) = workloads.iter_mut().find(is_scaled) else { return false };
     let min = spec["minReplicas"].as_u64().unwrap_or(1);
-    workload.rules.remove("replicas");
-    let autoscale = json!({ "min": min, "max": spec["maxReplicas"], "signal": signal, "target": target });
-    workload.rules.insert("autoscale".to_owned(), autoscale);
+    let Some((signal, target)) = measure(spec) else {
+        workload.rules["replicas"] = min.max(*workload.replicas().start()).into();
+        return false;
+    };
+    if let Some(rules) = workload.rules.as_object_mut() {
+        rules.remove("replicas");
+    }
+    workload.rules["autoscale"] =
+        json!({ "min": min, "max": spec["maxReplicas"], "signal": signal, "target": target });
     if entries(&spec["behavior"]).next().is_some() {
-        losses.add(object, "spec.behavior is not carried over");
+        losses.add(Loss::Tuning, object, "spec.behavior is not carried over");
     }
     true
 }
@@ -63,7 +64,7 @@ mod tests {
         let object = json!({"apiVersion": "autoscaling/v2", "kind": "HorizontalPodAutoscaler", "metadata": {"name": "web"}, "spec": spec});
         let mut losses = Losses::default();
         let apps = convert(&[object, deployment], Names { app: None, namespace: "default" }, &mut losses);
-        (apps[0].app["spec"]["placement"]["services"]["web"].clone(), losses.0)
+        (apps[0].app["spec"]["placement"]["services"]["web"].clone(), losses.warnings(&[Loss::Autoscaler]))
     }
 
     #[test]
@@ -77,5 +78,7 @@ mod tests {
             converted(&json!({"maxReplicas": 9, "metrics": [memory, {"type": "External"}]}));
         assert_eq!(rules, json!({"replicas": 3}));
         assert!(losses[0].contains("placement.autoscale"), "{losses:?}");
+        let (rules, _) = converted(&json!({"minReplicas": 5, "metrics": [{"type": "External"}]}));
+        assert_eq!(rules, json!({"replicas": 5}));
     }
 }

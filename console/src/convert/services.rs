@@ -1,10 +1,11 @@
 //! A Service becomes the field `service` of the workload that it selects, or else travels as it is.
 
-use codeco_protocol::api::{is_reserved_label, items};
+use codeco_protocol::api::{POD_INDEX_LABEL, POD_NAME_LABEL, is_reserved_label, items};
 use serde_json::{Value, json};
 
+use super::labels::aliased;
 use super::workloads::Workload;
-use super::{Losses, entries, kind_of, name_of};
+use super::{Loss, Losses, entries, kind_of, name_of};
 
 /// The fields of a port that `service.ports` has.
 const PORT_FIELDS: [&str; 5] = ["name", "port", "targetPort", "nodePort", "protocol"];
@@ -19,27 +20,41 @@ pub(super) enum Fate {
 }
 
 /// Gives `object` to its workload if it is a Service. One that travels gets a selector that finds the new pods.
-pub(super) fn attach(object: &mut Value, app: &str, workloads: &mut [Workload], losses: &mut Losses) -> Fate {
-    let selector = object["spec"]["selector"].clone();
-    if object["apiVersion"] != "v1" || kind_of(object) != "Service" || entries(&selector).next().is_none() {
+pub(super) fn attach(object: &mut Value, workloads: &mut [Workload<'_>], losses: &mut Losses) -> Fate {
+    if object["apiVersion"] != "v1" || kind_of(object) != "Service" {
         return Fate::Travels;
     }
-    let is_selected =
-        |workload: &&mut Workload| entries(&selector).all(|(key, value)| workload.labels[key] == *value);
-    let mut selected: Vec<&mut Workload> = workloads.iter_mut().filter(is_selected).collect();
-    let needs_new_selector = entries(&selector).any(|(key, _)| is_reserved_label(key));
-    match &mut selected[..] {
-        [] => losses.add(object, "it selects none of these workloads"),
-        [workload] if workload.service.is_none() && is_plain(object) => {
+    object["metadata"]["labels"] = aliased(&object["metadata"]["labels"]);
+    // In an export, the address was allocated by the cluster.
+    let address = object["spec"]["clusterIP"].as_str().unwrap_or_default();
+    if !matches!(address, "" | "None") && object["metadata"]["uid"].is_null() {
+        losses.add(Loss::Field, object, "spec.clusterIP is not carried over");
+    }
+    let selector = object["spec"]["selector"].clone();
+    if entries(&selector).next().is_none() {
+        return Fate::Travels;
+    }
+    object["spec"]["selector"] = aliased(&selector);
+    let is_per_replica = |key: &str| [POD_NAME_LABEL, POD_INDEX_LABEL].contains(&key);
+    let selects_whole_workloads = !entries(&selector).any(|(key, _)| is_per_replica(key));
+    let is_selected = |workload: &&mut Workload<'_>| {
+        entries(&selector).all(|(key, value)| is_per_replica(key) || workload.labels[key] == *value)
+    };
+    match &mut workloads.iter_mut().filter(is_selected).collect::<Vec<_>>()[..] {
+        [] if object["spec"]["selector"] != selector => {
+            losses.add(
+                Loss::Selector,
+                object,
+                "it selects none of these workloads, and will find only converted pods",
+            );
+        }
+        [] => losses.add(Loss::External, object, "it selects none of these workloads"),
+        [workload]
+            if workload.service.is_none() && selects_whole_workloads && is_plain(object, &workload.pod) =>
+        {
             workload.service = Some(settings_of(object));
             return Fate::Absorbed;
         }
-        [workload] if needs_new_selector => {
-            object["spec"]["selector"] =
-                json!({ "app.kubernetes.io/name": app, "serviceName": workload.name });
-        }
-        _ if needs_new_selector => losses
-            .add(object, "it selects several workloads by labels that are CODECO's: change its selector"),
         _ => {}
     }
     Fate::Travels
@@ -47,11 +62,15 @@ pub(super) fn attach(object: &mut Value, app: &str, workloads: &mut [Workload], 
 
 /// Returns `true` if the field `service` can say all that the Service says. The defaults are those of
 /// kubernetes.io/docs/reference/kubernetes-api/service-resources/service-v1.
-fn is_plain(service: &Value) -> bool {
+fn is_plain(service: &Value, pod: &Value) -> bool {
     let spec = &service["spec"];
     let has_plain_ports = items(spec, "ports")
         .all(|(_, port)| entries(port).all(|(field, _)| PORT_FIELDS.contains(&field.as_str())));
+    let is_declared = |name: &str| {
+        items(pod, "containers").flat_map(|(_, it)| items(it, "ports")).any(|(_, port)| port["name"] == name)
+    };
     has_plain_ports
+        && items(spec, "ports").filter_map(|(_, port)| port["targetPort"].as_str()).all(is_declared)
         && entries(spec).all(|(field, value)| match field.as_str() {
             "selector" | "ports" | "clusterIP" | "clusterIPs" | "ipFamilies" => true,
             "type" => *value != "ExternalName",

@@ -2,28 +2,40 @@
 //!
 //! Fields and their defaults are those of kubernetes.io/docs/reference/kubernetes-api/workload-resources.
 
-use codeco_protocol::api::{is_reserved_annotation, is_reserved_label, items};
+use std::ops::RangeInclusive;
+
+use codeco_protocol::api::{PodSpec, is_reserved_annotation};
 use serde_json::{Map, Value, json};
 
-use super::{Losses, entries, kind_of, name_of};
+use super::labels::{CONVERTED, aliased};
+use super::{Loss, Losses, entries, group_of, kind_of, name_of};
 
 /// The retries of a Job that names no `backoffLimit`.
 const BACKOFF_LIMIT_DEFAULT: u64 = 6;
+/// Fields that only control history, cleanup or reporting.
+const TUNING_FIELDS: [&str; 6] = [
+    "failedJobsHistoryLimit",
+    "podReplacementPolicy",
+    "progressDeadlineSeconds",
+    "revisionHistoryLimit",
+    "successfulJobsHistoryLimit",
+    "ttlSecondsAfterFinished",
+];
 
 /// One service, while it is put together.
 #[derive(Debug)]
-pub(super) struct Workload {
+pub(super) struct Workload<'a> {
     pub(super) name: String,
-    /// The kind and the name of its document.
-    pub(super) origin: (String, String),
+    pub(super) document: &'a Value,
     pub(super) pod: Value,
     /// The labels of its pods in Kubernetes, by which Services select it.
     pub(super) labels: Value,
     annotations: Value,
     /// Its entry in `spec.placement.services`.
-    pub(super) rules: Map<String, Value>,
+    pub(super) rules: Value,
     /// Its field `service`.
     pub(super) service: Option<Value>,
+    stateful_set: Option<Value>,
 }
 
 /// The fields of a `spec` that are not dealt with yet.
@@ -46,7 +58,8 @@ impl<'a> Rest<'a> {
     /// Names every field that is left, unless an API server would have filled it in.
     fn report(self, losses: &mut Losses) {
         for (field, _) in self.fields.iter().filter(|(field, value)| !is_default(field, value)) {
-            losses.add(self.document, format!("{}.{field} is not carried over", self.path));
+            let loss = if TUNING_FIELDS.contains(&field.as_str()) { Loss::Tuning } else { Loss::Field };
+            losses.add(loss, self.document, format!("{}.{field} is not carried over", self.path));
         }
     }
 }
@@ -61,35 +74,42 @@ fn is_default(field: &str, value: &Value) -> bool {
         "successfulJobsHistoryLimit" => json!(3),
         "failedJobsHistoryLimit" => json!(1),
         "persistentVolumeClaimRetentionPolicy" => json!({ "whenDeleted": "Retain", "whenScaled": "Retain" }),
+        "ordinals" => json!({ "start": 0 }),
         "manualSelector" | "paused" => json!(false),
         _ => return false,
     };
     *value == default
 }
 
-impl Workload {
+/// Returns `true` for a document that runs pods.
+pub(crate) fn is_workload(document: &Value) -> bool {
+    template_of(document).is_some()
+}
+
+fn template_of(document: &Value) -> Option<&Value> {
+    let spec = &document["spec"];
+    match (group_of(document), kind_of(document)) {
+        ("apps" | "extensions", "Deployment" | "ReplicaSet" | "StatefulSet" | "DaemonSet")
+        | ("batch", "Job")
+        | ("", "ReplicationController") => Some(&spec["template"]),
+        ("batch", "CronJob") => Some(&spec["jobTemplate"]["spec"]["template"]),
+        ("", "Pod") => Some(document),
+        _ => None,
+    }
+}
+
+impl<'a> Workload<'a> {
     /// Returns `None` for a document that runs no pods.
-    pub(super) fn of(document: &Value, losses: &mut Losses) -> Option<Self> {
-        let group = document["apiVersion"].as_str()?.rsplit_once('/').map_or("", |(group, _)| group);
-        let kind = kind_of(document);
-        let spec = &document["spec"];
-        let template = match (group, kind) {
-            ("apps" | "extensions", "Deployment" | "ReplicaSet" | "StatefulSet" | "DaemonSet") => {
-                &spec["template"]
-            }
-            ("batch", "Job") => &spec["template"],
-            ("batch", "CronJob") => &spec["jobTemplate"]["spec"]["template"],
-            ("", "Pod") => return Some(Self::new(document, document, losses)),
-            _ => return None,
-        };
-        let mut workload = Self::new(document, template, losses);
-        let mut rest = Rest::of(document, "spec", spec);
+    pub(super) fn of(document: &'a Value, losses: &mut Losses) -> Option<Self> {
+        let mut workload = Self::new(document, template_of(document)?, losses);
+        let mut rest = Rest::of(document, "spec", &document["spec"]);
         rest.take("template");
-        match kind {
+        match kind_of(document) {
+            "Pod" => return Some(workload),
             "Job" => workload.take_job(&mut rest, losses),
             "CronJob" => workload.take_cron_job(&mut rest, losses),
             "DaemonSet" => workload.set("each", "node"),
-            "StatefulSet" => workload.take_stateful_set(&mut rest, losses),
+            "StatefulSet" => workload.take_stateful_set(&mut rest),
             _ => workload.set("replicas", rest.take("replicas").unwrap_or(json!(1))),
         }
         workload.take_rollout(&mut rest, losses);
@@ -97,40 +117,50 @@ impl Workload {
         Some(workload)
     }
 
-    fn new(document: &Value, template: &Value, losses: &mut Losses) -> Self {
-        let labels = template["metadata"]["labels"].clone();
+    fn new(document: &'a Value, template: &Value, losses: &mut Losses) -> Self {
+        let object = |map: &Value| -> Value {
+            entries(map).map(|(key, value)| (key.clone(), value.clone())).collect()
+        };
+        let mut labels = object(&template["metadata"]["labels"]);
+        if kind_of(document) == "Job" {
+            // The Job controller adds these, and policies and Services select by them.
+            labels["job-name"] = name_of(document).into();
+            labels["batch.kubernetes.io/job-name"] = name_of(document).into();
+        }
         let annotations = template["metadata"]["annotations"].clone();
-        let own_labels = entries(&labels).map(|(key, _)| key.as_str()).filter(|key| is_reserved_label(key));
-        let own_annotations =
-            entries(&annotations).map(|(key, _)| key.as_str()).filter(|key| is_reserved_annotation(key));
-        let reserved: Vec<&str> = own_labels.chain(own_annotations).collect();
-        if !reserved.is_empty() {
-            let keys = reserved.join(", ");
-            losses.add(document, format!("its pods lose their values of {keys}: those keys are CODECO's"));
+        for (key, _) in entries(&annotations).filter(|(key, _)| is_reserved_annotation(key)) {
+            losses.add(Loss::Field, document, format!("the pod annotation {key} is not carried over"));
         }
         Self {
             // A workload's name may have dots, and a service's may not.
             name: name_of(document).replace('.', "-"),
-            origin: (kind_of(document).to_owned(), name_of(document).to_owned()),
-            pod: entries(&template["spec"]).map(|(key, value)| (key.clone(), value.clone())).collect(),
+            document,
+            pod: object(&template["spec"]),
             labels,
             annotations,
-            rules: Map::new(),
+            rules: json!({}),
             service: None,
+            stateful_set: None,
         }
     }
 
     /// Adds the kind to a name that one of `others` has.
-    pub(super) fn named_apart_from(mut self, others: &[Self], document: &Value, losses: &mut Losses) -> Self {
+    pub(super) fn named_apart_from(mut self, others: &[Self], losses: &mut Losses) -> Self {
         if others.iter().any(|other| other.name == self.name) {
-            self.name = format!("{}-{}", self.name, kind_of(document).to_lowercase());
-            losses.add(document, format!("its name is taken, so its service is called {}", self.name));
+            self.name = format!("{}-{}", self.name, kind_of(self.document).to_lowercase());
+            // The host names and claims of a StatefulSet contain its name.
+            let loss = if self.stateful_set.is_some() { Loss::Field } else { Loss::Renamed };
+            losses.add(
+                loss,
+                self.document,
+                format!("its name is taken, so its service is called {}", self.name),
+            );
         }
         self
     }
 
     fn set(&mut self, rule: &str, value: impl Into<Value>) {
-        self.rules.insert(rule.to_owned(), value.into());
+        self.rules[rule] = value.into();
     }
 
     fn take_rollout(&mut self, rest: &mut Rest<'_>, losses: &mut Losses) {
@@ -139,70 +169,88 @@ impl Workload {
         }
         let Some(strategy) = rest.take("strategy").or_else(|| rest.take("updateStrategy")) else { return };
         match strategy["type"].as_str() {
-            Some("Recreate") => {
-                self.set("partitionPolicy", "fence");
-                losses.add(
-                    rest.document,
-                    "Recreate becomes `fence`: each copy stops before its own successor starts",
-                );
-            }
+            Some("Recreate") => self.set("partitionPolicy", "fence"),
             Some("OnDelete") => {
-                losses.add(rest.document, "OnDelete is not carried over: a change replaces the copies");
+                losses.add(
+                    Loss::Field,
+                    rest.document,
+                    "OnDelete is not carried over: a change replaces the copies",
+                );
             }
             _ => {}
         }
         for (field, value) in entries(&strategy["rollingUpdate"]) {
             match (field.as_str(), value.as_u64()) {
+                ("maxUnavailable", Some(0)) if self.stops_before_replacement() => {
+                    losses.add(
+                        Loss::Order,
+                        rest.document,
+                        "each replica stops before its replacement starts",
+                    );
+                }
                 ("maxUnavailable", Some(count)) => {
                     self.set("disruptionBudget", json!({ "maxUnavailable": count }));
                 }
                 ("partition" | "maxSurge", Some(0)) => {}
                 _ if *value == "25%" => {}
-                _ => losses.add(rest.document, format!("rollingUpdate.{field} is not carried over")),
+                ("partition", _) => {
+                    losses.add(Loss::Field, rest.document, "rollingUpdate.partition is not carried over");
+                }
+                _ => losses.add(
+                    Loss::Tuning,
+                    rest.document,
+                    format!("rollingUpdate.{field} is not carried over"),
+                ),
             }
         }
     }
 
-    fn take_stateful_set(&mut self, rest: &mut Rest<'_>, losses: &mut Losses) {
-        let document = rest.document;
-        let mut replicas = rest.take("replicas").unwrap_or(json!(1));
-        let is_several = replicas.as_u64().is_some_and(|count| count > 1);
-        rest.take("serviceName");
-        rest.take("podManagementPolicy");
+    fn take_stateful_set(&mut self, rest: &mut Rest<'_>) {
+        self.set("replicas", rest.take("replicas").unwrap_or(json!(1)));
         // A StatefulSet never runs two pods of one index.
         self.set("partitionPolicy", "fence");
-        if is_several {
+        rest.take("podManagementPolicy");
+        self.stateful_set = Some(json!({
+            "serviceName": rest.take("serviceName"),
+            "volumeClaimTemplates": rest.take("volumeClaimTemplates"),
+        }));
+    }
+
+    /// Returns the limits of its number of replicas.
+    pub(super) fn replicas(&self) -> RangeInclusive<u64> {
+        let limit = |key: &str| {
+            self.rules["autoscale"][key].as_u64().or(self.rules["replicas"].as_u64()).unwrap_or(1)
+        };
+        limit("min")..=limit("max")
+    }
+
+    /// Returns `true` if an old and a new copy of a replica cannot overlap.
+    pub(super) fn stops_before_replacement(&self) -> bool {
+        self.rules["partitionPolicy"] == "fence"
+            || self.rules["each"] == "node"
+            || serde_json::from_value::<PodSpec>(self.pod.clone()).is_ok_and(|pod| pod.has_state())
+    }
+
+    /// Reports lost ordering guarantees. Call it after autoscalers are attached, since one replica has no order.
+    pub(super) fn report_ordering(&self, losses: &mut Losses) {
+        let spec = &self.document["spec"];
+        if *self.replicas().end() <= 1 {
+            return;
+        }
+        if spec["strategy"]["type"] == "Recreate" {
             losses.add(
-                document,
-                "its replicas have no names in DNS and start in any order; each has CODECO_INDEX",
+                Loss::Order,
+                self.document,
+                "Recreate applies to each replica separately, so versions overlap",
             );
         }
-        let templates = rest.take("volumeClaimTemplates").unwrap_or_default();
-        for template in templates.as_array().into_iter().flatten() {
-            // The name that Kubernetes gives the first replica's claim, so that existing data is found.
-            let claim = format!("{}-{}-0", name_of(template), name_of(document));
-            let mut volumes: Vec<Value> =
-                items(&self.pod, "volumes").map(|(_, volume)| volume.clone()).collect();
-            volumes.retain(|volume| volume["name"] != name_of(template));
-            volumes
-                .push(json!({ "name": name_of(template), "persistentVolumeClaim": { "claimName": claim } }));
-            self.pod["volumes"] = volumes.into();
-            losses
-                .add(document, format!("claims are not made from templates: create {claim} in its cluster"));
-        }
-        let has_claims = templates.as_array().is_some_and(|templates| !templates.is_empty());
-        if has_claims {
-            // A later `codeco scale` would otherwise start a second writer on the same folder.
-            self.set("spread", json!({ "maxPerNode": 1 }));
-        }
-        if is_several && has_claims {
+        if self.stateful_set.is_some() && spec["podManagementPolicy"] != "Parallel" {
             losses.add(
-                document,
-                format!("it has 1 replica in place of {replicas}, since all would share those claims"),
+                Loss::Order,
+                self.document,
+                "its replicas start together, as with podManagementPolicy: Parallel",
             );
-            replicas = json!(1);
         }
-        self.set("replicas", replicas);
     }
 
     fn take_job(&mut self, rest: &mut Rest<'_>, losses: &mut Losses) {
@@ -210,6 +258,7 @@ impl Workload {
         let completions = rest.take("completions").unwrap_or_else(|| parallelism.clone());
         if completions != parallelism {
             losses.add(
+                Loss::Order,
                 rest.document,
                 format!("its {completions} completions run at once, not {parallelism} at a time"),
             );
@@ -229,10 +278,16 @@ impl Workload {
         self.take_job(&mut job, losses);
         job.report(losses);
         for field in ["schedule", "timeZone"] {
-            self.rules.extend(rest.take(field).map(|value| (field.to_owned(), value)));
+            if let Some(value) = rest.take(field) {
+                self.set(field, value);
+            }
         }
-        if rest.take("concurrencyPolicy").is_none_or(|policy| policy != "Forbid") {
+        let policy = rest.take("concurrencyPolicy").unwrap_or_default();
+        if policy != "Forbid" {
+            // `Allow` only permits overlaps, whereas `Replace` promises to end a run that hangs.
+            let loss = if policy == "Replace" { Loss::Order } else { Loss::Tuning };
             losses.add(
+                loss,
                 rest.document,
                 "its runs never overlap or replace each other, as with concurrencyPolicy: Forbid",
             );
@@ -243,30 +298,23 @@ impl Workload {
     fn take_suspension(&mut self, rest: &mut Rest<'_>, losses: &mut Losses) {
         if rest.take("suspend") == Some(json!(true)) {
             self.set("replicas", 0);
-            losses.add(rest.document, "it is suspended, so it has no replicas");
+            losses.add(Loss::Tuning, rest.document, "it is suspended, so it has no replicas");
         }
     }
 
     /// Returns its entry in `codecoapp-msspec`.
     pub(super) fn into_service(self) -> Value {
-        let without = |map: &Value, is_reserved: fn(&str) -> bool| -> Value {
-            entries(map)
-                .filter(|(key, _)| !is_reserved(key))
-                .map(|(key, value)| (key.clone(), value.clone()))
-                .collect()
-        };
-        let labels = without(&self.labels, is_reserved_label);
-        let annotations = without(&self.annotations, is_reserved_annotation);
-        let has_ports =
-            items(&self.pod, "containers").any(|(_, container)| items(container, "ports").next().is_some());
-        let mut service = json!({ "serviceName": self.name, "podspec": self.pod });
-        if entries(&labels).chain(entries(&annotations)).next().is_some() {
-            service["podMetadata"] = json!({ "labels": labels, "annotations": annotations });
-        }
-        // Ports alone would make a Service that the original did not have.
-        if let Some(settings) = self.service.or_else(|| has_ports.then(|| json!({ "type": "None" }))) {
-            service["service"] = settings;
-        }
-        service
+        let mut labels = aliased(&self.labels);
+        labels[CONVERTED] = "true".into();
+        let annotations = entries(&self.annotations).filter(|(key, _)| !is_reserved_annotation(key));
+        let annotations: Value = annotations.map(|(key, value)| (key.clone(), value.clone())).collect();
+        json!({
+            "serviceName": self.name,
+            "podspec": self.pod,
+            "podMetadata": { "labels": labels, "annotations": annotations },
+            // The default would be a Service that the input did not have.
+            "service": self.service.unwrap_or(json!({ "type": "None" })),
+            "statefulSet": self.stateful_set,
+        })
     }
 }

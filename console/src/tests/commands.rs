@@ -26,7 +26,7 @@ fn converted_workload_can_be_applied_and_a_file_without_one_is_refused() {
                       {spec: {containers: [{name: c, image: i, env: [{name: A, value: 'on'}]}]}}}}";
     for format in ["json", "yaml"] {
         let output = fixture.run_with(&["convert", "-f", "-", "--name", "shop", "-o", format], deployment);
-        assert_eq!(output.stderr, "warning: Deployment/w: spec.paused is not carried over\n");
+        assert_eq!(output.stderr, "warning: Deployment/w: spec.paused is not carried over [loss: field]\n");
         assert!(output.stdout.contains("\"on\""), "{}", output.stdout);
         let applied = fixture.run_with(&["apply", "-f", "-"], output.stdout);
         assert!(applied.stdout.starts_with("app/shop "), "{}", applied.stderr);

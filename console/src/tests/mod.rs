@@ -18,6 +18,7 @@ mod hostile;
 mod inputs;
 mod models;
 mod openapi;
+mod plain;
 mod queries;
 mod receivers;
 mod released;

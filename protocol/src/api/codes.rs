@@ -96,6 +96,9 @@ codes! {
     CONTEXTS = "contexts", exit 1: "The contexts file cannot be read, written or parsed";
         aftermath: "the file is unchanged";
         remedy: "correct it, or move it away and start `codeco dev`, which writes a new one".
+    CONVERSION_LOSS = "conversion-loss", exit 6: "Converting plain Kubernetes manifests would change their behaviour";
+        aftermath: "nothing was applied";
+        remedy: "change the manifests, or accept the named losses with `--accept-loss`".
     DEV_FAILED = "dev-failed", exit 1: "`codeco dev` could not start its fleet";
         aftermath: "its processes were stopped; its state folder remains";
         remedy: "correct the cause named and start again".
@@ -189,6 +192,9 @@ codes! {
     OUTPUT = "output", exit 1: "The output could not be written";
         aftermath: "the command's request may have taken effect";
         remedy: "free space at the output's destination, and check the result with `codeco get`".
+    PARTIAL_INPUT = "partial-input", exit 1: "Plain Kubernetes manifests cover only a part of a running application";
+        aftermath: "nothing was changed";
+        remedy: "give all its manifests, choose a `--name`, or remove the rest with `apply --prune`".
     PORT_FORWARD_FAILED = "port-forward-failed", exit 1: "A port of a replica could not be reached, or a local one could not be opened";
         aftermath: "the replica keeps running";
         remedy: "the message says why".

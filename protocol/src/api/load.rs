@@ -155,6 +155,19 @@ fn may_hold_secret(text: &str) -> bool {
     text.contains("stringData") || text.lines().any(|line| line.contains("kind") && line.contains("Secret"))
 }
 
+/// An API server omits `kind` and `apiVersion` from the items of a typed list, such as a `ConfigMapList`.
+fn fill_item_types(list: &mut Value) {
+    let kind = list["kind"].as_str().and_then(|kind| kind.strip_suffix("List"));
+    let Some(kind) = kind.filter(|kind| (1..=63).contains(&kind.len())).map(Value::from) else { return };
+    // Both are copied into every item, so their length is bounded.
+    let version = Value::from(format!("{:.253}", list["apiVersion"].as_str().unwrap_or_default()));
+    let items = list.get_mut("items").and_then(Value::as_array_mut);
+    for item in items.into_iter().flatten().filter_map(Value::as_object_mut) {
+        item.entry("kind").or_insert_with(|| kind.clone());
+        item.entry("apiVersion").or_insert_with(|| version.clone());
+    }
+}
+
 struct File<'a> {
     name: &'a str,
     is_json: bool,
@@ -182,11 +195,12 @@ impl File<'_> {
             return;
         }
         self.documents += 1;
-        let (tree, weight) = match parsed {
+        let (mut tree, weight) = match parsed {
             Ok(parsed) => parsed,
             Err(error) => return self.errors.push(self.syntax_error(chunk, error)),
         };
         self.weight += weight;
+        fill_item_types(&mut tree);
         for node in Node::root(&tree, &report).documents(FILE_DOCUMENTS_MAX) {
             if self.other_kinds == OtherKinds::Unread {
                 self.keep_unread(&node, &report);

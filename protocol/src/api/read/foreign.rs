@@ -50,6 +50,9 @@ fn recognise(document: &Value) -> Option<(String, String)> {
         return Some((found.to_owned(), goes_to_podspec(part)));
     };
     let advice = match kind {
+        "Kustomization" => {
+            return Some((quoted(kind), "render it first: kubectl kustomize DIR | codeco apply -f -".to_owned()));
+        }
         "Deployment" | "StatefulSet" | "ReplicaSet" | "DaemonSet" | "Job" => {
             goes_to_podspec("its spec.template.spec")
                 + ", the number of copies to spec.placement.replicas"
@@ -63,7 +66,7 @@ fn recognise(document: &Value) -> Option<(String, String)> {
         "Pod" => goes_to_podspec("its spec"),
         "Application" | "ApplicationGroup" => goes_to_podspec("the template of each of its workloads"),
         "Service" => {
-            "leave it out: services name each other in spec.codecoapp-msspec[].serviceChannels".to_owned()
+            "give it together with the workloads that it selects".to_owned()
         }
         "ConfigMap" | "Secret" | "ServiceAccount" => {
             "give it, with `apiVersion: v1` and a metadata.name, together with an application whose pod spec names it".to_owned()
@@ -71,5 +74,11 @@ fn recognise(document: &Value) -> Option<(String, String)> {
         "PersistentVolumeClaim" => "give it to kubectl; on plain Linux it is a folder of the node".to_owned(),
         _ => return None,
     };
+    if !super::objects::is_other_object(document) {
+        return Some((
+            quoted(kind),
+            format!("a plain manifest needs apiVersion and metadata.name; otherwise {advice}"),
+        ));
+    }
     Some((quoted(kind), advice))
 }

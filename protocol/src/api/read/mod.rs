@@ -264,7 +264,12 @@ impl<'a> Node<'a> {
 
 /// Returns `true` if the document is a list of documents.
 pub(super) fn is_list(document: &Value) -> bool {
-    matches!(document["kind"].as_str(), Some("List" | "CodecoAppList" | "SourceClassList"))
+    match document["kind"].as_str() {
+        Some("List" | "CodecoAppList" | "SourceClassList") => true,
+        // The output of `codeco get apps` has an error message of its own.
+        Some("AppList") | None => false,
+        Some(kind) => kind.ends_with("List") && document["items"].is_array(),
+    }
 }
 
 /// Returns a valid name similar to `text`, for the hint.
