@@ -10,6 +10,7 @@ use codeco_protocol::gossip::{
     AppFact, BrakeFact, ClusterFact, ElectorateFact, Fact, FactKey, ReplicaFact, ReplicaState, VoterFact,
 };
 use codeco_protocol::ids::{AppUid, ClusterName, NodeName, ReplicaId};
+use codeco_protocol::in_place::InPlaceVersion;
 use codeco_protocol::messages::{HeldPhase, RunPhase};
 use codeco_protocol::resources::Resources;
 use codeco_protocol::token::{Epoch, Term, Token};
@@ -152,8 +153,9 @@ pub struct PublishedCopies {
     mark: Option<TouchMark>,
 }
 
-/// A copy's token, its phase in the ledger, its phase in the runtime, its generation and its runtime details.
-type CopyDigest = (Token, HeldPhase, RunPhase, u64, RunDetails);
+/// A copy's token, its phase in the ledger, its phase in the runtime, its generation, its runtime details and its
+/// in-place version. The last is not in its fact, but the agent learns of changed copies from these updates.
+type CopyDigest = (Token, HeldPhase, RunPhase, u64, RunDetails, Option<InPlaceVersion>);
 
 /// Updated facts about copies, by key. `None` means that the member no longer has the copy.
 pub type CopyUpdates = Vec<(FactKey, Option<ReplicaFact>)>;
@@ -182,7 +184,7 @@ impl PublishedCopies {
                 continue;
             };
             let details = run_of(&replica, token).unwrap_or_default();
-            let digest = (token, held, entry.run, spec.generation, details);
+            let digest = (token, held, entry.run, spec.generation, details, spec.in_place_version());
             if self.digests.get(&replica) != Some(&digest) {
                 facts.push((FactKey::Replica(replica.clone()), Some(copy_fact(&replica, spec, &digest))));
                 self.fields.extend(copy_fields(spec).map(|fields| (replica.clone(), fields)));
@@ -239,7 +241,7 @@ fn copy_fields(spec: &WorkloadSpec) -> Option<Extensions> {
 }
 
 fn copy_fact(replica: &ReplicaId, spec: &WorkloadSpec, digest: &CopyDigest) -> ReplicaFact {
-    let (token, held, run, generation, details) = digest;
+    let (token, held, run, generation, details, _) = digest;
     ReplicaFact {
         replica: replica.clone(),
         namespace: spec.namespace.clone(),

@@ -111,6 +111,12 @@ pub mod numbers {
         NODE_PORTS = 270;
         /// Fact: [`crate::services::UnreachableFact`].
         UNREACHABLE_SERVICES = 271;
+        /// Field of a specification and of `Accepted`: [`crate::in_place::InPlaceVersion`].
+        IN_PLACE_VERSION = 280;
+        /// Kind of control message: [`crate::in_place::UpdateInPlace`].
+        UPDATE_IN_PLACE = 281;
+        /// Kind of control message: [`crate::in_place::UpdatedInPlace`].
+        UPDATED_IN_PLACE = 282;
         /// Field of the fact `Dialable`: [`crate::gossip::AdvertisedAddress`].
         ADVERTISED_ADDRESS = 300;
 
@@ -166,6 +172,8 @@ pub mod numbers {
         RANGE_STATE = 1201;
         /// Field of a specification: its `programs`, if it has any.
         PROGRAMS = 1260;
+        /// Field of a copy in its node's journal: [`crate::in_place::InPlaceParts`].
+        IN_PLACE_PARTS = 1280;
         /// Field of a specification: its `statefulSet`, if it has one.
         STATEFUL_SET = 1290;
 

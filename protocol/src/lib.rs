@@ -25,6 +25,7 @@ pub mod growth;
 pub mod ids;
 pub mod image_pulls;
 pub mod images;
+pub mod in_place;
 pub mod job;
 pub mod journal;
 pub mod messages;

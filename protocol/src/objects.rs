@@ -2,7 +2,7 @@
 //! else its manifest lists.
 //!
 //! Manifests, specifications, journals and gossip hold only the [`Digest`] of an object. The content is a
-//! [`Parcel`], which members store apart and fetch from each other. So a changed content is a changed workload,
+//! [`Parcel`], which members store apart and fetch from each other. So a changed content is a changed specification,
 //! and an earlier revision names the earlier content.
 
 use std::fmt;
@@ -229,7 +229,7 @@ struct CarriedField {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-struct CarriedEntry {
+pub(crate) struct CarriedEntry {
     #[prost(string, tag = "1")]
     api_version: String,
     #[prost(string, tag = "2")]
@@ -247,13 +247,13 @@ impl Content for CarriedField {
 }
 
 impl CarriedEntry {
-    fn of(carried: &Carried) -> Self {
+    pub(crate) fn of(carried: &Carried) -> Self {
         let ObjectName { api_version, kind, name } = carried.object.clone();
         let digest = carried.digest.0.to_vec();
         Self { api_version, kind, name, digest, is_listed: carried.need == Need::Listed }
     }
 
-    fn read(self) -> Option<Carried> {
+    pub(crate) fn read(self) -> Option<Carried> {
         let Self { api_version, kind, name, digest, is_listed } = self;
         let object = ObjectName { api_version, kind, name };
         let digest = Digest(digest.try_into().ok()?);

@@ -273,6 +273,46 @@ impl Part<'_> {
         self.await_description("routed", "the API server has no kind HTTPRoute");
     }
 
+    fn listed_objects_are_updated_without_touching_a_pod(&self) {
+        let secret = |name: &str, word: &str| json!({ "apiVersion": "v1", "kind": "Secret", "metadata": { "name": name }, "data": { "word": word } });
+        let service = db(json!({ "envFrom": [{ "secretRef": { "name": "key" } }] }));
+        let apply = |listed: &[Value]| {
+            let entry =
+                |it: &Value| json!({ "apiVersion": "v1", "kind": "Secret", "name": it["metadata"]["name"] });
+            let entries: Vec<Value> = listed.iter().map(entry).collect();
+            let spec = json!({ "codecoapp-msspec": [service], "objects": entries });
+            self.apply_spec("site", &spec, &[listed, &[secret("key", "used")]].concat());
+        };
+        let await_secrets = |words: &str| self.await_words("secrets", "{.items[*].data.word}", words);
+        let uids = || {
+            self.kubectl(&["get", "pods", "-o=jsonpath={.items[*].metadata.uid}"])
+                + &self.kubectl(&["get", "secret/tls", "-o=jsonpath={.metadata.uid}"])
+        };
+        apply(&[secret("tls", "tls1"), secret("first", "1111")]);
+        self.await_description("site", "1/1");
+        let before = uids();
+
+        apply(&[secret("tls", "tls2"), secret("second", "2222")]);
+        await_secrets("used tls2 2222");
+        apply(&[secret("tls", "tls3")]);
+        await_secrets("used tls3");
+
+        // The type of a Secret is immutable. The refused object stays, and the others are still written.
+        let mut refused = secret("tls", "tls4");
+        refused["type"] = "example.com/other".into();
+        apply(&[refused, secret("unhindered", "4444")]);
+        self.await_description("site", "ObjectNotUpdated");
+        await_secrets("used tls3 4444");
+        self.codeco(&["rollback", "app/site"]);
+        await_secrets("used tls3");
+        assert_eq!(uids(), before);
+
+        apply(&[]);
+        await_secrets("used");
+        self.codeco(&["delete", "app/site"]);
+        self.await_words("secrets,controllerrevisions", "{.items[*].metadata.name}", "");
+    }
+
     fn job_that_has_ended_does_not_run_again_without_its_pod(&self) {
         for (app, phase, result) in [("lucky", "Succeeded", "Succeeded"), ("unlucky", "Failed", "Failed")] {
             let mut job = db(json!({}));
@@ -339,6 +379,7 @@ fn pods_get_their_services_their_objects_and_a_node() {
         scope.spawn(|| part("ports").old_port_stays_and_the_service_returns_with_its_namespace());
         scope.spawn(|| part("lacks").replica_waits_without_a_pod_for_what_its_cluster_lacks());
         scope.spawn(|| part("objects").objects_follow_the_versions_and_go_with_the_last_pod());
+        scope.spawn(|| part("updates").listed_objects_are_updated_without_touching_a_pod());
         scope.spawn(|| part("jobs").job_that_has_ended_does_not_run_again_without_its_pod());
         scope.spawn(|| part("default").waiting_replica_has_a_placeholder_that_makes_way_for_it());
     });

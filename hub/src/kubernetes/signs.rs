@@ -62,7 +62,7 @@ pub(super) fn is_failing(app: &AppView, replica: &ReplicaView, restarts: u32) ->
 /// Returns `true` for a warning about an application's Service or travelling objects. It holds while all replicas
 /// are ready, too.
 pub(super) fn is_about_objects(event: &EventView) -> bool {
-    matches!(event.reason.as_str(), "ServiceNotMade" | "ObjectShadowed")
+    matches!(event.reason.as_str(), "ServiceNotMade" | "ObjectShadowed" | "ObjectNotUpdated")
 }
 
 /// Returns `SERVICE-INDEX` for an event about `APP/SERVICE-INDEX`.

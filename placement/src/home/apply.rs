@@ -304,7 +304,8 @@ impl App {
         let highest_reported =
             self.reported_copies().into_iter().map(|(_, _, generation, ..)| generation).max();
         let plausible = highest_reported.filter(|number| *number < NUMBER_MAX);
-        self.generation.max(plausible.unwrap_or(0)).saturating_add(1)
+        let updated = self.reported_in_place_version().map(|version| version.generation);
+        self.generation.max(plausible.max(updated).unwrap_or(0)).saturating_add(1)
     }
 
     /// Adds an entry for every desired replica. If the application is being deleted, removes the entries
@@ -351,8 +352,10 @@ impl App {
 /// running.
 pub(super) fn assign_generations(app: &App, spec: &mut AppSpec, generation: u64) {
     let services = spec.services.clone();
+    let in_place_version = app.in_place_version_for(spec, generation);
     for service in &mut spec.services {
         service.spec.generation = generation;
+        service.spec.set_in_place_version(in_place_version);
         let before = app.spec.services.iter().find(|s| s.name == service.name);
         if let Some(before) = before {
             // Assume the old generation for now, so that the comparison below ignores that field.
@@ -378,7 +381,7 @@ pub(super) fn assign_generations(app: &App, spec: &mut AppSpec, generation: u64)
             // The regions of a service with `each` select its places, and only a rollout takes places away.
             let has_new_places = service.spec.each().is_some() && service.regions != before.regions;
             let may_move = has_new_selectors(service) || leader_moves || has_new_places;
-            if !service.spec.is_same_but_for_counts(&before.spec) || may_move || channels_changed {
+            if !service.spec.has_same_template(&before.spec) || may_move || channels_changed {
                 service.spec.generation = generation;
             }
         }

@@ -81,6 +81,7 @@ impl Home {
                     waits_for,
                     without_source: WithoutSource::find(&fields),
                     range: fields.get().unwrap_or_default(),
+                    in_place: fields.get().unwrap_or_default(),
                 };
                 self.handle_accepted(now, cluster, mandate, &replica, report, out);
                 self.recall_if_serving_another(cluster, mandate, &replica, &fields, out);

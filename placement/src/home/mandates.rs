@@ -7,6 +7,7 @@
 use codeco_protocol::checkpoint::Checkpoint;
 use codeco_protocol::extension::Extensions;
 use codeco_protocol::ids::{AppUid, ClusterName, NodeName, ReplicaId};
+use codeco_protocol::in_place::InPlaceVersion;
 use codeco_protocol::messages::{ControlMessage, DrainOutlook, Refusal, Rollback, RunPhase, WaitsFor};
 use codeco_protocol::scaling::RangeReport;
 use codeco_protocol::sources::WithoutSource;
@@ -42,6 +43,7 @@ pub(super) struct AcceptedReport {
     /// The source that the copy lacks.
     pub(super) without_source: Option<WithoutSource>,
     pub(super) range: Option<RangeReport>,
+    pub(super) in_place: Option<InPlaceVersion>,
 }
 
 impl Home {
@@ -285,6 +287,7 @@ impl Home {
             report.accepted.0 = newest;
         }
         let (next_poll, stretch) = (self.next_poll(now, replica), self.poll_interval().0 / ASK_AGAIN.0);
+        let in_place = self.app(replica.app).and_then(|app| app.spec.in_place_version());
         let Some(held) = self.mandate_mut(replica, mandate) else { return };
         // Ignore a report from another cluster, or one that a later report has overtaken.
         if held.cluster != *cluster || held.report_order.is_some_and(|latest| report.order < latest) {
@@ -297,7 +300,8 @@ impl Home {
         held.withdrawn_at.take_if(|at| now.since(*at) >= ASK_SOON);
         held.note_source(now, report.without_source);
         let is_changing = held.rolling.is_some() || held.withdrawn_at.is_some() || held.follows_source();
-        held.ask_again = if is_changing || awaits_offer {
+        let lacks_update = held.in_place.handle_report(report.in_place, in_place);
+        held.ask_again = if is_changing || awaits_offer || lacks_update {
             now + ASK_SOON
         } else if is_available(report.run) {
             next_poll

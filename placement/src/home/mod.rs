@@ -28,6 +28,7 @@ mod fleet_rules;
 mod following;
 mod growth;
 mod history;
+mod in_place;
 mod index;
 mod inquiry;
 #[cfg(debug_assertions)]
@@ -166,6 +167,7 @@ pub struct HomeMandate {
     report_order: Option<(Term, u64)>,
     /// The latest rollback that the lead has confirmed.
     confirmed_rollback: Option<Rollback>,
+    in_place: in_place::Delivery,
     /// The time for which the copy has been starting, which tells a job that is stuck from one at work.
     unready: Option<jobs::UnreadySpell>,
     /// The time of the first report, while all reports say that the copy waits to start.
@@ -213,6 +215,7 @@ impl HomeMandate {
             supply: sources::Supply::default(),
             report_order: None,
             confirmed_rollback: None,
+            in_place: in_place::Delivery::default(),
             unready: None,
             unstarted_since: None,
             uplink: UplinkShare::default(),

@@ -319,6 +319,9 @@ impl Home {
                         Opaque(entry.spec.manifest_json.clone().into_bytes()),
                     );
                 }
+                if entry.spec.in_place_version() != spec.in_place_version() {
+                    entry.begin_in_place_update();
+                }
                 entry.carry_completion(*generation, spec);
                 // Time zero means at once.
                 entry.backup.next_send = BootTime(0);

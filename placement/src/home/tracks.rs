@@ -58,8 +58,10 @@ impl<'a> Version<'a> {
         let Self { service, channels, entries, hashes } = self;
         let matching = (0..entries.len()).filter(|position| entries[*position].matches(cluster, labels));
         *hashes.entry(matching.collect()).or_insert_with_key(|matching| {
-            let mut workload =
-                service.spec.overridden_by(matching.iter().map(|position| &entries[*position]));
+            let mut workload = service
+                .spec
+                .overridden_by(matching.iter().map(|position| &entries[*position]))
+                .without_in_place_parts();
             workload.generation = 0;
             let regions = workload.each().map(|_| &service.regions);
             let all = (&workload, &service.node_selector, &service.cluster_selector, regions, &*channels);
@@ -91,12 +93,17 @@ impl App {
         let hash = version.hash_in(cluster, &labels);
         let restored = self.restored_generations(service).iter();
         let restored = restored.map(|range| Span { first: *range.start(), last: *range.end(), hash });
+        let mut earlier = noted.map_or_else(|| restored.collect(), |track| track.earlier.clone());
+        // 0.3.0 hashed the listed objects too. The generations that were up to date under its hash must stay so.
+        for span in earlier.iter_mut().filter(|span| noted.is_some_and(|track| track.hash == span.hash)) {
+            span.hash = hash;
+        }
         Track {
             clusters: Vec::new(),
             labels,
             since: noted.map_or(service.spec.generation, |track| track.since),
             hash,
-            earlier: noted.map_or_else(|| restored.collect(), |track| track.earlier.clone()),
+            earlier,
         }
     }
 }

@@ -15,6 +15,7 @@ use codeco_protocol::usage::Promises;
 use codeco_protocol::workload::PartitionPolicy;
 
 use super::contact::RunPermission;
+use super::in_place::Delivery;
 use super::{Cause, HISTORY_MAX, Lead, LeadNote, LeadOutput, LeadRecord, Mandate, NODES_MAX};
 use crate::rules::attempt::Stage;
 use crate::rules::lease::LeadLease;
@@ -116,6 +117,7 @@ impl Lead {
             member.may_hold_lease = false;
             self.departures.on_joined(from);
             self.last_return = Some(now);
+            member.in_place = Delivery::default();
             if std::mem::take(&mut member.is_in_outage) {
                 member.back_from_outage = Some(now);
             }
@@ -129,6 +131,7 @@ impl Lead {
             revoke,
         };
         self.send(from, grant, out);
+        self.send_in_place_updates(now, from, out);
     }
 
     pub(super) fn handle_report(
@@ -227,6 +230,9 @@ impl Lead {
             self.mandates.wake_matching(is_on_node);
         }
         member.facts = facts.or(member.facts.take());
+        if member.order.life != order.life {
+            member.in_place = Delivery::default();
+        }
         member.order = order;
         member.last_report = Some(now);
         member.free_at_refusal = None;

@@ -32,6 +32,7 @@ mod held_back;
 mod holders;
 mod image_search;
 mod images;
+mod in_place;
 #[cfg(debug_assertions)]
 mod invariants;
 mod io;
@@ -475,6 +476,9 @@ impl Lead {
             M::Extension(kind) => {
                 self.handle_successor(from, &kind, out);
                 self.handle_images_state(now, from, &kind, out);
+                if let (Ok(Some(answer)), Some(member)) = (kind.get(), self.members.get_mut(&from)) {
+                    member.in_place.handle_acknowledgement(now, &answer, &member.held);
+                }
             }
             M::Watched { nonce, term, lost } => self.handle_watched(now, from, (nonce, term), lost, out),
             _ => {}
@@ -521,6 +525,7 @@ impl Lead {
             self.move_outgrown(now, out);
         }
         self.repeat_orders(now, out);
+        self.retry_in_place_updates(now, out);
         if self.ready {
             self.report_held_by_brake(now, out);
             self.place_all(now, out);

@@ -118,7 +118,7 @@ impl Lead {
         now: BootTime,
         from: MemberId,
         term: Term,
-        offer: Offer,
+        mut offer: Offer,
         out: &mut Vec<LeadOutput>,
     ) {
         if offer.epoch.owner != from {
@@ -150,6 +150,7 @@ impl Lead {
         match self.mandates.get(replica).map(|held| (held.home, held.mandate)) {
             None => self.accept_mandate(now, from, offer, out),
             Some(held) if held == (*epoch, *mandate) => {
+                self.merge_in_place_parts(&mut offer, out);
                 self.follow_terms(now, &offer, out);
                 let offer = self.follow_rollback(now, offer, out);
                 self.handle_repeated_offer(now, offer, out);
@@ -198,7 +199,7 @@ impl Lead {
     }
 
     /// Returns the reason why this cluster does not take the specification of an offer.
-    fn reason_against_offer(&self, offer: &Offer) -> Option<String> {
+    pub(super) fn reason_against_offer(&self, offer: &Offer) -> Option<String> {
         self.rule_against_offer(offer).or_else(|| self.service_name_against(offer))
     }
 

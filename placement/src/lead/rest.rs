@@ -171,6 +171,7 @@ impl Lead {
             && !self.brake.is_engaged()
             && self.transfers.is_idle()
             && self.outgrown.is_settled()
+            && !self.members.values().any(|member| member.in_place.has_timer())
             && self.members.values().all(|m| m.is_waited_out() || (m.is_resting() && m.reported.is_some()))
             && self.mandates.awake().all(|(_, m)| is_finished_for_good(m))
     }

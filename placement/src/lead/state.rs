@@ -20,6 +20,7 @@ use super::following::SourcePlan;
 use super::handover::StoredCheckpoint;
 use super::image_search::{Holder, ImageSearch};
 use super::images::Fetch;
+use super::in_place::Delivery;
 use super::jobs::PlacedRun;
 use super::learned::UsageTerms;
 use super::ports::Ports;
@@ -70,6 +71,7 @@ pub struct Member {
     pub(super) back_from_outage: Option<BootTime>,
     /// True if it takes copies that are promised less than they request.
     pub(super) may_trim: bool,
+    pub(super) in_place: Delivery,
 }
 
 /// A mandate of this cluster: the home's offer, the stage of the open attempt, and the lead's working state
@@ -280,6 +282,7 @@ impl Member {
             is_in_outage: false,
             back_from_outage: None,
             may_trim: false,
+            in_place: Delivery::default(),
         }
     }
 }

@@ -301,6 +301,7 @@ mod fairness;
 mod fleet_rules;
 mod handover;
 mod images;
+mod in_place;
 mod jobs;
 mod journal;
 mod leaving;

@@ -84,6 +84,9 @@ impl Lead {
             // A report has far fewer fields than a list can hold.
             let _ = fields.set(&WaitsFor { reason, awaits_data: awaited_data.is_some() });
         }
+        if let Some(version) = m.spec.in_place_version() {
+            let _ = fields.set(&version);
+        }
         if let Some(report) = m.range_report() {
             let _ = fields.set(&report);
         }

@@ -8,6 +8,7 @@
 mod clones;
 mod entries;
 mod handover;
+mod in_place;
 #[cfg(debug_assertions)]
 mod invariants;
 mod jobs;

@@ -69,6 +69,8 @@ impl Ledger {
             ControlMessage::Extension(kind) => {
                 if let Some((replica, needs)) = kind.get().ok().flatten().and_then(FetchImages::read) {
                     out.push(LedgerOutput::FetchImages { lead: from, replica, needs });
+                } else if let Ok(Some(update)) = kind.get() {
+                    self.handle_update(from, update, out);
                 }
             }
             // Other messages are not for a ledger and are ignored.

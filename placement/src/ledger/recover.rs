@@ -130,7 +130,7 @@ impl Ledger {
                 if let Some(entry) = self.entries.get_mut(replica)
                     && entry.slot.held.is_some_and(|(held, _)| held == *token)
                 {
-                    entry.extensions.apply(change);
+                    entry.replay_extension(change);
                 }
             }
         }

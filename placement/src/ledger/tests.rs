@@ -2,7 +2,9 @@
 //! are the replica's index, the token's term and attempt, and the millicores. `Fence` is the order by which a
 //! lead announces its term.
 
+use codeco_protocol::extension::Extension;
 use codeco_protocol::ids::{AppName, AppUid, Namespace, ServiceName};
+use codeco_protocol::in_place::{CopyId, InPlaceVersion, UpdateInPlace};
 use codeco_protocol::messages::ClosedReason;
 use codeco_protocol::token::{Attempt, Epoch, MandateId};
 use codeco_protocol::units::{Bytes, MilliCpu};
@@ -595,4 +597,28 @@ fn failed_run_does_not_begin_again_after_a_reboot() {
         starts += count_starts(&node.restart());
         starts == 0 && node.ledger.held_briefs()[0].run == RunPhase::Failed
     });
+}
+
+#[test]
+fn in_place_update_is_durable_and_published_and_a_late_or_misdirected_one_changes_nothing() {
+    let mut node = Node::new();
+    node.obtain_lease();
+    node.reserve(0, token(1, 1), 100);
+    node.commit(0, token(1, 1), spec(100, PartitionPolicy::Autonomous));
+    let mut published = crate::facts::PublishedCopies::default();
+    let mut count_changed = |node: &Node| published.updates(&node.ledger, [].into(), |_, _| None).len();
+    count_changed(&node);
+    let version = |generation| Some(InPlaceVersion { epoch: 1, generation });
+    for (attempt, generation, changed) in [(1, 3, 1), (1, 3, 0), (1, 2, 0), (2, 4, 0)] {
+        let mut update =
+            UpdateInPlace { copy: CopyId::new(&replica(0), token(1, attempt)), ..Default::default() };
+        update.parts.version = version(generation);
+        let out = node.order(ControlMessage::Extension(Extension::of(&update)));
+        assert_eq!((count_changed(&node), count_starts(&out)), (changed, 0));
+    }
+    for records in [node.journal.clone(), node.ledger.snapshot()] {
+        let (ledger, _) = Ledger::recover(config(), &records, Incarnation(6));
+        let (held, _, spec) = ledger.entry(&replica(0)).unwrap().copy().unwrap();
+        assert_eq!((held, spec.in_place_version()), (token(1, 1), version(3)));
+    }
 }

@@ -17,6 +17,8 @@ const KINDS: &[(u16, Addressee)] = &[
     (numbers::RESIGNED, Addressee::Lead),
     (numbers::FETCH_IMAGES, Addressee::Ledger),
     (numbers::IMAGES_STATE, Addressee::Lead),
+    (numbers::UPDATE_IN_PLACE, Addressee::Ledger),
+    (numbers::UPDATED_IN_PLACE, Addressee::Lead),
 ];
 /// The added fields that this version knows, by number.
 const FIELDS: &[u16] = &[
@@ -36,6 +38,7 @@ const FIELDS: &[u16] = &[
     numbers::RANGE_TERMS,
     numbers::RANGE_REPORT,
     numbers::SPARES,
+    numbers::IN_PLACE_VERSION,
 ];
 
 /// Number of the variants of [`ControlMessage`] that 0.2.0 has. They come first, and only they take fields.

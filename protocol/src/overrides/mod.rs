@@ -170,11 +170,12 @@ impl WorkloadSpec {
         }
     }
 
-    /// Returns `true` if two specifications differ at most in their tracks, their scaling and overridden numbers of replicas.
+    /// Returns `true` if two specifications differ in nothing that replaces a replica: at most in their tracks, their
+    /// scaling, overridden numbers of replicas, and the parts that are [updated in place](crate::in_place).
     #[must_use]
-    pub fn is_same_but_for_counts(&self, other: &Self) -> bool {
+    pub fn has_same_template(&self, other: &Self) -> bool {
         let bare = |spec: &Self| {
-            let mut spec = spec.clone();
+            let mut spec = spec.clone().without_in_place_parts();
             spec.extensions.remove(numbers::COUNT_OVERRIDES);
             spec.extensions.remove(numbers::SCALING);
             spec.extensions.remove(numbers::OVERRIDE_TRACKS);

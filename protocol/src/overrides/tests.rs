@@ -49,7 +49,7 @@ fn last_matching_count_wins_and_is_no_other_version() {
     let spec = workload(POD, placement);
     let count = |cluster, size| count_in(&spec.count_overrides(), cluster, &labelled("size", size));
     assert_eq!([count("west", "small"), count("west", "big"), count("east", "big")], [1, 3, 0]);
-    assert!(spec.is_same_but_for_counts(&workload(POD, "each: cluster")));
+    assert!(spec.has_same_template(&workload(POD, "each: cluster")));
 }
 
 #[test]

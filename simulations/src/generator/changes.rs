@@ -35,7 +35,7 @@ listed! {
         Policy,
         /// One override more, less, or in place of another. Its image may be broken.
         Override,
-        /// Another content of an object that travels, or a first such object.
+        /// Another content of a propagated object, a first such object, or none any more.
         Content,
         /// Other limits of `autoscale`, or the first.
         Limits,
@@ -66,22 +66,32 @@ fn overrides(manifest: &mut CodecoApp) -> impl Iterator<Item = &mut Override> {
 }
 
 fn change_a_content(manifest: &mut CodecoApp, rng: &mut fastrand::Rng) {
-    let digest = format!("{:064x}", rng.u16(..));
+    let number = rng.u16(..);
+    let digest = format!("{number:064x}");
     let contents = manifest.spec.contents.get_or_insert_default();
     if let Some(entry) = rng.choice(contents.iter_mut()) {
         entry.digest = digest;
+        if number.is_multiple_of(5) {
+            manifest.spec.objects.clear();
+            manifest.spec.contents = None;
+        }
         return;
     }
     let entry = PinnedObject {
         network: None,
         api_version: "v1".to_owned(),
-        kind: "ConfigMap".to_owned(),
+        kind: "Secret".to_owned(),
         name: "settings".to_owned(),
         digest,
         pull_secrets: Vec::new(),
     };
     manifest.spec.objects.push(ListedObject::new(&entry.object()));
     contents.push(entry);
+    // A change of an object that a pod names replaces that pod.
+    if number.is_multiple_of(3) {
+        let secrets = r#"[{"name": "settings"}]"#.parse().unwrap_or_default();
+        manifest.spec.services[0].pod_spec.other.insert("imagePullSecrets".to_owned(), secrets);
+    }
 }
 
 fn selector(label: &str, value: &str) -> BTreeMap<String, String> {

@@ -383,8 +383,7 @@ fn exposure(service: &mut Mapping, name: &str, rng: &mut fastrand::Rng) {
     }
 }
 
-/// Lets objects travel, as a home has pinned them. To the cores another digest is another workload, and the
-/// invariants about versions judge it as that.
+/// Lists objects, as a home has pinned them. Another digest is an in-place update.
 fn objects(spec: &mut Mapping, rng: &mut fastrand::Rng) {
     if !rng.chance(20) {
         return;

@@ -3,6 +3,7 @@
 //! Schedules and fleets with drawn manifests share these judgements. Each world describes itself as a [`Scene`]. A
 //! `host` is the index of a machine.
 
+mod in_place;
 mod ranges;
 mod rest;
 mod room;
@@ -23,6 +24,7 @@ use crate::engine::runtime::{Process, Runtime};
 use crate::ranges::Ranges;
 use crate::sources::Sources;
 
+pub(crate) use in_place::check_update_replaces_nothing;
 pub(crate) use rest::{Judged, is_same_version};
 pub(crate) use room::{Room, beyond_promises};
 

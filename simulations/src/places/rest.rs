@@ -5,6 +5,7 @@ use codeco_placement::lead::{Lead, Mandate};
 use codeco_placement::ledger::Maintenance;
 use codeco_placement::rules::attempt::Stage;
 use codeco_protocol::api::RolloutPhase;
+use codeco_protocol::objects::Need;
 use codeco_protocol::workload::{Workload, WorkloadSpec};
 
 use super::room::has_unjudged_demands;
@@ -46,14 +47,14 @@ pub(crate) struct Judged<'a, S> {
 }
 
 /// Returns `true` if two specifications stand for the same version. Homes and leads add to a workload, so they
-/// are not compared whole.
+/// are not compared whole. `in_place.rs` checks the listed objects.
 pub(crate) fn is_same_version(a: &WorkloadSpec, b: &WorkloadSpec) -> bool {
     a.containers
         .iter()
         .map(|container| &container.image)
         .eq(b.containers.iter().map(|container| &container.image))
         && a.requested() == b.requested()
-        && a.carried() == b.carried()
+        && a.carried_for(Need::NamedByPod).eq(b.carried_for(Need::NamedByPod))
         && a.admission() == b.admission()
         && a.restart == b.restart
         && a.partition == b.partition
@@ -68,10 +69,12 @@ impl<S: Scene> Judged<'_, S> {
         &self,
         check_owed_runs: impl FnOnce() -> Result<(), Violation>,
     ) -> Result<(), Violation> {
-        self.check_places(check_owed_runs).map_err(|mut violation| {
-            violation.detail += &self.describe_views();
-            violation
-        })
+        self.check_places(check_owed_runs).and_then(|()| self.check_updates_arrived()).map_err(
+            |mut violation| {
+                violation.detail += &self.describe_views();
+                violation
+            },
+        )
     }
 
     fn check_places(&self, check_owed_runs: impl FnOnce() -> Result<(), Violation>) -> Result<(), Violation> {

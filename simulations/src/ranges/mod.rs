@@ -116,6 +116,7 @@ impl Ranges {
                 }
                 if let Some(before) = before.filter(|_| !excused.contains(app)) {
                     check_limits_make_no_version(&before, spec)?;
+                    crate::places::check_update_replaces_nothing(&before, spec)?;
                 }
             }
             _ => {}

@@ -2,6 +2,7 @@
 
 mod auto_rollbacks;
 mod drains;
+mod in_place;
 mod overrides;
 mod places;
 mod rollbacks;

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use codeco_placement::home::{
-    App, ClusterFacts, Home, HomeConfig, HomeInput, HomeNote, HomeOutput, HomeRecord, PlanEntry, Progress,
-    ReportedNode, RolloutWait,
+    App, AppSpec, ClusterFacts, Home, HomeConfig, HomeInput, HomeNote, HomeOutput, HomeRecord, PlanEntry,
+    Progress, ReportedNode, RolloutWait,
 };
 use codeco_placement::lead::{Lead, LeadConfig, LeadInput, LeadOutput, LeadRecord};
 use codeco_placement::ledger::{
@@ -21,6 +21,7 @@ use codeco_protocol::messages::{Addressee, ControlMessage};
 use codeco_protocol::resources::Resources;
 use codeco_protocol::token::{Term, Token};
 use codeco_protocol::units::{BootTime, Bytes, Micros, MilliCpu, WallTime};
+use codeco_protocol::workload::WorkloadSpec;
 
 const HOME: MemberId = MemberId(1);
 const APP: AppUid = AppUid(1);
@@ -301,10 +302,20 @@ impl Fleet {
 
     pub(super) fn apply_text(&mut self, text: &str, restart: bool) {
         let app = load_manifests("shop.yaml", text).unwrap().remove(0);
-        let (spec, mut out) = (app_spec(app.resolve(1).unwrap(), &app, APP), Vec::new());
+        self.apply_spec(app_spec(app.resolve(1).unwrap(), &app, APP), restart);
+    }
+
+    pub(super) fn apply_spec(&mut self, spec: AppSpec, restart: bool) {
+        let mut out = Vec::new();
         let renew = Vec::from_iter(restart.then(|| spec.services[0].name.clone()));
         self.home.apply_renewing(self.now, MIDNIGHT, spec, &renew, &mut out).unwrap();
         self.carry_out_home(out);
+    }
+
+    /// Returns the specification of each copy, as its node's ledger has it.
+    pub(super) fn ledger_specs(&self) -> impl Iterator<Item = &WorkloadSpec> {
+        let ledgers = self.sites.iter().flat_map(|site| &site.nodes).filter_map(|node| node.ledger.as_ref());
+        ledgers.flat_map(Ledger::entries).filter_map(|(_, entry)| Some(entry.copy()?.2))
     }
 
     /// Makes the running copies of a site fail.

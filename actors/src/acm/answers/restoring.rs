@@ -53,7 +53,7 @@ fn has_same_workload(earlier: &AppSpec, next: &AppSpec, name: &ServiceName) -> b
         !after.spec.is_job()
             && earlier.context.channels == next.context.channels
             && earlier.has_needs_of(next)
-            && before.spec.is_same_but_for_counts(&after.spec)
+            && before.spec.has_same_template(&after.spec)
             && before.node_selector == after.node_selector
             && before.cluster_selector == after.cluster_selector
             && (after.spec.each().is_none() || before.regions == after.regions)

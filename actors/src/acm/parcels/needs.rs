@@ -166,10 +166,17 @@ impl Needs {
         let mut wants = Wants::default();
         let mut previous = None;
         for (replica, mandate) in elector.lead().mandates() {
-            // The replicas of a service follow each other, and those of one generation name the same parcels.
-            let version = Some((replica.app, &replica.service, mandate.spec.generation, mandate.home.owner));
+            // The replicas of a service follow each other, and those of one version name the same parcels.
+            let spec = &mandate.spec;
+            let version = Some((
+                replica.app,
+                &replica.service,
+                spec.generation,
+                spec.in_place_version(),
+                mandate.home.owner,
+            ));
             if std::mem::replace(&mut previous, version) != version {
-                wants.add(&mandate.spec, mandate.home.owner);
+                wants.add(spec, mandate.home.owner);
             }
         }
         self.set_mandates(wants, elector.electorate())

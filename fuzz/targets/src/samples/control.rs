@@ -5,6 +5,7 @@ use codeco_protocol::election::{ElectionMessage, Position};
 use codeco_protocol::extension::{Extension, Extensions};
 use codeco_protocol::ids::MemberId;
 use codeco_protocol::image_pulls::{FetchImages, ImagesState};
+use codeco_protocol::in_place::{CopyId, InPlaceVersion, UpdateInPlace, UpdatedInPlace};
 use codeco_protocol::messages::{
     BackupAnswer, BidLine, ClosedReason, ControlBatch, ControlMessage, Demand, DrainOutlook, FilterReason,
     HeldBrief, HeldPhase, HeldReplica, NameKept, NameOffered, Namesakes, Refusal, ReplacePolicy, ReportOrder,
@@ -171,6 +172,12 @@ pub(crate) fn control() -> Vec<ControlMessage> {
     messages.push(M::Extension(Extension::of(&NameKept { apps })));
     messages.push(M::Extension(Extension::of(&FetchImages::new(&replica(0), &workload_spec()))));
     messages.push(M::Extension(Extension::of(&ImagesState::new(&replica(0), 2, Some("pulls x".into())))));
+    let copy = CopyId::new(&replica(0), token(1, term(1, OWN), 1));
+    let mut parts = workload_spec().in_place_parts();
+    parts.version = Some(InPlaceVersion { epoch: 1, generation: 2 });
+    messages
+        .push(M::Extension(Extension::of(&UpdatedInPlace { copy: copy.clone(), version: parts.version })));
+    messages.push(M::Extension(Extension::of(&UpdateInPlace { copy, parts })));
     messages.push(M::Extension(Extension::of(&Successor::new(APP, epoch(2, OTHER)))));
     messages.push(M::Extension(Extension::of(&Resigned::new(
         codeco_protocol::token::Term { number: 1, owner: OTHER },

@@ -6,7 +6,7 @@ use std::time::Duration;
 use codeco_actors::acm::parcels::Deliveries;
 use codeco_fabric::cores::shell::CoreMessage;
 use codeco_fabric::parcels::ParcelStore;
-use codeco_protocol::objects::Carried;
+use codeco_protocol::objects::{Carried, Need};
 use codeco_protocol::workload::{Workload, WorkloadSpec};
 
 use super::Workloads;
@@ -23,10 +23,11 @@ enum Lack {
     Unreadable(String),
 }
 
-/// Returns the first of the `carried` objects of `spec` whose content the store cannot give.
+/// Returns the first object of the pod whose content the store cannot give. Listed objects are left to the runtime:
+/// after an in-place update, nobody fetches the contents that `spec` lists.
 fn first_lack(store: &ParcelStore, spec: &WorkloadSpec) -> Option<(Carried, Lack)> {
     let owner = (spec.namespace.clone(), spec.app.clone());
-    spec.carried().into_iter().find_map(|carried| {
+    spec.carried_for(Need::NamedByPod).find_map(|carried| {
         let lack = match store.get(carried.digest) {
             Ok(Some(parcel)) if parcel.owner() == owner && *parcel.name() == carried.object => return None,
             Ok(Some(_)) => Lack::Foreign,
@@ -95,7 +96,7 @@ impl Workloads {
 mod tests {
     use codeco_protocol::api::load_manifests;
     use codeco_protocol::ids::AppName;
-    use codeco_protocol::objects::{Need, ObjectName, Parcel};
+    use codeco_protocol::objects::{ObjectName, Parcel};
 
     use super::*;
 

@@ -32,7 +32,7 @@ const WARNINGS_MAX: usize = 1_024;
 /// A service with replicas in this cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct DesiredService {
-    /// The specifications of its mandates, by generation.
+    /// The specifications of its mandates, by generation. Each has the newest in-place update of its generation.
     pub(super) specs: BTreeMap<u64, WorkloadSpec>,
     pub(super) state: ServiceState,
 }
@@ -111,7 +111,10 @@ pub(super) fn update(current: &mut Option<DesiredServices>, lead: Option<&Lead>)
     let mut tallies: BTreeMap<_, Tally<'_>> = BTreeMap::new();
     for (replica, m) in lead.mandates() {
         let tally = tallies.entry((&m.context.namespace, &m.context.name, &replica.service)).or_default();
-        tally.specs.insert(m.spec.generation, &m.spec);
+        let spec = tally.specs.entry(m.spec.generation).or_insert(&m.spec);
+        if spec.in_place_version() <= m.spec.in_place_version() {
+            *spec = &m.spec;
+        }
         tally.copies.extend(m.generations_of_copies());
         tally.created = Some(tally.created.map_or(m.epoch.number, |known| known.min(m.epoch.number)));
         let presence = match m.placed.run {
@@ -129,11 +132,14 @@ pub(super) fn update(current: &mut Option<DesiredServices>, lead: Option<&Lead>)
             u32::from(!m.recalled && !m.is_parked() && !m.spec.is_job() && m.spec.each().is_none());
         tally.ready += usize::from(m.placed.run == RunPhase::Ready);
     }
-    // Generations are compared, to avoid cloning the specifications when nothing has changed.
+    // Versions are compared, to avoid cloning the specifications when nothing has changed.
+    let version = |spec: &WorkloadSpec| (spec.generation, spec.in_place_version());
     let is_unchanged = current.as_ref().is_some_and(|current| {
         current.len() == tallies.len()
             && current.iter().zip(&tallies).all(|(((n, a, s), known), (key, tally))| {
-                (n, a, s) == *key && known.state == tally.state() && known.specs.keys().eq(tally.specs.keys())
+                (n, a, s) == *key
+                    && known.state == tally.state()
+                    && known.specs.values().map(version).eq(tally.specs.values().copied().map(version))
             })
     });
     if !is_unchanged {
@@ -209,6 +215,12 @@ impl Shared {
             ListParams::default().labels(&format!("{MANAGED_BY}={MANAGER},{APP}={app},{SERVICE}={service}"));
         Ok(call(Api::<Pod>::namespaced(self.client.clone(), namespace).list(&of_service)).await?.items)
     }
+
+    /// Lists the pods of an application on all nodes.
+    pub(super) async fn pods_of_app(&self, namespace: &str, app: &str) -> Result<Vec<Pod>, CallError> {
+        let of_app = ListParams::default().labels(&format!("{MANAGED_BY}={MANAGER},{APP}={app}"));
+        Ok(call(Api::<Pod>::namespaced(self.client.clone(), namespace).list(&of_app)).await?.items)
+    }
 }
 
 /// The time until a loop's next round.
@@ -258,7 +270,7 @@ pub(super) async fn maintain(shared: Arc<Shared>, mut wanted: watch::Receiver<Op
             let called = router.decide(&shared, &services);
             let named = names::reconcile(&shared, &services, &called, &mut holders, &mut warnings).await;
             let budgeted = budgets::reconcile(&shared.client, &services, &mut warnings).await;
-            let swept = sweep.run(&shared, &services).await;
+            let swept = sweep.run(&shared, &services, &mut warnings).await;
             // This comes last, because an update of a listed Service may reset its routing.
             let routed = router.reconcile(&shared, &called).await;
             Some(budgeted.and(named).and_then(|named| Ok(named.max(swept?).max(routed?))))

@@ -20,6 +20,7 @@
 //! | `create` | creates the pod of a run, and its namespace |
 //! | `volumes` | gets a pod's volumes on this node before the pod is created |
 //! | `objects`, `object_watch` | put the objects that travel with a pod into the cluster, and restore them |
+//! | `listed` | updates the objects that an application lists, without touching its pods |
 //! | `references` | the ConfigMaps and Secrets that a pod spec names |
 //! | `revisions` | the owners of those objects, which the lead removes |
 //! | `sources` | what a pod gets of its devices and streams |
@@ -45,6 +46,7 @@ mod desired;
 mod endpoints;
 mod fenced;
 mod kubelet;
+mod listed;
 mod log_pages;
 mod loopback;
 mod names;

@@ -18,7 +18,7 @@ use kube::discovery::{Scope, pinned_kind};
 use serde_json::{Value, json};
 
 use super::create::{NotCreated, UNTYPED};
-use super::revisions::{CARRIED, RevisionName};
+use super::revisions::{self, CARRIED, RevisionName};
 use super::{Shared, pods, references};
 use crate::kubernetes::call::{CallError, call};
 
@@ -151,15 +151,22 @@ impl Shared {
         let mut provided = Provided::default();
         let Some(first) = carried.first() else { return Ok(provided) };
         self.namespace_uid(spec.namespace.as_str()).await.map_err(|error| failure(&first.object, error))?;
-        let owner = self.revision_of(spec, &workload.replica.service).await;
+        let owner = self
+            .revision(spec, revisions::name_of(spec, &workload.replica.service).unwrap_or_default())
+            .await;
         let owner = owner.map_err(|error| failure(&first.object, error))?;
+        let is_list_outdated =
+            carried.iter().any(|it| it.need == Need::Listed) && self.has_later_update(spec).await?;
         for carried in &carried {
+            if carried.need == Need::Listed && is_list_outdated {
+                continue;
+            }
             let (object, failed) = (&carried.object, |error| failure(&carried.object, error));
             let api = self.api_of(spec, object).await?;
             let mut content = self.content_of(spec, carried).await?;
             if carried.need == Need::NamedByPod && (object.is_secret() || object.is_config_map()) {
                 if matches!(self.probe(&api, &object.name).await.map_err(failed)?, Found::Foreign) {
-                    self.warn_of_shadowed(workload, object);
+                    self.warn_of_shadowed(spec, workload.token.epoch.number, object);
                     continue;
                 }
                 let name = name_with_digest(carried);
@@ -169,7 +176,7 @@ impl Shared {
             }
             let origin = self.put(&api, &content, spec, &owner).await.map_err(failed)?;
             if origin == Origin::OfTheCluster {
-                self.warn_of_shadowed(workload, object);
+                self.warn_of_shadowed(spec, workload.token.epoch.number, object);
             }
             if carried.need == Need::NamedByPod && object.is_service_account() && origin == Origin::Carried {
                 provided.pull_secrets = content.get("imagePullSecrets").cloned();
@@ -178,10 +185,54 @@ impl Shared {
         Ok(provided)
     }
 
+    /// Writes a listed object of the newest in-place update.
+    pub(super) async fn update_listed(
+        &self,
+        spec: &WorkloadSpec,
+        carried: &Carried,
+        owner: &OwnerReference,
+    ) -> Result<(), NotCreated> {
+        let object = &carried.object;
+        let api = self.api_of(spec, object).await?;
+        let content = self.content_of(spec, carried).await?;
+        // No revision of the application has newer content, whatever the generation of its service is.
+        let newest = WorkloadSpec { generation: u64::MAX, ..spec.clone() };
+        let origin =
+            self.put(&api, &content, &newest, owner).await.map_err(|error| failure(object, error))?;
+        if origin == Origin::OfTheCluster {
+            self.warn_of_shadowed(spec, spec.in_place_version().unwrap_or_default().epoch, object);
+        }
+        Ok(())
+    }
+
+    /// Ends the application's ownership of an object, which is then deleted unless it has other owners.
+    pub(super) async fn release(&self, spec: &WorkloadSpec, object: &ObjectName) -> Result<(), NotCreated> {
+        let failed = |error| failure(object, error);
+        let api = match self.api_of(spec, object).await {
+            // The kind was removed from the cluster, and its objects with it.
+            Err(NotCreated::Rejected(_)) => return Ok(()),
+            api => api?,
+        };
+        let Found::Ours(found) = self.probe(&api, &object.name).await.map_err(failed)? else { return Ok(()) };
+        let is_own = |owner: &OwnerReference| {
+            RevisionName::of_owner(owner).is_some_and(|it| it.app == spec.app.as_str())
+        };
+        let mut owners = found.owner_references.unwrap_or_default();
+        owners.retain(|owner| !is_own(owner));
+        if owners.is_empty() {
+            owners.push(revisions::absent_owner());
+        }
+        let change =
+            json!({ "metadata": { "resourceVersion": found.resource_version, "ownerReferences": owners } });
+        self.write(api.patch(&object.name, &PatchParams::default(), &Patch::Merge(change)))
+            .await
+            .map_err(failed)?;
+        Ok(())
+    }
+
     /// Reports that the cluster's own object takes the place of one that travels.
-    fn warn_of_shadowed(&self, workload: &Workload, object: &ObjectName) {
-        let spec = &workload.spec;
-        let (about, version) = ((&spec.namespace, &spec.app), (workload.token.epoch.number, spec.generation));
+    fn warn_of_shadowed(&self, spec: &WorkloadSpec, epoch: u64, object: &ObjectName) {
+        let (about, version) = ((&spec.namespace, &spec.app), (epoch, spec.generation));
         let message =
             format!("the cluster has its own {object}, which is used in place of the one that travels");
         self.shadowed.lock().record_for_version(self, about, version, "ObjectShadowed", message);

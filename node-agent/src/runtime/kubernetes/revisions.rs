@@ -1,5 +1,5 @@
 //! The owners of the objects that travel with applications. A *revision* is a `ControllerRevision` that stands for
-//! one generation of one service in this cluster.
+//! one generation of one service in this cluster, or for an in-place update of an application (`listed.rs`).
 //!
 //! An object must exist before its pod, so the pod cannot be its owner from the start. A node makes the revision
 //! first, and each object names it as an owner, so no crash leaves an object without one. The lead deletes a revision
@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use codeco_fabric::clock::boot_now;
 use codeco_protocol::ids::ServiceName;
+use codeco_protocol::in_place::InPlaceVersion;
 use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::workload::WorkloadSpec;
 use k8s_openapi::api::apps::v1::ControllerRevision;
@@ -18,7 +19,8 @@ use kube::ResourceExt as _;
 use kube::api::{Api, DeleteParams, ListParams, PostParams, Preconditions};
 use serde_json::json;
 
-use super::desired::Progress;
+use super::desired::{Progress, Warnings};
+use super::listed::{self, Updates};
 use super::{DesiredServices, Shared, pods};
 use crate::kubernetes::call::{CallError, call};
 
@@ -28,18 +30,27 @@ const KIND: &str = "ControllerRevision";
 /// Time for which a revision must have been unwanted. A node may make one before the lead's list shows its mandate.
 const UNWANTED_FOR_MIN: Micros = Micros::from_secs(2);
 
-/// The parts of a revision's name, which is `APP.SERVICE.GENERATION.CHECKSUM`.
+/// The parts of a revision's name, which is `APP.SERVICE.GENERATION.CHECKSUM`. That of an update is
+/// `APP.listed.GENERATION.epoch-EPOCH`, which nodes of 0.3.0 read as a later generation whose content they must keep.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct RevisionName<'a> {
     pub(super) app: &'a str,
     service: &'a str,
     pub(super) generation: u64,
+    update: Option<InPlaceVersion>,
 }
 
 impl<'a> RevisionName<'a> {
     fn parse(name: &'a str) -> Option<Self> {
         let mut parts = name.split('.');
-        Some(Self { app: parts.next()?, service: parts.next()?, generation: parts.next()?.parse().ok()? })
+        let (app, service, generation) = (parts.next()?, parts.next()?, parts.next()?.parse().ok()?);
+        let epoch = parts.next().and_then(|last| last.strip_prefix("epoch-")?.parse().ok());
+        Some(Self {
+            app,
+            service,
+            generation,
+            update: epoch.map(|epoch| InPlaceVersion { epoch, generation }),
+        })
     }
 
     pub(super) fn of_owner(owner: &'a OwnerReference) -> Option<Self> {
@@ -49,10 +60,32 @@ impl<'a> RevisionName<'a> {
 
 /// Returns the name of a specification's revision, if objects travel with it. The checksum tells it from that of an
 /// earlier application of the same name.
-fn name_of(spec: &WorkloadSpec, service: &ServiceName) -> Option<String> {
+pub(super) fn name_of(spec: &WorkloadSpec, service: &ServiceName) -> Option<String> {
     let digests: Vec<u8> = spec.carried().iter().flat_map(|it| *it.digest.as_bytes()).collect();
     let name = || format!("{}.{service}.{}.{:08x}", spec.app, spec.generation, crc32fast::hash(&digests));
     (!digests.is_empty()).then(name)
+}
+
+/// Returns the name of the revision for the in-place update that `spec` has.
+pub(super) fn update_name_of(spec: &WorkloadSpec) -> String {
+    let InPlaceVersion { epoch, generation } = spec.in_place_version().unwrap_or_default();
+    format!("{}.listed.{generation}.epoch-{epoch}", spec.app)
+}
+
+/// Returns a reference to a revision that does not exist. The garbage collector deletes an object whose owners are all
+/// absent, but never one without owners.
+pub(super) fn absent_owner() -> OwnerReference {
+    owner("released".to_owned(), "00000000-0000-0000-0000-000000000000".to_owned())
+}
+
+fn owner(name: String, uid: String) -> OwnerReference {
+    OwnerReference {
+        api_version: "apps/v1".into(),
+        kind: KIND.into(),
+        name,
+        uid,
+        ..OwnerReference::default()
+    }
 }
 
 impl Shared {
@@ -60,14 +93,13 @@ impl Shared {
         Api::namespaced(self.client.clone(), namespace)
     }
 
-    /// Returns the revision of a specification as an owner, and creates it if it is missing.
-    pub(super) async fn revision_of(
+    /// Returns a revision as an owner, and creates it for `spec` if it is missing.
+    pub(super) async fn revision(
         &self,
         spec: &WorkloadSpec,
-        service: &ServiceName,
+        name: String,
     ) -> Result<OwnerReference, CallError> {
-        let (api, name) =
-            (self.revisions(spec.namespace.as_str()), name_of(spec, service).unwrap_or_default());
+        let api = self.revisions(spec.namespace.as_str());
         let by_name = ListParams::default().fields(&format!("metadata.name={name}"));
         let mut found = call(api.list(&by_name)).await?.items.pop();
         if found.is_none() {
@@ -88,13 +120,15 @@ impl Shared {
         let uid = found
             .and_then(|it| it.uid())
             .ok_or_else(|| CallError::Refused(404, format!("{name} was deleted")))?;
-        Ok(OwnerReference {
-            api_version: "apps/v1".into(),
-            kind: KIND.into(),
-            name,
-            uid,
-            ..OwnerReference::default()
-        })
+        Ok(owner(name, uid))
+    }
+
+    /// Returns `true` if the leader has begun a later in-place update than the one that `spec` has.
+    pub(super) async fn has_later_update(&self, spec: &WorkloadSpec) -> Result<bool, CallError> {
+        let all = call(self.revisions(spec.namespace.as_str()).list(&ListParams::default().labels(CARRIED)))
+            .await?;
+        let mut names = all.iter().filter_map(|it| RevisionName::parse(it.metadata.name.as_ref()?));
+        Ok(names.any(|name| name.app == spec.app.as_str() && name.update > spec.in_place_version()))
     }
 
     /// Returns the uids of the revisions in a namespace.
@@ -104,13 +138,14 @@ impl Shared {
     }
 }
 
-/// The lead's removal of revisions that are no longer needed.
+/// The leader's upkeep of revisions: it applies in-place updates, and then removes what is no longer needed.
 #[derive(Debug, Default)]
 pub(super) struct Sweep {
     /// True if the last round wanted and found none, so a cluster without such objects is not asked again.
     is_clean: bool,
     /// The time at which each revision was first seen unwanted, by uid.
     unwanted_since: BTreeMap<String, BootTime>,
+    updates: Updates,
 }
 
 impl Sweep {
@@ -118,12 +153,15 @@ impl Sweep {
         &mut self,
         shared: &Shared,
         services: &DesiredServices,
+        warnings: &mut Warnings,
     ) -> Result<Progress, CallError> {
         let mut wanted = BTreeSet::new();
         for ((namespace, _, service), desired) in services {
             let names = desired.specs.values().filter_map(|spec| name_of(spec, service));
             wanted.extend(names.map(|name| (namespace.to_string(), name)));
         }
+        let updates = listed::newest_updates(services);
+        wanted.extend(updates.values().map(|spec| (spec.namespace.to_string(), update_name_of(spec))));
         if self.is_clean && wanted.is_empty() {
             return Ok(Progress::Settled);
         }
@@ -134,12 +172,20 @@ impl Sweep {
             answer => answer?.items,
         };
         self.is_clean = wanted.is_empty() && revisions.is_empty();
+        let mut progress = Progress::Settled;
+        for spec in updates.into_values() {
+            let own: Vec<_> = revisions.iter().filter(|it| belongs_to(it, spec)).collect();
+            if self.updates.reconcile(shared, spec, &own, warnings).await == Progress::Waiting {
+                // An earlier revision may still be the only owner of an object that is listed.
+                revisions.retain(|it| !belongs_to(it, spec));
+                progress = Progress::Waiting;
+            }
+        }
         revisions.retain(|it| !wanted.contains(&(it.namespace().unwrap_or_default(), it.name_any())));
         let now = boot_now();
         let uids = revisions.iter().filter_map(|revision| revision.metadata.uid.as_ref());
         self.unwanted_since =
             uids.map(|uid| (uid.clone(), self.unwanted_since.get(uid).copied().unwrap_or(now))).collect();
-        let mut progress = Progress::Settled;
         for revision in &revisions {
             let since = revision.metadata.uid.as_ref().and_then(|uid| self.unwanted_since.get(uid));
             let is_due = since.is_some_and(|since| now.since(*since) >= UNWANTED_FOR_MIN);
@@ -149,6 +195,11 @@ impl Sweep {
         }
         Ok(progress)
     }
+}
+
+fn belongs_to(revision: &ControllerRevision, spec: &WorkloadSpec) -> bool {
+    revision.metadata.namespace.as_deref() == Some(spec.namespace.as_str())
+        && RevisionName::parse(&revision.name_any()).is_some_and(|name| name.app == spec.app.as_str())
 }
 
 /// Deletes a revision, unless one of its pods is left. A pod may outlast its mandate, as on a node that is cut off.

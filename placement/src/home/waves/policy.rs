@@ -119,7 +119,7 @@ fn unmarked_rollbacks(uid: AppUid, app: &App, earlier: &[Earlier]) -> Vec<Mark> 
                 && spec.services.iter().any(|s| {
                     (&s.name, &s.node_selector, &s.cluster_selector)
                         == (&service.name, &service.node_selector, &service.cluster_selector)
-                        && s.spec.is_same_but_for_counts(&workload)
+                        && s.spec.has_same_template(&workload)
                         && (workload.each().is_none() || s.regions == service.regions)
                 })
         };

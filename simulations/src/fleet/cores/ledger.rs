@@ -189,6 +189,7 @@ impl World {
             | ControlMessage::Report { facts, .. } => {
                 inflate(facts);
             }
+            ControlMessage::Extension(_) => return message,
             _ => {}
         }
         message.with_fields(fields)

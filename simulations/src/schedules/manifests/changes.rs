@@ -166,7 +166,10 @@ impl World {
     fn has_same_workload(&self, cluster: usize, before: &ServiceSpec, after: &ServiceSpec) -> bool {
         let of = |service: &ServiceSpec| WorkloadSpec {
             generation: 0,
-            ..service.spec.in_cluster(self.cluster_name(cluster).as_str(), &self.labels_of(cluster))
+            ..service
+                .spec
+                .in_cluster(self.cluster_name(cluster).as_str(), &self.labels_of(cluster))
+                .without_in_place_parts()
         };
         cluster < self.clusters.len()
             && (before.has_overrides() || after.has_overrides())

@@ -1,0 +1,78 @@
+//! In-place updates at the home; see [`codeco_protocol::in_place`]. Every offer carries the newest in-place parts, so
+//! the home only has to give a change its version and repeat its offers.
+
+use codeco_protocol::in_place::InPlaceVersion;
+use codeco_protocol::units::BootTime;
+
+use super::validation::NUMBER_MAX;
+use super::{App, AppSpec};
+
+/// Number of reports without the update after which it is left to the regular polls. A leader of 0.3.0 never
+/// confirms one.
+const RETRIES_MAX: u8 = 3;
+
+/// The delivery of in-place updates to the leader of one assignment.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(super) struct Delivery {
+    reported: Option<InPlaceVersion>,
+    /// Number of reports since the last change, or since the home started.
+    reports: u8,
+}
+
+impl Delivery {
+    /// Notes the version in a leader's report. Returns `true` if the offer should be repeated soon.
+    pub(super) fn handle_report(
+        &mut self,
+        reported: Option<InPlaceVersion>,
+        wanted: Option<InPlaceVersion>,
+    ) -> bool {
+        self.reported = reported;
+        let should_retry = reported < wanted && self.reports < RETRIES_MAX;
+        self.reports = self.reports.saturating_add(1);
+        should_retry
+    }
+}
+
+impl AppSpec {
+    pub(super) fn in_place_version(&self) -> Option<InPlaceVersion> {
+        self.services.first()?.spec.in_place_version()
+    }
+
+    /// Returns `true` if `next` has other in-place parts.
+    #[must_use]
+    pub fn is_updated_in_place_by(&self, next: &Self) -> bool {
+        next.services.iter().any(|after| {
+            // Services share the listed objects, so a new service is compared with any earlier one.
+            let before = self.services.iter().find(|it| it.name == after.name).or(self.services.first());
+            before.is_some_and(|it| !it.spec.in_place_parts().has_content_of(&after.spec.in_place_parts()))
+        })
+    }
+}
+
+impl App {
+    /// Returns the highest version that a leader reports and this home can exceed. It is ahead of the specification
+    /// if that comes from an old backup or journal.
+    pub(super) fn reported_in_place_version(&self) -> Option<InPlaceVersion> {
+        let mandates = self.replicas.values().flat_map(|entry| entry.mandate.iter().chain(&entry.lost));
+        let versions = mandates.filter_map(|held| held.in_place.reported);
+        versions.filter(|it| it.epoch <= self.epoch.number && it.generation < NUMBER_MAX).max()
+    }
+
+    /// Returns the version for the in-place parts of `next`, which would become `generation`.
+    pub(super) fn in_place_version_for(&self, next: &AppSpec, generation: u64) -> Option<InPlaceVersion> {
+        let present = self.spec.in_place_version();
+        if self.spec.is_updated_in_place_by(next) || self.reported_in_place_version() > present {
+            Some(InPlaceVersion { epoch: self.epoch.number, generation })
+        } else {
+            present
+        }
+    }
+
+    /// Makes the offers of all assignments due.
+    pub(super) fn begin_in_place_update(&mut self) {
+        for held in self.replicas.values_mut().flat_map(|it| it.mandate.iter_mut().chain(&mut it.lost)) {
+            held.ask_again = BootTime(0);
+            held.in_place.reports = 0;
+        }
+    }
+}
