@@ -52,6 +52,9 @@ pub struct Applied {
     /// The automatic rollback that has withdrawn this manifest. Only its numbers of replicas were applied then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rolled_back: Option<codeco_protocol::api::RolledBack>,
+    /// Other applications that keep their own content of a ConfigMap or Secret in the request.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub shared_objects: Vec<codeco_protocol::api::SharedObject>,
     /// Warnings about fields without effect and values that are probably mistakes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,

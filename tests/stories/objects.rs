@@ -15,6 +15,7 @@ use crate::stage::{codeco, scripts};
 pub(crate) const STORIES: &[Story] = &[
     story!(contents_reach_only_their_cluster_outlast_hub_and_lead_and_follow_revisions, members: 7),
     story!(contents_outlast_scaling_and_export_and_serve_only_their_application, members: 2),
+    story!(changed_object_restarts_only_its_users_and_names_the_applications_that_it_misses, members: 2),
 ];
 
 /// The values of the Secret. Each has a multiple of three bytes, so that its Base64 needs no padding.
@@ -284,4 +285,68 @@ fn contents_outlast_scaling_and_export_and_serve_only_their_application() {
     let job = json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "once"}});
     expect("apply", &format!("{listing}\n---\n{job}"), "have Job.batch in the objectKinds");
     assert_eq!(parcels(&hub).len(), 2);
+}
+
+fn changed_object_restarts_only_its_users_and_names_the_applications_that_it_misses() {
+    let shape = FleetShape { clusters: 1, nodes: 1, lease: Lease::Long };
+    let shop = Shop { fleet: Fleet::start(shape).unwrap(), seen: codeco_tests::folder("seen-").unwrap() };
+    let run = |arguments: &[&str], documents: &[&Value]| {
+        let text = documents.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n---\n");
+        let file = shop.fleet.write_manifest("input", &text).unwrap();
+        let command = shop.fleet.spawn_codeco(&[arguments, &["-f", &file]].concat());
+        let output = command.unwrap().wait_with_output().unwrap();
+        let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        assert!(output.status.success(), "{said}");
+        assert_no_secret(said.as_bytes(), "the output");
+        said
+    };
+    let secret = |name: &str, value: &str| json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}, "stringData": {"KEY": value}});
+    let apply = ["apply", "--wait"];
+
+    println!("a changed Ingress and a renewed certificate restart no server and rerun no job");
+    let starts = shop.seen.path().join("starts");
+    let job = format!("echo >> {}", starts.display());
+    let server = format!("{job}; exec sleep 1000");
+    let once = json!({"podspec": {"restartPolicy": "Never"}});
+    let mut site = scripts("site", &[("db", &server, json!({})), ("seed", &job, once)], &json!({}));
+    site["spec"]["objects"] = json!([
+        {"apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "name": "web"},
+        {"apiVersion": "v1", "kind": "Secret", "name": "tls"},
+    ]);
+    let mut fetched = BTreeSet::new();
+    for (size, certificate, contents) in [("1m", FIRST, 2), ("8m", FIRST, 3), ("8m", SECOND, 4)] {
+        let ingress = json!({
+            "apiVersion": "networking.k8s.io/v1", "kind": "Ingress",
+            "metadata": {"name": "web", "annotations": {"example.org/body-size": size}},
+        });
+        run(&apply, &[&site, &ingress, &secret("tls", certificate)]);
+        shop.until("the node has the new content, and each service has started once", || {
+            fetched.extend(parcels(&shop.states("edge-1")[0]));
+            let found = (fetched.len(), fs::read(&starts).unwrap_or_default().len());
+            if found == (contents, 2) { Ok(()) } else { Err(format!("{found:?}")) }
+        });
+    }
+
+    println!("a rotated Secret names the application that keeps the old content");
+    let [web, billing] = ["web", "billing"].map(|name| {
+        let mut app = scripts(name, &[(name, "exec sleep 1000", json!({}))], &json!({}));
+        app["spec"]["codecoapp-msspec"][0]["podspec"]["containers"][0]["envFrom"] =
+            json!([{"secretRef": {"name": "db"}}]);
+        app
+    });
+    let (old, new) = (secret("db", FIRST), secret("db", SECOND));
+    for (documents, is_missed) in [
+        (&[&web, &billing, &old][..], false),
+        (&[&web, &new], true),
+        (&[&web, &new], true),
+        (&[&billing, &new], false),
+        (&[&web, &billing, &old], false),
+    ] {
+        for verb in ["plan", "apply"] {
+            let said = run(&[verb], documents);
+            assert_eq!(said.contains("also uses"), is_missed, "{said}");
+            assert_eq!(said.contains("apply app/billing together with Secret/db"), is_missed, "{said}");
+        }
+    }
+    assert_eq!(fs::read(&starts).unwrap().len(), 2);
 }

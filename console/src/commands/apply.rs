@@ -94,7 +94,12 @@ pub(super) fn apply_under_heading(
             note_partial_change(&mut failure.body, "applied", &names, index);
             failure
         });
-        for applied in response? {
+        for mut applied in response? {
+            applied.warnings.extend(super::shared_objects::warnings(
+                &mut applied.shared_objects,
+                &applied.namespace,
+                apps,
+            ));
             if let Some(line) = heading.take() {
                 printed = writeln!(session.stdout, "{line}").map_err(Failure::from);
             }

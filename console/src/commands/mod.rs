@@ -48,6 +48,7 @@ mod rollout;
 mod rules;
 mod run;
 pub(crate) mod scale;
+mod shared_objects;
 mod simulate;
 mod site;
 mod status;

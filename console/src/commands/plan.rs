@@ -55,6 +55,13 @@ impl PlanArgs {
             plans.extend(planned.map_err(explain_refused_objects)?);
             planned_apps.push(app);
         }
+        for plan in &mut plans {
+            plan.warnings.extend(super::shared_objects::warnings(
+                &mut plan.shared_objects,
+                &plan.namespace,
+                &apps,
+            ));
+        }
         check_together(session, &client, &planned_apps)?;
         match self.output.yaml() {
             Some(as_yaml) => session.write_value(&plans, as_yaml)?,

@@ -251,6 +251,7 @@ impl Fleet for FakeFleet {
             durable_on: 1,
             rolled_back: None,
             warnings: Vec::new(),
+            shared_objects: Vec::new(),
         })
     }
 
@@ -290,6 +291,7 @@ impl Fleet for FakeFleet {
                 durable_on: 3,
                 rolled_back: None,
                 warnings: Vec::new(),
+                shared_objects: Vec::new(),
             }
         };
         Ok(apps.into_iter().map(applied).collect())
@@ -308,6 +310,7 @@ impl Fleet for FakeFleet {
             replicas: planned(),
             weeks: [("web".parse().unwrap(), usage::week())].into(),
             warnings: vec!["cluster edge-3 did not bid in time".to_owned()],
+            shared_objects: Vec::new(),
         };
         Ok(apps.into_iter().map(plan_view).collect())
     }

@@ -91,7 +91,7 @@ pub use manifest::{
     NAMESPACE_DEFAULT, OtherService, SERVICES_MAX, ServiceSpec,
 };
 pub use needs::{NeedError, SourceNeed};
-pub use objects::{ListedObject, PinnedObject};
+pub use objects::{ContentComparison, ListedObject, PinnedObject, SharedObject};
 pub use overrides::{ContainerOverride, OVERRIDE_CLUSTERS_MAX, OVERRIDES_MAX, Override, first_names};
 pub use placement::{
     AdmissionRules, DisruptionBudget, MAX_UNAVAILABLE_DEFAULT, Placement, PlacementRules, REPLICAS_DEFAULT,

@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::manifest::{CodecoApp, ServiceSpec};
+use crate::ids::AppName;
 use crate::objects::{Carried, Digest, GivenObject, Need, ObjectName, named_by_pod};
 
 /// An object in the application's namespace.
@@ -38,6 +39,27 @@ pub struct PinnedObject {
     /// The spec of a Service or NetworkPolicy as JSON, if calls between clusters depend on it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub network: Option<String>,
+}
+
+/// A ConfigMap or Secret of which another application in the namespace keeps its own content.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SharedObject {
+    /// Kind and name, such as `Secret/db`.
+    pub object: String,
+    /// The other application.
+    pub app: AppName,
+    /// The comparison of its content with the one in the request.
+    pub content: ContentComparison,
+}
+
+/// The result of comparing two applications' contents of an object.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub enum ContentComparison {
+    /// Keys or values differ.
+    Different,
+    /// The request changes the object, and this home does not have the other application's content.
+    Unknown,
 }
 
 impl ListedObject {

@@ -23,13 +23,17 @@ impl MemberFleet {
         if all.len() > 1 {
             self.check_all(&all).await?;
         }
+        let mut shared = Vec::with_capacity(all.len());
+        for pinned in &all {
+            shared.push(self.shared_objects(pinned, objects, apps).await?);
+        }
         let names: Vec<String> = apps.iter().map(|app| format!("app/{}", app.metadata.name)).collect();
         let mut applied = Vec::with_capacity(apps.len());
-        for Pinned { app, parcels, warnings } in all {
+        for (Pinned { app, parcels, warnings }, shared_objects) in all.into_iter().zip(shared) {
             match self.apply_one(&app, &parcels).await {
                 Ok(mut one) => {
                     one.warnings.extend(warnings);
-                    applied.push(one);
+                    applied.push(Applied { shared_objects, ..one });
                 }
                 Err(mut error) => {
                     note_partial_change(&mut error.body, "applied", &names, applied.len());

@@ -136,6 +136,7 @@ impl Fleet for MemberFleet {
         for app in &apps {
             let pinned = self.pinned(app, &objects).await?;
             let mut plan = self.plan_one(&pinned.app).await?;
+            plan.shared_objects = self.shared_objects(&pinned, &objects, &apps).await?;
             plan.warnings.extend(pinned.warnings);
             plans.push(plan);
         }

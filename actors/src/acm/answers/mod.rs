@@ -103,6 +103,7 @@ mod restoring;
 mod rules;
 mod runs;
 mod scalers;
+mod shared_objects;
 mod silence;
 mod site_report;
 mod slips;

@@ -6,8 +6,9 @@ use std::io;
 
 use codeco_api::fleet::ApiError;
 use codeco_fabric::parcels::ParcelStore;
+use codeco_placement::spec::app_spec;
 use codeco_protocol::api::{CodecoApp, IntentView, PinnedObject, ResolvedApp, codes};
-use codeco_protocol::ids::{AppName, Namespace};
+use codeco_protocol::ids::{AppName, AppUid, Namespace};
 use codeco_protocol::objects::{Digest, GivenObject, ObjectName, Parcel, PinError, Pinned, Pinning, Salt};
 use codeco_protocol::ocm::is_placement_label;
 
@@ -23,7 +24,25 @@ impl MemberFleet {
         let mut pinned = self.with_contents(&app, given).await?;
         pinned.warnings.extend(port_warnings);
         self.pin_tags(&mut pinned).await?;
+        pinned.warnings.extend(self.in_place_warning(&pinned.app).await);
         Ok(pinned)
+    }
+
+    /// Warns if `app` is an in-place update, and some nodes would ignore it.
+    async fn in_place_warning(&self, app: &CodecoApp) -> Option<String> {
+        let nodes = self.nodes_of_releases(&["0.3."])?;
+        let next = app_spec(self.resolved(app).ok()?, app, AppUid::random());
+        let is_update = self.read_home(move |home| {
+            let present = home.find(&next.context.namespace, &next.context.name);
+            present.is_some_and(|(_, app)| app.spec.is_updated_in_place_by(&next))
+        });
+        is_update.await.ok()?.then(|| {
+            format!(
+                "nodes of 0.3.0 ({nodes}) cannot update listed objects or Services in place, so their clusters \
+                 may keep the old ones; upgrade those nodes, or run `codeco restart app/{}`",
+                app.metadata.name
+            )
+        })
     }
 
     pub(super) async fn with_contents(
@@ -94,7 +113,7 @@ impl MemberFleet {
         Ok(manifest.await?.and_then(|text| serde_json::from_str(&text).ok()))
     }
 
-    async fn with_parcels<T: Send + 'static>(
+    pub(super) async fn with_parcels<T: Send + 'static>(
         &self,
         name: &AppName,
         work: impl FnOnce(&ParcelStore) -> io::Result<T> + Send + 'static,

@@ -139,6 +139,7 @@ impl MemberFleet {
             replicas,
             weeks,
             warnings,
+            shared_objects: Vec::new(),
         })
     }
 

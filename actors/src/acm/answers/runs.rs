@@ -126,6 +126,7 @@ impl MemberFleet {
             durable_on: self.wait_for_backup(ordered.uid).await,
             rolled_back: None,
             warnings: Vec::from_iter(self.earlier_nodes_warning("`codeco run`", effect)),
+            shared_objects: Vec::new(),
         })
     }
 
@@ -148,9 +149,15 @@ impl MemberFleet {
     }
 
     pub(super) fn earlier_nodes_warning(&self, feature: &str, effect: &str) -> Option<String> {
+        let nodes = self.nodes_of_releases(&EARLIER_RELEASES)?;
+        Some(format!("{feature} is unknown to nodes before 0.3.0 ({nodes}); {effect}"))
+    }
+
+    /// Counts and names the nodes whose versions start with one of `releases`, if there are any.
+    pub(super) fn nodes_of_releases(&self, releases: &[&str]) -> Option<String> {
         let mut names: Vec<String> = self.member.shared_state.with_views(|views| {
             let nodes = views.iter().filter(|view| !view.identity.is_hub());
-            let is_earlier = |version: &str| EARLIER_RELEASES.iter().any(|it| version.starts_with(it));
+            let is_earlier = |version: &str| releases.iter().any(|it| version.starts_with(it));
             nodes
                 .filter(|view| view.member().is_some_and(|it| is_earlier(&it.version)))
                 .map(display_name)
@@ -160,7 +167,6 @@ impl MemberFleet {
         names.sort();
         names.truncate(MEMBERS_NAMED_MAX);
         let names = names.join(", ");
-        (count > 0)
-            .then(|| format!("{feature} is unknown to nodes before 0.3.0 ({count}: {names}); {effect}"))
+        (count > 0).then(|| format!("{count}: {names}"))
     }
 }

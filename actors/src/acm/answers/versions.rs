@@ -134,6 +134,7 @@ impl MemberFleet {
             durable_on,
             rolled_back: None,
             warnings,
+            shared_objects: Vec::new(),
         })
     }
 }

@@ -78,6 +78,9 @@ pub struct PlanView {
     /// The learned weeks that the bids have counted, by service.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub weeks: BTreeMap<ServiceName, super::WeekView>,
+    /// Other applications that keep their own content of a ConfigMap or Secret in the request.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub shared_objects: Vec<crate::api::SharedObject>,
     /// Omissions from the plan, and intents that have no effect.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
