@@ -32,12 +32,15 @@ fn long_every_service_answers_between_pods_and_containers() {
     shapes.check_new_service_restarts_nothing([PODS, CONTAINERS]);
     bed.say("every address answers");
 
+    let replicated =
+        SHAPES.replace("{name: mail-v1}\nspec:\n  replicas: 1", "{name: mail-v1}\nspec:\n  replicas: 2");
+    shapes.apply(&replicated, [PODS, CONTAINERS]);
     let pod = bed.kubectl(PODS, &["get", "pods", "-l", "serviceName=front", "-o", "name"]).unwrap();
     let start = format!("({STEADY_CALLS}) >/dev/shm/calls 2>&1 </dev/null &");
     bed.kubectl(PODS, &["exec", pod.trim(), "--", "sh", "-c", &start]).unwrap();
     let calls = || shapes.shell("front-0", "cat /dev/shm/calls").unwrap();
     for cluster in [PODS, CONTAINERS] {
-        shapes.apply(SHAPES, [PODS, cluster]);
+        shapes.apply(&replicated, [PODS, cluster]);
         let enough = calls().lines().count() + 200;
         until("further calls", || if calls().lines().count() > enough { Ok(()) } else { Err(String::new()) });
         let calls = calls();

@@ -13,7 +13,7 @@ use serde_json::Value;
 
 use super::fenced::is_fenced;
 use super::objects::Provided;
-use super::{Shared, pods, references};
+use super::{Shared, pods, references, ways};
 use crate::kubernetes::call::{CallError, call};
 use crate::replica::{RuntimeEventKind, StartError, Unavailable};
 
@@ -142,6 +142,9 @@ impl Shared {
         let mut pod =
             pods::pod_of(workload, &self.node, &owner).map_err(|reason| CallError::Refused(422, reason))?;
         objects.apply_to(&mut pod["spec"]);
+        if self.state().has_sleep_hooks {
+            ways::delay_stop_signal(&mut pod["spec"], workload);
+        }
         self.clear_placeholders().await?;
         let (api, parameters) = (self.pods(workload), PatchParams::apply(pods::MANAGER).force());
         let result =

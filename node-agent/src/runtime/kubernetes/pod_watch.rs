@@ -54,6 +54,7 @@ pub(super) struct State {
     /// The node's name and labels, against which volumes are matched.
     pub(super) node: NodeSpec,
     pub(super) node_address: Option<IpAddr>,
+    pub(super) has_sleep_hooks: bool,
     /// All addresses of the node and its pods, for ALTO.
     addresses: Option<NodeAddresses>,
     pub(super) kubelet_address: Option<SocketAddr>,
@@ -290,6 +291,7 @@ impl Shared {
             let mut state = self.state();
             state.node = node_object.map(read::node).unwrap_or_default();
             state.node_address = node_object.and_then(node::address_of);
+            state.has_sleep_hooks = node_object.is_some_and(super::ways::has_sleep_hooks);
             state.addresses = node_object.map(node::addresses_of);
             state.kubelet_address = node_object.and_then(node::kubelet_of);
             state.capacity = node_object.map(node::capacity_of).unwrap_or_default();

@@ -10,8 +10,9 @@ use codeco_protocol::ids::{Namespace, ReplicaId, ServiceName};
 use codeco_protocol::services::Origin;
 use codeco_protocol::token::Token;
 use codeco_protocol::workload::{PartitionPolicy, Workload};
-use k8s_openapi::api::core::v1::Service;
+use k8s_openapi::api::core::v1::{Node, Service};
 use kube::api::{Api, ListParams};
+use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
@@ -28,6 +29,8 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(250);
 const PROXY_DELAY: Duration = Duration::from_millis(1_500);
 /// Time that the leader gets to reroute a Service.
 const LEADER_DELAY: Duration = Duration::from_millis(1_500);
+/// Time for which a terminating backend keeps serving, until all nodes have removed its endpoint.
+const STOP_SIGNAL_DELAY_SECS: u64 = 3;
 
 /// The ways that pods wait for, once for each pod.
 pub type AwaitedWays = Vec<(Namespace, ServiceName)>;
@@ -45,6 +48,34 @@ impl Destination {
         let mut names = ports.filter_map(|port| port.name.as_deref());
         if names.any(is_channel_port) { Self::Agents } else { Self::Pods }
     }
+}
+
+/// Returns `true` from Kubernetes 1.30, which enables `PodLifecycleSleepAction` (pkg/features/kube_features.go). An
+/// API server is never older than its kubelets.
+pub(super) fn has_sleep_hooks(node: &Node) -> bool {
+    let info = node.status.as_ref().and_then(|status| status.node_info.as_ref());
+    let minor =
+        info.and_then(|info| info.kubelet_version.strip_prefix("v1.")?.split('.').next()?.parse().ok());
+    minor.is_some_and(|minor: u32| minor >= 30)
+}
+
+/// Gives the backend of an open Service a `preStop` sleep. Kubernetes signals a pod while nodes still send it calls,
+/// and the fleet moves pods at times that their users have not chosen. A pod with its own hook is left alone.
+pub(super) fn delay_stop_signal(pod: &mut Value, workload: &Workload) {
+    let (spec, catalog) = (&workload.spec, workload.spec.catalog());
+    let is_backend = catalog.is_open && catalog.served_by(&workload.replica.service).next().is_some();
+    if !is_backend || spec.partition == PartitionPolicy::Fence {
+        return;
+    }
+    let Some(containers) = pod["containers"].as_array_mut() else { return };
+    if containers.iter().any(|container| !container["lifecycle"]["preStop"].is_null()) {
+        return;
+    }
+    for container in containers {
+        container["lifecycle"]["preStop"] = json!({ "sleep": { "seconds": STOP_SIGNAL_DELAY_SECS } });
+    }
+    pod["terminationGracePeriodSeconds"] =
+        (spec.stop_grace.to_duration().as_secs() + STOP_SIGNAL_DELAY_SECS).into();
 }
 
 impl KubernetesRuntime {
@@ -182,5 +213,37 @@ impl KubernetesRuntime {
         // Agents may list Services, but not get one.
         let by_name = ListParams::default().fields(&format!("metadata.name={name}"));
         Ok(call(services.list(&by_name)).await?.items.first().map(Destination::of))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use codeco_protocol::api::load_manifests;
+    use codeco_protocol::ids::AppUid;
+
+    use super::*;
+
+    #[test]
+    fn only_an_open_autonomous_backend_without_a_hook_gets_the_sleep() {
+        let (open, port) = ("openServices: true,", "ports: [{containerPort: 80}]");
+        let with_hook = format!("{port}, lifecycle: {{preStop: {{exec: {{command: [quit]}}}}}}");
+        for (fields, container, expected) in [
+            (open, port, json!([3, 33])),
+            ("", port, json!([null, null])),
+            (open, "", json!([null, null])),
+            (open, &with_hook, json!([null, null])),
+            ("openServices: true, placement: {partitionPolicy: fence},", port, json!([null, null])),
+        ] {
+            let text = format!(
+                "apiVersion: codeco.he-codeco.eu/v1alpha1\nkind: CodecoApp\nmetadata: {{name: shop}}\nspec: {{{fields} \
+                 codecoapp-msspec: [{{serviceName: db, podspec: {{containers: [{{name: c, image: i, {container}}}]}}}}]}}"
+            );
+            let db = load_manifests("shop.yaml", &text).unwrap()[0].resolve(1).unwrap().services.remove(0);
+            let mut pod = serde_json::from_str(&db.workload.pod_spec_json).unwrap();
+            let replica = ReplicaId { app: AppUid(1), service: db.name, index: 0 };
+            delay_stop_signal(&mut pod, &Workload { replica, token: Token::default(), spec: db.workload });
+            let sleep = &pod["containers"][0]["lifecycle"]["preStop"]["sleep"]["seconds"];
+            assert_eq!(json!([sleep, pod["terminationGracePeriodSeconds"]]), expected, "{text}");
+        }
     }
 }
