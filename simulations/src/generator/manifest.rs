@@ -391,11 +391,14 @@ fn objects(spec: &mut Mapping, rng: &mut fastrand::Rng) {
     let account = "apiVersion: v1, kind: ServiceAccount, name: puller";
     let secret = "apiVersion: v1, kind: Secret, name: registry";
     let digest = rng.pick(&["a", "b"]).repeat(64);
-    spec.set("objects", format_args!("[{{{account}}}]"));
+    let service = "apiVersion: v1, kind: Service, name: all";
+    let network = r#"'{"selector": {"app.kubernetes.io/managed-by": "codeco"}, "ports": [{"port": 80}]}'"#;
+    spec.set("objects", format_args!("[{{{account}}}, {{{service}}}]"));
     spec.set(
         "contents",
         format_args!(
-            "[{{{secret}, digest: {digest}}}, {{{account}, digest: {digest}, pullSecrets: [registry]}}]"
+            "[{{{secret}, digest: {digest}}}, {{{account}, digest: {digest}, pullSecrets: [registry]}}, \
+             {{{service}, digest: {digest}, network: {network}}}]"
         ),
     );
 }

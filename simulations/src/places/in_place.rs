@@ -36,7 +36,8 @@ impl<S: Scene> Judged<'_, S> {
         let Self { scene, app, service, .. } = *self;
         let wanted = &service.spec;
         let has_arrived = |spec: &WorkloadSpec| {
-            spec.carried_for(Need::Listed).eq(wanted.carried_for(Need::Listed))
+            let has_objects = spec.carried_for(Need::Listed).eq(wanted.carried_for(Need::Listed));
+            has_objects && spec.catalog() == wanted.catalog()
         };
         for lead in (0..scene.cluster_count()).filter_map(|cluster| scene.lead(cluster)) {
             for (replica, mandate) in lead.mandates() {
