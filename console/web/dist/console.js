@@ -5245,6 +5245,7 @@ var CAUSES = {
   AppsShort: { tone: "warning", list: "apps", state: "short" },
   AppsWaiting: { tone: "warning", list: "apps", state: "short" },
   ScalingImpaired: { tone: "warning" },
+  ServicesUnreachable: { tone: "warning" },
   ChannelsForbidden: { tone: "failed" },
   ClustersSilent: { tone: "silent", list: "clusters" },
   NoLead: { tone: "failed", list: "clusters", state: "degraded" },

@@ -243,6 +243,7 @@ export type AttentionCause =
   | "AppsWaiting"
   | "AppsAwaitData"
   | "ScalingImpaired"
+  | "ServicesUnreachable"
   | "ChannelsForbidden"
   | "ClustersSilent"
   | "NoLead"
