@@ -117,7 +117,10 @@ fn convert_namespace(documents: &[&Value], names: Names<'_>, losses: &mut Losses
         labels::rewrite_pod(&mut workload.pod, &pods);
     }
     labels::rewrite_objects(&mut others, &pods, losses);
-    others.retain_mut(|object| services::attach(object, &mut workloads, losses) == services::Fate::Travels);
+    let object_count = others.len();
+    others.retain_mut(|object| {
+        services::attach(object, object_count, &mut workloads, losses) == services::Fate::Travels
+    });
     let travelling = objects::choose(others, &workloads, names.namespace, losses);
 
     let rules: Map<String, Value> =

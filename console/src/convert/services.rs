@@ -1,6 +1,8 @@
-//! A Service becomes the field `service` of the workload that it selects, or else travels as it is.
+//! A Service stays a listed object, so that it keeps its address and restarts nothing when it changes. An exposed one
+//! becomes the field `service` of its workload instead, so that only clusters with a backend get a load balancer.
 
 use codeco_protocol::api::{POD_INDEX_LABEL, POD_NAME_LABEL, is_reserved_label, items};
+use codeco_protocol::objects::OBJECTS_MAX;
 use serde_json::{Value, json};
 
 use super::labels::aliased;
@@ -19,8 +21,14 @@ pub(super) enum Fate {
     Travels,
 }
 
-/// Gives `object` to its workload if it is a Service. One that travels gets a selector that finds the new pods.
-pub(super) fn attach(object: &mut Value, workloads: &mut [Workload<'_>], losses: &mut Losses) -> Fate {
+/// Gives `object` a selector that finds the new pods if it is a Service, and decides its form. With more objects than
+/// an application may have, every Service that can joins its workload.
+pub(super) fn attach(
+    object: &mut Value,
+    object_count: usize,
+    workloads: &mut [Workload<'_>],
+    losses: &mut Losses,
+) -> Fate {
     if object["apiVersion"] != "v1" || kind_of(object) != "Service" {
         return Fate::Travels;
     }
@@ -40,6 +48,8 @@ pub(super) fn attach(object: &mut Value, workloads: &mut [Workload<'_>], losses:
     let is_selected = |workload: &&mut Workload<'_>| {
         entries(&selector).all(|(key, value)| is_per_replica(key) || workload.labels[key] == *value)
     };
+    let is_exposed = matches!(object["spec"]["type"].as_str(), Some("NodePort" | "LoadBalancer"));
+    let should_join = selects_whole_workloads && (is_exposed || object_count > OBJECTS_MAX);
     match &mut workloads.iter_mut().filter(is_selected).collect::<Vec<_>>()[..] {
         [] if object["spec"]["selector"] != selector => {
             losses.add(
@@ -49,9 +59,7 @@ pub(super) fn attach(object: &mut Value, workloads: &mut [Workload<'_>], losses:
             );
         }
         [] => losses.add(Loss::External, object, "it selects none of these workloads"),
-        [workload]
-            if workload.service.is_none() && selects_whole_workloads && is_plain(object, &workload.pod) =>
-        {
+        [workload] if workload.service.is_none() && should_join && is_plain(object, &workload.pod) => {
             workload.service = Some(settings_of(object));
             return Fate::Absorbed;
         }

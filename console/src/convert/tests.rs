@@ -127,7 +127,7 @@ fn each_kind_of_workload_gets_its_rules_and_names_its_losses() {
 }
 
 #[test]
-fn first_plain_service_joins_its_workload_and_others_travel_with_a_selector_that_works() {
+fn first_exposed_service_joins_its_workload_and_others_travel_with_a_selector_that_works() {
     let service = |name, fields| {
         let spec = format!(
             "spec: {{selector: {{app.kubernetes.io/name: w}}, ports: [{{port: 8, targetPort: 80}}], {fields}}}"
@@ -146,6 +146,18 @@ fn first_plain_service_joins_its_workload_and_others_travel_with_a_selector_that
     assert_eq!(result.objects.iter().map(name_of).collect::<Vec<_>>(), ["sticky", "second"]);
     assert!(result.objects.iter().all(|service| selects(service, &result.pod_labels(0))));
     assert_eq!(losses, "");
+}
+
+#[test]
+fn second_backend_changes_neither_the_service_nor_the_first_backend() {
+    let service =
+        object("Service", "w", "spec: {selector: {app.kubernetes.io/name: w}, ports: [{port: 80}]}");
+    let mut documents = vec![service, workload("Deployment", "")];
+    let (before, _) = converted(&documents);
+    documents.push(workload("DaemonSet", ""));
+    let (after, _) = converted(&documents);
+    assert_eq!(before.objects, after.objects);
+    assert_eq!(before.app["spec"]["codecoapp-msspec"][0], after.app["spec"]["codecoapp-msspec"][0]);
 }
 
 #[test]
@@ -247,8 +259,11 @@ fn monitors_affinity_and_the_downward_api_follow_the_original_labels() {
         monitor("ServiceMonitor"),
     ]);
     let service = &result.app["spec"]["codecoapp-msspec"][1];
-    assert!(labels::matches(&result.objects[0]["spec"]["selector"], &result.pod_labels(1)));
-    assert!(labels::matches(&result.objects[1]["spec"]["selector"], &service["service"]["labels"]));
+    assert!(labels::matches(&result.objects[1]["spec"]["selector"], &result.pod_labels(1)));
+    assert!(labels::matches(
+        &result.objects[2]["spec"]["selector"],
+        &result.objects[0]["metadata"]["labels"]
+    ));
     assert_eq!(service["podspec"].to_string().matches(labels::ALIAS_PREFIX).count(), 2);
     assert_eq!(result.app["spec"]["placement"]["services"]["v"]["spread"]["maxPerNode"], 1);
     assert_eq!(losses, "");

@@ -28,7 +28,7 @@ spec: {selector: {app.kubernetes.io/name: front}, ports: [{port: 80, targetPort:
 apiVersion: v1
 kind: Service
 metadata: {name: front-external}
-spec: {type: NodePort, selector: {app.kubernetes.io/name: front}, ports: [{port: 81, targetPort: 8001, nodePort: 30081}]}
+spec: {type: NodePort, selector: {app.kubernetes.io/name: front}, ports: [{port: 81, targetPort: 8001, nodePort: 30081, appProtocol: http}]}
 ---
 apiVersion: apps/v1
 kind: Deployment
@@ -54,11 +54,11 @@ kind: Service
 metadata: {name: mail}
 spec: {selector: {app: mail}, ports: [{port: 5000, targetPort: http}]}
 ---
-# A field that makes it a listed object.
+# An exposed Service, which becomes part of its workload.
 apiVersion: v1
 kind: Service
 metadata: {name: mail-web}
-spec: {selector: {app: mail}, ports: [{name: web, port: 80, targetPort: 8002, appProtocol: http}]}
+spec: {type: NodePort, selector: {app: mail}, ports: [{name: web, port: 80, targetPort: 8002}]}
 ---
 # A headless Service of a Deployment.
 apiVersion: v1
