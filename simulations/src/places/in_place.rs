@@ -23,7 +23,8 @@ pub(crate) fn check_update_replaces_nothing(before: &AppSpec, after: &AppSpec) -
     for (old, new) in before.services.iter().zip(&after.services) {
         let is_used = old.spec.carried_for(Need::NamedByPod).ne(new.spec.carried_for(Need::NamedByPod));
         let is_replaced = old.spec.generation != new.spec.generation;
-        check(is_used == is_replaced, Invariant::Unchanged, || {
+        // An apply also catches up with source classes that have changed since.
+        check(is_used == is_replaced || old.spec.bound() != new.spec.bound(), Invariant::Unchanged, || {
             format!("{} uses a changed object: {is_used}; it is replaced: {is_replaced}", old.name)
         })?;
     }
@@ -36,8 +37,10 @@ impl<S: Scene> Judged<'_, S> {
         let Self { scene, app, service, .. } = *self;
         let wanted = &service.spec;
         let has_arrived = |spec: &WorkloadSpec| {
+            // An adopter may lack the last update of the former home, and does not undo it.
+            let is_ahead = self.has_changed_home && spec.in_place_version() > wanted.in_place_version();
             let has_objects = spec.carried_for(Need::Listed).eq(wanted.carried_for(Need::Listed));
-            has_objects && spec.catalog() == wanted.catalog()
+            is_ahead || (has_objects && spec.catalog() == wanted.catalog())
         };
         for lead in (0..scene.cluster_count()).filter_map(|cluster| scene.lead(cluster)) {
             for (replica, mandate) in lead.mandates() {
