@@ -122,16 +122,26 @@ fn delete_keeper_and_stop(mut fleet: Fleet) {
     assert_eq!(fleet.stop().unwrap(), Vec::<String>::new());
 }
 
+/// The fleet of 0.3.0 was upgraded from that of 0.2.0, so their guards have the same ids. Workloads are found by
+/// these ids across the whole machine, so only one of the two fleets may run at a time.
+fn lock_shared_guard_ids() -> std::fs::File {
+    let file = std::fs::File::open(workspace("tests/released/35b26b3/state.tgz")).unwrap();
+    file.lock().unwrap();
+    file
+}
+
 fn fleet_stored_by_9b392f5_opens_whole() {
     let (fleet, _) = open_stored_fleet("9b392f5", "edge-1/node-3");
     delete_keeper_and_stop(fleet);
 }
 
 fn fleet_stored_by_35b26b3_opens_whole() {
+    let _lock = lock_shared_guard_ids();
     delete_keeper_and_stop(open_without_restarts("35b26b3"));
 }
 
 fn fleet_stored_by_9a2661a_opens_whole() {
+    let _lock = lock_shared_guard_ids();
     let fleet = open_without_restarts("9a2661a");
     let classes = fleet.codeco(&["get", "sourceclasses", "-o", "json"]).unwrap();
     let stored = released("9a2661a", "json/get-sourceclasses.json");
