@@ -74,6 +74,15 @@ pub static LUA: Need = Need::without_preparation(|| missing_program("lua5.1"));
 /// Python, which plays services and their callers.
 pub static PYTHON: Need = Need::without_preparation(|| missing_program("python3"));
 
+/// Python, and the network namespaces that `codeco dev` gives to replicas.
+pub static PRIVATE_NETWORKS: Need = Need::without_preparation(|| {
+    let unshared = std::process::Command::new("unshare").args(["--user", "--net", "true"]).output();
+    if !unshared.is_ok_and(|output| output.status.success()) {
+        return Some("user and network namespaces are not allowed".to_owned());
+    }
+    missing_program("python3")
+});
+
 /// Debian's broker of MQTT.
 pub static MOSQUITTO: Need = Need::without_preparation(missing_mosquitto);
 

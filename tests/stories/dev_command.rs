@@ -12,7 +12,7 @@ use std::sync::mpsc::{Receiver, channel};
 use crate::console_server::Page;
 use crate::stage::{codeco, until, workspace};
 use codeco_console::local;
-use codeco_tests::{PYTHON, Story, story};
+use codeco_tests::{PRIVATE_NETWORKS, PYTHON, Story, story};
 use codeco_tests::{WAIT_TIMEOUT, program};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
@@ -21,6 +21,7 @@ pub(crate) const STORIES: &[Story] = &[
     story!(dev_fleet_stops_cleanly_and_restarts_unchanged, members: 5).in_first_tier(),
     story!(demo_page_outlasts_each_node_that_answered_without_root, members: 7),
     story!(server_with_a_fixed_port_is_updated_drained_and_scaled, members: 5).needs(&PYTHON),
+    story!(replicated_server_has_private_networks_with_and_without_root, members: 5).needs(&PRIVATE_NETWORKS),
     story!(commands_of_the_pages_make_work_follow_its_sources, members: 5),
     story!(time_lapse_parts_two_peaks_and_makes_room_for_waiting_replicas, members: 4),
     story!(dev_names_a_damaged_journal_and_runs_once_it_is_moved_away, members: 2),
@@ -352,6 +353,86 @@ fn server_with_a_fixed_port_is_updated_drained_and_scaled() {
     await_answers("three", 3);
     dev.signal(Signal::INT);
     assert!(dev.child.wait().unwrap().success());
+}
+
+/// A server on all addresses. It answers with VERSION and with the answer of a backend in the other cluster.
+const CALLING_SERVER: &str = r#"
+apiVersion: codeco.he-codeco.eu/v1alpha1
+kind: CodecoApp
+metadata: {name: shop}
+spec:
+  codecoapp-msspec:
+    - serviceName: web
+      podspec:
+        containers:
+          - name: main
+            command: &server
+              - python3
+              - -c
+              - |
+                import http.server, os, sys, urllib.request
+                class Page(http.server.BaseHTTPRequestHandler):
+                    def do_GET(self):
+                        body = sys.argv[2].encode()
+                        if "STOCK_CHANNEL_HOST" in os.environ:
+                            url = "http://{STOCK_CHANNEL_HOST}:{STOCK_CHANNEL_PORT}/".format(**os.environ)
+                            body += b" " + urllib.request.urlopen(url).read()
+                        self.send_response(200)
+                        self.end_headers()
+                        self.wfile.write(body)
+                http.server.ThreadingHTTPServer(("", int(sys.argv[1])), Page).serve_forever()
+            args: ["FRONT", VERSION]
+            ports: [{containerPort: FRONT}]
+            readinessProbe: {tcpSocket: {port: FRONT}, periodSeconds: 1}
+      serviceChannels: [{channelName: stock, otherService: {serviceName: stock, port: BACK}}]
+    - serviceName: stock
+      podspec: {containers: [{name: main, command: *server, args: ["BACK", stock], ports: [{containerPort: BACK}]}]}
+  placement:
+    services:
+      web: {replicas: REPLICAS, clusterSelector: {site: edge-1}}
+      stock: {replicas: 2, clusterSelector: {site: edge-2}}
+"#;
+
+fn replicated_server_has_private_networks_with_and_without_root() {
+    for start in [Dev::start_with, Dev::start_without_root] {
+        let folder = codeco_tests::folder("dev-").unwrap();
+        let mut dev = start(folder.path(), &["--no-example"]);
+        dev.await_line("Ctrl-C stops everything.");
+        let [front, back] = [(); 2].map(|()| local::free_address().unwrap().port());
+        let run = |line: &str| codeco(&dev.contexts, &line.split(' ').collect::<Vec<_>>(), "").ok();
+        let apply = |version: &str, replicas: &str| {
+            let manifest = CALLING_SERVER
+                .replace("VERSION", version)
+                .replace("REPLICAS", replicas)
+                .replace("FRONT", &front.to_string())
+                .replace("BACK", &back.to_string());
+            codeco(&dev.contexts, &["apply", "--wait", "-f", "-"], &manifest).ok();
+        };
+        let await_answers = |expected: [Option<&str>; 3]| {
+            until(&format!("the nodes to answer {expected:?}"), || {
+                let answers = [1, 2, 3].map(|node| local::get(([127, 0, 0, node], front).into(), "/").ok());
+                let answers = answers.each_ref().map(|answer| answer.as_ref().map(|(_, body)| body.as_str()));
+                if answers == expected { Ok(()) } else { Err(format!("{answers:?}")) }
+            });
+        };
+        apply("one", "1");
+        run("scale app/shop --service web --replicas 3 --wait");
+        await_answers([Some("one stock"); 3]);
+        apply("two", "2");
+        run("drain edge-1/node-1");
+        await_answers([None, Some("two stock"), Some("two stock")]);
+
+        // Nothing listens on the machine's 127.0.0.1 now, so this answer comes from within the replica's network.
+        let fetch =
+            format!("import urllib.request as r; print(r.urlopen('http://127.0.0.1:{front}').read())");
+        let inside =
+            codeco(&dev.contexts, &["exec", "shop/web-0", "-c", "main", "--", "python3", "-c", &fetch], "")
+                .ok();
+        assert!(inside.contains("two stock"), "{inside}");
+        dev.signal(Signal::INT);
+        assert!(dev.child.wait().unwrap().success());
+        await_answers([None; 3]);
+    }
 }
 
 /// Returns the commands of the block in a page that applies the doorbell, without their comments.

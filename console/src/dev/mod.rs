@@ -18,6 +18,7 @@ use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand, ValueEnum};
 use codeco_hub::fleet::Filter;
+use codeco_node_agent::guard::private_network;
 use codeco_protocol::api::{AppView, NodeView, ReplicaView, codes};
 
 use crate::client::Client;
@@ -149,6 +150,9 @@ impl DevCommand {
         let clusters = options.clusters;
         let state = options.state.clone();
         let mut fleet = self.prepare_fleet(options)?;
+        if self.runs_processes() {
+            share_network(&mut fleet, session)?;
+        }
         let demo = if self.runs_processes() { Some(Demo::prepare(&state)?) } else { None };
         if self.time_lapse {
             // The fleet's lock is held now, so no member of the earlier run is started again.
@@ -242,9 +246,6 @@ impl DevCommand {
         for agent in 0..fleet.agents().len() {
             let listen = SocketAddr::new(node_address(agent), fleet.agents()[agent].udp().port());
             fleet.add_agent_args(agent, ["--listen".to_owned(), listen.to_string()]);
-        }
-        if self.runs_processes() {
-            fleet.add_hub_arg("--shared-network".into());
         }
         Ok(fleet)
     }
@@ -413,6 +414,23 @@ impl DevCommand {
         }
         Ok(())
     }
+}
+
+/// Tells the fleet that its nodes share this machine's ports, and whether replicas can have networks of their own.
+fn share_network(fleet: &mut LocalFleet, session: &mut Session<'_>) -> Result<(), Failure> {
+    fleet.add_hub_arg("--shared-network".into());
+    let mut shim = crate::own_command()?;
+    shim.push("shim".into());
+    if let Err(error) = private_network::probe(&shim) {
+        writeln!(
+            session.stdout,
+            "this machine cannot give replicas their own networks ({error}), so a server with a fixed port runs one \
+             replica, and an update stops the old copy first"
+        )?;
+        return Ok(());
+    }
+    fleet.add_hub_arg("--private-networks".into());
+    Ok(fleet.agents().iter().try_for_each(|agent| private_network::allow(&agent.state))?)
 }
 
 /// Starts the demo's load balancer and prints its URL.

@@ -206,6 +206,10 @@ pub struct HubOptions {
     /// `fence` by default, so its old copy stops before the new one starts.
     #[arg(long, env = "CODECO_SHARED_NETWORK")]
     pub shared_network: bool,
+    /// With `--shared-network`, give each replica of a replicated server a network namespace. `codeco dev` sets this
+    /// where the machine allows it.
+    #[arg(long, env = "CODECO_PRIVATE_NETWORKS")]
+    pub private_networks: bool,
     /// Allow faults to be injected.
     #[arg(long, env = "CODECO_FAULTS")]
     pub faults: bool,
@@ -405,7 +409,11 @@ impl HubOptions {
             past_usage: prometheus.clone().map(past_usage).transpose()?,
             prometheus,
             traces: Receiver::new(self.otlp_endpoint.as_deref(), otlp_files)?,
-            node_network: if self.shared_network { NodeNetwork::Shared } else { NodeNetwork::Separate },
+            node_network: match (self.shared_network, self.private_networks) {
+                (false, _) => NodeNetwork::Separate,
+                (true, false) => NodeNetwork::Shared,
+                (true, true) => NodeNetwork::SharedWithNamespaces,
+            },
             faults: self.faults,
             warnings: self.path_warnings.clone(),
         })

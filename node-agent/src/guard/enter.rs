@@ -23,6 +23,7 @@ use rustix::thread::{move_into_link_name_space, set_no_new_privs};
 
 use super::groups::join_group_of;
 use super::image::{self, Entrance, Terminal};
+use super::private_network::relay::is_relay;
 use super::setup::User;
 use super::{procfs, shim, spawn, start_variables};
 
@@ -189,7 +190,7 @@ pub(crate) fn program_of(mark: uuid::Uuid, replica: &ReplicaId, container: &str)
     let variable = format!("{}={container}", spawn::ENV_CONTAINER);
     let is_of_container = |pid: &Pid| {
         let variables = start_variables::read(*pid).unwrap_or_default();
-        variables.split(|byte| *byte == 0).any(|entry| entry == variable.as_bytes())
+        variables.split(|byte| *byte == 0).any(|entry| entry == variable.as_bytes()) && !is_relay(*pid)
     };
     let started =
         children.filter(is_of_container).filter_map(|pid| Some((start_time(pid)?, pid.as_raw_nonzero())));
@@ -232,7 +233,7 @@ fn enter_environment(program: Pid, command: &mut Command, mode: Mode) -> io::Res
         Mode::Terminal => std::os::unix::fs::fchown(io::stdin(), Some(uid), None),
     };
     let folder = File::open(process.join("cwd"))?;
-    join_namespaces(program, &["ns/pid", "ns/uts", "ns/mnt"])?;
+    join_namespaces(program, &["ns/user", "ns/net", "ns/pid", "ns/uts", "ns/mnt"])?;
     Ok(fchdir(folder)?)
 }
 
@@ -240,8 +241,13 @@ fn enter_environment(program: Pid, command: &mut Command, mode: Mode) -> io::Res
 fn join_namespaces(program: Pid, names: &[&str]) -> io::Result<()> {
     let mut namespaces = Vec::new();
     for name in names {
+        let own = match fs::metadata(Path::new("/proc/self").join(name)) {
+            // Kernels for small devices are often built without user namespaces.
+            Err(error) if error.kind() == io::ErrorKind::NotFound && *name == "ns/user" => continue,
+            own => own?,
+        };
         let namespace = File::open(format!("/proc/{program}/{name}"))?;
-        if namespace.metadata()?.ino() != fs::metadata(Path::new("/proc/self").join(name))?.ino() {
+        if namespace.metadata()?.ino() != own.ino() {
             namespaces.push(namespace);
         }
     }

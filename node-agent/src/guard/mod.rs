@@ -69,6 +69,7 @@ mod options;
 mod orphans;
 pub(crate) mod pods;
 pub(crate) mod ports;
+pub mod private_network;
 mod probes;
 mod processes;
 pub(crate) mod procfs;

@@ -16,6 +16,7 @@ use std::process::{Command, ExitCode, Stdio};
 use codeco_protocol::checkpoint::ENV_CHECKPOINT_FILE;
 use rustix::process::{Pid, Signal, getppid, set_parent_process_death_signal};
 
+use super::private_network::{self, relay};
 use super::probes::Clients;
 use super::{checkpoint_files, enter, init, init_program};
 
@@ -43,6 +44,12 @@ fn shim_with(clients: Clients, args: impl IntoIterator<Item = OsString>) -> Exit
     }
     if args.next_if(|first| first == enter::ARGUMENT).is_some() {
         return enter::run(args);
+    }
+    if args.next_if(|first| first == relay::ARGUMENT).is_some() {
+        return relay::run(args);
+    }
+    if args.peek().is_some_and(|first| first == private_network::PROBE_ARGUMENT) {
+        return private_network::run_probe();
     }
     if args.peek().is_some_and(|first| first == init_program::ARGUMENT) {
         let written = writeln!(std::io::stdout(), "{}", init_program::BUILD);

@@ -113,8 +113,8 @@ pub use quantity::{
 pub use quota::{Quota, Usage};
 pub use released_channel::ReleasedChannel;
 pub use resolve::{
-    ENV_APP, ENV_FENCING_TOKEN, ENV_INDEX, ENV_NAMESPACE, ENV_SERVICE, RESERVED_ENV, ResolvedApp,
-    ResolvedService,
+    ENV_APP, ENV_FENCING_TOKEN, ENV_INDEX, ENV_NAMESPACE, ENV_PRIVATE_NETWORK, ENV_SERVICE, RESERVED_ENV,
+    ResolvedApp, ResolvedService,
 };
 pub use resource_field::ResourceField;
 pub use role::ApiRole;

@@ -41,6 +41,8 @@ pub const ENV_NAMESPACE: &str = "CODECO_NAMESPACE";
 pub const ENV_INDEX: &str = "CODECO_INDEX";
 /// Variable with the fencing token; set by the runtime.
 pub const ENV_FENCING_TOKEN: &str = "CODECO_FENCING_TOKEN";
+/// The variable by which a container on `codeco dev` gets a network namespace (`true`) or declines one (`false`).
+pub const ENV_PRIVATE_NETWORK: &str = "CODECO_PRIVATE_NETWORK";
 /// Variables a manifest may not set.
 pub const RESERVED_ENV: [&str; 8] = [
     ENV_APP,

@@ -33,8 +33,11 @@ pub(super) async fn connect(
 ) -> Result<TcpStream, String> {
     let mut sockets = Vec::new();
     if let Some(network) = copy.pid.and_then(own_network) {
-        let inside = sockets_inside(network).await;
-        let inside = inside.map_err(|error| format!("its network cannot be entered: {error}"))?;
+        let inside = match sockets_inside(network).await {
+            // An agent without root reaches a private network only through its declared ports.
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Vec::new(),
+            inside => inside.map_err(|error| format!("its network cannot be entered: {error}"))?,
+        };
         sockets.extend(inside.into_iter().map(|(socket, ip)| (socket, SocketAddr::new(ip, port))));
     }
     let mut problem = None;

@@ -3,7 +3,7 @@
 //! It is the address on which the agent listens. If that is every address, each start of a container reads the
 //! kernel's tables anew, because DHCP may have changed them.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 use std::{fs, io};
 
@@ -44,6 +44,14 @@ pub(super) fn if_asked_for(pod: &Value, node_folder: &Path) -> Option<IpAddr> {
         field.is_some_and(|field| ADDRESS_FIELDS.contains(&field))
     })?;
     noted(node_folder).or_else(|| likely_addresses().first().copied())
+}
+
+/// Returns the node's address with each port that `container` declares.
+pub(super) fn of_ports(container: &Value, node_folder: &Path) -> Vec<SocketAddr> {
+    let node = noted(node_folder).unwrap_or(Ipv4Addr::LOCALHOST.into());
+    let ports =
+        items(container, "ports").filter_map(|(_, port)| port["containerPort"].as_u64()?.try_into().ok());
+    ports.map(|port| SocketAddr::new(node, port)).collect()
 }
 
 /// Returns the machine's address on the interface of its default route, or without such a route all of them. An IPv6

@@ -48,7 +48,7 @@ use super::init::Launch;
 use super::sandbox::CopyNetwork;
 use super::spawn::ENV_INIT_IN_ORDER;
 use super::storage::StorageWatch;
-use super::{checkpoint_files, shim};
+use super::{checkpoint_files, private_network, shim};
 pub use address::likely_addresses;
 pub(crate) use address::note_address;
 pub(crate) use devices::{grant_devices, revoke_devices};
@@ -265,6 +265,12 @@ pub(super) fn prepare(launch: Launch, setup: &Setup) -> Result<PreparedContainer
     let (group, unset_limits) = ContainerGroup::open(&base_env, &Limit::all_of(container));
     for problem in unset_limits {
         shim::log_error(problem);
+    }
+    if private_network::is_wanted(container, files.folder) {
+        private_network::enter(&address::of_ports(container, files.folder))
+            .map_err(|error| format!("cannot create its network: {error}"))?;
+        // Only TCP leaves that network, so DNS must use it too (resolv.conf(5)).
+        environment.entry("RES_OPTIONS".to_owned()).or_insert_with(|| "use-vc".to_owned());
     }
     Ok(PreparedContainer {
         command,

@@ -11,7 +11,9 @@ use codeco_actors::netma::channels::enlarge_buffer;
 use tokio::net::UdpSocket;
 
 pub(crate) use listeners::{Listener, Listeners};
-pub(crate) use redirects::{NodeRedirects, Redirect, SHARED_ENTRANCE, redirect_in_namespace};
+pub(crate) use redirects::{
+    NodeRedirects, Redirect, SHARED_ENTRANCE, redirect_in_namespace, redirect_outgoing_tcp,
+};
 
 /// The two sockets of an entrance. They close with their last clone.
 #[derive(Debug, Clone)]

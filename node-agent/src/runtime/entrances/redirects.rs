@@ -130,19 +130,24 @@ fn contents(table: &str, redirects: &[Redirect]) -> Vec<Vec<u8>> {
 
 /// Returns the messages for `ip daddr 127.192.0.0/10 meta l4proto tcp dnat to 127.192.0.0:PORT`.
 fn shared_chain(port: u16) -> [Vec<u8>; 3] {
+    let address = *SHARED_ENTRANCE.ip();
+    let is_shared = [compare(AT_LEAST, &address.octets()), compare(AT_MOST, &[127, 255, 255, 255])];
+    nat_chain(is_shared.concat(), SocketAddrV4::new(address, port))
+}
+
+/// Returns the messages that send TCP connections to `target` if their destination address passes `condition`.
+fn nat_chain(condition: Vec<u8>, target: SocketAddrV4) -> [Vec<u8>; 3] {
     let (table, chain) = (text(1, COPY_TABLE), "services");
-    let address = SHARED_ENTRANCE.ip().octets();
     // The hook `NF_INET_LOCAL_OUT`, at the priority `NF_IP_PRI_NAT_DST`.
     let hook = nested(4, &[number(1, 3), number(2, (-100_i32).cast_unsigned())]);
     let rule = [
         payload(REGISTER, IP_HEADER, Chain::Calls.address_offset(), 4),
-        compare(AT_LEAST, &address),
-        compare(AT_MOST, &[127, 255, 255, 255]),
+        condition,
         // `NFT_META_L4PROTO`.
         expression("meta", &[number(1, REGISTER), number(2, 16)]),
         compare(EQUAL, &[TCP]),
-        expression("immediate", &[number(1, REGISTER), data(2, &address)]),
-        expression("immediate", &[number(1, REGISTER + 1), data(2, &port.to_be_bytes())]),
+        expression("immediate", &[number(1, REGISTER), data(2, &target.ip().octets())]),
+        expression("immediate", &[number(1, REGISTER + 1), data(2, &target.port().to_be_bytes())]),
         // `NFT_NAT_DNAT` for IPv4, with the registers of the address and the port.
         expression("nat", &[number(1, 1), number(2, 2), number(3, REGISTER), number(5, REGISTER + 1)]),
     ];
@@ -161,6 +166,14 @@ pub(crate) fn redirect_in_namespace(redirects: &[Redirect]) -> io::Result<()> {
     let mut messages = vec![message(Command::NewTable, &[text(1, COPY_TABLE)])];
     messages.extend(contents(COPY_TABLE, &single));
     messages.extend(shared.iter().flat_map(|redirect| shared_chain(redirect.tcp_port)));
+    Netfilter::open()?.change(&messages)
+}
+
+/// Sets `ip daddr != 127.0.0.1 meta l4proto tcp dnat to 127.0.0.1:PORT` in the network of the calling thread.
+pub(crate) fn redirect_outgoing_tcp(port: u16) -> io::Result<()> {
+    let target = SocketAddrV4::new(Ipv4Addr::LOCALHOST, port);
+    let mut messages = vec![message(Command::NewTable, &[text(1, COPY_TABLE)])];
+    messages.extend(nat_chain(compare(UNEQUAL, &target.ip().octets()), target));
     Netfilter::open()?.change(&messages)
 }
 

@@ -16,7 +16,7 @@ mod addresses;
 mod check;
 mod firewall;
 mod names;
-mod namespace;
+pub(crate) mod namespace;
 mod plugins;
 mod programs;
 mod record;

@@ -16,6 +16,9 @@ use crate::runtime::process::call_log::netlink::{attribute, text};
 const NAMESPACE_MAGIC: rustix::fs::FsWord = 0x6e73_6673;
 /// The flag `IFF_UP`.
 const UP: u32 = 1;
+/// The message types `RTM_SETLINK` and `RTM_NEWROUTE`.
+const SET_LINK: u16 = 19;
+const NEW_ROUTE: u16 = 24;
 
 /// Makes a namespace that lasts as long as its mount at `path`.
 pub(super) fn create(path: &Path) -> io::Result<()> {
@@ -26,7 +29,7 @@ pub(super) fn create(path: &Path) -> io::Result<()> {
     on_own_thread(|| {
         unshare(UnshareFlags::NEWNET)?;
         mount_bind("/proc/thread-self/ns/net", path)?;
-        set_link("lo", UP, &[])?;
+        enable_loopback()?;
         // Any user may take a low port and ping, as in a pod of containerd 2. Without these only that is lost.
         let _ = fs::write("/proc/sys/net/ipv4/ip_unprivileged_port_start", "0");
         let _ = fs::write("/proc/sys/net/ipv4/ping_group_range", "0 2147483647");
@@ -64,15 +67,33 @@ pub(super) fn guard_link(interface: &str, group: u32) -> io::Result<()> {
     }
 }
 
+pub(crate) fn enable_loopback() -> io::Result<()> {
+    set_link("lo", UP, &[])
+}
+
+/// Does what `ip route add local default dev lo` does.
+pub(crate) fn route_all_to_loopback() -> io::Result<()> {
+    // An `rtmsg` of `AF_INET` without a prefix: `RT_TABLE_MAIN`, `RTPROT_BOOT`, `RT_SCOPE_HOST`, `RTN_LOCAL`.
+    let route = [2, 0, 0, 0, 254, 3, 254, 2, 0, 0, 0, 0];
+    // `RTA_OIF`. Loopback is interface 1 of every namespace.
+    let interface = attribute(4, &1_u32.to_ne_bytes());
+    request(NEW_ROUTE, &[&route[..], &interface].concat())
+}
+
 /// Sets flags and attributes of an interface (rtnetlink(7)).
 fn set_link(interface: &str, flags: u32, attributes: &[u8]) -> io::Result<()> {
     // An `ifinfomsg` without an index, with the flags and their mask; then `IFLA_IFNAME`.
     let body =
         [&[0; 8][..], &flags.to_ne_bytes(), &flags.to_ne_bytes(), &text(3, interface), attributes].concat();
+    request(SET_LINK, &body)
+}
+
+fn request(message_type: u16, body: &[u8]) -> io::Result<()> {
     let len = u32::try_from(16 + body.len()).map_err(io::Error::other)?;
-    // `RTM_SETLINK`, with `NLM_F_REQUEST` and `NLM_F_ACK`.
+    // The flags are `NLM_F_REQUEST`, `NLM_F_ACK` and `NLM_F_CREATE`.
     let request =
-        [&len.to_ne_bytes()[..], &19_u16.to_ne_bytes(), &5_u16.to_ne_bytes(), &[0; 8], &body].concat();
+        [&len.to_ne_bytes()[..], &message_type.to_ne_bytes(), &0x405_u16.to_ne_bytes(), &[0; 8], body]
+            .concat();
     let socket =
         rustix::net::socket_with(AddressFamily::NETLINK, SocketType::DGRAM, SocketFlags::CLOEXEC, None)?;
     rustix::net::send(&socket, &request, SendFlags::empty())?;
