@@ -117,6 +117,8 @@ pub mod numbers {
         UPDATE_IN_PLACE = 281;
         /// Kind of control message: [`crate::in_place::UpdatedInPlace`].
         UPDATED_IN_PLACE = 282;
+        /// Field of `Offer` and `Accepted`: [`crate::in_place::InPlaceDigest`].
+        IN_PLACE_DIGEST = 283;
         /// Field of the fact `Dialable`: [`crate::gossip::AdvertisedAddress`].
         ADVERTISED_ADDRESS = 300;
 

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use crate::extension::{Content, Extension, numbers};
 use crate::ids::ReplicaId;
-use crate::objects::{Carried, CarriedEntry, Need};
+use crate::objects::{Carried, CarriedEntry, Digest, Need};
 use crate::token::Token;
 use crate::workload::WorkloadSpec;
 
@@ -50,7 +50,28 @@ impl Content for InPlaceParts {
     const NUMBER: u16 = numbers::IN_PLACE_PARTS;
 }
 
+/// Identifies [`InPlaceParts`]. In `Accepted` it names the parts that the leader has. In an `Offer` it stands for them,
+/// and the specification has none; a home sends that only to a leader that has just reported the same digest.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct InPlaceDigest {
+    #[prost(bytes = "vec", tag = "1")]
+    sha256: Vec<u8>,
+}
+
+impl Content for InPlaceDigest {
+    const NUMBER: u16 = numbers::IN_PLACE_DIGEST;
+}
+
 impl InPlaceParts {
+    /// Returns the digest of the content and the version, or `None` if there is no content.
+    #[must_use]
+    pub fn digest(&self) -> Option<InPlaceDigest> {
+        if self.has_content_of(&Self::default()) {
+            return None;
+        }
+        Some(InPlaceDigest { sha256: Digest::of(&prost::Message::encode_to_vec(self)).as_bytes().to_vec() })
+    }
+
     /// Returns `true` if the two differ at most in their versions.
     #[must_use]
     pub fn has_content_of(&self, other: &Self) -> bool {

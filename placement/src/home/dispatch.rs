@@ -82,6 +82,7 @@ impl Home {
                     without_source: WithoutSource::find(&fields),
                     range: fields.get().unwrap_or_default(),
                     in_place: fields.get().unwrap_or_default(),
+                    in_place_digest: fields.get().unwrap_or_default(),
                 };
                 self.handle_accepted(now, cluster, mandate, &replica, report, out);
                 self.recall_if_serving_another(cluster, mandate, &replica, &fields, out);

@@ -1,8 +1,13 @@
 //! In-place updates at the home; see [`codeco_protocol::in_place`]. Every offer carries the newest in-place parts, so
 //! the home only has to give a change its version and repeat its offers.
+//!
+//! The parts grow with the application, and each replica is polled by an offer of its own. Idle traffic would thus be
+//! quadratic, so a poll names parts that the leader already has by their digest.
 
-use codeco_protocol::in_place::InPlaceVersion;
+use codeco_protocol::in_place::{InPlaceDigest, InPlaceParts, InPlaceVersion};
+use codeco_protocol::token::Term;
 use codeco_protocol::units::BootTime;
+use codeco_protocol::workload::WorkloadSpec;
 
 use super::validation::NUMBER_MAX;
 use super::{App, AppSpec};
@@ -17,9 +22,38 @@ pub(super) struct Delivery {
     reported: Option<InPlaceVersion>,
     /// Number of reports since the last change, or since the home started.
     reports: u8,
+    stored: Option<StoredParts>,
+}
+
+/// A leader's report of the parts that it has.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct StoredParts {
+    term: Term,
+    digest: InPlaceDigest,
+}
+
+impl StoredParts {
+    /// Removes the parts from `spec` and returns their digest, if the leader of `term` has them. The leader of another
+    /// term may run a version that knows no digests.
+    pub(super) fn omit_from(self, spec: &mut WorkloadSpec, term: Term) -> Option<InPlaceDigest> {
+        if self.term != term || spec.in_place_parts().digest().as_ref() != Some(&self.digest) {
+            return None;
+        }
+        spec.set_in_place_parts(InPlaceParts::default());
+        Some(self.digest)
+    }
 }
 
 impl Delivery {
+    pub(super) fn handle_digest(&mut self, term: Term, digest: Option<InPlaceDigest>) {
+        self.stored = digest.map(|digest| StoredParts { term, digest });
+    }
+
+    /// A report serves one offer. A leader that has lost the parts ignores that offer, and so gets them with the next.
+    pub(super) fn take_stored(&mut self) -> Option<StoredParts> {
+        self.stored.take()
+    }
+
     /// Notes the version in a leader's report. Returns `true` if the offer should be repeated soon.
     pub(super) fn handle_report(
         &mut self,

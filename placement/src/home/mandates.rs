@@ -7,7 +7,7 @@
 use codeco_protocol::checkpoint::Checkpoint;
 use codeco_protocol::extension::Extensions;
 use codeco_protocol::ids::{AppUid, ClusterName, NodeName, ReplicaId};
-use codeco_protocol::in_place::InPlaceVersion;
+use codeco_protocol::in_place::{InPlaceDigest, InPlaceVersion};
 use codeco_protocol::messages::{ControlMessage, DrainOutlook, Refusal, Rollback, RunPhase, WaitsFor};
 use codeco_protocol::scaling::RangeReport;
 use codeco_protocol::sources::WithoutSource;
@@ -44,6 +44,7 @@ pub(super) struct AcceptedReport {
     pub(super) without_source: Option<WithoutSource>,
     pub(super) range: Option<RangeReport>,
     pub(super) in_place: Option<InPlaceVersion>,
+    pub(super) in_place_digest: Option<InPlaceDigest>,
 }
 
 impl Home {
@@ -169,6 +170,7 @@ impl Home {
         held.ask_again = now + ASK_SOON.max(resend);
         let (cluster, recalling, offered_to) = (held.cluster.clone(), held.recalling, held.offers.offered_to);
         let (held_limit, held_grace) = (held.silence_limit, held.stop_grace);
+        let stored_parts = held.in_place.take_stored();
         let facts = self.clusters.get(&cluster).filter(|facts| facts.reachable);
         // A mandate that was never offered can be taken back without asking its cluster.
         if (recalling || facts.is_none()) && self.take_back(replica, mandate, out) {
@@ -222,6 +224,7 @@ impl Home {
         let entry = app.replica(&replica.service, replica.index);
         spec.set_run_progress(entry.and_then(|entry| entry.progress_for(mandate, &service.spec)).as_ref());
         let terms = app.range_terms(&key, mandate, spec.generation);
+        let omitted_parts = stored_parts.and_then(|stored| stored.omit_from(&mut spec, term));
         let message = ControlMessage::Offer {
             term,
             epoch,
@@ -238,6 +241,9 @@ impl Home {
         if let Some(terms) = terms {
             // An offer has far fewer fields than a list can hold.
             let _ = fields.set(&terms);
+        }
+        if let Some(digest) = omitted_parts {
+            let _ = fields.set(&digest);
         }
         let (limit, grace) = (service.spec.lost_after, service.spec.stop_grace);
         let current_bounds = (held_limit, held_grace);
@@ -300,6 +306,7 @@ impl Home {
         held.withdrawn_at.take_if(|at| now.since(*at) >= ASK_SOON);
         held.note_source(now, report.without_source);
         let is_changing = held.rolling.is_some() || held.withdrawn_at.is_some() || held.follows_source();
+        held.in_place.handle_digest(report.order.0, report.in_place_digest);
         let lacks_update = held.in_place.handle_report(report.in_place, in_place);
         held.ask_again = if is_changing || awaits_offer || lacks_update {
             now + ASK_SOON

@@ -89,6 +89,17 @@ impl Delivery {
 }
 
 impl Lead {
+    /// Completes an offer that names its in-place parts by their digest. Returns `false` if this leader lacks them.
+    pub(super) fn restore_omitted_parts(&self, offer: &mut Offer) -> bool {
+        if offer.omitted_parts.is_none() {
+            return true;
+        }
+        let known = self.mandates.get(&offer.replica).map(|mandate| mandate.spec.in_place_parts());
+        let Some(parts) = known.filter(|parts| parts.digest() == offer.omitted_parts) else { return false };
+        offer.spec.set_in_place_parts(parts);
+        true
+    }
+
     /// Gives the newer in-place parts to both a known assignment and its offer, whatever their generations are.
     pub(super) fn merge_in_place_parts(&mut self, offer: &mut Offer, out: &mut Vec<LeadOutput>) {
         let Some(known) = self.mandates.get(&offer.replica).map(|mandate| &mandate.spec) else { return };

@@ -464,6 +464,8 @@ impl Lead {
                     // An offer stays correct without the field, so one that cannot be read counts as absent.
                     rollback: fields.get().unwrap_or_default(),
                     range: fields.get().unwrap_or_default(),
+                    // An unreadable digest must match nothing, because the offer is incomplete.
+                    omitted_parts: fields.get().unwrap_or_else(|_| Some(Default::default())),
                 };
                 self.handle_offer(now, from, term, offer, out);
             }

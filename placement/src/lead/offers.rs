@@ -7,6 +7,7 @@ use codeco_protocol::claims::NeededClaims;
 use codeco_protocol::demands::PlaceRules;
 use codeco_protocol::growth::GrowFor;
 use codeco_protocol::ids::{MemberId, NodeId, ReplicaId, ServiceName};
+use codeco_protocol::in_place::InPlaceDigest;
 use codeco_protocol::messages::{
     AppContext, BidLine, ControlMessage, Demand, DrainOutlook, FILTER_REASONS_MAX, FilterReason, Refusal,
     ReplacePolicy, Rollback, RunPhase,
@@ -52,6 +53,7 @@ pub(super) struct Offer {
     pub(super) permission: (ReplacePolicy, Option<Token>),
     pub(super) rollback: Option<Rollback>,
     pub(super) range: Option<RangeTerms>,
+    pub(super) omitted_parts: Option<InPlaceDigest>,
 }
 
 /// The fields of a home's bid request.
@@ -137,12 +139,17 @@ impl Lead {
             // Do not answer: until every node has reported or was waited out, a copy may be running unseen.
             return;
         }
+        let is_complete = self.restore_omitted_parts(&mut offer);
         let Offer { epoch, mandate, replica, .. } = &offer;
         // A late offer for a mandate that has already gone back: repeat that answer.
         if let Some(handed_back) = self.handed_back.get(&(replica.clone(), epoch.owner))
             && (handed_back.epoch, handed_back.mandate) >= (*epoch, *mandate)
         {
             self.send(from, self.handed_back_message(replica.clone(), *epoch, *mandate, None), out);
+            return;
+        }
+        if !is_complete {
+            // The home repeats an unanswered offer in full.
             return;
         }
         self.rehome(now, replica, *epoch, *mandate, out);

@@ -87,6 +87,9 @@ impl Lead {
         if let Some(version) = m.spec.in_place_version() {
             let _ = fields.set(&version);
         }
+        if let Some(digest) = m.spec.in_place_parts().digest() {
+            let _ = fields.set(&digest);
+        }
         if let Some(report) = m.range_report() {
             let _ = fields.set(&report);
         }

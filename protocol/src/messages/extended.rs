@@ -39,6 +39,7 @@ const FIELDS: &[u16] = &[
     numbers::RANGE_REPORT,
     numbers::SPARES,
     numbers::IN_PLACE_VERSION,
+    numbers::IN_PLACE_DIGEST,
 ];
 
 /// Number of the variants of [`ControlMessage`] that 0.2.0 has. They come first, and only they take fields.

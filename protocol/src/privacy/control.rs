@@ -29,7 +29,7 @@ const fn topic_of_extension(number: u16) -> Option<Topic> {
         n::PROMISES => Topic::Use,
         n::VOTE_SPAN | n::RESIGNED => Topic::Leases,
         n::FETCH_IMAGES | n::IMAGES_STATE => Topic::Leases,
-        n::IN_PLACE_VERSION => Topic::Placement,
+        n::IN_PLACE_VERSION | n::IN_PLACE_DIGEST => Topic::Placement,
         n::UPDATE_IN_PLACE | n::UPDATED_IN_PLACE => Topic::Leases,
         _ => return None,
     })

@@ -119,3 +119,26 @@ fn update_together_with_an_override_spares_the_other_clusters() {
     fleet.run(60);
     assert_eq!((contents(&fleet).as_str(), fleet.starts.len()), ("bb", 3));
 }
+
+#[test]
+fn idle_polls_repeat_the_catalog_only_to_a_leader_that_knows_no_digests() {
+    let idle_bytes = |catalog_len: usize, is_released: bool| {
+        let mut fleet = installed("v1", "each: cluster");
+        fleet.sites[0].is_released = is_released;
+        set_catalog(&mut fleet, Some(&vec![0; catalog_len]));
+        fleet.run(30);
+        fleet.offered_bytes = 0;
+        fleet.run(60);
+        fleet.offered_bytes
+    };
+    assert_eq!(idle_bytes(5_000, false), idle_bytes(100, false));
+    assert!(idle_bytes(5_000, true) > idle_bytes(100, true));
+}
+
+#[test]
+fn new_version_keeps_the_parts_that_its_offer_omits() {
+    let mut fleet = installed("v1", "each: cluster");
+    fleet.edit(r#""image":"v1""#, r#""image":"v2""#);
+    fleet.run(60);
+    assert_eq!((contents(&fleet).as_str(), fleet.running("v2").len()), ("aa", 2));
+}

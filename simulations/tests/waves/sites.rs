@@ -77,6 +77,8 @@ pub(super) struct Fleet {
     pub(super) events: Vec<(&'static str, String)>,
     /// Wall time, in seconds since the first midnight.
     pub(super) second: u64,
+    /// Bytes of the extensions in all specifications that the home has offered.
+    pub(super) offered_bytes: usize,
     /// The copies that were told to stop, with their site and member; `None` while copies stop at once.
     stopping: Option<Vec<(usize, usize, ReplicaId, Token)>>,
     rules: Option<Arc<FleetRules>>,
@@ -133,6 +135,7 @@ impl Fleet {
             sites: (0..sites).map(site).collect(),
             starts: Vec::new(),
             events: Vec::new(),
+            offered_bytes: 0,
             second: 0,
             stopping: None,
             rules: None,
@@ -482,7 +485,12 @@ impl Fleet {
     fn carry_out_home(&mut self, out: Vec<HomeOutput>) {
         for output in out {
             match output {
-                HomeOutput::Send { to, message } => self.in_flight.push_back((HOME, to, message)),
+                HomeOutput::Send { to, message } => {
+                    if let ControlMessage::Offer { spec, .. } = message.plain() {
+                        self.offered_bytes += spec.extensions.iter().map(|it| it.bytes.len()).sum::<usize>();
+                    }
+                    self.in_flight.push_back((HOME, to, message));
+                }
                 HomeOutput::Journal(record) => self.journal.push(record),
                 HomeOutput::Note(HomeNote::Wave(note)) => self.events.push((note.event().1, note.message)),
                 HomeOutput::Note(HomeNote::RolledBack(.., rollback)) => {

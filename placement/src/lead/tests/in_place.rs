@@ -1,7 +1,7 @@
 //! The delivery of in-place updates to nodes.
 
 use codeco_protocol::api::{API_VERSION, FleetRules};
-use codeco_protocol::extension::Extension;
+use codeco_protocol::extension::{Extension, Extensions};
 use codeco_protocol::in_place::{InPlaceVersion, UpdateInPlace, UpdatedInPlace};
 use codeco_protocol::objects::{Carried, Digest, Need, ObjectName};
 
@@ -94,4 +94,22 @@ fn update_that_lists_a_forbidden_kind_is_refused() {
     offer_update(&mut harness, 1, Some(3), "Pod");
     assert_eq!(journalled_kind(&harness), "Secret");
     assert!(harness.notes.iter().any(|note| matches!(note, LeadNote::ChangeRefused(..))));
+}
+
+#[test]
+fn offer_with_omitted_parts_is_answered_only_by_a_leader_that_has_them() {
+    let (mut harness, _) = running();
+    let digest = offer_update(&mut harness, 1, Some(2), "Secret").remove(0).parts.digest().unwrap();
+    let poll = |harness: &mut Harness| {
+        let offer = harness.offer(1, 1, PartitionPolicy::Fence).with_fields(Extensions::of(&digest));
+        harness.receive(HOME, offer).iter().any(|(to, _)| *to == HOME)
+    };
+    assert!(poll(&mut harness));
+    assert_eq!(journalled_kind(&harness), "Secret");
+
+    offer_update(&mut harness, 1, Some(3), "ConfigMap");
+    assert!(!poll(&mut harness));
+    let mut without_assignment = Harness::with_nodes();
+    assert!(!poll(&mut without_assignment));
+    assert_eq!(without_assignment.lead.mandates().count(), 0);
 }
