@@ -176,6 +176,8 @@ pub mod numbers {
         PROGRAMS = 1260;
         /// Field of a copy in its node's journal: [`crate::in_place::InPlaceParts`].
         IN_PLACE_PARTS = 1280;
+        /// Empty field of a service in an encoded application: it has the in-place parts of the first service.
+        PARTS_OF_FIRST = 1281;
         /// Field of a specification: its `statefulSet`, if it has one.
         STATEFUL_SET = 1290;
 

@@ -1,16 +1,18 @@
-//! The encoding of a [`HomeRecord`], and the decoding of an [`AppSpec`].
+//! The encoding of a [`HomeRecord`] and of an [`AppSpec`].
 
 use bincode::de::Decoder;
 use bincode::enc::Encoder;
 use bincode::error::{DecodeError, EncodeError};
 use bincode::{Decode, Encode};
-use codeco_protocol::api::CodecoApp;
+use codeco_protocol::api::{CodecoApp, SERVICES_MAX};
 use codeco_protocol::compat::workload::may_confuse_variables;
+use codeco_protocol::extension::Extension;
+use codeco_protocol::extension::numbers::PARTS_OF_FIRST;
 use codeco_protocol::ids::{AppUid, ReplicaId, ServiceName};
 use codeco_protocol::token::MandateId;
 use codeco_protocol::units::WallTime;
 
-use crate::home::{AppSpec, HomeRecord, Mark, Pick, SchedulePoint};
+use crate::home::{AppSpec, HomeRecord, Mark, Pick, SchedulePoint, ServiceSpec};
 
 /// A mandate id that is never assigned. A `Rolling` record with it stands for `Finished`, because keepers of
 /// 0.1.0 refuse a backup with a kind of record that they do not know.
@@ -145,6 +147,46 @@ fn mark_from_rolling(replica: ReplicaId, mandate: MandateId, pick: Pick) -> Mark
     }
 }
 
+impl Encode for AppSpec {
+    fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
+        let shortened = without_repeated_parts(&self.services);
+        (&self.context, shortened.as_ref().unwrap_or(&self.services), &self.manifest_json).encode(encoder)
+    }
+}
+
+/// Keeps the in-place parts only in the first service, or a journal record and a backup would grow with the square of
+/// the application's size. Returns `None` without `openServices`, because 0.3.0 must be able to run those applications.
+fn without_repeated_parts(services: &[ServiceSpec]) -> Option<Vec<ServiceSpec>> {
+    let first = &services.first()?.spec;
+    if !first.catalog().is_open {
+        return None;
+    }
+    let parts = first.in_place_parts();
+    let mut shortened = services.to_vec();
+    for service in shortened.iter_mut().take(SERVICES_MAX).skip(1) {
+        let mut bare = service.spec.clone().without_in_place_parts();
+        let mut restored = bare.clone();
+        restored.set_in_place_parts(parts.clone());
+        let mark = Extension { number: PARTS_OF_FIRST, bytes: Vec::new().into() };
+        if restored == service.spec && bare.extensions.insert(mark).is_ok() {
+            service.spec = bare;
+        }
+    }
+    Some(shortened)
+}
+
+fn restore_repeated_parts(services: &mut [ServiceSpec]) {
+    // The limit keeps a forged record from multiplying its size. Validation refuses it later.
+    let mut services = services.iter_mut().take(SERVICES_MAX);
+    let Some(first) = services.next() else { return };
+    for ServiceSpec { spec, .. } in services {
+        if spec.extensions.iter().any(|it| it.number == PARTS_OF_FIRST) {
+            spec.extensions.remove(PARTS_OF_FIRST);
+            spec.set_in_place_parts(first.spec.in_place_parts());
+        }
+    }
+}
+
 impl<Context> Decode<Context> for AppSpec {
     fn decode<D: Decoder<Context = Context>>(decoder: &mut D) -> Result<Self, DecodeError> {
         let mut spec = Self {
@@ -152,6 +194,7 @@ impl<Context> Decode<Context> for AppSpec {
             services: Decode::decode(decoder)?,
             manifest_json: Decode::decode(decoder)?,
         };
+        restore_repeated_parts(&mut spec.services);
         if spec.services.iter().any(|service| may_confuse_variables(&service.spec)) {
             take_settings_from_manifest(&mut spec);
         }

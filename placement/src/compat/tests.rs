@@ -123,3 +123,32 @@ fn own_variable_that_a_release_stored_as_a_setting_is_told_from_one_by_the_manif
         assert_eq!(decoded::<AppSpec>(&encoded(&stored)), derived);
     }
 }
+
+/// Returns an application of `count` servers, which lists a Secret for each.
+fn servers(count: usize, is_open: bool) -> AppSpec {
+    let list = |item: &str| {
+        (10..10 + count).map(|n| item.replace('#', &n.to_string())).collect::<Vec<_>>().join(", ")
+    };
+    let secret = "apiVersion: v1, kind: Secret, name: s#";
+    let text = format!(
+        "apiVersion: codeco.he-codeco.eu/v1alpha1\nkind: CodecoApp\nmetadata: {{name: shop}}\n\
+         spec: {{openServices: {is_open}, codecoapp-msspec: [{}], objects: [{}], contents: [{}]}}",
+        list("{serviceName: s#, podspec: {containers: [{name: c, image: i, ports: [{containerPort: 80}]}]}}"),
+        list(&format!("{{{secret}}}")),
+        list(&format!("{{{secret}, digest: {}}}", "a".repeat(64))),
+    );
+    let manifest = load_manifests("shop.yaml", &text).unwrap().remove(0);
+    app_spec(manifest.resolve(1).unwrap(), &manifest, AppUid(1))
+}
+
+#[test]
+fn application_with_open_services_is_stored_in_linear_space() {
+    let (small, large) = (servers(16, true), servers(64, true));
+    assert!(encoded(&large).len() <= 4 * encoded(&small).len());
+    assert_eq!(decoded::<AppSpec>(&encoded(&large)), large);
+
+    // The first release's layout, which repeats the parts, is still read, and is written without `openServices`.
+    assert_eq!(decoded::<AppSpec>(&encoded(&(&large.context, &large.services, &large.manifest_json))), large);
+    let closed = servers(16, false);
+    assert_stored_as(&closed, &(&closed.context, &closed.services, &closed.manifest_json));
+}

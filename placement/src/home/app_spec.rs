@@ -32,8 +32,8 @@ pub struct ServiceSpec {
 }
 
 /// An application, ready to be placed. `Debug` leaves out the manifest, which may hold a password.
-/// `compat/home.rs` decodes it.
-#[derive(Clone, PartialEq, Eq, Hash, Encode)]
+/// `compat/home.rs` encodes and decodes it.
+#[derive(Clone, PartialEq, Eq, Hash)]
 pub struct AppSpec {
     /// Names, profile and channels. The uid is used only if the application is new.
     pub context: AppContext,
