@@ -5,7 +5,7 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::path::Path;
 use std::{fs, io};
 
-const FOLDERS: [&str; 3] = ["src", "../protocol/src", "../fabric/src"];
+const FOLDERS: [&str; 3] = ["src", "../protocol/src", "../platform/fabric/src"];
 
 fn main() -> io::Result<()> {
     let mut digest = DefaultHasher::new();

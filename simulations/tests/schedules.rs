@@ -146,8 +146,8 @@ fn sources(folder: &Path) -> String {
 #[test]
 fn schedules_call_every_command_of_the_cores() {
     let schedules = sources(Path::new("src/schedules")) + &sources(Path::new("src/ranges"));
-    let cores =
-        ["home", "lead", "ledger", "election"].map(|core| sources(&Path::new("../placement/src").join(core)));
+    let cores = ["home", "lead", "ledger", "election"]
+        .map(|core| sources(&Path::new("../cores/placement/src").join(core)));
     let mut commands = Vec::new();
     for function in cores.iter().flat_map(|text| text.split(" pub fn ").skip(1)) {
         let signature = function.split('{').next().unwrap_or_default();

@@ -107,16 +107,19 @@ fn standalone_agent_links_no_tensor_library() {
 fn cores_use_no_clock_socket_file_or_thread_of_the_standard_library() {
     let forbidden = ["Instant", "SystemTime", "TcpStream", "TcpListener", "UdpSocket", "std::fs", "thread::"];
     let uses_one = |line: &str| !line.starts_with("//") && forbidden.iter().any(|name| line.contains(name));
-    assert!(!lines_where(&root().join("transport"), uses_one).is_empty(), "the check finds them in a shell");
-    for folder in ["placement", "membership", "learning", "federation"] {
+    assert!(
+        !lines_where(&root().join("platform/transport"), uses_one).is_empty(),
+        "the check finds them in a shell"
+    );
+    for folder in ["cores/placement", "cores/membership", "cores/learning", "cores/federation"] {
         assert_eq!(lines_where(&root().join(folder), uses_one), [""; 0]);
     }
 }
 
 /// The files that may start a task or thread themselves, each with the reason.
 const MAY_SPAWN: [(&str, &str); 3] = [
-    ("fabric/src/supervision/task.rs", "it holds the supervised ways to start a task"),
-    ("fabric/src/process/drill.rs", "a thread reaps the helper that ends a pause"),
+    ("platform/fabric/src/supervision/task.rs", "it holds the supervised ways to start a task"),
+    ("platform/fabric/src/process/drill.rs", "a thread reaps the helper that ends a pause"),
     ("node-agent/src/guard", "the guard is a process of its own, without actors"),
 ];
 
@@ -151,10 +154,10 @@ fn hub_and_agent_start_no_task_outside_their_trees() {
     for (path, reason) in MAY_SPAWN {
         assert!(!spawns_in(&root().join(path)).is_empty(), "the check finds one in {path}: {reason}");
     }
-    for package in ["fabric", "api", "actors", "node-agent", "hub"] {
+    for package in ["platform/fabric", "platform/api", "actors", "node-agent", "hub"] {
         let mut found = spawns_in(&root().join(package).join("src"));
         found.retain(|(file, _)| !MAY_SPAWN.iter().any(|(path, _)| file.starts_with(root().join(path))));
-        assert_eq!(found, [], "start these with fabric/src/supervision/task.rs");
+        assert_eq!(found, [], "start these with platform/fabric/src/supervision/task.rs");
     }
 }
 

@@ -1,4 +1,0 @@
-//! libFuzzer program for the target `private_files`, which is defined in `fuzz/targets`.
-#![no_main]
-
-libfuzzer_sys::fuzz_target!(|data: &[u8]| codeco_fuzz::run("private_files", data));

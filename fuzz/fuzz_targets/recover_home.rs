@@ -1,4 +1,0 @@
-//! libFuzzer program for the target `recover_home`, which is defined in `fuzz/targets`.
-#![no_main]
-
-libfuzzer_sys::fuzz_target!(|data: &[u8]| codeco_fuzz::run("recover_home", data));

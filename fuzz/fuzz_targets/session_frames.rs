@@ -1,4 +1,0 @@
-//! libFuzzer program for the target `session_frames`, which is defined in `fuzz/targets`.
-#![no_main]
-
-libfuzzer_sys::fuzz_target!(|data: &[u8]| codeco_fuzz::run("session_frames", data));
