@@ -1,5 +1,10 @@
 //! Programs and definitions of Thanos, OpenTelemetry, Kepler and Open Cluster Management (OCM), and the processes of
 //! such programs.
+//!
+//! `CODECO_OCM` names a folder with OCM's `registration`, `work`, `placement` and `addon`, and
+//! `CODECO_KEPLER` names Kepler's binary. No registry serves them, so their tests are skipped without these
+//! variables, even with `CODECO_NO_SKIP=1`. Kepler must be able to read every process; if it cannot, run the
+//! test under `unshare --pid --fork --mount-proc`. That test leaves the cgroup `kubepods` behind.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,6 @@
 //! Builds the programs of released commits from this repository's history, for stories with two versions.
+//!
+//! Each is built once and kept in `CODECO_RELEASED_PROGRAMS`, by default `target/released`.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};

@@ -2,6 +2,8 @@
 //!
 //! Any member may become a home, so a drain must also reach those that join or return later. Hubs therefore publish
 //! their orders. All other orders are sent once.
+//!
+//! The loss of a cluster is never delivered late, because that would duplicate the replicas of a rebuilt one.
 
 use std::collections::BTreeSet;
 

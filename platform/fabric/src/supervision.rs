@@ -6,6 +6,14 @@
 //! A child that fails too often is "given up": it is only retried at long intervals, while its supervisor and
 //! siblings stay up. [`crate::mailbox::Introspection`] shows this, and an [`Event`] reports it. A supervisor
 //! can be the child of another.
+//!
+//! A restarted actor rebuilds its state from the disk, the runtime or the API server. Some state outlives it:
+//! - listening sockets and event queues, so that callers wait and nothing is lost;
+//! - connections to other members, because leases depend on them;
+//! - starts and stops in progress, because an abandoned start may leave a replica that never runs;
+//! - energy totals and the hourly budget of moves, which a failure must not reset;
+//! - labels and sources, because a missing one would stop or move replicas;
+//! - the change log and usage profiles, whose readers do not go through the actor.
 
 mod child;
 mod restart;

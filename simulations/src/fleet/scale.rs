@@ -1,5 +1,8 @@
 //! Measures how costs and times to converge grow with the number of clusters. All costs are counted, not
 //! timed, so a seed gives the same figures on every machine.
+//!
+//! Each cost is fitted against the fleet's size on logarithmic scales: slope 0 is constant and 1 is linear.
+//! The hub's connections, facts and scans have no target, because every agent connects to it.
 
 use std::time::Instant;
 

@@ -3,6 +3,10 @@
 //! A manifest is drawn as text and read by the code of `codeco apply`, so the cores get what users can write
 //! and nothing else. [`Drawn`] counts every field and order, because a search proves nothing about those that
 //! it never drew.
+//!
+//! The seed's remainder selects optional features: learning (2 modulo 3), overrides (2 modulo 4), sources (4
+//! modulo 7), autoscaling (9 modulo 13) and slow image pulls (5 modulo 17). Tests fail if a field of the
+//! manifest's schema is never generated, or if no schedule calls one of a core's commands.
 
 mod changes;
 mod dice;

@@ -1,4 +1,8 @@
 //! Invariant I8 for one service: what must hold some time after the faults and orders have ended.
+//!
+//! A service with an `ASSURED` channel, an energy limit or `maxPerZone` may stay pending without proof that
+//! no node fits. A rollout may also stay stopped at a failed job, or where no other node has the replica's
+//! claim.
 
 use codeco_placement::home::{App, Home, RolloutWait, ServiceSpec};
 use codeco_placement::lead::{Lead, Mandate};

@@ -7,6 +7,10 @@
 //! The invariants are checked at every step. Then the faults stop, and everything must converge.
 //!
 //! There are two families of schedules, which [`Draw`] names.
+//!
+//! Operations go straight to the cores, so only whole fleets show whether one reaches every home. Neither
+//! level covers escaping child processes, a node that changes its name or cluster, a second founder, or the
+//! original of a cloned site.
 
 mod apps;
 mod carry;

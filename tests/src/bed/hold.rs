@@ -1,4 +1,7 @@
 //! A bed that stays open after its story, passed or failed, for trials by hand.
+//!
+//! With `CODECO_HOLD_BED=1` the test prints the path of a script `enter`, which opens a shell with `codeco`,
+//! `kubectl` and `helm`. `bed end` stops the environment. The test `long_bed` gives a hub and two clusters.
 
 use std::fs;
 use std::time::Duration;

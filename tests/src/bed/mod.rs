@@ -13,6 +13,9 @@
 //! | `observers` | threads that watch requests, leads and copies |
 //! | `search` | a node's captured traffic, and the search for a secret |
 //! | `hold` | a bed that stays open for trials by hand |
+//!
+//! A node is containerd, a kubelet and kube-proxy. Killing its first process ends all others, like a power
+//! failure. Network policies are not enforced.
 
 mod hold;
 mod images;

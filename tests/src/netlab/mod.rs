@@ -5,6 +5,9 @@
 //! Loss, cuts and blocked UDP are nftables (nft) rules on the bridge, and rate limits are the kernel's token
 //! bucket queues (tbf). Delay, jitter, reordering and duplication come from our own [`Forwarder`], because
 //! few kernels have the network emulator netem.
+//!
+//! The lab needs root, `/dev/net/tun`, iproute2, nftables and libfaketime. Several runs can share a machine.
+//! `CODECO_TEST_SEED` reproduces the faults and the forwarder's choices, but not the packets that nft drops.
 
 mod fault;
 mod forwarder;

@@ -15,6 +15,9 @@
 //! | `load` | use, energy and the signals of scalers |
 //! | `versions` | a lead and a guard of 0.2.0, and the change of a node's runtime |
 //! | `cost` | time and memory beside a kubelet |
+//!
+//! The machines differ from real ones in three ways. A stand-in for `systemctl` runs the real units. Images
+//! have their usual names, but are built from the host's Debian files. A power failure keeps the page cache.
 
 pub(crate) mod baseline;
 pub(crate) mod both_kinds;

@@ -12,6 +12,9 @@
 //! is the confidence that a peer can claim (`ERROR_TRUSTED`). Each peer is sampled once per round of
 //! measurements, which the measuring member times. Misleading a member therefore takes half of its
 //! neighbours.
+//!
+//! Coordinates go only to direct peers, so their cost does not grow with the fleet. Leaders and hubs are
+//! connected to all members that they decide about.
 
 use codeco_protocol::coordinate::{Coordinate, DIMENSIONS, ERROR_MAX_PERMILLE, EXTENT_MAX_US, RESOLUTION};
 use codeco_protocol::units::Micros;

@@ -1,4 +1,7 @@
 //! Typed accessors for the facts in a view.
+//!
+//! A new kind of fact is published as `Fact::Extensions`, and a new field with `OwnState::set_fields`. A fact
+//! and its fields may arrive separately, so readers must treat a missing one as unknown.
 
 use std::collections::BTreeSet;
 

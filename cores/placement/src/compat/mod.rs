@@ -1,5 +1,16 @@
 //! The encoding of the records for which the layouts of 0.1.0 and 0.2.0 have no place of their own; see
 //! [`codeco_protocol::compat`]. No other module of this crate knows those forms.
+//!
+//! Members of older releases behave as follows in a mixed fleet:
+//! - A leader of 0.2.0 runs schedules in UTC, takes `codeco run` for a change, runs parked replicas, ignores
+//!   `service` and volume locality, binds no sources, and keeps its cluster's node ports closed. It follows a
+//!   new home only if its own version of the application allows adoption.
+//! - A home of 0.2.0 ignores overrides, treats a window with a time zone as closed, and takes operations for
+//!   every home only through its own API.
+//! - A node or guard of 0.2.0 ignores `backoffLimit` and a process's `activeDeadlineSeconds`, and sets no
+//!   `CODECO_RUN`. Such a node lists no runs and ignores `podMetadata`.
+//! - An agent of 0.3.0 creates no claims and ignores in-place updates. A home of 0.3.0 replaces all replicas
+//!   when a listed object changes.
 
 /// Implements `encode_plain` and `decode_plain` for the listed variants of an enum, in the bytes that bincode's
 /// derive gives them: the number, then the fields in the order in which they are listed. Any other variant is

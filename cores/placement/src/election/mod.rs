@@ -13,6 +13,10 @@
 //! disk is therefore not a voter until a lead replaces its old incarnation, one change at a time, so its
 //! earlier votes and records are never counted twice. A member that restarts with its journal has lost only
 //! its timers, and waits out one lease before it votes for another lead.
+//!
+//! The holder of a cluster's one `--founds` token starts as its only voter. A hub that has seen a leader
+//! issues no other such token until the cluster is declared lost, so a lost disk cannot found a second set of
+//! voters.
 
 pub mod elector;
 pub mod electorate;

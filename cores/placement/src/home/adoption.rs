@@ -11,6 +11,11 @@
 //!
 //! Only applications without `fence` services can be adopted. A home that is partitioned but alive keeps
 //! giving mandates to the clusters it reaches, so a replica may run twice until the two homes reconnect.
+//!
+//! A home forgets a deleted application only once its standbys and its predecessor know, since an old backup
+//! could revive it. `codeco node forget` ends the wait for a member that is gone.
+//!
+//! A leader cannot check who may adopt, so a lying member can take over applications that set `adoptAfter`.
 
 use std::collections::{BTreeMap, BTreeSet};
 

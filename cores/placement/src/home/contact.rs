@@ -4,6 +4,8 @@
 //! A mandate is *lost* once its cluster has been silent beyond the mandate's silence limit (`lostAfter`), or
 //! an operator has declared the cluster lost. To *recall* a mandate is to ask its cluster to end the copy and
 //! return it.
+//!
+//! A reinstated copy keeps its assignment number, which is part of its token. A new number would restart it.
 
 use codeco_protocol::api::OnReconnect;
 use codeco_protocol::ids::{AppUid, ClusterName, MemberId, ReplicaId, ServiceName};

@@ -3,6 +3,9 @@
 //!
 //! The home passes the progress of a job's runs from one mandate to the next. It journals only a failure and the
 //! time that the schedule has reached, because no record that 0.2.0 can read has room for more.
+//!
+//! A run may begin after the leader's last report, so a recall that only moves a job carries `AfterRun`. The
+//! leader ignores it during a run, and the home repeats it.
 
 use codeco_protocol::extension::Extensions;
 use codeco_protocol::ids::{AppUid, ClusterName, ReplicaId, ServiceName};

@@ -1,6 +1,9 @@
 //! The manifest that an automatic rollback has *withdrawn*. A controller applies it again, after each of its restarts
 //! or every minute, and each time it would fail at some cluster. So the home takes only its numbers of replicas, until
 //! any other manifest is applied.
+//!
+//! The rollback is noted, with a hash of the failed manifest, in an annotation of the restored one. It is
+//! thus a single record, and reaches the standbys and the history.
 
 use codeco_protocol::api::{CodecoApp, ROLLED_BACK_ANNOTATION, RolledBack};
 

@@ -11,6 +11,9 @@
 //! networks», SIGCOMM 1999): the traffic between pairs of copies need not be known, and each end can be
 //! checked on its own. Capacities count both directions together. A link without declared capacity accepts no
 //! reservation.
+//!
+//! `placement.spread` is a filter, while `appFailureTolerance` is only the heaviest weight of the score: two
+//! replicas on one node are better than one that stays pending.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};

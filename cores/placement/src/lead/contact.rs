@@ -1,6 +1,9 @@
 //! The lead's contact with homes, and the stopping of `fence` replicas whose home is silent for longer than
 //! their limit, `lost_after`. A mandate is unconfirmed if the lead knows it only from disk, after the whole
 //! cluster may have been off, and its home has not offered it since.
+//!
+//! The limit is part of the workload's specification, so it reaches a leader that knows a copy only from its
+//! node. Changing it therefore causes a rollout.
 
 use codeco_protocol::ids::{MemberId, NodeId, ReplicaId};
 use codeco_protocol::messages::{ControlMessage, HeldPhase};

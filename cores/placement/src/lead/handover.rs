@@ -1,6 +1,10 @@
 //! Checkpoint hand-over between copies of a `fence` replica. The lead stores the checkpoint reference with
 //! the mandate and gives it to the next copy. A checkpoint is fresh if no copy can have run since it was
 //! made. A hand-back returns a mandate to its home, with its checkpoint.
+//!
+//! The stopping copy writes the reference as its termination message. The leader journals the receiver before
+//! it sends the order, and later copies get the reference marked as not fresh. `autonomous` copies hand over
+//! nothing: two may run at once, so neither checkpoint is final.
 
 use codeco_protocol::checkpoint::{Checkpoint, Reference};
 use codeco_protocol::extension::Extensions;

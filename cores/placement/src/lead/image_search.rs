@@ -3,6 +3,9 @@
 //! A site that is cut off can start only what its nodes hold. So the lead asks a node on which a copy is slow to start,
 //! or which pulls for the next copy, how things stand. If the registry is unreachable, it asks the other nodes, and
 //! takes the first that has all images. These questions begin no pull, and nothing is journalled.
+//!
+//! Nodes do not publish their images and scores ignore them, or replicas would crowd on the first node to
+//! pull.
 
 use codeco_protocol::extension::Extension;
 use codeco_protocol::ids::{NodeId, ReplicaId};

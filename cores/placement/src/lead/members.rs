@@ -4,6 +4,9 @@
 //! - The message `Fence` announces a term and asks a node for a report.
 //! - A *fenced* copy has the partition policy `fence`, which is unrelated to that message.
 //! - An *owed* copy is one that the lead has given up and its node must still close.
+//!
+//! The leader journals the nodes that it has waited out. A copy of an older term that returns with such a
+//! node must not be adopted, because another may have run since.
 
 use std::collections::BTreeSet;
 

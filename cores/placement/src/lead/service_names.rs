@@ -1,5 +1,8 @@
 //! The names of Kubernetes Services. A namespace has one Service of each name, so of two applications that use a
 //! name, the one that came second would lose its traffic to the first.
+//!
+//! The leader checks this rather than the node: it decides alone, so two applications cannot race, and it can
+//! reject a change before the old copy stops.
 
 use super::Lead;
 use super::offers::Offer;

@@ -1,5 +1,7 @@
 //! The reasons for which a lead does not replace a copy yet. It reports them to the home, which shows them to
 //! users.
+//!
+//! The reason is a field of the report, so the next report clears it. A log entry would outlast the wait.
 
 use std::fmt;
 

@@ -3,6 +3,8 @@
 //! So the lease always ends first on the node, regardless of network delays. Waiting out a silent node takes
 //! `L·(1+drift)+margin` from the lead's last answer to it (Gray and Cheriton, «Leases», SOSP 1989, with the
 //! clock-rate bound made explicit).
+//!
+//! A lease is valid only in the term of its request, because a new leader cannot know of an answer in flight.
 
 use std::collections::VecDeque;
 

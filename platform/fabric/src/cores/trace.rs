@@ -2,6 +2,10 @@
 //!
 //! The lines have their own target, `codeco::core`: `CODECO_LOG=info,codeco::core=trace` enables only these.
 //! While disabled, a line costs one filter check and nothing is formatted.
+//!
+//! `core` is `ledger`, `elector` (which contains the leader) or `home`, and `now` is the boot clock in
+//! microseconds. Lines are truncated at 4,096 bytes. Commands, environments, pod specs, manifests and
+//! checkpoints are omitted, because they may hold passwords.
 
 use std::fmt::{self, Debug, Write as _};
 

@@ -1,4 +1,6 @@
 //! An actor that does one piece of work again and again, by the clock or after changes.
+//!
+//! Periodic tasks share one time grid, because waking the process costs about as much as handling a packet.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

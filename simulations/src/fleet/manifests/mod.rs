@@ -12,6 +12,9 @@
 //! | `learning` | the use of copies, and the profiles of leads and homes |
 //! | `scaling` | the orders to scale |
 //! | `scene`, `rest` | what must run in the end |
+//!
+//! `Budget`, `Waves` and `Unchanged` are not checked here, because they hold only without faults. A leader of
+//! three nodes loses its quorum before its circuit breaker engages; use `--nodes 21` to exercise the breaker.
 
 mod copies;
 mod every_home;

@@ -3,6 +3,21 @@
 //!
 //! The targets run in two ways (`docs/testing.md`): for hours under cargo-fuzz, and for seconds in this
 //! crate's tests, on generated seeds and mutations of them.
+//!
+//! Coverage-guided fuzzing needs a nightly toolchain, a C++ compiler and cargo-fuzz. `-s none` omits the slow
+//! address sanitizer, since the project has no `unsafe` code. Never commit a corpus.
+//!
+//! ```sh
+//! cargo run -p codeco-fuzz -- seeds tests/fuzz/corpus
+//! cargo +nightly fuzz run --fuzz-dir tests/fuzz -s none TARGET -- \
+//!     -max_total_time=600 -timeout=20 -rss_limit_mb=1500 -malloc_limit_mb=256
+//! cargo run -p codeco-fuzz -- run TARGET FILE    # replay a failure
+//! ```
+//!
+//! A new parser needs a module with `run` and `seeds`, a line in the table of targets and in its test, and a
+//! program in `fuzz_targets`. Expose a private parser through a hidden `hostile` module of its crate.
+//!
+//! QUIC, TLS, HTTP, configuration files and the protocol of `ractor_cluster` are not fuzzed.
 
 mod cores;
 mod files;

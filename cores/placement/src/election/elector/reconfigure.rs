@@ -5,6 +5,10 @@
 //! future voter starts as a learner: it receives all records and grants its lease, so that it is useful as
 //! soon as it counts. Then the electorate changes by this one voter. If the change costs the lead its
 //! majority, it is reverted.
+//!
+//! An unreachable voter is removed after its replacement was added, if there is a free seat. A voter that
+//! lost its journal is removed first. In the opposite order, one more failure would cost the quorum. A leader
+//! never removes itself, so a sole voter adds its successor, which then removes it.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,8 @@
 //! One service's rollout in waves: the sites to admit, and the moments to soak, to go on and to stop.
+//!
+//! No cluster is admitted while a replica moves between clusters, because it gets the new version there and
+//! may fill the wave. Broken replicas of later waves are updated first if they use up the budget that an
+//! admitted cluster needs. Otherwise each would wait for the other.
 
 use std::collections::{BTreeMap, BTreeSet};
 
