@@ -1,12 +1,15 @@
-//! Checks that every table row of `docs/failures.md` names tests, and that these exist.
+//! Checks that `tests/failures.tsv` names tests for every failure in `docs/operations/failures.md`, and
+//! that these exist.
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Columns per table row.
-const COLUMNS: usize = 4;
+/// The folder of the page, from the repository's root.
+const FOLDER: &str = "docs/operations";
+/// Every table row below this heading is a failure.
+const HEADING: &str = "## Failure modes";
 
-fn docs() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs")
+fn root() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
 /// Returns the text and target of each Markdown link.
@@ -37,39 +40,52 @@ fn has_test(source: &str, name: &str) -> bool {
         || lines.iter().any(|line| line.strip_prefix(name).is_some_and(|rest| rest.starts_with(": \"")))
 }
 
-/// Returns the problems found in a page.
-fn problems(page: &str) -> Vec<String> {
+/// Returns the cells of each row that describes a failure.
+fn rows(page: &str) -> Vec<Vec<&str>> {
+    page.lines()
+        .skip_while(|line| *line != HEADING)
+        .filter(|line| line.starts_with('|') && !line.starts_with("|---") && !line.starts_with("|Failure|"))
+        .map(|line| line.trim_matches('|').split('|').map(str::trim).collect())
+        .collect()
+}
+
+/// Returns the problems found in a page and in its mapping from failures to tests.
+fn problems(page: &str, mapping: &str) -> Vec<String> {
     let mut errors = Vec::new();
-    let rows = page.lines().filter(|line| line.starts_with('|') && !line.starts_with("|---"));
-    // Skip the header rows.
-    for row in rows.filter(|row| !row.starts_with("| What fails |")) {
-        let cells: Vec<&str> = row.trim_matches('|').split('|').map(str::trim).collect();
-        if cells.len() != COLUMNS {
-            errors.push(format!("{row:?} has {} columns", cells.len()));
+    let failures = rows(page);
+    let mut tested = Vec::new();
+    for line in mapping.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
+        let fields: Vec<&str> = line.split('\t').collect();
+        let &[failure, file, name] = fields.as_slice() else {
+            errors.push(format!("{line:?} has {} fields", fields.len()));
             continue;
+        };
+        tested.push(failure);
+        if !failures.iter().any(|cells| cells[0] == failure) {
+            errors.push(format!("{failure:?} is not on the page"));
         }
-        // The columns used: 0 names the failure, 1 says what keeps working, 3 links the tests.
-        let tests: Vec<_> =
-            links(cells[3]).into_iter().filter(|(_, target)| target.ends_with(".rs")).collect();
-        if tests.is_empty() {
-            errors.push(format!("{:?} names no test", cells[0]));
-        }
-        // The second column must say whether the system keeps working.
-        if !["✅", "🟨", "❌", "as above"].iter().any(|mark| cells[1].contains(mark)) {
-            errors.push(format!("{:?} does not say what goes on", cells[0]));
-        }
-        for (name, target) in tests {
-            match fs::read_to_string(docs().join(target)) {
-                Ok(source) if has_test(&source, name) => {}
-                Ok(_) => errors.push(format!("{:?}: {target} has no test {name}", cells[0])),
-                Err(error) => errors.push(format!("{:?}: {target}: {error}", cells[0])),
-            }
+        match fs::read_to_string(root().join(file)) {
+            Ok(source) if has_test(&source, name) => {}
+            Ok(_) => errors.push(format!("{failure:?}: {file} has no test {name}")),
+            Err(error) => errors.push(format!("{failure:?}: {file}: {error}")),
         }
     }
-    // All other links must point to existing files. `layout.rs` checks their sections.
-    for (_, target) in links(page).into_iter().filter(|(_, target)| !target.ends_with(".rs")) {
+    for cells in &failures {
+        let &[failure, impact, _] = cells.as_slice() else {
+            errors.push(format!("{cells:?} has {} columns", cells.len()));
+            continue;
+        };
+        if !tested.contains(&failure) {
+            errors.push(format!("{failure:?} names no test"));
+        }
+        if !["✅", "🟨", "❌"].contains(&impact) {
+            errors.push(format!("{failure:?} does not state its impact"));
+        }
+    }
+    // Links must point to existing files. `layout.rs` checks their sections.
+    for (_, target) in links(page) {
         let file = target.split_once('#').map_or(target, |(file, _)| file);
-        if !docs().join(file).exists() {
+        if !root().join(FOLDER).join(file).exists() {
             errors.push(format!("{target} does not exist"));
         }
     }
@@ -78,26 +94,30 @@ fn problems(page: &str) -> Vec<String> {
 
 #[test]
 fn failures_each_name_tests_that_exist() {
-    let page = fs::read_to_string(docs().join("failures.md")).unwrap();
-    let rows = page.lines().filter(|line| line.starts_with("| ")).count();
-    assert!(rows > 30, "{rows} lines");
-    assert_eq!(problems(&page), Vec::<String>::new());
+    let page = fs::read_to_string(root().join(FOLDER).join("failures.md")).unwrap();
+    let mapping = fs::read_to_string(root().join("tests/failures.tsv")).unwrap();
+    let count = rows(&page).len();
+    assert!(count > 30, "{count} rows");
+    assert_eq!(problems(&page, &mapping), Vec::<String>::new());
 }
 
 #[test]
 fn failures_page_check_finds_bad_rows_and_links() {
-    let good = "| x | ✅ y | – | [failures_each_name_tests_that_exist](../tests/src/failures.rs) |";
-    assert_eq!(problems(good), Vec::<String>::new());
-    for (bad_row, expected) in [
-        ("| x | ✅ y | – | – |", "names no test"),
-        ("| x | y | – | [failures_each_name_tests_that_exist](../tests/src/failures.rs) |", "what goes on"),
-        ("| x | ✅ y | – | [failures_each](../tests/src/failures.rs) |", "has no test failures_each"),
-        ("| x | ✅ y | – | [has_test](../tests/src/failures.rs) |", "has no test has_test"),
-        ("| x | ✅ y | – | [a](../tests/stories/gone.rs) |", "No such file"),
-        ("| x | ✅ y | – |", "columns"),
-        ("[a](gone.md)", "does not exist"),
+    let good_row = "|x|✅|y|";
+    let good_mapping = "x\ttests/src/failures.rs\tfailures_each_name_tests_that_exist";
+    assert_eq!(problems(&format!("{HEADING}\n{good_row}"), good_mapping), Vec::<String>::new());
+    for (row, mapping, expected) in [
+        (good_row, "", "names no test"),
+        (good_row, "x\ttests/src/failures.rs\tfailures_each", "has no test failures_each"),
+        (good_row, "x\ttests/src/failures.rs\thas_test", "has no test has_test"),
+        (good_row, "x\ttests/stories/gone.rs\ta", "No such file"),
+        (good_row, "x\ttests/src/failures.rs", "fields"),
+        ("|x|z|y|", good_mapping, "does not state its impact"),
+        ("|x|✅|", good_mapping, "columns"),
+        ("|z|✅|y|", good_mapping, "is not on the page"),
+        ("[a](gone.md)", "", "does not exist"),
     ] {
-        let reported = problems(bad_row).join("; ");
-        assert!(reported.contains(expected), "{bad_row}: {reported}");
+        let reported = problems(&format!("{HEADING}\n{row}"), mapping).join("; ");
+        assert!(reported.contains(expected), "{row} with {mapping:?}: {reported}");
     }
 }

@@ -1,6 +1,9 @@
 //! Detects replicas that must run only once but run twice. This happens after a wrong assertion by an
 //! operator, or when two partitioned homes accepted the same name. Copies are counted by replica name, from
 //! the reports of their nodes.
+//!
+//! Known limitation: two non-leader agents in different clusters that accept one name may never hear of each
+//! other. The later application then waits with "this name is taken" until an operator deletes one.
 
 use std::collections::{BTreeMap, BTreeSet};
 

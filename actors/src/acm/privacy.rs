@@ -1,5 +1,8 @@
 //! The border of a private cluster for inspection requests: the topic of each, and the answer that a member outside
 //! gets.
+//!
+//! The first agent that a request reaches redacts the response, even if it forwarded the request, because the
+//! next agent sees only a neighbour from its own cluster.
 
 use codeco_api::reasons::NodeVerdicts;
 use codeco_fabric::peers::{ActorRequest, InspectReply, InspectRequest, SharedState};

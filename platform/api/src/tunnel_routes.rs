@@ -1,4 +1,9 @@
 //! The routes that turn their connection into a [tunnel](codeco_protocol::tunnel) to a replica.
+//!
+//! The API copies the records without parsing them. A hub opens a separate QUIC connection for each tunnel,
+//! because stalled readers would otherwise fill the window that control messages need. Nodes accept tunnels
+//! only from a hub or through their own API. Port forwarding needs only the operator role, since an operator
+//! could also apply a manifest that reaches the port.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -2,6 +2,10 @@
 //!
 //! The sum covers the applications that this member can list. It asks nobody for permission, so it keeps deciding
 //! when it is cut off; homes that do not hear each other can exceed a quota together.
+//!
+//! A service with `each` counts once per matching cluster or live node. With overrides, each cluster counts
+//! with its own requests, and replicas that can move count with the largest requests they could get. The
+//! extra copy during a rolling update is not counted.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

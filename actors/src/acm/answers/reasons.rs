@@ -1,4 +1,8 @@
 //! The decisions about one replica, from the few members that may have them, and the leads' present answers.
+//!
+//! Only the leader and the replica's node store the choice of node, so it is missing while both are
+//! unreachable. A new leader does not know where replicas ran before. For a replica that was lost with the
+//! old leader, the cause is therefore the leader change, not the lost node.
 
 use std::collections::{BTreeMap, BTreeSet};
 

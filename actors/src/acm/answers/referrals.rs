@@ -1,4 +1,6 @@
 //! Requests that an agent may not pass on. It names the agent whose own API can take them, and the client asks there.
+//!
+//! That agent checks the token itself, so no cluster has to trust another cluster's authorization.
 
 use std::net::SocketAddr;
 

@@ -2,6 +2,9 @@
 //!
 //! Gossip tells an agent only of its own cluster and of a few leads. So it asks those for their reports, then the
 //! leads that they are connected to, and so on round the ring. It does so only for a request to its API.
+//!
+//! Gossiping this state would cost every idle site traffic. Nothing is stored, so an agent that restarts
+//! without a hub learns of other clusters only when one connects.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -13,6 +13,11 @@
 //! | `home_watch` | the applications that have changed in the member's home |
 //!
 //! The actor that feeds it, and the answers to the API, are in `answers/feed/`.
+//!
+//! No decision depends on this log, so it is never synced. Each record holds the states before and after, and
+//! past states are rebuilt by reversing records. Each kind has its own rings, so a burst of replica changes
+//! cannot evict a cluster's. After a crash, the gap starts up to 10 s early on a hub, and up to 10 minutes
+//! early on an agent, which writes less often to spare flash storage.
 
 mod attention;
 mod health;

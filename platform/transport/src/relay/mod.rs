@@ -14,6 +14,9 @@
 //! attacker could drop the member's packets anyway.
 //!
 //! A relay itself can drop, delay and count packets, and lie about their sender; TLS proves the real sender.
+//!
+//! Relaying packets instead of nesting streams avoids two competing layers of loss recovery. Relays do not
+//! chain, and keep no state per pair of members.
 
 mod budget;
 mod convoy;

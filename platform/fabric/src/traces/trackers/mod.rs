@@ -2,6 +2,10 @@
 //!
 //! Messages repeat, so a tracker acts on one only if it ends the step in progress. No attribute is taken from a
 //! workload's specification or from a runtime's message, which may quote it.
+//!
+//! A move to another cluster starts a new trace at `place`. A scheduled job has one trace that ends with
+//! `offer`, and one per run. If the leader changes before a node commits, a trace may have two roots. A
+//! killed process loses its open and unsent spans.
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
 mod home;
