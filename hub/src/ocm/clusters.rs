@@ -3,6 +3,9 @@
 //! A lost label ends the replicas that are pinned by it. OCM takes a cluster out of its decisions when the cluster
 //! is merely detached or cut off, and puts it back some time after its return. So a label goes only after it has
 //! been missing for a while from a cluster that is in good standing.
+//!
+//! Only hubs know these labels. An application with `adoptAfter` must select by the agents'
+//! `--cluster-label`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

@@ -1,5 +1,7 @@
 //! Warnings of `AddOnDeploymentConfig`s that OCM reads otherwise than their authors would expect
 //! (pkg/addon/templateagent/decorator.go).
+//!
+//! Changes to these configs apply immediately, without waves. Their proxy carries only HTTP, not QUIC.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -2,6 +2,8 @@
 //!
 //! A work orphans its objects, so that detaching a cluster stops nothing. To remove a service, its work first takes
 //! them back, and is deleted when the work agent has confirmed that.
+//!
+//! If an application is deleted while its cluster is detached, those objects must be deleted by hand.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,5 +1,7 @@
 //! The agent's part in the add-on of Open Cluster Management (OCM): fetching a join token, and the hook that runs
 //! before the add-on is deleted.
+//!
+//! OCM applies no registry mirror to the hook's image, and a forced detach skips the hook.
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -3,6 +3,9 @@
 //!
 //! A guard outlives upgrades and rollbacks, which replace or remove either file. So it compares the two with each
 //! other, not with itself, and does so again after every change.
+//!
+//! Small inits save memory, because each start of the full binary relocates megabytes that cannot be shared.
+//! `codeco-init-lean` also omits TLS, HTTP and gRPC, and serves pods without such probes or hooks.
 
 use std::ffi::OsString;
 use std::fs;

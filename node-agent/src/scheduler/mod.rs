@@ -5,6 +5,9 @@
 //! Two instances can safely run at once, because a pod is bound only once, by its uid. While the API server
 //! is unreachable nothing is scheduled, and its state is authoritative when it returns.
 //!
+//! Resources reserved for replicas are never given to pods. An agent learns of a bound pod slightly late,
+//! though; the kubelet refuses a replica placed in that gap, which then goes to another node.
+//!
 //! | file | concept |
 //! |---|---|
 //! | `mod` | the loop: watch, decide, bind |

@@ -1,5 +1,7 @@
 //! Publishes the addresses whose calls fail on this node, so that the application's status shows them. Only real
 //! calls count: probing every Service would cost traffic while the fleet is idle.
+//!
+//! Calls between pods of one cluster bypass the agents and are not seen. A private cluster reports no calls.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

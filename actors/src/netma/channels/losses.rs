@@ -1,4 +1,7 @@
 //! Counts all that a channel refuses or drops, by reason, and tells a lasting failure from a brief one.
+//!
+//! The sending agent also counts the receiving agent's losses. A failed UDP flow counts as a connection, in
+//! addition to its datagrams.
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 

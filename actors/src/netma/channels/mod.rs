@@ -1,6 +1,9 @@
 //! Carries the traffic of channels between agents. A *flow* is one TCP connection, or the datagrams of one UDP
 //! socket. A *line* is a trunk ([`codeco_transport::Trunk`]) with its flows.
 //!
+//! Trunks are separate from the members' control connections, so bulk data never delays a decision. Each
+//! ASSURED channel has its own trunk, and so its own congestion window.
+//!
 //! | file | concept |
 //! |---|---|
 //! | `finder`, `subscription` | the nodes that run a service |

@@ -1,4 +1,7 @@
 //! The receiver's side of a channel: checks each flow that another agent asks for, and connects it to a copy.
+//!
+//! The receiver translates a Service port to its target, so versions with different target ports can serve
+//! side by side.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};

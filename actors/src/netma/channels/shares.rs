@@ -1,4 +1,6 @@
 //! The shares of one direction of a link: reserved channels get their rates, and all divide the rest max-min fairly.
+//!
+//! Capacities are declared, not measured, so a bottleneck that several clusters share goes unnoticed.
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 

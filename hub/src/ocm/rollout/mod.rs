@@ -2,6 +2,10 @@
 //! the add-on of a cluster that is in no decision for a moment (`addon_install_reconciler.go`), and takes a cluster
 //! for updated as soon as its objects exist (`workIsReady` in `addonprogressing/controller.go`).
 //!
+//! To hold a cluster at its template, remove the annotation `codeco.he-codeco.eu/template` from its add-on.
+//! Removing the template from `spec.configs` too ends the hold. Old `AddOnTemplate`s are never deleted. An
+//! unreachable cluster is skipped, and updated when it returns.
+//!
 //! | file | concept |
 //! |---|---|
 //! | `mod` | the shell: one round, and its writes |

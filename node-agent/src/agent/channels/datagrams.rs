@@ -1,5 +1,8 @@
 //! Sorts the datagrams at an entrance by the socket that has sent them. A port may pass to another program at any
 //! time, so a process's socket is looked up whenever datagrams come from it.
+//!
+//! Without the kernel's call log, a closed socket's datagrams are accepted until the next sweep. A program
+//! that takes the port, sends and closes within that time passes for the sender.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

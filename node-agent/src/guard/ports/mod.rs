@@ -1,5 +1,9 @@
 //! Tells which copy a connection to a port of the node would reach. Processes share their node's network, so
 //! the port that a probe or a channel names may be held by any program.
+//!
+//! The check has two gaps. Programs of one user can share a port with `SO_REUSEPORT`. And without `sock_diag`
+//! or access to the holder's descriptors in /proc, the connection proceeds unchecked, with a warning in the
+//! log.
 
 mod copies;
 mod listeners;

@@ -10,6 +10,9 @@
 //! UDP has the same rules. They keep no state, so they do not switch on the tracking of connections as NAT would.
 //! `answers` runs before that tracking and the [call log](crate::runtime::process::call_log), and `calls` after both,
 //! which thus see only the dialled port.
+//!
+//! The rules end with the agent. While it is down, a call reaches any local program that listens on that port
+//! on all addresses.
 
 use std::collections::BTreeSet;
 use std::io;

@@ -4,6 +4,9 @@
 //!
 //! Kubernetes exposes all ports of a Service or none, so
 //! a service with ports of both kinds gets a second Service for the exposed ones.
+//!
+//! Gaining the first or losing the last unexposed port moves the exposed ports between the two Services,
+//! which interrupts them briefly and creates a new load balancer.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

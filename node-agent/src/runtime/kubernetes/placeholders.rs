@@ -4,6 +4,9 @@
 //! cluster-autoscaler/utils/kubernetes/listers.go; `IsProvisionable` in Karpenter's pkg/utils/pod/scheduling.go).
 //! So a placeholder is left to the default scheduler. Once that has bound it, it keeps the new node until the agent
 //! there has joined. It never runs, counts as no use of the node, and makes way for any replica.
+//!
+//! A placeholder has neither its replica's volumes nor its zone limit, so it may hold a node that the replica
+//! cannot use. Labels that only an agent sets are unknown to autoscalers, and bring no node.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -6,6 +6,9 @@
 //!
 //! kube-proxy ignores a headless Service. A name below it that no local pod answers for gets a *mirror* instead: a
 //! Service that leads to the agents, and whose address is published as an endpoint of the headless one.
+//!
+//! Local calls bypass the agents so that they survive an agent restart and keep their source address. When
+//! the last ready local pod fails, calls can fail until the leader and kube-proxy have reacted.
 
 use std::collections::{BTreeMap, BTreeSet};
 

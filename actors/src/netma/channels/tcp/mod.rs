@@ -4,6 +4,9 @@
 //! like a half-close until the program is written to. Closing a socket with a reset discards its send queue, so that
 //! waits until the queue is empty.
 //!
+//! Urgent data (`MSG_OOB`) is not carried. Connections opened within one round trip of each other may reach
+//! the receiver in a different order.
+//!
 //! | file | concept |
 //! |---|---|
 //! | `mod` | the two directions, between nodes and within one |

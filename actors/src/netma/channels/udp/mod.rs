@@ -1,5 +1,9 @@
 //! Carries the datagrams of one UDP socket, and the answers to it. A flow has a half at each of the two agents.
 //!
+//! A flow uses a stream, because QUIC datagrams would lose a long payload with any of its fragments,
+//! uncounted. The sender gets no ICMP errors, and only replies from the channel's port. Overflows of a pod's
+//! or container's socket are not counted. After a flow ends, the receiver sees a new source port.
+//!
 //! | file | concept |
 //! |---|---|
 //! | `sender`, `receiver` | the two halves |

@@ -1,4 +1,7 @@
 //! Sorts the datagrams at an exposed port by the address that has sent them.
+//!
+//! On a wildcard address the kernel chooses the source address of replies. A node with several addresses in
+//! one network should therefore list them in `--node-port-addresses`.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

@@ -1,6 +1,9 @@
 //! The way in for clients outside the fleet, on nodes without Kubernetes. Each exposed port is the entrance of a
 //! channel that any caller may use.
 //!
+//! That channel leads from the service to itself, so routing, loss counters, scaling signals and residency
+//! need no special case. A port closes when its number changes or the cluster's last replica has gone.
+//!
 //! | file | concept |
 //! |---|---|
 //! | `mod` | opens and closes the ports of this node |

@@ -2,6 +2,9 @@
 //!
 //! The containers of a copy share both. The first of their inits mounts them in the run's scratch folder, in the
 //! guard's mount namespace, so they outlast restarts and the guard unmounts them with the volumes in memory.
+//!
+//! A replica with one container gets new ones at each restart. To enlarge /dev/shm, mount an `emptyDir` with
+//! `medium: Memory` there.
 
 use std::fs::{self, DirBuilder, File};
 use std::io;

@@ -3,6 +3,9 @@
 //! Nobody waits in here. [`Images::lack`] says how things stand and begins what is missing, and a caller repeats it
 //! until nothing lacks. So a copy that is about to start and a lead that asks ahead are served alike.
 //!
+//! Nodes do not publish their images, and placement does not score them: replicas would crowd onto the first
+//! node that pulled one.
+//!
 //! | file | concept |
 //! |---|---|
 //! | `catalog` | core: the record of images, and the choice of those that may go |

@@ -1,6 +1,9 @@
 //! Has the kernel note who calls at the entrances of channels, at the moment of the call. A program may close its
 //! socket before the agent looks, and nothing else then tells who had it.
 //!
+//! This needs root, Linux 5.13 with nftables, and cgroup v2. Otherwise a caller must keep its socket open
+//! until the agent has found it in /proc, or it is refused as `unchecked` (see `--closed-senders`).
+//!
 //! | file | concept |
 //! |---|---|
 //! | `mod` | the copies that may call, by their control groups |
