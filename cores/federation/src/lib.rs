@@ -1,4 +1,4 @@
-//! Sites train one load forecaster together, and nobody sees the update of a single one.
+//! Sites train one load forecaster together. Masks hide their updates from an honest-but-curious aggregator.
 //!
 //! In a [`Round`], a *summer* (a hub, or a lead) sends its weights to some sites. Each [`Site`] trains them on its
 //! own data, and masks the change. The masks cancel in the sum over a *cohort* of three to eight sites. Masks hide a

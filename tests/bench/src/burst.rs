@@ -3,6 +3,9 @@
 //! The API server, the hub and the agents are real; the tool kwok simulates the kubelets. A round lasts from
 //! the first request until every object's status says `Ready`. After each, as many plain pods are created, which
 //! kube-scheduler places without a limit on its requests.
+//!
+//! Kubernetes itself takes most of the CPU time. An application costs about ten API writes, and a plain pod
+//! four. A replica without a probe must also run for a second before it is ready.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};

@@ -1,5 +1,8 @@
 //! `simulator`: speed of whole-fleet simulation on one core relative to real time, with a profile by event
 //! kind.
+//!
+//! Large fleets are limited by memory access, mostly to each node's view of the others. Huge pages help: set
+//! `GLIBC_TUNABLES=glibc.malloc.hugetlb=1`.
 
 use clap::Args;
 use codeco_simulations::fleet::{SpeedReport, builtin_by_name, measure_speed};

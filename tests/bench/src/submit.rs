@@ -4,6 +4,8 @@
 //! replicas are simulated. Time runs from the start of `codeco apply` until the runtime has started the last
 //! replica, by the nodes' clocks (here all the same clock). It therefore covers the API, the backup of each
 //! application on a second member, bids, mandates, decisions and reservations.
+//!
+//! The run is CPU-bound, and the leader takes the largest share. A different allocator does not help.
 
 use std::time::{Duration, Instant};
 

@@ -1,6 +1,10 @@
 //! The scalers of a lead: one for each scaled service of its cluster. The decisions themselves are made in
 //! [`codeco_learning::scaling`]. While no service is scaled, nothing here sets a timer or sends a message.
 //!
+//! A leader publishes the services that it has scaled to zero, and is listed as their unready host. A
+//! caller's agent therefore reaches it like any receiver, with the same authorization. It answers `Waking`,
+//! which extends the caller's timeout.
+//!
 //! | file | concept |
 //! |---|---|
 //! | `scalers` | the state that actors, channels, API and metrics share; waking from zero |

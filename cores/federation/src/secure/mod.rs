@@ -4,6 +4,9 @@
 //! Each pair of members agrees on a mask that one adds and the other subtracts, and each member adds a mask of its
 //! own. Both secrets are split among the cohort. The summer then gets, for each member, the shares of only one: of
 //! its own mask if its update has arrived, else of the key of its pairwise masks. So a late update stays hidden.
+//!
+//! The threshold is a simple majority, which is too low against a malicious aggregator that is also a member
+//! of the cohort or colludes with one.
 
 mod cohort;
 #[cfg(test)]

@@ -1,5 +1,9 @@
 //! The cores that learn what services use, and keep a node's promises in step with it.
 //!
+//! Learning never writes a reservation itself. It proposes amounts, and the ledger caps them at the request
+//! and the free capacity, so a wrong profile cannot break the ledger's invariants. The leader chooses the
+//! first reservation. After that only the node changes it, and reports the replicas that have outgrown it.
+//!
 //! | file | concept |
 //! |---|---|
 //! | `pace` | how often a learner measures and shares |

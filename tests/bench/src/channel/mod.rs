@@ -1,5 +1,8 @@
 //! `channel`: one connection through two agents, beside a TLS tunnel, a raw quinn stream and plain TCP between
 //! the same two processes. A second fleet, whose nodes cannot dial each other, has the relayed channel.
+//!
+//! QUIC bounds the throughput: it encrypts and tracks every packet, whereas TLS over TCP has 16 kB records. A
+//! round trip through a channel consists of one over QUIC and two over TCP, which bounds its latency.
 
 mod ends;
 mod tunnel;

@@ -3,6 +3,9 @@
 //! The hub is a real process, measured through its API and `/proc`. A thousand agent processes do not fit on
 //! a small machine, so the sites are members inside this process (`site.rs`). They share the machine with the
 //! hub, and their work counts in its latencies but not in its use of CPU and memory.
+//!
+//! An idle hub spends most of its CPU time on packets, and probing less often would delay failure detection.
+//! During mass joins, much of it goes to rewriting the token and member files.
 
 mod browser;
 pub(crate) mod console;

@@ -2,6 +2,12 @@
 //!
 //! The sides run one after the other, each in an enclosure of its own (`enclosure`). One procedure (`work`)
 //! drives both, and learns of a start from the workload itself, so no side is timed by its own reports.
+//!
+//! Memory is the proportional set size of all processes except the workloads. These have no probes, so they
+//! use the lean init. HTTP and gRPC probes need the larger one, whose relocated tables cannot be shared.
+//!
+//! The CLI takes the largest part of a single start, much of it for relocations; packing those would require
+//! glibc 2.36 on every node. Many starts are dominated by `exec`, page faults and cgroups.
 
 mod enclosure;
 mod groups;

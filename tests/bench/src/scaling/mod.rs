@@ -2,6 +2,10 @@
 //!
 //! Every rule sees a whole series minute by minute, and the second half judges. The target of each rule is varied, so
 //! that rules are compared at equal cost, and at equal shortage.
+//!
+//! The model is trained on the first halves of the Crane series, and the constants were tuned on the first
+//! halves of all series. Under-provisioning does not lower the replayed load. Most of the gain comes from
+//! choosing a stabilization window, and the bursty `crane10` weighs heavily in the means.
 
 mod curve;
 mod data;

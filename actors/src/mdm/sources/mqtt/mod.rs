@@ -3,6 +3,10 @@
 //! Every node that the class selects keeps a connection, and so knows that it reaches the broker. One of a cluster
 //! subscribes, and lists the sources for all.
 //!
+//! If the nodes have different brokers, or the broker is on loopback, each subscribes for itself. Some
+//! brokers accept a subscription from a user who may not read and then deliver nothing, which looks like
+//! missing data.
+//!
 //! | file | concept |
 //! |---|---|
 //! | `watcher` | the core: one node's talk with its broker |

@@ -1,4 +1,8 @@
 //! Births and deaths of Sparkplug B (Eclipse Sparkplug 3.0, chapters 4 to 6).
+//!
+//! Ids are `GROUP/NODE` and `GROUP/NODE/DEVICE`. Sparkplug reports only changes, so a quiet source never
+//! becomes stale. An edge node's death also ends its devices. The agent requests no rebirth, so after a lost
+//! connection a source is unknown until its next message.
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
 /// The first level of every topic (tck-id-topic-structure-namespace-a).

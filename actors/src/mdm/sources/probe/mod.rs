@@ -2,6 +2,9 @@
 //!
 //! Each node asks for itself, because one may reach what another does not.
 //!
+//! The id is the host and port as written, so all nodes report the same source. A file or a loopback port is
+//! a separate source on each node. On Kubernetes, a probed file must be mounted into the agent's pod.
+//!
 //! | file | concept |
 //! |---|---|
 //! | `asking` | one probe over TCP or HTTP, of a file, or of Prometheus |
