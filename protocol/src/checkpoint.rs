@@ -3,6 +3,11 @@
 //!
 //! Applies only to `fence` replicas, because «the previous copy» is undefined if two may run at once. The
 //! reference reaches the node in the workload's specification, and the copy as environment variables.
+//!
+//! A reference can be late or lost. An unreachable node delivers it on return, and later copies in that
+//! cluster get it marked as not fresh. On Kubernetes it is the pod's termination message, so it is lost if
+//! the agent is down when the pod ends, or if a user deletes the pod. If several containers leave one, the
+//! first by name wins.
 
 use std::fmt;
 use std::sync::Arc;

@@ -1,5 +1,8 @@
 //! Keeps the meaning of selectors although CODECO overwrites labels such as `app.kubernetes.io/name`. The original
 //! values move to alias keys, and the selectors follow them.
+//!
+//! A NetworkPolicy may also select pods that were not converted. A peer that uses these labels therefore
+//! becomes two peers, and a policy whose `podSelector` uses them gets a twin, `NAME-unconverted`.
 
 use codeco_protocol::api::{is_reserved_label, items};
 use serde_json::{Value, json};

@@ -25,19 +25,21 @@ pub const METRIC_TEXT_LEN_MAX: usize = 256;
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Autoscale {
-    /// Fewest replicas. Defaults to 1. Zero needs a signal that can be read without a copy: `connections`, `traffic`
-    /// or `prometheus`.
+    /// Minimum number of replicas. Defaults to 1. Zero requires a signal that can be read without a replica:
+    /// `connections`, `traffic` or `prometheus`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub min: Option<u32>,
-    /// Most replicas, 1 to 256.
+    /// Maximum number of replicas, 1 to 256. Quotas count this number.
     pub max: u32,
-    /// The measure of load. Defaults to `prometheus` with a `query`, to `metric` with a `metric`, and else to `cpu`.
+    /// The measure of load: `cpu` in cores, `memory` in bytes, open `connections` or `traffic` in bit/s on
+    /// incoming channels, a `prometheus` query, or a `metric` that the replicas serve. Defaults to
+    /// `prometheus` with a `query`, to `metric` with a `metric`, and otherwise to `cpu`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub signal: Option<SignalKind>,
-    /// A query of Prometheus that gives the total load. `$cluster` stands for the name of the cluster.
+    /// A Prometheus query that returns the total load. `$cluster` stands for the name of the cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub query: Option<String>,
-    /// A metric that each copy serves in Prometheus' text format.
+    /// A metric that each replica serves in the Prometheus text format.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub metric: Option<ServedMetric>,
     /// The load that one replica can serve, in the unit of the signal. Defaults to the request for `cpu` and `memory`.
@@ -46,7 +48,8 @@ pub struct Autoscale {
     /// The share of `perReplica` to aim for, in per cent, 10 to 100. Defaults to 80.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target: Option<u32>,
-    /// The rules on offer. Defaults to `ahead`.
+    /// The default, `ahead`, uses the scaling rule with the best record for this service, and may add
+    /// replicas before the load rises. `reactive` uses only the rule of the Kubernetes autoscaler.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mode: Option<ScalingMode>,
 }
@@ -58,7 +61,7 @@ pub struct Autoscale {
 pub struct ServedMetric {
     /// Name, such as `http_requests_total`.
     pub name: String,
-    /// Port of the copy.
+    /// Port on which the replica serves the metric.
     pub port: u16,
     /// Path. Defaults to `/metrics`.
     #[serde(default, skip_serializing_if = "Option::is_none")]

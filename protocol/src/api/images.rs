@@ -2,6 +2,11 @@
 //!
 //! The pins are part of the manifest, so they reach the history, keepers and adopters, and a rollback restores them.
 //! Workloads get `NAME:TAG@DIGEST` as their images, which nodes of any release run.
+//!
+//! A manifest without the field keeps the current pins, and unpinned tags stay unpinned. The same manifest is
+//! therefore the same version, whatever the registry or the hub's options have become. A manifest that was
+//! rolled back automatically gets the pins with which it failed, or a registry outage would make it a new
+//! version. A stored list names every tag or is absent, so scaling looks nothing up.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,9 +26,10 @@ pub type Pins = BTreeMap<String, Option<String>>;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct PinnedImage {
-    /// The image as the pod spec or an override writes it.
+    /// The image as written in the pod spec or an override.
     pub name: String,
-    /// Digest of its index or manifest, such as `sha256:` and 64 digits. Left out if the tag is not pinned.
+    /// `sha256:` and 64 hexadecimal digits. For a multi-architecture image this is the digest of the index.
+    /// Without it, the tag is not pinned.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub digest: Option<String>,
 }

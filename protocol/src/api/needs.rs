@@ -19,16 +19,17 @@ use crate::workload::{PartitionPolicy, WorkloadSpec};
 pub struct SourceNeed {
     /// Name of the `SourceClass`. A service needs a class at most once.
     pub source: String,
-    /// Id of the one source that will do. Defaults to any of the class.
+    /// Id of a specific source. Defaults to any source of the class.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id: Option<String>,
     /// Attributes that the source must have.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub attributes: BTreeMap<String, String>,
-    /// Longest silence of the source that the service accepts. Defaults to the class's `staleAfter`.
+    /// How long the source may go without new data. The class's `staleAfter` is both the default and the
+    /// minimum.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_age: Option<String>,
-    /// True if a copy may run without the source. Nodes with a short delay to one are then preferred.
+    /// Lets a replica run without the source, preferring nodes with a short delay to one. Defaults to false.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub preferred: Option<bool>,
 }

@@ -20,17 +20,18 @@ const NAMED_MAX: usize = 8;
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Override {
-    /// Names of the clusters, in place of `clusterSelector`.
+    /// Names of the clusters, instead of `clusterSelector`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub clusters: Vec<String>,
     /// Labels that the clusters have. An empty selector matches all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster_selector: Option<BTreeMap<String, String>>,
-    /// Number of replicas in each of these clusters, for `each: cluster`. With 0 a cluster is left out, also for
-    /// `each: node`.
+    /// Number of replicas in each matching cluster, for `each: cluster`. With `each: node` it may be 0, which
+    /// excludes the cluster, or 1. Lowering it stops the newest replicas at once.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replicas: Option<u32>,
-    /// Changes of containers and init containers.
+    /// Changes to containers and init containers. An unknown container, or a request that could exceed its
+    /// limit, is refused.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub containers: Vec<ContainerOverride>,
 }

@@ -40,7 +40,9 @@ pub struct PodSpec {
     /// Labels a node must have.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub node_selector: BTreeMap<String, String>,
-    /// Time between the request to stop and the kill.
+    /// Seconds for the `preStop` hook and the stop signal together, before the containers are killed.
+    /// Defaults to 30. The `process` runtime never extends it, and sends the signal at least 2s before the
+    /// end (a quarter of a period below 8s), even if the hook is still running.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub termination_grace_period_seconds: Option<u64>,
     /// Volumes as they were written.
@@ -146,7 +148,8 @@ pub struct Container {
     /// Working directory.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub working_dir: Option<String>,
-    /// Requests and limits.
+    /// Requests and limits, as Kubernetes quantities. A container with neither requests 100m of CPU and 64Mi
+    /// of memory.
     #[serde(default, skip_serializing_if = "ResourceDemands::is_empty")]
     pub resources: ResourceDemands,
     /// Ports that the container listens on.

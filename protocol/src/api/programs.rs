@@ -17,17 +17,20 @@ const NAME_LEN_MAX: usize = 64;
 #[derive(Clone, PartialEq, Eq, Serialize, JsonSchema, prost::Message)]
 #[serde(rename_all = "camelCase")]
 pub struct FetchedProgram {
-    /// The name by which commands call it.
+    /// Name of the executable on the `PATH`.
     #[prost(string, tag = "1")]
     pub name: String,
-    /// The architecture of the nodes that take this file, such as `arm64`. Defaults to those without an entry of their own.
+    /// Node architecture that this file is for, such as `arm64`. Defaults to all that have no entry of their
+    /// own. Placement ignores it, so use a `nodeSelector` if an architecture is missing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[prost(string, optional, tag = "2")]
     pub architecture: Option<String>,
-    /// Its URL, with `https` or `http`.
+    /// An `https` or `http` URL, which every viewer can read. The agent trusts the system's certificate
+    /// authorities, uses `HTTPS_PROXY`, follows up to five redirects and sends no credentials. In a
+    /// `baseline` namespace, the URL and all redirects must use `https`.
     #[prost(string, tag = "3")]
     pub url: String,
-    /// Its SHA-256, 64 hexadecimal digits.
+    /// SHA-256 of the file, as 64 hexadecimal digits.
     #[prost(string, tag = "4")]
     pub sha256: String,
 }

@@ -20,25 +20,38 @@ pub const PROGRESS_DEADLINE_DEFAULT: Micros = Micros::from_secs(600);
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Rollout {
-    /// The clusters that have the change at the end of each wave: a total such as 1 or "10%", or
-    /// `{group: NAME}`. A last wave takes all others.
+    /// The clusters that have the change at the end of each wave: a cumulative total such as 1 or "10%", or
+    /// `{group: NAME}`. A final wave takes the rest. Each service has its own waves, which take clusters by
+    /// name, starting with those that an earlier change broke. A cluster that is unreachable or outside its
+    /// maintenance window is skipped and catches up later, but a wave needs at least one healthy cluster.
+    /// With `each`, new replicas also wait for their wave. While a replica moves between clusters, no further
+    /// cluster gets the change.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "waves_schema")]
     pub waves: Vec<Wave>,
-    /// Time for which a wave must be healthy before the next one starts. Defaults to one minute.
+    /// How long a wave must be healthy before the next one starts. Defaults to 60s. It starts over if the
+    /// home restarts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub soak: Option<String>,
     /// Time after which a cluster that makes no progress counts as failed. Defaults to ten minutes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub progress_deadline: Option<String>,
-    /// Number of failed clusters that do not stop the rollout. Defaults to 0.
+    /// Number of failed clusters to tolerate. Defaults to 0. A failed cluster still counts while it is
+    /// unreachable. The rollout also stops if a whole wave fails, or if the number of clusters that become
+    /// unreachable after the update exceeds both this number and the size of the wave, unless that is a
+    /// group.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_failures: Option<u32>,
-    /// True if a change that fails is replaced by the last version that was complete. Defaults to false.
+    /// Restores the last completed version of all services when failed clusters stop the rollout. Requires
+    /// `waves`, and defaults to false. Replica counts are kept, and changed jobs run again. Unreachable
+    /// clusters and selectors that match nothing trigger no rollback. The restored manifest has the
+    /// annotation `codeco.he-codeco.eu/rolled-back` and no `autoRollback`, so rollbacks cannot loop. If no
+    /// completed version is in the history, or it is now invalid or refused by the fleet's rules, the rollout
+    /// stays stopped (event `NotRolledBack`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub auto_rollback: Option<bool>,
-    /// A reason to ignore the clusters' maintenance windows. It covers the apply that introduces this text,
-    /// and no later change.
+    /// A reason to ignore maintenance windows. It covers the apply that introduces this text and changes
+    /// still in progress, but no later change. Waves still apply, and a new home obeys the windows again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub emergency: Option<String>,
 }

@@ -26,7 +26,11 @@ pub struct StatefulSettings {
     /// Name of the governing headless Service, which is the subdomain of each replica.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub service_name: Option<String>,
-    /// Templates of `PersistentVolumeClaims`. Replica N mounts the claim `<template>-<service>-N`.
+    /// Up to 16 `PersistentVolumeClaim` templates. Replica N mounts the claim `<template>-<service>-N`.
+    /// Missing claims are created, and are never changed or deleted. Without Kubernetes a claim is the folder
+    /// `claims/NAMESPACE/NAME` in the agent's state directory, with no size limit. If a node of the cluster
+    /// already has it, the replica runs there. If it disappears, the replica does not start until you restore
+    /// it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub volume_claim_templates: Vec<Map<String, Value>>,
 }
