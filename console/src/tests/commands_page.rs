@@ -8,6 +8,9 @@ use crate::Cli;
 /// The page is written by hand up to this line, and generated after it.
 const MARK: &str = "<!-- Generated from the commands by a test; edit their doc comments. -->\n\n";
 
+/// Options of the root command, which are not repeated under each subcommand.
+const GLOBAL_OPTIONS: [&str; 4] = ["help", "agent", "context", "contexts"];
+
 /// The sections of the page. Every command is in one.
 const GROUPS: &[(&str, &[&str])] = &[
     (
@@ -96,9 +99,8 @@ fn section(command: &Command, level: usize) -> String {
     if let Some(daemon) = name.strip_prefix("codeco ").filter(|name| DAEMONS.contains(name)) {
         return text + &format!("[configuration.md](configuration.md#codeco-{daemon}) has its options.\n\n");
     }
-    let is_own = |argument: &&Arg| {
-        !argument.is_hide_set() && !["help", "context", "contexts"].contains(&argument.get_id().as_str())
-    };
+    let is_own =
+        |argument: &&Arg| !argument.is_hide_set() && !GLOBAL_OPTIONS.contains(&argument.get_id().as_str());
     let (positionals, options): (Vec<_>, Vec<_>) =
         command.get_arguments().filter(is_own).partition(|argument| argument.is_positional());
     let rows: String = positionals.into_iter().chain(options).map(row).collect();

@@ -57,13 +57,13 @@ fn configuration_page_lists_the_options_of_today() {
     for name in DAEMONS {
         tables += &format!("## `codeco {name}`\n\n{}\n", table(root.find_subcommand(name).unwrap()));
     }
-    tables += &format!("## Every command\n\n{}", table(&root));
+    tables += &format!("## Global options\n\n{}", table(&root));
     assert_page("configuration.md", MARK, &tables);
 }
 
-/// Asserts that a page of `docs/` has `generated` after `mark`. Writes it first if the environment asks for that.
+/// Asserts that a reference page has `generated` after `mark`. Writes it first if `CODECO_WRITE_DOCS` is set.
 pub(super) fn assert_page(name: &str, mark: &str, generated: &str) {
-    let path = &format!("{}/../docs/{name}", env!("CARGO_MANIFEST_DIR"));
+    let path = &format!("{}/../docs/reference/{name}", env!("CARGO_MANIFEST_DIR"));
     let written = std::fs::read_to_string(path).unwrap();
     let page = format!("{}{mark}{generated}", written.split_once(mark).unwrap().0);
     if std::env::var_os("CODECO_WRITE_DOCS").is_some() {

@@ -289,12 +289,11 @@ codes! {
 pub fn markdown() -> String {
     let mut text = String::from(
         "# Error codes\n\n\
-         Generated from `protocol/src/api/codes.rs`; `CODECO_WRITE_DOCS=1 cargo test -p codeco-protocol --lib codes` regenerates \
-         this page.\n\n\
-         Codes and exit codes are stable. The HTTP API returns the code as `code`; a command prints it in brackets at \
-         the end of its first line. Each error names the object, and gives more specific advice than this table.\n\n\
-         Exit codes: 0 done · 1 error · 2 usage error · 3 not found · 4 refused · 5 hub unreachable · \
-         6 invalid manifest · 7 timeout\n\n\
+         Error codes and exit codes are stable. The HTTP API returns the error code as `code`, and the CLI \
+         prints it in brackets. The error message gives more specific advice than this table.\n\n\
+         The exit codes are 0 (success), 1 (error), 2 (usage error), 3 (not found), 4 (refused), \
+         5 (hub unreachable), 6 (invalid manifest) and 7 (timeout).\n\n\
+         <!-- Generated from protocol/src/api/codes.rs by a test, including the text above. -->\n\n\
          | Code | Exit | Cause | Resulting state | Next step |\n|---|---|---|---|---|\n",
     );
     for code in ALL {
@@ -322,7 +321,7 @@ mod tests {
 
     #[test]
     fn codes_match_the_generated_page() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/errors.md");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/errors.md");
         if std::env::var_os("CODECO_WRITE_DOCS").is_some() {
             std::fs::write(path, markdown()).unwrap();
         }

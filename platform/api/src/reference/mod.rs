@@ -131,7 +131,7 @@ fn api_page_lists_the_routes_of_today() {
     let tables = page::tables(&Reference::of_table());
     let renewed =
         |written: &str| format!("{}{}{tables}", written.split_once(page::MARK).unwrap().0, page::MARK);
-    let written = read_or_renew("api.md", renewed);
+    let written = read_or_renew("reference/api.md", renewed);
     assert_eq!(written, renewed(&written), "write it anew: {RENEW}");
 }
 
