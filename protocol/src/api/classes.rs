@@ -202,8 +202,7 @@ choice! {
 }
 
 choice! {
-    /// Behaviour of a replica while its node is cut off. The default depends on the volumes, see
-    /// [`PodSpec::has_state`](super::PodSpec::has_state).
+    /// Behaviour of a replica while its node is cut off. The default depends on the volumes.
     Partition {
         /// At most one copy runs.
         #[default]

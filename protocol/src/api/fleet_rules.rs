@@ -37,6 +37,7 @@ pub struct FleetRules {
     /// The namespaces that may run applications. If the field is left out, all may, at `baseline`.
     #[serde(default, deserialize_with = "listed_namespaces", skip_serializing_if = "Vec::is_empty")]
     namespaces: Vec<NamespaceRule>,
+    /// Settings that the fleet assigns to clusters.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     clusters: Vec<ClusterRule>,
     /// True to make every cluster private: no series, summary or profile leaves it.
@@ -128,9 +129,12 @@ enum SecurityStandard {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct NamespaceRule {
+    /// The namespaces that this entry applies to.
     names: Patterns,
+    /// The clusters in which their applications may run.
     #[serde(default = "Patterns::all")]
     clusters: Patterns,
+    /// The Pod Security Standard that their pods must meet.
     #[serde(default)]
     pod_security: SecurityStandard,
     /// The highest `qosClass` of their applications.
@@ -158,6 +162,7 @@ impl NamespaceRule {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct ClusterRule {
+    /// The clusters that this entry applies to.
     names: Patterns,
     /// Other clusters whose nodes may give work to these.
     #[serde(default, skip_serializing_if = "Patterns::is_empty")]
@@ -165,10 +170,13 @@ struct ClusterRule {
     /// True to make these clusters private.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     private: bool,
+    /// The highest `securityClass` that these clusters may run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     security: Option<String>,
+    /// The highest `complianceClass` that these clusters may run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     compliance: Option<String>,
+    /// Labels of these clusters. No cluster can declare these keys itself.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     labels: BTreeMap<String, String>,
 }

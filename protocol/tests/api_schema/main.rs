@@ -1,6 +1,8 @@
 //! Checks the JSON schemas of the user-facing types: every field has a description and a camelCase name.
 #![allow(clippy::unwrap_used)]
 
+mod manifest_page;
+
 use codeco_protocol::api::{
     ActorView, AppView, CaView, CertView, ClusterView, CodecoApp, DecisionView, ErrorBody, EventView, List,
     NodeView, ReplicaView,
