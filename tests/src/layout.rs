@@ -18,7 +18,7 @@ const LAYERS: [&[&str]; 9] = [
     &["bench", "tests", "fuzz"],
 ];
 
-fn root() -> PathBuf {
+pub(crate) fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().to_owned()
 }
 
@@ -33,7 +33,7 @@ fn cargo_tree(arguments: &[&str]) -> BTreeSet<String> {
 }
 
 /// Files under `folder` with this extension, except build products, packages of npm and hidden folders.
-fn files(folder: &Path, extension: &str) -> Vec<PathBuf> {
+pub(crate) fn files(folder: &Path, extension: &str) -> Vec<PathBuf> {
     let mut found = Vec::new();
     for entry in std::fs::read_dir(folder).unwrap() {
         let path = entry.unwrap().path();

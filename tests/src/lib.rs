@@ -11,6 +11,8 @@ pub mod bed;
 mod closed_port;
 mod error;
 #[cfg(test)]
+mod event_reasons;
+#[cfg(test)]
 mod failures;
 mod fleet;
 pub mod history;
