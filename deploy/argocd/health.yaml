@@ -1,4 +1,5 @@
-# The health of a CodecoApp for Argo CD, as a patch of its ConfigMap. docs/gitops.md shows its use.
+# The health of a CodecoApp for Argo CD, as a patch of its ConfigMap. docs/guides/integrations.md shows its
+# use.
 apiVersion: v1
 kind: ConfigMap
 metadata:

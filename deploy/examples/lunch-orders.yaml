@@ -1,6 +1,6 @@
-# A service that follows its load (docs/scaling.md), for the runtime `simulated`. No image is pulled: the copies share
-# the CPU that SIMULATED_USE gives the service, by the hour of the day in UTC. In this time-lapse a day takes 48 s, and
-# from the second day on the replicas for lunch are ordered before it:
+# A service that follows its load (docs/guides/autoscaling.md), for the runtime `simulated`. No image is
+# pulled: the copies share the CPU that SIMULATED_USE gives the service, by the hour of the day in UTC. In
+# this time-lapse a day takes 48 s, and from the second day on the replicas for lunch are ordered before it:
 #
 #   CODECO_USAGE_HOUR_MS=2000 codeco dev --state /tmp/lunch-orders --reset --runtime simulated --clusters 1 --no-example
 #   codeco apply -f deploy/examples/lunch-orders.yaml

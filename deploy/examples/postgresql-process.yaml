@@ -1,5 +1,6 @@
-# Debian's PostgreSQL on the runtime `process`. docs/processes.md says how to prepare the nodes: each needs the package
-# postgresql, the folder claims/default/postgresql and the file secrets/default/postgresql/password in its state.
+# Debian's PostgreSQL on the runtime `process`. docs/reference/runtimes.md#run-a-database says how to prepare
+# the nodes: each needs the package postgresql, the folder claims/default/postgresql and the file
+# secrets/default/postgresql/password in its state.
 apiVersion: codeco.he-codeco.eu/v1alpha1
 kind: CodecoApp
 metadata:

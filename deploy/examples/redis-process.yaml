@@ -1,5 +1,6 @@
-# Debian's Redis on the runtime `process`. docs/processes.md says how to prepare the nodes: each needs the package
-# redis-server, the folder claims/default/redis and the file secrets/default/redis/password in its state.
+# Debian's Redis on the runtime `process`. docs/reference/runtimes.md#run-a-database says how to prepare the
+# nodes: each needs the package redis-server, the folder claims/default/redis and the file
+# secrets/default/redis/password in its state.
 apiVersion: codeco.he-codeco.eu/v1alpha1
 kind: CodecoApp
 metadata:

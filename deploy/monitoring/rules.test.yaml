@@ -20,7 +20,7 @@ tests:
     exp_alerts:
     - exp_labels: {severity: warning, cluster: edge-1, lost_node: node-2}
       exp_annotations:
-        runbook: docs/runbooks.md#codeconodelost
+        runbook: docs/operations/runbooks.md#codeconodelost
         summary: Node edge-1/node-2 does not answer.
         description: "Its replicas are placed elsewhere. Start it again; if it is gone for good: codeco node forget edge-1/node-2"
   - eval_time: 25m
@@ -46,7 +46,7 @@ tests:
     exp_alerts:
     - exp_labels: {severity: critical, app_namespace: shop, app: db, app_replica: main-0, copies: on a and on b}
       exp_annotations:
-        runbook: docs/runbooks.md#codecorunstwice
+        runbook: docs/operations/runbooks.md#codecorunstwice
         summary: Replica db/main-0 may run once only, and has run on a and on b.
         description: "Check what both have written. Whether it still does, and why: codeco get events"
   - eval_time: 5m
@@ -54,7 +54,7 @@ tests:
     exp_alerts:
     - exp_labels: {severity: warning, cluster: edge-2}
       exp_annotations:
-        runbook: docs/runbooks.md#codecoclustersilent
+        runbook: docs/operations/runbooks.md#codecoclustersilent
         summary: No hub has heard the lead of cluster edge-2 for more than a minute.
         description: The cluster goes on by itself. Look at its uplink, and at the power of its site.
   - eval_time: 5m
@@ -62,7 +62,7 @@ tests:
     exp_alerts:
     - exp_labels: {severity: critical, cluster: edge-1}
       exp_annotations:
-        runbook: docs/runbooks.md#codecobrakeengaged
+        runbook: docs/operations/runbooks.md#codecobrakeengaged
         summary: Most nodes of cluster edge-1 went missing at once, and their replicas wait for them.
         description: "They are not placed elsewhere until enough nodes are back, or somebody who knows that they are gone says: codeco brake release edge-1"
   - eval_time: 6m
@@ -70,7 +70,7 @@ tests:
     exp_alerts:
     - exp_labels: {severity: warning, role: hub}
       exp_annotations:
-        runbook: docs/runbooks.md#codecohubsdown
+        runbook: docs/operations/runbooks.md#codecohubsdown
         summary: No hub is scraped.
         description: Clusters go on by themselves, and agents listed in a context answer codeco. Only joining needs a hub.
 # Replicas, readiness, disks, certificates, energy.
@@ -113,7 +113,7 @@ tests:
     exp_alerts:
     - exp_labels: {severity: warning, app_namespace: default, app: grid}
       exp_annotations:
-        runbook: docs/runbooks.md#codecoreplicasmissing
+        runbook: docs/operations/runbooks.md#codecoreplicasmissing
         summary: 2 replicas of default/grid do not run.
         description: codeco explain app/grid -n default says why.
   - eval_time: 10m
@@ -121,7 +121,7 @@ tests:
     exp_alerts:
     - exp_labels: {severity: warning, app_namespace: default, app: backup, app_service: dump}
       exp_annotations:
-        runbook: docs/runbooks.md#codecorunfailed
+        runbook: docs/operations/runbooks.md#codecorunfailed
         summary: A run of default/backup/dump has failed in the last hour.
         description: codeco get runs app/backup -n default says how.
   - eval_time: 70m
@@ -131,7 +131,7 @@ tests:
     exp_alerts:
     - exp_labels: {severity: warning, instance: a}
       exp_annotations:
-        runbook: docs/runbooks.md#codeconotready
+        runbook: docs/operations/runbooks.md#codeconotready
         summary: The member at a is not ready.
         description: Its /readyz says why, and so does codeco doctor.
   - eval_time: 15m
@@ -139,7 +139,7 @@ tests:
     exp_alerts:
     - exp_labels: {severity: warning, instance: a}
       exp_annotations:
-        runbook: docs/runbooks.md#codecodiskalmostfull
+        runbook: docs/operations/runbooks.md#codecodiskalmostfull
         summary: The disk with the state of a has 5% left.
         description: A member that cannot write its journal promises nothing new.
   - eval_time: 5m
@@ -149,7 +149,7 @@ tests:
     exp_alerts:
     - exp_labels: {severity: warning, instance: a}
       exp_annotations:
-        runbook: docs/runbooks.md#codecocertificatenotrenewed
+        runbook: docs/operations/runbooks.md#codecocertificatenotrenewed
         summary: The certificate of a should have been renewed by now.
         description: codeco get certs says what stands in the way. An expired member may only renew its certificate.
   - eval_time: 15m
@@ -157,7 +157,7 @@ tests:
     exp_alerts:
     - exp_labels: {severity: info, instance: a}
       exp_annotations:
-        runbook: docs/runbooks.md#codecoenergyunread
+        runbook: docs/operations/runbooks.md#codecoenergyunread
         summary: The energy of a cannot be read.
         description: codeco describe node/NAME says why. Counts of Kepler go on meanwhile, and are made up for.
 # An application that uses 30 W on one node and 12 W on another; a node without a figure does not count as zero.
@@ -203,7 +203,7 @@ tests:
     exp_alerts:
     - exp_labels: {severity: warning, result: refused, instance: a}
       exp_annotations:
-        runbook: docs/runbooks.md#codecosamplesrefused
+        runbook: docs/operations/runbooks.md#codecosamplesrefused
         summary: Samples of a were refused, and are lost.
         description: The agent's log has the receiver's answer. Its out-of-order window must cover the longest cut.
 # Requests that fail raise an alert only if none gets through.
@@ -225,10 +225,10 @@ tests:
     exp_alerts:
     - exp_labels: {severity: warning, instance: refused}
       exp_annotations:
-        runbook: docs/runbooks.md#codecosamplesunsent
+        runbook: docs/operations/runbooks.md#codecosamplesunsent
         summary: Remote write of refused fails.
         description: codeco doctor says why. Samples that wait are dropped after seven days.
-# The query of docs/metrics.md leaves out a lead that has died without ending its series.
+# The query of docs/operations/monitoring.md leaves out a lead that has died without ending its series.
 - interval: 1m
   input_series:
   - series: codeco_cluster_nodes{cluster="edge-1", member="dead"}
@@ -260,7 +260,7 @@ tests:
     exp_alerts:
     - exp_labels: {severity: warning, app_namespace: shop, app: a, app_service: web}
       exp_annotations:
-        runbook: docs/runbooks.md#codecoscalingimpaired
+        runbook: docs/operations/runbooks.md#codecoscalingimpaired
         summary: Service shop/a/web cannot follow its load.
         description: codeco explain app/a -n shop says why.
   - eval_time: 8m

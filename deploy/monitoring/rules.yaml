@@ -21,7 +21,7 @@ groups:
     labels:
       severity: warning
     annotations:
-      runbook: docs/runbooks.md#codeconodelost
+      runbook: docs/operations/runbooks.md#codeconodelost
       summary: Node {{ $labels.cluster }}/{{ $labels.lost_node }} does not answer.
       description: >-
         Its replicas are placed elsewhere. Start it again; if it is gone for good:
@@ -32,7 +32,7 @@ groups:
     labels:
       severity: warning
     annotations:
-      runbook: docs/runbooks.md#codecoclustersilent
+      runbook: docs/operations/runbooks.md#codecoclustersilent
       summary: No hub has heard the lead of cluster {{ $labels.cluster }} for more than a minute.
       description: >-
         The cluster goes on by itself. Look at its uplink, and at the power of its site.
@@ -41,7 +41,7 @@ groups:
     labels:
       severity: critical
     annotations:
-      runbook: docs/runbooks.md#codecorunstwice
+      runbook: docs/operations/runbooks.md#codecorunstwice
       summary: Replica {{ $labels.app }}/{{ $labels.app_replica }} may run once only, and has run {{ $labels.copies }}.
       description: >-
         Check what both have written. Whether it still does, and why: codeco get events
@@ -51,7 +51,7 @@ groups:
     labels:
       severity: critical
     annotations:
-      runbook: docs/runbooks.md#codecobrakeengaged
+      runbook: docs/operations/runbooks.md#codecobrakeengaged
       summary: Most nodes of cluster {{ $labels.cluster }} went missing at once, and their replicas wait for them.
       description: >-
         They are not placed elsewhere until enough nodes are back, or somebody who knows that they are gone says:
@@ -64,7 +64,7 @@ groups:
     labels:
       severity: warning
     annotations:
-      runbook: docs/runbooks.md#codecoreplicasmissing
+      runbook: docs/operations/runbooks.md#codecoreplicasmissing
       summary: "{{ $value }} replicas of {{ $labels.app_namespace }}/{{ $labels.app }} do not run."
       description: >-
         codeco explain app/{{ $labels.app }} -n {{ $labels.app_namespace }} says why.
@@ -74,7 +74,7 @@ groups:
     labels:
       severity: warning
     annotations:
-      runbook: docs/runbooks.md#codecoscalingimpaired
+      runbook: docs/operations/runbooks.md#codecoscalingimpaired
       summary: Service {{ $labels.app_namespace }}/{{ $labels.app }}/{{ $labels.app_service }} cannot follow its load.
       description: >-
         codeco explain app/{{ $labels.app }} -n {{ $labels.app_namespace }} says why.
@@ -83,7 +83,7 @@ groups:
     labels:
       severity: warning
     annotations:
-      runbook: docs/runbooks.md#codecorunfailed
+      runbook: docs/operations/runbooks.md#codecorunfailed
       summary: A run of {{ $labels.app_namespace }}/{{ $labels.app }}/{{ $labels.app_service }} has failed in the last hour.
       description: >-
         codeco get runs app/{{ $labels.app }} -n {{ $labels.app_namespace }} says how.
@@ -93,7 +93,7 @@ groups:
     labels:
       severity: warning
     annotations:
-      runbook: docs/runbooks.md#codeconotready
+      runbook: docs/operations/runbooks.md#codeconotready
       summary: The member at {{ $labels.instance }} is not ready.
       description: >-
         Its /readyz says why, and so does codeco doctor.
@@ -103,7 +103,7 @@ groups:
     labels:
       severity: warning
     annotations:
-      runbook: docs/runbooks.md#codecohubsdown
+      runbook: docs/operations/runbooks.md#codecohubsdown
       summary: No hub is scraped.
       description: >-
         Clusters go on by themselves, and agents listed in a context answer codeco. Only joining needs a hub.
@@ -113,7 +113,7 @@ groups:
     labels:
       severity: warning
     annotations:
-      runbook: docs/runbooks.md#codecodiskalmostfull
+      runbook: docs/operations/runbooks.md#codecodiskalmostfull
       summary: The disk with the state of {{ $labels.instance }} has {{ $value | humanizePercentage }} left.
       description: >-
         A member that cannot write its journal promises nothing new.
@@ -123,7 +123,7 @@ groups:
     labels:
       severity: warning
     annotations:
-      runbook: docs/runbooks.md#codecocertificatenotrenewed
+      runbook: docs/operations/runbooks.md#codecocertificatenotrenewed
       summary: The certificate of {{ $labels.instance }} should have been renewed by now.
       description: >-
         codeco get certs says what stands in the way. An expired member may only renew its certificate.
@@ -132,7 +132,7 @@ groups:
     labels:
       severity: info
     annotations:
-      runbook: docs/runbooks.md#codecoenergyunread
+      runbook: docs/operations/runbooks.md#codecoenergyunread
       summary: The energy of {{ $labels.instance }} cannot be read.
       description: >-
         codeco describe node/NAME says why. Counts of Kepler go on meanwhile, and are made up for.
@@ -144,7 +144,7 @@ groups:
     labels:
       severity: warning
     annotations:
-      runbook: docs/runbooks.md#codecosamplesunsent
+      runbook: docs/operations/runbooks.md#codecosamplesunsent
       summary: Remote write of {{ $labels.instance }} fails.
       description: >-
         codeco doctor says why. Samples that wait are dropped after seven days.
@@ -153,7 +153,7 @@ groups:
     labels:
       severity: warning
     annotations:
-      runbook: docs/runbooks.md#codecosamplesrefused
+      runbook: docs/operations/runbooks.md#codecosamplesrefused
       summary: Samples of {{ $labels.instance }} were {{ $labels.result }}, and are lost.
       description: >-
         The agent's log has the receiver's answer. Its out-of-order window must cover the longest cut.

@@ -1,5 +1,5 @@
 //! Placement requirements of applications, and declared properties of nodes and clusters, as members exchange
-//! them. The hub derives the requirements from the manifest; `docs/application-model.md` explains each field
+//! them. The hub derives the requirements from the manifest; `docs/reference/manifest.md` explains each field
 //! for users.
 
 use std::fmt;

@@ -463,7 +463,8 @@ fn commands_of_the_pages_make_work_follow_its_sources() {
             if output.lines().any(has_all) { Ok(()) } else { Err(output) }
         });
     };
-    let (first_minutes, commands) = (doorbell_commands("README.md"), doorbell_commands("docs/sources.md"));
+    let (first_minutes, commands) =
+        (doorbell_commands("README.md"), doorbell_commands("docs/guides/devices.md"));
     assert!(
         first_minutes.len() > 1 && commands.starts_with(&first_minutes),
         "{first_minutes:?}, {commands:?}"
@@ -555,7 +556,7 @@ fn dev_names_a_damaged_journal_and_runs_once_it_is_moved_away() {
     let refused = dev();
     let error = String::from_utf8_lossy(&refused.stderr);
     assert!(!refused.status.success(), "{refused:?}");
-    for part in ["hub cannot get ready", "home.journal.damaged-", "docs/restore.md"] {
+    for part in ["hub cannot get ready", "home.journal.damaged-", "docs/operations/restore.md"] {
         assert!(error.contains(part), "{error}");
     }
     assert!(!error.contains("panicked"), "{error}");

@@ -28,7 +28,7 @@ use crate::session::{Output, Session};
 const WATCH_PAUSE: Duration = Duration::from_secs(1);
 /// The next steps after an empty list of sources.
 const NO_SOURCES_ADVICE: &str = "Nodes look only for the classes that `codeco get sourceclasses` lists. An admin adds \
-                                 one with `codeco apply -f FILE`; docs/sources.md has examples.";
+                                 one with `codeco apply -f FILE`; docs/guides/devices.md has examples.";
 
 /// Output formats of `get`: the common ones, plus manifests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

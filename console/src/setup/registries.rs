@@ -1,5 +1,5 @@
 //! Registries without TLS or with an authority of their own. containerd learns of them from a folder for each
-//! (docs/hosts.md in containerd's source), and the hub, which pins tags, from its options.
+//! (containerd/docs/hosts.md), and the hub, which pins tags, from its options.
 
 use std::io;
 use std::path::{Path, PathBuf};

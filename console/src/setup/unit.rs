@@ -49,7 +49,8 @@ impl Unit {
         if !rustix::process::geteuid().is_root() {
             return Err(refused("only root can set up a machine", "run the command again after `sudo -i`"));
         }
-        let remedy = "install CODECO's package on a machine with systemd, or follow docs/units.md by hand";
+        let remedy = "install CODECO's package on a machine with systemd, or follow \
+                      docs/install/linux.md#manual-setup";
         output_of("systemctl", &["cat", self.name()]).map(drop).map_err(|why| refused(why, remedy))
     }
 

@@ -1,4 +1,4 @@
-//! Generates `docs/commands.md` from the definitions of the commands.
+//! Generates `docs/reference/commands.md` from the definitions of the commands.
 
 use clap::{Arg, Command, CommandFactory as _};
 

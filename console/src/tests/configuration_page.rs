@@ -1,4 +1,4 @@
-//! Generates the option tables of `docs/configuration.md` from the definitions of the options.
+//! Generates the option tables of `docs/reference/configuration.md` from the definitions of the options.
 
 use clap::{Arg, Command, CommandFactory as _};
 

@@ -7,7 +7,7 @@ use super::fixture::Fixture;
 use super::fleet::{ago, nodes};
 use crate::failure::ExitClass;
 
-const PAGE: &str = include_str!("../../../docs/queries.md");
+const PAGE: &str = include_str!("../../../docs/reference/queries.md");
 
 fn sources() -> Vec<SourceView> {
     let source = |class: &str, id: &str, more: Value| {

@@ -6,7 +6,8 @@
 //! over the cohorts counts, and the sites vote on the result. Each site then keeps the model that is best on its data.
 //!
 //! All of it is pure. Time and entropy are arguments, a [`Notary`] knows identities, and training is a
-//! [`Job`](codeco_learning::job::Job) that the caller runs. `docs/federation.md` has the threat model.
+//! [`Job`](codeco_learning::job::Job) that the caller runs. `docs/guides/learning.md#federated-learning` has
+//! the threat model.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 

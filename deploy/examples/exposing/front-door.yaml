@@ -1,4 +1,4 @@
-# A page that every node of its cluster serves on port 30080. See docs/exposing.md.
+# A page that every node of its cluster serves on port 30080. See docs/guides/networking.md#expose-a-service.
 # The runtime `process` needs python3 on the node; the others use the image.
 apiVersion: codeco.he-codeco.eu/v1alpha1
 kind: CodecoApp

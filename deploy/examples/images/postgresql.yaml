@@ -1,4 +1,4 @@
-# PostgreSQL from its usual image, with its data in a folder of one node. docs/machines.md has the steps.
+# PostgreSQL from its usual image, with its data in a folder of one node. docs/install/linux.md has the steps.
 apiVersion: codeco.he-codeco.eu/v1alpha1
 kind: CodecoApp
 metadata:

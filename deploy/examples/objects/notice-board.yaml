@@ -1,4 +1,4 @@
-# A web page in every cluster. Its text, its password and its Ingress travel with it (docs/objects.md).
+# A web page in every cluster. Its text, its password and its Ingress travel with it (docs/guides/data.md).
 apiVersion: codeco.he-codeco.eu/v1alpha1
 kind: CodecoApp
 metadata:

@@ -1,9 +1,11 @@
 # Every value is described here and checked by values.schema.json.
 
-# The kind of cluster: k3s, microk8s, gke, eks or openshift. docs/install.md says what each changes.
+# The kind of cluster: k3s, microk8s, gke, eks or openshift. docs/install/kubernetes.md says what each
+# changes.
 preset: ""
 
-# For a second hub (docs/install.md): a name of its own, and the Secret whose key `authority` holds the first one's.
+# For a second hub (docs/install/kubernetes.md): a name of its own, and the Secret whose key `authority` holds
+# the first one's.
 nameOverride: ""
 authoritySecret: ""
 
@@ -41,7 +43,7 @@ service:
   clusterIP: ""
 
 # Host names and addresses at which curl and other ordinary clients reach the API, such as codeco-hub.codeco.svc. They
-# verify it with the output of `codeco ca api`, which changes with this list (docs/api.md).
+# verify it with the output of `codeco ca api`, which changes with this list (docs/reference/api.md).
 apiNames: []
 
 # Rights to CodecoApps that are added to Kubernetes' own roles.
@@ -57,18 +59,20 @@ persistence:
   storageClass: ""
   size: 1Gi
 
-# Classes of sources by name, each with its spec (docs/sources.md), such as camera: {usb: {vendor: "046d"}}. A change
-# restarts the hub, which then applies them. One that is removed here stays until `codeco delete sourceclass`.
+# Classes of sources by name, each with its spec (docs/guides/devices.md), such as camera: {usb: {vendor:
+# "046d"}}. A change restarts the hub, which then applies them. One that is removed here stays until
+# `codeco delete sourceclass`.
 sourceClasses: {}
 
-# The pinning of the applications' image tags to digests (docs/pinning.md).
+# The pinning of the applications' image tags to digests (docs/guides/rollouts.md#image-pinning).
 images:
   # auto pins if a node has the runtime containers; always; or never.
   pin: auto
   # Registries that the hub asks elsewhere or without TLS, such as docker.io=https://mirror.example or http://registry:5000.
   registries: []
 
-# Whether the hub sums the masked updates of the sites that federate (docs/federation.md).
+# Whether the hub sums the masked updates of the sites that federate
+# (docs/guides/learning.md#federated-learning).
 federation:
   enabled: false
 
@@ -88,7 +92,8 @@ resources:
   limits:
     memory: 512Mi
 
-# The web console for a team, in a pod of its own. It has no token: each person signs in. See docs/install.md.
+# The web console for a team, in a pod of its own. It has no token: each person signs in. See
+# docs/install/kubernetes.md.
 console:
   enabled: false
   # The address that people open, with a base path if it has one, such as https://console.example.org.

@@ -1,6 +1,7 @@
 # Every value is described here and checked by values.schema.json.
 
-# The kind of cluster: k3s, microk8s, gke, eks or openshift. docs/install.md says what each changes.
+# The kind of cluster: k3s, microk8s, gke, eks or openshift. docs/install/kubernetes.md says what each
+# changes.
 preset: ""
 
 # UDP addresses of hubs, such as 203.0.113.7:7300 or hub.example:7300, as pods of this cluster reach them.
@@ -26,19 +27,20 @@ imagePullSecrets: []
 dialOutOnly: true
 
 # A UDP port of each node, such as 7400, at which other clusters reach its agent. Where nodes can reach each other,
-# traffic between clusters then needs no hub (docs/install.md). It overrides dialOutOnly; 0 opens no port.
+# traffic between clusters then needs no hub (docs/install/kubernetes.md). It overrides dialOutOnly; 0 opens
+# no port.
 hostPort: 0
 
 # Whether agents serve the API at TCP port 7402 of their nodes, so that `codeco` works while no hub answers.
 exposeApi: false
-# Names at which curl and other ordinary clients reach that API (docs/api.md). Kubernetes fills in $(CODECO_NODE_NAME)
-# and $(CODECO_HOST_IP) for each node.
+# Names at which curl and other ordinary clients reach that API (docs/reference/api.md). Kubernetes fills in
+# $(CODECO_NODE_NAME) and $(CODECO_HOST_IP) for each node.
 apiNames: []
 
 # Whether an admission policy lets each agent create and delete pods on its own node only. Needs Kubernetes 1.30.
 ownNodeOnly: true
 
-# Objects that travel with applications (docs/objects.md).
+# Objects that travel with applications (docs/guides/data.md).
 objects:
   # Whether agents may write them. From Kubernetes 1.30, an admission policy keeps agents from all other objects.
   travel: true
@@ -49,17 +51,20 @@ objects:
 # Turn it off in a cluster without one: the fleet asks one cluster at a time, for ten minutes each.
 placeholders: true
 
-# `private` keeps the cluster's load, energy and use inside it (docs/privacy.md). The agents remember it, so only `open`
-# ends it. The fleet's rules can make the cluster private too, and cannot open it.
+# `private` keeps the cluster's load, energy and use inside it (docs/operations/security.md#private-clusters).
+# The agents remember it, so only `open` ends it. The fleet's rules can make the cluster private too, and
+# cannot open it.
 privacy: ""
 
-# Whether the lead trains the load model together with other sites, and in which group (docs/federation.md).
+# Whether the lead trains the load model together with other sites, and in which group
+# (docs/guides/learning.md#federated-learning).
 federation:
   enabled: false
   group: fleet
 
 # Further settings of the agents, by the names that `codeco agent --help` lists, such as CODECO_CLUSTER_LABELS: tier=edge.
-# The chart has its own defaults for CODECO_LEASE_MS, CODECO_FAILOVER_MS and CODECO_RESTART_GRACE_MS (docs/install.md).
+# The chart has its own defaults for CODECO_LEASE_MS, CODECO_FAILOVER_MS and CODECO_RESTART_GRACE_MS
+# (docs/install/kubernetes.md).
 settings: {}
 
 # A ConfigMap and a Secret whose keys appear as files in /etc/codeco, for settings such as CODECO_PROMETHEUS_TOKEN_FILE.
@@ -67,14 +72,15 @@ files:
   configMap: ""
   secret: ""
 
-# Devices and streams (docs/sources.md).
+# Devices and streams (docs/guides/devices.md).
 sources:
   # Folder of each node with feature files and JSON files of sources. If it is empty, that is features.d in stateFolder.
   featuresFolder: ""
   # Secrets of this namespace that classes may name as their `credentials`.
   credentials: []
 
-# Further rights over pods. The first two values are for those that are not replicas of applications (docs/scheduler.md).
+# Further rights over pods. The first two values are for those that are not replicas of applications
+# (docs/guides/integrations.md#scheduling-ordinary-pods).
 pods:
   # Whether agents get the rights to give nodes to them. Whether they do says the object EdgeCluster of this cluster.
   place: false
@@ -94,12 +100,13 @@ guard:
   # Group that may write to the socket.
   criGroup: 0
 
-# Energy as Kepler measures it, where its DaemonSet serves metrics at this port (docs/energy.md).
+# Energy as Kepler measures it, where its DaemonSet serves metrics at this port (docs/guides/energy.md).
 kepler:
   enabled: false
   port: 28282
 
-# A table of carbon intensities (docs/energy.md). Set the values after `file` only if an event asks for them.
+# A table of carbon intensities (docs/guides/energy.md). Set the values after `file` only if an event asks for
+# them.
 carbon:
   # Its path, such as /etc/codeco/grid.csv for the key grid.csv of files.configMap.
   file: ""
@@ -116,7 +123,8 @@ carbon:
 # Folder of each node for what its agent must not lose: who it is, and what it has promised.
 stateFolder: /var/lib/codeco/agent
 
-# Measured: see docs/benchmarks.md. No CPU limit: an agent that is held up takes others for dead ones.
+# Measured: see docs/reference/benchmarks.md. No CPU limit: an agent that is held up takes others for dead
+# ones.
 resources:
   requests:
     cpu: 20m

@@ -1,6 +1,7 @@
 //! Energy accounting on this node: periodically reads one source and updates the accounts, which are the
-//! running totals of the node and of each application (docs/energy.md). The source is Kepler (an exporter of
-//! energy metrics), RAPL (the CPU's energy counters), or a curve that estimates power from the load.
+//! running totals of the node and of each application (docs/guides/energy.md). The source is Kepler (an
+//! exporter of energy metrics), RAPL (the CPU's energy counters), or a curve that estimates power from the
+//! load.
 
 use std::fs::File;
 use std::io::{BufReader, Read as _};

@@ -20,7 +20,7 @@
 //! | `scan` | a list that hands out its items one by one |
 //! | `sifting` | the filters by state and text |
 //! | `query` | expressions in CEL over lists |
-//! | `reference` | tests that write `docs/api.md` and `docs/openapi.json` from the table |
+//! | `reference` | tests that write `docs/reference/api.md` and `docs/openapi.json` from the table |
 //! | `tokens`, `token_files` | API tokens, of which the hub stores only hashes |
 //! | `caller`, `credential` | the client of a request |
 //! | `refusals` | refusal counters and rate-limited reports |

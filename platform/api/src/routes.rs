@@ -1,5 +1,5 @@
-//! The table of routes. The router, the guard, the command line's client, `docs/api.md` and `docs/openapi.json`
-//! all follow from it.
+//! The table of routes. The router, the guard, the command line's client, `docs/reference/api.md` and
+//! `docs/openapi.json` all follow from it.
 //!
 //! A row has a sentence for the reference, and then:
 //!

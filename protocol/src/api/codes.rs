@@ -1,4 +1,4 @@
-//! The table of all stable, user-facing error codes. `docs/errors.md` is generated from it.
+//! The table of all stable, user-facing error codes. `docs/reference/errors.md` is generated from it.
 //!
 //! Errors take an [`ErrorCode`], which only this module can construct, so an unlisted code does not compile.
 
@@ -188,7 +188,7 @@ codes! {
         remedy: "apply the application together with the object".
     OBJECT_REFUSED = "object-refused", exit 6: "An object cannot travel with its application, or the objects exceed a limit";
         aftermath: "nothing was changed";
-        remedy: "the message names the object and the limit; docs/objects.md says how an object stays behind".
+        remedy: "the message names the object and the limit; docs/guides/data.md says how to exclude it".
     OUTPUT = "output", exit 1: "The output could not be written";
         aftermath: "the command's request may have taken effect";
         remedy: "free space at the output's destination, and check the result with `codeco get`".
@@ -284,7 +284,7 @@ codes! {
         remedy: "check whether another fleet runs there: `codeco context list`".
 }
 
-/// Renders the table as Markdown for `docs/errors.md`.
+/// Renders the table as Markdown for `docs/reference/errors.md`.
 #[must_use]
 pub fn markdown() -> String {
     let mut text = String::from(

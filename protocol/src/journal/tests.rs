@@ -94,7 +94,8 @@ fn error_says_how_to_go_on() {
     let mut bytes = file(&[&batch_of(&["one"]), &batch_of(&["two"])]);
     bytes[HEADER_LEN + 2] ^= 1;
     let error = read::<Line>(Path::new("home.journal"), &bytes).unwrap_err().to_string();
-    for part in ["home.journal: corrupt at byte 32", "On a hub", "On an agent", "docs/restore.md"] {
+    for part in ["home.journal: corrupt at byte 32", "On a hub", "On an agent", "docs/operations/restore.md"]
+    {
         assert!(error.contains(part), "{error}");
     }
 }

@@ -162,7 +162,8 @@ impl Oracle {
         }
     }
 
-    /// Resets the rollout budgets to those of a backup, which a home without keepers uses (docs/restore.md).
+    /// Resets the rollout budgets to those of a backup, which a home without keepers uses
+    /// (docs/operations/restore.md).
     pub(crate) fn restore_budgets_from(&mut self, backup: &[HomeRecord]) {
         for record in backup {
             let HomeRecord::Applied { app, spec, .. } = record else { continue };

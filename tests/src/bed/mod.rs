@@ -313,7 +313,8 @@ impl Bed {
         Ok(())
     }
 
-    /// Gives a cluster a join token and the agents' chart, as docs/install.md does, and waits for the agents.
+    /// Gives a cluster a join token and the agents' chart, as docs/install/kubernetes.md does, and waits for
+    /// the agents.
     ///
     /// # Errors
     /// [`TestError`].

@@ -1,7 +1,8 @@
 //! Channels between machines of the network lab. Their ends are `peer.py`, which takes jobs from these stories.
 //!
-//! The stories print their figures. With `CODECO_FIGURES=1` they run at the size of docs/benchmarks.md and hold
-//! those figures to their bars, which needs an idle machine and a release build.
+//! The stories print their figures. With `CODECO_FIGURES=1` they run at the size of
+//! docs/reference/benchmarks.md and hold those figures to their bars, which needs an idle machine and a
+//! release build.
 
 pub(crate) mod callers;
 pub(crate) mod datagrams;

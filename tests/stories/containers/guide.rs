@@ -1,4 +1,4 @@
-//! Three machines in two sites, set up from the Debian package by the commands of docs/machines.md.
+//! Three machines in two sites, set up from the Debian package by the commands of docs/install/linux.md.
 
 use std::fs;
 use std::process::Command;
@@ -46,7 +46,7 @@ fn places(text: &str) -> &'static [&'static str] {
 
 /// Runs each block of `sh` where the text before it says, with the token that was printed last.
 fn follow_guide(machines: &Machines) {
-    let guide = fs::read_to_string(workspace("docs/machines.md")).unwrap();
+    let guide = fs::read_to_string(workspace("docs/install/linux.md")).unwrap();
     let (mut rest, mut token) = (guide.as_str(), String::new());
     while let Some((text, after)) = rest.split_once("```sh\n") {
         let block;

@@ -3,7 +3,7 @@
 //! | file | concept |
 //! |---|---|
 //! | `mod` | an image with a channel; the example that the other stories run |
-//! | `guide` | three machines from the package and docs/machines.md, and a page that never fails |
+//! | `guide` | three machines from the package and docs/install/linux.md, and a page that never fails |
 //! | `both_kinds` | the same manifest on Kubernetes, and split over both kinds of cluster |
 //! | `network` | names, ports and strangers |
 //! | `outages` | reboots without registry and hub, and `fence` while containerd hangs |

@@ -64,7 +64,7 @@ impl Server {
         state.join("claims/default").join(self.name())
     }
 
-    /// Prepares a node as docs/processes.md says.
+    /// Prepares a node as docs/reference/runtimes.md#run-a-database says.
     pub(super) fn prepare(self, state: &Path) {
         let claim = self.claim(state);
         fs::create_dir_all(&claim).unwrap();

@@ -1,5 +1,6 @@
-//! Runs the commands of `docs/install.md` in order, on three real API servers. The test stands in for the
-//! kubelet and the cloud: it starts and stops the pods' programs, and gives the load balancer its address.
+//! Runs the commands of `docs/install/kubernetes.md` in order, on three real API servers. The test stands in
+//! for the kubelet and the cloud: it starts and stops the pods' programs, and gives the load balancer its
+//! address.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -169,7 +170,7 @@ fn install_guide_commands_work_in_order() {
     write_program(&programs.join("kubectl"), KUBECTL);
 
     let addresses = Addresses::default();
-    let guide = std::fs::read_to_string(deploy("../docs/install.md")).unwrap();
+    let guide = std::fs::read_to_string(deploy("../docs/install/kubernetes.md")).unwrap();
     // The hub's pod has address number 0.
     let guide = commands(&guide).replace(FORWARDED, &format!("{}:7443", addresses.for_pod(0)));
     let guide = guide.replace("--timeout=5m", "--timeout=90s");

@@ -18,7 +18,7 @@
 //! | `outage` | the command while the hub is stopped |
 //! | `versions` | from the released agent to today's, and back |
 //! | `platforms` | presets, and the rules of the platforms |
-//! | `guide` | the commands of `docs/install.md` |
+//! | `guide` | the commands of `docs/install/kubernetes.md` |
 //! | `ocm` | the add-on of Open Cluster Management |
 mod carried;
 mod channels;

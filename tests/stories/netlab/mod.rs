@@ -2,7 +2,7 @@
 //! namespace, with one fault at a time. During a fault no fenced replica runs twice, and autonomous replicas
 //! keep running. Afterwards the fleet converges to the desired state, and all journals agree.
 //!
-//! See `docs/testing.md` for the prerequisites and the purpose of each test.
+//! See `tests/src/needs.rs` for the prerequisites.
 pub(crate) mod all_at_once;
 mod trial;
 

@@ -27,7 +27,7 @@ fn hub_restored_from_a_backup_keeps_later_changes() {
     drill.run_app("gone", FENCE);
     // Kill the hub.
     drill.fleet.local.kill_hub();
-    // The `0` selects the first code block under that heading of `docs/restore.md`.
+    // The `0` selects the first code block under that heading of `docs/operations/restore.md`.
     drill.run_documented_steps("Back up a hub", 0).unwrap();
     drill.start_hub();
     drill.await_copy("db", 1);
@@ -139,8 +139,8 @@ fn node_that_joins_another_cluster_takes_no_replica_along() {
     drill.run_app("next", "nodeSelector: {kubernetes.io/hostname: moved}");
 }
 
-/// Starts a replacement agent with an empty state folder and the token that the steps of docs/restore.md
-/// created.
+/// Starts a replacement agent with an empty state folder and the token that the steps of
+/// docs/operations/restore.md created.
 fn install(drill: &mut Drill, command: Vec<String>) {
     let (folder, token) =
         (drill.state_folder(0).with_file_name("new"), fs::read_to_string(drill.path("join-token")).unwrap());

@@ -234,10 +234,10 @@ spec:
         );
     }
 
-    /// Runs code block number `block` (from 0) under a heading of docs/restore.md. Returns `None` if a
-    /// command fails.
+    /// Runs code block number `block` (from 0) under a heading of docs/operations/restore.md. Returns `None`
+    /// if a command fails.
     pub(super) fn run_documented_steps(&self, heading: &str, block: usize) -> Option<()> {
-        let page = fs::read_to_string(workspace("docs/restore.md")).unwrap();
+        let page = fs::read_to_string(workspace("docs/operations/restore.md")).unwrap();
         let section =
             page.split("\n## ").find(|section| section.starts_with(&format!("{heading}\n"))).unwrap();
         let commands = section.split("```sh\n").nth(block + 1).unwrap().split("```").next().unwrap();

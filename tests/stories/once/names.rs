@@ -70,7 +70,7 @@ fn hub_with_an_empty_disk_refuses_a_name_until_it_has_taken_it_over() {
     assert!(drill.refusal(&apply).contains("codeco take-over app db"));
     assert!(drill.refusal("take-over app other").contains("keeps a copy of app default/other"));
 
-    // Runs the first code block under that heading of `docs/restore.md`.
+    // Runs the first code block under that heading of `docs/operations/restore.md`.
     drill.until("the take-over is accepted", || drill.run_documented_steps("A home that will not return", 0));
     assert!(drill.codeco(&apply).contains("unchanged"));
     drill.await_event("Rehomed");

@@ -1,5 +1,5 @@
 //! Energy metering for a node and its applications: turns counters that restart, wrap and disappear into
-//! monotonic totals. This module is pure; the agent reads the sources (docs/energy.md).
+//! monotonic totals. This module is pure; the agent reads the sources (docs/guides/energy.md).
 //!
 //! Unknown is never reported as zero: without a source there is no figure. Cumulative counters make up for
 //! the time a source was unavailable. If data is lost, the totals are too low, never too high.

@@ -20,7 +20,7 @@ use codeco_protocol::usage::{DAY_HOURS, ServiceKey, UsageProfile, Use, Version, 
 use super::learner::Learner;
 use crate::acm::home::HomeRef;
 
-/// The series of a service's containers (cAdvisor, docs/storage/prometheus.md). An agent names a pod
+/// The series of a service's containers (cadvisor/docs/storage/prometheus.md). An agent names a pod
 /// `APP-SERVICE-INDEX-HASH`. Series without a container are sums of a pod, and `POD` is its sandbox.
 const CONTAINERS: &str =
     r#"{namespace="$namespace",pod=~"$app-$service-[0-9]+-[0-9a-f]{8}",container!="",container!="POD"}"#;

@@ -1,5 +1,5 @@
-// Takes the pictures of docs/console.md from a live fleet. With a folder as its argument it takes every screen instead,
-// in both themes and at a phone's width, for looking at a change.
+// Takes the pictures of docs/operations/console.md from a live fleet. With a folder as its argument it takes
+// every screen instead, in both themes and at a phone's width, for looking at a change.
 import { join } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { DESKTOP, launch, openPage, PHONE } from "./browser.mjs";

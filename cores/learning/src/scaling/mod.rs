@@ -6,7 +6,7 @@
 //! Several [`Candidate`]s run side by side, each as if it were in charge. All spend as many replica-hours as the
 //! rule of Kubernetes' autoscaler ([`Hpa`]) does at the service's target, and the one that has been short least often
 //! decides. A rise that comes at the same time on most days is ordered ahead, whichever candidate decides.
-//! `docs/scaling-rules.md` describes the rules for users.
+//! `docs/guides/autoscaling.md` describes the rules for users.
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 

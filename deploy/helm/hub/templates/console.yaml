@@ -2,7 +2,7 @@
 {{- $console := .Values.console }}
 {{- $name := printf "%s-console" (include "codeco.name" .) }}
 {{- $url := urlParse (required "console.publicUrl: name the address that people open, such as https://console.example.org" $console.publicUrl) }}
-{{- $ca := required "console.ca: give the certificate of the fleet's authority with --set-file; docs/install.md says how" $console.ca }}
+{{- $ca := required "console.ca: give the certificate of the fleet's authority with --set-file; docs/install/kubernetes.md says how" $console.ca }}
 {{- if contains "PRIVATE KEY" $ca }}
 {{- fail "console.ca: this holds a key; give only the field `certificates` of `codeco ca status -o json`" }}
 {{- end }}

@@ -1,4 +1,4 @@
-//! Forwards lines to journald, in its native protocol (docs/JOURNAL_NATIVE_PROTOCOL.md of systemd): one datagram for
+//! Forwards lines to journald natively (systemd/docs/JOURNAL_NATIVE_PROTOCOL.md): one datagram for
 //! each entry, with a line `KEY=value` for each field. That form takes any value without a newline.
 //!
 //! A container never waits for journald, which takes lines more slowly than a program can write them. So they queue for

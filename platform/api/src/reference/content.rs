@@ -11,7 +11,7 @@ use crate::{Accepted, AltoDocument, AltoUpdates, Done, LogBytes, OpenApi};
 
 /// The body of a request or of an answer. Any type with a schema is JSON.
 pub(crate) trait Content {
-    /// Returns its name in the tables of `docs/api.md`.
+    /// Returns its name in the tables of `docs/reference/api.md`.
     fn label() -> String;
 
     /// Returns OpenAPI's `content`: the schema for each media type.

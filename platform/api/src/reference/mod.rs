@@ -1,5 +1,6 @@
-//! Writes the reference from the table of routes: the end of `docs/api.md`, and `docs/openapi.json`. Only tests
-//! hold this code and the schemas of this crate's types, so they add nothing to the program's build.
+//! Writes the reference from the table of routes: the end of `docs/reference/api.md`, and
+//! `docs/openapi.json`. Only tests hold this code and the schemas of this crate's types, so they add nothing
+//! to the program's build.
 
 mod content;
 mod openapi;
@@ -28,7 +29,7 @@ pub(crate) struct Heading {
 
 /// A body in one or more media types.
 struct Body {
-    /// Its name in the tables of `docs/api.md`.
+    /// Its name in the tables of `docs/reference/api.md`.
     label: String,
     /// OpenAPI's `content`.
     content: Value,

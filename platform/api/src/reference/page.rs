@@ -1,4 +1,4 @@
-//! The tables of routes in `docs/api.md`.
+//! The tables of routes in `docs/reference/api.md`.
 
 use serde_json::Value;
 

@@ -1,4 +1,4 @@
-//! Every metric that a member exports. `docs/metrics.md` is generated from this table.
+//! Every metric that a member exports. `docs/reference/metrics.md` is generated from this table.
 
 use super::metrics::{MetricKind, MetricSpec};
 
@@ -327,10 +327,10 @@ mod tests {
         assert_eq!(std::fs::read_to_string(path).unwrap(), page, "write it anew: {renew}");
         let rules = include_str!("../../../../deploy/monitoring/rules.yaml");
         for alert in rules.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")) {
-            let runbook = format!("runbook: docs/runbooks.md#{}\n", alert.to_lowercase());
+            let runbook = format!("runbook: docs/operations/runbooks.md#{}\n", alert.to_lowercase());
             assert!(rules.contains(&runbook), "{alert} names no runbook");
             assert!(
-                include_str!("../../../../docs/runbooks.md").contains(&format!("## {alert}\n")),
+                include_str!("../../../docs/operations/runbooks.md").contains(&format!("## {alert}\n")),
                 "{alert}"
             );
         }

@@ -105,7 +105,7 @@ pub(super) struct Span {
     pub(super) step: Step,
 }
 
-/// Names of attributes. `docs/traces.md` lists them.
+/// Names of attributes. `docs/operations/monitoring.md#traces` lists them.
 pub(super) mod keys {
     pub(in crate::traces) const NAMESPACE: &str = "codeco.namespace";
     pub(in crate::traces) const APP: &str = "codeco.app";

@@ -7,7 +7,7 @@ use super::{Node, quoted};
 use crate::api::RULES_KIND;
 use crate::api::manifest::KIND;
 
-const GUIDE: &str = "docs/manifests.md shows how";
+const GUIDE: &str = "docs/start/from-kubernetes.md shows how";
 const CONVERT: &str = ", which `codeco convert` does";
 
 /// Reports a document written for another tool. Returns `false` if the format is not recognised.

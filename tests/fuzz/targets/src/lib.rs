@@ -1,7 +1,7 @@
 //! Fuzz targets: one function for each parser of external input. No input may cause a panic, or use time or
 //! memory out of proportion to its size.
 //!
-//! The targets run in two ways (`docs/testing.md`): for hours under cargo-fuzz, and for seconds in this
+//! The targets run in two ways: for hours under cargo-fuzz, and for seconds in this
 //! crate's tests, on generated seeds and mutations of them.
 //!
 //! Coverage-guided fuzzing needs a nightly toolchain, a C++ compiler and cargo-fuzz. `-s none` omits the slow

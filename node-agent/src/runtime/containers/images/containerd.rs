@@ -126,7 +126,7 @@ impl Containerd {
         self.change("/runtime.v1.ImageService/RemoveImage", message).await.map(drop)
     }
 
-    /// Makes a lease, unless it exists. The label of its end is from containerd's docs/garbage-collection.md.
+    /// Makes a lease, unless it exists. The label of its end is from containerd/docs/garbage-collection.md.
     pub(super) async fn create_lease(&self, id: &str, until: Option<WallTime>) -> Result<(), Status> {
         let labels =
             HashMap::from_iter(until.map(|end| ("containerd.io/gc.expire".to_owned(), rfc3339(end))));

@@ -97,7 +97,7 @@ impl fmt::Display for Failure {
             ImageFailure::WrongDigest => "the registry does not have what the digest names",
             ImageFailure::RegistryUnreachable => "the registry does not answer",
             ImageFailure::RegistryUntrusted => {
-                "the registry speaks plain HTTP or has an unknown certificate, see docs/images.md"
+                "the registry speaks plain HTTP or has an unknown certificate, see docs/reference/runtimes.md"
             }
             ImageFailure::DiskFull => "the node's disk has no room for it",
             ImageFailure::ContainerdUnusable => "containerd does not serve this node, see `codeco doctor`",

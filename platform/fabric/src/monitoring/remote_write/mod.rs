@@ -86,7 +86,7 @@ impl RemoteWriteConfig {
             return invalid(
                 "remote-write-metric",
                 unknown,
-                "a name from docs/metrics.md, such as codeco_cluster_nodes",
+                "a name from docs/reference/metrics.md, such as codeco_cluster_nodes",
             );
         }
         if metrics.is_empty() {
