@@ -82,7 +82,7 @@ fn problems(page: &str, mapping: &str) -> Vec<String> {
             errors.push(format!("{failure:?} does not state its impact"));
         }
     }
-    // Links must point to existing files. `layout.rs` checks their sections.
+    // Links must point to existing files. `docs.rs` checks their sections.
     for (_, target) in links(page) {
         let file = target.split_once('#').map_or(target, |(file, _)| file);
         if !root().join(FOLDER).join(file).exists() {

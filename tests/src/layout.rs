@@ -1,5 +1,5 @@
 //! Checks the rules of ARCHITECTURE.md that the compiler cannot: layers of crates, pure cores, supervised
-//! tasks, comments, links.
+//! tasks, comments.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -32,18 +32,24 @@ fn cargo_tree(arguments: &[&str]) -> BTreeSet<String> {
     tree.lines().filter_map(|line| line.split_whitespace().next()).map(str::to_owned).collect()
 }
 
-/// Files under `folder` with this extension, except build products, packages of npm and hidden folders.
-pub(crate) fn files(folder: &Path, extension: &str) -> Vec<PathBuf> {
+/// Files under `folder`, except build products, packages of npm and hidden folders.
+pub(crate) fn all_files(folder: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
     for entry in std::fs::read_dir(folder).unwrap() {
         let path = entry.unwrap().path();
         let name = path.file_name().unwrap().to_string_lossy();
         if path.is_dir() && !["target", "node_modules"].contains(&&*name) && !name.starts_with('.') {
-            found.extend(files(&path, extension));
-        } else if path.extension().is_some_and(|own| own == extension) {
+            found.extend(all_files(&path));
+        } else if path.is_file() {
             found.push(path);
         }
     }
+    found
+}
+
+pub(crate) fn files(folder: &Path, extension: &str) -> Vec<PathBuf> {
+    let mut found = all_files(folder);
+    found.retain(|path| path.extension().is_some_and(|own| own == extension));
     found
 }
 
@@ -173,41 +179,4 @@ fn comments_begin_with_their_subject_and_not_with_a_question_word() {
     };
     assert!(begins_with_one("/// What a node has.") && !begins_with_one("/// Capacity of a node."));
     assert_eq!(lines_where(&root(), begins_with_one), [""; 0]);
-}
-
-/// The anchor that GitHub makes of a heading.
-fn anchor(heading: &str) -> String {
-    let kept = heading.trim().chars().filter(|c| c.is_alphanumeric() || " -_".contains(*c));
-    kept.collect::<String>().to_lowercase().replace(' ', "-")
-}
-
-/// Returns `true` if the target of a Markdown link on `page` exists, with its section if it names one.
-fn link_resolves(page: &Path, link: &str) -> bool {
-    let (file, section) = link.split_once('#').unwrap_or((link, ""));
-    let target = if file.is_empty() { page.to_owned() } else { page.parent().unwrap().join(file) };
-    let has_section = |text: String| {
-        let mut headings = text.lines().filter(|line| line.starts_with('#'));
-        headings.any(|heading| anchor(heading.trim_start_matches('#')) == section)
-    };
-    if section.is_empty() { target.exists() } else { std::fs::read_to_string(target).is_ok_and(has_section) }
-}
-
-/// Returns `true` if text in backticks is the path of a source file or folder, from the repository's root.
-fn is_source_path(text: &str) -> bool {
-    let in_a_crate =
-        text.split_once('/').is_some_and(|(first, _)| root().join(first).join("Cargo.toml").exists());
-    in_a_crate && (text.ends_with(".rs") || text.ends_with('/')) && !text.contains([' ', '{', '*'])
-}
-
-#[test]
-fn links_and_source_paths_in_the_docs_exist() {
-    let mut broken = Vec::new();
-    for page in files(&root(), "md") {
-        let text = std::fs::read_to_string(&page).unwrap();
-        let links = text.split("](").skip(1).filter_map(|rest| Some(rest.split_once(')')?.0));
-        let dead_links = links.filter(|link| !link.contains("://") && !link_resolves(&page, link));
-        let dead_paths = text.split('`').filter(|text| is_source_path(text) && !root().join(text).exists());
-        broken.extend(dead_links.chain(dead_paths).map(|target| format!("{}: {target}", page.display())));
-    }
-    assert_eq!(broken, [""; 0]);
 }

@@ -9,6 +9,8 @@ pub mod accounts;
 mod asyncua;
 pub mod bed;
 mod closed_port;
+#[cfg(test)]
+mod docs;
 mod error;
 #[cfg(test)]
 mod event_reasons;

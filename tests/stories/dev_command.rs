@@ -29,11 +29,11 @@ pub(crate) const STORIES: &[Story] = &[
 ];
 
 /// A running `codeco dev`.
-struct Dev {
-    child: Child,
+pub(crate) struct Dev {
+    pub(crate) child: Child,
     lines: Receiver<String>,
     seen: Vec<String>,
-    contexts: PathBuf,
+    pub(crate) contexts: PathBuf,
 }
 
 impl Dev {
@@ -61,7 +61,7 @@ impl Dev {
         Self::spawn(command, folder, options)
     }
 
-    fn spawn(mut command: Command, folder: &Path, options: &[&str]) -> Self {
+    pub(crate) fn spawn(mut command: Command, folder: &Path, options: &[&str]) -> Self {
         let contexts = folder.join("contexts.yaml");
         let mut child = command
             .arg("dev")
@@ -87,7 +87,7 @@ impl Dev {
     }
 
     /// Waits for an output line that contains `text`.
-    fn await_line(&mut self, text: &str) -> String {
+    pub(crate) fn await_line(&mut self, text: &str) -> String {
         loop {
             match self.lines.recv_timeout(WAIT_TIMEOUT) {
                 Ok(line) => {
@@ -129,7 +129,7 @@ impl Dev {
         nodes.chain(apps).collect()
     }
 
-    fn signal(&self, signal: Signal) {
+    pub(crate) fn signal(&self, signal: Signal) {
         let pid = i32::try_from(self.child.id()).ok().and_then(Pid::from_raw).unwrap();
         kill_process(pid, signal).unwrap();
     }

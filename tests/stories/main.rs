@@ -82,6 +82,7 @@ mod supervision;
 mod thanos;
 mod traces;
 mod traffic;
+mod tutorial;
 mod upgrade;
 mod usage;
 mod walls;
@@ -180,6 +181,7 @@ fn main() -> ExitCode {
             handover::STORIES,
             devices::STORIES,
             examples::STORIES,
+            tutorial::STORIES,
             released::STORIES,
             upgrade::STORIES,
             brake::STORIES,
