@@ -39,7 +39,8 @@ impl NodeNetwork {
                 if is_replicated && default_to_private_network(pod) {
                     warnings.push(format!(
                         "service {name}: each replica gets its own network, so that all can listen on port {port}. \
-                         There 127.0.0.1 is the replica itself, and only TCP leaves it (docs/exposing.md#servers-on-codeco-dev)"
+                         There 127.0.0.1 is the replica itself, and only TCP leaves it \
+                         (docs/guides/networking.md#networking-in-codeco-dev)"
                     ));
                 }
                 if private_network_setting(pod) == Some("true") {
@@ -56,7 +57,7 @@ impl NodeNetwork {
             };
             warnings.push(format!(
                 "service {name}: all nodes share port {port} of this machine, so {effect} \
-                 (docs/exposing.md#servers-on-codeco-dev)"
+                 (docs/guides/networking.md#networking-in-codeco-dev)"
             ));
         }
         warnings

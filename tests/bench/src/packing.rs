@@ -1,6 +1,6 @@
 //! `packing`: the real use of services, replayed on a lead and its ledgers, and under the rules of other tools.
 //!
-//! The replays are in `bench/workloads/src/packing`. This file chooses the questions, and holds the answers to the bars.
+//! The replays are in `tests/bench/workloads/src/packing`. This file chooses the questions, and holds the answers to the bars.
 //!
 //! A placement is held for a day without moves, resizes or evictions, and usage does not react to overload.
 //! Google's series are smooth sums over tasks, and its three test days make the confidence intervals too

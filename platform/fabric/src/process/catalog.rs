@@ -312,7 +312,7 @@ mod tests {
 
     #[test]
     fn metrics_page_lists_the_metrics_and_alerts_of_today() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/metrics.md");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/metrics.md");
         let written = std::fs::read_to_string(path).unwrap();
         let mut page = format!("{}{MARK}", written.split_once(MARK).unwrap().0);
         page += "| Metric | Type | Labels | Exported by | Meaning |\n|---|---|---|---|---|\n";
@@ -330,7 +330,7 @@ mod tests {
             let runbook = format!("runbook: docs/operations/runbooks.md#{}\n", alert.to_lowercase());
             assert!(rules.contains(&runbook), "{alert} names no runbook");
             assert!(
-                include_str!("../../../docs/operations/runbooks.md").contains(&format!("## {alert}\n")),
+                include_str!("../../../../docs/operations/runbooks.md").contains(&format!("## {alert}\n")),
                 "{alert}"
             );
         }
