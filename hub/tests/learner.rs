@@ -48,7 +48,6 @@ fn train_until_published(learner: &mut Learner, from: u64, versions_seen: u64) -
 }
 
 #[test]
-#[cfg_attr(not(feature = "training"), ignore = "full tier: .ci/run")]
 fn learner_beats_the_baselines_on_periodic_load_and_is_deterministic() {
     let mut first = learner(7);
     // Feed load from step 1,000 on; the highest model version seen so far is 4.
@@ -64,17 +63,6 @@ fn learner_beats_the_baselines_on_periodic_load_and_is_deterministic() {
     // The same seed gives the same weights, and another seed different ones.
     assert_eq!(train_until_published(&mut learner(7), 1_000, 4).checksum, fact.checksum);
     assert_ne!(train_until_published(&mut learner(8), 1_000, 4).checksum, fact.checksum);
-}
-
-#[test]
-#[cfg(not(feature = "training"))]
-fn learner_without_burn_publishes_nothing_and_says_why() {
-    let mut learner = learner(7);
-    for newest in 1_000..1_400 {
-        learner.dataset().add_summary(MemberId(1), &fact(1, newest));
-        assert!(learner.work(WallTime(newest), 0).is_none());
-    }
-    assert!(learner.status().activity.contains("lacks the feature `training`"));
 }
 
 #[test]
@@ -103,7 +91,6 @@ fn dataset_ignores_repeated_and_invalid_summaries_and_stays_bounded() {
 }
 
 #[test]
-#[cfg_attr(not(feature = "training"), ignore = "full tier: .ci/run")]
 fn training_does_not_grow_in_memory() {
     let resident = || {
         let status = std::fs::read_to_string("/proc/self/statm").unwrap();

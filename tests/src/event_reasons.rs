@@ -92,6 +92,6 @@ fn events_page_matches_the_catalog() {
     if std::env::var_os("CODECO_WRITE_DOCS").is_some() {
         fs::write(&path, &expected).unwrap();
     }
-    let renew = "CODECO_WRITE_DOCS=1 cargo tests --lib _page_";
+    let renew = "CODECO_WRITE_DOCS=1 cargo test --lib _page_";
     assert!(fs::read_to_string(&path).unwrap() == expected, "regenerate the page: {renew}");
 }

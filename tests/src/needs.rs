@@ -17,20 +17,6 @@ use crate::{AGENT_OF_0_1_0, CODECO_OF_0_2_0, CODECO_OF_0_3_0, outside};
 /// Network namespaces with packet filters, queues and TUN devices.
 pub static NETWORKS: Need = Need::without_preparation(missing);
 
-/// A program that is built with burn.
-pub static TRAINING: Need = Need::without_preparation(|| {
-    (!can_train()).then(|| "a build with the feature `training`, as `cargo test` makes".to_owned())
-});
-
-fn can_train() -> bool {
-    let Some(program) = std::env::var_os(crate::fleet::PROGRAM_VARIABLE) else {
-        return codeco_hub::learner::CAN_TRAIN;
-    };
-    // Only a trainer that has burn looks at its job, and so complains of an empty one.
-    let answer = Command::new(program).arg("trainer").stdin(Stdio::null()).output();
-    answer.is_ok_and(|answer| String::from_utf8_lossy(&answer.stderr).contains("holds no job"))
-}
-
 /// Network namespaces, and libfaketime to give a process its own wall clock.
 pub static FAKETIME: Need = Need::without_preparation(|| missing().or_else(missing_faketime));
 

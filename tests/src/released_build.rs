@@ -38,12 +38,12 @@ pub const CODECO_OF_0_2_0: ReleasedProgram = ReleasedProgram {
     selection: &["--workspace"],
 };
 
-/// `codeco` of 0.3.0, which is hub, agent and guard. It has the selection of `cargo tests`, so that it reuses
+/// `codeco` of 0.3.0, which is hub, agent and guard. It has the selection of `cargo test`, so that it reuses
 /// the compiled dependencies.
 pub const CODECO_OF_0_3_0: ReleasedProgram = ReleasedProgram {
     commit: "9a2661a5c3b38b6f4a007a74ab45be974079ba3b",
     name: "codeco",
-    selection: &["--workspace", "--no-default-features"],
+    selection: &["--workspace"],
 };
 
 impl ReleasedProgram {

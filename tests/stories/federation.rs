@@ -16,15 +16,15 @@ use codeco_protocol::api::ModelExport;
 use codeco_protocol::gossip::ModelFact;
 use codeco_protocol::objects::Digest;
 use codeco_protocol::wire;
-use codeco_tests::{Story, TRAINING, story};
+use codeco_tests::{Story, story};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 use crate::stage::{Stage, until};
 
 pub(crate) const STORIES: &[Story] = &[
-    story!(sites_federate_with_a_hub_and_go_on_without_it, members: 5).needs(&TRAINING),
-    story!(learner_goes_on_after_its_trainer_and_its_agent_are_killed, members: 3).needs(&TRAINING),
+    story!(sites_federate_with_a_hub_and_go_on_without_it, members: 5),
+    story!(learner_goes_on_after_its_trainer_and_its_agent_are_killed, members: 3),
     story!(models_are_signed_shown_rolled_back_promoted_and_exported, members: 2),
 ];
 

@@ -69,6 +69,6 @@ pub(super) fn assert_page(name: &str, mark: &str, generated: &str) {
     if std::env::var_os("CODECO_WRITE_DOCS").is_some() {
         std::fs::write(path, &page).unwrap();
     }
-    let renew = "CODECO_WRITE_DOCS=1 cargo tests --lib _page_";
+    let renew = "CODECO_WRITE_DOCS=1 cargo test --lib _page_";
     assert_eq!(std::fs::read_to_string(path).unwrap(), page, "write it anew: {renew}");
 }

@@ -18,7 +18,7 @@ use codeco_protocol::units::WallTime;
 
 pub use actor::{LearnerMessage, learner_child};
 pub use codeco_learning::dataset::{Dataset, EXAMPLES_MAX, EXAMPLES_MIN, Example};
-pub use codeco_training::{CAN_TRAIN, Training, TrainingConfig};
+pub use codeco_training::{Training, TrainingConfig};
 pub use past::{PastLoad, read_past_load};
 
 /// The newest examples, one in this many, are held out for validation.
@@ -115,10 +115,6 @@ impl Learner {
 
     /// Starts a training run if there are enough new examples.
     fn begin(&mut self) {
-        if !CAN_TRAIN {
-            self.activity = "idle, because this build lacks the feature `training`".to_owned();
-            return;
-        }
         let (stored, total_added) = (self.dataset.len(), self.dataset.total_added());
         if stored < EXAMPLES_MIN {
             // Round the count, so that the status is not gossiped again for every example.

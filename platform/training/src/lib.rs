@@ -7,7 +7,6 @@
 mod adam;
 mod forecaster;
 mod scaler;
-#[cfg(feature = "training")]
 mod tensors;
 mod trainer;
 
@@ -15,6 +14,3 @@ pub use adam::{Adam, cosine_rate, glorot};
 pub use forecaster::{Training, TrainingConfig, run_job};
 pub use scaler::{ScalerWeights, train_scaler};
 pub use trainer::trainer;
-
-/// False in a build without burn, which a first start leaves out.
-pub const CAN_TRAIN: bool = cfg!(feature = "training");

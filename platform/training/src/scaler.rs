@@ -1,8 +1,10 @@
 //! The training of the scaler's model, which forecasts quantiles of the highest load while a replica starts.
 
-use codeco_learning::scaling::model::{INPUTS, OUTPUTS, UNITS};
+use burn_tensor::activation::relu;
+use codeco_learning::scaling::model::{INPUTS, OUTPUTS, QUANTILES, UNITS};
 
 use crate::adam::{Adam, cosine_rate, glorot};
+use crate::tensors::{gradients_of, matrix, pinball};
 
 /// Shapes of the parts, in the order of [`ScalerWeights`].
 const SHAPES: [[usize; 2]; 5] =
@@ -47,13 +49,7 @@ pub fn train_scaler(examples: &[([f32; INPUTS], f32)], steps: u32, seed: u64) ->
     is_finite.then_some(ScalerWeights { linear, bias, hidden, hidden_bias, output })
 }
 
-#[cfg(feature = "training")]
 fn gradients(weights: &[Vec<f32>; 5], inputs: Vec<f32>, targets: Vec<f32>) -> [Option<Vec<f32>>; 5] {
-    use burn_tensor::activation::relu;
-    use codeco_learning::scaling::model::QUANTILES;
-
-    use crate::tensors::{gradients_of, matrix, pinball};
-
     gradients_of(weights, &SHAPES, |[linear, bias, hidden, hidden_bias, output], device| {
         let x = matrix(inputs, [BATCH, INPUTS], device);
         let y = matrix(targets, [BATCH, 1], device);
@@ -64,16 +60,8 @@ fn gradients(weights: &[Vec<f32>; 5], inputs: Vec<f32>, targets: Vec<f32>) -> [O
     })
 }
 
-/// A build without burn has no gradients, so its weights stay as they are; see [`crate::CAN_TRAIN`].
-#[cfg(not(feature = "training"))]
-fn gradients(_: &[Vec<f32>; 5], _: Vec<f32>, _: Vec<f32>) -> [Option<Vec<f32>>; 5] {
-    Default::default()
-}
-
-#[cfg(all(test, feature = "training"))]
+#[cfg(test)]
 mod tests {
-    use codeco_learning::scaling::model::QUANTILES;
-
     use super::*;
 
     #[test]

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use codeco_learning::job::{JOB_BYTES_MAX, Job, model_to_bytes};
 
-use crate::{CAN_TRAIN, run_job};
+use crate::run_job;
 
 /// The node's workloads come first (setpriority(2)). At the lowest priority a busy node would miss its rounds.
 const NICENESS: i32 = 10;
@@ -28,9 +28,6 @@ pub fn trainer() -> ExitCode {
 fn train() -> Result<(), String> {
     let mut bytes = Vec::new();
     io::stdin().take(JOB_BYTES_MAX as u64).read_to_end(&mut bytes).map_err(|error| error.to_string())?;
-    if !CAN_TRAIN {
-        return Err("this build lacks the feature `training`".to_owned());
-    }
     let job = Job::from_bytes(&bytes)
         .map_err(|error| format!("standard input holds no job of an agent: {error}"))?;
     drop(bytes);

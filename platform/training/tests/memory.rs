@@ -10,7 +10,7 @@ use codeco_learning::forecaster::Forecaster;
 use codeco_learning::job::Job;
 use codeco_protocol::gossip::{LoadFact, LoadSeries};
 use codeco_protocol::ids::{ClusterName, MemberId};
-use codeco_training::{CAN_TRAIN, run_job};
+use codeco_training::run_job;
 
 const STEP_MS: u32 = 600;
 /// Load steps between two rounds. Three sites train twenty steps in each, so there are as many of both kinds.
@@ -38,11 +38,8 @@ fn resident_kib() -> u64 {
 }
 
 #[test]
-#[ignore = "takes minutes, and only an optimised build with burn runs it"]
+#[ignore = "long tier: .ci/run long"]
 fn long_memory_is_flat_over_100_000_steps_of_load_and_of_training() {
-    if !CAN_TRAIN || cfg!(debug_assertions) {
-        return println!("skipped: this build is not optimised, or lacks the feature `training`");
-    }
     let names = ["a", "b", "c"].map(|name| ClusterName::new(name).unwrap());
     let config = SiteConfig { group: "fleet".into(), step_ms: STEP_MS };
     let site = |(seed, name): (u8, &ClusterName)| (name.clone(), Site::new(config.clone(), [seed; 32]));

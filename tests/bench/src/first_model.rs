@@ -8,7 +8,7 @@ use codeco_learning::evaluator::losses;
 use codeco_learning::{HORIZON, LOAD_STEP_MS_DEFAULT, WINDOW};
 use codeco_protocol::gossip::ModelFact;
 use codeco_protocol::wire;
-use codeco_training::{CAN_TRAIN, Training, TrainingConfig};
+use codeco_training::{Training, TrainingConfig};
 
 use crate::bars::Bars;
 use crate::forecast::data::{Kind, read_sets};
@@ -34,9 +34,6 @@ pub(crate) struct Options {
 
 /// Runs the training.
 pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Error> {
-    if !CAN_TRAIN {
-        return Err("this build lacks the feature `training`".into());
-    }
     let sets = read_sets(data_folder(options.data.as_deref())?, seed)?;
     let series = &sets.iter().find(|set| set.kind == Kind::Series).ok_or("found no folder `series`")?.series;
     let examples = |values: &[f32], from: usize| -> Vec<_> {

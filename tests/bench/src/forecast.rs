@@ -4,7 +4,6 @@
 //! each series step by step, and its second half judges. The reference is the baseline that was best on the
 //! first half. Errors are mean absolute errors of the forecast median (P50) over twelve steps ahead.
 //!
-//! A build without burn gives only the rows without a model.
 
 pub(crate) mod data;
 pub(crate) mod replay;
@@ -14,7 +13,7 @@ use std::path::PathBuf;
 
 use codeco_learning::dataset::EXAMPLES_MAX;
 use codeco_learning::forecaster::Forecaster;
-use codeco_training::{CAN_TRAIN, Training, TrainingConfig};
+use codeco_training::{Training, TrainingConfig};
 
 use crate::bars::Bars;
 use crate::public_data::data_folder;
@@ -81,17 +80,13 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
     }
     let Options { steps, batch, rate, decay, .. } = *options;
     let config = TrainingConfig { seed, steps, batch, rate, decay };
-    let setting = if CAN_TRAIN {
-        format!("{steps} training steps")
-    } else {
-        "no model: this build lacks the feature `training`".to_owned()
-    };
+    let setting = format!("{steps} training steps");
     let count: usize = sets.iter().map(|set| set.series.len()).sum();
     let mut report = Report::new("forecast", seed, count as u64, &setting, bars);
     let mut all = Vec::new();
     for set in &sets {
-        let model = CAN_TRAIN.then(|| train(set, config.clone())).transpose()?;
-        for results in measure(set, model.as_ref()) {
+        let model = train(set, config.clone())?;
+        for results in measure(set, Some(&model)) {
             add_rows(&mut report, &set.name, &results);
             all.push(results);
         }

@@ -45,7 +45,7 @@ pub struct Story {
     /// Number of hub and agent processes. Each takes one of the machine's slots, which limit how many run at
     /// once.
     members: usize,
-    /// True if `cargo tests` runs the story, not only `.ci/run`.
+    /// True if `cargo test` runs the story, not only `.ci/run`.
     is_first_tier: bool,
     needs: Option<&'static Need>,
 }
@@ -57,7 +57,7 @@ impl Story {
         Self { module, function, run, members, is_first_tier: false, needs: None }
     }
 
-    /// Puts the story in the first tier, which `cargo tests` runs too.
+    /// Puts the story in the first tier, which `cargo test` runs too.
     #[must_use]
     pub const fn in_first_tier(self) -> Self {
         Self { is_first_tier: true, ..self }

@@ -1,6 +1,6 @@
 //! The `stories` binary: selects and runs stories, and reports the results. A story takes one of the
 //! machine's limited slots per member. It is excused if it fails under CPU load but then passes alone. The
-//! first tier is the set of stories that plain `cargo tests` runs; the full tier has all of them.
+//! first tier is the set of stories that plain `cargo test` runs; the full tier has all of them.
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;

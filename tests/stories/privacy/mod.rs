@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use codeco_console::local::{LocalFleet, RuntimeKind};
 use codeco_fabric::clock::wall_now;
-use codeco_tests::{Story, TRAINING, story};
+use codeco_tests::{Story, story};
 use serde_json::{Value, json};
 
 use crate::stage::{Stage, until};
@@ -21,7 +21,7 @@ use search::{MOMENTS_MIN, PATTERN, STEP_MS, over_time, within_messages};
 
 pub(crate) const STORIES: &[Story] = &[
     story!(long_no_series_can_be_told_from_what_a_private_site_sends, members: 6),
-    story!(private_sites_contribute_to_rounds_and_tell_no_series, members: 4).needs(&TRAINING),
+    story!(private_sites_contribute_to_rounds_and_tell_no_series, members: 4),
     story!(rules_close_a_site_and_only_its_own_agents_open_its_own_setting, members: 3),
     story!(hub_tells_the_counts_of_a_private_site_and_how_to_ask_for_the_rest, members: 3),
     story!(failing_job_keeps_its_amounts_at_a_private_site, members: 2),

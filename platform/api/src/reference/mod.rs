@@ -14,7 +14,7 @@ use self::content::Content;
 use crate::reply::Answer;
 use crate::route::Policy;
 
-const RENEW: &str = "CODECO_WRITE_DOCS=1 cargo tests --lib _page_";
+const RENEW: &str = "CODECO_WRITE_DOCS=1 cargo test --lib _page_";
 
 /// The columns of a row that are not types.
 pub(crate) struct Heading {

@@ -98,7 +98,7 @@ fn dashboard_page_files_have_the_metrics_of_today() {
         if std::env::var_os("CODECO_WRITE_DOCS").is_some() {
             std::fs::write(&path, dashboard(name)).unwrap();
         }
-        let renew = "CODECO_WRITE_DOCS=1 cargo tests --lib _page_";
+        let renew = "CODECO_WRITE_DOCS=1 cargo test --lib _page_";
         assert_eq!(std::fs::read_to_string(&path).unwrap(), dashboard(name), "write it anew: {renew}");
     }
 }

@@ -323,7 +323,7 @@ mod tests {
         if std::env::var_os("CODECO_WRITE_DOCS").is_some() {
             std::fs::write(path, &page).unwrap();
         }
-        let renew = "CODECO_WRITE_DOCS=1 cargo tests --lib _page_";
+        let renew = "CODECO_WRITE_DOCS=1 cargo test --lib _page_";
         assert_eq!(std::fs::read_to_string(path).unwrap(), page, "write it anew: {renew}");
         let rules = include_str!("../../../../deploy/monitoring/rules.yaml");
         for alert in rules.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")) {

@@ -1,7 +1,6 @@
 //! The training loop of the load forecaster, which predicts the median (P50) and the 95th percentile (P95).
 //! It minimises their pinball loss.
 
-#[cfg(feature = "training")]
 mod gradients;
 
 use std::sync::Arc;
@@ -14,7 +13,6 @@ use codeco_learning::loss::quantile;
 use codeco_protocol::gossip::HORIZON;
 
 use crate::adam::{Adam, cosine_rate, glorot};
-#[cfg(feature = "training")]
 use gradients::gradients;
 
 /// Shapes of the trained parts, in the order of [`PARTS`]: linear layer, its bias, hidden layer, its bias,
@@ -173,12 +171,6 @@ pub fn run_job(job: Job) -> Option<Forecaster> {
             model(&parts, &[0.0; HORIZON])
         }
     }
-}
-
-/// A build without burn has no gradients, so its weights stay as they are; see [`crate::CAN_TRAIN`].
-#[cfg(not(feature = "training"))]
-fn gradients(_: &[Vec<f32>; 5], _: Vec<f32>, _: Vec<f32>) -> [Option<Vec<f32>>; 5] {
-    Default::default()
 }
 
 /// Returns the training target: the actual load minus the moving average of the past load, divided by its

@@ -12,7 +12,7 @@ use std::path::PathBuf;
 use codeco_learning::LOAD_STEP_MS_DEFAULT;
 use codeco_learning::dataset::Dataset;
 use codeco_learning::forecaster::Forecaster;
-use codeco_training::{CAN_TRAIN, Training, TrainingConfig, run_job};
+use codeco_training::{Training, TrainingConfig, run_job};
 
 use crate::bars::Bars;
 use crate::public_data::data_folder;
@@ -58,9 +58,6 @@ fn in_parallel<T: Sync, R: Send>(items: &[T], work: impl Fn(&T) -> R + Sync) -> 
 
 /// Runs the benchmark.
 pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Error> {
-    if !CAN_TRAIN {
-        return Err("this build lacks the feature `training`".into());
-    }
     let most = options.sites.iter().copied().max().map_or(0, usize::from);
     let all = read_sites(data_folder(options.data.as_deref())?, seed, most + YOUNG_SITES)?;
     let old = &all[..most];

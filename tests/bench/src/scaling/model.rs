@@ -5,7 +5,7 @@
 use std::path::PathBuf;
 
 use codeco_learning::scaling::model::{OUTPUTS, UNITS};
-use codeco_training::{CAN_TRAIN, train_scaler};
+use codeco_training::train_scaler;
 
 use super::{data, examples};
 use crate::public_data::data_folder;
@@ -43,9 +43,6 @@ pub(super) fn is_trained_on(series: &str) -> bool {
 
 /// Runs the training.
 pub(crate) fn run(options: &Options, seed: u64) -> Result<(), Error> {
-    if !CAN_TRAIN {
-        return Err("this build lacks the feature `training`".into());
-    }
     let folder = data_folder(options.data.as_deref())?;
     let mut all = data::read_all(folder)?;
     all.retain(|series| is_trained_on(&series.name));
