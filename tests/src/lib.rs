@@ -37,6 +37,8 @@ mod real_node;
 #[cfg(test)]
 mod released;
 mod released_build;
+#[cfg(test)]
+mod released_contract;
 mod released_json;
 pub mod story;
 mod watch;

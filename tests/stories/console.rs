@@ -70,7 +70,18 @@ fn events_stay_in_their_namespace(stage: &Stage) {
 fn healthy_fleet_has_no_warning_and_no_chatter(stage: &Stage) {
     let of_fleet = ["Elected", "ElectorateChanged", "IssuerGranted", "NodeJoined", "NoPidNamespaces"];
     let of_apps = ["Applied", "Placed", "Replacing", "Revoked", "Stopped", "Removed"];
-    for event in stage.list(&["get", "events", "-A"]) {
+    let mut events = stage.list(&["get", "events", "-A"]);
+    let table = stage.run(&["get", "events", "-A"]).ok();
+    for routine in ["TookOffice", "LeadReady", "Accepted"] {
+        assert!(events.iter().any(|event| event["reason"] == routine), "scripts get no {routine}");
+        assert!(!table.contains(routine), "{table}");
+        events.retain(|event| event["reason"] != routine);
+    }
+    assert_eq!(
+        stage.run(&["get", "events", "-A", "--limit", "20"]).ok().lines().count(),
+        1 + events.len().min(20)
+    );
+    for event in events {
         let reason = event["reason"].as_str().unwrap();
         assert_eq!(event["type"], "Normal", "{event:#}");
         assert!(of_fleet.contains(&reason) || of_apps.contains(&reason), "{event:#}");

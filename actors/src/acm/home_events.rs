@@ -62,7 +62,9 @@ pub(super) fn record_home_note(member: &Member, note: HomeNote) {
         HomeNote::Finished(id) => {
             member.record_about(&id, Normal, "Finished", "it has finished and will not run again".into());
         }
-        HomeNote::Accepted(replica, cluster, node) => tracing::debug!(%replica, %cluster, %node, "accepted"),
+        HomeNote::Accepted(id, cluster, node) => {
+            member.record_about(&id, Normal, "Accepted", format!("cluster {cluster} runs it on node {node}"));
+        }
         HomeNote::HandedBack(id, cluster, why) => {
             member.record_about(&id, Normal, "HandedBack", format!("cluster {cluster} gave it back: {why}"));
         }

@@ -39,8 +39,8 @@ pub(super) fn record_lead_note(member: &Arc<Member>, cluster: &ClusterName, note
         member.record_about(replica, kind, reason, message);
     };
     match note {
-        LeadNote::TermStarted(term) => tracing::debug!(%term, "the lead has started"),
-        LeadNote::Ready(term) => tracing::debug!(%term, "every node has reported or was waited out"),
+        LeadNote::TermStarted(term) => cluster_event(Normal, "TookOffice", format!("a leader has started term {term}")),
+        LeadNote::Ready(term) => cluster_event(Normal, "LeadReady", format!("the leader of term {term} can place replicas")),
         LeadNote::Enrolled(name) => node_event(Normal, "NodeJoined", &name, format!("joined cluster {cluster}")),
         LeadNote::NodeSilent(name) => node_event(
             Warning,

@@ -321,6 +321,7 @@ impl Describer {
             event.object.to_string() == object
                 || (includes_replica_event && event.object.to_string().starts_with(&replica_prefix))
         });
+        events.retain(|event| !event.is_routine());
         let first = events.len().saturating_sub(EVENTS_SHOWN);
         Ok(self.section("Events", &events[first..]) + &warning_lines(&warnings))
     }

@@ -331,6 +331,10 @@ impl GetArgs {
         if kind == Kind::Event && self.namespace.is_none() && !self.all_namespaces && is_confined(&client) {
             filter.namespace = None;
         }
+        if self.hides_events::<R>() {
+            // The limit counts the visible events, so it is applied after the others are dropped.
+            filter.limit = None;
+        }
         let filter = &filter;
         if self.watch {
             return self.watch::<R>(session, &client, name, filter);
@@ -391,9 +395,18 @@ impl GetArgs {
         }
     }
 
+    fn hides_events<R: Row>(&self) -> bool {
+        R::PATH == EventView::PATH && matches!(self.output, GetFormat::Common(Output::Table))
+    }
+
     /// Keeps the rows with this name. The route of the worst actors takes no limit, so that is applied here too.
     fn narrowed<R: Row>(&self, list: List<R>, name: Option<&str>) -> List<R> {
         let mut list = filter_by_name(list, name);
+        if self.hides_events::<R>() {
+            list.items.retain(|event| !event.is_hidden_by_default());
+            let excess = self.limit.map_or(0, |limit| list.items.len().saturating_sub(limit as usize));
+            list.items.drain(..excess);
+        }
         if let Some(limit) = self.limit.filter(|_| self.worst) {
             list.items.truncate(usize::try_from(limit).unwrap_or(usize::MAX));
         }

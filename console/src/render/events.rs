@@ -36,6 +36,10 @@ impl Row for EventView {
     }
 
     /// Matches the object's name or its `kind/name`.
+    fn is_hidden_by_default(&self) -> bool {
+        self.is_routine()
+    }
+
     fn matches_name(&self, name: &str) -> bool {
         self.object.name == name || self.object.to_string() == name
     }

@@ -60,6 +60,10 @@ pub(crate) trait Row: Serialize + DeserializeOwned {
     fn matches_name(&self, name: &str) -> bool;
     /// Removes the objects whose name has passed to another one.
     fn drop_superseded(_: &mut Vec<Self>) {}
+    /// Returns `true` if the default table leaves this object out.
+    fn is_hidden_by_default(&self) -> bool {
+        false
+    }
 }
 
 /// Builds a table from `rows`.

@@ -159,7 +159,10 @@ fn fetch(client: &Client, view: View) -> Result<ViewData, Failure> {
             data.replicas = lists.read("replicas", None)?;
         }
         View::Decisions => data.decisions = lists.read("decisions", Some(RECORDS_MAX))?,
-        View::Events => data.events = lists.read("events", Some(RECORDS_MAX))?,
+        View::Events => {
+            data.events = lists.read("events", Some(RECORDS_MAX))?;
+            data.events.retain(|event| !event.is_routine());
+        }
     }
     Ok(ViewData { warnings: lists.warnings, ..data })
 }

@@ -91,13 +91,16 @@ function EventSubject({ event: { object } }: { event: EventView }) {
   return <a href={appLink(object.namespace, app)}>{name}</a>;
 }
 
+/** Reasons that only scripts need, as in `EventView::ROUTINE_REASONS`. */
+const ROUTINE_REASONS = ["TookOffice", "LeadReady", "Accepted"];
+
 /** Lists events, newest first, up to the moment that is shown. */
 export function EventTable({ events }: { events: EventView[] }) {
   const until = moment.value ?? Number.POSITIVE_INFINITY;
   return (
     <Table
       label="Events"
-      rows={events.filter(({ firstAt }) => firstAt <= until).reverse()}
+      rows={events.filter(({ firstAt, reason }) => firstAt <= until && !ROUTINE_REASONS.includes(reason)).reverse()}
       keyOf={(_, index) => index}
       empty="There are no such events."
       columns={[

@@ -46,6 +46,8 @@ pub struct EventLog {
 #[derive(Debug)]
 struct Inner {
     events: Events,
+    /// Kept apart and only in memory. A restarted home records one for every replica, which must evict no warning.
+    routine: Events,
     file: RingFile,
 }
 
@@ -98,7 +100,10 @@ impl EventLog {
                 None => events.push(digest, event),
             }
         }
-        Self { member: member.into(), inner: Arc::new(Mutex::new(Inner { events, file })) }
+        Self {
+            member: member.into(),
+            inner: Arc::new(Mutex::new(Inner { events, routine: Events::default(), file })),
+        }
     }
 
     /// Records an event about an object that has no namespace.
@@ -131,14 +136,16 @@ impl EventLog {
         let object =
             EventObject { kind: new_event.object_kind.to_owned(), name: new_event.object, namespace };
         let digest = digest(&self.member, new_event.reason, &object, &new_event.message);
-        let mut inner = self.inner.lock();
-        let is_repeat = inner.events.newest(digest).is_some_and(|event| {
+        let is_routine = EventView::ROUTINE_REASONS.contains(&new_event.reason);
+        let Inner { events, routine, file } = &mut *self.inner.lock();
+        let events = if is_routine { routine } else { events };
+        let is_repeat = events.newest(digest).is_some_and(|event| {
             event.reason == new_event.reason
                 && event.object == object
                 && event.message == new_event.message
                 && now.0.saturating_sub(event.at.0) < REPEAT_MS
         });
-        let repeated = if is_repeat { inner.events.take(digest) } else { None };
+        let repeated = if is_repeat { events.take(digest) } else { None };
         let count_before = repeated.as_ref().map_or(0, |event| event.count);
         let event = if let Some(mut event) = repeated {
             event.count += times;
@@ -148,6 +155,9 @@ impl EventLog {
             // Only the first occurrence goes to the process's log; repeats just increase the count.
             let namespace = object.namespace.as_ref().map(tracing::field::display);
             match new_event.kind {
+                EventType::Normal if is_routine => {
+                    tracing::debug!(reason = new_event.reason, namespace, object = %object, "{}", new_event.message);
+                }
                 EventType::Normal => {
                     tracing::info!(reason = new_event.reason, namespace, object = %object, "{}", new_event.message);
                 }
@@ -168,10 +178,10 @@ impl EventLog {
         };
         // Write only when the count reaches the next power of two, so a flood of repeats causes few disk
         // writes.
-        if count_before == 0 || count_before.ilog2() != event.count.ilog2() {
-            inner.file.push(&event);
+        if !is_routine && (count_before == 0 || count_before.ilog2() != event.count.ilog2()) {
+            file.push(&event);
         }
-        inner.events.push(digest, event);
+        events.push(digest, event);
     }
 
     /// Returns this member's own events, oldest first.
@@ -190,14 +200,11 @@ impl EventLog {
 
     fn filtered(&self, is_wanted: &dyn Fn(&EventView) -> bool) -> Vec<EventView> {
         let inner = self.inner.lock();
-        inner
-            .events
-            .by_number
-            .values()
-            .map(|(_, event)| event)
-            .filter(|event| is_wanted(event))
-            .cloned()
-            .collect()
+        let all =
+            inner.events.by_number.values().chain(inner.routine.by_number.values()).map(|(_, event)| event);
+        let mut events: Vec<EventView> = all.filter(|event| is_wanted(event)).cloned().collect();
+        events.sort_by_key(|event| event.at);
+        events
     }
 }
 
@@ -223,6 +230,25 @@ mod tests {
             object: "agent/mdm".into(),
             message: message.into(),
         }
+    }
+
+    #[test]
+    fn flood_of_routine_events_evicts_no_other_event() {
+        let folder = tempfile::tempdir().unwrap();
+        let log = EventLog::open("hub", &folder.path().join("events.jsonl"));
+        let record = |kind, reason, index: usize| {
+            log.record(NewEvent {
+                kind,
+                reason,
+                object_kind: "Replica",
+                object: format!("web-{index}"),
+                message: String::new(),
+            });
+        };
+        record(EventType::Warning, "Unplaceable", 0);
+        (0..=EVENTS_MAX).for_each(|index| record(EventType::Normal, "Accepted", index));
+        let listed = log.list();
+        assert_eq!((listed[0].reason.as_str(), listed.len()), ("Unplaceable", 1 + EVENTS_MAX));
     }
 
     #[test]

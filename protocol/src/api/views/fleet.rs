@@ -263,3 +263,15 @@ pub struct EventView {
     /// Time of the first occurrence.
     pub first_at: WallTime,
 }
+
+impl EventView {
+    /// Reasons that tell a reader nothing beyond `Elected` and `Placed`. Scripts rely on them, so the API serves them,
+    /// but default views hide them. `console/web/src/screens/Changes.tsx` has the same list.
+    pub const ROUTINE_REASONS: [&str; 3] = ["TookOffice", "LeadReady", "Accepted"];
+
+    /// Returns `true` if the reason is one of [`Self::ROUTINE_REASONS`].
+    #[must_use]
+    pub fn is_routine(&self) -> bool {
+        Self::ROUTINE_REASONS.contains(&self.reason.as_str())
+    }
+}
