@@ -102,12 +102,10 @@ async fn runaway_ends_with_the_lease_while_its_guard_hangs() {
     tokio::join!(check(POD_SPECS[0]), check(POD_SPECS[1]));
 }
 
+#[ignore = "needs root: .ci/run"]
 #[tokio::test]
 async fn runaway_in_a_namespace_ends_without_guard_and_init() {
-    // The test is skipped without PID namespaces, unless `CODECO_NO_SKIP` forbids that.
-    if let Err(why) = probe_namespaces() {
-        return assert!(std::env::var_os("CODECO_NO_SKIP").is_none(), "no PID namespaces: {why}");
-    }
+    probe_namespaces().unwrap();
     let copy = Runaway::start(POD_SPECS[0], LONG_LEASE).await;
     kill_process(copy.node.guards()[0], Signal::STOP).unwrap();
     kill_process(copy.init, Signal::KILL).unwrap();

@@ -349,6 +349,7 @@ async fn program_that_listens_only_on_its_pod_address_passes_its_probe() {
 }
 
 #[tokio::test]
+#[ignore = "needs root: .ci/run"]
 async fn run_as_user_applies_to_program_probe_and_checkpoint() {
     let (_site, runtime, mut events) = Site::new().await;
     let script = r#"trap 'echo 8 > "$CODECO_CHECKPOINT_FILE"; exit 0' TERM; echo "is `id -u`:`id -G`" >/dev/stdout; echo "at $HOME" >/dev/stderr; while :; do sleep 0.02; done"#;
@@ -360,10 +361,8 @@ async fn run_as_user_applies_to_program_probe_and_checkpoint() {
         runtime.start(workload).await.unwrap();
         return assert!(wait_for_unready(&mut events, &replica("web")).await.contains("agent is not root"));
     }
-    if let Err(why) = probe_namespaces() {
-        // Without them the other user would need permission to execute the shim.
-        return assert!(std::env::var_os("CODECO_NO_SKIP").is_none(), "no PID namespaces: {why}");
-    }
+    // Without PID namespaces the other user would need permission to execute the shim.
+    probe_namespaces().unwrap();
     runtime.start(workload).await.unwrap();
     wait_for_kind(&mut events, &replica("web"), &RuntimeEventKind::Ready).await;
     wait_for_log(&runtime, "web", "is 4321:77\nat /\n").await;

@@ -54,10 +54,9 @@ fn make_device(path: &Path) -> u64 {
 }
 
 #[tokio::test]
+#[ignore = "needs root: .ci/run"]
 async fn confined_copy_opens_its_own_device_and_no_other() {
-    if !rustix::process::geteuid().is_root() || probe_namespaces().is_err() {
-        return assert!(std::env::var_os("CODECO_NO_SKIP").is_none(), "this needs root with CAP_SYS_ADMIN");
-    }
+    probe_namespaces().unwrap();
     let (state, dev) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     fs::set_permissions(dev.path(), Permissions::from_mode(0o755)).unwrap();
     let (own, other) = (dev.path().join("own"), dev.path().join("other"));

@@ -27,14 +27,11 @@ fn workload(service: &str, containers: &[Value]) -> Workload {
     of_pod(service, &json!({"terminationGracePeriodSeconds": 0, "containers": containers}))
 }
 
-/// Connects to a node that can make control groups, if this machine has such nodes.
-async fn connect_with_groups(node: &Node) -> Option<(ProcessRuntime, Events)> {
-    let connected = node.connect().await;
-    assert_eq!(connected.0.protects(), connected.0.sets_limits());
-    if !connected.0.protects() {
-        println!("control groups are unavailable here");
-    }
-    Some(connected).filter(|(runtime, _)| runtime.protects())
+/// Connects to a node that can create cgroups.
+async fn connect_with_groups(node: &Node) -> (ProcessRuntime, Events) {
+    let (runtime, events) = node.connect().await;
+    assert!(runtime.protects() && runtime.sets_limits(), "cgroups are unavailable");
+    (runtime, events)
 }
 
 async fn reading_of(runtime: &ProcessRuntime, service: &str) -> Reading {
@@ -90,9 +87,10 @@ async fn worker_is_read_within_five_per_cent(node: &Node, runtime: &ProcessRunti
 }
 
 #[tokio::test]
+#[ignore = "needs root: .ci/run"]
 async fn copy_is_read_from_its_control_group_which_ends_with_it() {
     let node = Node::new();
-    let Some((runtime, _events)) = connect_with_groups(&node).await else { return };
+    let (runtime, _events) = connect_with_groups(&node).await;
     worker_is_read_within_five_per_cent(&node, &runtime).await;
     assert!(runtime.protects());
 
@@ -103,6 +101,7 @@ async fn copy_is_read_from_its_control_group_which_ends_with_it() {
 }
 
 #[tokio::test]
+#[ignore = "needs root: .ci/run"]
 async fn copy_without_a_control_group_is_read_from_proc_and_is_not_protected() {
     let node = Node::new();
     let mut options = node.options();
@@ -119,9 +118,10 @@ async fn copy_without_a_control_group_is_read_from_proc_and_is_not_protected() {
 }
 
 #[tokio::test]
+#[ignore = "needs root: .ci/run"]
 async fn weights_follow_the_promise_through_restarts_of_container_and_agent() {
     let node = Node::new();
-    let Some((runtime, mut events)) = connect_with_groups(&node).await else { return };
+    let (runtime, mut events) = connect_with_groups(&node).await;
     let sleeper = |name, cpu| container(name, "exec sleep 1000", &json!({"requests": {"cpu": cpu}}));
     let mut trimmed = workload("trimmed", &[sleeper("main", "3"), sleeper("side", "1")]);
     trimmed.spec.set_admission(Admission { cpu: AdmitBy::Use, memory: AdmitBy::Use }).unwrap();
@@ -159,9 +159,10 @@ async fn weights_follow_the_promise_through_restarts_of_container_and_agent() {
 }
 
 #[tokio::test]
+#[ignore = "needs root: .ci/run"]
 async fn limits_show_as_throttling_kills_and_a_peak() {
     let node = Node::new();
-    let Some((runtime, _events)) = connect_with_groups(&node).await else { return };
+    let (runtime, _events) = connect_with_groups(&node).await;
     let limits = json!({"limits": {"cpu": "20m", "memory": "16Mi"}});
     // The loop outlasts several quotas of 2 ms, which the kernel enforces only at its ticks.
     let greedy = "i=0; while [ $i -lt 20000 ]; do i=$((i + 1)); done; \

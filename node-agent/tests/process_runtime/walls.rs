@@ -48,12 +48,8 @@ struct Site {
 }
 
 impl Site {
-    /// Returns `None` on a machine that cannot confine processes.
-    async fn new() -> Option<Self> {
-        if !rustix::process::geteuid().is_root() || probe_namespaces().is_err() {
-            assert!(std::env::var_os("CODECO_NO_SKIP").is_none(), "this needs root with CAP_SYS_ADMIN");
-            return None;
-        }
+    async fn new() -> Self {
+        probe_namespaces().unwrap();
         let folder = tempfile::tempdir().unwrap();
         let root = folder.path();
         for (path, mode) in [("", 0o755), ("state", 0o755), ("closed", 0o700), ("shared", 0o1777)] {
@@ -77,7 +73,7 @@ impl Site {
         make_folder(node.folder.path(), 0o755);
         let (runtime, events) = node.connect().await;
         runtime.extend_lease(boot_now() + Micros::from_secs(600)).await.unwrap();
-        Some(Self { runtime, events, node, folder })
+        Self { runtime, events, node, folder }
     }
 
     fn root(&self) -> &Path {
@@ -244,8 +240,9 @@ async fn try_all_fields(site: &Site, team: &str, user: &str, other: &str) {
 }
 
 #[tokio::test]
+#[ignore = "needs root: .ci/run"]
 async fn no_field_lets_a_team_see_or_change_the_other_or_the_node() {
-    let Some(site) = Site::new().await else { return };
+    let site = Site::new().await;
     let [first, second] = TEAMS;
     let first_user = site.settle(first).await;
     let second_user = site.settle(second).await;
@@ -263,8 +260,9 @@ fn baseline_refuses_the_ports_paths_and_namespaces_of_the_machine() {
 }
 
 #[tokio::test]
+#[ignore = "needs root: .ci/run"]
 async fn command_of_an_operator_gains_no_privileges_in_a_confined_copy() {
-    let Some(mut site) = Site::new().await else { return };
+    let mut site = Site::new().await;
     let user = site.settle(TEAMS[0]).await;
     wait_for_kind(&mut site.events, &replica(TEAMS[0]), &RuntimeEventKind::Ready).await;
     let prefix = site.runtime.exec_prefix(&site.runtime.list().await.unwrap()[0]).unwrap();
@@ -282,8 +280,9 @@ async fn command_of_an_operator_gains_no_privileges_in_a_confined_copy() {
 }
 
 #[tokio::test]
+#[ignore = "needs root: .ci/run"]
 async fn linked_claim_is_handed_over_only_while_it_is_empty() {
-    let Some(site) = Site::new().await else { return };
+    let site = Site::new().await;
     let team = TEAMS[0];
     write(&site.root().join("in-use/rows"), "", 0o644);
     make_folder(&site.root().join("new"), 0o755);
@@ -305,8 +304,9 @@ async fn linked_claim_is_handed_over_only_while_it_is_empty() {
 }
 
 #[tokio::test]
+#[ignore = "needs root: .ci/run"]
 async fn named_user_gets_its_volumes_with_their_modes_from_a_closed_state() {
-    let Some(site) = Site::new().await else { return };
+    let site = Site::new().await;
     let team = TEAMS[0];
     let root = site.root().display();
     let mount = |name: &str| json!({"name": name, "mountPath": format!("{root}/public/{name}")});

@@ -166,12 +166,9 @@ fn check(fixture: &Fixture, example: &Example) -> Result<(), String> {
 }
 
 #[test]
+#[ignore = "needs the texts of RFC 7285, 8895 and 8896 in the folder CODECO_RFCS"]
 fn examples_of_the_rfcs_of_alto_are_answered_as_they_show() {
-    let Some(folder) = std::env::var_os(FOLDER_VARIABLE) else {
-        // The harness would hide the output of `eprintln!`.
-        let reason = format!("{FOLDER_VARIABLE} names no folder with the texts of RFC 7285, 8895 and 8896");
-        return writeln!(std::io::stderr(), "skipped the examples of ALTO: {reason}").unwrap();
-    };
+    let folder = std::env::var_os(FOLDER_VARIABLE).expect(FOLDER_VARIABLE);
     let fixture = Fixture::new();
     fixture.fleet.network.set(Arc::new(network())).unwrap();
     let mut differences = Vec::new();

@@ -156,13 +156,9 @@ async fn socket_batches_carry_relayed_and_direct_packets_together() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs IPv6: .ci/run"]
 async fn relaying_works_over_ipv6() {
     let listen: SocketAddr = "[::1]:0".parse().unwrap();
-    if let Err(missing) = std::net::UdpSocket::bind(listen) {
-        assert!(std::env::var_os("CODECO_NO_SKIP").is_none(), "IPv6 is needed: {missing}");
-        eprintln!("skipped: IPv6 is needed: {missing}");
-        return;
-    }
     let RelayFixture { hub, ends: [a, b], kept: _kept, .. } = relay_fixture(true, listen).await;
     let dialled = dial_relayed(&a.transport, &b, &hub).await.unwrap();
     let accepted = soon("the other end", b.transport.accept()).await.unwrap();
