@@ -57,7 +57,7 @@ fn duplicate_copies_are_reconciled_after_a_cut_beyond_lost_after() {
 }
 
 #[test]
-#[ignore = "full tier: .ci/run"]
+#[ignore = "full tier: .ci/run full"]
 fn fleets_under_chaos_keep_all_invariants_for_24_seeds() {
     let counts = assert_invariants_hold(&scenario("chaos"), 0..24).counts;
     assert!(counts.moves > 0 && counts.takeovers > 0 && counts.reconciled > 0);
@@ -75,13 +75,13 @@ fn assert_deterministic(seeds: Range<u64>, recorded_seed: u64) {
 }
 
 #[test]
-#[ignore = "full tier: .ci/run"]
+#[ignore = "full tier: .ci/run full"]
 fn fleet_run_is_identical_for_any_thread_count() {
     assert_deterministic(5..6, 5);
 }
 
 #[test]
-#[ignore = "full tier: .ci/run"]
+#[ignore = "full tier: .ci/run full"]
 fn fleet_runs_are_identical_for_several_seeds() {
     assert_deterministic(3..7, 5);
 }
@@ -105,7 +105,7 @@ fn assert_same_digest_in(environment: &[(&str, &str)]) {
 }
 
 #[test]
-#[ignore = "full tier: .ci/run"]
+#[ignore = "full tier: .ci/run full"]
 fn fleet_is_the_same_in_other_surroundings() {
     // In the child process that `assert_same_digest_in` starts, only print the digest.
     if let Ok(seed) = std::env::var(DIGEST_OF) {
@@ -117,7 +117,7 @@ fn fleet_is_the_same_in_other_surroundings() {
 }
 
 #[test]
-#[ignore = "full tier: .ci/run"]
+#[ignore = "full tier: .ci/run full"]
 fn fleet_run_is_independent_of_each_environment_variable() {
     for variable in ENVIRONMENT {
         assert_same_digest_in(&[variable]);
@@ -125,7 +125,7 @@ fn fleet_run_is_independent_of_each_environment_variable() {
 }
 
 #[test]
-#[ignore = "full tier: .ci/run"]
+#[ignore = "full tier: .ci/run full"]
 fn planted_sync_defect_is_found_and_shrunk() {
     let options = SimulationOptions {
         planted: Some(PlantedDefect::LedgerForgetsToSync),
@@ -151,7 +151,7 @@ fn planted_sync_defect_is_found_and_shrunk() {
 
 /// Run with `-- --include-ignored --nocapture` to print the findings.
 #[test]
-#[ignore = "long tier: .ci/run long"]
+#[ignore = "long tier: .ci/run full"]
 fn long_planted_defects_are_each_found_within_two_hundred_seeds_and_shrunk() {
     let chaos = scenario("chaos");
     let mut missed = Vec::new();

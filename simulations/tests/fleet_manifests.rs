@@ -31,7 +31,7 @@ fn fleet_with_drawn_manifests_keeps_all_invariants_and_is_replayed_from_its_acts
 }
 
 #[test]
-#[ignore = "full tier: .ci/run"]
+#[ignore = "full tier: .ci/run full"]
 fn fleets_with_drawn_manifests_keep_all_invariants_for_24_seeds() {
     let counts = assert_invariants_hold(0..24);
     for name in
@@ -42,7 +42,7 @@ fn fleets_with_drawn_manifests_keep_all_invariants_for_24_seeds() {
 }
 
 #[test]
-#[ignore = "full tier: .ci/run"]
+#[ignore = "full tier: .ci/run full"]
 fn failing_fleet_with_drawn_manifests_is_shrunk() {
     let options = SimulationOptions {
         planted: Some(PlantedDefect::LedgerForgetsToSync),

@@ -98,7 +98,7 @@ fn golden() -> Golden {
     toml::from_str(&std::fs::read_to_string(path()).unwrap()).unwrap()
 }
 
-#[ignore = "full tier: .ci/run"]
+#[ignore = "full tier: .ci/run full"]
 #[test]
 fn golden_digests_and_defect_seeds_are_unchanged() {
     let golden = golden();

@@ -51,7 +51,7 @@ fn membership_detects_kills_without_false_deaths_when_metered() {
 }
 
 #[test]
-#[ignore = "full tier: .ci/run"]
+#[ignore = "full tier: .ci/run full"]
 fn membership_declares_none_of_a_hundred_dead_while_they_pause() {
     let (effort, mut false_deaths) = (Effort { kills: 0, minutes: 10 }, Vec::new());
     run_each(100, RingConfig::lan(), 1, effort, Some("pauses"), &mut |row| {

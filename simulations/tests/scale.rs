@@ -26,7 +26,7 @@ fn measure(sizes: &[usize]) -> (Vec<ScaleReport>, Vec<&'static str>) {
 }
 
 #[test]
-#[ignore = "full tier: .ci/run"]
+#[ignore = "full tier: .ci/run full"]
 fn member_costs_as_much_among_forty_clusters_as_among_ten() {
     let (reports, too_steep) = measure(&[10, 40]);
     assert!(too_steep.iter().all(|name| *name == "facts held"), "{too_steep:?}");
@@ -38,7 +38,7 @@ fn member_costs_as_much_among_forty_clusters_as_among_ten() {
 }
 
 #[test]
-#[ignore = "long tier: .ci/run long"]
+#[ignore = "long tier: .ci/run full"]
 fn long_thousand_clusters_recover_in_the_budgets_of_ten() {
     let (_, too_steep) = measure(&[10, 100, 1_000]);
     assert!(too_steep.is_empty(), "{too_steep:?}");
@@ -91,7 +91,7 @@ spec:
 "#;
 
 #[test]
-#[ignore = "full tier: .ci/run"]
+#[ignore = "full tier: .ci/run full"]
 fn forty_clusters_adopt_and_find_each_other_without_a_hub() {
     use codeco_membership::sites::{NEIGHBOURS_DEFAULT, position};
     let place = |number| position(&codeco_protocol::ids::ClusterName::new(format!("c{number}")).unwrap());

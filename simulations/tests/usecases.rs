@@ -40,19 +40,19 @@ fn assert_meets_kpis(name: &str, seeds: Range<u64>) {
 }
 
 #[test]
-#[ignore = "full tier: .ci/run"]
+#[ignore = "full tier: .ci/run full"]
 fn use_cases_are_within_their_kpis() {
     assert_all_meet_kpis(0..1);
 }
 
 #[test]
-#[ignore = "full tier: .ci/run"]
+#[ignore = "full tier: .ci/run full"]
 fn use_cases_of_more_seeds_are_within_their_kpis() {
     assert_all_meet_kpis(0..2);
 }
 
 #[test]
-#[ignore = "full tier: .ci/run"]
+#[ignore = "full tier: .ci/run full"]
 fn use_case_exported_as_toml_gives_the_same_run() {
     let scenario = scenario("media-streaming");
     // List the random faults and requests of seed 3 explicitly.
@@ -63,7 +63,7 @@ fn use_case_exported_as_toml_gives_the_same_run() {
 }
 
 #[test]
-#[ignore = "full tier: .ci/run"]
+#[ignore = "full tier: .ci/run full"]
 fn use_case_with_a_kpi_that_cannot_be_met_fails_and_names_it() {
     for name in USE_CASES {
         for index in 0..scenario(name).kpis.len() {

@@ -179,7 +179,7 @@ fn search_with_the_same_seed_finds_the_same() {
     assert_ne!(searched(&problem, &before, 7, 20).0, searched(&problem, &before, 8, 20).0);
 }
 
-#[ignore = "full tier: .ci/run"]
+#[ignore = "full tier: .ci/run full"]
 #[test]
 fn search_that_joins_another_continues_from_its_placement() {
     // Enough replicas that there is time for only one run.

@@ -38,7 +38,7 @@ fn resident_kib() -> u64 {
 }
 
 #[test]
-#[ignore = "long tier: .ci/run long"]
+#[ignore = "long tier: .ci/run full"]
 fn long_memory_is_flat_over_100_000_steps_of_load_and_of_training() {
     let names = ["a", "b", "c"].map(|name| ClusterName::new(name).unwrap());
     let config = SiteConfig { group: "fleet".into(), step_ms: STEP_MS };

@@ -240,12 +240,12 @@ fn cluster_stops_a_replica_before_its_home_gives_it_away() {
 }
 
 #[test]
-#[ignore = "full tier: .ci/run"]
+#[ignore = "full tier: .ci/run full"]
 fn cluster_stops_a_replica_in_time_over_a_longer_horizon() {
     search_exhaustively(LONG);
 }
 
-#[ignore = "full tier: .ci/run"]
+#[ignore = "full tier: .ci/run full"]
 #[test]
 fn each_weakened_silence_rule_gives_two_copies() {
     for weakness in [

@@ -45,13 +45,13 @@ fn election_with_the_real_rules_has_one_lead_and_loses_nothing() {
 }
 
 #[test]
-#[ignore = "full tier: .ci/run"]
+#[ignore = "full tier: .ci/run full"]
 fn election_with_a_lost_disk_has_one_lead_and_loses_nothing() {
     search_exhaustively(ElectionBounds { disk_loss: true, ..SMALL });
 }
 
 #[test]
-#[ignore = "full tier: .ci/run"]
+#[ignore = "full tier: .ci/run full"]
 fn election_with_a_restart_has_one_lead_and_loses_nothing() {
     search_exhaustively(ElectionBounds { restarts: 1, ..SMALL });
 }
@@ -73,7 +73,7 @@ fn election_without_comparing_records_loses_a_committed_one() {
 }
 
 #[test]
-#[ignore = "full tier: .ci/run"]
+#[ignore = "full tier: .ci/run full"]
 fn election_voter_that_lost_its_disk_and_still_votes_loses_a_committed_record() {
     let bounds = ElectionBounds { disk_loss: true, ..SMALL };
     assert_violated(Elections::NOTHING_LOST, bounds, ElectionWeakness::LostDiskStillVotes);

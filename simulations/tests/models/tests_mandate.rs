@@ -69,7 +69,7 @@ fn real_rules_with_silent_nodes_never_run_two_copies() {
 }
 
 #[test]
-#[ignore = "full tier: .ci/run"]
+#[ignore = "full tier: .ci/run full"]
 fn real_rules_with_silent_nodes_and_second_attempts_never_run_two_copies() {
     search_exhaustively("nodes waited out after a Commit", WAITING, &[Mandates::AFTER_DISK_LOSS]);
 }
@@ -80,13 +80,13 @@ fn real_rules_with_a_lost_disk_never_run_two_copies() {
 }
 
 #[test]
-#[ignore = "full tier: .ci/run"]
+#[ignore = "full tier: .ci/run full"]
 fn real_rules_with_a_lost_disk_and_one_retry_never_run_two_copies() {
     search_exhaustively("a lost disk, one attempt of the new lead", SHORT_DISK_LOSS, &[]);
 }
 
 #[test]
-#[ignore = "long tier: .ci/run long"]
+#[ignore = "long tier: .ci/run full"]
 fn long_real_rules_with_a_lost_disk_and_retries_never_run_two_copies() {
     search_exhaustively("a lost disk, two attempts", DISK_LOSS, &[]);
 }
@@ -109,21 +109,21 @@ fn lead_that_declines_before_takeover_gives_two_copies() {
     assert!(story.contains("lead 2 declines"));
 }
 
-#[ignore = "full tier: .ci/run"]
+#[ignore = "full tier: .ci/run full"]
 #[test]
 fn decline_of_an_older_lead_taken_as_final_gives_two_copies() {
     let story = find_two_copies(Weakness::DeclineOfAnOlderLeadIsFinal, CALM);
     assert!(story.contains("hears that lead 1 declined, and gives"));
 }
 
-#[ignore = "full tier: .ci/run"]
+#[ignore = "full tier: .ci/run full"]
 #[test]
 fn orders_without_incarnation_give_two_copies_after_a_lost_disk() {
     let story = find_two_copies(Weakness::NoIncarnation, FEW_DISK_LOSS);
     assert!(story.contains("loses its disk"));
 }
 
-#[ignore = "full tier: .ci/run"]
+#[ignore = "full tier: .ci/run full"]
 #[test]
 fn node_that_forgets_its_term_gives_two_copies() {
     let story = find_two_copies(Weakness::NewLifeLearnsNoTerm, FEW_DISK_LOSS);
@@ -135,31 +135,31 @@ fn retry_elsewhere_after_an_unanswered_commit_gives_two_copies() {
     find_two_copies(Weakness::RetriesElsewhereAfterCommit, CALM);
 }
 
-#[ignore = "full tier: .ci/run"]
+#[ignore = "full tier: .ci/run full"]
 #[test]
 fn declining_before_the_node_has_closed_gives_two_copies() {
     find_two_copies(Weakness::DeclinesWhatIsOnlyWaitedOut, WAITING);
 }
 
-#[ignore = "full tier: .ci/run"]
+#[ignore = "full tier: .ci/run full"]
 #[test]
 fn waiting_out_without_a_lease_of_its_own_gives_two_copies() {
     find_two_copies(Weakness::WaitsOutWithoutOwnLease, WAITING);
 }
 
-#[ignore = "full tier: .ci/run"]
+#[ignore = "full tier: .ci/run full"]
 #[test]
 fn lease_that_revokes_only_what_the_node_lists_gives_two_copies() {
     find_two_copies(Weakness::RevokesOnlyWhatIsListed, FEW_WAITING);
 }
 
-#[ignore = "full tier: .ci/run"]
+#[ignore = "full tier: .ci/run full"]
 #[test]
 fn lease_granted_during_a_takeover_gives_two_copies() {
     find_two_copies(Weakness::GrantsDuringTakeover, WAITING);
 }
 
-#[ignore = "full tier: .ci/run"]
+#[ignore = "full tier: .ci/run full"]
 #[test]
 fn lease_asked_for_under_an_earlier_term_gives_two_copies() {
     find_two_copies(Weakness::AnswerToAnEarlierTermCounts, FEW_DISK_LOSS);

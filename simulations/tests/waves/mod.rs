@@ -153,7 +153,7 @@ fn bad_version_stops_and_good_one_reaches_forty_sites() {
 }
 
 #[test]
-#[ignore = "full tier: .ci/run"]
+#[ignore = "full tier: .ci/run full"]
 fn bad_version_stops_and_good_one_reaches_a_thousand_sites() {
     bad_version_stops_and_good_one_arrives(1_000);
 }

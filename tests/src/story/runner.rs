@@ -144,7 +144,7 @@ fn print_slowest(seconds: &[(u64, String)]) {
 /// Prints how many stories this run left out, and the prerequisites that this machine lacks for them.
 fn print_left_out(stories: &[&'static Story]) {
     let skipped: Vec<_> = stories.iter().filter(|story| !story.is_first_tier).collect();
-    println!("left out: {} stories of the full tier, which `.ci/run stories` runs", skipped.len());
+    println!("left out: {} stories of the full tier, which `.ci/run full` runs", skipped.len());
     let mut lacking: BTreeMap<String, usize> = BTreeMap::new();
     for missing in skipped.iter().filter_map(|story| (story.needs?.missing)()) {
         *lacking.entry(missing).or_default() += 1;

@@ -226,7 +226,7 @@ mod tests {
         assert!(!RebalanceTrigger::new(MINUTE, 0).is_due(BootTime(u64::MAX)));
     }
 
-    #[ignore = "full tier: .ci/run"]
+    #[ignore = "full tier: .ci/run full"]
     #[test]
     fn searches_back_off_while_the_placement_is_good() {
         let (searched, moved) = run_checks(&mut RebalanceTrigger::new(MINUTE, 60), 600, &[0, 1, 2]);
@@ -243,7 +243,7 @@ mod tests {
         assert_eq!(trigger.check(BootTime(2), &survey), Some((Cause::Time, 1)));
     }
 
-    #[ignore = "full tier: .ci/run"]
+    #[ignore = "full tier: .ci/run full"]
     #[test]
     fn unfixable_crowding_is_not_searched_at_every_check() {
         let mut survey = Survey { stable_for: Some(MINUTE + MINUTE), ..survey(&[&[0, 1, 2]]) };

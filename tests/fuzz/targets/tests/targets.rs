@@ -77,7 +77,7 @@ macro_rules! tests {
 
         mod all_changes {
             $(#[test]
-            #[ignore = "full tier: .ci/run"]
+            #[ignore = "full tier: .ci/run full"]
             fn $test() {
                 super::run($name, |target| target.mutations);
             })*

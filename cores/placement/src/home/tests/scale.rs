@@ -182,7 +182,7 @@ fn apply_visits_as_many_applications_among_a_thousand_as_among_ten() {
 }
 
 #[test]
-#[ignore = "full tier: .ci/run"]
+#[ignore = "full tier: .ci/run full"]
 fn apply_visits_as_many_applications_among_ten_thousand_as_among_a_hundred() {
     assert_eq!(visits_of_apply(10_000), visits_of_apply(100));
 }

@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    #[ignore = "full tier: .ci/run"]
+    #[ignore = "full tier: .ci/run full"]
     fn codeco_beats_the_baselines_and_runs_are_repeatable() {
         // Seed 1, 12 hours, no search rounds. Without a search no replica moves, and the replay finds nothing
         // better.

@@ -26,7 +26,7 @@ fn curve_matches_the_published_mean_power() {
     assert!(parse("a,b\n").is_err() && parse(HEADER).is_err());
 }
 
-#[ignore = "full tier: .ci/run"]
+#[ignore = "full tier: .ci/run full"]
 #[test]
 fn packed_pods_use_less_energy_than_spread_pods() {
     let text = format!("{HEADER}\n\"May 1, 2019\",1,64,\"2,000,000\",200,40,10000\n");
