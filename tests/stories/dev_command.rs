@@ -415,9 +415,12 @@ fn replicated_server_has_private_networks_with_and_without_root() {
                 if answers == expected { Ok(()) } else { Err(format!("{answers:?}")) }
             });
         };
+        apply("zero", "1");
         apply("one", "1");
         run("scale app/shop --service web --replicas 3 --wait");
         await_answers([Some("one stock"); 3]);
+        run("rollback app/shop --wait");
+        await_answers([Some("zero stock"); 3]);
         apply("two", "2");
         run("drain edge-1/node-1");
         await_answers([None, Some("two stock"), Some("two stock")]);

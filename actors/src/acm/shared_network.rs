@@ -5,7 +5,9 @@
 //! a network namespace for each replica. A single replica gets none, because that would cut it off from UDP and from
 //! the other programs on 127.0.0.1.
 
-use codeco_protocol::api::{ADDRESS_FIELDS, CodecoApp, ENV_PRIVATE_NETWORK, EnvVar, Partition, PodSpec};
+use codeco_protocol::api::{
+    ADDRESS_FIELDS, CodecoApp, DevDefault, ENV_PRIVATE_NETWORK, EnvVar, Partition, PodSpec,
+};
 
 /// The network of the fleet's nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -26,6 +28,8 @@ impl NodeNetwork {
         if self == Self::Separate {
             return warnings;
         }
+        // A private network stays when `scale` leaves one replica, which would otherwise have to restart.
+        DevDefault::Fence.remove_from(app);
         for (index, service) in app.spec.services.clone().into_iter().enumerate() {
             let Some(port) = machine_wide_port(&service.pod_spec) else { continue };
             let name = &service.service_name;
@@ -37,13 +41,14 @@ impl NodeNetwork {
             if self == Self::SharedWithNamespaces {
                 let pod = &mut app.spec.services[index].pod_spec;
                 if is_replicated && default_to_private_network(pod) {
+                    DevDefault::PrivateNetwork.mark_in(app, name);
                     warnings.push(format!(
                         "service {name}: each replica gets its own network, so that all can listen on port {port}. \
                          There 127.0.0.1 is the replica itself, and only TCP leaves it \
                          (docs/guides/networking.md#networking-in-codeco-dev)"
                     ));
                 }
-                if private_network_setting(pod) == Some("true") {
+                if private_network_setting(&app.spec.services[index].pod_spec) == Some("true") {
                     continue;
                 }
             }
@@ -110,6 +115,7 @@ fn default_to_fence(app: &mut CodecoApp, service: &str) {
     placement.services.entry(service.to_owned()).or_default().partition_policy = Some(Partition::Fence);
     if fenced.check().is_empty() {
         *app = fenced;
+        DevDefault::Fence.mark_in(app, service);
     }
 }
 
@@ -126,6 +132,17 @@ mod tests {
              podspec: {{containers: [{{name: main, command: [serve], {container}}}]}}}}]}}"
         );
         load_manifests("shop.yaml", &text).unwrap().remove(0)
+    }
+
+    #[test]
+    fn scaling_up_drops_the_default_fence_and_is_no_new_version() {
+        let mut single = shop("ports: [{containerPort: 80}]", "");
+        NodeNetwork::SharedWithNamespaces.apply_defaults(&mut single);
+        let mut scaled = single.clone();
+        scaled.spec.placement.as_mut().unwrap().all.replicas = Some(3);
+        NodeNetwork::SharedWithNamespaces.apply_defaults(&mut scaled);
+        assert!(scaled.is_same_but_for_counts(&single));
+        assert_eq!(scaled.spec.placement.unwrap().rules_for("web").partition_policy, None);
     }
 
     #[test]

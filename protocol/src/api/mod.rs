@@ -10,6 +10,7 @@ mod causes;
 mod classes;
 pub mod codes;
 mod compliance;
+mod dev_defaults;
 mod documents;
 mod edge_cluster;
 mod error;
@@ -68,6 +69,7 @@ pub use classes::{
 };
 pub use codes::ErrorCode;
 pub use compliance::{COMPLIANCE_RULES_MAX, ComplianceRule, compliance_level, rules_against};
+pub use dev_defaults::DevDefault;
 pub use documents::{Documents, Submission};
 pub use edge_cluster::{EdgeClusterSpec, EdgeClusterStatus, StatusCondition};
 pub use error::ManifestError;

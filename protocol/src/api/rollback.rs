@@ -9,7 +9,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{Autoscale, CodecoApp, Placement, PlacementRules, REPLICAS_DEFAULT, Rollout};
+use super::{Autoscale, CodecoApp, DevDefault, Placement, PlacementRules, REPLICAS_DEFAULT, Rollout};
 use crate::splitmix;
 
 /// The annotation of a manifest that a home has restored by itself. Its value is a [`RolledBack`] in JSON.
@@ -193,15 +193,18 @@ impl CodecoApp {
     }
 
     fn without_counts(&self) -> Self {
+        let mut bare = self.clone();
+        DevDefault::Fence.remove_from(&mut bare);
+        DevDefault::PrivateNetwork.remove_from(&mut bare);
         // A count may stand in the general rules or in those of a service, so each service gets its effective ones.
         let effective = |service: String| {
-            let rules = PlacementRules { replicas: None, autoscale: None, ..self.rules_of(&service) };
+            let rules = PlacementRules { replicas: None, autoscale: None, ..bare.rules_of(&service) };
             (service, rules)
         };
-        let mut bare = self.clone();
+        let services = self.service_names().into_iter().map(effective).collect();
         let placement = bare.placement_mut();
         placement.all = PlacementRules::default();
-        placement.services = self.service_names().into_iter().map(effective).collect();
+        placement.services = services;
         bare
     }
 }
