@@ -2734,13 +2734,14 @@ function EventSubject({ event: { object } }) {
   if (object.namespace == null || app === void 0) return /* @__PURE__ */ a4($, { children: name });
   return /* @__PURE__ */ a4("a", { href: appLink(object.namespace, app), children: name });
 }
+var ROUTINE_REASONS = ["TookOffice", "LeadReady", "Accepted"];
 function EventTable({ events }) {
   const until = moment.value ?? Number.POSITIVE_INFINITY;
   return /* @__PURE__ */ a4(
     Table,
     {
       label: "Events",
-      rows: events.filter(({ firstAt }) => firstAt <= until).reverse(),
+      rows: events.filter(({ firstAt, reason }) => firstAt <= until && !ROUTINE_REASONS.includes(reason)).reverse(),
       keyOf: (_5, index) => index,
       empty: "There are no such events.",
       columns: [

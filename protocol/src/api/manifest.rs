@@ -166,7 +166,7 @@ pub struct ServiceSpec {
     /// Stable host names and per-replica claims, as in a Kubernetes `StatefulSet`. It makes `fence` the
     /// default partition policy. Replicas start in parallel. Replica 2 of `db` has the host name `db-2` and
     /// the usual pod-name and pod-index labels. The downward API also reports `db-2`, but the Pod object has
-    /// a different name. Without `CAP_SYS_ADMIN`, the `process` runtime sets only `$HOSTNAME`.
+    /// a different name. Without root privileges, the `process` runtime sets only `$HOSTNAME`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stateful_set: Option<StatefulSettings>,
     /// Outgoing channels of this service, at most [`CHANNELS_PER_SERVICE_MAX`].

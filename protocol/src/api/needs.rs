@@ -25,7 +25,7 @@ pub struct SourceNeed {
     /// Attributes that the source must have.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub attributes: BTreeMap<String, String>,
-    /// How long the source may go without new data. The class's `staleAfter` is both the default and the
+    /// Time that the source may go without new data. The class's `staleAfter` is both the default and the
     /// minimum.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_age: Option<String>,

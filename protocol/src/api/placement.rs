@@ -36,7 +36,7 @@ pub struct Placement {
     /// Rules by service name. They override the application's rules field by field.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub services: BTreeMap<String, PlacementRules>,
-    /// How long the application's home may be unreachable before a standby becomes its permanent home.
+    /// Time that the application's home may be unreachable before a standby becomes its permanent home.
     /// Defaults to never. An application with a `fence` service is never adopted (event `NotAdopted`); use
     /// `codeco take-over`. If the old home is only disconnected, both act until they reconnect: a replica may
     /// run twice, and changes or a deletion made at the old home may be undone. If such a change removed
@@ -99,12 +99,12 @@ pub struct PlacementRules {
     /// Kubernetes is a new pod; the `process` runtime restarts only the failed container.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backoff_limit: Option<u32>,
-    /// How long a replica must be healthy to count as ready. Defaults to zero with a readiness or startup
+    /// Time that a replica must be healthy to count as ready. Defaults to zero with a readiness or startup
     /// probe, and otherwise to 1s, or 3s for a pod. A replica that fails within 10s must outlast that attempt
     /// before it counts as ready again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub min_ready: Option<String>,
-    /// How long a job may wait for cleaner electricity. Requires the profile `Greenness`. By default a job
+    /// Time that a job may wait for cleaner electricity. Requires the profile `Greenness`. By default a job
     /// starts at once.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub start_within: Option<String>,
@@ -137,19 +137,19 @@ pub struct PlacementRules {
     /// Hard limits on the replicas of a service per node, zone and cluster. Defaults to no limits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub spread: Option<Spread>,
-    /// What happens when a replica's node is unreachable. A `fence` replica stops when the node's lease
+    /// Behaviour when a replica's node is unreachable. A `fence` replica stops when the node's lease
     /// expires, before its replacement starts. An `autonomous` replica keeps running beside its replacement
     /// until the node returns. Defaults to `fence` with `statefulSet` or with a persistent volume such as a
     /// claim or a host path, and otherwise to `autonomous`. Changing it stops each old copy first, which
     /// requires `maxUnavailable` above 0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub partition_policy: Option<Partition>,
-    /// How long a cluster may be disconnected from the home before its replicas are placed in other clusters,
+    /// Time that a cluster may be disconnected from the home before its replicas are placed in other clusters,
     /// without their data. Must be above zero, and defaults to never. The disconnected cluster stops its
     /// `fence` replicas first. Its `autonomous` replicas keep running; see `onReconnect`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lost_after: Option<String>,
-    /// Which copy to keep when a cluster returns after `lostAfter`. The default, `keepOriginal`, keeps the
+    /// The copy to keep when a cluster returns after `lostAfter`. The default, `keepOriginal`, keeps the
     /// original, and `keepNewest` the replacement. `longestRunning` keeps the original unless it was
     /// rescheduled meanwhile. `bestScore` keeps the copy in the cluster with the larger share of free
     /// resources. While a kept original waits for the node with its data, the replacement serves. If the
@@ -157,13 +157,13 @@ pub struct PlacementRules {
     /// is declared lost.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub on_reconnect: Option<OnReconnect>,
-    /// How a `fence` service starts after its whole cluster was down. The default, `askHome`, waits until the
+    /// The way a `fence` service starts after its whole cluster was down. The default, `askHome`, waits until the
     /// home confirms that it has not moved. `alone` starts without the home and sets
     /// `CODECO_COLD_START=alone`; the service may then run twice if the cluster was declared lost or restored
     /// from a snapshot.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cold_start: Option<ColdStart>,
-    /// What a replica with data does when its node cannot run it. The default, `stay`, waits for the node,
+    /// Behaviour of a replica with data when its node cannot run it. The default, `stay`, waits for the node,
     /// also after preemption or scaling down and up. `leaveBehind` starts elsewhere without the data. Any
     /// writable claim or host path counts as data, except devices, sockets (by `type`, or untyped and ending
     /// in `.sock` or `.socket`) and paths under `/dev`, `/proc`, `/sys`, `/run` and `/var/run`. With `stay`,

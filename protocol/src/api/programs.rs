@@ -26,7 +26,7 @@ pub struct FetchedProgram {
     #[prost(string, optional, tag = "2")]
     pub architecture: Option<String>,
     /// An `https` or `http` URL, which every viewer can read. The agent trusts the system's certificate
-    /// authorities, uses `HTTPS_PROXY`, follows up to five redirects and sends no credentials. In a
+    /// authorities, uses its HTTPS proxy, follows up to five redirects and sends no credentials. In a
     /// `baseline` namespace, the URL and all redirects must use `https`.
     #[prost(string, tag = "3")]
     pub url: String,

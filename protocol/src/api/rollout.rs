@@ -29,7 +29,7 @@ pub struct Rollout {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "waves_schema")]
     pub waves: Vec<Wave>,
-    /// How long a wave must be healthy before the next one starts. Defaults to 60s. It starts over if the
+    /// Time that a wave must be healthy before the next one starts. Defaults to 60s. It starts over if the
     /// home restarts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub soak: Option<String>,

@@ -66,8 +66,7 @@ export type Each = "node" | "cluster" | "source";
  */
 export type JobKind = "Once" | "Scheduled";
 /**
- * Behaviour of a replica while its node is cut off. The default depends on the volumes, see
- * [`PodSpec::has_state`](super::PodSpec::has_state).
+ * Behaviour of a replica while its node is cut off. The default depends on the volumes.
  */
 export type Partition = "fence" | "autonomous";
 /**
@@ -4149,6 +4148,9 @@ export interface RulesView {
  */
 export interface FleetRules {
   apiVersion: string;
+  /**
+   * Settings that the fleet assigns to clusters.
+   */
   clusters?: ClusterRule[];
   /**
    * Conditions that every node must meet to keep the level of compliance that it declares. All entries count.
@@ -4174,7 +4176,13 @@ export interface FleetRules {
 }
 export interface ClusterRule {
   acceptHomes?: Patterns;
+  /**
+   * The highest `complianceClass` that these clusters may run.
+   */
   compliance?: string | null;
+  /**
+   * Labels of these clusters. No cluster can declare these keys itself.
+   */
   labels?: {
     [k: string]: string;
   };
@@ -4183,6 +4191,9 @@ export interface ClusterRule {
    * True to make these clusters private.
    */
   private?: boolean;
+  /**
+   * The highest `securityClass` that these clusters may run.
+   */
   security?: string | null;
 }
 /**

@@ -100,7 +100,9 @@ export function EventTable({ events }: { events: EventView[] }) {
   return (
     <Table
       label="Events"
-      rows={events.filter(({ firstAt, reason }) => firstAt <= until && !ROUTINE_REASONS.includes(reason)).reverse()}
+      rows={events
+        .filter(({ firstAt, reason }) => firstAt <= until && !ROUTINE_REASONS.includes(reason))
+        .reverse()}
       keyOf={(_, index) => index}
       empty="There are no such events."
       columns={[
