@@ -393,6 +393,38 @@ spec:
       stock: {replicas: 2, clusterSelector: {site: edge-2}}
 "#;
 
+/// Calls a TCP and a UDP port of the machine, and then an undeclared port of the replica itself.
+const LOOPBACK_CALLS: &str = r#"
+import socket, sys
+socket.setdefaulttimeout(30)
+print(socket.create_connection(("127.0.0.1", int(sys.argv[1]))).recv(9).decode())
+for sender in [socket.socket(type=socket.SOCK_DGRAM) for _ in range(2)]:
+    sender.connect(("127.0.0.1", int(sys.argv[2])))
+    for word in b"one", b"two":
+        sender.send(word)
+        print(sender.recv(9).decode())
+server = socket.create_server(("127.0.0.1", 0))
+socket.create_connection(server.getsockname()).send(b"own")
+print(server.accept()[0].recv(9).decode())
+"#;
+
+fn assert_replica_reaches_loopback_servers(dev: &Dev) {
+    let tcp = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let udp = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+    let ports = [tcp.local_addr(), udp.local_addr()].map(|address| address.unwrap().port().to_string());
+    std::thread::spawn(move || {
+        std::io::Write::write_all(&mut tcp.accept().unwrap().0, b"tcp").unwrap();
+        let mut word = [0; 3];
+        for _ in 0..4 {
+            let (_, sender) = udp.recv_from(&mut word).unwrap();
+            udp.send_to(&word, sender).unwrap();
+        }
+    });
+    let command =
+        ["exec", "shop/web-0", "-c", "main", "--", "python3", "-c", LOOPBACK_CALLS, &ports[0], &ports[1]];
+    assert_eq!(codeco(&dev.contexts, &command, "").ok(), "tcp\none\ntwo\none\ntwo\nown\n");
+}
+
 fn replicated_server_has_private_networks_with_and_without_root() {
     for start in [Dev::start_with, Dev::start_without_root] {
         let folder = codeco_tests::folder("dev-").unwrap();
@@ -432,6 +464,7 @@ fn replicated_server_has_private_networks_with_and_without_root() {
             codeco(&dev.contexts, &["exec", "shop/web-0", "-c", "main", "--", "python3", "-c", &fetch], "")
                 .ok();
         assert!(inside.contains("two stock"), "{inside}");
+        assert_replica_reaches_loopback_servers(&dev);
         dev.signal(Signal::INT);
         assert!(dev.child.wait().unwrap().success());
         await_answers([None; 3]);

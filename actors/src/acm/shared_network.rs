@@ -2,8 +2,7 @@
 //!
 //! A fixed port exists only once there, so a new copy cannot start beside the old one, even in another cluster.
 //! `partitionPolicy: fence` rules that out for updates, drains and failovers alike. A replicated server needs more:
-//! a network namespace for each replica. A single replica gets none, because that would cut it off from UDP and from
-//! the other programs on 127.0.0.1.
+//! a network namespace for each replica. A single replica gets none, so that its undeclared ports stay reachable.
 
 use codeco_protocol::api::{
     ADDRESS_FIELDS, CodecoApp, DevDefault, ENV_PRIVATE_NETWORK, EnvVar, Partition, PodSpec,
@@ -44,7 +43,7 @@ impl NodeNetwork {
                     DevDefault::PrivateNetwork.mark_in(app, name);
                     warnings.push(format!(
                         "service {name}: each replica gets its own network, so that all can listen on port {port}. \
-                         There 127.0.0.1 is the replica itself, and only TCP leaves it \
+                         Only declared ports are reachable from outside \
                          (docs/guides/networking.md#networking-in-codeco-dev)"
                     ));
                 }

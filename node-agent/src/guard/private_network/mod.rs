@@ -2,10 +2,11 @@
 //! can then listen on the same port.
 //!
 //! The namespace has only a loopback interface, because a link to the machine would need root. Instead a relay, which
-//! stays outside, forwards TCP connections: from the node's address to the declared ports, and from the container to
-//! any address except 127.0.0.1.
+//! stays outside, forwards TCP from the node's address to the declared ports, and TCP and UDP from the container to
+//! any address. A port of 127.0.0.1 on which the container does not listen leads to the machine.
 
 pub(super) mod relay;
+mod udp;
 
 use std::ffi::OsString;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
@@ -20,7 +21,7 @@ use serde_json::Value;
 
 use super::{shim, unshare};
 use crate::runtime::containers::network::namespace::{enable_loopback, route_all_to_loopback};
-use crate::runtime::entrances::redirect_outgoing_tcp;
+use crate::runtime::entrances::redirect_outgoing;
 use relay::Relay;
 
 /// The shim argument that tries to create a private network.
@@ -43,7 +44,7 @@ pub fn probe(shim: &[OsString]) -> io::Result<()> {
 }
 
 pub(super) fn run_probe() -> ExitCode {
-    match create() {
+    match create(&[]) {
         Ok(_) => ExitCode::SUCCESS,
         Err(error) => {
             shim::log_error(error.to_string());
@@ -68,13 +69,18 @@ pub(super) fn is_wanted(container: &Value, node_folder: &Path) -> bool {
 
 /// Moves this process, which must be single-threaded, into a new network. Each address of `published` leads to the same
 /// port in it.
-pub(super) fn enter(published: &[SocketAddr]) -> io::Result<()> {
+pub(super) fn enter(container: &Value, published: &[SocketAddr]) -> io::Result<()> {
+    // The relay accepts every connection, so a TCP probe that went through it could not fail.
+    let probed = ["startupProbe", "readinessProbe", "livenessProbe"]
+        .into_iter()
+        .filter_map(|probe| u16::try_from(container[probe]["tcpSocket"]["port"].as_u64()?).ok());
+    let own_ports: Vec<_> = published.iter().map(SocketAddr::port).chain(probed).collect();
     let relay = Relay::spawn(published)?;
-    relay.attach(&create()?)
+    relay.attach(&create(&own_ports)?)
 }
 
 /// Enters a new network, and returns the listener that gets all its outgoing connections.
-fn create() -> io::Result<TcpListener> {
+fn create(own_ports: &[u16]) -> io::Result<TcpListener> {
     let (uid, gid) = (geteuid(), getegid());
     if uid.is_root() {
         unshare(UnshareFlags::NEWNET)?;
@@ -88,6 +94,6 @@ fn create() -> io::Result<TcpListener> {
     enable_loopback()?;
     route_all_to_loopback()?;
     let outgoing = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
-    redirect_outgoing_tcp(outgoing.local_addr()?.port())?;
+    redirect_outgoing(outgoing.local_addr()?.port(), own_ports, relay::OWN_TTL)?;
     Ok(outgoing)
 }

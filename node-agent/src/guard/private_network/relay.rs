@@ -2,7 +2,7 @@
 //! its sockets count as the container's, and it ends with the container.
 //!
 //! A socket stays in the network in which it was created. The init therefore creates the inner ones, and passes them
-//! over the relay's standard input: first the listener for outgoing connections, then a new socket for each request.
+//! over the relay's standard input: first those that get outgoing TCP and UDP, then a new socket for each request.
 
 use std::convert::Infallible;
 use std::ffi::OsString;
@@ -17,10 +17,11 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use rustix::event::{PollFd, PollFlags, poll};
-use rustix::net::sockopt::{ip_original_dst, set_socket_linger};
-use rustix::net::{AddressFamily, SocketFlags, SocketType, socket_with};
+use rustix::net::sockopt::{ip_original_dst, set_ip_ttl, set_socket_linger};
+use rustix::net::{AddressFamily, SocketFlags, SocketType, ipproto, socket_with};
 use rustix::process::{Pid, Signal, set_parent_process_death_signal};
 
+use super::udp;
 use crate::guard::{init, procfs, shelf, shim};
 
 /// The shim argument that selects the relay. The addresses to listen on follow.
@@ -30,6 +31,11 @@ const ENV_RELAY: &str = "CODECO_RELAY";
 const CONNECTIONS_MAX: usize = 256;
 const CONNECT_DEADLINE: Duration = Duration::from_secs(10);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// Marks the relay's own connections within the network, which must not be redirected to it again.
+pub(super) const OWN_TTL: u8 = 1;
+/// The requests for a socket.
+const TCP_REQUEST: u8 = 0;
+const UDP_REQUEST: u8 = 1;
 
 /// The init's connection to its relay.
 pub(super) struct Relay(UnixStream);
@@ -53,11 +59,15 @@ impl Relay {
     /// Connects the relay to the network of the calling thread.
     pub(super) fn attach(mut self, outgoing: &TcpListener) -> io::Result<()> {
         shelf::send(self.0.as_fd(), "listener", &[outgoing.as_fd()])?;
+        let raw =
+            socket_with(AddressFamily::INET, SocketType::RAW, SocketFlags::CLOEXEC, Some(ipproto::UDP))?;
+        shelf::send(self.0.as_fd(), "raw", &[raw.as_fd()])?;
         let serve = move || -> io::Result<Infallible> {
             loop {
-                self.0.read_exact(&mut [0])?;
-                let socket =
-                    socket_with(AddressFamily::INET, SocketType::STREAM, SocketFlags::CLOEXEC, None)?;
+                let mut request = [0];
+                self.0.read_exact(&mut request)?;
+                let kind = if request == [UDP_REQUEST] { SocketType::DGRAM } else { SocketType::STREAM };
+                let socket = socket_with(AddressFamily::INET, kind, SocketFlags::CLOEXEC, None)?;
                 shelf::send(self.0.as_fd(), "socket", &[socket.as_fd()])?;
             }
         };
@@ -79,15 +89,36 @@ fn serve(published: Vec<SocketAddr>) -> io::Result<Infallible> {
     set_parent_process_death_signal(Some(Signal::KILL))?;
     let init = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
     let outgoing = TcpListener::from(receive_socket(&init)?);
+    let raw = receive_socket(&init)?;
     let init = Arc::new(Mutex::new(init));
     for address in published {
         let init = Arc::clone(&init);
         let connect = move |_: &TcpStream| connect_inside(&init, address.port());
         thread::Builder::new().spawn(move || forward_all(&bind_when_free(address), connect))?;
     }
-    forward_all(&outgoing, |client| {
-        TcpStream::connect_timeout(&ip_original_dst(client)?.into(), CONNECT_DEADLINE)
-    })
+    let connect = {
+        let init = Arc::clone(&init);
+        move |client: &TcpStream| connect_outgoing(&init, client)
+    };
+    thread::Builder::new().spawn(move || forward_all(&outgoing, connect))?;
+    udp::forward_all(&raw, || request_socket(&init, UDP_REQUEST))
+}
+
+fn connect_outgoing(init: &Mutex<UnixStream>, client: &TcpStream) -> io::Result<TcpStream> {
+    let destination = SocketAddr::from(ip_original_dst(client)?);
+    if destination.ip() == Ipv4Addr::LOCALHOST
+        && destination != client.local_addr()?
+        && let Ok(server) = connect_inside(init, destination.port())
+    {
+        return Ok(server);
+    }
+    TcpStream::connect_timeout(&destination, CONNECT_DEADLINE)
+}
+
+fn request_socket(init: &Mutex<UnixStream>, request: u8) -> io::Result<OwnedFd> {
+    let mut init = init.lock();
+    init.write_all(&[request])?;
+    receive_socket(&init)
 }
 
 fn receive_socket(init: &UnixStream) -> io::Result<OwnedFd> {
@@ -97,11 +128,8 @@ fn receive_socket(init: &UnixStream) -> io::Result<OwnedFd> {
 }
 
 fn connect_inside(init: &Mutex<UnixStream>, port: u16) -> io::Result<TcpStream> {
-    let socket = {
-        let mut init = init.lock();
-        init.write_all(&[0])?;
-        receive_socket(&init)?
-    };
+    let socket = request_socket(init, TCP_REQUEST)?;
+    set_ip_ttl(&socket, OWN_TTL.into())?;
     rustix::net::connect(&socket, &SocketAddr::from((Ipv4Addr::LOCALHOST, port)))?;
     Ok(socket.into())
 }

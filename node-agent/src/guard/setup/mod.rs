@@ -267,9 +267,9 @@ pub(super) fn prepare(launch: Launch, setup: &Setup) -> Result<PreparedContainer
         shim::log_error(problem);
     }
     if private_network::is_wanted(container, files.folder) {
-        private_network::enter(&address::of_ports(container, files.folder))
+        private_network::enter(container, &address::of_ports(container, files.folder))
             .map_err(|error| format!("cannot create its network: {error}"))?;
-        // Only TCP leaves that network, so DNS must use it too (resolv.conf(5)).
+        // Each DNS query over UDP would hold one of the relay's few flows, so use TCP (resolv.conf(5)).
         environment.entry("RES_OPTIONS".to_owned()).or_insert_with(|| "use-vc".to_owned());
     }
     Ok(PreparedContainer {

@@ -12,7 +12,7 @@ use tokio::net::UdpSocket;
 
 pub(crate) use listeners::{Listener, Listeners};
 pub(crate) use redirects::{
-    NodeRedirects, Redirect, SHARED_ENTRANCE, redirect_in_namespace, redirect_outgoing_tcp,
+    NodeRedirects, Redirect, SHARED_ENTRANCE, redirect_in_namespace, redirect_outgoing,
 };
 
 /// The two sockets of an entrance. They close with their last clone.

@@ -21,8 +21,8 @@ use std::net::{Ipv4Addr, SocketAddrV4};
 use parking_lot::Mutex;
 
 use crate::runtime::process::call_log::netlink::{
-    ACCEPT, AT_LEAST, AT_MOST, Command, EQUAL, IP_HEADER, Netfilter, REGISTER, TCP, TRANSPORT_HEADER, UDP,
-    UNEQUAL, attribute, compare, data, expression, message, nested, number, payload, text, verdict,
+    ACCEPT, AT_LEAST, AT_MOST, Command, DROP, EQUAL, IP_HEADER, Netfilter, REGISTER, TCP, TRANSPORT_HEADER,
+    UDP, UNEQUAL, attribute, compare, data, expression, message, nested, number, payload, text, verdict,
 };
 
 /// The table in a copy's own network.
@@ -87,9 +87,7 @@ impl Chain {
         ];
         vec![
             self.has_address(*dialled.ip()),
-            // `NFT_META_L4PROTO`.
-            expression("meta", &[number(1, REGISTER), number(2, 16)]),
-            compare(EQUAL, &[protocol]),
+            has_protocol(protocol),
             payload(REGISTER, TRANSPORT_HEADER, port_offset, 2),
             compare(EQUAL, &before.to_be_bytes()),
             expression("immediate", &[number(1, REGISTER), data(2, &after.to_be_bytes())]),
@@ -132,33 +130,43 @@ fn contents(table: &str, redirects: &[Redirect]) -> Vec<Vec<u8>> {
 }
 
 /// Returns the messages for `ip daddr 127.192.0.0/10 meta l4proto tcp dnat to 127.192.0.0:PORT`.
-fn shared_chain(port: u16) -> [Vec<u8>; 3] {
+fn shared_chain(port: u16) -> Vec<Vec<u8>> {
     let address = *SHARED_ENTRANCE.ip();
-    let is_shared = [compare(AT_LEAST, &address.octets()), compare(AT_MOST, &[127, 255, 255, 255])];
-    nat_chain(is_shared.concat(), SocketAddrV4::new(address, port))
+    let is_shared =
+        [load_destination(), compare(AT_LEAST, &address.octets()), compare(AT_MOST, &[127, 255, 255, 255])];
+    nat_chain(&[is_shared.concat()], SocketAddrV4::new(address, port))
 }
 
-/// Returns the messages that send TCP connections to `target` if their destination address passes `condition`.
-fn nat_chain(condition: Vec<u8>, target: SocketAddrV4) -> [Vec<u8>; 3] {
+fn load_destination() -> Vec<u8> {
+    payload(REGISTER, IP_HEADER, Chain::Calls.address_offset(), 4)
+}
+
+fn has_protocol(protocol: u8) -> Vec<u8> {
+    // `NFT_META_L4PROTO`.
+    [expression("meta", &[number(1, REGISTER), number(2, 16)]), compare(EQUAL, &[protocol])].concat()
+}
+
+/// Returns the messages that send TCP connections to `target` if they pass one of `conditions`.
+fn nat_chain(conditions: &[Vec<u8>], target: SocketAddrV4) -> Vec<Vec<u8>> {
     let (table, chain) = (text(1, COPY_TABLE), "services");
     // The hook `NF_INET_LOCAL_OUT`, at the priority `NF_IP_PRI_NAT_DST`.
     let hook = nested(4, &[number(1, 3), number(2, (-100_i32).cast_unsigned())]);
-    let rule = [
-        payload(REGISTER, IP_HEADER, Chain::Calls.address_offset(), 4),
-        condition,
-        // `NFT_META_L4PROTO`.
-        expression("meta", &[number(1, REGISTER), number(2, 16)]),
-        compare(EQUAL, &[TCP]),
-        expression("immediate", &[number(1, REGISTER), data(2, &target.ip().octets())]),
-        expression("immediate", &[number(1, REGISTER + 1), data(2, &target.port().to_be_bytes())]),
-        // `NFT_NAT_DNAT` for IPv4, with the registers of the address and the port.
-        expression("nat", &[number(1, 1), number(2, 2), number(3, REGISTER), number(5, REGISTER + 1)]),
-    ];
-    [
+    let mut messages = vec![
         message(Command::NewChain, &[table.clone(), text(3, chain), hook, text(7, "nat")]),
         message(Command::DeleteRules, &[table.clone(), text(2, chain)]),
-        message(Command::NewRule, &[table, text(2, chain), nested(4, &rule)]),
-    ]
+    ];
+    for condition in conditions {
+        let rule = [
+            has_protocol(TCP),
+            condition.clone(),
+            expression("immediate", &[number(1, REGISTER), data(2, &target.ip().octets())]),
+            expression("immediate", &[number(1, REGISTER + 1), data(2, &target.port().to_be_bytes())]),
+            // `NFT_NAT_DNAT` for IPv4, with the registers of the address and the port.
+            expression("nat", &[number(1, 1), number(2, 2), number(3, REGISTER), number(5, REGISTER + 1)]),
+        ];
+        messages.push(message(Command::NewRule, &[table.clone(), text(2, chain), nested(4, &rule)]));
+    }
+    messages
 }
 
 /// Replaces the redirects in the network of the calling thread, which is that of a copy. They end with that network,
@@ -172,11 +180,32 @@ pub(crate) fn redirect_in_namespace(redirects: &[Redirect]) -> io::Result<()> {
     Netfilter::open()?.change(&messages)
 }
 
-/// Sets `ip daddr != 127.0.0.1 meta l4proto tcp dnat to 127.0.0.1:PORT` in the network of the calling thread.
-pub(crate) fn redirect_outgoing_tcp(port: u16) -> io::Result<()> {
+/// Sets these rules in the network of the calling thread:
+///
+/// ```text
+/// meta l4proto tcp ip daddr != 127.0.0.1 dnat to 127.0.0.1:PORT
+/// ip ttl != RELAY_TTL tcp dport != OWN_PORTS dnat to 127.0.0.1:PORT
+/// meta l4proto icmp drop
+/// ```
+///
+/// The last one hides "port unreachable" from the sender of a datagram, which the relay forwards.
+pub(crate) fn redirect_outgoing(port: u16, own_ports: &[u16], relay_ttl: u8) -> io::Result<()> {
+    const ICMP: u8 = 1;
     let target = SocketAddrV4::new(Ipv4Addr::LOCALHOST, port);
-    let mut messages = vec![message(Command::NewTable, &[text(1, COPY_TABLE)])];
-    messages.extend(nat_chain(compare(UNEQUAL, &target.ip().octets()), target));
+    let is_remote = [load_destination(), compare(UNEQUAL, &target.ip().octets())];
+    let mut is_other_port = vec![
+        payload(REGISTER, IP_HEADER, 8, 1),
+        compare(UNEQUAL, &[relay_ttl]),
+        payload(REGISTER, TRANSPORT_HEADER, 2, 2),
+    ];
+    is_other_port.extend(own_ports.iter().map(|port| compare(UNEQUAL, &port.to_be_bytes())));
+    let drop_icmp = nested(4, &[has_protocol(ICMP), verdict(DROP)]);
+    let mut messages = vec![
+        message(Command::NewTable, &[text(1, COPY_TABLE)]),
+        Chain::Calls.definition(COPY_TABLE),
+        message(Command::NewRule, &[text(1, COPY_TABLE), text(2, Chain::Calls.name()), drop_icmp]),
+    ];
+    messages.extend(nat_chain(&[is_remote.concat(), is_other_port.concat()], target));
     Netfilter::open()?.change(&messages)
 }
 
