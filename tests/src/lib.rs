@@ -57,9 +57,9 @@ pub use mosquitto::{Mosquitto, Retain, Sensor};
 pub use needs::{
     ASYNCUA, BED, BED_AND_REGISTRY, CHANNELS, CONTAINERS, CURL, DATABASES, DNS_CHANNELS, FAKETIME, JOURNALD,
     KEPLER, KEYCLOAK, KUBERNETES, KUBERNETES_AND_RELEASE_0_3_0, KUBERNETES_IN_NETWORKS, LUA, MACHINES,
-    MACHINES_AND_BED, MACHINES_AND_RELEASE_0_2_0, MACHINES_AND_SERVERS, MEASURED_PROCESSES, MOSQUITTO,
+    MACHINES_AND_BED, MACHINES_AND_RELEASE_0_3_0, MACHINES_AND_SERVERS, MEASURED_PROCESSES, MOSQUITTO,
     NETWORKS, NOTED_CALLS, OCM, OCM_DEFINITIONS, OTLP_RECEIVER, POD_NETWORKS, PRIVATE_NETWORKS, PROMETHEUS,
-    PROMETHEUS_AND_FAKETIME, PYTHON, REGISTRY, RELEASE_0_1_0, RELEASE_0_3_0, ROOT, THANOS, VICTORIA_METRICS,
+    PROMETHEUS_AND_FAKETIME, PYTHON, REGISTRY, RELEASE_0_3_0, ROOT, THANOS, VICTORIA_METRICS,
     postgresql_programs,
 };
 pub use outside::{Daemon, kepler, ocm_definitions, ocm_program, otlp_receiver, thanos};
@@ -67,7 +67,7 @@ pub use pods::{PodEvent, PodLog};
 pub use polling::{WAIT_TIMEOUT, until};
 pub use process_table::{WorkloadProcess, children, is_alive, is_stopped, processes_mentioning, workloads};
 pub use real_node::{Containers, IMAGE, RealNode};
-pub use released_build::{AGENT_OF_0_1_0, CODECO_OF_0_2_0, CODECO_OF_0_3_0, ReleasedProgram};
+pub use released_build::{CODECO_OF_0_3_0, ReleasedProgram};
 pub use released_json::lost_fields;
 pub use story::{Story, host, never};
 pub use watch::{Watch, WatchReport};

@@ -12,7 +12,7 @@ use crate::mosquitto::missing_mosquitto;
 use crate::netlab::{faketime, missing};
 use crate::real_node::{missing_for_containers, missing_for_pod_networks};
 use crate::story::Need;
-use crate::{AGENT_OF_0_1_0, CODECO_OF_0_2_0, CODECO_OF_0_3_0, outside};
+use crate::{CODECO_OF_0_3_0, outside};
 
 /// Network namespaces with packet filters, queues and TUN devices.
 pub static NETWORKS: Need = Need::without_preparation(missing);
@@ -128,10 +128,10 @@ pub static MACHINES_AND_BED: Need = Need {
     prepare: || build().and_then(|()| Stock::Servers.make()),
 };
 
-/// Plain Linux machines, and the program of 0.2.0.
-pub static MACHINES_AND_RELEASE_0_2_0: Need = Need {
-    missing: || missing_for_machines().or_else(|| CODECO_OF_0_2_0.missing()),
-    prepare: || Stock::Small.make().and_then(|()| CODECO_OF_0_2_0.build()),
+/// Plain Linux machines, and the binary of 0.3.0.
+pub static MACHINES_AND_RELEASE_0_3_0: Need = Need {
+    missing: || missing_for_machines().or_else(|| CODECO_OF_0_3_0.missing()),
+    prepare: || Stock::Small.make().and_then(|()| CODECO_OF_0_3_0.build()),
 };
 
 fn missing_for_machines() -> Option<String> {
@@ -192,10 +192,6 @@ pub static OCM: Need =
 /// Containers, and Kepler's program.
 pub static KEPLER: Need =
     Need { missing: || outside::missing_kepler().or_else(CONTAINERS.missing), prepare: build };
-
-/// The agent of 0.1.0, built from its commit.
-pub static RELEASE_0_1_0: Need =
-    Need { missing: || AGENT_OF_0_1_0.missing(), prepare: || AGENT_OF_0_1_0.build() };
 
 /// The binary of 0.3.0, built from its commit, and python3 for workloads that use channels.
 pub static RELEASE_0_3_0: Need = Need {

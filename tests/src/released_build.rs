@@ -20,31 +20,11 @@ const TODAYS_PROFILE: [&str; 3] = [
 pub struct ReleasedProgram {
     commit: &'static str,
     name: &'static str,
-    /// The crates that cargo selects, which decides the features of their dependencies.
-    selection: &'static [&'static str],
 }
 
-/// `codeco-agent` of 0.1.0.
-pub const AGENT_OF_0_1_0: ReleasedProgram = ReleasedProgram {
-    commit: "9b392f5e146c62cac4bc9611dc2c1d3b02fa24e1",
-    name: "codeco-agent",
-    selection: &["--package=codeco-node-agent"],
-};
-
-/// `codeco` of 0.2.0. Only the long tier needs it.
-pub const CODECO_OF_0_2_0: ReleasedProgram = ReleasedProgram {
-    commit: "35b26b36613e67a63093eeb9a2f8fd738ce1b911",
-    name: "codeco",
-    selection: &["--workspace"],
-};
-
-/// `codeco` of 0.3.0, which is hub, agent and guard. It has the selection of `cargo test`, so that it reuses
-/// the compiled dependencies.
-pub const CODECO_OF_0_3_0: ReleasedProgram = ReleasedProgram {
-    commit: "9a2661a5c3b38b6f4a007a74ab45be974079ba3b",
-    name: "codeco",
-    selection: &["--workspace"],
-};
+/// `codeco` of 0.3.0, which is hub, agent and guard.
+pub const CODECO_OF_0_3_0: ReleasedProgram =
+    ReleasedProgram { commit: "9a2661a5c3b38b6f4a007a74ab45be974079ba3b", name: "codeco" };
 
 impl ReleasedProgram {
     /// Path of the program. It exists once the story's need for it is met.
@@ -80,7 +60,8 @@ impl ReleasedProgram {
         // The `cargo` on the path is rustup's, which pins one compiler for all dependencies.
         run(Command::new("cargo")
             .args(["build", "--quiet", "--locked", "--bin", self.name])
-            .args(self.selection)
+            // The same crates as in `cargo test`, so that the compiled dependencies are reused.
+            .arg("--workspace")
             .args(TODAYS_PROFILE.iter().flat_map(|setting| ["--config", setting]))
             .env("CARGO_TARGET_DIR", &target)
             .env("CARGO_BUILD_BUILD_DIR", intermediates)

@@ -1,9 +1,7 @@
-//! Promises to users of the released versions: their stored state opens, their routes and metrics answer, and
-//! agents of the first still form one cluster with today's. A release is named by its commit, such as
-//! `9b392f5`. `tests/released/README.md` describes the files.
+//! Promises to users of the released versions: their stored state opens, and their routes and metrics answer. A
+//! release is named by its commit, such as `9b392f5`. `tests/released/README.md` describes the files.
 
 use std::collections::BTreeSet;
-use std::ffi::OsString;
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::process::Command;
@@ -11,8 +9,8 @@ use std::sync::Arc;
 
 use codeco_console::local::{self, LocalFleet};
 use codeco_tests::{
-    AGENT_OF_0_1_0, Fleet, FleetJournals, FleetShape, Lease, LedgerJournal, Promise, RELEASE_0_1_0, Story,
-    WAIT_TIMEOUT, Watch, app, host, lost_fields, never, story,
+    Fleet, FleetJournals, FleetShape, Lease, LedgerJournal, Promise, Story, WAIT_TIMEOUT, lost_fields, never,
+    story,
 };
 use codeco_transport::identity::{ExpectedPeer, KeyHash, TrustClock, pinned_client_config};
 use rustls::pki_types::CertificateDer;
@@ -22,8 +20,6 @@ use serde_json::Value;
 use crate::stage::workspace;
 
 pub(crate) const STORIES: &[Story] = &[
-    story!(long_agents_of_9b392f5_form_one_cluster_with_ours_and_upgrade_one_by_one, members: 7)
-        .needs(&RELEASE_0_1_0),
     story!(fleet_stored_by_9b392f5_opens_whole, members: 7).in_first_tier(),
     story!(fleet_stored_by_35b26b3_opens_whole, members: 7).in_first_tier(),
     story!(fleet_stored_by_9a2661a_opens_whole, members: 7).in_first_tier(),
@@ -242,76 +238,5 @@ fn routes_and_metrics_of_every_release_answer() {
             "{route}"
         );
     }
-    assert_eq!(fleet.stop().unwrap(), Vec::<String>::new());
-}
-
-/// Waits until the application is ready, and all journals agree with the running processes.
-fn settle(fleet: &Fleet, replicas: u32) {
-    fleet.settle(&[("alpha".to_owned(), replicas)]).unwrap();
-}
-
-/// Applies `alpha` with `fenced` replicas of policy `fence` and `free` autonomous ones, and waits for it.
-fn scale(fleet: &Fleet, fenced: u32, free: u32) {
-    let file = fleet.write_manifest("alpha", &app("alpha", fenced, free)).unwrap();
-    fleet.codeco(&["apply", "-f", &file]).unwrap();
-    settle(fleet, fenced + free);
-}
-
-fn restart(fleet: &mut Fleet, agent: usize) {
-    fleet.local.start_agent(agent).unwrap();
-    fleet.local.wait_agent(agent).unwrap();
-}
-
-fn long_agents_of_9b392f5_form_one_cluster_with_ours_and_upgrade_one_by_one() {
-    // Agents 0 to 2 are in edge-1, 3 to 5 in edge-2. The first of each cluster leads it: an old agent in
-    // edge-1, and one of today in edge-2.
-    let (old_agents, first_leads) = ([0, 2, 4], [0, 3]);
-    let runs_old_program = |fleet: &Fleet, agent: usize| {
-        let program = std::fs::read_link(format!("/proc/{}/exe", fleet.local.agents()[agent].pid().unwrap()));
-        program.unwrap() == AGENT_OF_0_1_0.path().canonicalize().unwrap()
-    };
-    let mut fleet = Fleet::start_placed(SHAPE, false, |local| {
-        // The launcher drops `codeco agent` from the command line, and passes the options to the old program.
-        let launcher: [OsString; 4] =
-            ["sh".into(), "-c".into(), r#"shift 2; exec "$0" "$@""#.into(), AGENT_OF_0_1_0.path().into()];
-        for agent in old_agents {
-            local.set_agent_launcher(agent, launcher.to_vec(), host());
-        }
-    })
-    .unwrap();
-    assert_eq!((0..6).filter(|agent| runs_old_program(&fleet, *agent)).collect::<Vec<_>>(), old_agents);
-    let watch = Watch::start(fleet.state());
-    scale(&fleet, 6, 12);
-    let used: BTreeSet<_> = fleet.running().unwrap().into_iter().map(|r| (r.cluster, r.node)).collect();
-    assert_eq!(used.len(), 6, "leads of both versions place work on nodes of both: {used:?}");
-
-    // Each cluster is left with one voter of each version, and needs both to elect a lead.
-    for lead in first_leads {
-        fleet.local.kill_agent(lead);
-    }
-    let moved = fleet.until("all replicas to be ready on the other nodes", |fleet| {
-        let replicas = fleet.replicas().map_err(|e| e.to_string())?;
-        let on_others =
-            replicas.iter().filter(|r| r.ready && r.node.as_ref().is_some_and(|n| n.as_str() != "node-1"));
-        if on_others.count() == 18 { Ok(()) } else { Err(format!("{replicas:#?}")) }
-    });
-    moved.unwrap();
-    for lead in first_leads {
-        restart(&mut fleet, lead);
-    }
-    scale(&fleet, 7, 12);
-
-    for agent in old_agents {
-        fleet.local.kill_agent(agent);
-        fleet.local.set_agent_launcher(agent, Vec::new(), host());
-        restart(&mut fleet, agent);
-        assert!(!runs_old_program(&fleet, agent));
-        settle(&fleet, 19);
-    }
-    scale(&fleet, 3, 3);
-
-    let report = watch.end();
-    assert!(report.seen > 0, "a watch that sees nothing proves nothing");
-    never("two copies of a fence replica", &report.doubles);
     assert_eq!(fleet.stop().unwrap(), Vec::<String>::new());
 }

@@ -13,7 +13,7 @@
 //! | `baseline` | each field that the runtime reads, tried by a confined team |
 //! | `sources` | device files |
 //! | `load` | use, energy and the signals of scalers |
-//! | `versions` | a lead and a guard of 0.2.0, and the change of a node's runtime |
+//! | `versions` | a lead and a guard of 0.3.0, and the change of a node's runtime |
 //! | `cost` | time and memory beside a kubelet |
 //!
 //! The machines differ from real ones in three ways. A stand-in for `systemctl` runs the real units. Images

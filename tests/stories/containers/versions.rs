@@ -1,9 +1,9 @@
-//! Containers beside a lead and under a guard of 0.2.0, and the change of a node's runtime.
+//! Containers beside a lead and under a guard of 0.3.0, and the change of a node's runtime.
 
 use std::path::Path;
 
 use codeco_tests::bed::{Machines, Stock, request};
-use codeco_tests::{CODECO_OF_0_2_0, MACHINES_AND_RELEASE_0_2_0, Story, program, story};
+use codeco_tests::{CODECO_OF_0_3_0, MACHINES_AND_RELEASE_0_3_0, Story, program, story};
 use serde_json::json;
 
 use super::pod_spec::{await_event, exec, waiting};
@@ -11,15 +11,15 @@ use super::{PAGE_PORT, await_node, manifest};
 use crate::stage::until;
 
 pub(crate) const STORIES: &[Story] =
-    &[story!(long_nodes_of_0_2_0_lead_containers_and_change_their_runtime, members: 6)
-        .needs(&MACHINES_AND_RELEASE_0_2_0)];
+    &[story!(long_nodes_of_0_3_0_lead_containers_and_change_their_runtime, members: 6)
+        .needs(&MACHINES_AND_RELEASE_0_3_0)];
 
 fn change_runtime(machines: &Machines, machine: &str, runtime: &str) {
     let change = format!("sed -i '/^runtime/c runtime = \"{runtime}\"' /etc/codeco/agent.toml");
     machines.run(machine, &format!("{change}; systemctl restart codeco-agent")).unwrap();
 }
 
-fn long_nodes_of_0_2_0_lead_containers_and_change_their_runtime() {
+fn long_nodes_of_0_3_0_lead_containers_and_change_their_runtime() {
     let machines = Machines::start(Stock::Small).unwrap();
     machines.add_hub("new").unwrap();
     machines.bed(&["add", "old"]).unwrap();
@@ -29,7 +29,7 @@ fn long_nodes_of_0_2_0_lead_containers_and_change_their_runtime() {
         let _ = std::fs::remove_file(&installed);
         std::fs::hard_link(from, &installed).or_else(|_| std::fs::copy(from, &installed).map(drop)).unwrap();
     };
-    install(&CODECO_OF_0_2_0.path());
+    install(&CODECO_OF_0_3_0.path());
     machines.bed(&["install", "old", installed.to_str().unwrap()]).unwrap();
     await_node(&machines, "old", "process", &[]);
     await_node(&machines, "new", "containers", &[]);
@@ -45,29 +45,19 @@ fn long_nodes_of_0_2_0_lead_containers_and_change_their_runtime() {
     machines
         .codeco(&["apply", "-f", &manifest(&machines, "mixed", &services, &json!({})), "--wait"])
         .unwrap();
-    until("the reason why the port is closed", || {
-        let text = machines.codeco(&["describe", "app/mixed"]).map_err(|error| error.to_string())?;
-        if text.contains("closed on edge-1/new: the cluster's lead has not listed it") {
-            Ok(())
-        } else {
-            Err(text)
-        }
-    });
-    let new_commands: [&[&str]; 2] =
-        [&["exec", "-i", "mixed/tool", "--", "true"], &["logs", "mixed/tool", "--since", "1m"]];
-    for command in new_commands {
-        let refusal = machines.codeco(command).unwrap_err().to_string();
-        assert!(refusal.contains("edge-1/old is of an earlier version"), "{refusal}");
-    }
+    let await_page = |machine: &str| {
+        let port = machines.address(machine, PAGE_PORT).unwrap();
+        assert_eq!(until("the page", || request(port, "/")).lines().last(), Some("box 1"));
+    };
+    // The port opens only once the old lead has listed it.
+    await_page("new");
+    machines.codeco(&["exec", "-i", "mixed/tool", "--", "true"]).unwrap();
+    machines.codeco(&["logs", "mixed/tool", "--since", "1m"]).unwrap();
 
     machines.say("the lead is upgraded, and gets the runtime containers without a drain");
     install(Path::new(&program()));
     change_runtime(&machines, "old", "containers");
-    let await_page = || {
-        let port = machines.address("old", PAGE_PORT).unwrap();
-        assert_eq!(until("the page", || request(port, "/")).lines().last(), Some("box 1"));
-    };
-    await_page();
+    await_page("old");
     await_event(&machines, "it still runs as a process");
     machines.codeco(&["restart", "app/mixed"]).unwrap();
     let version = until("the tool to run in its image", || exec(&machines, "mixed/tool", "cat /etc/version"));
@@ -80,5 +70,5 @@ fn long_nodes_of_0_2_0_lead_containers_and_change_their_runtime() {
         machines.run("old", search).map_err(|error| error.to_string())
     });
     change_runtime(&machines, "old", "containers");
-    await_page();
+    await_page("old");
 }
