@@ -4,21 +4,20 @@ use std::fmt::Display;
 
 use codeco_api::feed::WhoAmIView;
 use codeco_api::feed::{ChangesQuery, ChangesView, SummaryQuery, SummaryView};
-use codeco_api::fleet::{Applied, Filter, LogQuery, NewToken, ReplicaName};
+use codeco_api::fleet::{Applied, Filter, NewToken, ReplicaName};
 use codeco_api::graph::GraphView;
 use codeco_api::reasons::{Place, PlacementView, WhyNotQuery, WhyNotView};
 use codeco_api::{
     ActorTreeQuery, ActorTreeView, ApiTokenRequest, AuditEntry, AuditQuery, BrakeView, ClassesChanged,
     ClassesRequest, DevicePoll, DeviceProgress, DevicePrompt, ElectorateRequest, FaultRequest, ForgetRequest,
-    ForgetResponse, LogFraming, LogTail, LostView, MaintenanceRequest, MaintenanceView, MeasureRequest,
+    ForgetResponse, LogTail, LostView, MaintenanceRequest, MaintenanceView, MeasureRequest,
     ModelVersionQuery, ModelsQuery, NewApiToken, PanicRequest, RebalanceQuery, RebalanceView, RepinRequest,
     RestartActorRequest, RestartRequest, RevokeRequest, Route, RulesRequest, RulesView, RunRequest,
-    SignInView, TailQuery, TailReader, TokenRequest, VersionView, routes,
+    SignInView, TailQuery, TokenRequest, VersionView, routes,
 };
 use codeco_protocol::api::{
-    BandwidthView, CaView, ClassDocument, DoctorView, Documents, ExecStep, ExecView, List, LogPage,
-    LogSelection, ModelExport, ModelVersionView, PlanView, ReplicaView, RevisionView, RevokedView,
-    ValuesView,
+    BandwidthView, CaView, ClassDocument, DoctorView, Documents, List, LogPage, LogSelection, ModelExport,
+    ModelVersionView, PlanView, ReplicaView, RevisionView, RevokedView, ValuesView,
 };
 use codeco_protocol::ids::{AppName, ClusterName, Namespace, NodeName};
 use serde::Serialize;
@@ -138,41 +137,24 @@ impl Client {
         self.ask(&routes::TAKE_OVER, &[namespace, name]).map(drop)
     }
 
-    pub(crate) fn logs(&self, log: &LogQuery, after: Option<String>) -> Result<Vec<u8>, Failure> {
-        let tail = TailQuery {
-            container: log.container.clone(),
-            tail_bytes: Some(log.tail_bytes),
-            tail_lines: None,
-            after,
-        };
-        let path = routes::READ_LOG.path(&[&log.namespace, &log.app, &log.service, &log.index]);
-        self.call(&routes::READ_LOG.method, &(path + &query(&tail)), &[], None)
-    }
-
-    /// Reads the end of a log. Lines are counted here, because the API of 0.2.0 refuses `tailLines`.
-    pub(crate) fn log_tail(
+    /// Reads the `tail` of a log, or what follows the mark `after`. With a mark, even an empty one, the answer begins
+    /// with the next mark.
+    pub(crate) fn logs(
         &self,
-        log: &LogQuery,
+        replica: &ReplicaName,
+        container: Option<String>,
         tail: LogTail,
-        framing: LogFraming,
+        after: Option<String>,
     ) -> Result<Vec<u8>, Failure> {
-        let mut reader = TailReader::new(tail, framing);
-        loop {
-            let log = LogQuery { tail_bytes: reader.tail_bytes(), ..log.clone() };
-            let after = (framing == LogFraming::Marked).then(String::new);
-            if let Some(tail) = reader.handle_answer(self.logs(&log, after)?) {
-                return Ok(tail);
-            }
-        }
-    }
-
-    /// Reads the log after `mark`, or its `tail` if the mark is empty. The answer begins with the next mark.
-    pub(crate) fn follow_log(&self, log: &LogQuery, tail: LogTail, mark: &str) -> Result<Vec<u8>, Failure> {
-        if mark.is_empty() {
-            self.log_tail(log, tail, LogFraming::Marked)
-        } else {
-            self.logs(log, Some(mark.to_owned()))
-        }
+        let (tail_bytes, tail_lines) = match tail {
+            LogTail::Default => (None, None),
+            LogTail::Bytes(bytes) => (Some(bytes), None),
+            LogTail::Lines(lines) => (None, Some(lines)),
+        };
+        let tail = TailQuery { container, tail_bytes, tail_lines, after };
+        let (namespace, app, service, index) = replica;
+        let path = routes::READ_LOG.path(&[namespace, app, service, index]);
+        self.call(&routes::READ_LOG.method, &(path + &query(&tail)), &[], None)
     }
 
     pub(crate) fn log_page(
@@ -182,11 +164,6 @@ impl Client {
     ) -> Result<LogPage, Failure> {
         let (namespace, app, service, index) = replica;
         self.ask_with(&routes::READ_LOG_PAGE, &[namespace, app, service, index], selection)
-    }
-
-    pub(crate) fn exec(&self, replica: &ReplicaName, step: &ExecStep) -> Result<ExecView, Failure> {
-        let (namespace, app, service, index) = replica;
-        self.send(&routes::EXEC, &[namespace, app, service, index], step)
     }
 
     pub(crate) fn maintain_node(

@@ -12,7 +12,7 @@ pub(super) fn plan(client: &Client, classes: &[ClassDocument]) -> Result<Vec<Cla
     if classes.is_empty() {
         return Ok(Vec::new());
     }
-    let present = client.source_classes().map_err(explain_missing_route)?.items;
+    let present = client.source_classes()?.items;
     let outcome = |class: &ClassDocument| match present
         .iter()
         .find(|other| other["metadata"]["name"] == class.name())
@@ -72,7 +72,7 @@ pub(super) type Printed = Result<(), Failure>;
 pub(super) fn delete(session: &mut Session<'_>, client: &Client, names: &[String]) -> Result<(), Failure> {
     let mut printed = Ok(());
     for name in names {
-        let changed = client.delete_class(name).map_err(explain_missing_route)?;
+        let changed = client.delete_class(name)?;
         printed = printed
             .and_then(|()| writeln!(session.stdout, "sourceclass/{name} deleted").map_err(Failure::from))
             .and_then(|()| session.warn(&changed.warnings));
@@ -82,7 +82,7 @@ pub(super) fn delete(session: &mut Session<'_>, client: &Client, names: &[String
 
 /// Fails if the token sees no class of this name.
 pub(super) fn ensure_exists(session: &mut Session<'_>, client: &Client, name: &str) -> Result<(), Failure> {
-    let classes = client.source_classes().map_err(explain_missing_route)?;
+    let classes = client.source_classes()?;
     let names: Vec<&str> =
         classes.items.iter().filter_map(|class| class["metadata"]["name"].as_str()).collect();
     if names.contains(&name) {
@@ -102,11 +102,4 @@ fn word(outcome: ClassOutcome) -> &'static str {
         ClassOutcome::Configured => "configured",
         ClassOutcome::Unchanged => "unchanged",
     }
-}
-
-fn explain_missing_route(failure: Failure) -> Failure {
-    if failure.body.code == codes::NO_SUCH_ROUTE.as_str() {
-        return failure.next("classes of sources exist since 0.3.0: upgrade the member that was asked");
-    }
-    failure
 }

@@ -227,7 +227,7 @@ impl Describer {
         let mut text = self.replica_with_usage(&replica, &filter);
         text.push_str(&awaited_weeks(&self.client, &filter, std::slice::from_ref(&replica)));
         text.push_str(&self.section("Decisions", &decisions));
-        // A member of 0.2.0 has no list of runs.
+        // The rest is worth showing also if the runs cannot be listed.
         let mut runs =
             self.client.list::<RunView>(RunView::PATH, &filter).map(|it| it.items).unwrap_or_default();
         runs.retain(|run| run.service == replica.service && run.index == replica.index);
@@ -264,8 +264,6 @@ impl Describer {
         match self.client.select::<SourceView>(SourceView::PATH, filter, &Question::default()) {
             Ok(list) if list.items.is_empty() && list.warnings.is_empty() => String::new(),
             Ok(list) => self.section("Sources", &list.items) + &warning_lines(&list.warnings),
-            // A member of an earlier release knows no sources.
-            Err(failure) if failure.status == Some(404) => String::new(),
             Err(failure) => format!("\nSources: unknown: {}\n", clean(&failure.body.message)),
         }
     }

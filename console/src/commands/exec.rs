@@ -4,15 +4,14 @@ use std::io::{self, IsTerminal as _, Read as _};
 
 use clap::Args;
 use codeco_fabric::tunnel::{Writer, write_record};
-use codeco_hub::fleet::ReplicaName;
-use codeco_protocol::api::{ExecStep, codes};
+use codeco_protocol::api::codes;
 use codeco_protocol::tunnel::{CHUNK_LEN, Record, StreamedCommand, TerminalSize};
 use rustix::termios::{OptionalActions, Termios, tcgetattr, tcgetwinsize, tcsetattr};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 
-use super::replica::{ReplicaArg, is_outdated};
-use crate::client::{Client, Records, Tunnel};
+use super::replica::ReplicaArg;
+use crate::client::{Records, Tunnel};
 use crate::failure::{ExitClass, Failure};
 use crate::session::Session;
 
@@ -44,20 +43,14 @@ impl ExecArgs {
     pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
         let client = session.client()?;
         let replica = self.replica.find(&client)?;
-        let is_plain = self.container.is_none() && !self.stdin && !self.tty;
         let command = StreamedCommand {
             command: self.command,
             container: self.container,
             stdin: self.stdin,
             terminal: self.tty.then(|| own_size().unwrap_or(SIZE_DEFAULT)),
         };
-        let code = match client.stream_exec(&replica, &command) {
-            Ok(tunnel) => converse(tunnel, &command, session)?,
-            Err(failure) if is_plain && is_outdated(&failure) => {
-                poll(&client, &replica, command.command, session)?
-            }
-            Err(failure) => return Err(failure),
-        };
+        let tunnel = client.stream_exec(&replica, &command)?;
+        let code = converse(tunnel, &command, session)?;
         // `ExitClass::Status` passes the command's exit code on, even if it is 0.
         Err(Failure::new(ExitClass::Status(code), codes::CLOSED, "the command has ended"))
     }
@@ -166,24 +159,5 @@ impl Drop for RawMode {
     fn drop(&mut self) {
         // A terminal that refuses is gone.
         let _ = tcsetattr(io::stdin(), OptionalActions::Now, &self.0);
-    }
-}
-
-/// Runs a command through a hub or an agent without tunnels, and returns its exit code.
-fn poll(
-    client: &Client,
-    replica: &ReplicaName,
-    command: Vec<String>,
-    session: &mut Session<'_>,
-) -> Result<u8, Failure> {
-    // The first request starts the command and returns the id of its exec session. The following ones
-    // poll that id for output.
-    let poll = ExecStep::Session(client.exec(replica, &ExecStep::Command(command))?.session);
-    loop {
-        let chunk = client.exec(replica, &poll)?;
-        print(session, &chunk.stdout, &chunk.stderr)?;
-        if let Some(code) = chunk.exit_code {
-            return Ok(code);
-        }
     }
 }

@@ -164,7 +164,6 @@ fn write_state(
     text += &awaited_weeks(client, of_app, replicas);
     text += &questions::present_refusals(client, replicas, session)?;
     text += &rejections::recent_rejections(client, of_app, replicas);
-    // A member of 0.2.0 has no list of runs.
     let runs = client.list::<RunView>(RunView::PATH, of_app).map(|it| it.items).unwrap_or_default();
     text += &render_last_runs(runs, replicas, session);
     Ok(session.stdout.write_all(text.as_bytes())?)

@@ -16,8 +16,6 @@ const NAMED_MAX: usize = 3;
 pub(super) fn exposed_ports(client: &Client, of_app: &Filter) -> String {
     match client.list::<ServiceEndpointView>(ServiceEndpointView::PATH, of_app) {
         Ok(list) => render(&list.items),
-        // A member of an earlier release lacks the route.
-        Err(failure) if failure.status == Some(404) => String::new(),
         Err(failure) => format!("\nExposed ports: unknown: {}\n", clean(&failure.body.message)),
     }
 }

@@ -16,8 +16,6 @@ pub(super) fn forbidden_channels(client: &Client, of_app: &Filter, app: &AppView
     match client.list::<TrafficView>(TrafficView::PATH, of_app) {
         // The warnings name nodes that do not answer, as those of events and decisions do.
         Ok(list) => render(&list.items),
-        // A member of an earlier release carries no channels.
-        Err(failure) if failure.status == Some(404) => String::new(),
         Err(failure) => format!("\nState of the channels: unknown: {}\n", clean(&failure.body.message)),
     }
 }

@@ -112,7 +112,6 @@ fn check_together(session: &mut Session<'_>, client: &Client, apps: &[&CodecoApp
     if apps.len() < 2 || channels.all(|channel| channel.other_service.app_name.is_none()) {
         return Ok(());
     }
-    // A member of 0.2.0 has no classes.
     let classes = client.source_classes().map(|list| list.items).unwrap_or_default();
     if classes.iter().all(|class| class["spec"]["residency"].is_null()) {
         return Ok(());

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use codeco_hub::fleet::{Filter, ReplicaName};
-use codeco_protocol::api::{AppView, codes};
+use codeco_protocol::api::AppView;
 use codeco_protocol::ids::ServiceName;
 
 use super::NamespaceArg;
@@ -19,11 +19,6 @@ pub(crate) struct ReplicaArg {
     object: Vec<String>,
     #[command(flatten)]
     namespace: NamespaceArg,
-}
-
-/// Returns `true` if the hub or the replica's agent is of a version that lacks the request.
-pub(super) fn is_outdated(failure: &Failure) -> bool {
-    [codes::NO_SUCH_ROUTE, codes::NODE_OUTDATED].iter().any(|code| failure.body.code == code.as_str())
 }
 
 impl ReplicaArg {

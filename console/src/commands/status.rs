@@ -42,7 +42,6 @@ fn past_time(text: &str) -> Result<u64, String> {
 
 /// Adds the troubles of sources and channels. They move no work, so the log of changes lacks them.
 fn add_troubles_of_data(client: &Client, summary: &mut SummaryView) {
-    // A member of an earlier release has no classes.
     let Ok(List { items: classes, warnings, .. }) = client.source_classes() else { return };
     summary.warnings.extend(warnings);
     if !classes.is_empty() {

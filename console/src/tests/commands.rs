@@ -272,9 +272,8 @@ fn simple_commands_pass_their_arguments_to_the_hub() {
 }
 
 #[test]
-fn agent_without_tunnels_still_runs_a_plain_command_and_is_named_for_all_else() {
+fn refusal_of_a_tunnel_is_shown_with_its_code() {
     let fixture = Fixture::new();
-    assert_eq!(fixture.run(&["exec", "media/origin", "--", "true"]).class, ExitClass::Status(0));
     for command in
         [&["exec", "-i", "media/origin", "--", "true"][..], &["port-forward", "media/origin", ":80"]]
     {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::mpsc::SyncSender;
 use std::time::Duration;
 
-use codeco_api::fleet::{Filter, LogQuery};
+use codeco_api::fleet::Filter;
 use codeco_api::{ActorTreeView, LogTail};
 use codeco_protocol::api::{CertState, CertView, LinkView};
 use parking_lot::{Condvar, Mutex};
@@ -94,10 +94,7 @@ fn message(failure: Failure) -> String {
 }
 
 fn read_on(client: &Client, log: &mut Log) {
-    let (namespace, app, service, index) = log.replica.clone();
-    let tail_bytes = LogTail::Default.first_request_bytes();
-    let query = LogQuery { namespace, app, service, index, container: None, tail_bytes };
-    match client.follow_log(&query, LogTail::Default, &log.mark) {
+    match client.logs(&log.replica, None, LogTail::Default, Some(log.mark.clone())) {
         Ok(answer) => log.extend(&answer),
         Err(failure) => log.problem = Some(message(failure)),
     }

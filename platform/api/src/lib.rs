@@ -93,7 +93,7 @@ pub use credential::{as_author, author, on_behalf_of, with_credential};
 pub use diagnostic_routes::OpenApi;
 pub use endpoint_routes::TargetGroup;
 pub use feed_routes::Updates;
-pub use log_tail::{LogFraming, LogTail, TailReader};
+pub use log_tail::LogTail;
 pub use model_routes::{ModelVersionQuery, ModelsQuery};
 pub use named_certificate::{ApiAuthorityView, ApiNames, NamedCertificate};
 pub use partial::note_partial_change;

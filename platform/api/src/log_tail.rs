@@ -22,7 +22,7 @@ pub enum LogTail {
 impl LogTail {
     /// Returns the number of bytes to ask for at first.
     #[must_use]
-    pub fn first_request_bytes(self) -> u32 {
+    pub(crate) fn first_request_bytes(self) -> u32 {
         let bytes = match self {
             // The byte before the tail tells if that begins with a whole line.
             Self::Default => BYTES_DEFAULT + 1,
@@ -35,7 +35,7 @@ impl LogTail {
 
 /// The form of a node's answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum LogFraming {
+pub(crate) enum LogFraming {
     /// Only the log.
     Plain,
     /// A line with a mark precedes the log, as for a reader that follows it.
@@ -45,7 +45,7 @@ pub enum LogFraming {
 /// Reads a tail in at most two requests: ask for [`Self::tail_bytes`], and pass the answer to
 /// [`Self::handle_answer`] until that returns the tail.
 #[derive(Debug)]
-pub struct TailReader {
+pub(crate) struct TailReader {
     tail: LogTail,
     framing: LogFraming,
     tail_bytes: u32,
@@ -54,18 +54,18 @@ pub struct TailReader {
 impl TailReader {
     /// Prepares the first request.
     #[must_use]
-    pub fn new(tail: LogTail, framing: LogFraming) -> Self {
+    pub(crate) fn new(tail: LogTail, framing: LogFraming) -> Self {
         Self { tail, framing, tail_bytes: tail.first_request_bytes() }
     }
 
     /// Returns the number of bytes to ask for.
     #[must_use]
-    pub fn tail_bytes(&self) -> u32 {
+    pub(crate) fn tail_bytes(&self) -> u32 {
         self.tail_bytes
     }
 
     /// Returns the answer without the bytes before the tail, or `None` if more must be asked for.
-    pub fn handle_answer(&mut self, mut answer: Vec<u8>) -> Option<Vec<u8>> {
+    pub(crate) fn handle_answer(&mut self, mut answer: Vec<u8>) -> Option<Vec<u8>> {
         let mark_len = match self.framing {
             LogFraming::Plain => 0,
             LogFraming::Marked => answer.iter().position(|byte| *byte == b'\n').map_or(0, |end| end + 1),

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use codeco_api::reasons::{Choices, Place, WhatIfView, WhyNotView, group_by_reason, why_not_in};
 use codeco_protocol::api::{
-    Choice as _, DecisionView, List, NodeView, Profile, ReplicaPhase, ReplicaView, Standing, codes,
+    Choice as _, DecisionView, List, NodeView, Profile, ReplicaPhase, ReplicaView, Standing,
 };
 use serde::Serialize;
 
@@ -188,8 +188,7 @@ fn of_each_decision(place: &Place, decisions: &[DecisionView]) -> Vec<Answer<Why
 }
 
 fn unsurveyed(failure: &Failure) -> String {
-    let is_older = failure.body.code == codes::NO_SUCH_ROUTE.as_str();
-    let why = if is_older { "the member that answers is of an older version" } else { &failure.body.message };
+    let why = &failure.body.message;
     format!("the leads were not asked, so only recorded reasons are shown: {why}")
 }
 

@@ -59,9 +59,7 @@ pub(super) fn all(
             match log.print_next(client, session) {
                 Ok(progress) => more |= progress.more,
                 // One node that fails must not hide the others.
-                Err(failure)
-                    if is_transient(&failure) || failure.body.code == codes::NODE_OUTDATED.as_str() =>
-                {
+                Err(failure) if is_transient(&failure) => {
                     log.warn_once(&failure, session)?;
                 }
                 Err(failure) => return Err(failure),

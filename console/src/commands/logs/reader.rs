@@ -1,12 +1,11 @@
-//! Reads the log of one replica piece by piece: in pages, or by the route of earlier versions.
+//! Reads the log of one replica piece by piece: in pages, or a short tail at once.
 
-use codeco_api::{LogFraming, LogTail};
-use codeco_hub::fleet::{Filter, LogQuery, ReplicaName};
+use codeco_api::LogTail;
+use codeco_hub::fleet::{Filter, ReplicaName};
 use codeco_node_agent::runtime::LOG_TAIL_BYTES_MAX;
 use codeco_protocol::api::{DecisionLevel, DecisionView, LogPage, LogSelection};
 
 use crate::client::Client;
-use crate::commands::replica::is_outdated;
 use crate::failure::{ExitClass, Failure};
 
 /// Number of nodes that are asked for the log of a copy that was replaced.
@@ -16,7 +15,7 @@ const EARLIER_NODES_MAX: usize = 3;
 #[derive(Debug, Clone)]
 pub(super) struct Wish {
     pub(super) selection: LogSelection,
-    /// The same for a member of an earlier version, if that can give it.
+    /// The same as a tail, unless the selection needs pages.
     pub(super) tail: Option<LogTail>,
     pub(super) follows: bool,
 }
@@ -35,14 +34,12 @@ pub(super) struct Piece {
 pub(super) struct Reader {
     pub(super) replica: ReplicaName,
     wish: Wish,
-    /// The mark for the route of earlier versions, while that is in use. It is empty before the first answer.
-    mark: Option<String>,
     has_read: bool,
 }
 
 impl Reader {
     pub(super) fn new(replica: ReplicaName, wish: Wish) -> Self {
-        Self { replica, wish, mark: None, has_read: false }
+        Self { replica, wish, has_read: false }
     }
 
     /// Returns `true` once a request has succeeded.
@@ -52,51 +49,22 @@ impl Reader {
 
     pub(super) fn next(&mut self, client: &Client) -> Result<Piece, Failure> {
         let piece = match self.wish.tail {
-            Some(tail) if self.mark.is_some() => self.follow_by_marks(client, tail),
-            Some(tail) if self.wish.follows => match self.next_page(client) {
-                Err(failure) if is_outdated(&failure) => self.follow_by_marks(client, tail),
-                piece => piece,
-            },
-            Some(tail) if !self.has_read => self.read_tail(client, tail),
+            Some(tail) if !self.wish.follows && !self.has_read => self.read_tail(client, tail),
             _ => self.next_page(client),
         }?;
         self.has_read = true;
         Ok(piece)
     }
 
-    fn query(&self, tail: LogTail) -> LogQuery {
-        let (namespace, app, service, index) = self.replica.clone();
-        let container = self.wish.selection.container.clone();
-        LogQuery { namespace, app, service, index, container, tail_bytes: tail.first_request_bytes() }
-    }
-
-    /// Reads a tail in one piece, as every version can. Only one that this route would cut is read in pages.
+    /// Reads a tail in one piece. Only one that this route would cut is read in pages.
     fn read_tail(&mut self, client: &Client, tail: LogTail) -> Result<Piece, Failure> {
-        let mut text = None;
         if !matches!(tail, LogTail::Bytes(bytes) if bytes as usize > LOG_TAIL_BYTES_MAX) {
-            let read = client.log_tail(&self.query(tail), tail, LogFraming::Plain)?;
+            let read = client.logs(&self.replica, self.wish.selection.container.clone(), tail, None)?;
             if read.len() < LOG_TAIL_BYTES_MAX {
                 return Ok(Piece { text: read, ..Piece::default() });
             }
-            text = Some(read);
         }
-        match self.next_page(client) {
-            Err(failure) if is_outdated(&failure) => {}
-            piece => return piece,
-        }
-        let text = text.map_or_else(|| client.log_tail(&self.query(tail), tail, LogFraming::Plain), Ok)?;
-        let kib = LOG_TAIL_BYTES_MAX >> 10;
-        let note = format!("a hub or agent of an earlier version gives only the last {kib} KiB of a log");
-        let notes = Vec::from_iter((text.len() >= LOG_TAIL_BYTES_MAX).then_some(note));
-        Ok(Piece { text, more: false, notes })
-    }
-
-    fn follow_by_marks(&mut self, client: &Client, tail: LogTail) -> Result<Piece, Failure> {
-        let answer = client.follow_log(&self.query(tail), tail, self.mark.as_deref().unwrap_or_default())?;
-        // The first line of the response is the mark for the next request. The rest is log output.
-        let mut parts = answer.splitn(2, |byte| *byte == b'\n');
-        self.mark = Some(String::from_utf8_lossy(parts.next().unwrap_or_default()).into_owned());
-        Ok(Piece { text: parts.next().unwrap_or_default().to_vec(), ..Piece::default() })
+        self.next_page(client)
     }
 
     fn next_page(&mut self, client: &Client) -> Result<Piece, Failure> {
