@@ -221,7 +221,7 @@ impl<Context> Decode<Context> for FlowRequest {
 bincode::impl_borrow_decode!(FlowRequest);
 
 /// An agent's word on the residency of the copy at its end of a flow. The default stands for an agent that says
-/// nothing, as one of 0.2.0.
+/// nothing.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Encode, Decode)]
 pub struct Standing {
     /// The bound of the copy.
@@ -233,15 +233,16 @@ pub struct Standing {
 /// The first message on each stream of a trunk. New variants must be appended.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub enum Opening {
-    /// Begins a flow.
+    /// Begins a flow of bare TCP bytes, or of UDP datagrams in [`Part`]s. This version only receives it: an agent of
+    /// 0.3.0 falls back to it whenever another opening ends unanswered, also after a timeout.
     Flow(FlowRequest),
     /// Follows a train, and asks for one of this many datagrams.
     Train(u8),
     /// Begins a flow in a fleet whose sources bind services, or a UDP flow whose datagrams follow on the stream, each
-    /// behind a [`RecordHead`]. An agent of 0.2.0 ends the stream without an answer.
+    /// behind a [`RecordHead`].
     StatedFlow(FlowRequest, Standing),
     /// Begins a connection whose stream carries [`Record`]s. It is answered like an [`Opening::StatedFlow`] if it
-    /// has a statement. An agent of 0.2.0 ends the stream without an answer.
+    /// has a statement.
     FlowOfRecords(FlowRequest, Option<Standing>),
     /// Begins a flow to a Service. TCP is carried as after [`Opening::FlowOfRecords`], and UDP as after
     /// [`Opening::StatedFlow`]. An agent of 0.3.0 ends the stream without an answer.
@@ -410,7 +411,7 @@ impl Records {
 pub enum Datagram<'a> {
     /// The rate at which the receiver of this datagram may send; `None` is any.
     Allowance(Option<BitsPerSecond>),
-    /// A part of a UDP datagram, to or from an agent of 0.2.0.
+    /// A part of a UDP datagram, after an [`Opening::Flow`].
     Part(Part, &'a [u8]),
 }
 

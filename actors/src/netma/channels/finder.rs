@@ -18,7 +18,7 @@ use codeco_protocol::gossip::{Fact, FactKey, ReplicaFact};
 use codeco_protocol::ids::{ClusterName, Identity, MemberId};
 use codeco_protocol::messages::HeldPhase;
 use codeco_protocol::scaling::ScalersFact;
-use codeco_transport::{PROTOCOL_CHANNELS, PeerConnection};
+use codeco_transport::PeerConnection;
 use futures::FutureExt as _;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, watch};
@@ -210,7 +210,7 @@ fn sources(shared_state: &SharedState, asking: Asking) -> Vec<Arc<PeerConnection
     let links = shared_state.links();
     let connected = |is_wanted: &dyn Fn(&Identity) -> bool| -> Vec<_> {
         let all = links.values().map(|linked| &linked.connection);
-        all.filter(|it| it.protocol() >= PROTOCOL_CHANNELS && is_wanted(it.identity())).cloned().collect()
+        all.filter(|it| is_wanted(it.identity())).cloned().collect()
     };
     let hubs = connected(&Identity::is_hub);
     if !hubs.is_empty() && asking == Asking::HubsFirst {

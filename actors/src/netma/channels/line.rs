@@ -55,8 +55,6 @@ pub(super) struct LineState {
     pub(super) agent: Option<Agent>,
     /// The rate that the other end allows.
     pub(super) allowed: Option<BitsPerSecond>,
-    /// True if the other agent has shown that it carries no records, as one of 0.2.0.
-    pub(super) is_plain: bool,
     pub(super) pace: Pace,
     /// The last time at which it had a flow.
     pub(super) used_at: BootTime,
@@ -139,12 +137,12 @@ pub(super) struct Flow {
     /// The counts that get its bytes besides those of the line.
     pub(super) counted: Option<Arc<Volume>>,
     udp: Option<u32>,
-    /// The parts of datagrams that arrive from an agent of 0.2.0.
+    /// The parts of datagrams that arrive after an `Opening::Flow`.
     pub(super) parts: Option<mpsc::Receiver<(Part, Bytes)>>,
 }
 
 impl Flow {
-    /// Makes this a UDP flow with an agent of 0.2.0, whose datagrams travel beside the stream with this index.
+    /// Makes this a UDP flow whose datagrams travel beside the stream with this index.
     pub(super) fn expect_parts(&mut self, index: u32) {
         let (sender, receiver) = mpsc::channel(PARTS_QUEUED_MAX);
         self.line.state().udp.insert(index, sender);

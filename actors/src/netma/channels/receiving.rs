@@ -31,8 +31,6 @@ const SENDER_DEADLINE: Duration = Duration::from_secs(10);
 const CONNECT_DEADLINE: Duration = Duration::from_secs(3);
 /// Maximum number of services that one line may claim to send for.
 const SENDERS_MAX: usize = 256;
-/// Maximum number of characters in a refusal for an agent of 0.2.0, which reads answers of up to 1 KiB.
-const PLAIN_REFUSAL_MAX: usize = 500;
 
 /// The copies on this node, as receivers.
 #[async_trait]
@@ -134,10 +132,8 @@ impl Channels {
             Err(refused) => {
                 let answer = match refused {
                     Refused::Forbidden(why) if is_stated => Answer::Forbidden(why),
-                    Refused::Forbidden(why) => Answer::Refused(why.chars().take(PLAIN_REFUSAL_MAX).collect()),
-                    // An agent that reads no records would not know that answer either.
-                    Refused::Waking if is_stated || matches!(form, tcp::Form::Records) => Answer::Waking,
-                    Refused::Waking => Answer::Refused(format!("{} starts from zero", request.to)),
+                    Refused::Forbidden(why) => Answer::Refused(why),
+                    Refused::Waking => Answer::Waking,
                     Refused::Otherwise(why) => Answer::Refused(why),
                 };
                 return drop(write_frame(&mut send, &answer, FRAME_DEADLINE).await);

@@ -19,7 +19,7 @@ use super::border::{Bars, FORBIDDEN, Passage, Side, unless};
 use super::line::{Flow, Line};
 use super::receiving::{Receiver, Refused};
 use super::route::{Endpoint, Locations, Route};
-use super::{Channels, Dial, Loss, tcp, udp};
+use super::{Channels, Dial, Loss, tcp};
 
 /// The longest wait for a receiver. A `fence` receiver that moves has no copy for a moment.
 const OPEN_DEADLINE: Duration = Duration::from_secs(15);
@@ -394,7 +394,7 @@ impl Channels {
         route: &Route,
         request: &FlowRequest,
     ) -> Result<(Reached, Passage), Refused> {
-        let mut flow = line.enter(Some(Arc::clone(&route.tally.volume)));
+        let flow = line.enter(Some(Arc::clone(&route.tally.volume)));
         line.state().reserved = route.reservation().zip(request.rate);
         let admit = |standing: Standing| {
             let receiver = Side::There(line.trunk.peer().clone(), standing);
@@ -403,33 +403,23 @@ impl Channels {
         };
         let exchange = async {
             let law = self.law();
-            let mut answered = None;
-            let is_udp = request.kind == FlowKind::Udp;
-            if let Some(address) = &request.address {
-                let opening =
-                    Opening::ServiceFlow(request.clone(), address.clone(), law.standing(&route.bound));
-                let outdated = || "its agent is older than 0.4.0, and takes no calls to Services".to_owned();
-                answered = Some(ask(line, &opening).await?.ok_or_else(outdated)?);
-            } else if is_udp {
-                answered =
-                    ask(line, &Opening::StatedFlow(request.clone(), law.standing(&route.bound))).await?;
-            } else if !line.state().is_plain {
+            let opening = if let Some(address) = &request.address {
+                Opening::ServiceFlow(request.clone(), address.clone(), law.standing(&route.bound))
+            } else if request.kind == FlowKind::Udp {
+                Opening::StatedFlow(request.clone(), law.standing(&route.bound))
+            } else {
                 let standing = law.concerns(&route.bound).then(|| law.standing(&route.bound));
                 if standing.is_none() {
                     admit(Standing::default())?;
                 }
-                answered = ask(line, &Opening::FlowOfRecords(request.clone(), standing)).await?;
-            }
-            if answered.is_none() {
-                // An agent that takes no statement gives none, so its copy counts as free.
-                admit(Standing::default())?;
-                answered = ask(line, &Opening::Flow(request.clone())).await?;
-                line.state().is_plain |= answered.is_some() && !is_udp;
-            }
-            let (answer, stream) = answered.ok_or_else(|| "it gave no answer".to_owned())?;
-            if is_udp && answer == Answer::Accepted {
-                flow.expect_parts(udp::index_of(&stream.send));
-            }
+                Opening::FlowOfRecords(request.clone(), standing)
+            };
+            let unanswered = if request.address.is_some() {
+                "its agent is older than 0.4.0, and takes no calls to Services"
+            } else {
+                "it gave no answer"
+            };
+            let (answer, stream) = ask(line, &opening).await?.ok_or_else(|| unanswered.to_owned())?;
             let passage = match answer {
                 Answer::Accepted => admit(Standing::default()),
                 Answer::AcceptedBy(standing) => admit(standing),
@@ -470,13 +460,8 @@ fn reason_of_refusals(states: impl IntoIterator<Item = Serving>) -> LossReason {
 async fn ask(line: &Line, opening: &Opening) -> Result<Option<(Answer, tcp::Stream)>, String> {
     let (mut send, mut receive) = line.trunk.quic().open_bi().await.map_err(|e| e.to_string())?;
     write_frame(&mut send, opening, OPEN_DEADLINE).await.map_err(|e| e.to_string())?;
-    let form = if matches!(opening, Opening::FlowOfRecords(..) | Opening::ServiceFlow(..)) {
-        tcp::Form::Records
-    } else {
-        tcp::Form::Plain
-    };
     match read_frame(&mut receive, OPEN_DEADLINE).await {
-        Ok(answer) => Ok(Some((answer, tcp::Stream { send, receive, form }))),
+        Ok(answer) => Ok(Some((answer, tcp::Stream { send, receive, form: tcp::Form::Records }))),
         Err(WireError::Ended { .. }) => Ok(None),
         Err(error) => Err(error.to_string()),
     }

@@ -19,7 +19,7 @@ const PLAIN_RESET_DELAY: Duration = Duration::from_millis(200);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in super::super) enum Form {
     Records,
-    /// Bare bytes, which end and are reset with the stream. An agent of 0.2.0 knows no other form.
+    /// Bare bytes, which end and are reset with the stream. They follow an `Opening::Flow`.
     Plain,
 }
 

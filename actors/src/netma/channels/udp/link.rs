@@ -23,7 +23,7 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(250);
 enum Framing {
     /// Records on the stream.
     Records,
-    /// That of 0.2.0.
+    /// QUIC datagrams, after an `Opening::Flow`.
     Parts,
 }
 

@@ -7,7 +7,7 @@
 //! | file | concept |
 //! |---|---|
 //! | `sender`, `receiver` | the two halves |
-//! | `link`, `parts` | the way between them; that to an agent of 0.2.0 |
+//! | `link`, `parts` | the way between them; its form after an `Opening::Flow` |
 //! | `backlog` | the datagrams that wait for a flow |
 //! | `receiver_end` | the socket towards a receiver, and the search for its address |
 //! | `delivery`, `kernel` | the check and the pace of datagrams to a workload's socket |

@@ -1,4 +1,4 @@
-//! Datagrams as an agent of 0.2.0 exchanges them: in QUIC's datagrams, the long ones in parts. Lost ones are
+//! Datagrams as they follow an `Opening::Flow`: in QUIC's datagrams, the long ones in parts. Lost ones are
 //! neither repeated nor counted.
 
 use bytes::Bytes;
