@@ -11,9 +11,8 @@
 //!
 //! Numbers come from one append-only registry. A member that does not know a number stores and forwards it in
 //! facts and specifications, keeps it in journals through compaction, and skips it in control messages. A
-//! field of a fact is gossiped under the fact's key plus `+`. Release 0.2.0 is sent no extensions of control
-//! messages, and cannot read those of journal records. `codeco_control_letters_total` counts `skipped` and
-//! `withheld` messages.
+//! field of a fact is gossiped under the fact's key plus `+`. `codeco_control_letters_total` counts `skipped`
+//! messages.
 
 use std::cell::RefCell;
 use std::fmt;

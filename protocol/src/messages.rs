@@ -594,9 +594,9 @@ pub enum ControlMessage {
         /// The hub's epoch.
         epoch: Epoch,
     },
-    /// A kind that was added after 0.2.0. Since protocol 5.
+    /// A kind that was added after 0.2.0.
     Extension(Extension),
-    /// One of the kinds before `Extension`, with fields that were added after 0.2.0. Since protocol 5.
+    /// One of the kinds before `Extension`, with fields that were added after 0.2.0.
     Extended(Extended),
 }
 

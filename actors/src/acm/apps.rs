@@ -51,13 +51,6 @@ pub struct AppPages {
     pub more: bool,
 }
 
-impl AppPages {
-    /// Drops the records for which a member of 0.2.0 would refuse the whole page.
-    pub(super) fn keep_records_of_0_2_0(&mut self) {
-        self.apps.iter_mut().for_each(|app| app.records.retain(HomeRecord::is_known_to_0_2_0));
-    }
-}
-
 impl WireMessage for AppPages {
     const KIND: u16 = 66;
     const MAX_LEN: usize = 1 << 20;

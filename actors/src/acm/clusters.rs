@@ -1,6 +1,5 @@
 //! The home's inputs about clusters, nodes and other members, derived from gossip views.
 
-use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
@@ -15,7 +14,6 @@ use codeco_protocol::api::FleetRules;
 use codeco_protocol::ids::MemberId;
 use codeco_protocol::sources::residency::Borders;
 use codeco_protocol::units::{BootTime, Micros};
-use codeco_transport::PROTOCOL_EXTENSIONS;
 use parking_lot::Mutex;
 
 use super::directory::own_node_view;
@@ -106,7 +104,6 @@ pub fn update_home(member: &Member, home: &HomeRef) {
     if !wants_sources {
         forget_sources(shared_state);
     }
-    let older_members = older_members(shared_state);
     let shared_state = Arc::clone(shared_state);
     // The changes are read inside the actor, against what the home has, so a lost update loses none.
     let job: Job<Home> = Box::new(move |home, now, out| {
@@ -116,7 +113,6 @@ pub fn update_home(member: &Member, home: &HomeRef) {
             shared_state.with_views(|views| peer_changes_of(home, own, views, forgotten, &*shared_state));
         home.set_fleet_rules(rules);
         home.set_borders(borders);
-        home.set_older_members(older_members);
         let inputs = inputs.into_iter().chain([HomeInput::PeerChanges(peers)]).chain(nodes).chain(sources);
         home.handle_all(now, inputs.collect(), out);
         Box::new(|| {})
@@ -127,13 +123,6 @@ pub fn update_home(member: &Member, home: &HomeRef) {
 /// Returns the regions of a member's classes of sources, and the channels that its rules release.
 pub(super) fn borders_of(member: &Member) -> Borders {
     Borders::new(&member.classes().get(), member.rules().get().as_deref())
-}
-
-/// Returns the connected members of 0.2.0 and earlier.
-pub(super) fn older_members(shared_state: &SharedState) -> BTreeSet<MemberId> {
-    let links = shared_state.links();
-    let older = links.values().filter(|linked| linked.connection.protocol() < PROTOCOL_EXTENSIONS);
-    older.map(|linked| linked.connection.identity().id).collect()
 }
 
 /// Returns the nodes that are alive, with the facts that they report.

@@ -18,7 +18,6 @@ use codeco_transport::identity::TokenKey;
 
 use super::answers::{display_name, site_page};
 use super::apps::page;
-use super::clusters::older_members;
 use super::home_orders::obey;
 use super::parcels::answer_parcel;
 use super::passing::pass_on;
@@ -104,7 +103,7 @@ pub(super) fn with_person(
     to: MemberId,
     request: InspectRequest,
 ) -> InspectRequest {
-    // A member of version 0.1.0 has no rules, and cannot read a request with a proof.
+    // A member without rules asks for a proof only where one is always needed.
     let has_rules =
         shared_state.with_views(|views| views.get(to).is_some_and(|view| view.rules_version() > 0));
     let is_needed = !shared_state.own.is_hub()
@@ -212,10 +211,7 @@ impl<I: Inspector> OrderGate<I> {
             }
             InspectRequest::Apps(after) => {
                 let pages = ask(&home()?, move |home, _, _| page(home, after, &only)).await;
-                let mut pages = pages.map_err(|e| e.to_string())?;
-                if older_members(&self.member.shared_state).contains(&from.id) {
-                    pages.keep_records_of_0_2_0();
-                }
+                let pages = pages.map_err(|e| e.to_string())?;
                 wire::encode(&pages).map_err(|e| e.to_string())
             }
             InspectRequest::Delete(namespace, name) if from.is_hub() => {

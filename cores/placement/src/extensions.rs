@@ -4,9 +4,6 @@
 //! that state. Each journal therefore has one record, `Extended`, whose meaning every version knows: it sets or
 //! removes an extension under a key. An extension of a copy, a mandate or an application is a new field of it,
 //! and ends with it. One of the whole journal is a new kind of record, with a key for each instance.
-//!
-//! 0.2.0 cannot decode `Extended`, so a member may write it only if every member that will store it speaks
-//! protocol 5. This version writes it only for the replicas of `each: source`, and for in-place updates on a node.
 
 use std::collections::BTreeMap;
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 use codeco_protocol::ids::{Identity, MemberId};
 use codeco_protocol::tunnel::{CHUNK_LEN, HEADER_LEN, Opening, Record};
 use codeco_protocol::units::Micros;
-use codeco_transport::{PROTOCOL_TUNNELS, Path, PeerConnection, Trunk};
+use codeco_transport::{Path, PeerConnection, Trunk};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
@@ -77,9 +77,6 @@ pub struct Tunnel {
 /// The reason why no tunnel was opened.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum OpenError {
-    /// The node is of a version without tunnels.
-    #[error("its agent is of an earlier version")]
-    Outdated,
     /// The node has not answered.
     #[error("cannot be reached: {0}")]
     Unreachable(String),
@@ -156,9 +153,6 @@ fn in_memory(shared_state: &SharedState) -> Result<Tunnel, OpenError> {
 async fn dial(shared_state: &Arc<SharedState>, node: MemberId) -> Result<Tunnel, OpenError> {
     let link =
         shared_state.link(node).ok_or_else(|| OpenError::Unreachable("is not connected".to_owned()))?;
-    if link.protocol() < PROTOCOL_TUNNELS {
-        return Err(OpenError::Outdated);
-    }
     let paths = paths_along(shared_state, &link);
     let dialled = shared_state.transport.dial_trunk(link.identity().clone(), &paths).await;
     let trunk = dialled.map_err(|error| {

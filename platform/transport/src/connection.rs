@@ -16,7 +16,6 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::close::CloseReason;
 use super::endpoint::Shared;
 use super::hello::Negotiated;
-use super::hello::PROTOCOL_FRUGAL;
 use super::pulse;
 use super::refusal::{Meter, RefusalReason};
 use super::relay::Tag;
@@ -446,17 +445,11 @@ impl PeerConnection {
         Ok(self.inner.quic.read_datagram().await?)
     }
 
-    /// Returns `true` if the peer speaks [`PROTOCOL_FRUGAL`] or a later version.
-    #[must_use]
-    pub fn is_frugal(&self) -> bool {
-        self.protocol() >= PROTOCOL_FRUGAL
-    }
-
     /// Sends a few bytes as a pulse: authenticated, but neither encrypted nor acknowledged. Returns `false` if
-    /// they did not leave, as for a relayed or older peer.
+    /// they did not leave, as for a relayed peer.
     #[must_use]
     pub fn send_pulse(&self, payload: &[u8]) -> bool {
-        let is_possible = self.is_frugal() && !self.is_relayed() && self.inner.quic.close_reason().is_none();
+        let is_possible = !self.is_relayed() && self.inner.quic.close_reason().is_none();
         is_possible && self.inner.pulses.send(self.remote_addr(), self.local_ip(), payload)
     }
 

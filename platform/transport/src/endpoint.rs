@@ -112,8 +112,12 @@ pub enum ConnectError {
 impl ConnectError {
     /// Classifies an error during or just after the handshake, for the dialling side.
     pub(super) fn classify(addr: SocketAddr, error: &ConnectionError) -> Self {
-        let detail = error.to_string();
+        let mut detail = error.to_string();
         if let Some(reason) = RefusalReason::of_peers_close(error) {
+            // An old peer's refusal names only protocol numbers.
+            if reason == RefusalReason::NoCommonProtocol {
+                detail = format!("{detail}; {}", hello::UPGRADE_ADVICE);
+            }
             return Self::Refused { addr, reason, detail };
         }
         match error {
@@ -501,4 +505,19 @@ pub(super) fn client_config(
     let mut config = quinn::ClientConfig::new(Arc::new(crypto));
     config.transport_config(quic);
     Ok(config)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn refusal_by_a_peer_older_than_0_3_0_names_the_upgrade_path() {
+        let closed = ConnectionError::ApplicationClosed(quinn::ApplicationClose {
+            error_code: CloseReason::Refused(RefusalReason::NoCommonProtocol).code(),
+            reason: "the peer speaks protocol 9 to 9, we speak 2 to 4".into(),
+        });
+        let error = ConnectError::classify(SocketAddr::from(([127, 0, 0, 1], 1)), &closed).to_string();
+        assert!(error.contains("we speak 2 to 4") && error.contains("upgraded to 0.3.0 first"), "{error}");
+    }
 }

@@ -12,25 +12,15 @@ use super::refusal::RefusalReason;
 use super::stream::StreamKind;
 use crate::frames::{read_frame, write_frame};
 
-/// Oldest supported protocol version.
-pub const PROTOCOL_MIN: u16 = 2;
+/// Oldest supported protocol version: that of release 0.3.0.
+pub const PROTOCOL_MIN: u16 = 9;
 
 /// Newest supported protocol version.
 pub const PROTOCOL_MAX: u16 = 9;
-/// First version with pulses, direct facts, and gossip streams that are silent at rest.
-pub const PROTOCOL_FRUGAL: u16 = 3;
-/// First version that carries channels.
-pub const PROTOCOL_CHANNELS: u16 = 4;
-/// First version whose control messages may have added kinds and fields.
-pub const PROTOCOL_EXTENSIONS: u16 = 5;
-/// First version that answers the console's inspection requests, and passes requests on.
-pub const PROTOCOL_CONSOLE: u16 = 6;
-/// First version that scales services and learns with other sites.
-pub const PROTOCOL_LEARNING: u16 = 7;
-/// First version that serves tunnels, and logs in pages.
-pub const PROTOCOL_TUNNELS: u16 = 8;
-/// First version whose nodes give the reasons of their copies in pages.
-pub const PROTOCOL_REASON_PAGES: u16 = 9;
+
+/// Advice for a version mismatch. Both sides log it, so it must be true for either.
+pub(super) const UPGRADE_ADVICE: &str =
+    "upgrade one release at a time: a member older than 0.3.0 must be upgraded to 0.3.0 first";
 
 /// First message, from the side that dialled.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -87,7 +77,8 @@ pub(super) enum HelloError {
     #[error("bad hello: {0}")]
     Wire(#[from] WireError),
     #[error(
-        "the peer speaks protocol {theirs_min} to {theirs_max}, we speak {PROTOCOL_MIN} to {PROTOCOL_MAX}"
+        "the peer speaks protocol {theirs_min} to {theirs_max}, we speak {PROTOCOL_MIN} to {PROTOCOL_MAX}; \
+         {UPGRADE_ADVICE}"
     )]
     NoCommonProtocol { theirs_min: u16, theirs_max: u16 },
     #[error("the first stream is not a control stream")]

@@ -57,10 +57,7 @@ pub use config::{Limits, TransportConfig};
 pub use connection::{ConnectionEnd, DatagramError, PeerConnection, StreamError};
 pub use endpoint::{BindError, ConnectError, Transport};
 pub use frames::{read_frame, write_frame};
-pub use hello::{
-    PROTOCOL_CHANNELS, PROTOCOL_CONSOLE, PROTOCOL_EXTENSIONS, PROTOCOL_FRUGAL, PROTOCOL_LEARNING,
-    PROTOCOL_MAX, PROTOCOL_MIN, PROTOCOL_REASON_PAGES, PROTOCOL_TUNNELS,
-};
+pub use hello::{PROTOCOL_MAX, PROTOCOL_MIN};
 pub use impair::{DELAY_MAX, ImpairError, Impairment, Peers, RULE_LIFE_MAX};
 pub use join::{JoinConfig, JoinError, join_fleet, join_or_found};
 pub use quinn::{RecvStream, SendStream};

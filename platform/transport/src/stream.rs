@@ -18,7 +18,7 @@ pub enum StreamKind {
     Join = 6,
     /// A renewal request; only on renewal connections.
     Renew = 7,
-    /// A session without ractor_cluster's handshake; only between members of protocol 3.
+    /// A session without ractor_cluster's handshake.
     BareSession = 8,
 }
 

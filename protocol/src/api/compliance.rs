@@ -166,7 +166,6 @@ mod tests {
         ] {
             let rule = rules(&format!("- {{name: a, require: '{require}', level: low}}")).unwrap();
             assert_eq!([&known, &silent].map(|it| rule.compliance[0].is_met_by(it)), expected, "{require}");
-            assert!(rule.is_unknown_to_0_2_0());
             assert_eq!(FleetRules::parse(&serde_json::to_string(&rule).unwrap()), Ok(rule));
         }
     }

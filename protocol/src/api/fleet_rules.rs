@@ -313,19 +313,6 @@ impl FleetRules {
         .concat()
     }
 
-    /// Returns `true` if the rules have a field that 0.2.0 does not know. Such a member refuses them whole.
-    #[must_use]
-    pub fn is_unknown_to_0_2_0(&self) -> bool {
-        self.namespaces
-            .iter()
-            .any(|rule| rule.max_qos_class.is_some() || rule.quota.is_some() || rule.object_kinds.is_some())
-            || !self.compliance.is_empty()
-            || self.private
-            || self.clusters.iter().any(|rule| rule.private)
-            || !self.released_channels.is_empty()
-            || self.sign_in.iter().any(|rule| rule.assume_email_verified || !rule.trusted_clients.is_empty())
-    }
-
     fn rule_of(&self, namespace: &Namespace) -> Option<&NamespaceRule> {
         self.namespaces.iter().find(|rule| rule.covers(namespace.as_str()))
     }
@@ -603,7 +590,6 @@ mod tests {
         assert!(!is_allowed("shop", Priority::Gold) && is_allowed("bank", Priority::Gold));
         assert!(bounded.quota_of(&"shop".parse().unwrap()).is_some());
         assert!(bounded.quota_of(&"bank".parse().unwrap()).is_none());
-        assert!(bounded.is_unknown_to_0_2_0());
         assert_eq!(FleetRules::parse(&serde_json::to_string(&bounded).unwrap()), Ok(bounded));
     }
 
@@ -617,7 +603,6 @@ mod tests {
         );
         let opened = FleetRules::parse(stored).unwrap();
         assert_eq!(serde_json::to_string(&opened).unwrap(), stored);
-        assert!(!opened.is_unknown_to_0_2_0());
         assert!(check(&opened, "shop", Level::None, &[], "a").contains("keep namespace shop out"));
     }
 

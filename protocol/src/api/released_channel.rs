@@ -62,7 +62,7 @@ mod tests {
             ))
         };
         let rules = parse("from: line/cleaner, to: office/report, reason: sums").unwrap();
-        assert!(rules.released_channels[0].ends().is_some() && rules.is_unknown_to_0_2_0());
+        assert!(rules.released_channels[0].ends().is_some());
         assert_eq!(
             parse("from: line/cleaner, to: report, reason: sums").unwrap_err(),
             "releasedChannels[0].to: found \"report\", expected APP/SERVICE"

@@ -2,13 +2,12 @@
 //!
 //! Those releases had no [extensions](crate::extension), so they put new data into old fields. This module
 //! alone reads and writes these forms, at the edge where values become bytes; every core and actor sees typed
-//! values. A value that 0.2.0 can express is written in exactly the bytes that 0.2.0 writes, so that a fleet
-//! can be upgraded and rolled back member by member.
+//! values. A value that 0.2.0 can express is written in exactly the bytes that 0.2.0 writes, because 0.3.0
+//! sends and stores the same bytes.
 //!
 //! A signature covers the encoded fact, so a form is unpacked only if packing it again gives the same bytes.
 
 mod api_tokens;
-pub mod control;
 mod facts;
 mod refusals;
 pub mod workload;

@@ -50,12 +50,12 @@ pub enum Probe {
         /// Nonce of the echo.
         nonce: u32,
     },
-    /// Asks a peer outside the sender's cluster to ping no more often than this. Since protocol 3.
+    /// Asks a peer outside the sender's cluster to ping no more often than this.
     Pace {
         /// The shortest interval between pings that the sender wishes, in milliseconds.
         period_ms: u32,
     },
-    /// A sign of life that asks for no reply. Since protocol 3.
+    /// A sign of life that asks for no reply.
     Beat {
         /// Digest of the sender's list of alive and dead members.
         view: u32,
@@ -163,9 +163,9 @@ pub enum GossipMessage {
     /// The sender's versions of these cluster members' maps. A receiver that is behind may request the newer
     /// entries.
     Offer(Vec<(MemberId, MapVersion)>),
-    /// Facts of the sender that only this receiver needs. Since protocol 3.
+    /// Facts of the sender that only this receiver needs.
     Direct(DirectDelta),
-    /// The number of other clusters about which the sender wants hints. Since protocol 3.
+    /// The number of other clusters about which the sender wants hints.
     WantSites(u32),
 }
 

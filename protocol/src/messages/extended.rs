@@ -1,5 +1,5 @@
-//! Kinds and fields that were added to control messages after 0.2.0. Only members of protocol 5 or later are
-//! sent them. A receiver skips those that it does not know, and keeps the rest of the message and its batch.
+//! Kinds and fields that were added to control messages after 0.2.0. A receiver skips those that it does not
+//! know, and keeps the rest of the message and its batch.
 
 use bincode::de::Decoder;
 use bincode::de::read::Reader as _;
@@ -72,7 +72,7 @@ pub(super) fn addressee_of(kind: &Extension) -> Addressee {
 
 impl ControlMessage {
     /// Gives the message added fields, in place of those that it had. It must stay correct without them,
-    /// because older members get or read only the rest.
+    /// because older members read only the rest.
     ///
     /// # Panics
     /// For an added kind, whose content takes new fields itself.
@@ -130,7 +130,6 @@ impl ControlMessage {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::compat::control::for_0_2_0;
     use crate::ids::AppUid;
     use crate::messages::ControlBatch;
     use crate::token::{Epoch, Term};
@@ -169,13 +168,6 @@ mod tests {
         let known: Vec<_> = received.into_iter().filter_map(|it| it.known_part(&mut skipped)).collect();
         assert_eq!(known, [take_over(), sent[2].clone()]);
         assert_eq!(skipped, 2);
-    }
-
-    #[test]
-    fn member_of_0_2_0_is_sent_only_plain_messages() {
-        let sent = batch_of_a_later_version();
-        let plain: Vec<_> = sent.clone().into_iter().filter_map(for_0_2_0).collect();
-        assert_eq!(plain, [take_over(), sent[2].clone()]);
     }
 
     #[test]

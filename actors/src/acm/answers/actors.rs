@@ -4,17 +4,16 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use codeco_api::fleet::{ApiError, Filter};
-use codeco_api::{ActorDetailView, ActorGroupView, ActorTreeView};
-use codeco_fabric::clock::wall_now;
+use codeco_api::{ActorGroupView, ActorTreeView};
 use codeco_fabric::peers::{ActorRequest, InspectError, InspectRequest};
-use codeco_protocol::api::{ActorView, List, NodeView, codes};
+use codeco_protocol::api::{List, NodeView, codes};
 use codeco_protocol::ids::{ClusterName, MemberId};
 use futures::{FutureExt as _, StreamExt as _};
 use serde::de::DeserializeOwned;
 
 use super::fleet::{MemberFleet, error};
 use super::referrals::TakenFrom;
-use crate::acm::introspection::{Digest, Ranking, WINDOW_MS, routes_to_hubs};
+use crate::acm::introspection::{Digest, Ranking, routes_to_hubs};
 use crate::acm::passing::ask_along;
 
 /// Maximum number of members that are asked at once.
@@ -23,15 +22,6 @@ const ASKED_AT_ONCE_MAX: usize = 64;
 const RANKED_WITHIN: Duration = Duration::from_secs(15);
 /// Maximum number of members that the warnings name.
 const WARNED_MEMBERS_MAX: usize = 20;
-/// The parts that a member of an earlier version does not have.
-const EARLIER_VERSION: &str = "its version keeps no history, handler times or findings of actors";
-
-/// A member's answer about its actors.
-enum Answered<T> {
-    InFull(T),
-    /// The member cannot read the request, and has listed its actors as every version does.
-    InPart(Vec<ActorView>),
-}
 
 fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     serde_json::from_slice(bytes).map_err(|error| format!("its answer cannot be read ({error})"))
@@ -57,15 +47,9 @@ impl MemberFleet {
         &self,
         target: Target,
         request: ActorRequest,
-    ) -> Result<Answered<T>, String> {
-        match self.ask_target(&target, InspectRequest::Actor(request)).await {
-            Ok(bytes) => parse(&bytes).map(Answered::InFull),
-            Err(InspectError::Refused(why)) => {
-                let listed = self.ask_target(&target, InspectRequest::Actors).await;
-                parse(&listed.map_err(|_| why)?).map(Answered::InPart)
-            }
-            Err(unreachable) => Err(unreachable.to_string()),
-        }
+    ) -> Result<T, String> {
+        let answer = self.ask_target(&target, InspectRequest::Actor(request)).await;
+        parse(&answer.map_err(|error| error.to_string())?)
     }
 
     /// Returns the hubs by name, with this member if it is one.
@@ -107,13 +91,7 @@ impl MemberFleet {
         while let Some((name, answer)) = answers.next().await {
             unanswered -= 1;
             let actors = match answer {
-                Ok(Answered::InFull(actors)) => actors,
-                Ok(Answered::InPart(actors)) => {
-                    warnings.push(format!(
-                        "{name}: {EARLIER_VERSION}: only its states, restarts and waits count"
-                    ));
-                    actors.into_iter().map(Digest::from).collect()
-                }
+                Ok(actors) => actors,
                 Err(why) => {
                     warnings.push(format!("{name}: {why}: not included"));
                     continue;
@@ -141,8 +119,7 @@ impl MemberFleet {
             None => self.find_node(&member).await.map(|(id, name)| (Target::Known(id), name))?,
         };
         match self.ask_about_actors(target, ActorRequest::Tree).await {
-            Ok(Answered::InFull(tree)) => Ok(ActorTreeView { member: name, ..tree }),
-            Ok(Answered::InPart(actors)) => Ok(tree_without_past(name, actors)),
+            Ok(tree) => Ok(ActorTreeView { member: name, ..tree }),
             Err(why) => {
                 let next = "retry when `codeco get links` shows it Up";
                 Err(error(
@@ -191,18 +168,4 @@ impl MemberFleet {
             }
         }
     }
-}
-
-fn tree_without_past(member: String, mut actors: Vec<ActorView>) -> ActorTreeView {
-    actors.sort_by(|one, other| one.name.split('/').cmp(other.name.split('/')));
-    let detail = |actor| ActorDetailView {
-        actor: ActorView { member: member.clone(), ..actor },
-        windows: Vec::new(),
-        past_failures: Vec::new(),
-        messages: Vec::new(),
-        facts: Vec::new(),
-    };
-    let actors = actors.into_iter().map(detail).collect();
-    let warnings = vec![format!("{member}: {EARLIER_VERSION}")];
-    ActorTreeView { member, at: wall_now(), window_ms: WINDOW_MS, actors, warnings }
 }

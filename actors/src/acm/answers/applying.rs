@@ -16,6 +16,7 @@ use codeco_protocol::objects::Parcel;
 use super::fleet::{MemberFleet, error};
 use super::intents::{PlainRuntime, runtime_warnings, without_effect};
 use super::residency::residency_error;
+use super::scalers::scaling_warnings;
 use super::slips::slips_in_placement;
 use super::versions::withdrawn_warning;
 use crate::acm::directory::own_node_view;
@@ -65,14 +66,10 @@ impl MemberFleet {
         }
         warnings.extend(self.unprivileged_nodes_warning(&resolved.namespace));
         warnings.extend(self.device_warnings(resolved));
-        warnings.extend(self.job_warnings(resolved));
-        warnings.extend(self.scaling_warnings(resolved));
+        warnings.extend(scaling_warnings(resolved));
         warnings.extend(self.need_warnings(resolved));
-        warnings.extend(self.object_warnings(resolved));
+        warnings.extend(Self::object_warnings(resolved));
         warnings.extend(self.image_name_warnings(resolved));
-        if app.spec.services.iter().any(|service| !service.programs.is_empty()) {
-            warnings.extend(self.earlier_nodes_warning("programs", "there they must be installed"));
-        }
         warnings.extend(self.override_warnings(app));
         warnings.extend(self.place_warnings(app));
         warnings.extend(slips_in_placement(app));

@@ -8,7 +8,6 @@ use codeco_fabric::classes::{self, ChangeError};
 use codeco_placement::home::App;
 use codeco_protocol::api::{ClassDocument, codes};
 use codeco_protocol::sources::{ClassOutcome, ClassSet};
-use codeco_transport::PROTOCOL_CONSOLE;
 
 use super::fleet::{MemberFleet, error};
 use super::naming::display_name;
@@ -88,13 +87,6 @@ impl MemberFleet {
         warnings.extend(self.excluded_apps(documents).await?);
         warnings.extend(self.finding_warnings(&classes));
         warnings.extend(self.residency_warnings(&classes, rules.as_deref()).await);
-        let links = self.member.shared_state.links();
-        let older = links.values().filter(|linked| linked.connection.protocol() < PROTOCOL_CONSOLE).count();
-        if older > 0 {
-            warnings.push(format!(
-                "{older} members of an earlier version look for no sources until they are upgraded"
-            ));
-        }
         Ok(warnings)
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use codeco_api::fleet::Filter;
 use codeco_fabric::evidence::EventQuery;
-use codeco_fabric::peers::{InspectError, InspectRequest};
+use codeco_fabric::peers::InspectRequest;
 use codeco_protocol::api::{EventObject, EventView, List, NodeView};
 use codeco_protocol::ids::{ClusterName, Namespace};
 use futures::future::join_all;
@@ -87,11 +87,7 @@ impl MemberFleet {
 
     async fn events_of(&self, node: &NodeView, query: &EventQuery) -> Result<Vec<EventView>, String> {
         let request = InspectRequest::SelectEvents(serde_json::to_string(query).unwrap_or_default());
-        let answer = match self.inspect_node(node.id, request).await {
-            // An earlier version can only send all its events.
-            Err(InspectError::Refused(_)) => self.inspect_node(node.id, InspectRequest::Events).await,
-            answer => answer,
-        };
+        let answer = self.inspect_node(node.id, request).await;
         let mut events = items_of(node, answer)?;
         // A confined token's view must not depend on the node's filtering either.
         events.retain(|event| query.matches(event));

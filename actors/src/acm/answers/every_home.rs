@@ -11,7 +11,6 @@ use codeco_fabric::peers::{HomeOrder, InspectRequest};
 use codeco_placement::every_home::Recipients;
 use codeco_protocol::api::codes;
 use codeco_protocol::ids::{ClusterName, MemberId};
-use codeco_transport::PROTOCOL_EXTENSIONS;
 use futures::future::join_all;
 
 use super::fleet::{MemberFleet, error};
@@ -61,10 +60,7 @@ impl MemberFleet {
     }
 
     async fn tell_home(&self, id: MemberId, order: &HomeOrder) -> Result<u64, String> {
-        let link = self.member.shared_state.link(id).ok_or("it is not connected")?;
-        if link.protocol() < PROTOCOL_EXTENSIONS {
-            return Err("its version takes this order only through its own API".to_owned());
-        }
+        self.member.shared_state.link(id).ok_or("it is not connected")?;
         let answer = self.inspect_node(id, InspectRequest::Home(order.clone())).await;
         let count = <[u8; 8]>::try_from(answer.map_err(|error| error.to_string())?);
         count.map(u64::from_le_bytes).map_err(|_| "its answer cannot be read".to_owned())

@@ -71,7 +71,7 @@ impl MemberFleet {
         let certified = self.authority.as_ref().map(|authority| authority.members()).unwrap_or_default();
         let mut known: BTreeSet<MemberId> = nodes.iter().map(|node| node.id).collect();
         for ((cluster, _), answer) in leads.iter().zip(answers) {
-            // A lead of an older version cannot be asked, and its lost nodes stay unlisted.
+            // The lost nodes of a lead that does not answer stay unlisted.
             let Ok(bytes) = answer else { continue };
             for node in serde_json::from_slice::<Vec<LostNode>>(&bytes).unwrap_or_default() {
                 // Forgetting a node revokes it, so a lead is not believed about a member of another cluster, or a hub.

@@ -128,12 +128,11 @@ impl MemberFleet {
     }
 
     /// Warns of the places that the objects of `app` do not reach.
-    pub(super) fn object_warnings(&self, app: &ResolvedApp) -> Vec<String> {
+    pub(super) fn object_warnings(app: &ResolvedApp) -> Vec<String> {
         if app.services.iter().all(|service| service.workload.carried().is_empty()) {
             return Vec::new();
         }
-        let effect = "there the objects do not arrive, and must exist already";
-        let mut warnings = Vec::from_iter(self.earlier_nodes_warning("spec.contents", effect));
+        let mut warnings = Vec::new();
         if app.adopt_after.is_some() {
             warnings.push(
                 "adoptAfter: a backup holds no contents of objects, so an adopter gets only those that a \

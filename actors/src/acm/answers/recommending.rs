@@ -140,9 +140,7 @@ impl MemberFleet {
         let count = clusters.len();
         let not_learning =
             format!("admitBy has no effect in clusters with --learning off ({count}: {named})");
-        let mut warnings = Vec::from_iter((count > 0).then_some(not_learning));
-        warnings.extend(self.earlier_nodes_warning("admitBy", "there the request counts"));
-        warnings
+        Vec::from_iter((count > 0).then_some(not_learning))
     }
 }
 

@@ -9,7 +9,6 @@ use codeco_protocol::api::{ErrorCode, ExecStep, ExecView, LogPage, LogSelection,
 use codeco_protocol::ids::{AppName, AppUid, MemberId, ReplicaId};
 use codeco_protocol::messages::RunPhase;
 use codeco_protocol::tunnel::{Opening, Target};
-use codeco_transport::PROTOCOL_TUNNELS;
 
 use super::copies::{Copies, Copy, Preference};
 use super::fleet::{MemberFleet, error, matches};
@@ -108,9 +107,6 @@ impl MemberFleet {
     ) -> Result<LogPage, ApiError> {
         let found =
             self.locate(replica, selection.node.take(), Preference::Newest, TakenFrom::OwnCluster).await?;
-        if self.member.shared_state.link(found.node).is_some_and(|link| link.protocol() < PROTOCOL_TUNNELS) {
-            return Err(found.outdated("which gives only the end of a log"));
-        }
         let selection = serde_json::to_string(&selection).map_err(|why| internal(&why))?;
         let answer =
             self.inspect_node(found.node, InspectRequest::LogPage(found.replica.clone(), selection)).await;
@@ -120,15 +116,12 @@ impl MemberFleet {
 
     pub(super) async fn open_tunnel(&self, replica: ReplicaName, target: Target) -> Result<Tunnel, ApiError> {
         let found = self.locate(replica, None, Preference::Ready, TakenFrom::Itself).await?;
-        let (code, lack) = match target {
-            Target::Command(_) => {
-                (codes::EXEC_FAILED, "whose commands get no input, terminal or choice of container")
-            }
-            Target::Port(_) | Target::Check => (codes::PORT_FORWARD_FAILED, "which forwards no ports"),
+        let code = match target {
+            Target::Command(_) => codes::EXEC_FAILED,
+            Target::Port(_) | Target::Check => codes::PORT_FORWARD_FAILED,
         };
         let opening = Opening { replica: found.replica.clone(), target };
         tunnel::open(&self.member.shared_state, found.node, opening).await.map_err(|failure| match failure {
-            OpenError::Outdated => found.outdated(lack),
             OpenError::Unreachable(why) => found.failure(InspectError::Unreachable(why), (409, code)),
             OpenError::Refused(why) => found.failure(InspectError::Refused(why), (409, code)),
         })
@@ -187,11 +180,6 @@ impl Located {
             Some(node) => format!("an earlier copy still serves, and --node {node} shows its log; {explain}"),
             None => format!("{explain}, and -c NAME shows the log of an init container"),
         }
-    }
-
-    fn outdated(&self, lack: &str) -> ApiError {
-        let message = format!("the agent of node {} is of an earlier version, {lack}", self.node_name);
-        error(409, codes::NODE_OUTDATED, Some(self.object.clone()), message, "upgrade that agent")
     }
 }
 

@@ -11,7 +11,6 @@ use codeco_placement::home::{App, AppSpec};
 use codeco_protocol::api::{FleetRules, codes};
 use codeco_protocol::ids::ClusterName;
 use codeco_protocol::objects::check_kinds;
-use codeco_transport::PROTOCOL_EXTENSIONS;
 
 use super::fleet::{MemberFleet, error};
 use super::naming::display_name;
@@ -123,7 +122,6 @@ impl MemberFleet {
             let clusters = cluster_facts(&self.member.shared_state, boot_now());
             let names: Vec<&str> = clusters.iter().map(|cluster| cluster.name.as_str()).collect();
             warnings.extend(cut(slips_in_rules(rules, &names)));
-            warnings.extend(self.warning_about_versions(rules));
         }
         warnings.extend(self.residency_warnings(&self.member.classes().get(), rules.as_ref()).await);
         if dry_run {
@@ -135,19 +133,6 @@ impl MemberFleet {
             authority.sign_rules(version, text).and_then(|signed| adopt::<Rules>(&self.member, signed));
         adopted.map_err(|why| self.unavailable(why))?;
         Ok(RulesView { warnings, ..self.rules_now() })
-    }
-
-    fn warning_about_versions(&self, rules: &FleetRules) -> Option<String> {
-        let links = self.member.shared_state.links();
-        let older =
-            links.values().filter(|linked| linked.connection.protocol() < PROTOCOL_EXTENSIONS).count();
-        (older > 0 && rules.is_unknown_to_0_2_0()).then(|| {
-            format!(
-                "{older} members of an earlier version cannot read compliance, maxQosClass, quota, objectKinds, \
-                 private, releasedChannels, trustedClients and assumeEmailVerified, and keep their present rules until \
-                 they are upgraded"
-            )
-        })
     }
 
     fn warning_about(&self, rules: &FleetRules, app: &App) -> Option<String> {

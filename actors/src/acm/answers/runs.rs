@@ -7,7 +7,7 @@ use codeco_fabric::clock::wall_now;
 use codeco_fabric::cores::shell::ask;
 use codeco_fabric::peers::InspectRequest;
 use codeco_placement::home::RunOrderError;
-use codeco_protocol::api::{List, ResolvedApp, RunTrigger, RunView, StopCause, codes};
+use codeco_protocol::api::{List, RunTrigger, RunView, StopCause, codes};
 use codeco_protocol::ids::{AppName, Namespace, ServiceName};
 
 use super::applying::apply_error;
@@ -20,8 +20,6 @@ use super::views::AppSnapshot;
 const RUNS_LISTED_MAX: usize = 10_000;
 /// Maximum number of members that one warning names.
 const MEMBERS_NAMED_MAX: usize = 5;
-/// The releases that know neither time zones, limits on retries nor ordered runs.
-const EARLIER_RELEASES: [&str; 2] = ["0.1.", "0.2."];
 
 fn has_job(snapshot: &AppSnapshot) -> bool {
     snapshot.app.spec.services.iter().any(|service| service.spec.is_job())
@@ -116,8 +114,6 @@ impl MemberFleet {
                 return Err(error(503, codes::HOME_UNAVAILABLE, object, message, next));
             }
         };
-        let effect = "as a lead, such a node takes the order for a change, which stops a run under way and begins \
-                      no scheduled job";
         Ok(Applied {
             namespace,
             name,
@@ -125,32 +121,9 @@ impl MemberFleet {
             generation: ordered.generation,
             durable_on: self.wait_for_backup(ordered.uid).await,
             rolled_back: None,
-            warnings: Vec::from_iter(self.earlier_nodes_warning("`codeco run`", effect)),
+            warnings: Vec::new(),
             shared_objects: Vec::new(),
         })
-    }
-
-    /// Returns a warning for each setting of a job that some nodes would ignore.
-    pub(super) fn job_warnings(&self, app: &ResolvedApp) -> Vec<String> {
-        let workloads = || app.services.iter().map(|service| &service.workload);
-        let mut warnings = Vec::new();
-        if workloads().any(|spec| spec.time_zone().is_some()) {
-            let effect = "as a lead, such a node runs the schedule in UTC";
-            warnings.extend(self.earlier_nodes_warning("timeZone", effect));
-        }
-        if workloads().any(|spec| spec.backoff_limit().is_some()) {
-            warnings.extend(self.earlier_nodes_warning("backoffLimit", "there restartPolicy alone decides"));
-        }
-        if workloads().any(|spec| spec.run_deadline().is_some()) {
-            let effect = "with the runtime process, such a node lets a run go on";
-            warnings.extend(self.earlier_nodes_warning("activeDeadlineSeconds", effect));
-        }
-        warnings
-    }
-
-    pub(super) fn earlier_nodes_warning(&self, feature: &str, effect: &str) -> Option<String> {
-        let nodes = self.nodes_of_releases(&EARLIER_RELEASES)?;
-        Some(format!("{feature} is unknown to nodes before 0.3.0 ({nodes}); {effect}"))
     }
 
     /// Counts and names the nodes whose versions start with one of `releases`, if there are any.

@@ -8,13 +8,12 @@ use codeco_fabric::peers::{InspectRequest, ScalersQuery};
 use codeco_membership::Liveness;
 use codeco_placement::home::App;
 use codeco_protocol::api::{
-    Condition, ConditionStatus, List, ResolvedApp, ResolvedService, SCALING_ACTIVE, ScalerView, ScalingFault,
+    Condition, ConditionStatus, List, ResolvedApp, ResolvedService, SCALING_ACTIVE, ScalerView,
     ScalingProblem, SignalKind,
 };
 use codeco_protocol::channels::ServiceKey;
 use codeco_protocol::ids::{ClusterName, ServiceName};
 use codeco_protocol::scaling::{ScalersFact, Scaling};
-use codeco_transport::PROTOCOL_LEARNING;
 use futures::StreamExt as _;
 
 use super::fleet::MemberFleet;
@@ -26,18 +25,10 @@ const LEADS_ASKED_MAX: usize = 64;
 /// More cores, or fewer bytes, are not meant as the load of one replica.
 const PLAUSIBLE_CORES_MAX: f64 = 64.0;
 const PLAUSIBLE_BYTES_MIN: f64 = 65_536.0;
-const OLD_LEAD: &str =
-    "its lead is of an earlier release, which scales nothing and runs every replica that it is given";
 
 /// The states of the clusters' scalers, as gossip tells them.
 #[derive(PartialEq)]
-pub(super) struct ScalerNews(Vec<(ClusterName, News)>);
-
-#[derive(PartialEq)]
-enum News {
-    Told(ScalersFact),
-    OldLead,
-}
+pub(super) struct ScalerNews(Vec<(ClusterName, ScalersFact)>);
 
 /// Returns the clusters that hold mandates of an application's scaled services, each with the service.
 fn scaled_places(app: &App) -> BTreeSet<(&ServiceName, &ClusterName)> {
@@ -88,10 +79,7 @@ impl ScalerNews {
     pub(super) fn problem_in(&self, places: &ScaledPlaces) -> Option<ScalingProblem> {
         let problem_at = |(key, cluster): &(ServiceKey, ClusterName)| {
             let mut news = self.0.iter().filter(|(name, _)| name == cluster);
-            let ScalingProblem { reason, message } = news.find_map(|(_, news)| match news {
-                News::Told(fact) => fact.problem_of(key),
-                News::OldLead => Some(ScalingFault::LeadTooOld.because(OLD_LEAD)),
-            })?;
+            let ScalingProblem { reason, message } = news.find_map(|(_, fact)| fact.problem_of(key))?;
             Some(reason.because(format!("{} in {cluster}: {message}", key.service)))
         };
         let mut problems = places.0.iter().filter_map(problem_at);
@@ -107,16 +95,10 @@ impl MemberFleet {
     pub(super) fn scaler_news(&self) -> ScalerNews {
         let shared_state = &self.member.shared_state;
         let own = own_node_view(shared_state, boot_now());
-        let links = shared_state.links();
         ScalerNews(shared_state.with_views(|views| {
             let leads = views.cluster_publishers().chain([&own]).filter(|view| view.cluster().is_some());
             let heard = leads.filter(|view| liveness(shared_state, view) != Some(Liveness::Dead));
-            let news = heard.filter_map(|view| {
-                let link = links.get(&view.identity.id);
-                let is_old = link.is_some_and(|link| link.connection.protocol() < PROTOCOL_LEARNING);
-                let news = if is_old { News::OldLead } else { News::Told(view.scalers()?) };
-                Some((view.identity.cluster()?.clone(), news))
-            });
+            let news = heard.filter_map(|view| Some((view.identity.cluster()?.clone(), view.scalers()?)));
             news.collect()
         }))
     }
@@ -159,29 +141,23 @@ impl MemberFleet {
     async fn scalers_of(&self, cluster: ClusterName, query: ScalersQuery) -> Result<Vec<ScalerView>, String> {
         let missing = |why: &dyn std::fmt::Display| format!("cluster {cluster} is not included: {why}");
         let lead = self.find_lead(&cluster).await.ok_or_else(|| missing(&"it has no lead"))?;
-        if self.member.shared_state.link(lead).is_some_and(|link| link.protocol() < PROTOCOL_LEARNING) {
-            return Err(missing(&OLD_LEAD));
-        }
         let answer = self.inspect_node(lead, InspectRequest::Scalers(query)).await;
         let answer = answer.map_err(|error| missing(&format!("its lead: {error}")))?;
         let mut views: Vec<ScalerView> = serde_json::from_slice(&answer).map_err(|error| missing(&error))?;
         views.retain(|view| view.cluster == cluster);
         Ok(views)
     }
+}
 
-    /// Returns the warnings about an application's `autoscale`.
-    pub(super) fn scaling_warnings(&self, app: &ResolvedApp) -> Vec<String> {
-        let scaled =
-            || app.services.iter().filter_map(|service| Some((service, service.workload.scaling()?)));
-        let effect = "as a lead, such a node runs every replica that it is given, up to the maximum";
-        let mut warnings =
-            Vec::from_iter(scaled().next().and_then(|_| self.earlier_nodes_warning("autoscale", effect)));
-        for (service, scaling) in scaled() {
-            warnings.extend(lack_of_channel(app, service, &scaling));
-            warnings.extend(slip_of_unit(service, &scaling));
-        }
-        warnings
+/// Returns the warnings about an application's `autoscale`.
+pub(super) fn scaling_warnings(app: &ResolvedApp) -> Vec<String> {
+    let scaled = app.services.iter().filter_map(|service| Some((service, service.workload.scaling()?)));
+    let mut warnings = Vec::new();
+    for (service, scaling) in scaled {
+        warnings.extend(lack_of_channel(app, service, &scaling));
+        warnings.extend(slip_of_unit(service, &scaling));
     }
+    warnings
 }
 
 fn lack_of_channel(app: &ResolvedApp, service: &ResolvedService, scaling: &Scaling) -> Option<String> {

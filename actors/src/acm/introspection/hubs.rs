@@ -8,7 +8,6 @@ use codeco_fabric::peers::{ActorRequest, InspectRequest, inspect};
 use codeco_fabric::process::Member;
 use codeco_membership::Liveness;
 use codeco_protocol::ids::MemberId;
-use codeco_transport::PROTOCOL_CONSOLE;
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 
@@ -57,8 +56,7 @@ async fn known_to_nodes(member: &Member) -> Vec<(Option<MemberId>, KnownHub)> {
     let shared_state = &member.shared_state;
     let mut nodes = Vec::new();
     for (id, link) in shared_state.links().iter() {
-        let can_answer = link.connection.protocol() >= PROTOCOL_CONSOLE
-            && shared_state.liveness(*id) == Some(Liveness::Alive);
+        let can_answer = shared_state.liveness(*id) == Some(Liveness::Alive);
         if can_answer && nodes.len() < NODES_ASKED_MAX {
             nodes.push(std::sync::Arc::clone(&link.connection));
         }

@@ -23,7 +23,7 @@ pub(super) use hubs::routes_to_hubs;
 pub(super) use ranking::{Digest, Ranking};
 
 /// The length of a window in milliseconds.
-pub(super) const WINDOW_MS: u64 = WINDOW.0 / 1_000;
+const WINDOW_MS: u64 = WINDOW.0 / 1_000;
 
 /// Answers a request whose sender may make it.
 pub(super) async fn answer(member: &Member, request: ActorRequest) -> Result<Vec<u8>, String> {

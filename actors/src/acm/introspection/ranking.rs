@@ -47,8 +47,6 @@ impl From<ActorView> for Digest {
     fn from(actor: ActorView) -> Self {
         let fill = |capacity| actor.mailbox_depth.saturating_mul(1_000).checked_div(capacity);
         let fill = actor.mailbox_capacity.and_then(fill).and_then(|fill| u16::try_from(fill.min(1_000)).ok());
-        // A member of an earlier version has no findings, but tells this state.
-        let given_up = (actor.state == ActorState::GivenUp).then_some(ActorTrouble::GivenUp);
         Self {
             name: actor.name,
             is_down: actor.state != ActorState::Running,
@@ -59,7 +57,7 @@ impl From<ActorView> for Digest {
             last_error: actor.last_error.map(|error| error.chars().take(ERROR_LEN_MAX).collect()),
             last_failure_at: actor.last_failure_at,
             finding: actor.finding,
-            trouble: actor.trouble.or(given_up),
+            trouble: actor.trouble,
         }
     }
 }
@@ -195,7 +193,9 @@ mod tests {
         }
         let stuck = json!({ "finding": "has been busy with one message for 12 s", "trouble": "Stuck" });
         ranking.add("hub", vec![actor("home", &stuck)]);
-        ranking.add("old/node", vec![actor("mdm", &json!({ "state": "GivenUp", "lastError": "boom" }))]);
+        let given_up =
+            json!({ "state": "GivenUp", "finding": "fails", "trouble": "GivenUp", "lastError": "boom" });
+        ranking.add("old/node", vec![actor("mdm", &given_up)]);
 
         let groups = ranking.worst_first();
         let rows: Vec<_> =

@@ -1,4 +1,4 @@
-//! The inspection calls between learners. Members of protocol 4 and before cannot read them, and are sent none.
+//! The inspection calls between learners.
 
 use std::sync::Arc;
 
@@ -8,21 +8,9 @@ use codeco_fabric::process::Member;
 use codeco_learning::usage::Book;
 use codeco_protocol::ids::{AppName, Identity, Namespace};
 use codeco_protocol::usage::{ProfileBatch, ServiceKey, UsageProfile, Wanted};
-use codeco_transport::{PROTOCOL_EXTENSIONS, PeerConnection};
+use codeco_transport::PeerConnection;
 
 use super::learner::{LEARNING_IS_OFF, Learner};
-
-/// Returns `true` if the peer's version has learners.
-pub(super) fn has_learner(link: &PeerConnection) -> bool {
-    link.protocol() >= PROTOCOL_EXTENSIONS
-}
-
-async fn call(link: &PeerConnection, request: &InspectRequest) -> Result<Vec<u8>, InspectError> {
-    if !has_learner(link) {
-        return Err(InspectError::Refused("its version measures no replicas".to_owned()));
-    }
-    inspect(link, request).await
-}
 
 fn unreadable(error: &dyn std::fmt::Display) -> InspectError {
     InspectError::Refused(format!("its answer cannot be read ({error})"))
@@ -42,7 +30,7 @@ pub async fn ask_profiles(
         let after = profiles.last().map(|(key, _)| key.clone());
         let request = InspectRequest::Profiles { namespace: namespace.cloned(), app: app.cloned(), after };
         let page =
-            ProfileBatch::from_bytes(&call(link, &request).await?).map_err(|error| unreadable(&error))?;
+            ProfileBatch::from_bytes(&inspect(link, &request).await?).map_err(|error| unreadable(&error))?;
         profiles.extend(page.profiles);
         if !page.has_more {
             break;
@@ -56,7 +44,7 @@ pub async fn ask_profiles(
 /// # Errors
 /// [`InspectError`]. The peer may have joined the batch nevertheless.
 pub async fn share(link: &PeerConnection, batch: &ProfileBatch) -> Result<ProfileBatch, InspectError> {
-    let answer = call(link, &InspectRequest::ShareProfiles(batch.to_bytes().into())).await?;
+    let answer = inspect(link, &InspectRequest::ShareProfiles(batch.to_bytes().into())).await?;
     let mut answer = ProfileBatch::from_bytes(&answer).map_err(|error| unreadable(&error))?;
     answer.profiles.retain(|(key, _)| batch.wanted.iter().any(|wanted| wanted.key == *key));
     Ok(answer)

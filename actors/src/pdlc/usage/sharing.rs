@@ -17,7 +17,7 @@ use codeco_protocol::usage::{ProfileBatch, ServiceKey};
 use codeco_transport::PeerConnection;
 use futures::future::join_all;
 
-use super::exchange::{has_learner, share};
+use super::exchange::share;
 use super::learner::Learner;
 use crate::swm::{AgentWatcher, ElectorRef, Swm};
 
@@ -110,9 +110,7 @@ impl Sharing {
         let is_leading = lead == shared_state.own.id;
         let is_closed = shared_state.privacy().is_closed();
         let links = shared_state.links();
-        let is_neighbour = |link: &PeerConnection| {
-            link.identity().cluster() == shared_state.own.cluster() && has_learner(link)
-        };
+        let is_neighbour = |link: &PeerConnection| link.identity().cluster() == shared_state.own.cluster();
         let deputy = || links.iter().find(|(_, link)| is_neighbour(&link.connection)).map(|(id, _)| *id);
         let other =
             if is_leading { deputy().map(|id| (id, Reader::Deputy)) } else { Some((lead, Reader::Lead)) };
@@ -173,7 +171,7 @@ impl Sharing {
         let member = &self.member;
         let learner = &self.learner;
         let connected = self.outboxes.iter_mut().filter_map(|(addressee, outbox)| {
-            let link = member.shared_state.link(addressee.id).filter(|link| has_learner(link))?;
+            let link = member.shared_state.link(addressee.id)?;
             Some(send_to(member, learner, link, outbox))
         });
         let sending: Vec<_> = connected.collect();

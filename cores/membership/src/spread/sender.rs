@@ -5,7 +5,7 @@
 //! request ([`LazyPush`]). A hint tells the peer another member's address.
 //!
 //! Changes are delayed briefly so that they can be batched, and rumors do not wait for facts. An idle stream
-//! is silent, except to a peer that is older than protocol 3: that one expects a heartbeat.
+//! is silent.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -23,9 +23,6 @@ use std::sync::Arc;
 use super::lazy_push::LazyPush;
 use super::maps::PeerVersions;
 
-/// Interval between heartbeats on an idle gossip stream. Probes detect failed members; the heartbeat only
-/// distinguishes a hung stream from a quiet one.
-const HEARTBEAT: Micros = Micros::from_secs(20);
 /// Capacity of a gossip stream's queue. Further messages are dropped, and recovered when differing views are
 /// exchanged.
 pub const OUTBOX_MAX: usize = 16_384;
@@ -40,10 +37,6 @@ const COALESCE: Micros = Micros::from_millis(20);
 /// `OFFER_PAUSE_MAX` is the upper bound.
 const OFFER_PAUSE_PER_MAP: Micros = Micros::from_millis(5);
 const OFFER_PAUSE_MAX: Micros = Micros::from_millis(500);
-/// Number of heartbeats between complete lists of address hints.
-const HINTS_EVERY: u32 = 3;
-/// Number of other clusters about which a peer older than protocol 3 gets hints: all that it can store.
-const SITES_HINTED_TO_OLDER: usize = 256;
 /// Maximum number of direct facts in one message.
 const DIRECT_FACTS_PER_FRAME: usize = 256;
 /// Pause between checks for changed address hints, per hint that the peer has. `HINTS_PAUSE_MAX` is the upper bound.
@@ -145,16 +138,12 @@ pub struct GossipSender {
     hints_due: bool,
     next_hints_at: BootTime,
     address_changes: u64,
-    /// The value of `address_changes` when hints were last checked; 0 to resend all hints.
+    /// The value of `address_changes` when hints were last checked.
     hinted_at_change: u64,
     sent_point: Option<Coordinate>,
     rumors: VecDeque<Rumor>,
     map_requests: Vec<(MemberId, MapVersion)>,
     next_rumors_at: BootTime,
-    heartbeats: u32,
-    next_heartbeat_at: BootTime,
-    /// True if the peer speaks protocol 3 or later.
-    is_frugal: bool,
     /// The life of the own facts that were sent.
     life: u64,
     // Direct facts that wait to be sent, and whether they replace all earlier ones.
@@ -179,7 +168,7 @@ impl GossipSender {
             same_cluster,
             opened: false,
             sent_version: 0,
-            // The own facts are sent at the start, and periodically as a heartbeat, even if there are none.
+            // The own facts are sent at the start, even if there are none.
             own_due: true,
             latest_version: 0,
             send_own_at: None,
@@ -197,9 +186,6 @@ impl GossipSender {
             rumors: VecDeque::new(),
             map_requests: Vec::new(),
             next_rumors_at: now,
-            heartbeats: 0,
-            next_heartbeat_at: now + HEARTBEAT,
-            is_frugal: true,
             life: 0,
             direct: BTreeMap::new(),
             direct_replaces: false,
@@ -208,12 +194,6 @@ impl GossipSender {
             quiet_until: BootTime(0),
             is_held: false,
         }
-    }
-
-    /// Adapts the sender to a peer that is older than protocol 3.
-    #[must_use]
-    pub fn for_older_peer(self) -> Self {
-        Self { is_frugal: false, sites_for_peer: SITES_HINTED_TO_OLDER, ..self }
     }
 
     /// Handles a queued input.
@@ -265,21 +245,11 @@ impl GossipSender {
             // No maps are forwarded until the peer has sent its own versions.
             messages.push(GossipMessage::Offer(source.map_versions()));
         }
-        if !self.is_frugal && now >= self.next_heartbeat_at {
-            self.heartbeats = self.heartbeats.wrapping_add(1);
-            // Observed addresses change without a new version from their owners, so check the hints too.
-            (self.own_due, self.hints_due) = (true, true);
-            if self.heartbeats.is_multiple_of(HINTS_EVERY) {
-                self.hinted.clear();
-                self.hinted_at_change = 0;
-            }
-            self.next_heartbeat_at = now + HEARTBEAT;
-        }
         self.push_own_facts(now, source, &mut messages)?;
         self.push_direct_facts(&mut messages);
         self.push_forwarded_maps(now, source, &mut messages);
         let sites = source.sites_wanted();
-        if self.is_frugal && std::mem::replace(&mut self.sites_asked, sites) != sites {
+        if std::mem::replace(&mut self.sites_asked, sites) != sites {
             messages.push(GossipMessage::WantSites(u32::try_from(sites).unwrap_or(u32::MAX)));
         }
         self.push_hints(now, source, &mut messages);
@@ -318,7 +288,6 @@ impl GossipSender {
             self.hints_due.then_some(self.next_hints_at),
             has_queued.then_some(self.next_rumors_at),
             self.lazy_push.next_request_at(),
-            (!self.is_frugal).then_some(self.next_heartbeat_at),
             (self.direct_replaces || !self.direct.is_empty()).then_some(BootTime(0)),
         ];
         times
@@ -380,7 +349,6 @@ impl GossipSender {
             (self.life, self.sent_version) = (sealed.delta.life, sealed.delta.to);
             messages.push(GossipMessage::Sealed(sealed));
             self.own_due = false;
-            self.next_heartbeat_at = now + HEARTBEAT;
         }
         Ok(())
     }
@@ -439,7 +407,6 @@ impl GossipSender {
             if !newer.is_empty() {
                 messages.push(GossipMessage::Offer(newer.clone()));
                 self.lazy_push.record_peer_versions(newer);
-                self.next_heartbeat_at = now + HEARTBEAT;
             }
             self.offer_due = !is_complete;
             self.next_offer_at =
@@ -464,8 +431,7 @@ impl GossipSender {
         }
     }
 
-    /// Sends new hints, at a limited rate. An older peer gets all again periodically, because it drops them
-    /// on a full mailbox.
+    /// Sends new hints, at a limited rate.
     fn push_hints(&mut self, now: BootTime, source: &impl GossipSource, messages: &mut Vec<GossipMessage>) {
         let address_changes = source.address_changes();
         if address_changes != self.address_changes {

@@ -62,14 +62,6 @@ plain_layout!(HomeRecord {
     27 => Extended { app, change },
 });
 
-impl HomeRecord {
-    /// Returns `true` if a member of 0.2.0 can decode the record. One that it cannot spoils the whole message.
-    #[must_use]
-    pub fn is_known_to_0_2_0(&self) -> bool {
-        !matches!(self, Self::Extended { .. })
-    }
-}
-
 impl Encode for HomeRecord {
     fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
         if let Self::Marked { app, mark } = self {

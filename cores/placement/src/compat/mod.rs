@@ -2,13 +2,7 @@
 //! [`codeco_protocol::compat`]. No other module of this crate knows those forms.
 //!
 //! Members of older releases behave as follows in a mixed fleet:
-//! - A leader of 0.2.0 runs schedules in UTC, takes `codeco run` for a change, runs parked replicas, ignores
-//!   `service` and volume locality, binds no sources, and keeps its cluster's node ports closed. It follows a
-//!   new home only if its own version of the application allows adoption.
-//! - A home of 0.2.0 ignores overrides, treats a window with a time zone as closed, and takes operations for
-//!   every home only through its own API.
-//! - A node or guard of 0.2.0 ignores `backoffLimit` and a process's `activeDeadlineSeconds`, and sets no
-//!   `CODECO_RUN`. Such a node lists no runs and ignores `podMetadata`.
+//! - A guard of 0.2.0 ignores `backoffLimit` and a process's `activeDeadlineSeconds`, and sets no `CODECO_RUN`.
 //! - An agent of 0.3.0 creates no claims and ignores in-place updates. A home of 0.3.0 replaces all replicas
 //!   when a listed object changes.
 

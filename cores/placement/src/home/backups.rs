@@ -15,7 +15,7 @@ use codeco_protocol::ids::{AppName, AppUid, MemberId, Namespace, NodeName, Servi
 use codeco_protocol::messages::{ControlMessage, RunPhase};
 use codeco_protocol::token::{Epoch, Token};
 use codeco_protocol::units::{BootTime, Micros};
-use codeco_protocol::wire::{self, Opaque, WireMessage};
+use codeco_protocol::wire::{Opaque, WireMessage};
 
 use super::validation::NUMBER_MAX;
 use super::{APPS_MAX, App, Home, HomeOutput, HomeRecord};
@@ -135,21 +135,11 @@ impl Home {
             // An application too large to send gets no backup; it is reported as durable only on its home.
             let Ok(records) = AppRecords(self.records_of(uid)).into_backup() else { continue };
             for to in members {
-                // Such a member is sent a backup only to learn that the application is deleted, or no longer its own.
-                let plain =
-                    self.sources.older_members.contains(&to).then(|| self.plain_backup(uid)).flatten();
-                let records = plain.unwrap_or_else(|| records.clone());
-                let message = ControlMessage::StoreBackup { app: uid, epoch, revision, records };
+                let message =
+                    ControlMessage::StoreBackup { app: uid, epoch, revision, records: records.clone() };
                 out.push(HomeOutput::Send { to, message });
             }
         }
-    }
-
-    /// Returns the backup of an application without the records that 0.2.0 cannot decode.
-    fn plain_backup(&self, uid: AppUid) -> Option<Opaque> {
-        let mut records = self.records_of(uid);
-        records.retain(HomeRecord::is_known_to_0_2_0);
-        wire::encode(&AppRecords(records)).map(Opaque).ok()
     }
 
     /// Handles a message from another home, which may be any member.

@@ -37,9 +37,6 @@ impl Home {
         if service.is_per_source() && self.is_left_out_by_override(app, &service.name, cluster) {
             return Some(LEFT_OUT.to_owned());
         }
-        if self.lead_ignores_needs(service, cluster) {
-            return Some("its lead is of an earlier version, which knows no needs".to_owned());
-        }
         let (rules, context) = (self.fleet_rules.as_ref()?, &app.spec.context);
         rules.check_cluster(&context.namespace, &context.demands, &service.regions, cluster).err()
     }
@@ -61,7 +58,6 @@ impl Home {
     /// hubs and the leads of the clusters where it may.
     pub(super) fn allowed_keepers(&self, app: &App, candidates: &[MemberId]) -> Vec<MemberId> {
         let mut allowed = candidates.to_vec();
-        allowed.retain(|member| !self.is_too_old_to_keep(app, member));
         if self.fleet_rules.is_some() {
             let may_run = |facts: &ClusterFacts| {
                 app.spec.services.iter().all(|service| self.rule_against(app, service, facts).is_none())

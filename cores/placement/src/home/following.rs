@@ -193,8 +193,6 @@ impl Home {
             app.running_generation(service, held).is_some_and(|it| it < service.spec.generation);
         if !is_outdated || !service.has_needs() {
             Supply::Unseen
-        } else if self.lead_ignores_needs(service, &held.cluster) {
-            Supply::Absent
         } else {
             let needs = app.required_needs_of(key);
             let has_them = |facts: &ClusterFacts| self.supply(&needs, &facts.name) == Supply::Present;

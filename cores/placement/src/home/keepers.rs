@@ -93,7 +93,6 @@ impl Home {
         let (progress, is_available) = (&app.backup, |member: &&MemberId| self.keepers.contains(member));
         // Prefer members that already have an older backup, to keep the number of keepers low.
         let existing = app.backup_recipients.iter().chain(progress.acked.keys()).filter(is_available);
-        let existing = existing.filter(|member| !self.is_too_old_to_keep(app, member));
         let mut chosen: Vec<MemberId> = existing.copied().collect();
         if self.keepers.list.len() <= FEW_CANDIDATES_MAX {
             chosen.sort_unstable_by_key(|member| self.keepers.ranks.get(member));

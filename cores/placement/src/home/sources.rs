@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use codeco_protocol::ids::{AppUid, ClusterName, MemberId, NodeId, NodeName, ServiceName};
+use codeco_protocol::ids::{AppUid, ClusterName, NodeId, NodeName, ServiceName};
 use codeco_protocol::sources::{ClassReport, Need};
 use codeco_protocol::units::{BootTime, WallTime};
 
@@ -23,8 +23,6 @@ pub(super) struct KnownSources {
     pub(super) now: BootTime,
     /// The names of the live nodes, for lookups by the ids in the books.
     pub(super) node_names: BTreeMap<NodeId, NodeName>,
-    /// The connected members of 0.2.0, which know neither needs nor the records of `each: source`.
-    pub(super) older_members: BTreeSet<MemberId>,
 }
 
 /// The sources of a cluster for the needs of one replica.
@@ -132,32 +130,11 @@ impl Home {
         self.agenda.wake_all(self.index.needing.iter().copied().filter(is_concerned));
     }
 
-    /// Names the connected members of 0.2.0. They get neither a replica with needs, nor a backup of its application.
-    pub fn set_older_members(&mut self, members: BTreeSet<MemberId>) {
-        if self.sources.older_members != members {
-            self.sources.older_members = members;
-            self.agenda.wake_all(self.index.needing.iter().copied());
-        }
-    }
-
     /// Drops the books once nothing needs them. They get no more updates, and must not decide later.
     pub(super) fn forget_unneeded_sources(&mut self) {
         if !self.wants_sources() && self.plans.is_empty() {
             self.sources.books.clear();
         }
-    }
-
-    /// Returns `true` if a service has needs, and the cluster's lead would place it without regard to them.
-    pub(super) fn lead_ignores_needs(&self, service: &ServiceSpec, cluster: &ClusterName) -> bool {
-        let older = &self.sources.older_members;
-        !older.is_empty()
-            && self.clusters.get(cluster).is_some_and(|facts| older.contains(&facts.lead))
-            && service.has_needs()
-    }
-
-    /// Returns `true` if a member could not read the backup of an application, or would overlook its needs as a home.
-    pub(super) fn is_too_old_to_keep(&self, app: &App, member: &MemberId) -> bool {
-        self.sources.older_members.contains(member) && (app.has_needs() || app.has_source_ties())
     }
 
     /// Returns the clocks by which the books are read at the time `now`.

@@ -14,12 +14,10 @@ use codeco_placement::election::elector::Elector;
 use codeco_placement::home::Home;
 use codeco_placement::ledger::Ledger;
 use codeco_placement::senders::may_send;
-use codeco_protocol::compat::control::{for_0_2_0, is_unknown_to_0_1_0};
 use codeco_protocol::ids::{ClusterName, Identity, MemberId};
 use codeco_protocol::messages::{Addressee, BATCH_MAX, ControlBatch, ControlMessage};
 use codeco_protocol::wire;
 use codeco_session::Sessions;
-use codeco_transport::PROTOCOL_EXTENSIONS;
 use parking_lot::{Mutex, RwLock};
 
 use super::early_orders::EarlyOrders;
@@ -62,16 +60,6 @@ pub struct RouterCounters {
     pub refused: AtomicU64,
     /// Received kinds and fields that this version does not know.
     pub skipped: AtomicU64,
-    /// Messages of an added kind that were not sent, because their receiver could not decode them.
-    pub withheld: AtomicU64,
-}
-
-/// A member that has connected.
-#[derive(Debug)]
-struct Peer {
-    identity: Identity,
-    /// The protocol version of its latest connection. A rollback lowers it.
-    protocol: u16,
 }
 
 /// Callback for each refused message, given the sender and the reason.
@@ -99,7 +87,7 @@ pub struct ControlRouter {
     pub privacy: Privacy,
     cores: OnceLock<Cores>,
     sessions: OnceLock<Sessions>,
-    directory: RwLock<BTreeMap<MemberId, Peer>>,
+    directory: RwLock<BTreeMap<MemberId, Identity>>,
     in_flight: AtomicU64,
     superseded: AtomicBool,
     myself: Weak<ControlRouter>,
@@ -231,19 +219,8 @@ impl ControlRouter {
     }
 
     /// Registers a connected member, so that messages addressed to its id can be routed.
-    pub fn register_member(&self, identity: &Identity, protocol: u16) {
-        self.directory.write().insert(identity.id, Peer { identity: identity.clone(), protocol });
-    }
-
-    /// Leaves out of `messages` what the member `to` cannot decode.
-    fn readable_by(&self, to: MemberId, messages: Vec<ControlMessage>) -> Vec<ControlMessage> {
-        if self.directory.read().get(&to).is_some_and(|peer| peer.protocol >= PROTOCOL_EXTENSIONS) {
-            return messages;
-        }
-        let count = messages.len();
-        let readable: Vec<_> = messages.into_iter().filter_map(for_0_2_0).collect();
-        self.counters.withheld.fetch_add((count - readable.len()) as u64, Ordering::Relaxed);
-        readable
+    pub fn register_member(&self, identity: &Identity) {
+        self.directory.write().insert(identity.id, identity.clone());
     }
 
     /// Reduces the messages that leave a private cluster. A home shows its records to other clusters, so all that is
@@ -253,11 +230,7 @@ impl ControlRouter {
             return messages;
         }
         let is_inside = to == self.own.id
-            || self
-                .directory
-                .read()
-                .get(&to)
-                .is_some_and(|peer| peer.identity.cluster() == self.own.cluster());
+            || self.directory.read().get(&to).is_some_and(|peer| peer.cluster() == self.own.cluster());
         let reduce = |message: ControlMessage| {
             if is_inside && message.addressee() != Addressee::Home {
                 Some(message)
@@ -279,9 +252,7 @@ impl ControlRouter {
             });
             return;
         }
-        // Messages that 0.1.0 cannot decode get their own batches, so that it can still read the others.
-        let (new_kinds, others) = self.readable_by(to, messages).into_iter().partition(is_unknown_to_0_1_0);
-        for batch in split_into_batches(new_kinds).into_iter().chain(split_into_batches(others)) {
+        for batch in split_into_batches(messages) {
             if self.in_flight.fetch_add(1, Ordering::AcqRel) >= IN_FLIGHT_MAX {
                 self.in_flight.fetch_sub(1, Ordering::AcqRel);
                 self.counters.lost.fetch_add(1, Ordering::Relaxed);
@@ -295,7 +266,7 @@ impl ControlRouter {
     }
 
     async fn call(&self, to: MemberId, messages: Vec<ControlMessage>) {
-        let identity = self.directory.read().get(&to).map(|peer| peer.identity.clone());
+        let identity = self.directory.read().get(&to).cloned();
         let (Some(identity), Some(sessions)) = (identity, self.sessions.get()) else {
             self.counters.lost.fetch_add(1, Ordering::Relaxed);
             return;
@@ -334,11 +305,12 @@ impl ControlRouter {
             }
         };
         let answers = self.within_privacy(from.id, answers);
-        // Answers that 0.1.0 cannot decode are sent separately, so that it can still read the reply.
-        let (new_kinds, answers): (Vec<_>, _) =
-            self.readable_by(from.id, answers).into_iter().partition(is_unknown_to_0_1_0);
-        if !new_kinds.is_empty() {
-            self.send(from.id, new_kinds);
+        // A reply is discarded after the call's timeout, which these may outlast on a slow link.
+        let (bulky, answers): (Vec<_>, _) = answers.into_iter().partition(|answer| {
+            matches!(answer, ControlMessage::Holds { .. } | ControlMessage::BackupReply { .. })
+        });
+        if !bulky.is_empty() {
+            self.send(from.id, bulky);
         }
         // A reply holds one batch.
         let mut batches = split_into_batches(answers).into_iter();
@@ -443,7 +415,6 @@ fn split_into_batches(messages: Vec<ControlMessage>) -> Vec<Vec<ControlMessage>>
 
 #[cfg(test)]
 mod tests {
-    use codeco_transport::PROTOCOL_EXTENSIONS;
     use std::marker::PhantomData;
 
     use codeco_protocol::extension::{Extension, Extensions, numbers};
@@ -542,18 +513,5 @@ mod tests {
         let mut fields = Extensions::NONE;
         fields.insert(unknown()).unwrap();
         message.with_fields(fields)
-    }
-
-    #[test]
-    fn member_that_is_rolled_back_is_sent_no_extensions() {
-        let hub = |id| Identity { role: Role::Hub, id: MemberId(id) };
-        let router = ControlRouter::new(hub(1));
-        let plain = ControlMessage::Fence { term: Term::default() };
-        let messages = vec![ControlMessage::Extension(unknown()), with_unknown_field(plain.clone())];
-        router.register_member(&hub(2), PROTOCOL_EXTENSIONS);
-        assert_eq!(router.readable_by(MemberId(2), messages.clone()), messages);
-        router.register_member(&hub(2), PROTOCOL_EXTENSIONS - 1);
-        assert_eq!(router.readable_by(MemberId(2), messages), [plain]);
-        assert_eq!(router.counters.withheld.load(Ordering::Relaxed), 1);
     }
 }

@@ -33,8 +33,6 @@ const FAREWELL_WAIT: Duration = Duration::from_secs(2);
 #[derive(Debug, Default)]
 pub(super) struct Direct {
     facts: DirectFacts,
-    /// True once a peer has connected that reads no direct facts. A hub then signs its applications too.
-    has_met_older_peer: bool,
     /// The time of the last signed sample, by key.
     signed_at: BTreeMap<String, BootTime>,
     /// The lead of the own cluster when the readers were last chosen.
@@ -80,17 +78,15 @@ impl SharedState {
     /// Publishes facts about applications of which this member is the home or a keeper; `None` withdraws one.
     pub fn publish_apps(&self, changes: impl IntoIterator<Item = (AppUid, Option<AppFact>)>) {
         let mut direct = self.direct();
-        let is_signed = !self.own.is_hub() || direct.has_met_older_peer;
         for (uid, fact) in changes {
             let (key, fact) = (FactKey::App(uid), fact.map(|fact| Fact::App(Box::new(fact))));
-            if is_signed {
-                self.publish(|state| match fact.clone() {
+            if self.own.is_hub() {
+                self.set_direct(&mut direct, &key, fact);
+            } else {
+                self.publish(|state| match fact {
                     Some(fact) => drop(state.set(&key, fact)),
                     None => drop(state.remove(&key)),
                 });
-            }
-            if self.own.is_hub() {
-                self.set_direct(&mut direct, &key, fact);
             }
         }
         self.flush_facts_soon();
@@ -104,12 +100,11 @@ impl SharedState {
 
     fn set_sample(&self, direct: &mut Direct, key: &FactKey, fact: Fact) {
         let (now, members) = (boot_now(), self.member_count());
-        let has_older_peer = self.links().values().any(|linked| !linked.connection.is_frugal());
         let pause = Micros(SIGNED_SAMPLE_PAUSE.0.saturating_mul(members as u64));
         // The first pause is cut short at random, or members that started together would all sign at once.
         let first = || BootTime(now.0.saturating_sub(fastrand::u64(..=pause.0)));
         let signed_at = direct.signed_at.entry(key.text().into_owned()).or_insert_with(first);
-        let is_due = members <= MEMBERS_FEW || has_older_peer || now.since(*signed_at) >= pause;
+        let is_due = members <= MEMBERS_FEW || now.since(*signed_at) >= pause;
         if is_due && !self.privacy().is_closed() {
             *signed_at = now;
             self.sign_fact(key, fact.clone());
@@ -176,9 +171,7 @@ impl SharedState {
                 Standing::Undecided => is_neighbour && is_lead,
                 Standing::Private(_) => is_neighbour,
             };
-            if !linked.connection.is_frugal() {
-                self.sign_apps(direct);
-            } else if direct.facts.is_full_reader(*id) != Some(is_full) {
+            if direct.facts.is_full_reader(*id) != Some(is_full) {
                 let update = if is_full {
                     direct.facts.add_full_reader(*id)
                 } else {
@@ -207,20 +200,5 @@ impl SharedState {
             let view = views.get(peer).filter(|_| self.own.is_hub());
             direct.facts.read_namesakes(peer, view.into_iter().flat_map(codeco_membership::View::apps))
         })
-    }
-
-    /// Copies a hub's applications into its signed facts, once.
-    fn sign_apps(&self, direct: &mut Direct) {
-        if std::mem::replace(&mut direct.has_met_older_peer, true) {
-            return;
-        }
-        self.publish(|state| {
-            for fact in direct.facts.facts().values() {
-                if let Fact::App(app) = &**fact {
-                    state.set(&FactKey::App(app.uid), Fact::clone(fact));
-                }
-            }
-        });
-        self.flush_facts();
     }
 }

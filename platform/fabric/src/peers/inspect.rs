@@ -8,10 +8,7 @@ use codeco_protocol::api::{ExecStep, LogMark};
 use codeco_protocol::ids::{AppName, ClusterName, Identity, MemberId, Namespace, ReplicaId, ServiceName};
 use codeco_protocol::usage::ServiceKey;
 use codeco_protocol::wire::{Opaque, WireError, WireMessage};
-use codeco_transport::{
-    PROTOCOL_CONSOLE, PROTOCOL_EXTENSIONS, PROTOCOL_LEARNING, PROTOCOL_MIN, PROTOCOL_REASON_PAGES,
-    PROTOCOL_TUNNELS, PeerConnection, StreamKind,
-};
+use codeco_transport::{PeerConnection, StreamKind};
 
 use crate::process::Fault;
 
@@ -77,8 +74,8 @@ pub enum InspectRequest {
     },
     /// Returns the signed list of authorities and revocations that the member uses. Any member may ask.
     Trust,
-    /// Returns the start of the member's current life: eight bytes, little-endian. Any member may ask, but
-    /// only those of protocol version 1 need to: later versions receive the value when they connect.
+    /// Returns the start of the member's current life: eight bytes, little-endian. No supported release asks,
+    /// because the hello carries the value.
     Life,
     /// Lists the applications that the member owns, after the given uid:
     /// `AppPages`.
@@ -130,17 +127,16 @@ pub enum InspectRequest {
     Channels,
     /// Measures the bandwidth to another node. Answered in JSON, with `null` until the measurement has ended.
     Measure(codeco_protocol::channels::Agent),
-    /// An operator's order that every home must obey. Only members of protocol 5 can read it. Returns the number
-    /// of replicas or brakes that it has released: eight bytes, little-endian.
+    /// An operator's order that every home must obey. Returns the number of replicas or brakes that it has
+    /// released: eight bytes, little-endian.
     Home(HomeOrder),
-    /// Lists the node's runs of jobs, of one namespace and one application or of all, as JSON. Only members of
-    /// protocol 5 can read it.
+    /// Lists the node's runs of jobs, of one namespace and one application or of all, as JSON.
     Runs(Option<Namespace>, Option<AppName>),
     /// Returns the live use of the node's copies, of one namespace and one application or of all, as a
-    /// [`UsageReport`](codeco_protocol::usage::UsageReport) in JSON. Only members of protocol 5 can read it.
+    /// [`UsageReport`](codeco_protocol::usage::UsageReport) in JSON.
     Usage(Option<Namespace>, Option<AppName>),
     /// Returns a page of the profiles that the member knows, as a
-    /// [`ProfileBatch`](codeco_protocol::usage::ProfileBatch). Only members of protocol 5 can read it.
+    /// [`ProfileBatch`](codeco_protocol::usage::ProfileBatch).
     Profiles {
         /// Only those of this namespace.
         namespace: Option<Namespace>,
@@ -150,7 +146,7 @@ pub enum InspectRequest {
         after: Option<ServiceKey>,
     },
     /// Gives the member's learner a [`ProfileBatch`](codeco_protocol::usage::ProfileBatch), and is answered with the
-    /// one that grants its wishes. Only members of protocol 5 can read it.
+    /// one that grants its wishes.
     ShareProfiles(Opaque),
     /// Describes the receiver's cluster, from the node after this one on, and its connections to other clusters.
     Site(Option<MemberId>),
@@ -165,41 +161,37 @@ pub enum InspectRequest {
     SelectEvents(String),
     /// Gives the receiver a list of its lead's events in JSON, so that they outlast the lead.
     KeepEvents(String),
-    /// Reads the member's log of changes with a query in JSON, and returns its own cluster's part, as JSON. Older
-    /// members cannot read it.
+    /// Reads the member's log of changes with a query in JSON, and returns its own cluster's part, as JSON.
     Changes(String),
-    /// Looks at the member's actors, or restarts one. Only members of protocol 6 can read it.
+    /// Looks at the member's actors, or restarts one.
     Actor(ActorRequest),
-    /// Returns a list of decisions, as JSON. Only members of protocol 6 can read it.
+    /// Returns a list of decisions, as JSON.
     Choices(ChoicesRequest),
-    /// Asks the lead for the filters that its nodes fail now, as JSON. Only members of protocol 6 can read it.
+    /// Asks the lead for the filters that its nodes fail now, as JSON.
     JudgeNodes(Box<codeco_placement::lead::NodeQuestion>),
-    /// Returns a piece of a parcel, if the sender may have it. Only members of protocol 6 can read it.
+    /// Returns a piece of a parcel, if the sender may have it.
     Parcel(ParcelRequest),
-    /// A lead asks a hub for its cluster's standing join token. Answered with a [`StandingAnswer`] in JSON. Only
-    /// members of protocol 6 can read it.
+    /// A lead asks a hub for its cluster's standing join token. Answered with a [`StandingAnswer`] in JSON.
     StandingToken {
         /// The id of the token that the cluster has.
         held: Option<u64>,
     },
-    /// Asks the lead for the nodes that it has lost, as JSON. Only members of protocol 6 can read it.
+    /// Asks the lead for the nodes that it has lost, as JSON.
     LostNodes,
-    /// Returns the classes of sources as the authority signed them. Any member of protocol 6 may ask.
+    /// Returns the classes of sources as the authority signed them. Any member may ask.
     Classes,
-    /// Lists a lead's scalers, as JSON. Only members of protocol 7 can read it.
+    /// Lists a lead's scalers, as JSON.
     Scalers(ScalersQuery),
-    /// A request of a scaler within its cluster. Only members of protocol 7 can read it.
+    /// A request of a scaler within its cluster.
     Scaling(codeco_protocol::scaling::ScalingRequest),
-    /// A summer's call in a federated round, and the site's answer, both as `codeco-federation` encodes them. Only
-    /// members of protocol 7 can read it.
+    /// A summer's call in a federated round, and the site's answer, both as `codeco-federation` encodes them.
     Federate(Opaque),
-    /// Looks at a lead's versions of the load model, or restores one. Only members of protocol 7 can read it.
+    /// Looks at a lead's versions of the load model, or restores one.
     Models(ModelsRequest),
     /// Lists the addresses of the node's copies and exposed ports, of one namespace and one application or of all, as
-    /// JSON. Only members of protocol 8 can read it.
+    /// JSON.
     Endpoints(Option<Namespace>, Option<AppName>),
     /// Returns the page of a log that a [`LogSelection`](codeco_protocol::api::LogSelection) in JSON names, as JSON.
-    /// Only members of protocol 8 can read it.
     LogPage(ReplicaId, String),
 }
 
@@ -299,48 +291,6 @@ impl InspectRequest {
         };
         if is_page { LOG_PAGE_DEADLINE } else { DEADLINE }
     }
-
-    /// Returns the first protocol whose members can read this request. An earlier one would report its sender.
-    fn first_protocol(&self) -> u16 {
-        use InspectRequest as R;
-        match self {
-            R::Events
-            | R::Decisions(_)
-            | R::Actors
-            | R::Logs { .. }
-            | R::Panic { .. }
-            | R::Renew { .. }
-            | R::Fault(_)
-            | R::Maintenance(_)
-            | R::Unenrol { .. }
-            | R::Forget(_)
-            | R::Links
-            | R::Doctor
-            | R::ReplaceElectorate { .. }
-            | R::Trust
-            | R::Life
-            | R::Apps(_)
-            | R::ReleaseBrake
-            | R::Leave
-            | R::Shadow
-            | R::Rebalance { .. }
-            | R::FollowLogs { .. }
-            | R::Exec(..)
-            | R::Rules
-            | R::ForPerson { .. }
-            | R::Audit(_)
-            | R::Delete(..)
-            | R::Channels
-            | R::Measure(_) => PROTOCOL_MIN,
-            R::Home(_) | R::Runs(..) | R::Usage(..) | R::Profiles { .. } | R::ShareProfiles(_) => {
-                PROTOCOL_EXTENSIONS
-            }
-            R::Scalers(_) | R::Scaling(_) | R::Federate(_) | R::Models(_) => PROTOCOL_LEARNING,
-            R::Endpoints(..) | R::LogPage(..) => PROTOCOL_TUNNELS,
-            R::Choices(ChoicesRequest::Kept(..)) => PROTOCOL_REASON_PAGES,
-            _ => PROTOCOL_CONSOLE,
-        }
-    }
 }
 
 /// A request for single decisions.
@@ -353,7 +303,6 @@ pub enum ChoicesRequest {
     /// The decision with this id, if it is about this namespace.
     ById(Namespace, codeco_protocol::ids::DecisionId),
     /// The next page of those that a node keeps about its copies of an application, behind a service and an index.
-    /// Only members of protocol 9 can read it.
     Kept(Namespace, AppName, Option<(ServiceName, u32)>),
 }
 
@@ -425,9 +374,6 @@ pub enum InspectError {
 /// # Errors
 /// [`InspectError`].
 pub async fn inspect(peer: &PeerConnection, request: &InspectRequest) -> Result<Vec<u8>, InspectError> {
-    if peer.protocol() < request.first_protocol() {
-        return Err(InspectError::Refused("its version cannot answer this".to_owned()));
-    }
     let deadline = request.deadline();
     let exchange = async {
         let (mut send, mut recv) =

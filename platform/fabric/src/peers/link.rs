@@ -29,10 +29,8 @@ use super::shared_state::{LearnError, SharedState};
 use crate::clock::boot_now;
 use crate::supervision::{ChildRef, TaskGroup};
 
-/// The gossip stream of a peer that sends heartbeats is considered hung after this long.
-const SILENCE_MAX: Duration = Duration::from_secs(60);
-/// The same for other peers, which publish at least each new certificate.
-const SILENCE_MAX_FRUGAL: Duration = Duration::from_secs(400 * 86_400);
+/// A gossip stream is considered hung after this long. An idle peer publishes only each new certificate.
+const SILENCE_MAX: Duration = Duration::from_secs(400 * 86_400);
 /// Pause before hints are offered to a full mailbox again.
 const MAILBOX_PAUSE: Duration = Duration::from_millis(100);
 /// Timeout for reading or writing one frame.
@@ -115,9 +113,6 @@ async fn send_gossip(
     let mut point_changes = shared_state.subscribe_own_point();
     let Ok((mut send, _recv)) = connection.open_bi(StreamKind::Gossip).await else { return };
     let mut sender = GossipSender::new(peer.clone(), same_cluster, boot_now());
-    if !connection.is_frugal() {
-        sender = sender.for_older_peer();
-    }
     loop {
         // Any change from here on wakes the loop again.
         own_fact_changes.mark_unchanged();
@@ -236,7 +231,6 @@ async fn receive_gossip(
     let peer = connection.identity();
     let in_own_cluster =
         |other: &Identity| other.cluster().is_some() && other.cluster() == shared_state.own.cluster();
-    let silence_max = if connection.is_frugal() { SILENCE_MAX_FRUGAL } else { SILENCE_MAX };
     let mut frame_budget = Budget::new(FRAMES_PER_SECOND, 8 * FRAMES_PER_SECOND);
     let mut rumor_budget = Budget::new(RUMORS_PER_SECOND, 8 * RUMORS_PER_SECOND);
     // The time of the last request for all facts of each owner.
@@ -250,7 +244,7 @@ async fn receive_gossip(
             }
             tokio::time::sleep(Duration::from_micros(wait.0)).await;
         }
-        let message = match codeco_transport::read_frame::<GossipMessage>(&mut recv, silence_max).await {
+        let message = match codeco_transport::read_frame::<GossipMessage>(&mut recv, SILENCE_MAX).await {
             Ok(message) => message,
             Err(error) => {
                 // A connection is useless without its gossip stream. The peer may dial again and start
@@ -409,8 +403,7 @@ async fn open_session(shared_state: Arc<SharedState>, connection: Arc<PeerConnec
         || shared_state.own.is_hub()
         || shared_state.is_crowded()
         || (peer.cluster() == shared_state.own.cluster() && nodes > Some(HANDSHAKES_MAX));
-    let is_bare = connection.is_frugal() && has_many_sessions;
-    let kind = if is_bare { StreamKind::BareSession } else { StreamKind::ActorSession };
+    let kind = if has_many_sessions { StreamKind::BareSession } else { StreamKind::ActorSession };
     let Ok(stream) = connection.open_bi(kind).await else { return };
     // `false`: the side that opens the stream is the session's client.
     join_session(&shared_state, &connection, kind, stream, false).await;

@@ -437,7 +437,7 @@ impl LinksActor {
         }
         state.routes.connected(now, identity.id, RouteKind::of(&connection));
         self.shared_state.clear_forgotten(identity.id);
-        self.shared_state.router.register_member(&identity, connection.protocol());
+        self.shared_state.router.register_member(&identity);
         let role = self.session_role(&identity, connection.is_dialled());
         let (outbox, outbox_receiver) = Outbox::open();
         let (shared_state, myself) = (Arc::clone(&self.shared_state), self.myself.clone());

@@ -161,7 +161,6 @@ pub(super) fn send(shared_state: &SharedState, to: MemberId, probe: Probe) {
         Probe::Ping { sequence, .. } => {
             linked.probes.lock().unanswered.replace((sequence, boot_now())).is_none()
         }
-        Probe::Pace { .. } | Probe::Beat { .. } if !linked.connection.is_frugal() => return,
         Probe::Beat { .. } => true,
         _ => linked.probes.lock().was_pulse,
     };

@@ -409,7 +409,8 @@ impl Member {
             (vec![("result", "lost".to_owned())], load(&router_counters.lost)),
             (vec![("result", "refused".to_owned())], load(&router_counters.refused)),
             (vec![("result", "skipped".to_owned())], load(&router_counters.skipped)),
-            (vec![("result", "withheld".to_owned())], load(&router_counters.withheld)),
+            // Nothing is withheld any more, but the series is released.
+            (vec![("result", "withheld".to_owned())], 0.0),
         ];
         let gossip_sent = self.shared_state.sent.counts();
         let gossip_samples =

@@ -268,7 +268,8 @@ async fn member_of_a_later_version_connects_and_loses_only_its_unknown_stream() 
 #[tokio::test]
 async fn member_that_speaks_only_earlier_or_later_versions_is_refused() {
     let fleet = Fleet::new();
-    for (oldest, newest) in [(1, 1), (10, 11)] {
+    // Release 0.2.0 speaks 2 to 4.
+    for (oldest, newest) in [(1, 1), (2, 4), (2, 8), (10, 11)] {
         let mut hub = fleet.member(Role::Hub);
         let (endpoint, config) = raw_client(&fleet, &fleet.credentials(node_of("north")));
         let connection = endpoint.connect_with(config, hub.addr, "codeco").unwrap().await.unwrap();
@@ -277,7 +278,9 @@ async fn member_that_speaks_only_earlier_or_later_versions_is_refused() {
         send.write_all(&[1, 1, 0, 0, 0, 2, 0, 0, 0, oldest, newest]).await.unwrap();
         let end = soon("the end", connection.closed()).await.to_string();
         assert!(close_message_contains(&end, &format!("speaks protocol {oldest} to {newest}")), "{end}");
-        hub.must_have_refused(RefusalReason::NoCommonProtocol).await;
+        assert!(close_message_contains(&end, "upgraded to 0.3.0 first"), "{end}");
+        let refusal = hub.must_have_refused(RefusalReason::NoCommonProtocol).await;
+        assert!(refusal.detail.contains("upgraded to 0.3.0 first"), "{refusal}");
         must_still_serve(&fleet, &hub).await;
     }
 }

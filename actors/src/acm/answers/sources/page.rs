@@ -242,9 +242,7 @@ impl<'a> Page<'a> {
     fn problems_of(&self, node: &Reporter, fact: Option<&NodeSources>) -> Vec<String> {
         let mut problems = Vec::new();
         if fact.is_none() && !node.has_classes && self.classes.keys().any(|class| self.shows_class(class)) {
-            problems.push(
-                "the classes of sources have not arrived; an agent of 0.2.0 needs an upgrade".to_owned(),
-            );
+            problems.push("the classes of sources have not arrived".to_owned());
         }
         for (class, report) in fact.iter().flat_map(|fact| &fact.classes) {
             if report.watch() == WatchState::Blind {

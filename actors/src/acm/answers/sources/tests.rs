@@ -274,7 +274,7 @@ fn blind_connectors_sources_left_out_and_old_agents_are_said() {
         [
             "node a/n2: 44 sources of the class meter are left out: a node lists at most 256",
             "nodes n1, n2 of cluster a: the sources of the class press are unknown: connection refused",
-            "node b/old: the classes of sources have not arrived; an agent of 0.2.0 needs an upgrade",
+            "node b/old: the classes of sources have not arrived",
         ]
     );
 }

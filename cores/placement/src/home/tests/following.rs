@@ -174,14 +174,3 @@ fn agent_that_sees_no_other_cluster_follows_by_their_bids() {
     sites.run(4);
     assert_eq!(sites.places(), [(0, WEST, "w")]);
 }
-
-#[test]
-fn members_of_an_earlier_version_get_neither_the_replica_nor_the_backup() {
-    let mut sites = Sites::with(&[(EAST, "e"), (WEST, "w")]);
-    sites.fixture.home.set_older_members([EAST].into());
-    sites.fixture.feed(HomeInput::Keepers(vec![EAST, WEST]));
-    sites.apply(reader(2));
-    sites.run(2);
-    assert_eq!(sites.places(), [(0, WEST, "w"), (1, WEST, "w")]);
-    assert_eq!(sites.keepers, [WEST].into());
-}

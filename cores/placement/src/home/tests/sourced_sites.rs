@@ -46,8 +46,6 @@ pub(super) struct Sites {
     pub(super) copies: BTreeMap<u32, Running>,
     pub(super) bid_requests: usize,
     pub(super) recalls: usize,
-    /// The members that were sent a backup.
-    pub(super) keepers: BTreeSet<MemberId>,
 }
 
 impl Sites {
@@ -62,7 +60,6 @@ impl Sites {
             copies: BTreeMap::new(),
             bid_requests: 0,
             recalls: 0,
-            keepers: BTreeSet::new(),
         };
         sites.fixture.terms.insert(NORTH, 1);
         sites.fixture.feed_clusters();
@@ -239,10 +236,6 @@ impl Sites {
             M::Recall { epoch, mandate, replica } => {
                 self.recalls += usize::from(self.copies.remove(&replica.index).is_some());
                 self.fixture.receive(lead, M::Returned { term: term(1, lead), epoch, mandate, replica })
-            }
-            M::StoreBackup { .. } => {
-                self.keepers.insert(lead);
-                Vec::new()
             }
             _ => Vec::new(),
         }
