@@ -61,7 +61,7 @@ where
     match call(api.patch(name, &PatchParams::default(), &Patch::Merge(&object))).await {
         Err(error) if error.is_missing() => {
             let object =
-                serde_json::from_value(object).map_err(|e| CallError::Inconclusive(e.to_string()))?;
+                crate::kubernetes::from_json(object).map_err(|e| CallError::Inconclusive(e.to_string()))?;
             call(api.create(&PostParams::default(), &object)).await.map(drop)
         }
         other => other.map(drop),

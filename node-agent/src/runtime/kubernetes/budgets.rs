@@ -118,7 +118,7 @@ mod tests {
     fn budget_follows_the_service_and_gives_way_to_a_users_own() {
         let key = ("shop".to_owned(), "web.front".to_owned());
         let written = changes(&[], &front(2)).remove(&key).unwrap().unwrap();
-        let mut existing = vec![serde_json::from_value(written).unwrap()];
+        let mut existing = vec![crate::kubernetes::from_json(written).unwrap()];
         assert_eq!(changes(&existing, &front(2)), Changes::new());
         assert_eq!(changes(&existing, &front(3))[&key].as_ref().unwrap()["spec"]["minAvailable"], 3);
         let deleted = Changes::from([(key, None)]);
@@ -127,7 +127,8 @@ mod tests {
         let users = |namespace: &str| {
             let selector = json!({ "matchLabels": { "serviceName": "front" } });
             let metadata = json!({ "namespace": namespace, "name": "mine" });
-            serde_json::from_value(json!({ "metadata": metadata, "spec": { "selector": selector } })).unwrap()
+            crate::kubernetes::from_json(json!({ "metadata": metadata, "spec": { "selector": selector } }))
+                .unwrap()
         };
         existing.push(users("elsewhere"));
         assert_eq!(changes(&existing, &front(2)), Changes::new());

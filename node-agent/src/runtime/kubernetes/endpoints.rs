@@ -60,7 +60,7 @@ fn endpoints_of(service: &Service, node_address: Option<&str>) -> Option<Vec<Ser
             node: String::new(),
             address: node_address.map(str::to_owned),
             port: port.node_port.and_then(|number| u16::try_from(number).ok()),
-            protocol: serde_json::from_value(port.protocol.as_deref().unwrap_or("TCP").into()).ok()?,
+            protocol: crate::kubernetes::from_json(port.protocol.as_deref().unwrap_or("TCP").into()).ok()?,
             port_name: port.name.clone(),
             node_local: false,
             ready: true,
@@ -90,7 +90,7 @@ mod tests {
             let metadata = json!({ "namespace": "default", "labels": { APP: "shop", SERVICE: "web" } });
             let service = json!({ "metadata": metadata, "spec": { "ports": [port] }, "status": status });
             let endpoints =
-                endpoints_of(&serde_json::from_value(service).unwrap(), Some("192.0.2.1")).unwrap();
+                endpoints_of(&crate::kubernetes::from_json(service).unwrap(), Some("192.0.2.1")).unwrap();
             endpoints.iter().filter_map(ServiceEndpointView::host_and_port).collect()
         };
         assert_eq!(addresses(json!({ "port": 80 }), json!({})), [""; 0]);

@@ -190,7 +190,7 @@ async fn carry_out(shared: &Shared, step: &Step) -> Result<(), CallError> {
     let api = |key: &Key| Api::<Service>::namespaced(shared.client.clone(), &key.0);
     match step {
         Step::Create(key, service) => {
-            let service = serde_json::from_value(service.clone())
+            let service = crate::kubernetes::from_json(service.clone())
                 .map_err(|e| CallError::Refused(422, e.to_string()))?;
             call(api(key).create(&PostParams::default(), &service)).await.map(drop)
         }
@@ -550,7 +550,7 @@ mod tests {
 
     fn made(services: &DesiredServices) -> BTreeMap<Key, Service> {
         let read = |step| match step {
-            Step::Create(key, service) => (key, serde_json::from_value(service).unwrap()),
+            Step::Create(key, service) => (key, crate::kubernetes::from_json(service).unwrap()),
             other => panic!("{other:?}"),
         };
         steps_from(&BTreeMap::new(), services).into_iter().map(read).collect()
@@ -617,7 +617,7 @@ mod tests {
         let (mut existing, claims) = (made(&services), choose(&services, &[], &Holders::new()).0);
         assert!(!awaits_a_deletion(&existing, &claims));
         existing.get_mut(&key("front")).unwrap().metadata.deletion_timestamp =
-            serde_json::from_value(json!("2026-01-01T00:00:00Z")).unwrap();
+            crate::kubernetes::from_json(json!("2026-01-01T00:00:00Z")).unwrap();
         assert!(awaits_a_deletion(&existing, &claims));
         assert!(!awaits_a_deletion(&existing, &BTreeMap::new()));
     }

@@ -77,7 +77,7 @@ mod tests {
 
     #[test]
     fn capacity_and_taints_are_read_from_a_node() {
-        let node: Node = serde_json::from_value(json!({
+        let node: Node = crate::kubernetes::from_json(json!({
             "spec": {
                 "unschedulable": true,
                 "taints": [

@@ -314,7 +314,7 @@ impl Shared {
     /// (RFC 6902), so it needs no right to read, and the answer holds nothing of a foreign object.
     async fn probe(&self, api: &Api<DynamicObject>, name: &str) -> Result<Found, CallError> {
         let path = format!("/metadata/labels/{}", CARRIED.replace('/', "~1"));
-        let test = serde_json::from_value(json!([{ "op": "test", "path": path, "value": "true" }]));
+        let test = crate::kubernetes::from_json(json!([{ "op": "test", "path": path, "value": "true" }]));
         let test = Patch::<()>::Json(test.map_err(|error| CallError::Refused(400, error.to_string()))?);
         match self.write(api.patch_metadata(name, &PatchParams::default().dry_run(), &test)).await {
             Ok(object) => Ok(Found::Ours(Box::new(object.metadata))),
@@ -396,7 +396,7 @@ mod tests {
     #[test]
     fn later_generations_and_the_application_that_wrote_an_object_go_first() {
         let owner = |name: &str| json!({ "apiVersion": "apps/v1", "kind": "ControllerRevision", "name": name, "uid": name });
-        let object: ObjectMeta = serde_json::from_value(json!({
+        let object: ObjectMeta = crate::kubernetes::from_json(json!({
             "annotations": { APPLICATION: "shop" },
             "ownerReferences": [owner("shop.web.2.0"), owner("shop.db.10.0"), owner("art.web.50.0")],
         }))

@@ -199,8 +199,8 @@ impl Shared {
             let mut pod = placeholder.pod.clone();
             pod["metadata"]["ownerReferences"] =
                 pods::owned_by(namespace, &self.namespace_uid(namespace).await?);
-            let pod =
-                serde_json::from_value(pod).map_err(|error| CallError::Refused(422, error.to_string()))?;
+            let pod = crate::kubernetes::from_json(pod)
+                .map_err(|error| CallError::Refused(422, error.to_string()))?;
             match self.write(api.create(&PostParams::default(), &pod)).await {
                 Ok(_) | Err(CallError::Refused(409, _)) => {}
                 Err(CallError::Refused(_, words)) => {
@@ -270,7 +270,7 @@ mod tests {
         let settings = PlaceholderSettings { class: "low".into(), node_labels: vec![pair("pool", "edge")] };
         let made =
             pod_of(&Namespace::new("shop").unwrap(), &AppName::new("cart").unwrap(), &demand, &settings);
-        let pod: Pod = serde_json::from_value(made).unwrap();
+        let pod: Pod = crate::kubernetes::from_json(made).unwrap();
         let requests = super::super::pod_resources::requests_of(&pod);
         assert_eq!((requests.cpu, requests.memory), (resources.cpu, resources.memory));
         let spec = json!(pod.spec);

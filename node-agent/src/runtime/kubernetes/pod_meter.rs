@@ -156,7 +156,7 @@ mod tests {
         ] {
             let end = json!({"terminated": {"containerID": id, "reason": reason, "exitCode": 137}});
             let pod = json!({"status": {"containerStatuses": [{"name": "a", field: end}]}});
-            meter.follow(&serde_json::from_value(pod).unwrap());
+            meter.follow(&crate::kubernetes::from_json(pod).unwrap());
             assert_eq!(meter.memory_kills, kills);
         }
     }

@@ -62,7 +62,7 @@ mod tests {
     #[test]
     fn foreign_pod_uses_its_peak_requests_and_one_pod_slot() {
         let cpu = |amount: &str| json!({ "requests": { "cpu": amount } });
-        let mut pod: Pod = serde_json::from_value(json!({
+        let mut pod: Pod = crate::kubernetes::from_json(json!({
             "spec": {
                 "initContainers": [
                     { "name": "proxy", "restartPolicy": "Always", "resources": cpu("100m") },
@@ -76,9 +76,9 @@ mod tests {
         let usage = foreign_usage_of(&pod);
         // The peak is during initialization: 100m for the sidecar, 1000m for `once`, and 10m of overhead.
         assert_eq!((usage.cpu.0, usage.extended.get(PODS)), (1_110, Some(&1)));
-        pod.spec.as_mut().unwrap().resources = serde_json::from_value(cpu("2")).unwrap();
+        pod.spec.as_mut().unwrap().resources = crate::kubernetes::from_json(cpu("2")).unwrap();
         assert_eq!(foreign_usage_of(&pod).cpu.0, 2_010, "requests of the whole pod count instead");
-        pod.status = serde_json::from_value(json!({ "phase": "Succeeded" })).unwrap();
+        pod.status = crate::kubernetes::from_json(json!({ "phase": "Succeeded" })).unwrap();
         assert_eq!(foreign_usage_of(&pod), Resources::default());
     }
 }

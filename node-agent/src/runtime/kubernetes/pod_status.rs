@@ -172,7 +172,8 @@ mod tests {
         let status = json!({ "phase": "Failed", "containerStatuses": [ended] });
         for (limit, is_retried) in [(None, false), (Some(1), true), (Some(0), false)] {
             job.spec.set_backoff_limit(limit).unwrap();
-            let pod = Pod { status: serde_json::from_value(status.clone()).unwrap(), ..build_pod(&job) };
+            let pod =
+                Pod { status: crate::kubernetes::from_json(status.clone()).unwrap(), ..build_pod(&job) };
             let policy = pod.spec.as_ref().unwrap().restart_policy.as_deref();
             assert_eq!(policy == Some("Never"), limit.is_some());
             assert_eq!(container_to_retry(&pod, &job).is_some(), is_retried, "{limit:?}");
@@ -188,7 +189,7 @@ mod tests {
             })
         };
         for (restart_policy, is_repeated) in [(Some("Always"), false), (None, true)] {
-            let pod: Pod = serde_json::from_value(json!({ "spec": {"containers": [], "initContainers": [{"name": "proxy", "restartPolicy": restart_policy}]},
+            let pod: Pod = crate::kubernetes::from_json(json!({ "spec": {"containers": [], "initContainers": [{"name": "proxy", "restartPolicy": restart_policy}]},
                 "status": {"containerStatuses": [ended("main", 0)], "initContainerStatuses": [ended("proxy", 143)]},
             }))
             .unwrap();
@@ -200,7 +201,7 @@ mod tests {
     fn phase_follows_the_pod_status() {
         let phase = |status: Value| {
             let mut pod = build_pod(&workload(1));
-            pod.status = serde_json::from_value(status).unwrap();
+            pod.status = crate::kubernetes::from_json(status).unwrap();
             phase_of(&pod)
         };
         let waiting = |reason: &str| {
@@ -223,7 +224,7 @@ mod tests {
     fn kubelet_rejection_differs_from_a_container_failure() {
         let rejection = |status: Value| {
             let mut pod = build_pod(&workload(1));
-            pod.status = serde_json::from_value(status).unwrap();
+            pod.status = crate::kubernetes::from_json(status).unwrap();
             rejection_of(&pod)
         };
         let refused =

@@ -270,7 +270,7 @@ pub(super) mod tests {
     }
 
     pub(in crate::runtime::kubernetes) fn build_pod(workload: &Workload) -> Pod {
-        serde_json::from_value(pod_of(workload, "node-1", "uid").unwrap()).unwrap()
+        crate::kubernetes::from_json(pod_of(workload, "node-1", "uid").unwrap()).unwrap()
     }
 
     #[test]
@@ -376,7 +376,7 @@ pub(super) mod tests {
             let state = json!({ "terminated": { "exitCode": code } });
             let main = json!({ "name": "a", "image": "", "imageID": "", "ready": false, "restartCount": 0, "state": state });
             let status = json!({ "phase": "Running", "reason": reason, "containerStatuses": [main] });
-            pod.status = serde_json::from_value(status).unwrap();
+            pod.status = crate::kubernetes::from_json(status).unwrap();
             let policies = [RestartPolicy::Always, RestartPolicy::OnFailure, RestartPolicy::Never];
             policies.map(|policy| container_to_restart(&pod, policy).is_some())
         };
@@ -421,7 +421,7 @@ pub(super) mod tests {
                 json!({ "name": name, "image": "", "imageID": "", "ready": false, "restartCount": 0, "state": state })
             });
             let status = json!({ "phase": "Running", "containerStatuses": ended.collect::<Vec<_>>() });
-            pod.status = serde_json::from_value(status).unwrap();
+            pod.status = crate::kubernetes::from_json(status).unwrap();
             checkpoint_message(&pod).map(|(name, _)| name)
         };
         assert_eq!(checkpoint_container(&[("b", 0, "8"), ("a", 0, "9")]).as_deref(), Some("a"));

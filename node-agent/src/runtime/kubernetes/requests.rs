@@ -245,7 +245,7 @@ mod tests {
             json!({"limits": {"cpu": "2"}, "requests": {"cpu": "1m"}})
         );
         assert_eq!(pod["initContainers"][1]["resources"], cpu("20m"));
-        let pod: Pod = serde_json::from_value(json!({"spec": pod})).unwrap();
+        let pod: Pod = crate::kubernetes::from_json(json!({"spec": pod})).unwrap();
         assert_eq!(held_by(&pod).cpu, MilliCpu(100));
 
         spec.restore_request();
@@ -281,6 +281,6 @@ mod tests {
             "spec": {"containers": [{"name": "a", "resources": {"requests": {"cpu": "10m"}}}]},
             "status": {"containerStatuses": [{"name": "a", "state": {"running": {}}, "allocatedResources": {"cpu": "1"}}]},
         });
-        assert_eq!(held_by(&serde_json::from_value(pod).unwrap()).cpu, MilliCpu(1_000));
+        assert_eq!(held_by(&crate::kubernetes::from_json(pod).unwrap()).cpu, MilliCpu(1_000));
     }
 }

@@ -110,7 +110,7 @@ impl Shared {
                 "data": { "objects": objects },
             });
             let revision =
-                serde_json::from_value(revision).map_err(|e| CallError::Refused(422, e.to_string()))?;
+                crate::kubernetes::from_json(revision).map_err(|e| CallError::Refused(422, e.to_string()))?;
             found = match self.write(api.create(&PostParams::default(), &revision)).await {
                 // Another node has created it.
                 Err(CallError::Refused(409, _)) => call(api.list(&by_name)).await?.items.pop(),

@@ -185,7 +185,7 @@ fn slice_of(
         json!(host.replica.as_ref().map(|(workload, index)| format!("{workload}-{index}")));
     let by_name: BTreeMap<_, _> = headless.ports.iter().map(|port| (&port.name, port)).collect();
     slice["ports"] = by_name.values().map(|port| slices::port(&port.name, port.kind, port.number)).collect();
-    serde_json::from_value(slice).ok()
+    crate::kubernetes::from_json(slice).ok()
 }
 
 /// The leader's state between two rounds.
@@ -338,7 +338,7 @@ mod tests {
 
     #[test]
     fn listed_service_is_restored_and_a_policy_of_the_user_stays() {
-        let service = |value: Value| serde_json::from_value::<Service>(value).unwrap();
+        let service = |value: Value| crate::kubernetes::from_json::<Service>(value).unwrap();
         let written = service(json!({ "spec": { "selector": { "app": "db" } } }));
         assert_eq!(patch_of(&written, Routing::Pods), None);
         let draining = service(patch_of(&written, Routing::Draining).unwrap());

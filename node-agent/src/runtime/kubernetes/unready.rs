@@ -122,7 +122,7 @@ mod tests {
             let container = json!({"name": "a", "image": "", "imageID": "", "ready": false, "restartCount": 0,
                                    "state": state, "lastState": last});
             reason(
-                &serde_json::from_value(json!({"status": {"containerStatuses": [container]}})).unwrap(),
+                &crate::kubernetes::from_json(json!({"status": {"containerStatuses": [container]}})).unwrap(),
                 with_exits,
             )
         };

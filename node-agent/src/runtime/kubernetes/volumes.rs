@@ -39,10 +39,11 @@ impl Shared {
             let given = &template["metadata"];
             let metadata =
                 json!({ "name": name, "labels": given["labels"], "annotations": given["annotations"] });
-            let claim = serde_json::from_value(json!({ "metadata": metadata, "spec": template["spec"] }))
-                .map_err(|error| {
-                    CallError::Refused(422, format!("invalid template for claim {name}: {error}"))
-                })?;
+            let claim =
+                crate::kubernetes::from_json(json!({ "metadata": metadata, "spec": template["spec"] }))
+                    .map_err(|error| {
+                        CallError::Refused(422, format!("invalid template for claim {name}: {error}"))
+                    })?;
             match call(api.create(&PostParams::default(), &claim)).await {
                 Ok(_) | Err(CallError::Refused(409, _)) => {}
                 Err(error) => return Err(error),
