@@ -1,10 +1,6 @@
 //! Tests that a confirmed stop leaves no process of a copy behind, even one that has changed its session,
 //! user or environment.
 
-#![allow(clippy::unwrap_used)]
-
-mod support;
-
 use std::fs::File;
 
 use codeco_fabric::clock::boot_now;
@@ -15,7 +11,7 @@ use codeco_protocol::units::Micros;
 use codeco_protocol::workload::PartitionPolicy;
 use rustix::process::{Pid, Signal, geteuid, kill_process};
 
-use support::*;
+use crate::support::*;
 
 /// Pod specs with a PID namespace (if the machine allows one) and without.
 const POD_SPECS: [&str; 2] = ["{}", r#"{"hostPID": true}"#];

@@ -1,10 +1,6 @@
 //! Tests of the guard when the agent dies, the guard itself dies, or the lease expires.
 
-#![allow(clippy::unwrap_used)]
-
-#[path = "guard/pods.rs"]
 mod pods;
-mod support;
 
 use std::io::{BufRead as _, BufReader};
 use std::os::unix::process::CommandExt as _;
@@ -18,7 +14,7 @@ use codeco_protocol::units::Micros;
 use codeco_protocol::workload::{PartitionPolicy, RestartPolicy, Workload};
 use rustix::process::{Pid, Signal, kill_process, kill_process_group, test_kill_process};
 
-use support::*;
+use crate::support::*;
 
 const AGENT_FOLDER: &str = "TEST_AGENT_FOLDER";
 const LEASE: Micros = Micros::from_millis(1_500);
@@ -49,7 +45,7 @@ async fn agent_death_ends_only_the_fence_replica_at_lease_expiry() {
     let node = Node::new();
     let started = boot_now();
     let mut agent = Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", "agent_part", "--nocapture"])
+        .args(["--exact", "guard::agent_part", "--nocapture"])
         .env(AGENT_FOLDER, node.folder.path())
         .stdout(Stdio::piped())
         .process_group(0)

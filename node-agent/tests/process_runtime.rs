@@ -1,21 +1,11 @@
 //! The process runtime with real processes: start, logs, stop, restart.
 
-#![allow(clippy::unwrap_used)]
-
-#[path = "process_runtime/pod_spec.rs"]
 mod pod_spec;
-#[path = "process_runtime/probes.rs"]
 mod probes;
-#[path = "process_runtime/schema.rs"]
 mod schema;
-#[path = "process_runtime/sources.rs"]
 mod sources;
-#[path = "process_runtime/stops.rs"]
 mod stops;
-mod support;
-#[path = "process_runtime/usage.rs"]
 mod usage;
-#[path = "process_runtime/walls.rs"]
 mod walls;
 
 use codeco_fabric::clock::boot_now;
@@ -25,7 +15,7 @@ use codeco_protocol::checkpoint::{Checkpoint, Reference};
 use codeco_protocol::units::Micros;
 use codeco_protocol::workload::{PartitionPolicy, RestartPolicy};
 
-use support::*;
+use crate::support::*;
 
 async fn log_of(runtime: &dyn Runtime, service: &str) -> String {
     match runtime.logs(&replica(service), "main", 1 << 20).await {

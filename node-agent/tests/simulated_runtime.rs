@@ -1,14 +1,10 @@
 //! The simulated runtime.
 
-#![allow(clippy::unwrap_used)]
-
-mod support;
-
+use crate::support::*;
 use codeco_node_agent::replica::{ReplicaPhase, RuntimeEventKind, StartError};
 use codeco_node_agent::runtime::{Runtime, SimulatedOptions, SimulatedRuntime};
 use codeco_protocol::units::{Bytes, Micros};
 use codeco_protocol::workload::PartitionPolicy;
-use support::*;
 
 #[tokio::test]
 async fn simulated_replica_is_ready_after_its_delay_and_stops_with_proof() {

@@ -1,13 +1,8 @@
 //! Tests of manifest files: the examples load, broken files get precise errors, and no input causes a panic.
-#![allow(clippy::unwrap_used)]
 
-#[path = "manifests/as_saved.rs"]
 mod as_saved;
-#[path = "manifests/autoscale.rs"]
 mod autoscale;
-#[path = "manifests/joined.rs"]
 mod joined;
-#[path = "manifests/rules.rs"]
 mod rules;
 
 use std::fs;

@@ -1,11 +1,8 @@
 //! Tests that applications written for the published CRD, `codecoapps.codeco.he-codeco.eu`, load unchanged.
 //! Samples are generated from a built-in list of its fields, and from the CRD itself in the folder `CODECO_DATA`.
-#![allow(clippy::unwrap_used)]
 
-mod samples;
-
+use crate::samples::{fields, manifest, pods, published_crd, samples};
 use codeco_protocol::api::{CodecoApp, load_manifests};
-use samples::{fields, manifest, pods, published_crd, samples};
 use serde_json::{Value, json};
 
 fn as_text(manifest: &Value) -> String {

@@ -113,7 +113,7 @@ impl PodNode {
 
     /// Has the guard allow the pod under a lease of this length, and starts it.
     async fn start_pod(&self, runtime: &ProcessRuntime, lease: Micros) -> ReplicaId {
-        let mut workload = crate::fenced("pod", "");
+        let mut workload = super::fenced("pod", "");
         // A guard kills all processes of the machine that carry the marks of its pod.
         workload.replica.app = AppUid(fastrand::u128(..));
         let replica = workload.replica.clone();

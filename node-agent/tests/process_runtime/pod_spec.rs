@@ -16,8 +16,8 @@ use codeco_protocol::units::Micros;
 use codeco_protocol::workload::Workload;
 use serde_json::{Value, json};
 
-use super::support::*;
 use super::{log_of, wait_for_log};
+use crate::support::*;
 
 /// A test node whose guard has its folder inside the agent's state folder (`state`), as in a fleet.
 struct Site {

@@ -15,7 +15,7 @@ use tokio::net::{TcpSocket, TcpStream};
 use tonic::codegen::Bytes;
 use tonic::codegen::http::{HeaderMap, HeaderValue, Response};
 
-use super::support::*;
+use crate::support::*;
 
 /// Variable with two ports: that at which [`relay_part`] listens, and that of the test's server.
 const RELAY: &str = "TEST_RELAY";
@@ -55,7 +55,7 @@ async fn relay_part() {
 pub(super) fn relay(port: u16, server: u16) -> Value {
     json!({
         "name": "main",
-        "command": [std::env::current_exe().unwrap(), "--exact", "probes::relay_part"],
+        "command": [std::env::current_exe().unwrap(), "--exact", "process_runtime::probes::relay_part"],
         "env": [{"name": RELAY, "value": format!("{port} {server}")}],
         "startupProbe": {"tcpSocket": {"port": port}, "periodSeconds": 1, "failureThreshold": 60},
     })

@@ -11,8 +11,8 @@ use codeco_protocol::workload::Workload;
 use rustix::fs::{CWD, FileType, Mode, makedev, mknodat};
 use serde_json::json;
 
-use super::support::*;
 use super::{log_of, wait_for_log};
+use crate::support::*;
 
 /// Builds a copy whose shell runs `script` with `words` as its arguments.
 fn copy_with(service: &str, source: GivenSource, script: &str, words: &[&str]) -> Workload {

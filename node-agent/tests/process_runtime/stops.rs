@@ -11,8 +11,8 @@ use codeco_protocol::workload::{PartitionPolicy, Workload};
 use serde_json::{Value, json};
 
 use super::probes::{relay, reserve_port};
-use super::support::*;
 use super::{log_of, wait_for_log};
+use crate::support::*;
 
 /// Builds a replica whose shell runs `prelude`, prints `armed` and waits. Its grace period is an hour.
 fn waiting(service: &str, prelude: &str, lifecycle: &Value) -> Workload {

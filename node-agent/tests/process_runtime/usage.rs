@@ -12,8 +12,8 @@ use codeco_protocol::usage::{Admission, MIB, Reading, Use};
 use codeco_protocol::workload::Workload;
 use serde_json::{Value, json};
 
+use super::wait_for_log;
 use crate::support::*;
-use crate::wait_for_log;
 
 /// Holds 64 MiB in one process, uses CPU in another until that has had half a second, and then rests.
 const WORKER: &str = "dd if=/dev/zero bs=64M count=1 | { head -c 1 >/dev/null; \

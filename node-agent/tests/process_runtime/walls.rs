@@ -1,9 +1,7 @@
 //! Two confined teams on one node try every field of a pod spec that names a path, a port, a user or a
 //! namespace of the kernel. Neither may see or change anything of the other, or of the node.
 
-#[path = "walls/fields.rs"]
 mod fields;
-#[path = "walls/table.rs"]
 mod table;
 
 use std::collections::BTreeMap;
@@ -25,7 +23,7 @@ use codeco_protocol::workload::Workload;
 use serde_json::{Value, json};
 
 use super::log_of;
-use super::support::*;
+use crate::support::*;
 use table::Outcome;
 
 /// Two namespaces whose names have the same CRC-32, from which users are derived.

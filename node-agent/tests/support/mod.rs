@@ -1,7 +1,6 @@
 //! Shared helpers for the process runtime's tests. Each test gets its own node in a temporary folder.
 
-// Each test file includes this as its own module and uses only part of it.
-#![allow(clippy::unwrap_used, dead_code, unreachable_pub, missing_docs)]
+#![allow(unreachable_pub)]
 
 use std::ffi::OsString;
 use std::fs;

@@ -126,6 +126,6 @@ fn manifest_page_matches_the_schemas() {
     if std::env::var_os("CODECO_WRITE_DOCS").is_some() {
         std::fs::write(path, &expected).unwrap();
     }
-    let renew = "CODECO_WRITE_DOCS=1 cargo test --test api_schema _page_";
+    let renew = "CODECO_WRITE_DOCS=1 cargo test --test documents _page_";
     assert!(std::fs::read_to_string(path).unwrap() == expected, "regenerate the page: {renew}");
 }

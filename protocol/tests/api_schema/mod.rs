@@ -1,5 +1,4 @@
 //! Checks the JSON schemas of the user-facing types: every field has a description and a camelCase name.
-#![allow(clippy::unwrap_used)]
 
 mod manifest_page;
 
