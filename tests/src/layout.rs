@@ -1,9 +1,10 @@
 //! Checks the rules of ARCHITECTURE.md that the compiler cannot: layers of crates, pure cores, supervised
 //! tasks, comments.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::LazyLock;
 
 /// A crate may depend only on crates of earlier layers.
 const LAYERS: [&[&str]; 9] = [
@@ -22,14 +23,45 @@ pub(crate) fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().to_owned()
 }
 
-/// Names of the packages that `cargo tree` prints for these arguments.
-fn cargo_tree(arguments: &[&str]) -> BTreeSet<String> {
+/// The direct dependencies of every package. They are read once, because each `cargo tree` takes a second.
+static DEPENDENCIES: LazyLock<BTreeMap<String, BTreeSet<String>>> = LazyLock::new(|| {
     let mut cargo = Command::new(env!("CARGO"));
-    cargo.args(["tree", "--frozen", "--edges", "normal", "--prefix", "none", "--format", "{p}"]);
-    let output = cargo.args(arguments).current_dir(root()).output().unwrap();
+    cargo.args([
+        "tree",
+        "--frozen",
+        "--workspace",
+        "--edges",
+        "normal",
+        "--prefix",
+        "depth",
+        "--format",
+        " {p}",
+    ]);
+    let output = cargo.current_dir(root()).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    let tree = String::from_utf8(output.stdout).unwrap();
-    tree.lines().filter_map(|line| line.split_whitespace().next()).map(str::to_owned).collect()
+    let mut dependencies = BTreeMap::<String, BTreeSet<String>>::new();
+    let mut ancestors: Vec<String> = Vec::new();
+    for line in String::from_utf8(output.stdout).unwrap().lines() {
+        let [depth, name, ..] = line.split(' ').collect::<Vec<_>>()[..] else { continue };
+        ancestors.truncate(depth.parse().unwrap());
+        if let Some(parent) = ancestors.last() {
+            dependencies.get_mut(parent).unwrap().insert(name.to_owned());
+        }
+        dependencies.entry(name.to_owned()).or_default();
+        ancestors.push(name.to_owned());
+    }
+    dependencies
+});
+
+fn transitive_dependencies(package: &str) -> BTreeSet<&str> {
+    let mut found = BTreeSet::new();
+    let mut pending = vec![package];
+    while let Some(next) = pending.pop() {
+        if found.insert(next) {
+            pending.extend(DEPENDENCIES[next].iter().map(String::as_str));
+        }
+    }
+    found
 }
 
 /// Files under `folder`, except build products, packages of npm and hidden folders.
@@ -70,13 +102,13 @@ fn crates_depend_only_on_earlier_layers() {
         let name = package.strip_prefix("codeco-")?;
         Some(LAYERS.iter().position(|layer| layer.contains(&name)).expect("every crate has a layer"))
     };
-    let packages = cargo_tree(&["--workspace", "--depth", "0"]);
+    let packages: Vec<_> = DEPENDENCIES.keys().filter(|name| layer_of(name).is_some()).collect();
     assert_eq!(packages.len(), LAYERS.concat().len(), "{packages:?}");
-    for package in &packages {
-        for used in cargo_tree(&["--package", package, "--depth", "1"]) {
+    for package in packages {
+        for used in &DEPENDENCIES[package] {
             // A package outside the workspace has no layer; `None` is less than any layer, so it is always
             // allowed.
-            assert!(used == *package || layer_of(&used) < layer_of(package), "{package} uses {used}");
+            assert!(layer_of(used) < layer_of(package), "{package} uses {used}");
         }
     }
 }
@@ -85,7 +117,7 @@ fn crates_depend_only_on_earlier_layers() {
 fn cores_and_simulator_depend_on_no_runtime_and_no_socket_library() {
     let input_and_output = ["tokio", "mio", "socket2", "quinn", "rustls", "hyper", "ractor", "kube"];
     let used_by = |package: &str| {
-        let tree = cargo_tree(&["--package", package]);
+        let tree = transitive_dependencies(package);
         input_and_output.into_iter().filter(|name| tree.contains(*name)).collect::<Vec<_>>()
     };
     assert!(used_by("codeco-transport").contains(&"tokio"), "the check finds a runtime where there is one");
@@ -102,11 +134,8 @@ fn cores_and_simulator_depend_on_no_runtime_and_no_socket_library() {
 
 #[test]
 fn standalone_agent_links_no_tensor_library() {
-    assert!(
-        cargo_tree(&["--package", "codeco-hub"]).contains("burn-tensor"),
-        "the check finds it in the hub"
-    );
-    assert!(!cargo_tree(&["--package", "codeco-node-agent"]).contains("codeco-training"));
+    assert!(transitive_dependencies("codeco-hub").contains("burn-tensor"), "the check finds it in the hub");
+    assert!(!transitive_dependencies("codeco-node-agent").contains("codeco-training"));
 }
 
 #[test]
