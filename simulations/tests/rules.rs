@@ -24,56 +24,67 @@ fn assert_rule_is_needed(rule: Rule, chore: Chore, invariant: Invariant, first: 
 }
 
 #[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
 fn copied_disk_runs_twice_unless_the_earlier_life_is_waited_out() {
     assert_rule_is_needed(Rule::EarlierLifeIsWaitedOut, Chore::CopiedDisk, Invariant::Single, 160);
 }
 
 #[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
 fn clone_without_a_journal_runs_twice_unless_it_is_waited_out() {
     assert_rule_is_needed(Rule::UnseenEndIsWaitedOut, Chore::CopiedDisk, Invariant::Single, 608);
 }
 
 #[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
 fn lost_site_runs_twice_unless_a_cold_start_asks() {
     assert_rule_is_needed(Rule::ColdStartAsks, Chore::LostSite, Invariant::Single, 227);
 }
 
 #[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
 fn shortened_lease_runs_twice_unless_the_longest_lease_applies() {
     assert_rule_is_needed(Rule::LongestLeaseCounts, Chore::ChangedLease, Invariant::Single, 2_641);
 }
 
 #[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
 fn shortened_lease_makes_two_leads_unless_the_longest_vote_counts() {
     assert_rule_is_needed(Rule::LongestVoteCounts, Chore::ChangedLease, Invariant::OneLead, 193);
 }
 
 #[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
 fn changed_policy_runs_twice_unless_the_copy_keeps_its_own() {
     assert_rule_is_needed(Rule::PolicyOfTheCopyCounts, Chore::ChangedPolicy, Invariant::Single, 1_666);
 }
 
 #[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
 fn second_home_runs_twice_unless_leads_compare_names() {
     assert_rule_is_needed(Rule::NameHasOneCopy, Chore::SecondHome, Invariant::Single, 23);
 }
 
 #[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
 fn second_home_stays_forever_unless_the_later_home_yields() {
     assert_rule_is_needed(Rule::LaterHomeGivesWay, Chore::SecondHome, Invariant::Converges, 7);
 }
 
 #[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
 fn restored_home_revives_deleted_apps_unless_it_asks_its_keepers() {
     assert_rule_is_needed(Rule::HomeAsksKeepers, Chore::HomeBackup, Invariant::Deleted, 149);
 }
 
 #[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
 fn restored_home_without_keepers_runs_twice_unless_it_hears_the_leads() {
     assert_rule_is_needed(Rule::HomeHearsLeads, Chore::HomeBackupAlone, Invariant::Single, 662);
 }
 
 #[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
 fn restored_home_with_a_late_site_runs_twice_without_a_roll_call() {
     assert_rule_is_needed(Rule::HomeCallsTheRoll, Chore::HomeBackupAlone, Invariant::Single, 2_918);
 }
@@ -93,117 +104,140 @@ fn assert_manifests_need(rule: Rule, invariant: Invariant, first: u64) {
 }
 
 #[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
 fn token_of_a_place_falls_unless_the_place_keeps_its_index() {
     assert_manifests_need(Rule::PlaceKeepsItsIndex, Invariant::Tokens, 216);
 }
 
 #[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
 fn selector_stops_all_places_unless_losing_them_is_a_change() {
     assert_manifests_need(Rule::LosingPlacesIsAChange, Invariant::Budget, 226);
 }
 
 #[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
 fn new_rules_stop_pinned_copies_unless_their_labels_are_spared() {
     assert_manifests_need(Rule::RulesStopNoPinnedCopy, Invariant::Unchanged, 416);
 }
 
 #[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
 fn cordon_blocks_a_rollout_unless_it_takes_no_slot() {
     assert_manifests_need(Rule::CordonTakesNoSlot, Invariant::Converges, 601);
 }
 
 #[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
 fn lead_keeps_a_withdrawn_version_unless_the_rollback_reaches_it() {
     assert_manifests_need(Rule::RollbackReachesLead, Invariant::Agreement, 19);
 }
 
 #[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
 fn settings_replace_copies_unless_the_rollback_is_journalled() {
     assert_manifests_need(Rule::RollbackIsJournalled, Invariant::Unchanged, 39);
 }
 
 #[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
 fn reopened_place_has_two_fence_copies_unless_it_keeps_its_index_or_awaits_its_copy() {
     Rule::PlaceAwaitsItsCopy
         .with_disabled(|| assert_manifests_need(Rule::PlaceKeepsItsIndex, Invariant::Single, 16));
 }
 
 #[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
 fn waiting_change_unguards_a_fence_copy_unless_it_keeps_its_silence_limit() {
     assert_manifests_need(Rule::CopyKeepsItsSilenceLimit, Invariant::LostAfter, 24);
 }
 
 #[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
 fn bad_version_stays_unless_a_failed_rollout_goes_back() {
     assert_manifests_need(Rule::FailedRolloutGoesBack, Invariant::RolledBack, 19);
 }
 
 #[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
 fn controller_repeats_a_bad_version_unless_the_withdrawn_manifest_stays_out() {
     assert_manifests_need(Rule::WithdrawnManifestStaysOut, Invariant::Repeated, 19);
 }
 
 #[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
 fn scheduled_run_is_skipped_unless_only_its_copy_ends_it() {
     assert_manifests_need(Rule::OnlyItsCopyEndsARun, Invariant::Owed, 157);
 }
 
 #[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
 fn wrong_clock_adds_a_run_unless_a_schedule_never_goes_back() {
     assert_manifests_need(Rule::ScheduleNeverGoesBack, Invariant::Times, 387);
 }
 
 #[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
 fn change_cuts_a_run_off_unless_it_ends_by_itself() {
     assert_manifests_need(Rule::RunEndsByItself, Invariant::RunsToItsEnd, 12);
 }
 
 #[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
 fn runs_overlap_unless_jobs_never_move() {
     assert_manifests_need(Rule::JobsNeverMove, Invariant::Overlap, 12);
 }
 
 #[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
 fn failed_job_runs_again_unless_its_failure_is_kept() {
     assert_manifests_need(Rule::FailedRunIsKept, Invariant::Once, 232);
 }
 
 #[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
 fn run_is_lost_between_clusters_unless_it_travels_with_the_mandate() {
     assert_manifests_need(Rule::RunTravelsWithMandate, Invariant::Owed, 787);
 }
 
 #[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
 fn order_runs_no_scheduled_job_unless_its_run_is_owed() {
     assert_manifests_need(Rule::OrderedRunIsOwed, Invariant::Ordered, 332);
 }
 
 #[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
 fn replica_leaves_its_data_unless_that_holds_its_node() {
     assert_manifests_need(Rule::DataHoldsItsNode, Invariant::Data, 68);
 }
 
 #[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
 fn replica_leaves_its_data_unless_that_holds_its_cluster() {
     assert_manifests_need(Rule::DataHoldsItsCluster, Invariant::Data, 208);
 }
 
 #[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
 fn replica_never_reaches_its_claim_unless_declining_clusters_rank_last() {
     assert_manifests_need(Rule::DecliningClusterRanksLast, Invariant::Converges, 433);
 }
 
 #[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
 fn two_copies_hold_one_port_unless_ports_are_resources() {
     assert_manifests_need(Rule::PortsAreResources, Invariant::Ports, 195);
 }
 
 #[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
 fn node_that_watches_nothing_gets_a_trimmed_copy_unless_only_watchful_nodes_trim() {
     assert_manifests_need(Rule::OnlyWatchfulNodesTrim, Invariant::Watchful, 5);
 }
 
 #[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
 fn bytes_leave_through_a_free_copy_unless_both_ends_share_their_bound() {
     // Every eleventh seed has classes with a residency.
     let first = 253;
@@ -216,21 +250,25 @@ fn bytes_leave_through_a_free_copy_unless_both_ends_share_their_bound() {
 }
 
 #[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
 fn two_copies_have_one_exclusive_source_unless_leads_give_it_once() {
     assert_sources_need(Rule::ExclusiveSourceIsGivenOnce, Invariant::Exclusive, 137);
 }
 
 #[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
 fn copy_stays_without_its_source_unless_copies_follow() {
     assert_sources_need(Rule::CopiesFollowSources, Invariant::Follows, 18);
 }
 
 #[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
 fn copy_follows_a_blip_unless_sources_settle() {
     assert_sources_need(Rule::SourcesSettle, Invariant::Follows, 39);
 }
 
 #[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
 fn blip_ends_a_replica_unless_a_source_that_is_gone_keeps_it() {
     assert_sources_need(Rule::GoneSourceKeepsItsReplica, Invariant::Follows, 39);
 }
@@ -251,16 +289,19 @@ fn assert_some_seed_needs(rule: Rule, invariant: Invariant, seeds: impl Iterator
 }
 
 #[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
 fn failed_copy_is_parked_unless_its_version_must_have_served() {
     assert_scaling_needs(Rule::UnprovenCopyIsNotParked, Invariant::Proven, 100);
 }
 
 #[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
 fn spare_takes_an_untried_version_unless_it_awaits_proof() {
     assert_scaling_needs(Rule::SparesAwaitProof, Invariant::Proven, 9);
 }
 
 #[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
 fn lead_that_misses_most_nodes_scales_down_unless_its_brake_parks_nothing() {
     assert_scaling_needs(Rule::BrakeParksNothing, Invariant::Brakes, 1_595);
 }

@@ -1,4 +1,4 @@
-//! Runs some fault schedules (seeded runs with random faults) in every test run. The `schedules` binary runs
+//! Runs some fault schedules (seeded runs with random faults) for every change. The `schedules` binary runs
 //! many more.
 //!
 //! The second argument of `run_seeds` is the number of threads, and that of `run` turns tracing on.
@@ -8,6 +8,7 @@ use std::path::Path;
 use codeco_simulations::schedules::{Draw, run, run_seeds};
 
 #[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
 fn schedules_of_100_seeds_keep_invariants_and_cover_every_event() {
     let batch = run_seeds(0..100, 2, &|_| {}).unwrap_or_else(|failure| panic!("{failure}"));
     assert_eq!(batch.counts.missing(), Vec::<&str>::new(), "nothing is proven about what never happened");
@@ -15,6 +16,7 @@ fn schedules_of_100_seeds_keep_invariants_and_cover_every_event() {
 
 /// Every third seed learns. They are played until each effect of learning has occurred.
 #[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
 fn schedules_with_wrong_profiles_keep_invariants_and_trim_resize_move_and_evict() {
     let mut unseen = vec![
         "seen PlacedTrimmed",
@@ -38,6 +40,7 @@ fn schedules_with_wrong_profiles_keep_invariants_and_trim_resize_move_and_evict(
 
 /// Every eleventh seed has classes with a residency. They are played until I9 has met each of its cases.
 #[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
 fn schedules_with_bound_sources_keep_their_bytes_in_their_regions() {
     let is_of_residency = |label: &str| {
         ["seen BoundBytes", "seen Channel", "seen RefusedForResidency", "seen OtherAppRebound"]
@@ -59,6 +62,7 @@ fn schedules_with_bound_sources_keep_their_bytes_in_their_regions() {
 
 /// Every thirteenth seed scales. They are played until each effect of scaling has occurred.
 #[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
 fn schedules_that_scale_keep_invariants_and_park_wake_update_and_move_spares() {
     let is_of_scaling = |label: &str| {
         ["seen ReplicaParked", "seen Scal", "seen Spare"].iter().any(|it| label.starts_with(it))
@@ -86,6 +90,7 @@ fn schedules_with_pulls_keep_a_copy_until_the_images_of_the_next_are_there() {
 
 /// Each of these seeds has exposed a bug that shows in fewer than one schedule in a thousand.
 #[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
 fn schedules_of_regression_seeds_keep_invariants() {
     for seed in [
         323,
