@@ -47,3 +47,20 @@ pub fn baselines(input: &ForecastInput) -> [Option<Forecast>; BASELINES.len()] {
 pub fn baseline_losses(input: &ForecastInput, actual: &[f32; HORIZON]) -> BaselineLosses {
     baselines(input).map(|forecast| Some(loss(&forecast?, actual).0))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::assert_close;
+
+    #[test]
+    fn p95_on_a_ramp_adds_the_rise_up_to_its_step_but_no_fall() {
+        for (slope, first, last) in [(0.01, 0.74, 0.85), (-0.01, 0.27, 0.27)] {
+            let window = std::array::from_fn(|at| 0.5 + slope * f32::from(u8::try_from(at).unwrap()));
+            let input = ForecastInput { window, season: None, mean: 0.5, median: 0.5 };
+            let last_value = baselines(&input)[0].unwrap();
+            assert_close(last_value.p95[0], first);
+            assert_close(last_value.p95[HORIZON - 1], last);
+        }
+    }
+}

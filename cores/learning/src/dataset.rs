@@ -217,3 +217,49 @@ pub fn mean_baseline_losses(examples: &[Example]) -> BaselineLosses {
     }
     means
 }
+
+#[cfg(test)]
+mod tests {
+    use codeco_protocol::gossip::LoadSeries;
+
+    use super::*;
+    use crate::testing::assert_close;
+
+    /// Returns the examples of a node that reports from step 100 to `last`. Its load in thousandths is the step.
+    fn ramp(last: u16) -> Dataset {
+        let mut dataset = Dataset::new(600);
+        for newest in 100..=last {
+            let cpu =
+                LoadSeries { window: (newest - 23..=newest).collect(), season: vec![], mean: 0, median: 0 };
+            let fact = LoadFact { step_ms: 600, newest: newest.into(), memory: cpu.clone(), cpu };
+            dataset.add_summary(MemberId(1), &fact);
+        }
+        dataset
+    }
+
+    #[test]
+    fn window_becomes_an_example_once_its_whole_horizon_is_reported() {
+        assert!(ramp(111).is_empty());
+        let dataset = ramp(112);
+        assert_eq!(dataset.window(), Some((WallTime(77 * 600), WallTime(113 * 600))));
+        let examples = dataset.sample(0, 10);
+        assert_eq!((examples.len(), examples[0].past.last(), examples[0].actual[0]), (2, 0.1, 0.101));
+        // The last value is too low by 0.0065 on average, and its P95 is exact.
+        assert_close(mean_baseline_losses(&examples)[0].unwrap(), 0.5 * 0.0065 / 2.0);
+    }
+
+    #[test]
+    fn training_is_due_once_half_of_the_examples_and_at_least_300_are_new() {
+        // Each step from 112 on adds two examples, which makes 300 and 800.
+        for (last, earlier, is_due) in [(261, 0, true), (261, 1, false), (511, 400, true), (511, 401, false)]
+        {
+            assert_eq!(ramp(last).is_worth_training(earlier), is_due, "step {last}, {earlier} earlier");
+        }
+    }
+
+    #[test]
+    fn split_of_one_in_five_validates_on_the_newest_fifth() {
+        let (train, validation) = ramp(116).split(5);
+        assert_eq!((train.len(), validation.len(), validation[0].past.last()), (8, 2, 0.104));
+    }
+}

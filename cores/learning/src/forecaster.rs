@@ -166,6 +166,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::testing::assert_close;
 
     fn fact(artefact: Vec<u8>) -> ModelFact {
         let checksum = crc32fast::hash(&artefact);
@@ -223,6 +224,27 @@ mod tests {
         }
         let few = Weights { inputs, hidden, horizon, values: vec![0.0; 3] };
         assert!(refused(&fact(wire::encode(&few).unwrap())).starts_with("weights: found 3"));
+    }
+
+    #[test]
+    fn forecast_with_known_weights_adds_the_linear_part_the_active_units_and_the_calibration() {
+        let mut parts = PARTS.map(|len| vec![0.0; len]);
+        let [linear, bias, hidden, hidden_bias, output, calibration] = &mut parts;
+        linear[(WINDOW + 3) * OUTPUTS] = 2.0;
+        bias[0] = 1.0;
+        bias[HORIZON + 1] = 100.0;
+        hidden[(WINDOW + 3) * HIDDEN..][..2].copy_from_slice(&[1.0, -1.0]);
+        hidden_bias[0] = 2.0;
+        output[0] = 4.0;
+        output[OUTPUTS] = 4.0;
+        calibration[0] = 3.0;
+        let model = Forecaster::new(parts.concat()).unwrap();
+        assert_eq!(model.tensors().map(|(.., values)| values.to_vec()), parts);
+        // The level is 0.47 and the scale 0.01, so the mean of 0.5 gives 3 as input `WINDOW + 3`.
+        let forecast = model.forecast(&input_of([0.47; WINDOW])).unwrap();
+        assert_close(forecast.p50[0], 0.47 + 0.01 * (2.0 * 3.0 + 1.0 + 4.0 * (3.0 + 2.0)));
+        assert_close(forecast.p95[0] - forecast.p50[0], 0.01 * (2_f64.ln() + 3.0));
+        assert_close(forecast.p95[1] - forecast.p50[1], 0.01 * 100.0);
     }
 
     proptest! {

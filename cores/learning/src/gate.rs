@@ -185,6 +185,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::testing::assert_close;
 
     /// Returns a load from 0 to 1 that looks random.
     fn noise(step: u64) -> f32 {
@@ -263,6 +264,33 @@ mod tests {
         assert_eq!(gate.losses[MODEL], 0.0, "each value meets the forecast for its own step");
         let errors_of_last: f32 = (101..=105).map(|step| (noise(step) - noise(100)).abs()).sum();
         assert!((gate.losses[MODEL + 1] - errors_of_last / HORIZON_STEPS).abs() < 1e-3, "{gate:?}");
+    }
+
+    #[test]
+    fn model_is_vetoed_above_twice_the_best_baselines_error_plus_a_margin() {
+        for (error, best, is_vetoed) in [(0.2005, 0.1, false), (0.2015, 0.1, true), (0.001, 0.0, false)] {
+            let gate = Gate { quick_errors: [error, 0.5, 0.5, best, 0.5, 0.5, 0.5], ..Gate::default() };
+            assert_eq!(gate.vetoes_model(), is_vetoed, "{error} against {best}");
+        }
+    }
+
+    #[test]
+    fn recent_error_after_two_steps_is_halfway_to_the_new_error() {
+        let mut gate = Gate { quick_errors: [0.1; CANDIDATES], ..Gate::default() };
+        for step in 100..=102 {
+            gate.handle_step(step, &input(step, |_| 0.5), oracle(step, |_| 0.5, 0.3));
+        }
+        assert_close(gate.quick_errors[MODEL], 0.2);
+    }
+
+    #[test]
+    fn p95_widens_after_a_load_above_it_and_narrows_otherwise() {
+        for (excess, widening) in [(0.1, 0.03 * 0.95 / 12.0), (0.0, -0.03 * 0.05 / 12.0)] {
+            let mut gate = Gate::default();
+            let p95 = gate.handle_step(100, &input(100, |_| 0.5), None).forecast.p95[0];
+            gate.handle_step(101, &input(101, |_| p95 + excess), None);
+            assert_close(gate.widening, widening);
+        }
     }
 
     proptest! {

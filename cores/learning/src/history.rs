@@ -329,6 +329,42 @@ mod tests {
         );
     }
 
+    /// Returns the CPU summary at step `now`, after one measurement in each step that has a load.
+    fn series_at(now: u16, cpu: impl Fn(u16) -> Option<u16>) -> Option<LoadSeries> {
+        let time = |step| WallTime(u64::from(step) * u64::from(STEP));
+        let mut history = History::new(STEP);
+        for step in 0..=now {
+            let Some(cpu) = cpu(step) else { continue };
+            history.add(time(step), measured(cpu));
+        }
+        history.summary(time(now)).map(|summary| summary.cpu)
+    }
+
+    #[test]
+    fn step_with_unevenly_filled_buckets_is_the_mean_of_their_means() {
+        let mut history = History::new(STEP);
+        for (at_ms, cpu) in [(600, 100), (609, 300), (1_190, 600), (1_200, 0)] {
+            history.add(WallTime(at_ms), measured(cpu));
+        }
+        assert_eq!(history.step(1), Some(measured(400)));
+    }
+
+    #[test]
+    fn summary_tolerates_six_missing_steps_but_not_seven() {
+        for (missing, expected) in [(10..16, Some(9)), (10..17, None)] {
+            let series = series_at(24, |step| if missing.contains(&step) { None } else { Some(step) });
+            assert_eq!(series.map(|series| series.window[15]), expected);
+        }
+    }
+
+    #[test]
+    fn summary_of_a_longer_history_takes_season_mean_and_median_from_the_last_day() {
+        // The last day is steps 12 to 299, and the lower of its two middle steps is 155.
+        let series = series_at(300, |step| Some(2 * step)).unwrap();
+        assert_eq!((series.mean, series.median), (311, 310));
+        assert_eq!(series.season, (24..48).step_by(2).collect::<Vec<u16>>());
+    }
+
     proptest! {
         #[test]
         fn summary_of_any_measurements_is_valid(

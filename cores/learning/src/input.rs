@@ -110,3 +110,25 @@ impl ForecastInput {
         inputs
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::assert_close;
+
+    #[test]
+    fn features_after_a_jump_are_relative_to_level_and_scale_and_clipped() {
+        let mut window = [0.2; WINDOW];
+        window[WINDOW - 1] = 0.56;
+        let features =
+            ForecastInput { window, season: Some([0.65; HORIZON]), mean: 1.0, median: 0.08 }.inputs();
+        // The level is 0.2 + 0.3 × 0.36 = 0.308, and the scale (23 × 0.108 + 0.252) / 24 = 0.114.
+        let (low, high) = (-0.108 / 0.114, 0.252 / 0.114);
+        let statistics = [low, low, high, 6.0, -2.0];
+        let flag_and_scale = [1.0, (0.114_f64 / 0.05).ln()];
+        let expected = [&[low; WINDOW - 1][..], &[high], &statistics, &[3.0; HORIZON], &flag_and_scale];
+        for (feature, expected) in features.into_iter().zip(expected.concat()) {
+            assert_close(feature, expected);
+        }
+    }
+}

@@ -23,6 +23,8 @@ pub mod recommend;
 mod record;
 pub mod scaling;
 pub mod shipped;
+#[cfg(test)]
+mod testing;
 pub mod usage;
 
 pub use codeco_protocol::gossip::{HORIZON, WINDOW};

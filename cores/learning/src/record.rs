@@ -217,6 +217,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::testing::assert_close;
 
     /// Returns a round with these losses of the model and of the best baseline, and a coverage of 95 %.
     fn round(loss: f64, baseline: f64) -> Round {
@@ -263,6 +264,43 @@ mod tests {
         seasonal.baselines[3] = None;
         record.push(seasonal);
         assert!(matches!(record.judge_trial(), Verdict::Wins(why) if why.contains("last")));
+    }
+
+    #[test]
+    fn trial_wins_with_80_percent_coverage_and_a_5_percent_margin_both_overall_and_recently() {
+        for (earlier, recent, covered, wins) in [
+            (19.0, 19.0, 80, true),
+            (19.0, 19.0, 79, false),
+            (19.5, 19.0, 80, false),
+            (10.0, 19.5, 80, false),
+        ] {
+            let rounds = [earlier, recent].map(|loss| [Round { covered, ..round(loss, 20.0) }; ROUNDS_MIN]);
+            let verdict = record(rounds.as_flattened()).judge_trial();
+            assert_eq!(matches!(verdict, Verdict::Wins(_)), wins, "{verdict:?}");
+        }
+    }
+
+    #[test]
+    fn active_model_exactly_at_the_limits_of_loss_and_coverage_is_kept() {
+        for (loss, covered, fails) in [(30.0, 70, false), (30.5, 70, true), (30.0, 69, true)] {
+            let failure = record(&[Round { covered, ..round(loss, 20.0) }]).failure();
+            assert_eq!(failure.is_some(), fails, "loss {loss}, coverage {covered} %");
+        }
+    }
+
+    #[test]
+    fn summary_averages_the_forecasts_of_completed_rounds_only() {
+        let forecast = Forecast { p50: [0.3; HORIZON], p95: [0.5; HORIZON] };
+        let mut record = TrackRecord::default();
+        for (made_at, load, baseline) in [(7, 0.5, 1.0), (7, 0.7, 5.0), (8, 1.0, 9.0)] {
+            let baselines = [Some(baseline); BASELINES.len()];
+            record.add(Some(&forecast), &Outcome { made_at, actual: [load; HORIZON], baselines });
+        }
+        record.complete(7);
+        let summary = record.summary(ROUNDS_MAX).unwrap();
+        assert_eq!((summary.baselines[0], summary.coverage), (Some(3.0), 0.5));
+        // The loads exceed the P50 by 0.2 and 0.4, and the P95 by 0 and 0.2.
+        assert_close(summary.loss, (0.5 * 0.6 + 0.95 * 0.2) / 4.0);
     }
 
     proptest! {

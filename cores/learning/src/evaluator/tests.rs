@@ -255,6 +255,65 @@ fn nodes_beyond_the_limit_get_a_forecast_but_no_gates_of_their_own() {
     assert_eq!(nodes().filter(|node| node.gates.is_some()).count(), EVALUATED_NODES_MAX);
 }
 
+#[test]
+fn summary_gives_a_forecast_only_within_two_steps_of_now_and_with_the_same_step_length() {
+    // The present step is 1,000.
+    for (newest, step_ms, peaks, is_invalid) in [
+        (997, STEP_MS, 0, false),
+        (998, STEP_MS, 1, false),
+        (1_002, STEP_MS, 1, false),
+        (1_003, STEP_MS, 0, true),
+        (999, 2 * STEP_MS, 0, true),
+    ] {
+        let mut fixture = Fixture::new(Learning::On);
+        fixture.evaluator.is_proven = true;
+        let fact = LoadFact { newest, step_ms, ..fixture.fact(wave) };
+        let summaries = [NodeLoadSummary { node: MemberId(1), name: "n1", fact: &fact }];
+        let notes = fixture.evaluator.observe(fixture.now(), &summaries, None);
+        assert_eq!(matches!(notes[..], [(EvaluatorNote::InvalidSummary, _)]), is_invalid, "{newest}");
+        assert_eq!(fixture.evaluator.peaks(fixture.now()).unwrap().len(), peaks, "{newest}");
+    }
+}
+
+#[test]
+fn newer_model_waits_until_the_one_on_trial_has_twelve_rounds() {
+    let [first, second] = [1, 2].map(|version| model_fact(version, vec![0.0; WEIGHTS]));
+    let mut fixture = Fixture::new(Learning::Shadow);
+    fixture.run(1, Some(&first), wave);
+    // A round is complete after the horizon of 12 steps and a grace period of 2.
+    for (steps, expected) in [(14, (1, 0)), (12, (1, 12)), (1, (2, 0))] {
+        fixture.run(steps, Some(&second), wave);
+        let fact = fixture.evaluator.fact();
+        assert_eq!((fact.version, fact.rounds), expected);
+    }
+}
+
+#[test]
+fn winning_model_replaces_the_active_one_only_with_a_lower_loss() {
+    // Both have an exact P50, so the narrower P95 has the lower loss. The active model's bias is -4.
+    for (p95_bias, active) in [(-3.0, 1), (-4.0, 1), (-5.0, 2)] {
+        let mut fixture = Fixture::new(Learning::On);
+        fixture.evaluator.expect_model(1, Entrance::Order);
+        fixture.run(1, Some(&model_fact(1, repeating_weights())), wave);
+        let mut weights = repeating_weights();
+        weights[INPUTS * OUTPUTS + HORIZON..][..HORIZON].fill(p95_bias);
+        fixture.run(27, Some(&model_fact(2, weights)), wave);
+        assert_eq!(fixture.evaluator.fact().version, active, "{p95_bias}");
+    }
+}
+
+#[test]
+fn fact_for_a_constant_load_has_full_coverage_and_the_weights_and_losses_of_the_baselines() {
+    let mut fixture = Fixture::new(Learning::On);
+    fixture.run(14, None, |_| 250);
+    let fact = fixture.evaluator.fact();
+    assert_eq!((fact.rounds, fact.coverage), (1, 1_000));
+    // Three baselines are exact for CPU and five for memory: (1/3 + 1/5) / 2.
+    assert!(fact.reason.ends_with("1 so far; weights: last 27 %, ewma 27 %, median 27 %"), "{fact:?}");
+    // The mean is 0.2 too high for one of two resources: 0.2 × (0.5 + 0.05) / 2 / 2.
+    assert_eq!(fact.losses[..2], [("last".into(), 0), ("mean".into(), 27_500)]);
+}
+
 proptest! {
     #[test]
     fn evaluator_stays_bounded_and_finite_on_any_summaries(

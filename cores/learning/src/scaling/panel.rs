@@ -126,3 +126,58 @@ fn undeniable(history: &History, step: u64, load: f64) -> f64 {
     let before = history.peak(step.saturating_sub(1), CROWD_STEPS).unwrap_or(0.0);
     if load > CROWD_FACTOR * before { load } else { history.loads(step, LASTING_STEPS).fold(load, f64::min) }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::scaling::tests::running;
+    use crate::testing::assert_close;
+
+    /// Returns the record of a single replica that was overloaded in the last `overloaded` of 60 steps.
+    fn shadow(overloaded: u32) -> Shadow {
+        let situation = &Situation { ceiling: 1, ..running(1) };
+        let mut shadow = Shadow::new(Candidate::Hpa);
+        for left in (0..60).rev() {
+            let load = if left < overloaded { 2.0 } else { 0.0 };
+            let signals = &Signals::at(&History::default(), 0, load, Offer::Holds);
+            shadow.step(&Round { signals, situation, horizon: 1, for_rise: 0, for_load: 0, budget: 0.0 });
+        }
+        shadow
+    }
+
+    #[test]
+    fn best_candidate_takes_over_after_six_hours_if_better_by_5_percent_and_one_step() {
+        // The score to beat is 50 × 0.95 − 1 = 46.5.
+        for (steps, overloaded, chosen) in [
+            (360.0, [50, 47, 47], HPA),
+            (360.0, [50, 46, 46], 1),
+            (360.0, [50, 46, 45], 2),
+            (358.0, [50, 0, 0], HPA),
+        ] {
+            let mut panel =
+                Panel { shadows: overloaded.map(shadow).into(), steps, ..Panel::new(Offer::Holds) };
+            panel.step(&History::default(), 0, 0.0, &running(1));
+            assert_eq!(panel.chosen, chosen, "{overloaded:?}");
+        }
+    }
+
+    #[test]
+    fn record_of_half_a_day_reports_twice_its_shortages_per_day() {
+        let panel = Panel { shadows: vec![shadow(1)], steps: 720.0, ..Panel::new(Offer::Holds) };
+        assert_close(panel.records()[HPA].short_per_day, 2.0);
+    }
+
+    #[test]
+    fn burst_must_be_served_if_it_lasts_three_steps_or_exceeds_twice_the_peak() {
+        for (loads, expected) in [
+            ([3.0, 3.0, 3.0, 6.0], 3.0),
+            ([3.0, 3.0, 3.0, 6.5], 6.5),
+            ([3.0, 3.0, 5.0, 5.0], 3.0),
+            ([3.0, 5.0, 5.0, 5.0], 5.0),
+        ] {
+            let mut history = History::default();
+            (0..).zip(loads).for_each(|(step, load)| history.record(step, load));
+            assert_eq!(undeniable(&history, 3, loads[3]), expected, "{loads:?}");
+        }
+    }
+}

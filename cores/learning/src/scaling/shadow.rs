@@ -137,3 +137,51 @@ impl Shadow {
         self.loss = self.loss * KEPT + loss.clamp(0.0, 1.0);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::assert_close;
+
+    fn ten_replicas() -> Shadow {
+        Shadow { count: 10, ready: Some(10.0), ..Shadow::new(Candidate::Hpa) }
+    }
+
+    #[test]
+    fn loss_at_a_target_of_80_percent_rises_between_90_and_110_percent_usage() {
+        for (load, loss, short) in [(9.0, 0.0, 0.0), (10.0, 0.5, 0.0), (10.5, 0.75, 1.0), (20.0, 1.0, 1.0)] {
+            let mut shadow = ten_replicas();
+            shadow.judge(load, 0.8);
+            assert_close(shadow.loss, loss);
+            assert_close(shadow.short, short);
+        }
+    }
+
+    #[test]
+    fn record_without_new_shortages_halves_in_four_days() {
+        let mut shadow = Shadow { short: 0.2, loss: 0.4, ..ten_replicas() };
+        (0..4 * 1_440).for_each(|_| shadow.judge(0.0, 0.8));
+        assert_close(shadow.short, 0.1);
+        assert_close(shadow.loss, 0.2);
+    }
+
+    #[test]
+    fn surplus_below_15_percent_is_kept_for_15_steps() {
+        // A need of 8.8 is within 3 % of needing the tenth replica, so that one is no surplus.
+        for (needed, steps_kept) in [(8.5, Some(0)), (8.6, Some(15)), (8.8, None)] {
+            let mut shadow = ten_replicas();
+            assert_eq!((0..30).position(|_| shadow.steadied(needed) == 9), steps_kept, "{needed}");
+        }
+    }
+
+    #[test]
+    fn candidate_over_budget_provides_less_and_scores_worse() {
+        let shadow = Shadow { paid: 100.0, spent: 125.0, loss: 3.0, ..ten_replicas() };
+        for (budget, thrift, score) in
+            [(100.0, 0.8, 3.0), (50.0, 0.4 / 4.0, 3.0 * 8.0), (200.0, 1.2, 3.0 / 8.0)]
+        {
+            assert_close(shadow.thrift(budget), thrift);
+            assert_close(shadow.score(budget), score);
+        }
+    }
+}

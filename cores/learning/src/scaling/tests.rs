@@ -6,6 +6,7 @@ use std::ops::Range;
 use proptest::prelude::*;
 
 use super::*;
+use crate::testing::assert_close;
 
 const DAY: u64 = STEPS_PER_DAY;
 /// Midnight before Monday, 4 January 2027.
@@ -283,6 +284,160 @@ fn stored_history_has_a_fixed_form_and_damage_is_noticed() {
         History::from_bytes(&sealed(&[1, 7, 0, 0, 0, 0, 0, 0, 0, 0, 1])),
         Err(HistoryError::Malformed)
     );
+}
+
+/// Returns a service with `count` ready replicas and a target of 50 %, which may scale to zero.
+pub(super) fn running(count: u32) -> Situation {
+    Situation { count, ready: count, floor: 0, ceiling: 100, target: 0.5, mode: ScalingMode::Ahead }
+}
+
+/// Returns a scaler that has seen `load` on `count` replicas in the steps before `end`.
+fn scaler_before(end: u64, load: f64, count: u32) -> Scaler {
+    let mut scaler = Scaler::new();
+    for step in 0..end {
+        scaler.step(step, Some(load), &running(count));
+    }
+    scaler
+}
+
+/// Returns a history with one pair of loads a day from Monday on: up to nine o'clock, and after it.
+fn mornings(days: &[(f64, f64)]) -> History {
+    let mut history = History::default();
+    for (day, &(before, after)) in (0..).zip(days) {
+        for minute in NINE - 10..NINE + 10 {
+            history.record(MONDAY + day * DAY + minute, if minute <= NINE { before } else { after });
+        }
+    }
+    history
+}
+
+#[test]
+fn repeated_step_changes_the_verdict_only_if_the_load_exceeds_the_replicas() {
+    for (repeated, count, load) in [(0.5, 4, 2.0), (4.0, 4, 2.0), (4.5, 9, 4.5)] {
+        let verdict = scaler_before(1, 2.0, 4).step(0, Some(repeated), &running(4));
+        assert_eq!(verdict, Verdict { count, reason: Reason::Load { load, used: 0.5 } }, "{repeated}");
+    }
+}
+
+#[test]
+fn clock_set_back_by_more_than_five_steps_replaces_the_later_loads() {
+    for (back, last_step) in [(5, 9), (6, 3)] {
+        let mut scaler = scaler_before(10, 2.0, 4);
+        scaler.step(9 - back, Some(2.0), &running(4));
+        assert_eq!(scaler.history().last_step(), Some(last_step));
+    }
+}
+
+#[test]
+fn idle_timer_restarts_on_load_on_a_starting_replica_and_on_a_wake_up() {
+    for (case, count_before, load, ready, steps_left) in [
+        ("idle for 12 of 15 steps", 1, 0.0, 1, 3),
+        ("load", 1, 0.25, 1, 14),
+        ("starting", 1, 0.0, 0, 14),
+        ("woken", 0, 0.0, 1, 14),
+    ] {
+        let mut scaler = scaler_before(10, 0.0, count_before);
+        scaler.step(10, Some(load), &Situation { ready, ..running(1) });
+        let verdict = scaler.step(11, Some(0.0), &running(1));
+        assert_eq!(verdict, Verdict { count: 1, reason: Reason::Lingering { steps_left } }, "{case}");
+    }
+}
+
+#[test]
+fn count_above_the_present_need_is_explained_by_its_cause() {
+    for (steps, load, now, reason) in [
+        (5, 2.0, running(8), Reason::Held { peak: 4.0, steps: 5 }),
+        (5, 0.0, running(8), Reason::Held { peak: 4.0, steps: 5 }),
+        (5, 2.0, Situation { floor: 9, ..running(9) }, Reason::Floor),
+        (3, 2.0, running(9), Reason::Settling),
+    ] {
+        let verdict = scaler_before(steps, 4.0, 8).step(steps, Some(load), &now);
+        assert_eq!(verdict, Verdict { count: now.count, reason });
+    }
+}
+
+#[test]
+fn load_above_ten_times_both_the_count_and_the_peak_needs_a_later_step_to_confirm_it() {
+    for (count, peak, limit) in [(5, 2.0, 50.0), (2, 7.0, 70.0), (0, 0.0, 10.0)] {
+        let mut history = History::default();
+        history.record(0, peak);
+        let mut guard = guard::Guard::default();
+        assert_eq!(guard.check(1, Some(limit), count, &history), Ok(limit));
+        let load = limit + 0.5;
+        let results = [2, 2, 3].map(|step| guard.check(step, Some(load), count, &history));
+        assert_eq!(results, [Err(Reason::Jump { load }), Err(Reason::Jump { load }), Ok(load)]);
+    }
+}
+
+#[test]
+fn rise_is_expected_if_the_load_grew_by_over_15_percent_on_most_days() {
+    for (days, level, expected) in [
+        (&[(20.0, 22.5)][..], 20.0, None),
+        (&[(20.0, 23.5)], 20.0, Some(23.5)),
+        (&[(20.0, 23.5)], 10.0, Some(13.5)),
+        (&[(2.0, 2.0), (2.0, 2.0), (2.0, 8.0)], 2.0, None),
+        (&[(2.0, 6.0), (2.0, 8.0), (2.0, 2.0)], 2.0, Some(6.0)),
+        // The oldest of an even number of days is left out.
+        (&[(2.0, 8.0), (2.0, 2.0)], 2.0, None),
+    ] {
+        let season = season::Season::at(&mornings(days), MONDAY + 3 * DAY + NINE);
+        assert_eq!(season.usual_rise(level), expected, "{days:?}");
+        assert_eq!(season.days_of_rise(), Days::All, "no weekend is known");
+    }
+}
+
+#[test]
+fn seasonal_sources_repeat_yesterdays_growth_or_peak_but_never_fall_below_the_load() {
+    // With half a replica added to both loads, yesterday's growth was 8 / 2.
+    let history = mornings(&[(1.5, 7.5)]);
+    for (load, expected) in [(2.5, [11.5, 7.5]), (9.5, [39.5, 9.5])] {
+        let signals = candidate::Signals::at(&history, MONDAY + DAY + NINE, load, Offer::WithoutModel);
+        assert_eq!([Source::Day, Source::Week].map(|source| signals.of(source)), expected);
+    }
+}
+
+#[test]
+fn outlook_on_an_unusual_day_halves_the_difference_every_two_hours() {
+    let mut history = History::default();
+    (0..300).for_each(|step| history.record(step, 4.0));
+    history.record(DAY, 10.0);
+    let outlook = season::outlook(&history, 240);
+    assert_eq!(outlook[119], Expected { step: DAY + 120, load: 7.0 });
+    assert_eq!(outlook[239], Expected { step: DAY + 240, load: 5.5 });
+}
+
+#[test]
+fn horizon_after_measured_starts_is_the_rounded_up_start_plus_one_step() {
+    for (starts, horizon) in [(&[][..], 3), (&[0.0], 1), (&[4.5], 6), (&[90.0], 61), (&[9.0, 1.0, 1.0], 10)] {
+        let mut history = History::default();
+        starts.iter().for_each(|start| history.note_start(*start));
+        assert_eq!(history.horizon(), horizon, "{starts:?}");
+    }
+}
+
+#[test]
+fn model_inputs_after_one_spike_are_scaled_logarithms_of_ratios_to_the_level() {
+    let mut history = History::default();
+    (0..=100).for_each(|step| history.record(step, if step == 72 { 3.5 } else { 1.5 }));
+    let inputs = model::Inputs::latest(&history).unwrap();
+    // With half a replica added to both loads, the spike is twice the level.
+    let doubled = 4.0 * 2_f64.ln();
+    assert_close(inputs.target(3.5), doubled);
+    // The peaks of the last 15 and 60 steps, and of the horizons 30 and 60 steps ago.
+    for (index, expected) in [(6, 0.0), (8, doubled), (12, doubled), (13, 0.0)] {
+        assert_close(inputs.values[index], expected);
+    }
+    // Roughness: two changes of 2, against levels of 0.5 + 59 × 2 + 4.
+    assert_close(inputs.values[11], 8.0 * (4.0_f64 / 122.5).ln_1p());
+}
+
+#[test]
+fn reason_shows_usage_in_percent_and_a_start_below_a_minute_in_seconds() {
+    let forecast = |start| Reason::Forecast { peak: 1.0, start: Some(start) };
+    let load = Reason::Load { load: 3.0, used: 0.75 };
+    for (reason, ending) in [(load, " 75 %"), (forecast(0.5), " 30 s"), (forecast(1.0), " 1 min")] {
+        assert!(reason.to_string().ends_with(ending), "{reason}");
+    }
 }
 
 proptest! {

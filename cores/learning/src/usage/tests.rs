@@ -315,3 +315,85 @@ fn largest_batch_fits_into_an_inspection_request() {
     };
     assert!(batch.to_bytes().len() < 16_000, "{}", batch.to_bytes().len());
 }
+
+#[test]
+fn measurement_after_the_clock_was_set_back_starts_a_new_profile() {
+    let mut book = book_with("shop", 50..53, amount(400, 100));
+    book.record(&key("shop"), at_hour(2), Version::default(), amount(10, 20)).unwrap();
+    assert_eq!(book.profiles(), book_with("shop", 2..3, amount(10, 20)).profiles());
+}
+
+#[test]
+fn joined_profile_is_ignored_if_unmeasured_for_more_than_a_week() {
+    let profile = UsageProfile::new(HOUR_MS_DEFAULT, at_hour(0), Version::default(), amount(1, 1));
+    for (hour, is_ignored) in [(168, false), (169, true)] {
+        let mut book = Book::new(HOUR_MS_DEFAULT, 1);
+        book.join(&key("shop"), &profile, at_hour(hour)).unwrap();
+        assert_eq!(book.is_empty(), is_ignored, "hour {hour}");
+    }
+}
+
+#[test]
+fn full_book_replaces_a_profile_only_if_it_is_over_two_hours_older() {
+    let mut book = Book::new(HOUR_MS_DEFAULT, 1);
+    for (app, hour, result) in [("old", 0, Ok(())), ("new", 2, Err(BookError::Full(1))), ("new", 3, Ok(()))] {
+        assert_eq!(book.record(&key(app), at_hour(hour), Version::default(), amount(1, 1)), result);
+    }
+}
+
+#[test]
+fn revision_advances_only_if_a_stale_profile_is_dropped() {
+    let mut book = book_with("shop", 0..1, amount(1, 1));
+    let before = book.revision();
+    book.drop_stale(at_hour(168));
+    assert_eq!(book.revision(), before);
+    book.drop_stale(at_hour(169));
+    assert!(book.revision() > before);
+}
+
+#[test]
+fn partial_profile_is_sent_only_to_a_member_that_lacks_over_two_hours() {
+    let book = book_with("shop", 0..10, amount(1, 1));
+    for (lacking, is_sent) in [(2, false), (3, true)] {
+        let wanted = book_with("shop", lacking..10, amount(1, 1)).wish_for(&key("shop"), at_hour(10));
+        assert_eq!(book.grant(&wanted, at_hour(10)).is_some(), is_sent, "{lacking}");
+    }
+}
+
+#[test]
+fn sample_needs_40_ms_and_rounds_to_the_nearest_millicore() {
+    for (span_ms, cpu) in [(39, None), (40, Some(25)), (60, Some(17)), (70, Some(14))] {
+        let later = Reading { at: BootTime(span_ms * 1_000), ..reading(0, 1, 10) };
+        assert_eq!(Sample::between(&reading(0, 0, 10), &later).map(|sample| sample.cpu.0), cpu);
+    }
+}
+
+#[test]
+fn demand_is_due_after_90_percent_of_a_minute() {
+    let mut meter = Meter::new(reading(0, 0, 10));
+    for (seconds, demand) in [(53, None), (54, Some(amount(0, 10)))] {
+        meter.read(reading(seconds, 0, 10), None);
+        assert_eq!(demand_of(&mut meter), demand);
+    }
+}
+
+#[test]
+fn node_is_measured_every_two_seconds_if_overcommitted_and_never_if_empty() {
+    let learner = NodeLearner::new(PACE);
+    assert_eq!(learner.period(&Room::default()), None);
+    for (reserved, seconds) in [(500, 60), (499, 2)] {
+        let held = copy(Admission::default(), amount(500, 64), amount(reserved, 64));
+        let room = Room { copies: [(replica(0), held)].into(), ..Room::default() };
+        assert_eq!(learner.period(&room), Some(Micros::from_secs(seconds)));
+    }
+}
+
+#[test]
+fn page_round_trips_unless_its_header_is_damaged() {
+    let batch = ProfileBatch { profiles: vec![], wanted: vec![], has_more: true };
+    let page = encode_page(&batch);
+    let (&header, body) = page.split_first_chunk().unwrap();
+    assert_eq!((page_len(header), decode_page(header, body)), (Some(body.len()), Some(batch)));
+    let damaged = header.map(|byte| !byte);
+    assert_eq!((page_len(damaged), decode_page(damaged, body)), (None, None));
+}

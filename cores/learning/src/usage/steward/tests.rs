@@ -294,3 +294,74 @@ fn random_use_breaks_no_rule_and_steady_use_comes_to_rest() {
         assert_eq!(rest(&mut node), rest(&mut node));
     }
 }
+
+/// Returns a node without free capacity, whose only replica has a reservation of 100m and 100 MiB.
+fn full_node(request: Use, used: Use, foreign: Use) -> Node {
+    let mut node = Node::new();
+    node.add(copy(BY_USE, request, amount(100, 100)), used, None);
+    node.room.foreign = foreign;
+    node.room.free = Use::default();
+    node
+}
+
+#[test]
+fn overcommitted_replica_moves_if_cpu_usage_with_foreign_workloads_exceeds_90_percent() {
+    for (request, used, foreign, moves) in [
+        (900, 600, 3_000, false),
+        (900, 600, 3_001, true),
+        (100, 600, 3_001, false),
+        // The replica must also exceed its reservation by over 1 % of the node's CPU.
+        (900, 140, 3_800, false),
+        (900, 141, 3_800, true),
+    ] {
+        let mut node = full_node(amount(request, 100), amount(used, 1), amount(foreign, 0));
+        node.look(3);
+        assert_eq!(node.outgrown() == [0], moves, "{used}m of {request}m, foreign {foreign}m");
+    }
+}
+
+#[test]
+fn overcommitted_replica_is_evicted_if_memory_usage_with_foreign_workloads_exceeds_90_percent() {
+    for (request, used, foreign, is_evicted) in
+        [(900, 200, 700, false), (900, 200, 701, true), (100, 200, 701, false), (900, 100, 850, false)]
+    {
+        let mut node = full_node(amount(100, request), amount(1, used), amount(0, foreign));
+        node.look(1);
+        assert_eq!(node.evicted == [0], is_evicted, "{used} of {request} MiB, foreign {foreign} MiB");
+    }
+}
+
+#[test]
+fn evicted_replica_that_still_runs_is_evicted_again_after_30_seconds() {
+    let mut node = full_node(amount(100, 900), amount(1, 200), amount(0, 800));
+    // Looks are two seconds apart.
+    node.look(15);
+    assert_eq!(node.evicted, [0]);
+    node.look(1);
+    assert_eq!(node.evicted, [0, 0]);
+}
+
+#[test]
+fn reservation_follows_the_week_only_from_10_percent_up_or_20_percent_and_10m_down() {
+    for (reserved, learned, expected) in
+        [(100, 109, 100), (100, 110, 110), (100, 81, 100), (100, 80, 80), (40, 31, 40), (40, 30, 30)]
+    {
+        let mut node = Node::new();
+        let held = copy(CPU_BY_USE, amount(1_000, 100), amount(reserved, 100));
+        node.add(held, amount(1, 1), week(170, amount(learned, 1)));
+        node.look(1);
+        node.now = node.now + PACE.hour();
+        node.look(1);
+        assert_eq!(node.promise(0).cpu, MilliCpu(expected), "{learned}m learned");
+    }
+}
+
+#[test]
+fn daily_mean_without_demand_decays_and_keeps_its_peak_until_the_next_day_ends() {
+    let mut mean = DailyMean::new(MilliCpu(810));
+    // Half a day weighs half as much as the mean, so two thirds remain.
+    for expected in [(540, 810), (360, 810), (240, 810), (160, 360)] {
+        mean.add(MilliCpu::ZERO, Micros::from_secs(12 * 3_600), PACE);
+        assert_eq!((mean.now().0, mean.highest().0), expected);
+    }
+}
