@@ -27,7 +27,8 @@ fn links(text: &str) -> Vec<(&str, &str)> {
 
 /// Returns `true` if `source` defines a test called `name`.
 fn has_test(source: &str, name: &str) -> bool {
-    let lines: Vec<&str> = source.lines().map(str::trim).collect();
+    let lines: Vec<&str> =
+        source.lines().map(str::trim).filter(|line| !line.starts_with("#[ignore")).collect();
     let defines_function = |line: &str| {
         let rest = line.strip_prefix("async ").unwrap_or(line).strip_prefix("fn ");
         rest.and_then(|rest| rest.strip_prefix(name)).is_some_and(|rest| rest.starts_with('('))
