@@ -44,13 +44,13 @@ fn lost_site_runs_twice_unless_a_cold_start_asks() {
 #[test]
 #[ignore = "slow; `.ci/run` runs it for every change"]
 fn shortened_lease_runs_twice_unless_the_longest_lease_applies() {
-    assert_rule_is_needed(Rule::LongestLeaseCounts, Chore::ChangedLease, Invariant::Single, 2_641);
+    assert_rule_is_needed(Rule::LongestLeaseCounts, Chore::ChangedLease, Invariant::Single, 2_897);
 }
 
 #[test]
 #[ignore = "slow; `.ci/run` runs it for every change"]
 fn shortened_lease_makes_two_leads_unless_the_longest_vote_counts() {
-    assert_rule_is_needed(Rule::LongestVoteCounts, Chore::ChangedLease, Invariant::OneLead, 193);
+    assert_rule_is_needed(Rule::LongestVoteCounts, Chore::ChangedLease, Invariant::OneLead, 321);
 }
 
 #[test]
@@ -136,7 +136,7 @@ fn lead_keeps_a_withdrawn_version_unless_the_rollback_reaches_it() {
 #[test]
 #[ignore = "slow; `.ci/run` runs it for every change"]
 fn settings_replace_copies_unless_the_rollback_is_journalled() {
-    assert_manifests_need(Rule::RollbackIsJournalled, Invariant::Unchanged, 39);
+    assert_manifests_need(Rule::RollbackIsJournalled, Invariant::Unchanged, 139);
 }
 
 #[test]
@@ -167,7 +167,7 @@ fn controller_repeats_a_bad_version_unless_the_withdrawn_manifest_stays_out() {
 #[test]
 #[ignore = "slow; `.ci/run` runs it for every change"]
 fn scheduled_run_is_skipped_unless_only_its_copy_ends_it() {
-    assert_manifests_need(Rule::OnlyItsCopyEndsARun, Invariant::Owed, 157);
+    assert_manifests_need(Rule::OnlyItsCopyEndsARun, Invariant::Owed, 402);
 }
 
 #[test]
@@ -203,7 +203,7 @@ fn run_is_lost_between_clusters_unless_it_travels_with_the_mandate() {
 #[test]
 #[ignore = "slow; `.ci/run` runs it for every change"]
 fn order_runs_no_scheduled_job_unless_its_run_is_owed() {
-    assert_manifests_need(Rule::OrderedRunIsOwed, Invariant::Ordered, 332);
+    assert_manifests_need(Rule::OrderedRunIsOwed, Invariant::Ordered, 717);
 }
 
 #[test]
