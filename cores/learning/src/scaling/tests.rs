@@ -440,6 +440,25 @@ fn reason_shows_usage_in_percent_and_a_start_below_a_minute_in_seconds() {
     }
 }
 
+#[test]
+fn target_below_one_percent_or_not_a_number_counts_as_one_percent() {
+    for (target, count) in [(0.02, 10), (0.01, 20), (0.005, 20), (0.0, 20), (-1.0, 20), (f64::NAN, 20)] {
+        let verdict = Scaler::new().step(0, Some(0.2), &Situation { target, ..running(4) });
+        assert_eq!(verdict.count, count, "target {target}");
+    }
+}
+
+#[test]
+fn history_stores_a_tiny_load_as_neither_missing_nor_zero() {
+    let stored = |load| {
+        let mut history = History::default();
+        history.record(0, load);
+        history.load_at(0)
+    };
+    assert_eq!(stored(0.0), Some(0.0));
+    assert!(stored(1e-9).is_some_and(|load| load > 0.0 && load < 1e-6), "{:?}", stored(1e-9));
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 

@@ -585,6 +585,7 @@ mod jobs;
 mod journal;
 mod lifecycle;
 mod name_conflicts;
+mod overrides;
 mod places;
 mod plan;
 mod ranges;

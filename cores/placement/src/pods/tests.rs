@@ -347,3 +347,27 @@ fn shadow_reports_disagreements_and_the_nodes_it_would_save() {
     assert_eq!(report.other_reasons, 0, "{report:?}");
     assert_eq!((report.nodes, report.nodes_in_use, report.nodes_in_use_by_ours), (4, 4, 2));
 }
+
+#[test]
+fn pod_with_preferred_node_affinity_goes_to_the_zone_with_the_higher_weight() {
+    let in_zone = |zone| NodeTerm { labels: selector(&format!("zone={zone}")), ..NodeTerm::default() };
+    for (weight_of_b, expected) in [(10, "a-0"), (90, "b-0")] {
+        let mut scheduler = scheduler_with(&[("a", 1), ("b", 1), ("c", 1)]);
+        let preferred = vec![(50, in_zone("a")), (weight_of_b, in_zone("b"))];
+        let demand = Arc::new(Demand { preferred, ..Demand::default() });
+        assert_eq!(place(&mut scheduler, PodSpec { demand, ..pod("x", 1) }).unwrap(), expected);
+    }
+}
+
+#[test]
+fn pod_avoids_a_prefer_no_schedule_taint_unless_it_tolerates_it_or_fits_nowhere_else() {
+    let mut scheduler = scheduler_with(&[("a", 1)]);
+    place(&mut scheduler, pod("busy", 500)).unwrap();
+    let taint = Taint { key: "spot".into(), value: String::new(), effect: Effect::PreferNoSchedule };
+    scheduler.set_node(NodeSpec { taints: vec![taint], ..node("tainted", "a") });
+    assert_eq!(scheduler.choose(&pod("small", 1)).unwrap().node, "a-0");
+    assert_eq!(scheduler.choose(&pod("large", 4_000)).unwrap().node, "tainted");
+    let tolerations = vec![Toleration { key: Some("spot".into()), value: None, effect: None }];
+    let demand = Arc::new(Demand { tolerations, ..Demand::default() });
+    assert_eq!(scheduler.choose(&PodSpec { demand, ..pod("tolerant", 1) }).unwrap().node, "tainted");
+}

@@ -350,3 +350,36 @@ fn plan_of_few_moves_empties_a_node_rather_than_half_of_a_costlier_one() {
     let sources: Vec<_> = planned(&survey, 2).steps.iter().map(|step| step.from.1.to_string()).collect();
     assert_eq!(sources, ["n1", "n1"]);
 }
+
+#[test]
+fn lowest_cost_of_crowded_replicas_is_the_current_cost_of_spread_ones() {
+    let costs = |nodes: &[usize]| current_and_lowest_cost(&survey(&[nodes]), 1, || 1.0).unwrap();
+    let (crowded, lowest) = costs(&[0, 0, 0]);
+    assert!(lowest < crowded, "lowest {lowest}, crowded {crowded}");
+    assert_eq!(costs(&[0, 1, 2]), (lowest, lowest));
+}
+
+#[test]
+fn node_above_the_safe_share_in_cpu_memory_or_forecast_alone_triggers_a_search_for_load() {
+    let cause_with = |node| {
+        let mut survey = Survey { stable_for: Some(Micros::from_secs(600)), ..survey(&[&[0]]) };
+        survey.nodes[0] = node;
+        let mut trigger = trigger::RebalanceTrigger::new(Micros::from_secs(60), 60);
+        // The move budget starts to fill at the first check.
+        let start = codeco_protocol::units::BootTime(0);
+        trigger.check(start, &survey);
+        trigger.check(start + Micros::from_secs(120), &survey).unwrap().0
+    };
+    let with_free = |cpu, memory| SurveyNode { free: Resources::new(cpu, memory), ..node(0, 1) };
+    let with_forecast = |cpu, memory| SurveyNode { forecast: Some(Peak { cpu, memory }), ..node(0, 1) };
+    for (node, cause) in [
+        (with_free(MilliCpu(3_000), Bytes(3 * GIB)), trigger::Cause::Time),
+        (with_free(MilliCpu(1_000), Bytes(3 * GIB)), trigger::Cause::Load),
+        (with_free(MilliCpu(3_000), Bytes(GIB)), trigger::Cause::Load),
+        (with_forecast(0.8, 0.8), trigger::Cause::Time),
+        (with_forecast(0.9, 0.1), trigger::Cause::Load),
+        (with_forecast(0.1, 0.9), trigger::Cause::Load),
+    ] {
+        assert_eq!(cause_with(node.clone()), cause, "{node:?}");
+    }
+}

@@ -514,3 +514,18 @@ fn lead_restarted_with_a_longer_lease_never_overlaps_its_successor() {
         }
     }
 }
+
+#[test]
+fn leader_checks_its_timers_on_a_voter_message_only_ten_milliseconds_after_the_last_check() {
+    let mut net = Net::of(&three_voters(), &[]);
+    net.advance(Micros::from_secs(3));
+    let leader = net.lead();
+    let (follower, _) = three_voters().voters().find(|(voter, _)| voter.member != leader).unwrap();
+    for (elapsed_ms, checks) in [(9, false), (10, true), (11, true)] {
+        net.now = net.electors[&leader].lead().reconciled_at() + Micros::from_millis(elapsed_ms);
+        let last = net.electors[&follower.member].last();
+        let message = ControlMessage::Election(ElectionMessage::Stored { life: follower.incarnation, last });
+        net.feed(leader, ElectorInput::Message { from: follower.member, message });
+        assert_eq!(net.electors[&leader].lead().reconciled_at() == net.now, checks, "after {elapsed_ms} ms");
+    }
+}

@@ -580,3 +580,32 @@ fn application_at_rest_gets_a_keeper_once_the_rules_allow_one() {
     let hubs = PeerOverview { hubs: BTreeSet::from([KEEPER]), ..PeerOverview::default() };
     backup_sent_to(&fixture.feed(HomeInput::Peers(hubs)), KEEPER);
 }
+
+#[test]
+fn standby_adopts_whatever_its_rank_if_the_other_backup_is_outdated() {
+    let (_, original) = home_and_keeper(PartitionPolicy::Autonomous);
+    let outdated = Epoch { number: 0, owner: OLD };
+    for (own, other) in [(KEEPER, OTHER), (OTHER, KEEPER)] {
+        let mut standby = Fixture::for_member(own, original.journal.clone());
+        standby.feed_peers(&[own, other], &[(other, outdated)]);
+        standby.now = standby.now + ADOPT_AFTER;
+        standby.feed_peers(&[own, other], &[(other, outdated)]);
+        assert_eq!(standby.epoch(), Some(Epoch { number: 2, owner: own }));
+    }
+}
+
+#[test]
+fn restarted_home_repeats_only_unanswered_backup_requests_at_the_resend_interval() {
+    let asked = |sent: Vec<(MemberId, M)>| -> Vec<MemberId> {
+        let requests = sent.iter().filter(|(_, message)| matches!(message, M::RequestBackup { .. }));
+        requests.map(|(to, _)| *to).collect()
+    };
+    let mut restarted = home_and_keeper(PartitionPolicy::Autonomous).0.restart();
+    let half_interval = Micros(restarted.home.config.resend.0 / 2);
+    assert_eq!(asked(restarted.feed_keepers(&[KEEPER, OTHER])), [KEEPER, OTHER]);
+    let answer = codeco_protocol::messages::BackupAnswer::Unknown;
+    restarted.receive_backup_message(OTHER, M::BackupReply { app: AppUid(1), answer });
+    assert_eq!(asked(restarted.advance(half_interval)), []);
+    assert_eq!(asked(restarted.advance(half_interval)), [KEEPER], "the interval has passed");
+    assert_eq!(asked(restarted.advance(INQUIRY_MAX)), [], "the inquiry has timed out");
+}

@@ -15,23 +15,34 @@ fn turns(seconds: u64, able: &[MemberId], reason: &FilterReason) -> Vec<MemberId
     turns_for(app(1, 100), seconds, able, reason).0
 }
 
-/// Like [`turns`], for the first replica of `spec`. Also returns the reason why it waits.
+/// Like [`turns`], for the last replica of `spec`. Also returns the reason why it waits.
 fn turns_for(
     spec: AppSpec,
     seconds: u64,
     able: &[MemberId],
     reason: &FilterReason,
 ) -> (Vec<MemberId>, String) {
-    let mut fixture = Fixture::new();
+    turns_in(Fixture::new(), spec, seconds, able, reason)
+}
+
+/// Like [`turns_for`], at a home that has placed all other replicas of `spec`.
+fn turns_in(
+    mut fixture: Fixture,
+    spec: AppSpec,
+    seconds: u64,
+    able: &[MemberId],
+    reason: &FilterReason,
+) -> (Vec<MemberId>, String) {
+    let waiting = replica(spec.services[0].replicas - 1);
     let mut sent = fixture.apply(spec);
     let mut turns = Vec::new();
     for _ in 0..seconds {
         let mut next = Vec::new();
         for (lead, message) in sent {
             let (M::BidRequest { request, .. }, fields) = message.into_parts() else { continue };
-            turns.extend(fields.get::<GrowFor>().unwrap().filter(|it| it.names(&replica(0))).map(|_| lead));
+            turns.extend(fields.get::<GrowFor>().unwrap().filter(|it| it.names(&waiting)).map(|_| lead));
             let line = BidLine {
-                replica: replica(0),
+                replica: waiting.clone(),
                 answer: Err("no".into()),
                 filter_reasons: vec![(NodeName::new("n").unwrap(), reason.clone())],
                 power: None,
@@ -45,7 +56,7 @@ fn turns_for(
         sent = next;
     }
     turns.dedup();
-    let entry = fixture.home.app(AppUid(1)).unwrap().replica(&replica(0).service, 0).unwrap();
+    let entry = fixture.home.app(AppUid(1)).unwrap().replica(&waiting.service, waiting.index).unwrap();
     (turns, entry.waiting.clone().unwrap_or_default())
 }
 
@@ -74,4 +85,16 @@ fn no_cluster_grows_for_a_replica_that_needs_a_source_or_a_label_of_agents() {
     }
     let preferring = with_need(app(1, 100), Need { preferred: true, ..need(CLASS) });
     assert_eq!(turns_for(preferring, 20, &[EAST, WEST], &full).0, [EAST]);
+}
+
+#[test]
+fn cluster_grows_only_while_it_is_below_the_replica_limit_per_cluster() {
+    let full = FilterReason::Insufficient(vec![]);
+    // The east has one replica already, and would have the first turn.
+    for (limit, growing) in [(2, EAST), (1, WEST)] {
+        let mut spec = app(2, 100);
+        spec.services[0].spread.per_cluster = Some(limit);
+        let (turns, _) = turns_in(Fixture::placed(1), spec, 10, &[EAST, WEST], &full);
+        assert_eq!(turns, [growing], "limit {limit}");
+    }
 }

@@ -3,6 +3,7 @@
 use codeco_protocol::token::ORIGIN;
 
 use super::*;
+use crate::home::validation::NUMBER_MAX;
 use crate::testing::through_a_file;
 
 const DAY_MS: u64 = 24 * 3_600_000;
@@ -107,4 +108,16 @@ fn of_two_applications_that_are_alike_in_their_clocks_only_the_later_gives_way()
 fn original_is_deleted_unless_the_undated_application_gives_way() {
     let homes = [home_with_app(10, 10, ClockState::Known), home_with_app(20, 8, ClockState::Behind)];
     assert_eq!(crate::rules::Rule::UndatedAppGivesWay.with_disabled(|| meet(homes)), [true, false]);
+}
+
+#[test]
+fn rival_claim_blocks_placement_unless_its_epoch_is_too_high_to_exceed() {
+    for (number, offered) in [(NUMBER_MAX - 1, 0), (NUMBER_MAX, 1), (u64::MAX, 1)] {
+        let mut fixture = Fixture::new();
+        let asked = fixture.apply(app(1, 100));
+        let epoch = Epoch { number, owner: MemberId(20) };
+        let claims = vec![Claim { uid: AppUid(2), epoch, ..claim_of(&fixture).unwrap() }];
+        fixture.feed(HomeInput::Peers(PeerOverview { claims, ..PeerOverview::default() }));
+        assert_eq!(offers(&fixture.answer_bids(&asked, EAST)).len(), offered, "epoch {number}");
+    }
 }

@@ -1,7 +1,7 @@
 //! Tests of rollouts over two clusters: waves, and the repair of broken copies. Replica 0 is in the east, which a
 //! first wave takes, and replica 1 in the west.
 
-use codeco_protocol::api::load_manifests;
+use codeco_protocol::api::{RolloutPhase, RolloutView, SOAK_DEFAULT, load_manifests};
 
 use super::*;
 
@@ -40,6 +40,11 @@ impl Fixture {
         let is_newest = |pick: Pick| pick.generation == service.spec.generation;
         let picked = app.mandates_of(&service.name).filter(|(_, held)| held.rolling.is_some_and(is_newest));
         picked.map(|((_, index), _)| *index).collect()
+    }
+
+    fn rollout(&self) -> RolloutView {
+        let app = self.home.app(AppUid(1)).unwrap();
+        self.home.rollout_view(app, &app.spec.services[0]).unwrap()
     }
 
     fn lose_contact_with_west(&mut self) {
@@ -156,4 +161,50 @@ fn ended_job_is_updated_although_a_pick_awaits_the_budget() {
     fixture.apply_next_version(spec);
     fixture.advance(Micros::from_secs(1));
     assert_eq!(fixture.updating(), [0, 1]);
+}
+
+#[test]
+fn rollout_shows_the_last_complete_generation_as_its_fallback_only_with_auto_rollback() {
+    for (auto_rollback, expected) in [(true, Some(2)), (false, None)] {
+        let mut spec = in_waves();
+        // Adding the second replica makes generation 2.
+        let mut fixture = Fixture::in_east_and_west(&spec);
+        let mut manifest: serde_json::Value = serde_json::from_str(&spec.manifest_json).unwrap();
+        manifest["spec"]["placement"]["rollout"]["autoRollback"] = auto_rollback.into();
+        spec.manifest_json = manifest.to_string();
+        fixture.apply_next_version(spec);
+        assert_eq!(fixture.rollout().falls_back_to, expected, "autoRollback: {auto_rollback}");
+    }
+}
+
+/// Returns a home whose first wave has just become ready in the east.
+fn after_first_wave() -> Fixture {
+    let mut fixture = Fixture::in_east_and_west(&in_waves());
+    fixture.apply_next_version(in_waves());
+    fixture.report_accepted(EAST, 0, fixture.rollout().generation);
+    fixture
+}
+
+#[test]
+fn second_wave_starts_once_the_first_has_been_ready_for_the_soak_time() {
+    let mut fixture = after_first_wave();
+    for (span, wave) in [(SOAK_DEFAULT - Micros::from_secs(1), 1), (Micros::from_secs(1), 2)] {
+        fixture.advance(span);
+        fixture.report_accepted(EAST, 0, fixture.rollout().generation);
+        fixture.report_accepted(WEST, 1, 1);
+        assert_eq!(fixture.rollout().wave, wave, "{:?}", fixture.rollout());
+    }
+    assert_eq!(fixture.updating(), [1]);
+}
+
+#[test]
+fn rollout_that_loses_more_clusters_than_its_wave_holds_stops_and_names_them() {
+    let mut fixture = after_first_wave();
+    fixture.terms.remove(&EAST);
+    fixture.feed_clusters();
+    assert_eq!(fixture.rollout().phase, RolloutPhase::Updating, "the west takes the place of the east");
+    fixture.lose_contact_with_west();
+    let RolloutView { phase, message, .. } = fixture.rollout();
+    assert_eq!(phase, RolloutPhase::Stopped);
+    assert!(message.contains("east") && message.contains("west"), "{message}");
 }

@@ -166,3 +166,17 @@ fn serving_copy_stops_once_another_node_has_the_images_that_its_own_cannot_pull(
     harness.receive(N2, answer(2, None));
     assert!(matches!(harness.stage(), Stage::Closing(_)));
 }
+
+#[test]
+fn pull_error_stays_in_reports_across_retries_until_the_version_changes() {
+    let (mut harness, _) = serving();
+    harness.send_offer(1, 2, PartitionPolicy::Fence);
+    harness.receive(N1, answer(2, Some("cannot pull x")));
+    for (generation, has_error) in [(2, true), (3, false)] {
+        harness.send_offer(1, generation, PartitionPolicy::Fence);
+        harness.now = harness.now + Micros::from_secs(1);
+        assert_eq!(asked(&harness.feed(LeadInput::Tick)), Some((N1, generation)));
+        let wait = reported_wait(&harness.send_offer(1, generation, PartitionPolicy::Fence)).unwrap();
+        assert_eq!(wait.contains("cannot pull x"), has_error, "generation {generation}: {wait}");
+    }
+}

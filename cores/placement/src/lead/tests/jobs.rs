@@ -4,6 +4,7 @@
 use codeco_protocol::units::WallTime;
 
 use super::*;
+use crate::presence::{Presence, REST_INTERVAL, Seen};
 
 /// Builds the offer of a job, with an optional schedule.
 fn job_offer(harness: &Harness, generation: u64, schedule: Option<&str>) -> M {
@@ -103,4 +104,30 @@ fn successor_of_a_lost_copy_keeps_its_version_until_the_home_allows_an_update() 
     let p = harness.stage().placement().unwrap();
     let sent = harness.receive(p.node, M::Reserved { replica: replica(), token: p.token });
     assert!(any_sent(&sent, |m| matches!(m, M::Commit { spec, .. } if spec.generation == 1)), "{sent:?}");
+}
+
+#[test]
+fn leader_with_a_finished_job_on_a_lost_node_goes_idle_unless_the_job_has_a_schedule() {
+    for (schedule, is_idle) in [(None, true), (Some("@hourly"), false)] {
+        let mut harness = Harness::with_nodes();
+        harness.feed(LeadInput::Clock(WallTime(61 * 60_000)));
+        let mut sent = harness.receive(HOME, job_offer(&harness, 1, schedule));
+        sent.extend(harness.feed(LeadInput::Clock(WallTime(120 * 60_000))));
+        run_to_finish(&mut harness, find_reserve(&sent).unwrap());
+        harness.advance(Micros::from_secs(30), N2, &[]);
+        harness.lead.set_presence(Presence::new(REST_INTERVAL, [LEAD, N2].map(|id| (id, Seen::Alive(1)))));
+        assert!(!harness.lead.is_calm(harness.now), "the remaining node still renews its lease");
+
+        // A request without new facts lets the node go idle.
+        let request = M::LeaseRequest {
+            nonce: harness.nonce + 1,
+            term_seen: harness.lead.term(),
+            incarnation: Incarnation(N2.0),
+            facts: None,
+            held: vec![],
+            order: ReportOrder::default(),
+        };
+        harness.receive(N2, request);
+        assert_eq!(harness.lead.is_calm(harness.now), is_idle, "schedule {schedule:?}");
+    }
 }

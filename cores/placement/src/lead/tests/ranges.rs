@@ -263,3 +263,16 @@ fn run_of_a_job_that_is_to_become_a_scaled_server_is_not_parked() {
     site.offer(1, 2, ReplacePolicy::Keep, Some(unproven(Role::Spare)));
     assert_eq!(site.scale(1), (2, Some(ScaleHold::Rollout)));
 }
+
+#[test]
+fn repeated_offer_is_journalled_only_if_its_lasting_terms_change() {
+    let records_written = |offered| {
+        let mut site = Site::with(&[Role::Floor, Role::Spare]);
+        site.harness.journal.clear();
+        site.offer(1, 1, ReplacePolicy::Keep, Some(offered));
+        site.harness.journal.len()
+    };
+    assert_eq!(records_written(unproven(Role::Spare)), 0, "a proof applies to one offer");
+    assert_eq!(records_written(RangeTerms { arrives_parked: false, ..terms(1, Role::Spare) }), 0);
+    assert_eq!(records_written(terms(2, Role::Spare)), 1);
+}

@@ -179,6 +179,25 @@ impl Cluster {
         offer
     }
 
+    /// Requests a bid for eight replicas of `s` with the home's profile, and returns the number that fit.
+    fn bid(&mut self, spec: &WorkloadSpec, profile: &UsageProfile) -> usize {
+        let M::Offer { context, .. } = self.offer(&id("s", 0), spec.clone()) else { unreachable!() };
+        let demand = |index| Demand {
+            replica: id("s", index),
+            resources: spec.resources.clone(),
+            node_selector: Vec::new(),
+            rules: PlaceRules::default(),
+            has_fence_policy: false,
+        };
+        let by_service = [("s".to_owned(), ServiceUsage::new(spec, Some(profile)))].into();
+        let request = M::BidRequest { request: 1, context, demands: (0..8).map(demand).collect() };
+        let message = request.with_fields(Extensions::of(&BidUsage { by_service }));
+        self.feed_lead(LeadInput::Message { from: HOME, message });
+        self.run(1);
+        let Some(M::Bid { lines, .. }) = self.to_home.last() else { panic!("no bid") };
+        lines.iter().filter(|line| line.answer.is_ok()).count()
+    }
+
     /// Offers a replica, and returns the node that takes it.
     fn place(&mut self, id: &ReplicaId, spec: WorkloadSpec) -> Option<NodeId> {
         let message = self.offer(id, spec);
@@ -377,22 +396,7 @@ fn changed_program_gets_a_margin_only_where_there_is_room() {
 fn site_that_never_ran_a_service_bids_and_places_by_the_profile_of_its_home() {
     let mut cluster = Cluster::new(&[N1]);
     let spec = asking(1_500, BY_USE);
-    let M::Offer { context, .. } = cluster.offer(&id("s", 0), spec.clone()) else { unreachable!() };
-    let demand = |index| Demand {
-        replica: id("s", index),
-        resources: spec.resources.clone(),
-        node_selector: Vec::new(),
-        rules: PlaceRules::default(),
-        has_fence_policy: false,
-    };
-    let by_service =
-        [("s".to_owned(), ServiceUsage::new(&spec, Some(&profile(168, at_hour(3, 700)))))].into();
-    let request = M::BidRequest { request: 1, context, demands: (0..8).map(demand).collect() };
-    let message = request.with_fields(Extensions::of(&BidUsage { by_service }));
-    cluster.feed_lead(LeadInput::Message { from: HOME, message });
-    cluster.run(1);
-    let Some(M::Bid { lines, .. }) = cluster.to_home.last() else { panic!("no bid") };
-    assert_eq!(lines.iter().filter(|line| line.answer.is_ok()).count(), 5);
+    assert_eq!(cluster.bid(&spec, &profile(168, at_hour(3, 700))), 5);
     assert_eq!((0..8).filter_map(|index| cluster.place(&id("s", index), spec.clone())).count(), 5);
 }
 
@@ -461,4 +465,26 @@ fn plan_parts_replicas_whose_peaks_meet_and_leaves_those_that_take_turns() {
         crate::rebalance::plan(&cluster.lead.survey(cluster.now), 4, 1, || 1.0).unwrap().steps.len()
     };
     assert_eq!([moves(14), moves(2)], [1, 0]);
+}
+
+#[test]
+fn profile_from_a_home_replaces_the_previous_one_only_if_it_covers_a_day() {
+    // Eight replicas fit by a whole week's usage, and two by their requests.
+    for (hours, fitting) in [(23, 8), (24, 2)] {
+        let mut cluster = Cluster::new(&[N1]);
+        let spec = asking(1_500, BY_USE);
+        cluster.bid(&spec, &profile(168, |_| 5));
+        assert_eq!(cluster.bid(&spec, &profile(hours, |_| 5)), fitting, "{hours} hours");
+    }
+}
+
+#[test]
+fn explanation_of_admission_by_usage_names_the_measured_hours_until_a_week_is_complete() {
+    for (hours, expected) in [(5, "(5 of 168 hours"), (48, "(48 of 168 hours"), (168, "n1 promises it")] {
+        let mut cluster = Cluster::new(&[N1]);
+        cluster.learn("s", &profile(hours, |_| 5));
+        cluster.place(&id("s", 0), asking(1_500, BY_USE));
+        let explanation = cluster.explanation();
+        assert!(explanation.contains(expected), "{hours} hours: {explanation}");
+    }
 }

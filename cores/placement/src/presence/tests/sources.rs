@@ -393,3 +393,25 @@ fn preferred_need_draws_a_copy_to_the_source_and_keeps_none_from_running() {
     site.cluster.run(MINUTE);
     assert_eq!((site.moves(), site.hold(1)), (0, None));
 }
+
+#[test]
+fn replica_that_was_removed_and_assigned_again_switches_sources_without_its_old_back_off() {
+    let mut site = Site::with_cameras(SECOND, &[(2, "A1")]);
+    let switches_promptly = |site: &mut Site, next| {
+        site.plug(&[(2, next)]);
+        site.run_watched(Micros::from_secs(2), |cluster| cluster.has_only(2, next)).is_some()
+    };
+    site.run_reader(1, PartitionPolicy::Autonomous);
+    assert!(switches_promptly(&mut site, "B2"));
+    assert!(!switches_promptly(&mut site, "A1"), "a second switch backs off");
+
+    let mut offer = site.offer_of(1, PartitionPolicy::Autonomous, need("camera"));
+    let ControlMessage::Offer { epoch, mandate, replica, .. } = &mut offer else { unreachable!() };
+    site.deliver(ControlMessage::Recall { epoch: *epoch, mandate: *mandate, replica: replica.clone() });
+    site.cluster.run(Micros::from_secs(2));
+    mandate.0 += 1;
+    site.deliver(offer);
+    site.cluster.run(SECOND);
+    assert!(site.cluster.has_only(2, "A1"));
+    assert!(switches_promptly(&mut site, "B2"), "the back-off is forgotten");
+}

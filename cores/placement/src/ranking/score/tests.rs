@@ -184,3 +184,35 @@ fn ranking_with_apart_prefers_a_site_without_copies_at_any_cost() {
     assert_eq!(best(Profile::Greenness.into()).as_deref(), Some("taken"));
     assert_eq!(best(ScoreWeights { profile: Profile::Greenness, apart: true }).as_deref(), Some("empty"));
 }
+
+#[test]
+fn idle_power_charge_under_greenness_falls_to_zero_as_a_node_fills_to_a_quarter() {
+    let power = Some((MilliWatts(40_000), MilliWatts(100_000)));
+    let mut totals = crate::ranking::score_scale::ClusterTotals::default();
+    totals.add_node(&site("", 0).capacity, power, None);
+    totals.add_service(2.0, 200.0);
+    // The replica takes a tenth of a node that idles at 40 W.
+    for (free, watts) in [(1_000, 4.0), (875, 2.0), (750, 0.0), (500, 0.0)] {
+        let sites = [Site { power, expected_power: Some(MilliWatts(10_000)), ..site("n", free) }];
+        let ranking = rank_nodes(&sites, &wanted(), &[], Profile::Greenness, &totals.score_scale());
+        let idle = ranking.candidates[0].parts.iter().find(|part| part.name == "idle").unwrap();
+        assert!((idle.raw - watts).abs() < 1e-9, "{free} millicores free: {idle:?}");
+    }
+}
+
+#[test]
+fn channel_delay_of_a_node_is_scored_relative_to_the_mean_delay_of_its_cluster() {
+    let delay = Some(Delay { one_way: Micros::from_millis(4), estimated: false });
+    let limit = Some(Micros::from_millis(10));
+    let sites = [Site { partners: vec![Partner { limit, ..partner(delay) }], ..site("n", 1_000) }];
+    // A mean below a tenth of the limit counts as that tenth.
+    for (mean_us, expected) in [(8_000.0, 0.5), (4_000.0, 1.0), (100.0, 4.0)] {
+        let mut totals = crate::ranking::score_scale::ClusterTotals::default();
+        totals.add_node(&sites[0].capacity, None, None);
+        totals.add_service(4.0, 400.0);
+        totals.add_channel(4.0, limit, mean_us);
+        let ranking = rank_nodes(&sites, &wanted(), &[], Profile::Latency, &totals.score_scale());
+        let part = ranking.candidates[0].parts.iter().find(|part| part.name == "channel delay").unwrap();
+        assert!((part.normalized - expected).abs() < 1e-9, "mean {mean_us}: {part:?}");
+    }
+}
