@@ -207,6 +207,7 @@ fn latin_1_topology_and_utf_16_scenario_are_read() {
 /// In this seed a move is ordered, the order is lost, the brake engages, and the new node comes back without
 /// the replica.
 #[test]
-fn brake_does_not_hold_a_replica_that_already_left_its_node() {
+#[ignore = "slow; `.ci/run` runs it for every change"]
+fn slow_brake_does_not_hold_a_replica_that_already_left_its_node() {
     assert_invariants_hold(&scenario("chaos"), 1_798_274_075_005_965..1_798_274_075_005_966);
 }

@@ -19,7 +19,8 @@ fn assert_invariants_hold(seeds: Range<u64>) -> Counts {
 }
 
 #[test]
-fn fleet_with_drawn_manifests_keeps_all_invariants_and_is_replayed_from_its_acts() {
+#[ignore = "slow; `.ci/run` runs it for every change"]
+fn slow_fleet_with_drawn_manifests_keeps_all_invariants_and_is_replayed_from_its_acts() {
     let options = SimulationOptions::default();
     let drawn = run(&manifests(), 2, options).unwrap_or_else(|failure| panic!("{failure}"));
     assert!(drawn.counts.runs_completed > 0, "{}", drawn.counts);

@@ -121,6 +121,7 @@ fn schedules_of_regression_seeds_keep_invariants() {
 }
 
 #[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
 fn schedules_are_identical_for_any_thread_count() {
     let one_thread = run_seeds(200..204, 1, &|_| {}).unwrap_or_else(|failure| panic!("{failure}"));
     let three_threads = run_seeds(200..204, 3, &|_| {}).unwrap_or_else(|failure| panic!("{failure}"));
@@ -128,6 +129,7 @@ fn schedules_are_identical_for_any_thread_count() {
 }
 
 #[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
 fn schedules_of_different_seeds_differ() {
     let digest = |seed| run(seed, false).unwrap_or_else(|failure| panic!("{failure}")).digest;
     assert_eq!(digest(1), digest(1));

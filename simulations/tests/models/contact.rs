@@ -235,7 +235,8 @@ fn search_exhaustively(horizon: u64) {
 }
 
 #[test]
-fn cluster_stops_a_replica_before_its_home_gives_it_away() {
+#[ignore = "slow; `.ci/run` runs it for every change"]
+fn slow_cluster_stops_a_replica_before_its_home_gives_it_away() {
     search_exhaustively(SHORT);
 }
 

@@ -40,7 +40,8 @@ fn assert_violated(property: &'static str, bounds: ElectionBounds, weakness: Ele
 }
 
 #[test]
-fn election_with_the_real_rules_has_one_lead_and_loses_nothing() {
+#[ignore = "slow; `.ci/run` runs it for every change"]
+fn slow_election_with_the_real_rules_has_one_lead_and_loses_nothing() {
     search_exhaustively(SMALL);
 }
 
@@ -68,7 +69,8 @@ fn election_lease_counted_from_receipt_gives_two_leads() {
 }
 
 #[test]
-fn election_without_comparing_records_loses_a_committed_one() {
+#[ignore = "slow; `.ci/run` runs it for every change"]
+fn slow_election_without_comparing_records_loses_a_committed_one() {
     assert_violated(Elections::NOTHING_LOST, SMALL, ElectionWeakness::RecordsNotCompared);
 }
 

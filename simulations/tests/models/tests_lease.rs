@@ -45,7 +45,8 @@ fn weakened(waiter: Waiter, weakness: LeaseWeakness) -> Leases {
 }
 
 #[test]
-fn lease_ends_before_its_lead_has_waited_it_out() {
+#[ignore = "slow; `.ci/run` runs it for every change"]
+fn slow_lease_ends_before_its_lead_has_waited_it_out() {
     search_exhaustively(Waiter::SameLead);
 }
 

@@ -75,7 +75,8 @@ fn real_rules_with_silent_nodes_and_second_attempts_never_run_two_copies() {
 }
 
 #[test]
-fn real_rules_with_a_lost_disk_never_run_two_copies() {
+#[ignore = "slow; `.ci/run` runs it for every change"]
+fn slow_real_rules_with_a_lost_disk_never_run_two_copies() {
     search_exhaustively("a lost disk, one attempt each", FEW_DISK_LOSS, &[]);
 }
 

@@ -1,5 +1,5 @@
 //! Runs every fuzz target on its seeds (valid inputs) and mutations of them. The inputs are the same in each
-//! run, except for keys and certificates. The first tier (plain `cargo test`) runs a prefix of the mutations;
+//! run, except for keys and certificates. The first tier (`.ci/run`) runs a prefix of the mutations;
 //! the full tier (the ignored tests) runs all of them.
 
 use std::path::PathBuf;
