@@ -406,6 +406,11 @@ for sender in [socket.socket(type=socket.SOCK_DGRAM) for _ in range(2)]:
 server = socket.create_server(("127.0.0.1", 0))
 socket.create_connection(server.getsockname()).send(b"own")
 print(server.accept()[0].recv(9).decode())
+# A resolver opens a socket for each query.
+for _ in range(1280):
+    with socket.socket(type=socket.SOCK_DGRAM) as query:
+        query.sendto(b"dns", ("127.0.0.1", int(sys.argv[2])))
+        assert query.recv(9) == b"dns"
 "#;
 
 fn assert_replica_reaches_loopback_servers(dev: &Dev) {
@@ -415,8 +420,7 @@ fn assert_replica_reaches_loopback_servers(dev: &Dev) {
     std::thread::spawn(move || {
         std::io::Write::write_all(&mut tcp.accept().unwrap().0, b"tcp").unwrap();
         let mut word = [0; 3];
-        for _ in 0..4 {
-            let (_, sender) = udp.recv_from(&mut word).unwrap();
+        while let Ok((_, sender)) = udp.recv_from(&mut word) {
             udp.send_to(&word, sender).unwrap();
         }
     });

@@ -1,37 +1,39 @@
 //! Forwards the datagrams that leave a private network, and their answers. NAT would lose a datagram's destination,
 //! so a raw socket reads a copy of each one, with its headers (raw(7)).
 
-use std::collections::HashMap;
 use std::convert::Infallible;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddrV4, UdpSocket};
 use std::os::fd::OwnedFd;
-use std::sync::{Arc, Weak};
-use std::thread;
-use std::time::Duration;
+use std::rc::Rc;
+use std::time::{Duration, Instant};
 
-use rustix::io::Errno;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::io::{Errno, retry_on_intr};
 
-/// Maximum number of flows. Each takes a thread and two descriptors.
+/// Maximum number of flows, of up to two descriptors each. The relay cannot see a client close its socket, so a new
+/// flow replaces the least recently used one.
 const FLOWS_MAX: usize = 128;
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 const PACKET_LEN_MAX: usize = 1 << 16;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Addresses {
     source: SocketAddrV4,
     destination: SocketAddrV4,
 }
 
-/// The sockets for one pair of addresses. The thread that returns the answers owns them.
+/// The sockets for one pair of addresses.
 struct Flow {
+    addresses: Addresses,
     /// Bound to the destination, so that answers come from there. All flows to one destination share it.
-    inner: Arc<UdpSocket>,
+    inner: Rc<UdpSocket>,
     outer: UdpSocket,
+    last_used: Instant,
 }
 
 struct Flows<F> {
-    open: HashMap<Addresses, Weak<Flow>>,
+    open: Vec<Flow>,
     new_inner_socket: F,
 }
 
@@ -39,13 +41,25 @@ pub(super) fn forward_all(
     raw: &OwnedFd,
     new_inner_socket: impl Fn() -> io::Result<OwnedFd>,
 ) -> io::Result<Infallible> {
-    let mut flows = Flows { open: HashMap::new(), new_inner_socket };
+    rustix::io::ioctl_fionbio(raw, true)?;
+    let mut flows = Flows { open: Vec::new(), new_inner_socket };
     let mut packet = vec![0; PACKET_LEN_MAX];
     loop {
-        let len = rustix::io::retry_on_intr(|| rustix::io::read(raw, &mut packet[..]))?;
-        if let Some((addresses, payload)) = parse(&packet[..len]) {
-            // A datagram may be lost, as on any network.
-            let _ = flows.forward(addresses, payload);
+        let mut answered = flows.wait(raw)?.into_iter();
+        flows.open.retain_mut(|flow| match answered.next() {
+            Some(true) => flow.return_answer(&mut packet).is_ok(),
+            _ => flow.last_used.elapsed() < IDLE_TIMEOUT,
+        });
+        // The raw socket also has a copy of each answer. The limit keeps a busy sender from delaying answers.
+        for _ in 0..=flows.open.len() {
+            let len = match rustix::io::read(raw, &mut packet[..]) {
+                Err(Errno::AGAIN) => break,
+                result => result?,
+            };
+            if let Some((addresses, payload)) = parse(&packet[..len]) {
+                // A datagram may be lost, as on any network.
+                let _ = flows.forward(addresses, payload);
+            }
         }
     }
 }
@@ -61,11 +75,22 @@ fn parse(packet: &[u8]) -> Option<(Addresses, &[u8])> {
 }
 
 impl<F: Fn() -> io::Result<OwnedFd>> Flows<F> {
+    /// Waits for a datagram or for the first idle timeout. Returns for each flow whether it has an answer.
+    fn wait(&self, raw: &OwnedFd) -> io::Result<Vec<bool>> {
+        let mut sockets = vec![PollFd::new(raw, PollFlags::IN)];
+        sockets.extend(self.open.iter().map(|flow| PollFd::new(&flow.outer, PollFlags::IN)));
+        let longest_idle = self.open.iter().map(|flow| flow.last_used.elapsed()).max();
+        let timeout =
+            longest_idle.and_then(|idle| Timespec::try_from(IDLE_TIMEOUT.saturating_sub(idle)).ok());
+        retry_on_intr(|| poll(&mut sockets, timeout.as_ref()))?;
+        Ok(sockets[1..].iter().map(|socket| !socket.revents().is_empty()).collect())
+    }
+
     fn forward(&mut self, addresses: Addresses, payload: &[u8]) -> io::Result<()> {
-        if let Some(flow) = self.open.get(&addresses).and_then(Weak::upgrade) {
+        if let Some(flow) = self.open.iter_mut().find(|flow| flow.addresses == addresses) {
+            flow.last_used = Instant::now();
             return flow.outer.send(payload).map(drop);
         }
-        self.open.retain(|_, flow| flow.strong_count() > 0);
         let is_answer = self.inner_socket_at(addresses.source).is_some();
         if is_answer {
             return Ok(());
@@ -79,33 +104,33 @@ impl<F: Fn() -> io::Result<OwnedFd>> Flows<F> {
                     Err(Errno::ADDRINUSE) => return Ok(()),
                     result => result?,
                 }
-                Arc::new(socket.into())
+                Rc::new(socket.into())
             }
         };
-        let flow = Arc::new(Flow { inner, outer: UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))? });
-        flow.outer.connect(addresses.destination)?;
-        flow.outer.set_read_timeout(Some(ANSWER_TIMEOUT))?;
-        flow.outer.send(payload)?;
-        if self.open.len() < FLOWS_MAX {
-            self.open.insert(addresses, Arc::downgrade(&flow));
-            thread::Builder::new().spawn(move || flow.return_answers(addresses.source))?;
+        let outer = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
+        outer.set_nonblocking(true)?;
+        outer.connect(addresses.destination)?;
+        outer.send(payload)?;
+        if self.open.len() == FLOWS_MAX
+            && let Some(oldest) = (0..FLOWS_MAX).min_by_key(|&index| self.open[index].last_used)
+        {
+            self.open.swap_remove(oldest);
         }
+        self.open.push(Flow { addresses, inner, outer, last_used: Instant::now() });
         Ok(())
     }
 
-    fn inner_socket_at(&self, address: SocketAddrV4) -> Option<Arc<UdpSocket>> {
-        let mut flows = self.open.iter().filter(|(addresses, _)| addresses.destination == address);
-        flows.find_map(|(_, flow)| Some(Arc::clone(&flow.upgrade()?.inner)))
+    fn inner_socket_at(&self, address: SocketAddrV4) -> Option<Rc<UdpSocket>> {
+        let flow = self.open.iter().find(|flow| flow.addresses.destination == address)?;
+        Some(Rc::clone(&flow.inner))
     }
 }
 
 impl Flow {
-    fn return_answers(&self, to: SocketAddrV4) -> io::Result<Infallible> {
-        let mut answer = vec![0; PACKET_LEN_MAX];
-        loop {
-            let len = self.outer.recv(&mut answer)?;
-            self.inner.send_to(&answer[..len], to)?;
-        }
+    fn return_answer(&mut self, buffer: &mut [u8]) -> io::Result<()> {
+        let len = self.outer.recv(buffer)?;
+        self.last_used = Instant::now();
+        self.inner.send_to(&buffer[..len], self.addresses.source).map(drop)
     }
 }
 
