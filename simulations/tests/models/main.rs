@@ -10,8 +10,8 @@
 //! Each model can also weaken one rule on purpose. The search must then find a violation, which shows that
 //! the rule is needed and that the model can detect its absence.
 //!
-//! To print the counterexamples: `cargo test -p codeco-simulations --test models -- --nocapture`. The largest
-//! search is skipped in everyday runs, and takes minutes even when optimised:
+//! To print the counterexamples: `cargo test -p codeco-simulations --test models -- --nocapture`. That skips the
+//! larger searches, the largest of which takes minutes even when optimised:
 //! `cargo test --release … -- --include-ignored`.
 
 mod compact;
