@@ -2,8 +2,8 @@
 //! volumes. As in a kubelet, the files are counted, and a copy that has too many is evicted
 //! (kubernetes.io/docs/concepts/storage/ephemeral-storage).
 //!
-//! Counting walks the folders. Files can grow only by as much as the free space of their disk changes, so the init
-//! looks at that every few seconds, and counts only once the changes add up to the room below a bound.
+//! Counting walks the folders, so the init checks only the disk's free space every few seconds, and counts once the
+//! changes add up to the room below a bound. A deletion elsewhere can hide growth, so it also counts every minute.
 
 use std::os::fd::{BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
@@ -26,6 +26,8 @@ const BLOCK_BYTES: u64 = 512;
 const LOOK_INTERVAL: Micros = Micros::from_millis(50);
 /// The pause after a count is this many times as long as the count.
 const PAUSE_FACTOR: u64 = 10;
+/// Interval of the counts that do not depend on free space.
+const RECOUNT_INTERVAL: Micros = Micros::from_secs(60);
 
 /// The rule that bounds some folders. Sizes are in bytes.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -136,13 +138,21 @@ pub(super) struct StorageWatch {
     free_bytes: u64,
     count: Option<Count>,
     paused_until: BootTime,
+    recount_at: BootTime,
 }
 
 impl StorageWatch {
     pub(super) fn new(on_disk: &Path, bounds: Vec<Bound>) -> io::Result<Self> {
         let on_disk = open_folder(CWD, on_disk)?;
         let free_bytes = Disk::of(&on_disk)?.free;
-        Ok(Self { bounds, on_disk, free_bytes, count: None, paused_until: BootTime(0) })
+        Ok(Self {
+            bounds,
+            on_disk,
+            free_bytes,
+            count: None,
+            paused_until: BootTime(0),
+            recount_at: BootTime(0),
+        })
     }
 
     /// Returns the latest time for the next [`Self::tick`], while a count runs.
@@ -173,6 +183,12 @@ impl StorageWatch {
         let change = std::mem::replace(&mut self.free_bytes, disk.free).abs_diff(disk.free);
         for bound in &mut self.bounds {
             bound.handle_change(change);
+        }
+        if now >= self.recount_at {
+            self.recount_at = now + RECOUNT_INTERVAL;
+            for bound in &mut self.bounds {
+                bound.room = None;
+            }
         }
         if now >= self.paused_until {
             self.count_due(now, disk);
@@ -255,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn files_are_counted_again_only_when_the_disk_has_changed_by_their_room() {
+    fn count_is_due_once_the_disk_has_changed_by_the_remaining_room() {
         let (mut bound, disk) = (Bound::new(Limit::Container(8 * MIB), Vec::new()), disk(100 * MIB));
         assert!(bound.is_due(disk));
         assert_eq!(bound.handle_count(5 * MIB, disk), None);
@@ -274,6 +290,26 @@ mod tests {
         assert!(bound.is_due(disk(9 * MIB)));
         assert_eq!(bound.handle_count(10 * MIB, disk(0)), None);
         assert!(bound.handle_count(11 * MIB, disk(9 * MIB)).unwrap().contains("only 9.0 MiB left"));
+    }
+
+    #[test]
+    fn growth_is_found_within_a_minute_when_free_space_stays_the_same() {
+        let volume = tempfile::tempdir().unwrap();
+        let bounds = vec![Bound::new(Limit::Container(MIB), vec![volume.path().into()])];
+        // The free space of procfs never changes.
+        let mut watch = StorageWatch::new(Path::new("/proc"), bounds).unwrap();
+        let mut eviction_at = |seconds| loop {
+            let now = BootTime(0) + Micros::from_secs(seconds);
+            let reason = watch.tick(now);
+            if watch.deadline(now).is_none() {
+                break reason;
+            }
+            thread::yield_now();
+        };
+        assert_eq!(eviction_at(0), None);
+        fs::write(volume.path().join("big"), vec![1; 2 << 20]).unwrap();
+        assert_eq!(eviction_at(59), None);
+        assert!(eviction_at(60).is_some());
     }
 
     #[test]
