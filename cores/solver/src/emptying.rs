@@ -21,13 +21,7 @@ pub fn empty_nodes(problem: &Arc<Problem>, before: &[u32], moves_max: usize) -> 
     if super::validate(problem).is_err() {
         return Vec::new();
     }
-    match problem.resources.len() {
-        0..=4 => moves_of::<4>(problem, before, moves_max),
-        5..=8 => moves_of::<8>(problem, before, moves_max),
-        9..=12 => moves_of::<12>(problem, before, moves_max),
-        13..=super::RESOURCES_MAX => moves_of::<{ super::RESOURCES_MAX }>(problem, before, moves_max),
-        _ => Vec::new(),
-    }
+    super::with_width!(problem, W => moves_of::<W>(problem, before, moves_max))
 }
 
 // Numbers of nodes fit in `u32`, as in `before`.

@@ -43,6 +43,28 @@ const BLOCK: u32 = 20_000;
 /// temperature.
 const BLOCK_PER_REPLICA: u32 = 64;
 
+/// The lengths of rows of resources, in multiples of four for SIMD. The solver is compiled once for each, so a debug
+/// build has only the longest.
+const WIDTHS: [usize; 4] =
+    if cfg!(debug_assertions) { [RESOURCES_MAX; 4] } else { [4, 8, 12, RESOURCES_MAX] };
+
+/// Evaluates `$body` with the constant `$width` set to the first of [`WIDTHS`] that fits a valid problem.
+macro_rules! with_width {
+    ($problem:expr, $width:ident => $body:expr) => {
+        match $crate::WIDTHS.iter().position(|width| $problem.resources.len() <= *width) {
+            Some(0) => $crate::with_width!(@at 0, $width => $body),
+            Some(1) => $crate::with_width!(@at 1, $width => $body),
+            Some(2) => $crate::with_width!(@at 2, $width => $body),
+            _ => $crate::with_width!(@at 3, $width => $body),
+        }
+    };
+    (@at $index:literal, $width:ident => $body:expr) => {{
+        const $width: usize = $crate::WIDTHS[$index];
+        $body
+    }};
+}
+use with_width;
+
 /// The reason why a problem cannot be searched.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidProblem {
@@ -96,14 +118,8 @@ impl Search {
     pub fn new(problem: &Arc<Problem>, before: &[u32], seed: u64) -> Result<Self, InvalidProblem> {
         validate(problem)?;
         check(problem, before, before)?;
-        // The const parameter is the number of resources, rounded up to a multiple of four for SIMD.
-        let walk: Box<dyn Walk> = match problem.resources.len() {
-            0..=4 => Box::new(Annealing::<4>::new(problem, before, seed)),
-            5..=8 => Box::new(Annealing::<8>::new(problem, before, seed)),
-            9..=12 => Box::new(Annealing::<12>::new(problem, before, seed)),
-            13..=RESOURCES_MAX => Box::new(Annealing::<RESOURCES_MAX>::new(problem, before, seed)),
-            found => return Err(InvalidProblem::Resources { found }),
-        };
+        let walk: Box<dyn Walk> =
+            with_width!(problem, W => Box::new(Annealing::<W>::new(problem, before, seed)));
         let (hot, cold) = walk.temperatures();
         let replicas = u32::try_from(problem.replicas.len()).unwrap_or(u32::MAX).max(1);
         let block = BLOCK_PER_REPLICA.saturating_mul(replicas).min(BLOCK);

@@ -48,15 +48,7 @@ pub fn moves(problem: &Arc<Problem>, before: &[u32], after: &[u32], moves_max: u
     if super::validate(problem).is_err() {
         return Vec::new();
     }
-    match problem.resources.len() {
-        0..=4 => MovePlanner::<4>::new(problem, before, after).moves(moves_max),
-        5..=8 => MovePlanner::<8>::new(problem, before, after).moves(moves_max),
-        9..=12 => MovePlanner::<12>::new(problem, before, after).moves(moves_max),
-        13..=super::RESOURCES_MAX => {
-            MovePlanner::<{ super::RESOURCES_MAX }>::new(problem, before, after).moves(moves_max)
-        }
-        _ => Vec::new(),
-    }
+    super::with_width!(problem, W => MovePlanner::<W>::new(problem, before, after).moves(moves_max))
 }
 
 /// A move that was made, using the replica numbers of [`Tables`].

@@ -31,13 +31,7 @@ pub fn repair(problem: &Arc<Problem>, before: &[u32], lost: &[u32]) -> Vec<Move>
     if super::validate(problem).is_err() {
         return Vec::new();
     }
-    match problem.resources.len() {
-        0..=4 => Repair::<4>::new(problem, before, lost).moves(),
-        5..=8 => Repair::<8>::new(problem, before, lost).moves(),
-        9..=12 => Repair::<12>::new(problem, before, lost).moves(),
-        13..=super::RESOURCES_MAX => Repair::<{ super::RESOURCES_MAX }>::new(problem, before, lost).moves(),
-        _ => Vec::new(),
-    }
+    super::with_width!(problem, W => Repair::<W>::new(problem, before, lost).moves())
 }
 
 struct Repair<const W: usize> {
