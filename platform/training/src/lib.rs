@@ -1,7 +1,5 @@
 //! Training of models. This is the only crate that uses `burn`, and only for gradients: models are plain vectors
 //! of weights, which [`codeco_learning`] evaluates without a tensor library.
-//!
-//! Without the feature `training` the crate has the same surface, and its weights stay as they are.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod adam;
