@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use std::time::Instant;
 
 use clap::Parser;
+use codeco_simulations::fleet::{self, Scenario, SimulationOptions};
 use codeco_simulations::schedules::{Draw, Survey};
 
 /// Number of seeds that are printed for each kind of violation.
@@ -32,6 +33,10 @@ struct Arguments {
     /// Print every event of that seed.
     #[arg(long, requires = "seed")]
     trace: bool,
+    /// Simulate whole fleets with this built-in scenario instead. Unlike `codeco simulate`, this needs no build of
+    /// the actors, so it is the quick way to search with the profile `checked`.
+    #[arg(long, value_name = "SCENARIO", value_parser = parse_scenario, conflicts_with_all = ["draw", "keep_going", "seed"])]
+    fleet: Option<Scenario>,
     /// Number of threads. Defaults to the number of cores.
     #[arg(long)]
     threads: Option<usize>,
@@ -42,6 +47,24 @@ fn parse_range(text: &str) -> Result<Range<u64>, String> {
     let (first, end) = text.split_once("..").ok_or_else(error)?;
     let range = first.parse().map_err(|_| error())?..end.parse().map_err(|_| error())?;
     if range.is_empty() { Err(error()) } else { Ok(range) }
+}
+
+fn parse_scenario(name: &str) -> Result<Scenario, String> {
+    let scenario = fleet::builtin_by_name(name).ok_or("no built-in scenario has this name")?;
+    scenario.map_err(|error| error.to_string())
+}
+
+fn search_fleets(scenario: &Scenario, seeds: Range<u64>, threads: usize) -> ExitCode {
+    match fleet::run_seeds(scenario, seeds, threads, SimulationOptions::default(), &|_| {}) {
+        Ok(batch) => {
+            print!("{}", batch.counts);
+            ExitCode::SUCCESS
+        }
+        Err(failure) => {
+            eprintln!("{failure}");
+            ExitCode::FAILURE
+        }
+    }
 }
 
 fn print_survey(survey: &Survey, seed_count: u64) -> ExitCode {
@@ -73,6 +96,9 @@ fn main() -> ExitCode {
     }
     let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let threads = arguments.threads.unwrap_or(cores);
+    if let Some(scenario) = &arguments.fleet {
+        return search_fleets(scenario, arguments.seeds, threads);
+    }
     let seed_count = arguments.seeds.end - arguments.seeds.start;
     let began = Instant::now();
     if arguments.keep_going {
