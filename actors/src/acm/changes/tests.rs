@@ -184,7 +184,8 @@ fn apply(summary: &mut Option<SummaryView>, update: UpdateView) {
 }
 
 #[test]
-fn summary_and_its_updates_equal_a_fresh_summary_across_resumes_overflow_and_restarts() {
+#[ignore = "slow; `.ci/run` runs it for every change"]
+fn slow_summary_and_its_updates_equal_a_fresh_summary_across_resumes_overflow_and_restarts() {
     let mut continued = 0;
     let mut begun_anew = 0;
     for seed in 0..6 {

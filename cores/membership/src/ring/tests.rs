@@ -521,7 +521,8 @@ fn random_input(rng: &mut fastrand::Rng, ring: &Ring, others: u128) -> Option<Me
 }
 
 #[test]
-fn membership_fast_path_matches_the_full_path() {
+#[ignore = "slow; `.ci/run` runs it for every change"]
+fn slow_membership_fast_path_matches_the_full_path() {
     let (mut fast_ticks, mut ticks) = (0, 0);
     for (seed, others) in (0..40).zip([3, 9, 40].into_iter().cycle()) {
         let mut rng = fastrand::Rng::with_seed(seed);

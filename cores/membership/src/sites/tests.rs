@@ -124,7 +124,8 @@ fn neighbours_that_are_off_are_replaced_without_a_hub_and_taken_back() {
 }
 
 #[test]
-fn search_visits_every_site_with_or_without_a_hub_and_keeps_only_those_needed() {
+#[ignore = "slow; `.ci/run` runs it for every change"]
+fn slow_search_visits_every_site_with_or_without_a_hub_and_keeps_only_those_needed() {
     for has_hub in [true, false] {
         let mut fleet = Fleet::of(120);
         fleet.hub = fleet.hub.filter(|_| has_hub);

@@ -203,13 +203,15 @@ mod tests {
     fn run_checks(trigger: &mut RebalanceTrigger, minutes: u64, nodes: &[usize]) -> (Vec<u64>, Vec<u64>) {
         let survey = Survey { stable_for: Some(MINUTE + MINUTE), ..survey(&[nodes]) };
         let (mut searched, mut moved) = (Vec::new(), Vec::new());
+        // A search is slow, and the same inputs give the same plan.
+        let mut plans = std::collections::BTreeMap::new();
         for minute in 0..minutes {
             let now = BootTime(MINUTE.0 * (minute + 1));
             assert!(trigger.is_due(now));
             let Some((_, moves_max)) = trigger.check(now, &survey) else { continue };
             searched.push(minute);
-            if trigger.evaluate(&planned(&survey, moves_max), survey.running.len()) == RebalanceOutcome::Move
-            {
+            let plan = plans.entry(moves_max).or_insert_with(|| planned(&survey, moves_max));
+            if trigger.evaluate(plan, survey.running.len()) == RebalanceOutcome::Move {
                 moved.push(minute);
             }
         }

@@ -277,7 +277,8 @@ fn elector_returning_from_a_partition_does_not_depose_the_lead() {
 }
 
 #[test]
-fn elections_slow_down_after_repeated_failures_until_a_term_is_stable() {
+#[ignore = "slow; `.ci/run` runs it for every change"]
+fn slow_elections_slow_down_after_repeated_failures_until_a_term_is_stable() {
     let mut net = Net::of(&three_voters(), &[]);
     net.advance(Micros::from_secs(20));
     // Cuts the lead off and returns the time until another one leads, plus 200 ms to settle.
@@ -490,7 +491,8 @@ fn first_lead_with_a_longer_lease_never_overlaps_its_successor() {
 /// Cuts the lead off at every moment of the election, including before and while the voters receive the
 /// record of the longer lease.
 #[test]
-fn lead_restarted_with_a_longer_lease_never_overlaps_its_successor() {
+#[ignore = "slow; `.ci/run` runs it for every change"]
+fn slow_lead_restarted_with_a_longer_lease_never_overlaps_its_successor() {
     let mut net = Net::of(&three_voters(), &[]);
     net.advance(Micros::from_secs(3));
     let lead = net.lead();

@@ -175,7 +175,8 @@ fn switch_to_each_cluster_keeps_copies_and_a_silent_cluster_blocks_no_rollout() 
 }
 
 #[test]
-fn each_of_three_thousand_clusters_is_asked_only_for_its_own_replica() {
+#[ignore = "slow; `.ci/run` runs it for every change"]
+fn slow_each_of_three_thousand_clusters_is_asked_only_for_its_own_replica() {
     let mut fixture = Fixture::new();
     let site = |number: u128| {
         facts(ClusterName::new(format!("site-{number}")).unwrap(), term(1, MemberId(100 + number)), true)

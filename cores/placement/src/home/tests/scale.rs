@@ -271,7 +271,8 @@ fn application_that_fits_one_cluster_in_a_thousand_is_placed_in_its_first_round(
 }
 
 #[test]
-fn many_unplaceable_applications_share_about_ten_rounds_a_second() {
+#[ignore = "slow; `.ci/run` runs it for every change"]
+fn slow_many_unplaceable_applications_share_about_ten_rounds_a_second() {
     let mut fleet = Fleet::new(40);
     fleet.has_room = false;
     (1..=200).for_each(|number| fleet.apply(numbered(number)));
@@ -299,7 +300,8 @@ fn keepers_are_the_first_two_in_a_small_fleet_and_neighbours_in_a_large_one() {
 }
 
 #[test]
-fn restarted_home_asks_no_more_members_at_once_than_a_shell_has_in_flight() {
+#[ignore = "slow; `.ci/run` runs it for every change"]
+fn slow_restarted_home_asks_no_more_members_at_once_than_a_shell_has_in_flight() {
     let mut fleet = Fleet::with_apps(700, 700);
     let keepers = fleet.home.needed_members();
     fleet.home = Home::recover(HomeConfig::new(HOME, 1), &fleet.home.snapshot());

@@ -92,7 +92,8 @@ fn source_that_returns_has_its_index_again() {
 }
 
 #[test]
-fn source_that_is_stale_or_out_of_sight_keeps_its_replica() {
+#[ignore = "slow; `.ci/run` runs it for every change"]
+fn slow_source_that_is_stale_or_out_of_sight_keeps_its_replica() {
     assert_needs(Rule::UnknownSourceKeepsItsReplica, || {
         let mut sites = serving(&[(EAST, "a"), (WEST, "b"), (NORTH, "c")]);
         sites.set(EAST, "a", Stale);

@@ -118,7 +118,8 @@ impl Cluster {
 }
 
 #[test]
-fn device_that_is_replugged_50_times_is_followed_each_time_and_never_has_two_copies() {
+#[ignore = "slow; `.ci/run` runs it for every change"]
+fn slow_device_that_is_replugged_50_times_is_followed_each_time_and_never_has_two_copies() {
     for (partition, settle) in
         POLICIES.into_iter().flat_map(|it| [(it, SETTLE), (it, SECOND), (it, Micros(0))])
     {
@@ -252,7 +253,8 @@ fn moves_while_flapping(settle: Micros, places: [&[(usize, &str)]; 2]) -> usize 
 }
 
 #[test]
-fn device_that_flaps_each_second_for_ten_minutes_causes_at_most_two_moves() {
+#[ignore = "slow; `.ci/run` runs it for every change"]
+fn slow_device_that_flaps_each_second_for_ten_minutes_causes_at_most_two_moves() {
     let between_nodes: [&[(usize, &str)]; 2] = [&[(3, "A1")], &[(2, "A1")]];
     let beside_a_spare: [&[(usize, &str)]; 2] = [&[(3, "B2")], &[(2, "A1"), (3, "B2")]];
     let in_turns: [&[(usize, &str)]; 2] = [&[(2, "B2")], &[(2, "A1")]];
