@@ -152,3 +152,6 @@ pub fn members_of(
         ..PeerOverview::default()
     }
 }
+
+#[cfg(test)]
+pub(crate) mod tests;

@@ -78,3 +78,50 @@ impl Home {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use codeco_protocol::extension::Extensions;
+    use codeco_protocol::gossip::Fact;
+
+    use super::*;
+    use crate::clusters::tests::{hub, ids, node, views_of};
+
+    /// Returns the hubs 1 and 2 and three nodes, which each publish the drain of a cluster named after them.
+    fn views() -> Views {
+        let members = [hub(1), hub(2), node(3, "east"), node(4, "west"), node(5, "west")];
+        views_of(members.map(|member| {
+            let order = DrainOrder { cluster: format!("c{}", member.id.0), is_drained: true, at_ms: 1 };
+            (member, (FactKey::Drains, Fact::Extensions(Extensions::of(&Drains { orders: vec![order] }))))
+        }))
+    }
+
+    /// Returns the recipients at hub 1, which knows node 4 as a home and is connected to `peers` others.
+    fn recipients(peers: usize, except: Option<&str>) -> Recipients {
+        let peers: Vec<MemberId> = (2..).take(peers).map(MemberId).collect();
+        let except = except.map(|name| ClusterName::new(name).unwrap());
+        Recipients::of(MemberId(1), &views(), [MemberId(4)].into_iter(), &peers, except.as_ref())
+    }
+
+    #[test]
+    fn order_goes_to_hubs_and_homes_and_in_a_small_fleet_to_every_peer() {
+        assert_eq!(ids(&recipients(TELL_ALL_MAX, None).homes), [2, 4]);
+        assert_eq!(recipients(TELL_ALL_MAX, None).all.len(), TELL_ALL_MAX);
+        assert_eq!(ids(&recipients(TELL_ALL_MAX + 1, None).all), [2, 4]);
+    }
+
+    #[test]
+    fn order_skips_the_excepted_cluster_and_removed_members() {
+        let outside = recipients(4, Some("west"));
+        assert_eq!((ids(&outside.homes), ids(&outside.all)), (vec![2], vec![2, 3]));
+        let remaining = recipients(4, None).without(|member| member == MemberId(2));
+        assert_eq!((ids(&remaining.homes), ids(&remaining.all)), (vec![4], vec![3, 4, 5]));
+    }
+
+    #[test]
+    fn only_hubs_can_publish_a_drain() {
+        let drained: Vec<String> =
+            published_drains(&views()).into_iter().map(|order| order.cluster).collect();
+        assert_eq!(drained, ["c1", "c2"]);
+    }
+}

@@ -33,11 +33,36 @@ pub fn may_send(own: &Identity, lead: Option<MemberId>, from: &Identity, message
 #[cfg(test)]
 mod tests {
     use codeco_protocol::extension::Extension;
-    use codeco_protocol::ids::{AppUid, ClusterName, Role};
+    use codeco_protocol::ids::{AppUid, ClusterName, ReplicaId, Role, ServiceName};
     use codeco_protocol::messages::Successor;
-    use codeco_protocol::token::Epoch;
+    use codeco_protocol::token::{Epoch, MandateId, Term, Token};
 
     use super::*;
+    use crate::clusters::tests::{hub, node};
+
+    #[test]
+    fn each_core_accepts_only_its_senders() {
+        let (leader, neighbour, stranger, hub) = (node(2, "east"), node(3, "east"), node(4, "west"), hub(5));
+        let senders = |message: ControlMessage| {
+            let all = [&leader, &neighbour, &stranger, &hub].into_iter();
+            let accepted = all.filter(|from| may_send(&node(1, "east"), Some(leader.id), from, &message));
+            accepted.map(|from| from.id).collect::<Vec<_>>()
+        };
+        let (app, term, mandate) = (AppUid(1), Term::default(), MandateId(1));
+        let epoch = Epoch { number: 1, owner: stranger.id };
+        let replica = || ReplicaId { app, service: ServiceName::new("s").unwrap(), index: 0 };
+        let everyone = [leader.id, neighbour.id, stranger.id, hub.id];
+
+        assert_eq!(senders(ControlMessage::Fence { term }), [leader.id]);
+        assert_eq!(senders(ControlMessage::Recall { epoch, mandate, replica: replica() }), [stranger.id]);
+        assert_eq!(senders(ControlMessage::TakeOver { app, epoch }), [hub.id]);
+        assert_eq!(senders(ControlMessage::Watched { nonce: 1, term, lost: vec![] }), everyone);
+        assert_eq!(senders(ControlMessage::RequestBackup { app }), everyone);
+        let committed = ControlMessage::Committed { replica: replica(), token: Token::default() };
+        assert_eq!(senders(committed), [leader.id, neighbour.id]);
+        let returned = ControlMessage::Returned { term, epoch, mandate, replica: replica() };
+        assert_eq!(senders(returned), [leader.id, neighbour.id, stranger.id]);
+    }
 
     #[test]
     fn home_outside_the_cluster_may_name_its_successor_to_a_lead() {

@@ -578,6 +578,7 @@ mod colocation;
 mod contact;
 mod data;
 mod data_messages;
+mod facts;
 mod following;
 mod growth;
 mod handover;
@@ -596,6 +597,7 @@ mod scale;
 mod shifting;
 mod source_ties;
 mod sourced_sites;
+mod take_over;
 
 #[test]
 fn home_asks_a_new_lead_until_it_answers() {

@@ -1,5 +1,9 @@
 //! Tests of the choice of nodes for foreign pods.
 
+mod bookkeeping;
+mod preemption;
+mod scores;
+
 use std::sync::Arc;
 
 use codeco_protocol::api::Selector;

@@ -1,5 +1,6 @@
 //! Tests of rest: the ledgers and electors of a cluster in virtual time, ticked only when they ask for it.
 
+mod observed;
 mod sources;
 mod turnover;
 

@@ -13,3 +13,6 @@ pub mod replay;
 pub mod score;
 pub mod score_scale;
 pub mod usage;
+
+#[cfg(test)]
+mod tests;

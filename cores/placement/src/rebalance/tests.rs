@@ -1,6 +1,8 @@
 //! Tests of rebalancing plans. A *survey* is the snapshot of a cluster that is planned for, and
 //! `planned(&survey, 10)` allows at most ten moves.
 
+mod problem;
+
 use codeco_protocol::ids::{AppUid, MemberId, ServiceName};
 use codeco_protocol::messages::Profile;
 use codeco_protocol::token::{Attempt, Epoch, MandateId, Term};

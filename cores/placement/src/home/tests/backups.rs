@@ -106,3 +106,12 @@ fn keeper_without_a_session_is_called_until_it_has_dropped_a_deleted_application
     fixture.acknowledge(u64::MAX);
     assert!(fixture.home.awaited_members().is_empty());
 }
+
+#[test]
+fn standby_that_confirms_a_dropped_backup_does_not_count_as_having_one() {
+    let mut fixture = Fixture::new();
+    fixture.feed(HomeInput::Keepers(vec![KEEPER]));
+    fixture.apply(app(1, 100));
+    fixture.acknowledge(u64::MAX);
+    assert_eq!(fixture.keepers(), 0);
+}

@@ -121,3 +121,88 @@ fn rival_claim_blocks_placement_unless_its_epoch_is_too_high_to_exceed() {
         assert_eq!(offers(&fixture.answer_bids(&asked, EAST)).len(), offered, "epoch {number}");
     }
 }
+
+/// Returns the claim of the home 2 to the name of the fixture's application, made `later_ms` after it.
+fn rival_of(fixture: &Fixture, later_ms: i64) -> Claim {
+    let own = claim_of(fixture).unwrap();
+    let epoch = Epoch { number: own.epoch.number.checked_add_signed(later_ms).unwrap(), owner: MemberId(2) };
+    Claim { uid: AppUid(2), epoch, ..own }
+}
+
+fn hear_of(fixture: &mut Fixture, claims: &[Claim]) {
+    let (claims, alive) = (claims.to_vec(), [MemberId(2)].into());
+    fixture.feed(HomeInput::Peers(PeerOverview { claims, alive, ..PeerOverview::default() }));
+}
+
+/// Returns a home whose application is still waiting for bids.
+fn home_with_unplaced_app() -> Fixture {
+    let mut fixture = Fixture::new();
+    let mut out = vec![];
+    fixture.home.apply(fixture.now, WallTime(ORIGIN.0 + DAY_MS), app(1, 100), &mut out).unwrap();
+    fixture.carry_out(out);
+    fixture
+}
+
+#[test]
+fn earlier_home_is_that_of_an_earlier_rival_that_is_not_being_deleted() {
+    for (later_ms, deleting, expected) in [(-1, false, Some(MemberId(2))), (-1, true, None), (1, false, None)]
+    {
+        let mut fixture = home_with_unplaced_app();
+        let rival = Claim { deleting, ..rival_of(&fixture, later_ms) };
+        hear_of(&mut fixture, &[rival]);
+        assert_eq!(
+            fixture.home.earlier_home(AppUid(1)),
+            expected,
+            "{later_ms} ms later, deleting: {deleting}"
+        );
+    }
+}
+
+#[test]
+fn backup_of_a_namesake_from_just_before_reveals_its_home() {
+    let cases = [("a", 4_999, true), ("a", 5_000, false), ("a", -1, false), ("b", 1, false)];
+    for (name, earlier_ms, is_revealed) in cases {
+        let mut other = Fixture::for_member(MemberId(2), vec![]);
+        let mut spec = app(1, 100);
+        spec.context.uid = AppUid(2);
+        spec.context.name = AppName::new(name).unwrap();
+        spec.services[0].spec.app = spec.context.name.clone();
+        let created = WallTime((ORIGIN.0 + DAY_MS).checked_add_signed(-earlier_ms).unwrap());
+        other.home.apply(other.now, created, spec, &mut vec![]).unwrap();
+        other.now = other.now + Micros::from_secs(1);
+        let backup = adoption::backup_sent_to(&other.feed_keepers(&[HOME]), HOME);
+
+        let mut fixture = home_with_unplaced_app();
+        fixture.receive_backup_message(MemberId(2), backup);
+        let expected = is_revealed.then_some(MemberId(2));
+        assert_eq!(fixture.home.earlier_home(AppUid(1)), expected, "{name}, {earlier_ms} ms earlier");
+    }
+}
+
+#[test]
+fn new_application_gives_way_sooner_than_an_established_one() {
+    for (age_ms, wait_ms) in [(4_999, 500), (5_000, 6_000)] {
+        let mut fixture = home_with_unplaced_app();
+        let rival = [rival_of(&fixture, -1)];
+        let mut survives_after = |ms| {
+            fixture.now = fixture.now + Micros::from_millis(ms);
+            hear_of(&mut fixture, &rival);
+            claim_of(&fixture).is_some_and(|claim| !claim.deleting)
+        };
+        assert_eq!([age_ms, wait_ms - 1, 1].map(&mut survives_after), [true, true, false], "{age_ms} ms old");
+    }
+}
+
+#[test]
+fn unplaced_application_exceeds_the_epoch_of_a_later_rival_that_is_gone() {
+    for (mut fixture, later_ms, raise) in [
+        (home_with_unplaced_app(), 7, 8),
+        (home_with_unplaced_app(), -7, 0),
+        (home_with_app(1, 1, ClockState::Known), 7, 0),
+    ] {
+        let (before, rival) = (claim_of(&fixture).unwrap().epoch, rival_of(&fixture, later_ms));
+        hear_of(&mut fixture, &[rival]);
+        hear_of(&mut fixture, &[]);
+        assert_eq!(claim_of(&fixture).unwrap().epoch.number, before.number + raise, "{later_ms} ms later");
+    }
+}

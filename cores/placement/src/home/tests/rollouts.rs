@@ -208,3 +208,15 @@ fn rollout_that_loses_more_clusters_than_its_wave_holds_stops_and_names_them() {
     assert_eq!(phase, RolloutPhase::Stopped);
     assert!(message.contains("east") && message.contains("west"), "{message}");
 }
+
+#[test]
+fn new_copy_that_is_still_starting_takes_only_its_own_slot() {
+    let mut spec = app(4, 100);
+    spec.services[0].max_unavailable = 2;
+    let mut fixture = Fixture::placed(4);
+    fixture.apply_next_version(spec);
+    assert_eq!(fixture.updating(), [0, 1]);
+    fixture.report_accepted_as(fixture.holder(1), 1, 2, RunPhase::Starting);
+    fixture.report_accepted(fixture.holder(0), 0, 2);
+    assert_eq!(fixture.updating(), [1, 2]);
+}

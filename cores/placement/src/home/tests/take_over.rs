@@ -1,0 +1,51 @@
+//! Tests of `codeco take-over`, by which a hub becomes the home of an application whose home is gone.
+
+use super::adoption::{OLD, home_and_keeper};
+use super::*;
+
+/// Lets `hub` take over the application of `old`.
+fn take_over(hub: &mut Fixture, old: &Fixture) -> Result<Vec<(MemberId, M)>, TakeOverError> {
+    let (uid, backup) = old.home.apps().next().unwrap();
+    let mut out = vec![];
+    hub.home.take_over(hub.now, uid, backup, &mut out)?;
+    Ok(hub.carry_out(out))
+}
+
+fn announced_to(sent: &[(MemberId, M)]) -> Vec<MemberId> {
+    sent.iter().filter(|(_, message)| matches!(message, M::TakeOver { .. })).map(|(to, _)| *to).collect()
+}
+
+#[test]
+fn take_over_is_refused_while_the_home_is_alive_or_the_name_is_taken() {
+    let (old, _) = home_and_keeper(PartitionPolicy::Fence);
+    let mut hub = Fixture::new();
+    hub.feed_peers(&[OLD], &[]);
+    assert_eq!(take_over(&mut hub, &old), Err(TakeOverError::HomeAlive));
+
+    hub.feed_peers(&[], &[]);
+    let mut namesake = app(1, 100);
+    namesake.context.uid = AppUid(2);
+    hub.apply(namesake);
+    assert_eq!(take_over(&mut hub, &old), Err(TakeOverError::NameTaken));
+}
+
+#[test]
+fn take_over_is_announced_to_every_leader_before_any_offer_and_until_the_holders_answer() {
+    let (old, _) = home_and_keeper(PartitionPolicy::Fence);
+    let mut hub = Fixture::new();
+    let sent = take_over(&mut hub, &old).unwrap();
+    assert_eq!((announced_to(&sent), offers(&sent)), (vec![EAST, WEST], vec![]));
+    let epoch_of = |fixture: &Fixture| fixture.home.apps().next().unwrap().1.epoch;
+    assert_eq!(epoch_of(&hub), Epoch { number: epoch_of(&old).number + 1, owner: HOME });
+    assert_eq!(hub.advance(Micros(1)), []);
+
+    let sent = hub.advance(Micros::from_secs(1));
+    let holders: BTreeSet<MemberId> = (0..2).map(|index| hub.holder(index)).collect();
+    assert_eq!(announced_to(&sent), Vec::from_iter(holders));
+    assert_eq!(offers(&sent).len(), 2, "{sent:?}");
+
+    for index in 0..2 {
+        hub.report_accepted(hub.holder(index), index, 1);
+    }
+    assert_eq!(announced_to(&hub.advance(Micros::from_secs(30))), []);
+}

@@ -1,0 +1,72 @@
+//! Tests of a rollback that leaves a running copy alone. Generation 1 runs, 2 is withdrawn, and the rollback is 3.
+
+use codeco_protocol::extension::Extensions;
+use codeco_protocol::messages::Rollback;
+
+use super::*;
+
+const ROLLBACK: Rollback = Rollback { restored: 1, newest: 3 };
+
+/// Offers a generation that may replace the copy only beside it, for which a single node has no place.
+fn offer_update(harness: &mut Harness, generation: u64, rollback: Option<Rollback>) -> Vec<(MemberId, M)> {
+    let mut offer = harness.offer(1, generation, PartitionPolicy::Autonomous);
+    let M::Offer { replace, .. } = &mut offer else { unreachable!() };
+    *replace = ReplacePolicy::Overlap;
+    harness.receive(HOME, offer.with_fields(rollback.as_ref().map_or(Extensions::NONE, Extensions::of)))
+}
+
+fn with_waiting_update() -> Harness {
+    let mut harness = Harness::new();
+    harness.join_node(N1, 1_000);
+    let (_, token) = harness.place_replica(PartitionPolicy::Autonomous);
+    harness.receive(
+        N1,
+        M::Status { replica: replica(), token, run: RunPhase::Ready, order: ReportOrder::default() },
+    );
+    offer_update(&mut harness, 2, None);
+    assert_eq!(wanted_generation(&harness.lead), 2);
+    harness
+}
+
+fn wanted_generation(lead: &Lead) -> u64 {
+    lead.mandates().next().unwrap().1.spec.generation
+}
+
+fn confirmation(sent: &[(MemberId, M)]) -> Option<Rollback> {
+    sent.iter().find_map(|(_, message)| message.clone().into_parts().1.get().unwrap())
+}
+
+#[test]
+fn rollback_restores_the_generation_of_the_copy_and_is_journaled_and_confirmed() {
+    let mut harness = with_waiting_update();
+    let stage = harness.stage();
+    let sent = offer_update(&mut harness, 3, Some(ROLLBACK));
+    assert_eq!((confirmation(&sent), harness.stage()), (Some(ROLLBACK), stage));
+    assert_eq!(wanted_generation(&harness.lead), 1);
+    assert_eq!(wanted_generation(&Lead::recover(config(), &harness.journal)), 1);
+}
+
+#[test]
+fn late_offer_of_the_withdrawn_generation_is_ignored_but_a_newer_one_is_taken() {
+    let mut harness = with_waiting_update();
+    offer_update(&mut harness, 3, Some(ROLLBACK));
+    offer_update(&mut harness, 2, None);
+    assert_eq!(wanted_generation(&harness.lead), 1);
+    let sent = offer_update(&mut harness, 3, None);
+    assert_eq!((wanted_generation(&harness.lead), confirmation(&sent)), (3, None));
+}
+
+#[test]
+fn rollback_to_another_generation_than_the_running_one_is_an_ordinary_update() {
+    let mut harness = with_waiting_update();
+    let sent = offer_update(&mut harness, 3, Some(Rollback { restored: 2, newest: 3 }));
+    assert_eq!((wanted_generation(&harness.lead), confirmation(&sent)), (3, None));
+}
+
+#[test]
+fn late_rollback_does_not_undo_a_newer_generation() {
+    let mut harness = with_waiting_update();
+    offer_update(&mut harness, 4, None);
+    let sent = offer_update(&mut harness, 3, Some(ROLLBACK));
+    assert_eq!((wanted_generation(&harness.lead), confirmation(&sent)), (4, None));
+}
