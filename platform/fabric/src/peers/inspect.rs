@@ -14,8 +14,9 @@ use crate::process::Fault;
 
 /// Total timeout of a request.
 const DEADLINE: Duration = Duration::from_secs(2);
-/// The same for a page of a log, which is large, and for which a kubelet may read its whole file.
-const LOG_PAGE_DEADLINE: Duration = Duration::from_secs(15);
+/// The same for slow requests: a page of a log, for which a kubelet may read its whole file, and a rebalancing
+/// search, which takes a minimum number of steps however busy its node is.
+const SLOW_DEADLINE: Duration = Duration::from_secs(15);
 
 /// A request to another member.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -282,14 +283,14 @@ impl InspectRequest {
 
     /// Returns the time that the request may take.
     fn deadline(&self) -> Duration {
-        let is_page = |request: &Self| matches!(request, Self::LogPage(..));
-        let is_page = match self {
+        let is_slow = |request: &Self| matches!(request, Self::LogPage(..) | Self::Rebalance { .. });
+        let is_slow = match self {
             Self::ForPerson { request, .. } => {
-                codeco_protocol::wire::decode::<Self>(request).is_ok_and(|it| is_page(&it))
+                codeco_protocol::wire::decode::<Self>(request).is_ok_and(|it| is_slow(&it))
             }
-            request => is_page(request),
+            request => is_slow(request),
         };
-        if is_page { LOG_PAGE_DEADLINE } else { DEADLINE }
+        if is_slow { SLOW_DEADLINE } else { DEADLINE }
     }
 }
 
@@ -412,6 +413,18 @@ fn unanswered(error: &WireError) -> InspectError {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn rebalancing_may_take_longer_than_a_listing_also_for_a_person() {
+        for (request, deadline) in [
+            (InspectRequest::Rebalance { apply: true, moves: 1 }, SLOW_DEADLINE),
+            (InspectRequest::Events, DEADLINE),
+        ] {
+            let encoded = codeco_protocol::wire::encode(&request).unwrap();
+            let for_person = InspectRequest::ForPerson { proof: String::new(), request: encoded };
+            assert_eq!([request.deadline(), for_person.deadline()], [deadline; 2]);
+        }
+    }
 
     #[test]
     fn broken_stream_is_told_in_plain_words() {
