@@ -11,10 +11,10 @@ use serde_json::{Value, json};
 use crate::stage::{Stage, codeco, scripts, until, workspace};
 
 pub(crate) const STORIES: &[Story] = &[
-    story!(application_is_applied_inspected_and_deleted_without_a_trace, members: 5).in_first_tier(),
-    story!(broken_manifests_are_refused_with_precise_errors, members: 2).in_first_tier(),
-    story!(command_without_a_hub_reports_the_cause_and_a_next_step, members: 1).in_first_tier(),
-    story!(programs_print_their_configuration_and_name_invalid_options, members: 1).in_first_tier(),
+    story!(application_is_applied_inspected_and_deleted_without_a_trace, members: 5).on_every_change(),
+    story!(broken_manifests_are_refused_with_precise_errors, members: 2).on_every_change(),
+    story!(command_without_a_hub_reports_the_cause_and_a_next_step, members: 1).on_every_change(),
+    story!(programs_print_their_configuration_and_name_invalid_options, members: 1).on_every_change(),
 ];
 
 const APP: &str = "app/media-streaming";

@@ -18,7 +18,7 @@ pub(crate) const STORIES: &[Story] = &[
     story!(fifty_kills_during_placement_neither_lose_nor_duplicate_a_promise, members: 7),
     story!(replicas_of_a_dead_agent_restart_elsewhere, members: 4),
     story!(fleet_stopped_while_an_agent_is_dead_leaves_nothing_behind, members: 3),
-    story!(audit_detects_stray_processes_and_forged_journals, members: 2).in_first_tier(),
+    story!(audit_detects_stray_processes_and_forged_journals, members: 2).on_every_change(),
 ];
 
 const KILLS: u32 = 50;

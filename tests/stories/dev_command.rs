@@ -18,7 +18,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 pub(crate) const STORIES: &[Story] = &[
-    story!(dev_fleet_stops_cleanly_and_restarts_unchanged, members: 5).in_first_tier(),
+    story!(dev_fleet_stops_cleanly_and_restarts_unchanged, members: 5).on_every_change(),
     story!(demo_page_outlasts_each_node_that_answered_without_root, members: 7),
     story!(server_with_a_fixed_port_is_updated_drained_and_scaled, members: 5).needs(&PYTHON),
     story!(replicated_server_has_private_networks_with_and_without_root, members: 5).needs(&PRIVATE_NETWORKS),

@@ -10,7 +10,7 @@ use codeco_tests::{
 use codeco_tests::{Story, story};
 
 pub(crate) const STORIES: &[Story] = &[
-    story!(killed_lead_is_replaced_without_disturbing_other_nodes, members: 4).in_first_tier(),
+    story!(killed_lead_is_replaced_without_disturbing_other_nodes, members: 4).on_every_change(),
     story!(minority_elects_no_lead_and_runs_no_fenced_replicas, members: 4),
     story!(cold_boot_starts_autonomous_replicas_at_once_and_fenced_ones_with_a_majority, members: 4),
     story!(lead_and_voters_that_lose_their_journals_are_replaced_one_at_a_time, members: 4),

@@ -23,7 +23,7 @@ use crate::attacker::{authority, credentials, foreign_ca, loopback, node_role};
 use crate::stage::{Stage, until, workspace};
 
 pub(crate) const STORIES: &[Story] =
-    &[story!(attacks_are_refused_logged_once_and_disturb_nothing, members: 5).in_first_tier()];
+    &[story!(attacks_are_refused_logged_once_and_disturb_nothing, members: 5).on_every_change()];
 
 /// Repetitions of each attack, to check that repeats are counted but not logged again.
 const TIMES: u64 = 3;

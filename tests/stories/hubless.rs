@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use crate::stage::{Stage, scripts, until};
 
 pub(crate) const STORIES: &[Story] = &[
-    story!(fleet_works_without_its_hub_and_an_empty_hub_relearns_the_state, members: 5).in_first_tier(),
+    story!(fleet_works_without_its_hub_and_an_empty_hub_relearns_the_state, members: 5).on_every_change(),
     story!(without_a_hub_every_site_is_asked_or_shown_as_unknown, members: 5),
 ];
 

@@ -95,6 +95,7 @@ fn main() -> ExitCode {
     // The longest come first, so that the run does not end by waiting for one of them.
     codeco_tests::story::main(
         env!("CARGO_BIN_EXE_codeco-under-test"),
+        codeco_tests::story::Suite::Complete,
         &[
             kubernetes_bed::daily::STORIES,
             kubernetes_bed::faults::STORIES,

@@ -8,7 +8,7 @@ use codeco_tests::{Story, story};
 use serde_json::Value;
 
 pub(crate) const STORIES: &[Story] = &[
-    story!(rebalance_spreads_crowded_replicas_without_downtime, members: 4).in_first_tier(),
+    story!(rebalance_spreads_crowded_replicas_without_downtime, members: 4).on_every_change(),
     story!(replicas_move_to_make_room_for_a_large_one, members: 3),
     story!(higher_class_preempts_a_lower_one_if_no_move_makes_room, members: 2),
     story!(cluster_rebalances_automatically_and_reports_why, members: 4),

@@ -20,10 +20,10 @@ use serde_json::Value;
 use crate::stage::workspace;
 
 pub(crate) const STORIES: &[Story] = &[
-    story!(fleet_stored_by_9b392f5_opens_whole, members: 7).in_first_tier(),
-    story!(fleet_stored_by_35b26b3_opens_whole, members: 7).in_first_tier(),
-    story!(fleet_stored_by_9a2661a_opens_whole, members: 7).in_first_tier(),
-    story!(routes_and_metrics_of_every_release_answer, members: 2).in_first_tier(),
+    story!(fleet_stored_by_9b392f5_opens_whole, members: 7).on_every_change(),
+    story!(fleet_stored_by_35b26b3_opens_whole, members: 7).on_every_change(),
+    story!(fleet_stored_by_9a2661a_opens_whole, members: 7).on_every_change(),
+    story!(routes_and_metrics_of_every_release_answer, members: 2).on_every_change(),
 ];
 
 const SHAPE: FleetShape = FleetShape { clusters: 2, nodes: 3, lease: Lease::Long };

@@ -8,7 +8,7 @@ use codeco_tests::{Story, story};
 use rustix::process::{Pid, Signal, kill_process};
 
 pub(crate) const STORIES: &[Story] = &[
-    story!(killed_members_come_back_to_the_same_state, members: 5).in_first_tier(),
+    story!(killed_members_come_back_to_the_same_state, members: 5).on_every_change(),
     story!(agents_restart_their_replicas_when_their_guards_are_killed, members: 5),
 ];
 

@@ -8,7 +8,7 @@ use codeco_tests::{Fleet, FleetShape, Lease, Watch, never};
 use codeco_tests::{Story, story};
 
 pub(crate) const STORIES: &[Story] = &[
-    story!(rollout_and_drain_respect_the_disruption_budget, members: 4).in_first_tier(),
+    story!(rollout_and_drain_respect_the_disruption_budget, members: 4).on_every_change(),
     story!(unplaceable_application_gets_a_reason_and_a_remedy, members: 4),
 ];
 

@@ -10,7 +10,7 @@ use codeco_tests::{Fleet, Story, story};
 use serde_json::{Value, json};
 
 pub(crate) const STORIES: &[Story] = &[
-    story!(actor_that_panics_once_is_restarted_without_disturbing_replicas, members: 5).in_first_tier(),
+    story!(actor_that_panics_once_is_restarted_without_disturbing_replicas, members: 5).on_every_change(),
     story!(operator_restarts_every_actor_without_a_failure_or_harm_to_a_copy, members: 3),
     story!(node_without_the_link_to_its_guard_loses_its_replicas, members: 4),
     story!(actor_that_keeps_panicking_makes_its_process_not_ready, members: 5),

@@ -16,7 +16,7 @@ pub use child::host;
 pub(crate) use child::is_story;
 pub use invariant::never;
 pub(crate) use invariant::{panic_on_violation, record_violation};
-pub use runner::main;
+pub use runner::{Suite, main};
 
 /// A prerequisite of a story on the machine.
 #[derive(Debug)]
@@ -45,8 +45,8 @@ pub struct Story {
     /// Number of hub and agent processes. Each takes one of the machine's slots, which limit how many run at
     /// once.
     members: usize,
-    /// True if `cargo test` runs the story, not only `.ci/run`.
-    is_first_tier: bool,
+    /// False if the story is marked as ignored.
+    runs_on_every_change: bool,
     needs: Option<&'static Need>,
 }
 
@@ -54,13 +54,13 @@ impl Story {
     /// Used by [`story!`](crate::story!).
     #[must_use]
     pub const fn new(module: &'static str, function: &'static str, members: usize, run: fn()) -> Self {
-        Self { module, function, run, members, is_first_tier: false, needs: None }
+        Self { module, function, run, members, runs_on_every_change: false, needs: None }
     }
 
-    /// Puts the story in the first tier, which `cargo test` runs too.
+    /// Makes every `.ci/run` include the story, not only `.ci/run full`.
     #[must_use]
-    pub const fn in_first_tier(self) -> Self {
-        Self { is_first_tier: true, ..self }
+    pub const fn on_every_change(self) -> Self {
+        Self { runs_on_every_change: true, ..self }
     }
 
     /// Adds a prerequisite.

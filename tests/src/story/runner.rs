@@ -1,6 +1,5 @@
-//! The `stories` binary: selects and runs stories, and reports the results. A story takes one of the
-//! machine's limited slots per member. It is excused if it fails under CPU load but then passes alone. The
-//! first tier is the set of stories that plain `cargo test` runs; the full tier has all of them.
+//! The `stories` and `smoke` binaries: they select and run stories, and report the results. A story takes one
+//! of the machine's limited slots per member. It is excused if it fails under CPU load but then passes alone.
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -24,6 +23,15 @@ const SLOWEST: usize = 5;
 /// that.
 static QUEUE: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
+/// The stories that a test binary contains.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Suite {
+    /// The few that plain `cargo test` runs.
+    Smoke,
+    /// All stories.
+    Complete,
+}
+
 /// Results collected during a run, printed at its end.
 #[derive(Debug, Default)]
 struct RunSummary {
@@ -41,8 +49,11 @@ struct Excused {
 
 /// Runs the stories that the command line selects. They test `program`, unless `CODECO_PROGRAM` overrides it.
 #[must_use]
-pub fn main(program: &'static str, modules: &[&'static [Story]]) -> ExitCode {
+pub fn main(program: &'static str, suite: Suite, modules: &[&'static [Story]]) -> ExitCode {
     let mut stories: Vec<&'static Story> = modules.iter().flat_map(|theme| theme.iter()).collect();
+    if suite == Suite::Smoke {
+        stories.retain(|story| story.runs_on_every_change);
+    }
     // In a child process, run only the story that the runner named.
     if let Ok(wanted) = std::env::var(child::STORY_VARIABLE) {
         let story = stories.into_iter().find(|story| story.name() == wanted).expect("a story of that name");
@@ -54,7 +65,9 @@ pub fn main(program: &'static str, modules: &[&'static [Story]]) -> ExitCode {
         Ok(list) => list,
         Err(error) => return fail_run(&format!("tests/under-load.toml: {error}")),
     };
-    if let Some(unknown) = list.unknown_names(&names).next() {
+    if suite == Suite::Complete
+        && let Some(unknown) = list.unknown_names(&names).next()
+    {
         return fail_run(&format!("tests/under-load.toml names {unknown}, but no story has that name"));
     }
     // Start the longest stories first, and those without a recorded time. Otherwise a long one would run
@@ -68,7 +81,7 @@ pub fn main(program: &'static str, modules: &[&'static [Story]]) -> ExitCode {
     let trial = |story: &'static Story| {
         let trial_summary = Arc::clone(&summary);
         Trial::ignorable_test(story.name(), move || run_story(story, program, show_output, &trial_summary))
-            .with_ignored_flag(!story.is_first_tier)
+            .with_ignored_flag(!story.runs_on_every_change)
     };
     let trials: Vec<Trial> = stories.iter().map(|story| trial(story)).collect();
     if !arguments.list {
@@ -87,7 +100,10 @@ pub fn main(program: &'static str, modules: &[&'static [Story]]) -> ExitCode {
     let summary = std::mem::take(&mut *summary.lock());
     print_slowest(&summary.seconds);
     if !arguments.include_ignored && !arguments.ignored && arguments.filter.is_none() {
-        print_left_out(&stories);
+        match suite {
+            Suite::Smoke => println!("for more end-to-end tests, run: cargo test --test stories"),
+            Suite::Complete => print_left_out(&stories),
+        }
     }
     for Excused { name, pressure: waited, output_tail } in &summary.excused {
         let share = waited.map_or("?".into(), |share| format!("{:.0}", share * 100.0));
@@ -143,7 +159,7 @@ fn print_slowest(seconds: &[(u64, String)]) {
 
 /// Prints how many stories this run left out, and the prerequisites that this machine lacks for them.
 fn print_left_out(stories: &[&'static Story]) {
-    let skipped: Vec<_> = stories.iter().filter(|story| !story.is_first_tier).collect();
+    let skipped: Vec<_> = stories.iter().filter(|story| !story.runs_on_every_change).collect();
     println!("left out: {} stories of the full tier, which `.ci/run full` runs", skipped.len());
     let mut lacking: BTreeMap<String, usize> = BTreeMap::new();
     for missing in skipped.iter().filter_map(|story| (story.needs?.missing)()) {

@@ -11,7 +11,7 @@ use super::pods::object;
 use codeco_tests::{Story, story};
 
 pub(crate) const STORIES: &[Story] =
-    &[story!(missing_and_superfluous_rules_are_both_reported, members: 1).in_first_tier()];
+    &[story!(missing_and_superfluous_rules_are_both_reported, members: 1).on_every_change()];
 
 /// A permission as in RBAC rules: API group, resource with subresource, and verb.
 type Right = (String, String, String);
