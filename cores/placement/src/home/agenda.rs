@@ -120,3 +120,28 @@ impl Agenda {
         Micros(PAUSE_PER_APP.0.saturating_mul(self.awake.len() as u64))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_latest_visits_are_remembered() {
+        let apps: Vec<AppUid> = (0..).map(AppUid).take(VISITED_MAX + 2).collect();
+        let mut agenda = Agenda::default();
+        apps.chunks(100).for_each(|pass| agenda.note_visits(pass));
+        assert!(agenda.visited_after(1).is_none());
+        assert!(agenda.visited_after(2).unwrap().eq(apps[2..].iter().copied()));
+    }
+
+    #[test]
+    fn forgotten_application_leaves_no_alarm() {
+        let mut agenda = Agenda::default();
+        agenda.wake(AppUid(1));
+        agenda.begin_pass(BootTime(1));
+        agenda.sleep(AppUid(1), Some(BootTime(9)));
+        assert_eq!(agenda.next_due(), Some(BootTime(9)));
+        agenda.forget(AppUid(1));
+        assert_eq!(agenda.next_due(), None);
+    }
+}

@@ -582,9 +582,16 @@ mod facts;
 mod following;
 mod growth;
 mod handover;
+mod idle;
+mod index;
+mod inquiry;
+#[cfg(debug_assertions)]
+mod invariants;
 mod jobs;
 mod journal;
 mod lifecycle;
+mod mandates;
+mod moving_out;
 mod name_conflicts;
 mod overrides;
 mod places;
@@ -597,7 +604,9 @@ mod scale;
 mod shifting;
 mod source_ties;
 mod sourced_sites;
+mod standbys;
 mod take_over;
+mod withdrawn;
 
 #[test]
 fn home_asks_a_new_lead_until_it_answers() {

@@ -68,3 +68,18 @@ impl Home {
         records.into_iter().for_each(|record| self.record(record, out));
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn written_off_assignments_are_limited() {
+        let replica = ReplicaId { app: AppUid(1), service: "web".parse().unwrap(), index: 0 };
+        let (cluster, mut write_offs) = (ClusterName::new("east").unwrap(), WriteOffs::default());
+        for id in (1..).map(MandateId).take(WRITTEN_OFF_MAX + 2) {
+            write_offs.add(&replica, id, &cluster);
+        }
+        assert_eq!(write_offs.mandates_of(&cluster).count(), WRITTEN_OFF_MAX);
+    }
+}

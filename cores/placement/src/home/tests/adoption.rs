@@ -13,10 +13,10 @@ use crate::home::{AppRecords, PeerOverview};
 
 pub(super) const OLD: MemberId = MemberId(20);
 pub(super) const KEEPER: MemberId = MemberId(21);
-const OTHER: MemberId = MemberId(22);
+pub(super) const OTHER: MemberId = MemberId(22);
 pub(super) const ADOPT_AFTER: Micros = Micros::from_secs(10);
 
-fn adoptable(partition: PartitionPolicy) -> AppSpec {
+pub(super) fn adoptable(partition: PartitionPolicy) -> AppSpec {
     let mut spec = app(2, 100);
     spec.services[0].spec.partition = partition;
     spec.context.demands.adopt_after = Some(ADOPT_AFTER);
@@ -608,4 +608,69 @@ fn restarted_home_repeats_only_unanswered_backup_requests_at_the_resend_interval
     assert_eq!(asked(restarted.advance(half_interval)), []);
     assert_eq!(asked(restarted.advance(half_interval)), [KEEPER], "the interval has passed");
     assert_eq!(asked(restarted.advance(INQUIRY_MAX)), [], "the inquiry has timed out");
+}
+
+#[test]
+fn deletion_reports_its_wait_for_standbys_once_and_ten_seconds_after_the_last_return() {
+    let (mut old, _) = home_and_keeper(PartitionPolicy::Autonomous);
+    let notes_after = |old: &mut Fixture, seconds| {
+        old.notes.clear();
+        old.advance(Micros::from_secs(seconds));
+        old.notes.clone()
+    };
+    old.delete();
+    assert!([1, 20].map(|seconds| notes_after(&mut old, seconds)).iter().all(Vec::is_empty));
+    for index in 0..2 {
+        old.return_mandate(old.holder(index), index);
+    }
+    // The backup that `KEEPER` has acknowledged lacks the deletion.
+    let waits = HomeNote::DeletionWaits(AppUid(1), AppName::new("a").unwrap(), vec![KEEPER, OTHER]);
+    let notes = [1, 9, 1, 1, 20].map(|seconds| notes_after(&mut old, seconds));
+    assert_eq!(notes, [vec![], vec![], vec![waits], vec![], vec![]]);
+}
+
+#[test]
+fn deletion_waits_for_the_former_home_unless_it_was_taken_over_or_forgotten() {
+    for (taken_over, forgotten, waits) in [(false, OTHER, true), (true, OTHER, false), (false, OLD, false)] {
+        let mut journal =
+            vec![inquiry::created(), HomeRecord::FormerHome { app: AppUid(1), former: Some(OLD) }];
+        journal.extend(taken_over.then_some(HomeRecord::TakenOver { app: AppUid(1) }));
+        let mut fixture = Fixture::from_journal(journal);
+        fixture.feed(HomeInput::Peers(PeerOverview {
+            forgotten: [forgotten].into(),
+            ..PeerOverview::default()
+        }));
+        fixture.advance(INQUIRY_MAX);
+        fixture.delete();
+        assert_eq!(fixture.home.app(AppUid(1)).is_some(), waits, "{taken_over}, {forgotten:?}");
+    }
+}
+
+#[test]
+fn retired_home_leaves_a_lost_assignment_to_the_successor_that_knows_it() {
+    use super::inquiry::{assigned, created, lost};
+    let retired = HomeRecord::Retired { app: AppUid(1), common: vec![(replica(0), MandateId(1))] };
+    let mut fixture =
+        Fixture::from_journal(vec![created(), assigned(1, EAST), lost(1), assigned(2, WEST), retired]);
+    assert_eq!(fixture.recalls_after(Micros::from_secs(1)), [(WEST, MandateId(2))]);
+}
+
+#[test]
+fn reminder_gets_the_gossiped_successor_only_if_the_home_has_nothing_to_recall() {
+    use super::inquiry::{EPOCH, NEXT_EPOCH, applied_as, assigned, created, reminder};
+    let claimed = Epoch { owner: KEEPER, ..NEXT_EPOCH };
+    let retired = HomeRecord::Retired { app: AppUid(1), common: vec![] };
+    for (journal, expected) in [
+        (vec![], Some(claimed)),
+        (vec![applied_as(app(1, 100), NEXT_EPOCH, 1)], Some(NEXT_EPOCH)),
+        (vec![created(), assigned(1, EAST), retired], None),
+        (vec![HomeRecord::Tombstone { app: AppUid(1), epoch: EPOCH }], None),
+    ] {
+        let mut fixture = Fixture::from_journal(journal);
+        let AppContext { namespace, name, uid, .. } = app(1, 100).context;
+        let claims = vec![Claim { namespace, name, uid, epoch: claimed, deleting: false }];
+        fixture.feed(HomeInput::Peers(PeerOverview { claims, ..PeerOverview::default() }));
+        let sent = fixture.receive(EAST, reminder(EAST, EPOCH, 1));
+        assert_eq!(successors(&sent), Vec::from_iter(expected.map(|epoch| (EAST, epoch))));
+    }
 }

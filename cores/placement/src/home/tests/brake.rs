@@ -155,3 +155,44 @@ fn scaling_down_is_rate_limited_but_deletion_is_not() {
     fixture.delete();
     assert_eq!(recalling(&fixture), 60);
 }
+
+/// Lets each phase last its seconds with the given clusters reachable, and returns the circuit breaker's events.
+fn events_of(fixture: &mut Fixture, phases: &[(u64, &[MemberId])]) -> Vec<HomeNote> {
+    for (seconds, reachable) in phases {
+        for _ in 0..2 {
+            fixture.feed_reachable(reachable);
+        }
+        fixture.now = fixture.now + Micros::from_secs(*seconds);
+        for lead in *reachable {
+            fixture
+                .receive(*lead, M::Watch { nonce: 7, term: term(1, *lead), allowance: Micros::from_secs(3) });
+        }
+        fixture.advance(Micros(0));
+    }
+    let is_event = |note: &HomeNote| matches!(note, HomeNote::BrakeEngaged(_) | HomeNote::BrakeReleased);
+    std::mem::take(&mut fixture.notes).into_iter().filter(is_event).collect()
+}
+
+#[test]
+fn circuit_breaker_engages_only_for_a_due_failover_and_counts_only_the_present_outage() {
+    let engaged = || HomeNote::BrakeEngaged(crate::rules::brake::Missing { silent: 2, total: 3 });
+    let events = |phases: &[(u64, &[MemberId])]| events_of(&mut Fixture::among_three(), phases);
+    assert_eq!(events(&[(60, &[EAST])]), [], "the unreachable clusters run nothing");
+    assert_eq!(events(&[(700, &[EAST, NORTH]), (60, &[NORTH])]), [], "the west is long gone");
+    assert_eq!(events(&[(700, &[EAST, NORTH]), (1, &ALL), (60, &[NORTH])]), [engaged()]);
+    assert_eq!(events(&[(60, &[NORTH]), (1, &ALL)]), [engaged(), HomeNote::BrakeReleased]);
+}
+
+#[test]
+fn operator_can_release_only_an_engaged_circuit_breaker_and_for_a_known_cluster() {
+    let releases = |fixture: &mut Fixture, name| {
+        fixture.home.release_brake(fixture.now, &ClusterName::new(name).unwrap(), &mut vec![])
+    };
+    let mut fixture = Fixture::among_three();
+    fixture.feed_reachable(&[NORTH]);
+    assert!(!releases(&mut fixture, "east"));
+    events_of(&mut fixture, &[(60, &[NORTH])]);
+    assert!(!releases(&mut fixture, "south"));
+    fixture.feed(HomeInput::Clusters(vec![facts(cluster(NORTH), term(1, NORTH), true)]));
+    assert!(releases(&mut fixture, "east"), "its summary has expired, but it has been in contact");
+}

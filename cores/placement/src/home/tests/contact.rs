@@ -13,7 +13,7 @@ use crate::home::{KEEP_VERSION, Pick};
 
 const LOST_AFTER: Micros = Micros::from_secs(20);
 
-fn spec(partition: PartitionPolicy, on_reconnect: OnReconnect) -> AppSpec {
+pub(super) fn spec(partition: PartitionPolicy, on_reconnect: OnReconnect) -> AppSpec {
     let mut spec = app(1, 100);
     spec.services[0].spec.partition = partition;
     spec.services[0].spec.lost_after = Some(LOST_AFTER);
@@ -22,7 +22,7 @@ fn spec(partition: PartitionPolicy, on_reconnect: OnReconnect) -> AppSpec {
 }
 
 /// Returns a home with one replica in the east, whose lead has just sent a `Watch`.
-fn in_the_east(partition: PartitionPolicy, on_reconnect: OnReconnect) -> Fixture {
+pub(super) fn in_the_east(partition: PartitionPolicy, on_reconnect: OnReconnect) -> Fixture {
     let mut fixture = Fixture::new();
     let asked = fixture.apply(spec(partition, on_reconnect));
     assert_eq!(offers(&fixture.answer_bids(&asked, EAST)).len(), 1);
@@ -33,7 +33,7 @@ fn in_the_east(partition: PartitionPolicy, on_reconnect: OnReconnect) -> Fixture
 
 impl Fixture {
     /// Delivers the lead's report that replica 0 is ready under this mandate and attempt.
-    fn report_ready(&mut self, lead: MemberId, mandate: u64, attempt: u64) -> Vec<(MemberId, M)> {
+    pub(super) fn report_ready(&mut self, lead: MemberId, mandate: u64, attempt: u64) -> Vec<(MemberId, M)> {
         self.report_copy(lead, mandate, attempt, 1, RunPhase::Ready)
     }
 
@@ -76,7 +76,7 @@ impl Fixture {
     }
 
     /// Advances time until the home requests bids, for at most `span`.
-    fn until_asked(&mut self, span: Micros) -> Vec<(MemberId, M)> {
+    pub(super) fn until_asked(&mut self, span: Micros) -> Vec<(MemberId, M)> {
         let end = self.now + span;
         while self.now < end {
             let sent = self.advance(Micros::from_millis(250));
@@ -88,7 +88,7 @@ impl Fixture {
     }
 
     /// Advances time by `span`, and returns the recalls sent.
-    fn recalls_after(&mut self, span: Micros) -> Vec<(MemberId, MandateId)> {
+    pub(super) fn recalls_after(&mut self, span: Micros) -> Vec<(MemberId, MandateId)> {
         let sent = self.advance(span);
         let recall = |(to, message): &(MemberId, M)| match message {
             M::Recall { mandate, .. } => Some((*to, *mandate)),
@@ -372,4 +372,174 @@ fn change_to_fence_reaches_no_lead_while_a_lost_copy_may_run() {
     let mut sent = fixture.hand_back(EAST, 1);
     sent.extend(fixture.advance(Micros::from_secs(2)));
     assert!(offered_generations(&sent).contains(&(WEST, 2)), "{sent:?}");
+}
+
+/// Returns a home whose `autonomous` replica was lost in the east, and has just been offered to the west.
+fn replaced(rule: OnReconnect) -> Fixture {
+    let mut fixture = in_the_east(PartitionPolicy::Autonomous, rule);
+    let asked = fixture.until_asked(Micros::from_secs(40));
+    fixture.answer_bids(&asked, WEST);
+    fixture
+}
+
+/// Returns `true` if replica 0 counts as lost after a minute without any message.
+fn is_lost_after_a_minute(fixture: &mut Fixture) -> bool {
+    fixture.advance(Micros::from_secs(1));
+    fixture.advance(Micros::from_secs(60));
+    fixture.notes.iter().any(|note| matches!(note, HomeNote::ClusterLost(..)))
+}
+
+fn updated(partition: PartitionPolicy, rule: OnReconnect) -> AppSpec {
+    let mut spec = spec(partition, rule);
+    spec.services[0].spec.resources.cpu = MilliCpu(200);
+    spec
+}
+
+#[test]
+fn lost_after_applies_from_the_first_offer_and_not_during_a_deletion() {
+    for is_deleted in [false, true] {
+        let mut fixture = Fixture::new();
+        let asked = fixture.apply(spec(PartitionPolicy::Fence, OnReconnect::KeepOriginal));
+        fixture.answer_bids(&asked, EAST);
+        if is_deleted {
+            fixture.delete();
+        }
+        assert_eq!(is_lost_after_a_minute(&mut fixture), !is_deleted);
+    }
+}
+
+#[test]
+fn only_a_change_to_fence_suspends_lost_after_until_the_cluster_runs_it() {
+    use PartitionPolicy::{Autonomous, Fence};
+    for (before, after, reported_generation, is_lost) in [
+        (Autonomous, Fence, 1, false),
+        (Autonomous, Fence, 2, true),
+        (Autonomous, Autonomous, 1, true),
+        (Fence, Fence, 1, true),
+    ] {
+        let mut fixture = in_the_east(before, OnReconnect::KeepOriginal);
+        fixture.apply(updated(after, OnReconnect::KeepOriginal));
+        fixture.report_copy(EAST, 1, 1, reported_generation, RunPhase::Ready);
+        assert_eq!(is_lost_after_a_minute(&mut fixture), is_lost, "{before:?} to {after:?}");
+    }
+}
+
+#[test]
+fn failover_of_many_replicas_is_rate_limited() {
+    let mut many = spec(PartitionPolicy::Autonomous, OnReconnect::KeepOriginal);
+    many.services[0].replicas = 45;
+    let mut fixture = Fixture::new();
+    let asked = fixture.apply(many);
+    fixture.answer_bids(&asked, EAST);
+    let lost = [1, 60, 1].map(|seconds| {
+        fixture.advance(Micros::from_secs(seconds));
+        fixture.notes.iter().filter(|note| matches!(note, HomeNote::ClusterLost(..))).count()
+    });
+    assert_eq!(lost, [0, 32, 40]);
+}
+
+#[test]
+fn lost_autonomous_assignment_is_not_void_and_is_reinstated_silently_if_it_has_no_replacement() {
+    let mut fixture = in_the_east(PartitionPolicy::Autonomous, OnReconnect::KeepNewest);
+    assert!(is_lost_after_a_minute(&mut fixture));
+    assert_eq!(fixture.send_watch(EAST), []);
+    fixture.report_ready(EAST, 1, 1);
+    assert_eq!(fixture.holder(0), EAST);
+    assert!(!fixture.notes.iter().any(|note| matches!(note, HomeNote::Reconciled(..))));
+}
+
+#[test]
+fn hub_counts_a_cluster_as_founded_except_from_its_loss_until_its_return() {
+    assert!(!Fixture::new().home.is_founded(&cluster(EAST)), "an agent remembers no clusters");
+    let config = HomeConfig { remembers_clusters: true, ..HomeConfig::new(HOME, 1) };
+    let mut hub = Fixture { home: Home::recover(config, &[]), ..Fixture::new() };
+    hub.feed_clusters();
+    assert!(hub.home.is_founded(&cluster(EAST)));
+    hub.feed(HomeInput::Clusters(vec![]));
+    hub.home.cluster_lost(hub.now, &cluster(EAST), &mut vec![]);
+    assert!(!hub.home.is_founded(&cluster(EAST)) && hub.home.is_founded(&cluster(WEST)));
+    hub.feed_clusters();
+    assert!(hub.home.is_founded(&cluster(EAST)));
+}
+
+#[test]
+fn replica_that_became_fence_is_placed_only_once_an_operator_declares_its_old_cluster_lost() {
+    let declare =
+        |fixture: &mut Fixture, lead| fixture.home.cluster_lost(fixture.now, &cluster(lead), &mut vec![]);
+    let is_placed = |fixture: &mut Fixture| {
+        let asked = fixture.until_asked(Micros::from_secs(5));
+        offers(&fixture.answer_bids(&asked, WEST)).contains(&(WEST, term(1, WEST), MandateId(2)))
+    };
+    let mut fixture = in_the_east(PartitionPolicy::Autonomous, OnReconnect::KeepOriginal);
+    assert!(is_lost_after_a_minute(&mut fixture));
+    fixture.apply(spec(PartitionPolicy::Fence, OnReconnect::KeepOriginal));
+    assert_eq!(declare(&mut fixture, NORTH), 0);
+    assert!(!is_placed(&mut fixture));
+    assert_eq!([EAST, EAST].map(|lead| declare(&mut fixture, lead)), [1, 0]);
+    assert!(is_placed(&mut fixture));
+}
+
+#[test]
+fn change_to_fence_is_withheld_until_a_recalled_copy_is_returned() {
+    let mut fixture = Fixture::with_two_copies(OnReconnect::KeepNewest, 1);
+    assert!(fixture.notes.contains(&HomeNote::Reconciled(replica(0), cluster(WEST), cluster(EAST))));
+    fixture.apply(spec(PartitionPolicy::Fence, OnReconnect::KeepNewest));
+    assert_eq!(offered_generations(&fixture.advance(Micros::from_secs(11))), [(WEST, KEEP_VERSION)]);
+}
+
+#[test]
+fn rollout_may_replace_the_current_copy_and_not_the_lost_one() {
+    let mut fixture = replaced(OnReconnect::KeepOriginal);
+    fixture.report_ready(WEST, 2, 1);
+    fixture.apply(updated(PartitionPolicy::Autonomous, OnReconnect::KeepOriginal));
+    let permissions =
+        fixture.advance(Micros::from_secs(2)).into_iter().filter_map(|(to, message)| match message {
+            M::Offer { replace, .. } => Some((to, replace)),
+            _ => None,
+        });
+    assert_eq!(
+        permissions.collect::<Vec<_>>(),
+        [(WEST, ReplacePolicy::StopFirst), (EAST, ReplacePolicy::Keep)]
+    );
+}
+
+#[test]
+fn copy_is_recalled_only_once_the_one_that_stays_serves_or_both_have_failed() {
+    use RunPhase::{Failed, Ready, Starting};
+    // Each case: the original's phase, the replacement's phase and generation, and the leader that gets a recall.
+    for (original, replacement, generation, recalled) in [
+        (Starting, Ready, 1, None),
+        (Ready, Ready, 2, Some(WEST)),
+        (Failed, Starting, 1, None),
+        (Failed, Failed, 1, Some(EAST)),
+    ] {
+        let mut fixture = replaced(OnReconnect::KeepOriginal);
+        fixture.report_copy(WEST, 2, 1, generation, replacement);
+        fixture.report_copy(EAST, 1, 1, 1, original);
+        let leader = fixture.recalls_after(Micros::from_secs(1)).pop().map(|(lead, _)| lead);
+        assert_eq!(leader, recalled, "{original:?} and {replacement:?}");
+    }
+}
+
+#[test]
+fn stuck_copy_gives_way_against_the_reconnect_policy_only_if_it_blocks_a_change_to_fence() {
+    use OnReconnect::{KeepNewest, KeepOriginal};
+    for (rule, stuck) in [(KeepOriginal, (EAST, MandateId(1))), (KeepNewest, (WEST, MandateId(2)))] {
+        for (policy, expected) in
+            [(PartitionPolicy::Fence, vec![stuck]), (PartitionPolicy::Autonomous, vec![])]
+        {
+            let mut fixture = replaced(rule);
+            fixture.apply(spec(policy, rule));
+            let copies = [(WEST, 2), (EAST, 1)];
+            for (lead, mandate) in copies {
+                fixture.report_copy(lead, mandate, 1, 1, RunPhase::Starting);
+            }
+            fixture.now = fixture.now + crate::lead::stuck_after(&spec(policy, rule).services[0].spec);
+            for (lead, mandate) in copies {
+                let phase = if lead == stuck.0 { RunPhase::Starting } else { RunPhase::Ready };
+                fixture.report_copy(lead, mandate, 1, 1, phase);
+            }
+            assert_eq!(fixture.recalls_after(Micros::from_secs(1)), expected, "{rule:?}, {policy:?}");
+        }
+    }
 }

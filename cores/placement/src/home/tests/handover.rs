@@ -91,3 +91,18 @@ fn checkpoint_returned_after_a_reassignment_is_not_fresh() {
         "a copy may have run there by now"
     );
 }
+
+#[test]
+fn late_checkpoint_of_the_last_holder_replaces_an_earlier_one_and_that_of_another_cluster_does_not() {
+    let old = Checkpoint { fresh: false, ..fresh_checkpoint() };
+    for (lead, expected) in [(EAST, fresh_checkpoint()), (WEST, old.clone())] {
+        let mut fixture = in_the_east();
+        let asked = fixture.receive(EAST, handed_back(old.clone()));
+        let mut late = handed_back(fresh_checkpoint());
+        if let M::HandedBack { term, .. } = &mut late {
+            term.owner = lead;
+        }
+        fixture.receive(lead, late);
+        assert_eq!(offered_checkpoint(&fixture.answer_bids(&asked, WEST)), Some(expected));
+    }
+}

@@ -35,7 +35,7 @@ impl Fixture {
         fixture
     }
 
-    fn begin_to_drain_east(&mut self) -> Sent {
+    pub(super) fn begin_to_drain_east(&mut self) -> Sent {
         let mut out = vec![];
         self.home.drain_cluster(self.now, &cluster(EAST), true, &mut out);
         self.carry_out(out)

@@ -206,3 +206,33 @@ fn unplaced_application_exceeds_the_epoch_of_a_later_rival_that_is_gone() {
         assert_eq!(claim_of(&fixture).unwrap().epoch.number, before.number + raise, "{later_ms} ms later");
     }
 }
+
+#[test]
+fn name_is_kept_or_yielded_only_at_the_word_of_the_rivals_home() {
+    use codeco_protocol::extension::Extension;
+    use codeco_protocol::messages::{NameKept, NameOffered, Namesakes};
+    let offered = Extension::of(&NameOffered { apps: Namesakes::new(AppUid(2), AppUid(1)) });
+    let kept = Extension::of(&NameKept { apps: Namesakes::new(AppUid(1), AppUid(2)) });
+    for (clock, later_ms, message) in [(ClockState::Known, -1, offered), (ClockState::Behind, 1, kept)] {
+        for (from, counts) in [(MemberId(2), true), (MemberId(3), false)] {
+            let mut fixture = home_with_app(1, 1, clock);
+            let rival = rival_of(&fixture, later_ms);
+            hear_of(&mut fixture, &[rival]);
+            let written = fixture.journal.len();
+            fixture.receive_backup_message(from, M::Extension(message.clone()));
+            assert_eq!(fixture.journal.len() > written, counts, "{clock:?}, from {from:?}");
+        }
+    }
+}
+
+#[test]
+fn claim_that_was_gossiped_before_the_apply_makes_a_rival() {
+    let members = PeerOverview { alive: [MemberId(2)].into(), ..PeerOverview::default() };
+    let rival = rival_of(&home_with_unplaced_app(), -1);
+    let mut fixture = Fixture::new();
+    fixture.apply(scale::numbered(3));
+    hear_of(&mut fixture, std::slice::from_ref(&rival));
+    fixture.apply(app(1, 100));
+    fixture.feed(HomeInput::PeerChanges(PeerChanges { members, apps: vec![] }));
+    assert_eq!(fixture.home.app(AppUid(1)).unwrap().rival(), Some(&rival));
+}

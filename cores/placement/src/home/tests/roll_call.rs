@@ -136,3 +136,47 @@ fn emptied_home_takes_the_later_backup_of_a_keeper_that_connects_after_a_former_
     fixture.feed(HomeInput::Backup { from: late, message });
     assert_eq!(fixture.home.apps[&AppUid(1)].spec.services[0].replicas, 3);
 }
+
+#[test]
+fn late_standby_is_not_asked_about_a_new_or_deleted_application_or_another_epoch() {
+    use super::inquiry::{NEXT_EPOCH, assigned, created};
+    let mut new = Fixture::new();
+    new.apply(app(1, 100));
+    assert!(!asks_late_keeper(&mut new, KEEPER));
+
+    let deleting = HomeRecord::Deleting { app: AppUid(1) };
+    assert!(!asks_late_keeper(
+        &mut Fixture::from_journal(vec![created(), assigned(1, EAST), deleting]),
+        KEEPER
+    ));
+
+    let mut restarted = Fixture::from_journal(vec![created()]);
+    restarted.feed_peers(&[KEEPER], &[(KEEPER, NEXT_EPOCH)]);
+    assert!(!restarted.home.apps[&AppUid(1)].is_awaiting_keepers());
+}
+
+#[test]
+fn roll_call_requests_neither_resources_nor_nodes_from_a_drained_cluster() {
+    let mut spec = app(1, 100);
+    spec.services[0].node_selector = vec![("disk".into(), "ssd".into())];
+    let drained = HomeRecord::ClusterDrained { cluster: cluster(WEST), drained: true };
+    let mut fixture = Fixture::from_journal(vec![inquiry::applied_as(spec, inquiry::EPOCH, 1), drained]);
+    let asked = fixture.until_asked(Micros::from_secs(5));
+    let demands = asked.iter().filter_map(|(lead, message)| match message {
+        M::BidRequest { demands, .. } => {
+            Some((*lead, demands[0].resources.cpu.0, demands[0].node_selector.len()))
+        }
+        _ => None,
+    });
+    assert_eq!(demands.collect::<Vec<_>>(), [(EAST, 100, 1), (WEST, 0, 0)]);
+}
+
+#[test]
+fn roll_call_does_not_wait_for_a_cluster_whose_assignment_is_lost() {
+    use super::inquiry::{assigned, created};
+    let fenced = HomeRecord::Lost { replica: replica(0), mandate: MandateId(1), recalled: true };
+    let mut fixture = Fixture::from_journal(vec![created(), assigned(1, WEST), fenced]);
+    let clusters = [EAST, WEST].map(|lead| facts(cluster(lead), term(1, lead), lead == EAST));
+    fixture.feed(HomeInput::Clusters(clusters.into()));
+    assert!(fixture.offers_within(2, &[EAST]));
+}

@@ -28,7 +28,7 @@ fn site(lead: MemberId) -> ClusterName {
     ClusterName::new(format!("site-{}", lead.0 - FIRST_LEAD)).unwrap()
 }
 
-fn numbered(number: u128) -> AppSpec {
+pub(super) fn numbered(number: u128) -> AppSpec {
     let mut spec = app(1, 1);
     (spec.context.uid, spec.context.name) = (AppUid(number), AppName::new(format!("a{number}")).unwrap());
     spec
@@ -384,4 +384,59 @@ fn changes_of_peers_add_up_to_their_overview() {
     assert_eq!(feed(&[EAST, WEST], both), (3, 1, 1));
     assert_eq!(feed(&[EAST, WEST], vec![(WEST, (1, 2), vec![fact(1, EAST)])]), (2, 1, 0));
     assert_eq!(feed(&[WEST], Vec::new()), (1, 0, 0));
+}
+
+#[test]
+fn repeats_are_paced_by_recipient_in_a_large_fleet_except_for_a_users_command() {
+    let admitted = |home: &mut Home| {
+        (0..600).filter(|to| home.may_repeat_to(BootTime(1_000_000), MemberId(*to))).count()
+    };
+    assert_eq!(admitted(&mut Fleet::new(32).home), 600);
+    let mut home = Fleet::new(33).home;
+    assert_eq!(admitted(&mut home), 500);
+    assert_eq!(admitted(&mut home), 500, "further messages of a pass to the same members are free");
+    home.pacer.exempt = true;
+    assert_eq!(admitted(&mut home), 600);
+    home.pacer.end_pass();
+    assert_eq!(admitted(&mut home), 0);
+}
+
+#[test]
+fn resend_interval_and_retry_delay_grow_with_the_backlog_up_to_a_limit() {
+    for (apps, resend_ms, retry_seconds) in [(10, 300, 1), (1_000, 500, 100), (21_000, 10_000, 120)] {
+        let mut home = Fleet::new(2).home;
+        home.agenda.wake_all((0..apps).map(AppUid));
+        home.agenda.waiting = (0..apps).map(AppUid).collect();
+        assert_eq!(home.resend_interval(), Micros::from_millis(resend_ms));
+        assert_eq!(home.stretched(Micros::from_secs(1)), Micros::from_secs(retry_seconds));
+    }
+}
+
+#[test]
+fn replica_of_a_large_home_keeps_its_turn_to_be_polled_whenever_it_reports() {
+    let mut home = Fleet::new(2).home;
+    // Five polls a second reach 400 replicas in 80 seconds.
+    home.index.mandates = 400;
+    let mut polls = BTreeSet::new();
+    for now in (0..240).map(|second| BootTime(0) + Micros::from_secs(second)) {
+        let poll = home.next_poll(now, &replica(0));
+        assert!(
+            (Micros::from_secs(10)..Micros::from_secs(90)).contains(&poll.since(now)),
+            "{now:?}: {poll:?}"
+        );
+        polls.insert(poll);
+    }
+    assert!(
+        polls.iter().zip(polls.iter().skip(1)).all(|(poll, next)| next.since(*poll) == Micros::from_secs(80))
+    );
+}
+
+#[test]
+fn tick_of_a_home_with_a_backlog_only_brings_the_next_full_pass_forward() {
+    let Fleet { mut home, now, .. } = Fleet::new(2);
+    home.agenda.wake_all((1..=300).map(AppUid));
+    let (visits, regular) = (home.agenda.visits, home.next_tick(now));
+    home.handle(now, HomeInput::Tick, &mut vec![]);
+    assert_eq!(home.agenda.visits, visits);
+    assert!(home.next_tick(now) < regular);
 }

@@ -1,0 +1,30 @@
+//! Tests of moving a replica out of a drained cluster.
+
+use codeco_protocol::api::OnReconnect::KeepOriginal;
+
+use super::contact::{in_the_east, spec};
+use super::*;
+
+/// Drains the east, lets the west win the bids, and returns the messages that follow.
+fn drain_to_the_west(fixture: &mut Fixture) -> Vec<(MemberId, M)> {
+    let asked = [fixture.begin_to_drain_east(), fixture.advance(Micros(0))].concat();
+    fixture.answer_bids(&asked, WEST)
+}
+
+#[test]
+fn autonomous_replica_leaves_a_drained_cluster_only_once_its_successor_serves() {
+    let mut fixture = in_the_east(PartitionPolicy::Autonomous, KeepOriginal);
+    assert!(offers(&drain_to_the_west(&mut fixture)).contains(&(WEST, term(1, WEST), MandateId(2))));
+    fixture.report_ready(EAST, 1, 1);
+    assert_eq!(fixture.recalls_after(Micros::from_secs(1)), []);
+    fixture.report_ready(WEST, 2, 1);
+    assert_eq!(fixture.recalls_after(Micros::from_secs(1)), [(EAST, MandateId(1))]);
+}
+
+#[test]
+fn successor_is_recalled_if_the_service_becomes_fence_during_the_move() {
+    let mut fixture = in_the_east(PartitionPolicy::Autonomous, KeepOriginal);
+    drain_to_the_west(&mut fixture);
+    fixture.apply(spec(PartitionPolicy::Fence, KeepOriginal));
+    assert_eq!(fixture.recalls_after(Micros::from_secs(1)), [(WEST, MandateId(2))]);
+}
