@@ -238,6 +238,27 @@ mod tests {
         assert_eq!(advice.outlook(BootTime(99), node), Outlook::Off);
     }
 
+    #[test]
+    fn excess_of_either_resource_is_weighted_relative_to_the_mean_of_the_nodes_that_fit() {
+        let sites = [
+            site("forecast", 1_000, Outlook::Peak(Peak { cpu: 0.1, memory: 0.8 })),
+            Site {
+                free: Resources::new(MilliCpu(1_000), Bytes(100)),
+                ..site("reserved", 0, Outlook::Unknown)
+            },
+            site("full", 0, peak(1.0)),
+        ];
+        let ranking = rank(&sites, &wanted(), &[], Profile::Resilience);
+        // The excesses of memory are 0.1 and 0.2, and the profile's weight is 1.5.
+        for (name, expected) in [("forecast", 1.0), ("reserved", 2.0)] {
+            let candidate = ranking.candidates.iter().find(|candidate| candidate.name == name).unwrap();
+            assert!(
+                (candidate.total - total_without_advice(candidate) - expected).abs() < 1e-9,
+                "{candidate:?}"
+            );
+        }
+    }
+
     proptest! {
         #[test]
         fn ranking_without_advice_equals_the_other_parts_bit_for_bit(

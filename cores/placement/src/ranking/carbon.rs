@@ -221,4 +221,20 @@ mod tests {
         assert!(moves(&[100; 4]));
         assert!(!moves(&[350; 4]) && !moves(&[100, 600, 600, 600]) && !moves(&[400, 0, 0, 0]) && !moves(&[]));
     }
+
+    #[test]
+    fn saving_of_a_move_must_exceed_the_errors_of_both_forecasts() {
+        let forecast = |intensity, error| CarbonForecast { error: Some(error), ..hourly(&[intensity; 4]) };
+        // Beyond the required 30 %, the move saves 80 g/kWh.
+        let moves = |here, there| is_worth_moving(&forecast(400, here), &forecast(200, there), WallTime(0));
+        assert!(moves(40, 30));
+        assert!(!moves(50, 40));
+    }
+
+    #[test]
+    fn replica_stays_for_four_hours_or_four_steps_of_a_time_lapse() {
+        let stays =
+            [1_000, 60_000, HOUR_MS / 2].map(|step_ms| stay_ms(&CarbonForecast { step_ms, ..hourly(&[]) }));
+        assert_eq!(stays, [4_000, 4 * HOUR_MS, 4 * HOUR_MS]);
+    }
 }

@@ -103,4 +103,11 @@ mod tests {
         assert_eq!(Delay::between_nodes((A, Some(&near)), (B, None)), None);
         assert_eq!(Delay::between_nodes((A, None), (A, None)), Some(Delay::NONE));
     }
+
+    #[test]
+    fn delay_through_a_third_member_is_the_sum_of_both_legs_if_both_are_known() {
+        let (near, far) = (Some(Micros(2_000)), Some(Micros(10_000)));
+        assert_eq!(Delay::through(near, far), Some(Delay { one_way: Micros(6_000), estimated: true }));
+        assert_eq!(Delay::through(near, None), None);
+    }
 }

@@ -251,7 +251,8 @@ fn remedies_of_demands(reasons: &[(String, FilterReason)]) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use codeco_protocol::units::Micros;
+    use codeco_protocol::demands::Level;
+    use codeco_protocol::units::{BitsPerSecond, Micros, MilliWatts};
 
     use super::*;
 
@@ -301,5 +302,78 @@ mod tests {
     #[test]
     fn sentence_without_nodes_says_so() {
         assert_eq!(explain(&Resources::default(), &[]), "there is no node");
+    }
+
+    /// Gives the reasons to the nodes `n0`, `n1` and so on.
+    fn on_nodes(reasons: impl IntoIterator<Item = FilterReason>) -> Vec<(String, FilterReason)> {
+        (0..).map(|index| format!("n{index}")).zip(reasons).collect()
+    }
+
+    #[test]
+    fn each_constraint_has_one_remedy_that_names_what_to_change() {
+        let level =
+            |field: &str| FilterReason::Level { field: field.into(), wanted: Level::High, declared: None };
+        let power = |draws| FilterReason::Power { draws, max: MilliWatts(2_000) };
+        let delay =
+            |delay| FilterReason::Delay { channel: "c".into(), other: "p".into(), delay, max: Micros(1) };
+        let link =
+            |link: &str, free| FilterReason::Link { link: link.into(), wanted: BitsPerSecond(9_000), free };
+        for (reason, remedy) in [
+            (level("securityClass"), "--security"),
+            (level("complianceClass"), "--compliance"),
+            (FilterReason::Spread { place: "node".into(), present: 3, max: 2 }, "spread above 2"),
+            (power(None), "--power-watts"),
+            (power(Some(MilliWatts(3_000))), "appEnergyLimit that gives it 3.0 W"),
+            (delay(Some(Micros(7_000))), "maxDelay of channel c of 7.0 ms"),
+            (delay(None), "channel c is measured"),
+            (link("uplink of edge", None), "--uplink"),
+            (link("link of n0", None), "--link"),
+            (link("link of n0", Some(BitsPerSecond(4_000))), "4 kbit/s in ASSURED"),
+            (
+                FilterReason::Region { region: None, allowed: vec!["eu".into(), "us".into()] },
+                "region eu or us",
+            ),
+            (FilterReason::Unfenced, "partitionPolicy: autonomous"),
+        ] {
+            let sentence = explain(&Resources::default(), &on_nodes(vec![reason; 2]));
+            let (_, remedies) = sentence.split_once("it would fit").expect(&sentence);
+            assert_eq!(remedies.matches(remedy).count(), 1, "{sentence}");
+            assert_eq!(names_full_link(&sentence), remedy.contains("kbit/s"), "{sentence}");
+        }
+    }
+
+    #[test]
+    fn sentence_names_at_most_three_nodes() {
+        for (count, names) in [(2, "(n0, n1)"), (3, "(n0, n1, n2)"), (4, "(n0, n1, n2, …)")] {
+            let sentence = explain(&Resources::default(), &on_nodes(vec![FilterReason::Cordoned; count]));
+            assert!(sentence.contains(names), "{sentence}");
+        }
+    }
+
+    #[test]
+    fn remedy_names_the_node_that_lacks_the_smallest_share_of_a_request() {
+        let wanted = Resources::new(MilliCpu(4_000), Bytes(1 << 30));
+        let half_the_memory = shortages(&wanted, &Resources::new(wanted.cpu, Bytes(1 << 29)));
+        let found = on_nodes([FilterReason::Insufficient(half_the_memory), short(&wanted, 3_600)]);
+        let sentence = explain(&wanted, &found);
+        assert!(sentence.ends_with("with cpu: 3600m (on n1)"), "{sentence}");
+    }
+
+    #[test]
+    fn sentence_says_if_learned_usage_lowers_what_a_replica_needs() {
+        let cpu = |millicores| Resources::new(MilliCpu(millicores), Bytes(0));
+        let sentence = explain(&cpu(4_000), &on_nodes([short(&cpu(1_500), 500)]));
+        assert!(
+            sentence.contains("less than 1500m cpu free, which it needs by its learned use"),
+            "{sentence}"
+        );
+    }
+
+    #[test]
+    fn kinds_of_reasons_change_with_the_constraint_but_not_with_its_figures() {
+        let wanted = Resources::new(MilliCpu(4_000), Bytes(0));
+        let kinds = reason_kinds(&on_nodes([short(&wanted, 500)]));
+        assert_eq!(kinds, reason_kinds(&on_nodes([short(&wanted, 600), short(&wanted, 700)])));
+        assert_ne!(kinds, reason_kinds(&on_nodes([FilterReason::Cordoned])));
     }
 }

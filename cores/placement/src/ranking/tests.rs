@@ -1,5 +1,6 @@
 //! Tests of the formulas behind scores. Expected values are worked out by hand.
 
+mod energy;
 mod intents;
 mod reference;
 mod replay;

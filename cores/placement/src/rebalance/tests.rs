@@ -1,6 +1,8 @@
 //! Tests of rebalancing plans. A *survey* is the snapshot of a cluster that is planned for, and
 //! `planned(&survey, 10)` allows at most ten moves.
 
+mod automatic;
+mod learned_usage;
 mod problem;
 
 use codeco_protocol::ids::{AppUid, MemberId, ServiceName};
@@ -82,6 +84,13 @@ pub(super) fn planned(survey: &Survey, moves_max: usize) -> Plan {
         polls / 15.0
     };
     plan(survey, moves_max, 1, progress).unwrap()
+}
+
+/// Returns a move of the survey's first replica.
+fn step_to(survey: &Survey, node: usize) -> Step {
+    let running = &survey.running[0];
+    let [from, to] = [running.node, node].map(|at| (survey.nodes[at].id, survey.nodes[at].name.clone()));
+    Step { replica: running.replica.clone(), token: running.token, from, to, gain: None }
 }
 
 /// Returns the node of each replica after the plan's moves.
@@ -383,5 +392,27 @@ fn node_above_the_safe_share_in_cpu_memory_or_forecast_alone_triggers_a_search_f
         (with_forecast(0.1, 0.9), trigger::Cause::Load),
     ] {
         assert_eq!(cause_with(node.clone()), cause, "{node:?}");
+    }
+}
+
+#[test]
+fn no_search_runs_for_a_single_node_or_for_replicas_that_a_drain_moves() {
+    let mut drained = survey(&[&[0, 0, 0]]);
+    drained.nodes[0].drained = true;
+    let mut single = survey(&[&[0, 0, 0]]);
+    single.nodes.truncate(1);
+    single.services[0].nodes.truncate(1);
+    for survey in [drained, single] {
+        assert_eq!(plan(&survey, 10, 1, || panic!("it searches")).unwrap().steps, []);
+    }
+}
+
+#[test]
+fn evacuation_uses_only_the_nodes_that_a_service_allows() {
+    for allowed in [1, 2] {
+        let mut survey = survey(&[&[0]]);
+        survey.nodes[0].drained = true;
+        survey.services[0].nodes = (0..3).map(|node| node == allowed).collect();
+        assert_eq!(evacuate(&survey).unwrap(), [step_to(&survey, allowed)]);
     }
 }

@@ -148,4 +148,13 @@ mod tests {
         borders.release(key("a"), key("b"));
         assert_eq!(verdict(&borders, [("press", eu), ("", us)]), "passes");
     }
+
+    #[test]
+    fn refusal_of_clients_outside_the_fleet_names_the_service_once() {
+        let refusal = Forbidden::Unequal([(key("a"), None), (key("a"), Some(["eu".to_owned()].into()))]);
+        assert_eq!(
+            refusal.to_string(),
+            "residency: line/a is bound to eu, but its clients outside the fleet are not"
+        );
+    }
 }

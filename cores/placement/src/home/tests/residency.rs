@@ -245,6 +245,50 @@ fn class_that_gains_a_residency_names_the_channel_that_it_cuts() {
     assert_eq!(consequences(&apps, &after, &after), [""; 0]);
 }
 
+/// Returns the warnings for a change of the regions of `press`. Its reader runs in `eu`, and sends to a service of
+/// another application, which runs in `us` with `rules`.
+fn warnings_of_change(from: &str, to: &str, rules: &str) -> Vec<String> {
+    let [before, after] =
+        [from, to].map(|regions| Regime { borders: borders(&[("press", regions)]), ..regime() });
+    let mut fixture = fleet();
+    fixture.home.set_borders(Arc::new(before.borders.clone()));
+    let line = spec("line", &[("reader", "office/sink", NEED)]);
+    for (spec, lead) in [(line, EAST), (spec("office", &[("sink", "", rules)]), WEST)] {
+        let (_, asked) = fixture.apply_bound(spec, &complete());
+        fixture.answer_bids(&asked, lead);
+    }
+    consequences(&fixture.home.apps().map(|(_, app)| app).collect::<Vec<_>>(), &before, &after)
+}
+
+#[test]
+fn narrowed_class_warns_of_the_stranded_service_and_blames_only_its_application() {
+    let warnings = warnings_of_change("eu us", "eu", "residency: [us]");
+    let [channel, reader, sink] = &warnings[..] else { panic!("{warnings:?}") };
+    assert!(channel.ends_with("office/sink is in us, and the data must stay in eu"), "{channel}");
+    assert!(reader.contains("no new one starts outside") && reader.contains("restart app/line"), "{reader}");
+    assert!(sink.contains("placed as before; app office cannot follow"), "{sink}");
+}
+
+#[test]
+fn widened_or_lifted_residency_restricts_no_placement() {
+    for (regions, change) in [("eu uk us", "belongs in eu"), ("", "is no longer bound")] {
+        let warnings = warnings_of_change("eu us", regions, "");
+        assert_eq!(warnings.len(), 2, "{warnings:?}");
+        assert!(
+            warnings.iter().all(|it| it.contains(change) && it.contains("placed as before")),
+            "{warnings:?}"
+        );
+    }
+}
+
+#[test]
+fn versions_with_different_needs_are_interchangeable_only_without_channels() {
+    let line = |to, rules| spec("line", &[("reader", to, rules), ("sink", "", "")]);
+    assert!(line("line/sink", NEED).has_needs_of(&line("line/sink", NEED)));
+    assert!(!line("line/sink", NEED).has_needs_of(&line("line/sink", "")));
+    assert!(line("", NEED).has_needs_of(&line("", "")));
+}
+
 #[test]
 fn withdrawn_release_advises_a_restart_only_if_that_updates_the_bound() {
     for rules in ["", "residency: [eu, us]", "residency: [us]", "clusterSelector: {site: us}"] {

@@ -138,3 +138,48 @@ fn shadow_counts_a_placed_pod_once_however_often_it_is_reported() {
     }
     assert_eq!(shadow.report(&actual).same_node, 1);
 }
+
+#[test]
+fn node_that_appears_after_its_pod_has_ended_replaces_no_other_node() {
+    let mut scheduler = Scheduler::default();
+    scheduler.set_pod(Arc::new(pod("early", 0)), "late");
+    scheduler.remove_pod("early");
+    scheduler.set_node(node("other", "a"));
+    scheduler.set_node(node("late", "a"));
+    assert_eq!(scheduler.nodes(), 2);
+}
+
+#[test]
+fn cordon_takes_effect_right_after_the_removal_of_another_node() {
+    let mut scheduler = scheduler_with(&[("a", 2)]);
+    scheduler.choose(&pod("x", 0)).unwrap();
+    scheduler.remove_node("a-0");
+    scheduler.set_node(NodeSpec { unschedulable: true, ..node("a-1", "a") });
+    assert!(scheduler.choose(&pod("x", 0)).is_err());
+}
+
+#[test]
+fn anti_affinity_follows_a_node_into_its_new_zone() {
+    let mut scheduler = scheduler_with(&[("a", 2)]);
+    scheduler.set_pod(Arc::new(pod("db-0", 0)), "a-0");
+    let apart = PodSpec { anti_affinity: vec![term("app=db", "zone")], ..pod("db-1", 0) };
+    assert!(scheduler.choose(&apart).is_err());
+    scheduler.set_node(node("a-1", "b"));
+    assert_eq!(place(&mut scheduler, apart).unwrap(), "a-1");
+}
+
+#[test]
+fn overcommitted_resource_does_not_block_a_pod_that_requests_none_of_it() {
+    let mut scheduler = scheduler_with(&[("a", 1)]);
+    scheduler.set_pod(Arc::new(pod("huge", 5_000)), "a-0");
+    assert_eq!(place(&mut scheduler, pod("x", 0)).unwrap(), "a-0");
+}
+
+#[test]
+fn shadow_counts_a_different_feasible_node_without_a_dissent() {
+    let (mut actual, mut shadow) = (scheduler_with(&[("a", 2)]), Shadow::default());
+    actual.set_pod(Arc::new(pod("old", 2_000)), "a-0");
+    shadow.on_placed(&mut actual, &Arc::new(pod("x", 1)), "a-0", true);
+    let report = shadow.report(&actual);
+    assert_eq!((report.same_node, report.other_node, report.dissents.len()), (0, 1, 0));
+}

@@ -64,3 +64,22 @@ fn reserved_capacity_is_open_only_to_its_pod_and_to_higher_priorities() {
     assert!(!fits(ranked("large", 1_001, 5)));
     assert!(fits(ranked("urgent", 4_000, 6)));
 }
+
+#[test]
+fn removed_node_offers_no_victims() {
+    let mut scheduler = scheduler_with(&[("a", 1)]);
+    scheduler.set_pod(Arc::new(ranked("victim", 4_000, 0)), "a-0");
+    scheduler.remove_node("a-0");
+    assert_eq!(scheduler.make_room(&ranked("new", 3_000, 5)), None);
+}
+
+#[test]
+fn reservation_ends_with_its_node_and_does_not_pass_to_the_next_one() {
+    let mut scheduler = scheduler_with(&[("a", 1)]);
+    scheduler.set_pod(Arc::new(ranked("victim", 4_000, 0)), "a-0");
+    scheduler.make_room(&ranked("nominated", 3_000, 5)).unwrap();
+    scheduler.remove_pod("victim");
+    scheduler.remove_node("a-0");
+    scheduler.set_node(node("b-0", "b"));
+    assert_eq!(place(&mut scheduler, ranked("other", 4_000, 0)).unwrap(), "b-0");
+}

@@ -122,3 +122,12 @@ fn toleration_must_match_key_value_and_effect_where_it_names_them() {
     assert!(!covers(None, Some("small"), None));
     assert!(!covers(None, None, Some(Effect::NoSchedule)));
 }
+
+#[test]
+fn taint_outweighs_headroom_and_balance_together() {
+    let mut scheduler = scheduler_with(&[("a", 1)]);
+    let taint = Taint { key: "spot".into(), value: String::new(), effect: Effect::PreferNoSchedule };
+    scheduler.set_node(NodeSpec { taints: vec![taint], ..node("empty", "a") });
+    scheduler.set_pod(Arc::new(pod("old", 3_600)), "a-0");
+    assert_eq!(place(&mut scheduler, pod("new", 0)).unwrap(), "a-0");
+}

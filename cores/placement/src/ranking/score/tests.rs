@@ -28,7 +28,7 @@ pub(crate) fn site(name: &str, free: u64) -> Site {
 }
 
 /// Returns the other end of a best-effort channel `c`: the service `p` on the node `n`.
-fn partner(delay: Option<Delay>) -> Partner {
+pub(crate) fn partner(delay: Option<Delay>) -> Partner {
     let (channel, other) = ("c".into(), "p on n".into());
     Partner { delay, limit: None, assured: false, channel, other }
 }
@@ -215,4 +215,25 @@ fn channel_delay_of_a_node_is_scored_relative_to_the_mean_delay_of_its_cluster()
         let part = ranking.candidates[0].parts.iter().find(|part| part.name == "channel delay").unwrap();
         assert!((part.normalized - expected).abs() < 1e-9, "mean {mean_us}: {part:?}");
     }
+}
+
+#[test]
+fn assured_channel_admits_a_delay_up_to_and_including_its_limit() {
+    let is_admitted = |micros| {
+        let delay = Some(Delay { one_way: Micros(micros), estimated: false });
+        Partner { limit: Some(Micros(5_000)), assured: true, ..partner(delay) }.delay_filter().is_none()
+    };
+    assert_eq!([5_000, 5_001].map(is_admitted), [true, false]);
+}
+
+#[test]
+fn note_on_an_unknown_price_tells_whether_it_counts() {
+    let note_beside = |cost| {
+        let sites = [site("unknown", 500), Site { cost, ..site("other", 500) }];
+        let ranking = rank(&sites, &wanted(), &[], Profile::Cost);
+        let unknown = ranking.candidates.iter().find(|candidate| candidate.name == "unknown").unwrap();
+        unknown.parts.iter().find(|part| part.name == "cost").unwrap().note.unwrap()
+    };
+    assert!(note_beside(Some(7)).contains("the worst known value"));
+    assert!(note_beside(None).contains("does not count"));
 }

@@ -75,3 +75,10 @@ fn delay_to_the_hub_counts_only_under_latency() {
     };
     assert_close(&[delay_under(Profile::Latency), delay_under(Profile::Balanced)], &[0.1, 0.0]);
 }
+
+#[test]
+fn cluster_is_rejected_if_no_node_has_the_memory() {
+    let mut east = cluster("east", 900);
+    east.nodes[0].free = size(900, 255 << 20);
+    assert_eq!(rank_clusters(&[east], Profile::Balanced, WallTime(0)).best(), None);
+}

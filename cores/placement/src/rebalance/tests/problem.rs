@@ -4,12 +4,12 @@ use super::*;
 use crate::rebalance::terms::Model;
 
 /// Returns two replicas of `s0` on `n0`, and one of `s1` on `n2`.
-fn three_replicas() -> Survey {
+pub(super) fn three_replicas() -> Survey {
     survey(&[&[0, 0], &[2]])
 }
 
 #[track_caller]
-fn assert_weights(model: &Model, found: &[u32], expected: &[f64]) {
+pub(super) fn assert_weights(model: &Model, found: &[u32], expected: &[f64]) {
     let found: Vec<f64> = found.iter().map(|weight| model.value((*weight).into())).collect();
     let are_close = found.iter().zip(expected).all(|(found, expected)| (found / expected - 1.0).abs() < 1e-3);
     assert!(are_close && found.len() == expected.len(), "found {found:?}, expected {expected:?}");
@@ -116,4 +116,59 @@ fn large_amounts_are_counted_in_larger_units_and_rounded_to_the_safe_side() {
     let disk_units = u32::try_from((2 * GIB + 2).div_ceil(3)).unwrap();
     assert_eq!(problem.replicas[0].demand[4..], [disk_units, 2]);
     assert_eq!(problem.nodes[0].capacity[4..], [disk_units + 3, 3]);
+}
+
+#[test]
+fn load_only_breaks_ties_under_greenness_if_power_is_known() {
+    for (knows_power, weight) in [(true, 0.002), (false, 0.5)] {
+        let mut survey = three_replicas();
+        survey.services.iter_mut().for_each(|service| service.weights = Profile::Greenness.into());
+        if !knows_power {
+            survey.nodes.iter_mut().for_each(|node| node.power = None);
+        }
+        let model = Model::new(&survey, 1.0);
+        assert_weights(&model, &[model.problem.resources[0].weight], &[weight / 750.0]);
+    }
+}
+
+#[test]
+fn channel_counts_every_pair_of_replicas_at_the_delay_between_their_nodes() {
+    let mut survey = survey(&[&[1, 1], &[2, 2]]);
+    survey.delays[5] = Some(Micros::from_millis(50));
+    survey.channels =
+        vec![SurveyChannel { one: 0, other: 1, limit: Some(Micros::from_millis(10)), assured: true }];
+    let model = Model::new(&survey, 1.0);
+    assert_eq!(model.problem.channels[0].delay_max, Some(50_000));
+    // The unit is four pairs at a mean delay of two limits.
+    assert_weights(&model, &[model.problem.channels[0].weight], &[1.0 / 8.0 / 10_000.0]);
+}
+
+#[test]
+fn placeholder_node_has_no_headroom_cost_zone_or_delay() {
+    let mut survey = three_replicas();
+    survey.nodes[0].zone = Some("a".into());
+    survey.delays[5] = Some(Micros::from_millis(50));
+    survey.channels = vec![SurveyChannel { one: 0, other: 1, limit: None, assured: false }];
+    let replica = ReplicaId { index: 1, ..survey.running[2].replica.clone() };
+    survey.waiting.push(UnplacedReplica { replica, service: 1, resources: size(5) });
+    let problem = Model::new(&survey.with_placeholder_nodes(), 1.0).problem;
+    let placeholder = &problem.nodes[3];
+    assert_eq!(placeholder.capacity, problem.replicas[3].demand);
+    assert_eq!([placeholder.idle, placeholder.draw, placeholder.price], [0; 3]);
+    assert_ne!(placeholder.zone, problem.nodes[0].zone);
+    assert_eq!(problem.delays[4..8], [20_000, 0, 50_000, 0], "the delays from `n1`");
+}
+
+#[test]
+fn gains_of_the_steps_are_net_of_the_cost_of_moving_and_add_up_to_that_of_the_plan() {
+    let survey = survey(&[&[0, 0, 0]]);
+    let model = Model::new(&survey, 1.0);
+    let moves = solver::moves(&model.problem, &model.before, &[0, 1, 2], 2);
+    let plan = plan_of(&survey, &model, moves).unwrap();
+    let term = |name| plan.terms.iter().find(|term| term.name == name).unwrap();
+    assert!((term("moves").after - 2.0 * 0.25 * 3.75 / 3.0).abs() < 1e-3, "{plan:?}");
+    assert!((term("cost").before - 0.25).abs() < 1e-3, "{plan:?}");
+    let (before, after) = plan.totals();
+    let gains: f64 = plan.steps.iter().filter_map(|step| step.gain).sum();
+    assert!((before - after - gains).abs() < 1e-9, "{plan:?}");
 }
