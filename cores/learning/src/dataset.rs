@@ -225,14 +225,17 @@ mod tests {
     use super::*;
     use crate::testing::assert_close;
 
-    /// Returns the examples of a node that reports from step 100 to `last`. Its load in thousandths is the step.
+    /// Returns a summary whose load in thousandths is the step.
+    fn summary(newest: u16) -> LoadFact {
+        let cpu = LoadSeries { window: (newest - 23..=newest).collect(), season: vec![], mean: 0, median: 0 };
+        LoadFact { step_ms: 600, newest: newest.into(), memory: cpu.clone(), cpu }
+    }
+
+    /// Returns the examples of a node that reports from step 100 to `last`.
     fn ramp(last: u16) -> Dataset {
         let mut dataset = Dataset::new(600);
         for newest in 100..=last {
-            let cpu =
-                LoadSeries { window: (newest - 23..=newest).collect(), season: vec![], mean: 0, median: 0 };
-            let fact = LoadFact { step_ms: 600, newest: newest.into(), memory: cpu.clone(), cpu };
-            dataset.add_summary(MemberId(1), &fact);
+            dataset.add_summary(MemberId(1), &summary(newest));
         }
         dataset
     }
@@ -261,5 +264,60 @@ mod tests {
     fn split_of_one_in_five_validates_on_the_newest_fifth() {
         let (train, validation) = ramp(116).split(5);
         assert_eq!((train.len(), validation.len(), validation[0].past.last()), (8, 2, 0.104));
+    }
+
+    #[test]
+    fn summary_with_an_impossible_load_or_another_step_length_is_ignored() {
+        let mut overloaded = summary(112);
+        overloaded.cpu.window[0] = 60_000;
+        for (fact, is_ignored) in
+            [(summary(112), false), (overloaded, true), (LoadFact { step_ms: 1_200, ..summary(112) }, true)]
+        {
+            let mut dataset = ramp(111);
+            dataset.add_summary(MemberId(1), &fact);
+            assert_eq!(dataset.is_empty(), is_ignored, "{fact:?}");
+        }
+    }
+
+    #[test]
+    fn node_beyond_the_limit_is_ignored_until_others_have_left() {
+        let (mut dataset, fact) = (Dataset::new(600), summary(100));
+        (0..).take(NODES_MAX + 1).for_each(|node| dataset.add_summary(MemberId(node), &fact));
+        assert_eq!(dataset.nodes(), NODES_MAX);
+        dataset.add_summary(MemberId(0), &summary(112));
+        assert_eq!(dataset.len(), 2, "a known node still counts");
+        dataset.retain_nodes(|node| node == MemberId(1));
+        dataset.add_summary(MemberId(9_999), &fact);
+        assert_eq!((dataset.nodes(), dataset.len()), (2, 2));
+    }
+
+    #[test]
+    fn full_dataset_drops_its_oldest_examples_and_goes_on_counting() {
+        let (mut dataset, example) = (Dataset::new(600), ramp(112).sample(0, 1)[0]);
+        (0..20_002).for_each(|step| dataset.add(step, example));
+        let (oldest, _) = dataset.dated_sample(0, EXAMPLES_MAX).next().unwrap();
+        assert_eq!((oldest, dataset.len(), dataset.total_added()), (2, 20_000, 20_002));
+    }
+
+    #[test]
+    fn sample_takes_one_example_from_each_equal_stretch() {
+        // The windows of the 100 examples end at the steps 100 to 149.
+        let stretches: Vec<u64> = ramp(161).dated_sample(20, 8).map(|(step, _)| (step - 100) / 5).collect();
+        assert_eq!(stretches, [2, 3, 4, 5, 6, 7, 8, 9]);
+    }
+
+    #[test]
+    fn batch_repeats_examples_if_there_are_few_and_is_empty_without_any() {
+        assert_eq!([112, 111].map(|last| ramp(last).draw(5, 1).len()), [5, 0]);
+    }
+
+    #[test]
+    fn mean_loss_weighs_all_examples_alike() {
+        let model = Forecaster::new(vec![0.0; crate::forecaster::WEIGHTS]).unwrap();
+        let easy = ramp(112).sample(0, 1)[0];
+        let hard = Example { actual: [0.9; HORIZON], ..easy };
+        let [low, high] = [easy, hard].map(|example| mean_loss(&model, &[example]));
+        assert!(low < high, "{low} {high}");
+        assert_close(mean_loss(&model, &[easy, hard]), low.midpoint(high));
     }
 }

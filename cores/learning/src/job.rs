@@ -71,3 +71,22 @@ pub fn model_from_bytes(bytes: &[u8]) -> Result<Forecaster, String> {
     let weights = bytes.as_chunks().0.iter().copied().map(f32::from_le_bytes);
     Forecaster::new(weights.collect()).map_err(|error| error.to_string())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::forecaster::WEIGHTS;
+
+    #[test]
+    fn job_and_model_round_trip_unless_they_are_cut_short() {
+        let model = Forecaster::new(vec![0.25; WEIGHTS]).unwrap();
+        let answer = model_to_bytes(&model);
+        assert!(model_from_bytes(&answer[..answer.len() - 1]).is_err());
+        assert_eq!(model_from_bytes(&answer).as_ref(), Ok(&model));
+
+        let job = Job::Continue { weights: model.values().to_vec(), examples: Vec::new(), rate: 0.5 };
+        let request = job.to_bytes();
+        assert!(Job::from_bytes(&request[..request.len() - 1]).is_err());
+        assert_eq!(Job::from_bytes(&request), Ok(job));
+    }
+}

@@ -42,3 +42,14 @@ pub const LOAD_STEP_MS: std::ops::RangeInclusive<u32> = 120..=3_600_000;
 pub fn is_load_step(step_ms: u32) -> bool {
     LOAD_STEP_MS.contains(&step_ms) && u64::from(step_ms).is_multiple_of(history::FINE_PER_STEP)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn load_step_must_be_in_range_and_divide_into_sixty_whole_milliseconds() {
+        let are_valid = [60, 120, 1_000, 3_600_000, 3_600_060].map(is_load_step);
+        assert_eq!(are_valid, [false, true, false, true, false]);
+    }
+}

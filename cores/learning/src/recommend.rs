@@ -322,6 +322,35 @@ mod tests {
         );
     }
 
+    #[test]
+    fn request_stays_between_105_percent_of_the_peak_and_110_percent_of_the_advice() {
+        let advised = |containers: &[Container]| {
+            recommend(&week(800, 50), PROGRAM, containers).unwrap().requests[0].cpu.0
+        };
+        assert_eq!(
+            [839, 840, 1_045, 1_046].map(|request| advised(&[asking(request, 64)])),
+            [950, 840, 1_045, 950]
+        );
+        // Each of several containers gets one step more, here 50m, for its rounding.
+        assert_eq!([600, 601].map(|request| advised(&[asking(request, 32); 2])), [600, 500]);
+    }
+
+    #[test]
+    fn caveat_names_the_resource_whose_limit_leaves_no_margin() {
+        let caveats = |limit| {
+            let limited = Container { cpu_limit: Some(MilliCpu(limit)), ..asking(900, 64) };
+            recommend(&week(800, 50), PROGRAM, &[limited]).unwrap().caveats
+        };
+        assert_eq!(caveats(920), []);
+        assert!(caveats(919)[0].to_string().contains("peak of CPU is close to its limit"));
+    }
+
+    #[test]
+    fn p95_of_a_week_leaves_out_its_eight_highest_hours() {
+        let hours = std::array::from_fn(|hour| 168 - u32::try_from(hour).unwrap());
+        assert_eq!(p95(&Week { cpu: hours, memory: hours, ..week(0, 0) }), amount(160, 160));
+    }
+
     proptest! {
         #[test]
         fn advice_is_within_the_limits_covers_the_peak_and_stays_once_followed(

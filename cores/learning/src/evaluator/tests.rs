@@ -314,6 +314,33 @@ fn fact_for_a_constant_load_has_full_coverage_and_the_weights_and_losses_of_the_
     assert_eq!(fact.losses[..2], [("last".into(), 0), ("mean".into(), 27_500)]);
 }
 
+#[test]
+fn model_in_shadow_is_reported_as_on_trial_until_it_has_enough_rounds() {
+    let mut fixture = Fixture::new(Learning::Shadow);
+    fixture.run(20, Some(&model_fact(1, vec![0.0; WEIGHTS])), wave);
+    let reason = fixture.evaluator.fact().reason;
+    assert!(reason.starts_with("model 1 is on trial; no forecast counts in shadow"), "{reason}");
+}
+
+#[test]
+fn rolled_back_model_earns_no_rounds_from_earlier_forecasts() {
+    let mut fixture = Fixture::new(Learning::On);
+    fixture.evaluator.expect_model(1, Entrance::Order);
+    fixture.run(14, Some(&model_fact(1, repeating_weights())), wave);
+    fixture.evaluator.roll_back(fixture.now(), "a test", &mut Vec::new());
+    fixture.run(14, None, wave);
+    assert_eq!((fixture.state(), fixture.evaluator.fact().rounds), (GateState::Shadow, 0));
+}
+
+#[test]
+fn baselines_that_miss_the_load_in_their_first_day_are_reported_as_not_yet_proven() {
+    let mut fixture = Fixture::new(Learning::On);
+    let start = fixture.step;
+    fixture.run(30, None, |step| u16::try_from(step.saturating_sub(start).pow(2)).unwrap());
+    let fact = fixture.evaluator.fact();
+    assert!(fact.coverage < 700 && fact.reason.contains("the baselines count after"), "{fact:?}");
+}
+
 proptest! {
     #[test]
     fn evaluator_stays_bounded_and_finite_on_any_summaries(

@@ -195,3 +195,30 @@ fn for_load(load: f64, count: u32) -> Verdict {
 fn sound(situation: &Situation) -> Situation {
     Situation { target: situation.target.max(TARGET_MIN), ..*situation }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reason_names_a_forecast_or_an_earlier_load_only_if_it_is_over_5_percent_higher() {
+        for (source, earlier, expected, code) in [
+            (Source::Day, 10.0, 11.0, "usual-rise"),
+            (Source::Week, 10.0, 10.5, "load"),
+            (Source::Model(0), 10.0, 11.0, "forecast"),
+            (Source::Model(0), 11.0, 11.5, "held"),
+            (Source::Load, 10.5, 10.5, "load"),
+        ] {
+            let mut scaler = Scaler::new();
+            scaler.history.record(0, earlier);
+            scaler.history.record(1, 10.0);
+            let candidate = Candidate::Hold { source, steps: 5 };
+            let advice = Advice { candidate, wanted: 20, peak: expected, rise: 0.0, for_rise: 0 };
+            assert_eq!(
+                scaler.explain(1, 10.0, &advice, 20).reason.code(),
+                code,
+                "{advice:?} after {earlier}"
+            );
+        }
+    }
+}

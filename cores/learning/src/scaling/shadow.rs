@@ -184,4 +184,17 @@ mod tests {
             assert_close(shadow.score(budget), score);
         }
     }
+
+    #[test]
+    fn thrifty_hold_orders_fewer_replicas_and_records_what_it_would_have_spent() {
+        let hold = Candidate::Hold { source: crate::scaling::Source::Load, steps: 5 };
+        let mut shadow = Shadow { paid: 100.0, spent: 125.0, ..Shadow::new(hold) };
+        let signals = &Signals::at(&Default::default(), 0, 10.0, crate::scaling::Offer::Holds);
+        let situation = &Situation { ceiling: 100, target: 0.5, ..crate::scaling::tests::running(1) };
+        shadow.step(&Round { signals, situation, horizon: 1, for_rise: 0, for_load: 0, budget: 100.0 });
+        // The load needs 20 replicas, and the thrift is 0.8.
+        assert_eq!(shadow.count, 16);
+        assert_close(shadow.paid - 16.0, 100.0 * KEPT);
+        assert_close(shadow.spent - 20.0, 125.0 * KEPT);
+    }
 }

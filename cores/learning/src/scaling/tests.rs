@@ -459,6 +459,85 @@ fn history_stores_a_tiny_load_as_neither_missing_nor_zero() {
     assert!(stored(1e-9).is_some_and(|load| load > 0.0 && load < 1e-6), "{:?}", stored(1e-9));
 }
 
+#[test]
+fn usual_rise_is_the_reason_only_until_the_load_has_nearly_reached_it() {
+    let mut scaler = Scaler::from_history(&mornings(&[(2.0, 8.0)]), &running(4));
+    let situation = |count| Situation { ceiling: 100, ..running(count) };
+    // The replay ends on a load of 8, which the HPA's rule holds for five steps.
+    for minute in NINE - 10..NINE {
+        scaler.step(MONDAY + DAY + minute, Some(2.0), &situation(4));
+    }
+    let before = scaler.step(MONDAY + DAY + NINE, Some(2.0), &situation(16));
+    assert_eq!((before.count, before.reason.code()), (16, "usual-rise"));
+    let during = scaler.step(MONDAY + DAY + NINE + 1, Some(7.75), &situation(16));
+    assert_eq!((during.count, during.reason.code()), (16, "load"));
+}
+
+#[test]
+fn count_that_the_present_load_needs_is_not_explained_by_an_earlier_peak() {
+    let verdict = scaler_before(5, 4.0, 8).step(5, Some(3.75), &running(8));
+    assert_eq!((verdict.count, verdict.reason.code()), (8, "load"));
+}
+
+#[test]
+fn new_scaler_keeps_the_running_count_while_the_load_is_within_the_tolerance() {
+    assert_eq!(Scaler::new().step(0, Some(4.25), &running(8)).count, 8);
+}
+
+#[test]
+fn service_that_is_always_overloaded_is_short_in_nearly_every_step_of_a_day() {
+    let mut scaler = Scaler::offering(Offer::Holds);
+    for step in 0..200 {
+        scaler.step(step, Some(2.0), &Situation { ceiling: 1, ..running(1) });
+    }
+    // The first step has no earlier order to check.
+    let short_per_day = scaler.records()[0].short_per_day;
+    assert!((short_per_day - 1_440.0 * 199.0 / 200.0).abs() < 1.0, "{short_per_day}");
+}
+
+#[test]
+fn rise_of_weekdays_is_expected_two_steps_before_a_start_needs_it_and_not_at_weekends() {
+    let history = mornings(&[&[(2.0, 8.0); 5][..], &[(2.0, 2.0); 2]].concat());
+    let season = |day, minute| season::Season::at(&history, MONDAY + day * DAY + minute);
+    // The load rises one step after nine, and the horizon is three steps.
+    assert_eq!([NINE - 5, NINE - 4].map(|minute| season(7, minute).usual_rise(2.0)), [None, Some(8.0)]);
+    assert_eq!(season(7, NINE).days_of_rise(), Days::Weekdays);
+    assert_eq!(season(12, NINE).usual_rise(2.0), None);
+}
+
+#[test]
+fn outlook_follows_yesterdays_ramp_without_a_lag() {
+    let mut history = History::default();
+    for (day, minutes) in [(0, 100_u32), (DAY, 50)] {
+        (0..=minutes).for_each(|minute| history.record(day + u64::from(minute), minute.into()));
+    }
+    assert_eq!(season::outlook(&history, 1), [Expected { step: DAY + 51, load: 51.0 }]);
+}
+
+#[test]
+fn impossible_load_is_a_signal_fault_whose_sentence_stays_short() {
+    for (load, shown) in [(-2.5, " -2.50 "), (1e9, " 1.0e9 "), (-1e300, " -1.0e300 ")] {
+        let reason = Scaler::new().step(0, Some(load), &running(4)).reason;
+        assert!(reason.is_signal_fault() && reason.to_string().contains(shown), "{reason}");
+    }
+    assert!(!Scaler::new().step(0, Some(2.0), &running(4)).reason.is_signal_fault());
+}
+
+#[test]
+fn candidates_have_distinct_names() {
+    let names: std::collections::BTreeSet<String> =
+        Offer::All.candidates().map(|it| it.to_string()).collect();
+    assert_eq!(names.len(), Offer::All.candidates().count());
+}
+
+#[test]
+fn stored_history_with_an_impossible_start_time_is_refused() {
+    for start in [-1.0, 61.0, f32::NAN] {
+        let bytes = History { starts: [start].into(), ..History::default() }.to_bytes();
+        assert_eq!(History::from_bytes(&bytes), Err(HistoryError::Malformed), "{start}");
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 

@@ -140,13 +140,12 @@ fn learner_in_the_fastest_time_lapse_misses_no_hour_although_its_timer_is_late()
     assert_eq!((week.maturity, week.known_hours, week.peak()), (Maturity::Whole, 168, amount(100, 10)));
 }
 
-#[test]
-fn copy_that_grows_while_it_stops_is_evicted_and_teaches_nothing() {
+/// Returns a ledger with one committed replica, after the `later` records.
+fn ledger_with(generation: u64, token: Token, later: &[LedgerRecord]) -> Ledger {
     let manifest = "{apiVersion: codeco.he-codeco.eu/v1alpha1, kind: CodecoApp, metadata: {name: shop}, spec: \
                     {codecoapp-msspec: [{serviceName: web, podspec: {containers: [{name: c, image: i}]}}]}}";
     let app = load_manifests("shop.yaml", manifest).unwrap().remove(0);
-    let spec = app.resolve(1).unwrap().services.remove(0).workload;
-    let token = Token::default();
+    let spec = app.resolve(generation).unwrap().services.remove(0).workload;
     let config = LedgerConfig {
         id: MemberId(1),
         name: NodeName::new("n").unwrap(),
@@ -161,10 +160,27 @@ fn copy_that_grows_while_it_stops_is_evicted_and_teaches_nothing() {
         LedgerRecord::Opened { node: config.id, incarnation: Incarnation(1) },
         LedgerRecord::Reserved { replica: replica(0), token, resources: spec.resources.clone() },
         LedgerRecord::Committed { replica: replica(0), token, spec },
-        LedgerRecord::Stopping { replica: replica(0), token },
     ];
+    Ledger::recover(config, &[&records, later].concat(), Incarnation(1)).0
+}
+
+#[test]
+fn learner_sees_a_new_generation_or_a_new_copy_of_a_known_replica() {
+    let successor = Token { attempt: codeco_protocol::token::Attempt(7), ..Token::default() };
     let mut room = Room::default();
-    room.update(&Ledger::recover(config, &records, Incarnation(1)).0);
+    for (generation, token) in [(1, Token::default()), (2, Token::default()), (2, successor)] {
+        room.update(&ledger_with(generation, token, &[]));
+        let copy = &room.copies[&replica(0)];
+        assert_eq!((copy.version.generation, copy.token), (generation, token));
+        assert!(!copy.is_running, "it still waits for its start");
+    }
+}
+
+#[test]
+fn copy_that_grows_while_it_stops_is_evicted_and_teaches_nothing() {
+    let token = Token::default();
+    let mut room = Room::default();
+    room.update(&ledger_with(1, token, &[LedgerRecord::Stopping { replica: replica(0), token }]));
     room.capacity = amount(1_000, 640);
     let stopping = room.copies.get_mut(&replica(0)).expect("it still holds its memory");
     stopping.request = amount(100, 500);
@@ -396,4 +412,97 @@ fn page_round_trips_unless_its_header_is_damaged() {
     assert_eq!((page_len(header), decode_page(header, body)), (Some(body.len()), Some(batch)));
     let damaged = header.map(|byte| !byte);
     assert_eq!((page_len(damaged), decode_page(damaged, body)), (None, None));
+}
+
+#[test]
+fn usage_shows_the_need_of_the_outgrown_replica_only_and_no_outdated_measurement() {
+    let copies = [
+        copy(Admission::default(), amount(900, 64), amount(100, 64)),
+        copy(Admission::default(), amount(100, 64), amount(100, 64)),
+    ];
+    let copies = (0..).map(replica).zip(copies).collect();
+    let room = Room { capacity: amount(1_000, 640), copies, ..Room::default() };
+    let (mut learner, mut book) = (NodeLearner::new(PACE), Book::new(PACE.hour_ms, 1));
+    for seconds in [0, 2, 4, 6] {
+        let readings = [(replica(0), Token::default(), reading(seconds, seconds * 950, 10))];
+        learner.measure(at_hour(0), &room, &readings, &mut book).unwrap();
+        learner.steer(readings[0].2.at, at_hour(0), &room, &book, Trimming::Allowed, &mut Vec::new());
+    }
+    let [busy, other] = &learner.usage(&room)[..] else { panic!("two replicas run") };
+    assert!(busy.needs.is_some_and(|needs| needs.cpu >= MilliCpu(950)), "{busy:?}");
+    assert!(busy.measured.is_some() && other.needs.is_none(), "{busy:?} {other:?}");
+    learner.measure(at_hour(0), &room, &[], &mut book).unwrap();
+    assert!(learner.usage(&room)[0].measured.is_none());
+}
+
+#[test]
+fn late_sample_in_a_time_lapse_counts_only_for_the_hours_that_it_spans() {
+    let pace = Pace { hour_ms: 100 };
+    let held = copy(Admission::default(), amount(500, 64), amount(500, 64));
+    let room =
+        Room { capacity: amount(4_000, 4_096), copies: [(replica(0), held)].into(), ..Room::default() };
+    let (mut learner, mut book) = (NodeLearner::new(pace), Book::new(pace.hour_ms, 1));
+    for at in [BootTime(0), BootTime(270_000)] {
+        let readings = [(replica(0), Token::default(), Reading { at, ..reading(0, 0, 10) })];
+        learner.measure(at_hour(0), &room, &readings, &mut book).unwrap();
+    }
+    assert_eq!(book.week(&key("shop"), at_hour(0)).unwrap().known_hours, 3);
+}
+
+#[test]
+fn reader_of_a_book_gets_only_the_profiles_that_have_changed_since_its_revision() {
+    let mut book = book_with("shop", 0..1, amount(1, 1));
+    let seen = book.revision();
+    book.record(&key("shop"), at_hour(0), Version::default(), amount(1, 1)).unwrap();
+    book.record(&key("new"), at_hour(0), Version::default(), amount(1, 1)).unwrap();
+    assert_eq!(book.changed_since(seen).collect::<Vec<_>>(), [&key("new")]);
+    assert_eq!(book.news_since(seen).collect::<Vec<_>>(), [&key("new")]);
+    assert_eq!((book.len(), book.profiles().len()), (2, 2));
+}
+
+#[test]
+fn steady_usage_is_news_only_when_its_week_becomes_whole_or_its_program_changes() {
+    let mut book = book_with("shop", 0..160, amount(400, 100));
+    let mut is_news = |hour, version| {
+        let before = book.news();
+        book.record(&key("shop"), at_hour(hour), version, amount(400, 100)).unwrap();
+        book.news() > before
+    };
+    assert_eq!((160..175).filter(|hour| is_news(*hour, Version::default())).count(), 1);
+    assert!(is_news(175, Version { generation: 2, program: codeco_protocol::usage::Program(7) }));
+}
+
+#[test]
+fn missing_week_is_requested_again_after_a_pause_and_a_whole_one_only_once_from_the_leader() {
+    let running = BTreeSet::from([key("shop")]);
+    let [partial, whole] = [5, 170].map(|hours| book_with("shop", 170 - hours..170, amount(1, 1)));
+    for (reader, book, expected) in [
+        (Reader::Hub, &partial, [1, 0, 1, 1]),
+        (Reader::Hub, &whole, [0; 4]),
+        (Reader::Lead, &whole, [1, 0, 0, 0]),
+    ] {
+        let mut outbox = Outbox::new(reader);
+        let rounds = [(0, Round::News), (1, Round::News), (2, Round::News), (3, Round::Regular)];
+        let requests = rounds.map(|(seconds, round)| {
+            outbox.fill(BootTime(seconds * 1_000_000), at_hour(170), book, &running, round);
+            outbox.next_batch(book, at_hour(170)).wanted.len()
+        });
+        assert_eq!(requests, expected, "{reader:?}");
+    }
+}
+
+#[test]
+fn back_off_of_an_outbox_resets_once_a_batch_is_taken() {
+    let mut outbox = Outbox::new(Reader::Hub);
+    let book = book_with("shop", 0..1, amount(1, 1));
+    outbox.fill(BootTime(0), at_hour(0), &book, &BTreeSet::new(), Round::News);
+    let fail = |outbox: &mut Outbox| {
+        let batch = outbox.next_batch(&book, at_hour(0));
+        outbox.on_failure(batch, BootTime(0));
+        outbox.due().unwrap()
+    };
+    let first = fail(&mut outbox);
+    assert!(fail(&mut outbox) > first);
+    outbox.on_taken();
+    assert_eq!(fail(&mut outbox), first);
 }

@@ -365,3 +365,89 @@ fn daily_mean_without_demand_decays_and_keeps_its_peak_until_the_next_day_ends()
         assert_eq!((mean.now().0, mean.highest().0), expected);
     }
 }
+
+/// Returns the notes of one look after `pause`, each with the index of its replica. Nothing is carried out.
+fn notes_after(node: &mut Node, pause: Micros) -> Vec<(u32, StewardNote)> {
+    node.now = node.now + pause;
+    let mut outputs = Vec::new();
+    node.steward.look(node.now, &node.room, &node.observed, node.trimming, &mut outputs);
+    let note = |output| match output {
+        StewardOutput::Note(replica, note) => Some((replica.index, note)),
+        _ => None,
+    };
+    outputs.into_iter().filter_map(note).collect()
+}
+
+#[test]
+fn reservations_shrink_before_others_grow_into_exactly_the_freed_capacity() {
+    let mut node = Node::new();
+    let reserved = [amount(100, 115), amount(1_000, 50), amount(1_000, 115)];
+    for promise in reserved {
+        node.add(copy(BY_USE, amount(4_000, 200), promise), amount(1, 1), None);
+    }
+    node.room.free.cpu = MilliCpu::ZERO;
+    node.look(1);
+    let [busy, quiet] = [3_000, 100].map(|millicores| week(170, amount(millicores, 100)));
+    for (seen, week) in node.observed.values_mut().zip([busy, quiet.clone(), quiet]) {
+        seen.week = week;
+    }
+    let expected = [
+        (2, StewardNote::Lowered { from: reserved[2], to: amount(100, 115) }),
+        (1, StewardNote::Raised { from: reserved[1], to: amount(100, 115) }),
+        (0, StewardNote::Raised { from: reserved[0], to: amount(1_900, 115) }),
+    ];
+    assert_eq!(notes_after(&mut node, PACE.hour()), expected);
+}
+
+#[test]
+fn after_two_hours_without_a_week_running_replicas_share_the_free_capacity_in_order() {
+    let mut node = Node::new();
+    let from = amount(100, 100);
+    for is_running in [false, true, true] {
+        node.add(HeldCopy { is_running, ..copy(BY_USE, amount(3_000, 100), from) }, amount(1, 1), None);
+    }
+    node.look(1);
+    assert_eq!(notes_after(&mut node, Micros::from_secs(7_199)), []);
+    let restored = |millicores| StewardNote::Restored { from, to: amount(millicores, 100) };
+    assert_eq!(notes_after(&mut node, Micros::from_secs(1)), [(1, restored(3_000)), (2, restored(900))]);
+}
+
+#[test]
+fn reservation_is_not_lowered_while_a_resource_is_unmeasured() {
+    let mut node = Node::new();
+    let used = amount(100, 40);
+    node.add(copy(BY_USE, amount(1_000, 200), amount(1_000, 200)), used, week(170, used));
+    node.observed.get_mut(&replica(0)).unwrap().working_set = None;
+    node.look(1);
+    assert_eq!(notes_after(&mut node, PACE.hour()), []);
+}
+
+#[test]
+fn unmeasured_neighbour_counts_with_its_reservation_if_it_runs() {
+    for is_running in [true, false] {
+        let mut node = full_node(amount(100, 900), amount(1, 200), Use::default());
+        let neighbour = HeldCopy { is_running, ..copy(Admission::default(), amount(1, 750), amount(1, 750)) };
+        node.room.copies.insert(replica(1), neighbour);
+        node.look(1);
+        assert_eq!(node.evicted == [0], is_running);
+    }
+}
+
+#[test]
+fn outgrown_replica_stays_listed_until_it_has_fitted_three_times_in_a_row() {
+    let mut node = full_node(amount(100, 900), amount(1, 200), Use::default());
+    node.look(1);
+    node.uses(0, amount(1, 10));
+    let is_listed = [(); 3].map(|()| {
+        node.look(1);
+        node.outgrown() == [0]
+    });
+    assert_eq!(is_listed, [true, true, false]);
+}
+
+#[test]
+fn note_on_a_reservation_names_only_the_resources_that_change() {
+    let note = |to| StewardNote::Lowered { from: amount(500, 64), to }.to_string();
+    assert!(note(amount(100, 64)).contains("promised 100m of CPU in place of 500m:"));
+    assert!(note(amount(500, 32)).contains("promised 32Mi of memory in place of 64Mi:"));
+}
