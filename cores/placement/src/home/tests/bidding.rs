@@ -2,9 +2,12 @@
 //!
 //! `EAST` and `WEST` are the leads of two clusters. `app(1, 100)` is one replica of 100 millicores.
 
-use codeco_protocol::demands::Priority;
+use codeco_protocol::demands::{Priority, SpreadPreference};
 use codeco_protocol::workload::PartitionPolicy;
 
+use super::bid_rounds::{bid_where, bid_with, describe_clusters, next_round, waiting_reason};
+use super::scale::Fleet;
+use super::sourced_sites::{Sites, reader};
 use super::*;
 
 impl Fixture {
@@ -142,4 +145,124 @@ fn silence_of_all_bidders_is_an_event_only_when_it_lasts() {
     };
     assert_eq!(events_within(2), 0);
     assert_eq!(events_within(8), 1);
+}
+
+/// Returns the uids of the applications for which bids are requested.
+fn bidding_apps(sent: &[(MemberId, M)]) -> Vec<u128> {
+    let uids = sent.iter().filter_map(|(_, message)| match message.plain() {
+        M::BidRequest { context, .. } => Some(context.uid.0),
+        _ => None,
+    });
+    Vec::from_iter(uids.collect::<BTreeSet<_>>())
+}
+
+#[test]
+fn open_round_holds_back_only_applications_of_lower_priority() {
+    let mut fixture = Fixture::new();
+    let first = fixture.apply(named(1, Priority::Gold));
+    let second = fixture.apply(named(2, Priority::Gold));
+    assert_eq!(bidding_apps(&second), [2]);
+    assert_eq!(bidding_apps(&fixture.apply(named(3, Priority::Silver))), []);
+    let sent = fixture.answer_bids(&first, EAST);
+    assert_eq!((offers(&sent).len(), bidding_apps(&sent)), (1, vec![]));
+    let sent = fixture.answer_bids(&second, EAST);
+    assert_eq!((offers(&sent).len(), bidding_apps(&sent)), (1, vec![3]));
+}
+
+#[test]
+fn waiting_replica_of_higher_priority_retries_before_a_new_one_unless_it_has_just_asked() {
+    use Priority::{Gold, Silver};
+    for (waiting, pause_ms, new, first) in
+        [(Gold, 300, Silver, 1), (Gold, 100, Silver, 2), (Gold, 300, Gold, 2), (Silver, 300, Gold, 2)]
+    {
+        let mut fixture = Fixture::new();
+        fixture.apply(named(1, waiting));
+        // These refusals take the back-off to its maximum of a second.
+        for _ in 0..6 {
+            let asked = next_round(&mut fixture);
+            bid_where(&mut fixture, &asked, |_, _| false);
+        }
+        fixture.advance(Micros::from_millis(pause_ms));
+        assert_eq!(bidding_apps(&fixture.apply(named(2, new))), [first], "{waiting:?} {pause_ms} {new:?}");
+    }
+}
+
+#[test]
+fn replica_without_a_source_does_not_hold_back_lower_priorities() {
+    let (mut sites, mut gold) = (Sites::with(&[]), reader(1));
+    gold.context.demands.priority = Priority::Gold;
+    sites.apply(gold);
+    sites.run(2);
+    assert_eq!(bidding_apps(&sites.fixture.apply(named(2, Priority::Silver))), [2]);
+}
+
+#[test]
+fn restarted_home_of_a_large_fleet_asks_all_clusters_about_one_application_at_a_time() {
+    for (clusters, expected) in [(32, vec![1, 2]), (33, vec![1])] {
+        let mut fixture = Fixture::new();
+        for uid in [1, 2] {
+            fixture.apply(named(uid, Priority::Silver));
+        }
+        fixture.home = Home::recover(HomeConfig::new(HOME, 1), &fixture.journal);
+        assert_eq!(bidding_apps(&fixture.feed(HomeInput::Clusters(Fleet::new(clusters).clusters))), expected);
+        assert_eq!(bidding_apps(&fixture.apply(named(3, Priority::Silver))), [3], "a new one does not wait");
+    }
+}
+
+#[test]
+fn replica_without_a_reachable_cluster_says_why_it_waits() {
+    for (leads, reason) in [
+        (&[][..], "no cluster has joined yet"),
+        (&[EAST], "the only cluster cannot be reached"),
+        (&[EAST, WEST], "none of 2 clusters can be reached"),
+    ] {
+        let mut fixture = Fixture::new();
+        fixture.terms.retain(|lead, _| leads.contains(lead));
+        describe_clusters(&mut fixture, |facts| facts.reachable = false);
+        fixture.apply(app(1, 100));
+        assert_eq!(waiting_reason(&fixture), reason);
+    }
+}
+
+#[test]
+fn bids_that_arrive_after_a_drain_was_cancelled_move_nothing() {
+    let mut fixture = Fixture::placed(1);
+    fixture.home.drain_cluster(fixture.now, &cluster(EAST), true, &mut vec![]);
+    let asked = next_round(&mut fixture);
+    fixture.home.drain_cluster(fixture.now, &cluster(EAST), false, &mut vec![]);
+    assert_eq!(recalls(&fixture.answer_bids(&asked, WEST)), [0; 0]);
+}
+
+#[test]
+fn added_replica_avoids_the_cluster_that_has_one() {
+    let mut fixture = Fixture::placed(1);
+    let asked = fixture.apply(app(2, 100));
+    fixture.answer_bids(&asked, EAST);
+    assert_eq!([fixture.holder(0), fixture.holder(1)], [EAST, WEST]);
+}
+
+#[test]
+fn unused_bid_of_a_small_cluster_goes_to_the_next_replica_only_if_replicas_belong_apart() {
+    for (apart, second) in [(SpreadPreference::Clusters, WEST), (SpreadPreference::Profile, EAST)] {
+        let (mut fixture, mut spec) = (Fixture::new(), app(2, 100));
+        spec.context.demands.apart = apart;
+        let asked = fixture.apply(spec);
+        bid_where(&mut fixture, &asked, |lead, replica| lead == EAST || replica.index == 0);
+        assert_eq!([fixture.holder(0), fixture.holder(1)], [EAST, second]);
+    }
+}
+
+#[test]
+fn changed_refusal_is_a_new_event_but_a_changed_age_is_not() {
+    let mut fixture = Fixture::new();
+    fixture.apply(reader(1));
+    for (refusal, events) in [("silent for 31 s", 1), ("silent for 32 s", 1), ("gone", 2), ("taken", 3)] {
+        let asked = next_round(&mut fixture);
+        bid_with(&mut fixture, &asked, |_, demand| BidLine {
+            answer: Err(refusal.into()),
+            ..no_room(demand)
+        });
+        let unplaceable = fixture.notes.iter().filter(|note| matches!(note, HomeNote::Unplaceable(..)));
+        assert_eq!(unplaceable.count(), events, "{refusal}");
+    }
 }

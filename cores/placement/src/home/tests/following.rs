@@ -1,10 +1,14 @@
 //! Tests of waiting for a source, and of following one to another cluster. A source settles in ten seconds.
 
+use codeco_protocol::messages::FilterReason;
 use codeco_protocol::sources::SourceState::{Fresh, Gone, Stale, Unknown};
-use codeco_protocol::sources::{Need, SourceHold};
+use codeco_protocol::sources::{Need, NeededSources, SourceHold};
 
+use super::bid_rounds::{bid_where, next_round};
+use super::source_ties::per_source;
 use super::sourced_sites::{CLASS, Sites, reader, with_need};
 use super::*;
+use crate::lead::cause_words;
 use crate::rules::Rule;
 use crate::sources::testing::need;
 use crate::testing::{CLAIM, assert_needs, pod_with};
@@ -173,4 +177,105 @@ fn agent_that_sees_no_other_cluster_follows_by_their_bids() {
     assert_eq!(sites.places(), [(0, EAST, "e")]);
     sites.run(4);
     assert_eq!(sites.places(), [(0, WEST, "w")]);
+}
+
+#[test]
+fn cluster_with_a_preferred_source_is_asked_whatever_the_sample() {
+    for lead in [EAST, WEST, NORTH] {
+        let mut sites = Sites::with(&[(lead, "x")]);
+        sites.fixture.home.config.bidders_max = 1;
+        sites.apply(with_need(app(1, 10), Need { preferred: true, ..need(CLASS) }));
+        assert_eq!(sites.places(), [(0, lead, "x")]);
+    }
+}
+
+/// Returns sites whose reader has lost its source in the east, and a round of bids for its move to the west.
+fn about_to_move(spec: AppSpec) -> (Sites, Vec<(MemberId, M)>) {
+    let mut sites = reading_in_the_east(spec);
+    sites.mute = vec![WEST];
+    sites.set(WEST, "w", Fresh);
+    sites.set(EAST, "e", Gone);
+    sites.run(11);
+    let asked = next_round(&mut sites.fixture);
+    (sites, asked)
+}
+
+#[test]
+fn decisions_of_a_move_name_the_lost_source() {
+    let (Sites { mut fixture, .. }, asked) = about_to_move(reader(1));
+    let leaving = bid_where(&mut fixture, &asked, |lead, _| lead == WEST).decisions.remove(0);
+    let east = leaving.ranking.candidates.into_iter().find(|it| it.name == "east").unwrap();
+    assert_eq!(
+        east.filter_reason,
+        Some(FilterReason::Other("its source here is lost, and no other would do".into()))
+    );
+    let asked = fixture.return_mandate(EAST, 0);
+    let arriving = bid_where(&mut fixture, &asked, |lead, _| lead == WEST).decisions.remove(0);
+    assert_eq!([leaving.cause, arriving.cause], [cause_words::SOURCE_ELSEWHERE; 2]);
+    let left = format!("{}press/e on n: gone", cause_words::LEFT_SOURCE);
+    assert_eq!(arriving.intents, ["needs: only nodes that reach a source of the class press", &left]);
+    assert_eq!(fixture.home.replica_mut(&replica(0)).unwrap().left_source(), None, "the move has ended");
+}
+
+#[test]
+fn accepted_silence_counts_for_a_first_placement_but_not_for_a_move() {
+    let max_age = |mut asked: Vec<(MemberId, M)>| {
+        let needed: NeededSources = asked.remove(0).1.into_parts().1.get().unwrap().unwrap();
+        needed.by_service["s"].list[0].max_age_us
+    };
+    let patient = with_need(app(1, 10), Need { max_age_us: Some(90_000_000), ..need(CLASS) });
+    assert_eq!(max_age(Fixture::new().apply(patient.clone())), Some(90_000_000));
+    assert_eq!(max_age(about_to_move(patient).1), None);
+}
+
+fn updated(mut spec: AppSpec) -> AppSpec {
+    spec.services[0].spec.resources.cpu = MilliCpu(20);
+    spec
+}
+
+#[test]
+fn update_moves_a_replica_without_its_source_before_the_settling_time() {
+    let mut sites = reading_in_the_east(reader(1));
+    sites.set(EAST, "e", Gone);
+    sites.set(WEST, "w", Fresh);
+    sites.apply(updated(reader(1)));
+    sites.run(3);
+    assert_eq!(sites.places(), [(0, WEST, "w")]);
+}
+
+#[test]
+fn update_waits_for_the_source_of_a_replica_that_cannot_move() {
+    let mut with_data = reader(1);
+    with_data.services[0].spec.pod_spec_json = pod_with(CLAIM);
+    // A replica with its own source needs no report of the loss from its leader.
+    for (spec, seconds) in [(with_data, 15), (per_source(), 1)] {
+        let mut sites = reading_in_the_east(spec.clone());
+        sites.set(EAST, "e", Gone);
+        sites.set(WEST, "w", Fresh);
+        sites.run(seconds);
+        sites.apply(updated(spec));
+        sites.run(1);
+        let waits = sites.fixture.home.progress(AppUid(1), &replica(0).service).waits;
+        assert_eq!(waits, [(0, RolloutWait::Source)].into());
+    }
+}
+
+#[test]
+fn circuit_breaker_holds_replicas_only_if_more_than_half_have_lost_their_sources() {
+    for (replicas, moves) in [(4, 2), (6, 0)] {
+        let mut sites = Sites::with(&[(NORTH, "n")]);
+        sites.apply(reader(2));
+        sites.set(EAST, "e", Fresh);
+        sites.set(WEST, "w", Fresh);
+        sites.apply(reader(replicas));
+        assert_eq!(sites.copies.values().filter(|copy| copy.lead == NORTH).count(), 2);
+        sites.set(EAST, "e", Gone);
+        sites.set(WEST, "w", Gone);
+        // No replica may move before all losses are reported.
+        sites.mute = vec![NORTH];
+        sites.run(12);
+        sites.mute.clear();
+        sites.run(3);
+        assert_eq!(sites.recalls, moves, "{replicas}");
+    }
 }

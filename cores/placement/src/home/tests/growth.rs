@@ -1,10 +1,12 @@
 //! The choice of the cluster that adds a node for a replica that fits nowhere.
 
+use codeco_protocol::demands::HOSTNAME_LABEL;
 use codeco_protocol::extension::Extensions;
 use codeco_protocol::growth::{GrowFor, MayGrow};
 use codeco_protocol::messages::FilterReason;
 use codeco_protocol::sources::Need;
 
+use super::bid_rounds::{bidders, next_round};
 use super::sourced_sites::{CLASS, reader, with_need};
 use super::*;
 use crate::sources::testing::need;
@@ -97,4 +99,47 @@ fn cluster_grows_only_while_it_is_below_the_replica_limit_per_cluster() {
         let (turns, _) = turns_in(Fixture::placed(1), spec, 10, &[EAST, WEST], &full);
         assert_eq!(turns, [growing], "limit {limit}");
     }
+}
+
+#[test]
+fn cluster_grows_for_a_spread_limit_only_if_it_is_one_replica_per_node() {
+    for (place, max, expected) in [("node", 1, vec![EAST]), ("node", 2, vec![]), ("zone a", 1, vec![])] {
+        let reason = FilterReason::Spread { place: place.into(), present: max, max };
+        assert_eq!(turns(10, &[EAST, WEST], &reason), expected, "{reason:?}");
+    }
+}
+
+#[test]
+fn no_cluster_grows_for_a_replica_that_names_its_node() {
+    for (label, expected) in [("disk", vec![EAST]), (HOSTNAME_LABEL, vec![])] {
+        let mut spec = app(1, 100);
+        spec.services[0].node_selector = vec![(label.into(), "x".into())];
+        assert_eq!(turns_for(spec, 10, &[EAST, WEST], &FilterReason::Insufficient(vec![])).0, expected);
+    }
+}
+
+#[test]
+fn growing_cluster_is_asked_in_every_round_and_keeps_its_turn_after_a_late_bid() {
+    let mut fixture = Fixture::new();
+    fixture.apply(app(1, 100));
+    let mut round = |silent: &[MemberId], reason: FilterReason, bidders_max| {
+        fixture.home.config.bidders_max = bidders_max;
+        let asked = next_round(&mut fixture);
+        assert!(bidders(&asked).contains(&EAST));
+        for (lead, message) in asked.into_iter().filter(|(lead, _)| !silent.contains(lead)) {
+            let M::BidRequest { request, demands, .. } = message.into_parts().0 else { continue };
+            let filter_reasons = vec![(NodeName::new("n").unwrap(), reason.clone())];
+            let lines = vec![BidLine { filter_reasons, ..no_room(&demands[0]) }];
+            let bid = M::Bid { request, term: term(1, lead), cluster: cluster(lead), lines };
+            fixture.receive(lead, bid.with_fields(Extensions::of(&MayGrow {})));
+        }
+        fixture.home.replica_mut(&replica(0)).unwrap().chosen_to_grow().cloned()
+    };
+    let (full, east) = (FilterReason::Insufficient(vec![]), Some(cluster(EAST)));
+    assert_eq!(round(&[], full.clone(), 2), east);
+    round(&[EAST], full.clone(), 2);
+    for _ in 0..8 {
+        assert_eq!(round(&[], full.clone(), 1), east);
+    }
+    assert_eq!(round(&[], FilterReason::Unfenced, 2), None, "a new node would no longer help");
 }

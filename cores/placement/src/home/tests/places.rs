@@ -8,7 +8,7 @@ use codeco_protocol::taints::{Taint, TaintEffect, UNSCHEDULABLE};
 use super::*;
 
 /// Returns an application with a replica in each cluster that has the labels.
-fn each_cluster(selector: &[(&str, &str)]) -> AppSpec {
+pub(super) fn each_cluster(selector: &[(&str, &str)]) -> AppSpec {
     let mut spec = app(0, 100);
     spec.services[0].spec.settings_mut().each = Some(Each::Cluster);
     spec.services[0].cluster_selector =

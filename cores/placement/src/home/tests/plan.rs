@@ -5,7 +5,7 @@ use super::*;
 
 impl Fixture {
     /// Starts a plan and returns its id and the bid requests sent.
-    fn start_plan(&mut self, spec: AppSpec) -> (u64, Vec<(MemberId, M)>) {
+    pub(super) fn start_plan(&mut self, spec: AppSpec) -> (u64, Vec<(MemberId, M)>) {
         let mut out = vec![];
         let request = self.home.begin_plan(self.now, spec, &mut out).unwrap();
         let asked = out.into_iter().map(|o| match o {

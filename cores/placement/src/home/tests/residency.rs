@@ -4,17 +4,18 @@ use std::sync::Arc;
 
 use codeco_protocol::api::{API_VERSION, load_manifests};
 use codeco_protocol::demands::REGION_LABEL;
-use codeco_protocol::sources::SOURCES_LABEL;
-use codeco_protocol::sources::residency::Borders;
+use codeco_protocol::sources::residency::{BOUND_CLASSES_MAX, Borders};
+use codeco_protocol::sources::{Needs, SOURCES_LABEL};
 
 use super::*;
 use crate::residency::{Regime, consequences};
+use crate::sources::testing::need;
 use crate::spec::app_spec;
 
 const NEED: &str = "needs: [{source: press, preferred: true}]";
 
 /// Each service is its name, the `APP/SERVICE` that it sends to, if any, and its placement rules.
-fn spec(name: &str, services: &[(&str, &str, &str)]) -> AppSpec {
+pub(super) fn spec(name: &str, services: &[(&str, &str, &str)]) -> AppSpec {
     let service = |(service, to, _): &(&str, &str, &str)| {
         let channel = to.split_once('/').map(|(app, to)| {
             format!(", serviceChannels: [{{otherService: {{appName: {app}, serviceName: {to}, port: 80}}}}]")
@@ -324,4 +325,109 @@ fn conflict_between_two_new_applications_is_found_before_either_is_stored() {
         conflict("residency: [us]").as_deref(),
         Some("press → line/reader → office/report, in us: the data of class press must stay in eu")
     );
+}
+
+#[test]
+fn refusal_names_the_class_that_forbids_the_region() {
+    let mut fixture = fleet();
+    fixture.home.set_borders(Arc::new(borders(&[("alarm", "eu us"), ("press", "eu")])));
+    let needs = "needs: [{source: alarm}, {source: press}]";
+    let (_, asked) = fixture.apply_bound(spec("office", &[("report", "", "")]), &complete());
+    fixture.answer_bids(&asked, WEST);
+    let selecting = spec("line", &[("reader", "", &format!("{needs}, residency: [us]"))]);
+    for line in [selecting, spec("line", &[("reader", "office/report", needs)])] {
+        let refusal = fixture.refusal(line, &complete());
+        assert!(refusal.ends_with("in us: the data of class press must stay in eu"), "{refusal}");
+    }
+}
+
+#[test]
+fn node_selector_for_a_region_counts_like_a_residency() {
+    for (region, is_outside) in [("eu", false), ("us", true)] {
+        let selector = format!("nodeSelector: {{{REGION_LABEL}: {region}}}");
+        let bound = spec("line", &[("reader", "line/sink", NEED), ("sink", "", &selector)]);
+        assert_eq!(regime().conflict_among(&[&bound], &[]).is_some(), is_outside);
+        let plain = spec("line", &[("camera", "line/sink", "residency: [eu]"), ("sink", "", &selector)]);
+        assert_eq!(fleet().home.bind(plain, &complete()).unwrap().warnings.len(), usize::from(is_outside));
+    }
+}
+
+#[test]
+fn accepted_selector_stays_valid_while_its_cluster_is_out_of_sight() {
+    let line =
+        |site: &str| spec("line", &[("reader", "", &format!("{NEED}, clusterSelector: {{site: {site}}}"))]);
+    let mut fixture = fleet();
+    fixture.apply_bound(line("eu"), &complete());
+    assert!(fixture.refusal(line("us"), &complete()).contains("in us"));
+    fixture.home.clusters.remove(&cluster(EAST));
+    fixture.home.clusters.get_mut(&cluster(WEST)).unwrap().labels.insert("site".into(), "eu".into());
+    assert!(fixture.home.bind(line("eu"), &complete()).is_ok());
+}
+
+#[test]
+fn outdated_bound_at_another_home_is_a_warning_only_for_connected_applications() {
+    let mut fixture = fleet();
+    let line = spec("line", &[("reader", "", NEED)]);
+    fixture.apply_bound(line.clone(), &complete());
+    let office = spec("office", &[("report", "line/reader", "")]);
+    let foreign = Elsewhere { apps: vec![(office, "hub-2".to_owned())], ..complete() };
+    let [warning] = fixture.home.bind(line, &foreign).unwrap().warnings.try_into().unwrap();
+    assert!(warning.starts_with("office/report has an outdated bound"), "{warning}");
+    assert_eq!(fixture.home.bind(spec("shop", &[("web", "", "")]), &foreign).unwrap().warnings, [""; 0]);
+}
+
+#[test]
+fn unreachable_home_keeps_no_bound_whose_cause_is_known_to_have_ended() {
+    let mut fixture = fleet();
+    fixture.apply_bound(spec("line", &[("reader", "", NEED)]), &complete());
+    let (warnings, _) = fixture.apply_bound(spec("line", &[("reader", "", "")]), &Elsewhere::default());
+    assert_eq!(warnings, [""; 0]);
+    assert_eq!(fixture.regions()["line/reader"], "[] 2");
+}
+
+#[test]
+fn bound_from_an_unreachable_home_is_passed_on_until_its_class_loses_its_residency() {
+    let mut fixture = fleet();
+    let office = spec("office", &[("report", "line/reader", "")]);
+    let line = fixture.home.bind(spec("line", &[("reader", "", NEED)]), &complete()).unwrap().spec;
+    let heard = Elsewhere { apps: vec![(line, "hub-2".to_owned())], ..complete() };
+    fixture.apply_bound(office.clone(), &heard);
+    let shop =
+        fixture.home.bind(spec("shop", &[("web", "office/report", "")]), &Elsewhere::default()).unwrap();
+    assert_eq!(shop.spec.services[0].regions, ["eu"]);
+    fixture.home.set_borders(Arc::new(borders(&[("press", "")])));
+    fixture.apply_bound(office, &Elsewhere::default());
+    assert_eq!(fixture.regions()["office/report"], "[] 2");
+}
+
+#[test]
+fn every_connected_application_of_the_home_is_bound() {
+    let mut fixture = fleet();
+    for name in ["depot", "office"] {
+        fixture.apply_bound(spec(name, &[("report", "line/reader", "")]), &complete());
+    }
+    fixture.apply_bound(spec("line", &[("reader", "", NEED)]), &complete());
+    assert_eq!(
+        ["depot/report", "office/report"].map(|key| fixture.regions()[key].clone()),
+        [r#"["eu"] 2"#; 2]
+    );
+}
+
+#[test]
+fn service_that_too_many_classes_would_bind_is_refused() {
+    for (count, expected) in
+        [(BOUND_CLASSES_MAX, None), (BOUND_CLASSES_MAX + 1, Some(Hindrance::TooManyClasses))]
+    {
+        let classes = Vec::from_iter((0..count).map(|number| format!("c{number}")));
+        let (mut fixture, mut spec) = (fleet(), app(1, 100));
+        fixture
+            .home
+            .set_borders(Arc::new(borders(&Vec::from_iter(classes.iter().map(|it| (it.as_str(), "eu"))))));
+        spec.services[0]
+            .spec
+            .extensions
+            .set(&Needs { list: classes.iter().map(|it| need(it)).collect() })
+            .unwrap();
+        assert_eq!(fixture.home.bind(spec, &complete()).err().map(|error| error.hindrance), expected);
+    }
 }

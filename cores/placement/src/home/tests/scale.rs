@@ -10,13 +10,13 @@ use crate::facts::{PublishedApps, app_facts};
 use crate::ranking::decision::Decision;
 
 /// A home, and sites that answer every message at once. Site `n` has the lead `FIRST_LEAD + n`.
-struct Fleet {
-    home: Home,
-    now: BootTime,
-    clusters: Vec<ClusterFacts>,
+pub(super) struct Fleet {
+    pub(super) home: Home,
+    pub(super) now: BootTime,
+    pub(super) clusters: Vec<ClusterFacts>,
     /// Every message that the home has sent.
     sent: Vec<(MemberId, M)>,
-    decisions: Vec<Decision>,
+    pub(super) decisions: Vec<Decision>,
     has_room: bool,
     /// The backups that sites answer inquiries with; without one a site is silent.
     backups: BTreeMap<(MemberId, AppUid), wire::Opaque>,
@@ -36,7 +36,7 @@ pub(super) fn numbered(number: u128) -> AppSpec {
 
 impl Fleet {
     /// Returns a fleet whose sites are in groups of ten, and have their number as the label `site`.
-    fn new(sites: u128) -> Self {
+    pub(super) fn new(sites: u128) -> Self {
         let describe = |number: u128| {
             let lead = MemberId(FIRST_LEAD + number);
             let labels =
@@ -61,7 +61,7 @@ impl Fleet {
     }
 
     /// Tells the home about the sites, and returns its outputs undelivered.
-    fn describe(&mut self) -> Vec<HomeOutput> {
+    pub(super) fn describe(&mut self) -> Vec<HomeOutput> {
         let leads: Vec<_> =
             self.clusters.iter().filter(|facts| facts.reachable).map(|facts| facts.lead).collect();
         let peers = PeerOverview { outside: leads.iter().copied().collect(), ..PeerOverview::default() };
@@ -130,7 +130,7 @@ impl Fleet {
         }
     }
 
-    fn apply(&mut self, spec: AppSpec) {
+    pub(super) fn apply(&mut self, spec: AppSpec) {
         let mut out = Vec::new();
         self.home.apply(self.now, WallTime(0), spec, &mut out).unwrap();
         self.deliver(out);

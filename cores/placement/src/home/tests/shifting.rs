@@ -1,6 +1,7 @@
 //! Tests of waiting for cleaner electricity, of moving to it, and of taints.
 
 use codeco_protocol::carbon::CarbonForecast;
+use codeco_protocol::demands::REGION_LABEL;
 use codeco_protocol::settings::Settings;
 
 use super::*;
@@ -131,4 +132,47 @@ fn tainted_cluster_gets_no_new_replica() {
     let asked = fixture.apply(app(1, 100));
     fixture.answer_bids(&asked, EAST);
     assert_eq!(fixture.holder(0), WEST);
+}
+
+#[test]
+fn job_does_not_wait_for_a_cluster_that_could_not_run_it() {
+    let waits = |change_west: fn(&mut ClusterFacts)| {
+        let mut fixture = with_intensities([&[400; 3], &[500, 500, 200]]);
+        fixture.home.clusters.values_mut().for_each(|facts| facts.free.memory = Bytes(10));
+        change_west(fixture.home.clusters.get_mut(&cluster(WEST)).unwrap());
+        let mut spec = green(within_three_hours());
+        spec.services[0].regions = vec!["eu".into()];
+        spec.services[0].spec.resources.memory = Bytes(10);
+        !asks_for_bids(&fixture.apply(spec))
+    };
+    assert!(waits(|west| west.free.cpu = MilliCpu(100)));
+    assert!(!waits(|west| west.free.cpu = MilliCpu(99)));
+    assert!(!waits(|west| west.free.memory = Bytes(9)));
+    assert!(!waits(|west| west.taint = Some("repair".into())));
+    assert!(!waits(|west| west.labels = [(REGION_LABEL.into(), "us".into())].into()));
+}
+
+#[test]
+fn replica_asks_for_no_bids_while_no_cluster_is_cleaner() {
+    let mut fixture = with_intensities([&[200; 21], &[200; 21]]);
+    let asked = fixture.apply(green(following_carbon()));
+    fixture.answer_bids(&asked, EAST);
+    fixture.report_accepted(EAST, 0, 1);
+    for pause in [HOUR, Micros(5 * HOUR.0), Micros::from_secs(2)] {
+        assert!(!asks_for_bids(&fixture.advance(pause)));
+    }
+}
+
+#[test]
+fn move_to_a_cluster_that_is_no_longer_cleaner_happens_only_in_a_drain() {
+    for (is_drained, holder) in [(false, EAST), (true, WEST)] {
+        let (mut fixture, asked) = five_hours_later(green(following_carbon()));
+        let dirty = fixture.home.clusters[&cluster(EAST)].carbon.clone();
+        fixture.home.clusters.get_mut(&cluster(WEST)).unwrap().carbon = dirty;
+        fixture.home.drain_cluster(fixture.now, &cluster(EAST), is_drained, &mut vec![]);
+        // In a drain, the new copy of an `autonomous` replica starts before the old one is recalled.
+        assert_eq!(recalls(&fixture.answer_bids(&asked, WEST)), [0; 0]);
+        assert_eq!(fixture.holder(0), holder);
+        assert!(!fixture.notes.iter().any(|note| matches!(note, HomeNote::CannotMigrate(..))));
+    }
 }

@@ -1,18 +1,21 @@
 //! Tests of services with one replica for each source.
 
 use codeco_protocol::api::{API_VERSION, Each, FleetRules, load_manifests};
+use codeco_protocol::extension::Extensions;
 use codeco_protocol::sources::SourceState::{Fresh, Gone, Stale, Unknown};
 use codeco_protocol::sources::residency::Bound;
-use codeco_protocol::sources::{Need, SOURCE_REPLICAS_MAX};
+use codeco_protocol::sources::{Need, SOURCE_REPLICAS_MAX, SOURCES_LABEL, ServedSource, SourceTie};
 
+use super::bid_rounds::describe_clusters;
 use super::sourced_sites::{CLASS, Sites, reader, with_need};
 use super::*;
+use crate::home::source_ties::tie_change;
 use crate::rules::Rule;
 use crate::sources::testing::need;
 use crate::spec::app_spec;
-use crate::testing::assert_needs;
+use crate::testing::{CLAIM, assert_needs, pod_with};
 
-fn per_source() -> AppSpec {
+pub(super) fn per_source() -> AppSpec {
     let mut spec = reader(0);
     spec.services[0].spec.settings_mut().each = Some(Each::Source);
     spec
@@ -339,4 +342,174 @@ fn home_with_an_old_journal_ends_a_copy_whose_index_it_has_given_to_another_sour
     sites.set(EAST, "a", Fresh);
     sites.run(40);
     assert_eq!(sites.places(), [(0, EAST, "a"), (1, EAST, "b")]);
+}
+
+fn losses(sites: &Sites) -> Vec<SourceLoss> {
+    let losses = sites.fixture.notes.iter().filter_map(|note| match note {
+        HomeNote::SourceLostReplica(.., loss) => Some(*loss),
+        _ => None,
+    });
+    losses.collect()
+}
+
+fn drain(sites: &mut Sites, lead: MemberId) {
+    let Fixture { home, now, .. } = &mut sites.fixture;
+    let mut out = Vec::new();
+    home.drain_cluster(*now, &cluster(lead), true, &mut out);
+    sites.fixture.carry_out(out);
+}
+
+#[test]
+fn source_gets_no_replica_where_none_could_start() {
+    let is_served = |change: fn(&mut Sites)| {
+        let mut sites = Sites::with(&[(EAST, "a")]);
+        change(&mut sites);
+        let mut spec = per_source();
+        spec.services[0].node_selector = vec![(SOURCES_LABEL.into(), "true".into())];
+        sites.apply(spec);
+        !sites.app().replicas.is_empty()
+    };
+    assert!(is_served(|_| ()));
+    assert!(!is_served(|sites| sites.adjust_node = |node| node.cordoned = true));
+    assert!(!is_served(|sites| sites.adjust_node = |node| node.draining = true));
+    assert!(!is_served(|sites| sites.adjust_node = |node| node.labels.clear()));
+    assert!(!is_served(|sites| describe_clusters(&mut sites.fixture, |it| it.reachable = false)));
+    assert!(!is_served(|sites| describe_clusters(&mut sites.fixture, |it| it.taint = Some("repair".into()))));
+}
+
+#[test]
+fn application_that_is_being_deleted_serves_no_new_source() {
+    let mut sites = serving(&[(EAST, "a")]);
+    sites.mute = vec![EAST];
+    sites.fixture.delete();
+    sites.set(WEST, "b", Fresh);
+    sites.run(1);
+    assert!(!served(&sites).contains(&"b"));
+}
+
+#[test]
+fn idle_home_wakes_to_end_the_replica_of_a_source_that_is_gone() {
+    let mut sites = serving(&[(EAST, "a")]);
+    assert!(sites.fixture.notes.contains(&HomeNote::SourceGotReplica(replica(0), "press/a".into())));
+    sites.set(EAST, "a", Gone);
+    sites.skip(599);
+    assert_eq!(losses(&sites), []);
+    assert!(!sites.fixture.home.agenda.is_awake(AppUid(1)));
+    sites.run(2);
+    assert_eq!(losses(&sites), [SourceLoss::Gone]);
+    assert_eq!(SourceLoss::Gone.to_string(), "has been gone for 10 min");
+}
+
+#[test]
+fn drain_takes_the_replica_of_a_missing_source_at_once_but_not_of_one_that_is_fresh_elsewhere() {
+    let mut sites = serving(&[(EAST, "a"), (EAST, "b")]);
+    sites.set(EAST, "a", Gone);
+    sites.set(WEST, "b", Fresh);
+    sites.run(1);
+    drain(&mut sites, EAST);
+    sites.run(3);
+    assert_eq!(losses(&sites), [SourceLoss::Closed]);
+    assert_eq!(sites.places(), [(1, WEST, "b")]);
+}
+
+#[test]
+fn source_that_loses_a_needed_attribute_loses_its_replica_after_the_settling_time() {
+    let mut sites = Sites::with(&[(EAST, "a")]);
+    sites.adjust_report = |report| {
+        report.sources.iter_mut().for_each(|source| source.attributes = [("line".into(), "1".into())].into());
+    };
+    sites.apply(with_need(
+        per_source(),
+        Need { attributes: [("line".into(), "1".into())].into(), ..need(CLASS) },
+    ));
+    sites.adjust_report = |_| ();
+    sites.run(9);
+    assert_eq!(sites.places(), [(0, EAST, "a")]);
+    sites.run(2);
+    assert_eq!(losses(&sites), [SourceLoss::Deselected]);
+}
+
+#[test]
+fn source_is_not_gone_until_the_node_of_its_replica_says_so() {
+    let mut out_of_sight = serving(&[(EAST, "a")]);
+    out_of_sight.in_sight = vec![WEST];
+    let mut unreported = serving(&[(EAST, "a")]);
+    unreported.mute = vec![EAST];
+    unreported.restart();
+    unreported.set(EAST, "a", Gone);
+    for mut sites in [out_of_sight, unreported] {
+        sites.skip(700);
+        assert_eq!(served(&sites), ["a"]);
+    }
+}
+
+#[test]
+fn source_of_a_waiting_replica_is_gone_only_if_its_last_node_says_so_or_is_removed() {
+    let is_lost = |change: fn(&mut Sites)| {
+        let mut sites = Sites::with(&[(EAST, "a")]);
+        sites.mute = vec![EAST, WEST, NORTH];
+        sites.apply(per_source());
+        sites.run(1);
+        sites.in_sight = vec![WEST];
+        sites.set(EAST, "a", Gone);
+        change(&mut sites);
+        sites.skip(700);
+        served(&sites).is_empty()
+    };
+    assert!(!is_lost(|_| ()));
+    assert!(is_lost(|sites| sites.in_sight.push(EAST)));
+    assert!(is_lost(|sites| {
+        sites
+            .fixture
+            .feed(HomeInput::Peers(PeerOverview { forgotten: [EAST].into(), ..PeerOverview::default() }));
+    }));
+}
+
+#[test]
+fn change_to_counted_replicas_frees_their_indices_and_keeps_the_others_for_their_sources() {
+    let mut sites = serving(&[(EAST, "a"), (WEST, "b")]);
+    sites.apply(reader(1));
+    sites.run(3);
+    let ties = sites.app().replicas.iter().filter_map(|(key, entry)| Some((key.1, entry.tie()?.is_idle)));
+    assert_eq!(Vec::from_iter(ties), [(1, true)]);
+}
+
+#[test]
+fn index_forgets_its_data_only_when_it_gets_another_source() {
+    let (mut sites, mut spec) = (Sites::with(&[(EAST, "a")]), per_source());
+    spec.services[0].spec.pod_spec_json = pod_with(CLAIM);
+    sites.apply(spec);
+    let key = (replica(0).service, 0);
+    for (id, has_data) in [("a", true), ("b", false)] {
+        let tie = SourceTie { class: CLASS.into(), id: id.into(), is_idle: false };
+        sites
+            .fixture
+            .home
+            .replay(&HomeRecord::Extended { app: Some(AppUid(1)), change: tie_change(&key, Some(&tie)) });
+        assert_eq!(sites.app().data_of(&key).is_some(), has_data, "{id}");
+    }
+}
+
+#[test]
+fn report_of_another_source_recalls_only_the_current_assignment() {
+    let fields = Extensions::of(&ServedSource { id: "b".into() });
+    for (lead, mandate, records) in [(WEST, 1, 0), (EAST, 2, 0), (EAST, 1, 1)] {
+        let (mut home, mut out) = (serving(&[(EAST, "a")]).fixture.home, Vec::new());
+        home.recall_if_serving_another(&cluster(lead), MandateId(mandate), &replica(0), &fields, &mut out);
+        assert_eq!(out.len(), records, "{out:?}");
+    }
+}
+
+#[test]
+fn sources_beyond_the_limit_of_a_service_are_not_blamed_on_the_quota() {
+    let mut sites = Sites::with(&[]);
+    sites.mute = vec![EAST, WEST, NORTH];
+    for number in 0..SOURCE_REPLICAS_MAX + 2 {
+        sites.set(EAST, &number.to_string(), Fresh);
+    }
+    sites.apply(per_source());
+    assert_eq!(sites.app().sources_left_out(), 2);
+    let limit = sites.app().left_out().unwrap().limit;
+    assert!(limit.to_string().contains(&SOURCE_REPLICAS_MAX.to_string()), "{limit}");
+    assert!(limit.remedy().contains("clusterSelector"), "{}", limit.remedy());
 }

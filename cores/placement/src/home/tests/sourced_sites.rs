@@ -4,7 +4,8 @@ use codeco_protocol::extension::Extensions;
 use codeco_protocol::ids::Incarnation;
 use codeco_protocol::messages::NodeFacts;
 use codeco_protocol::sources::{
-    Need, NeededSources, Needs, Reach, SOURCES_LABEL, ServedSource, SourceHold, SourceState, WithoutSource,
+    ClassReport, Need, NeededSources, Needs, Reach, SOURCES_LABEL, ServedSource, SourceHold, SourceState,
+    WithoutSource,
 };
 
 use super::*;
@@ -42,6 +43,10 @@ pub(super) struct Sites {
     /// The leads that answer nothing.
     pub(super) mute: Vec<MemberId>,
     pub(super) hold: SourceHold,
+    /// A change to the facts of every node.
+    pub(super) adjust_node: fn(&mut NodeFacts),
+    /// A change to every node's report on its sources.
+    pub(super) adjust_report: fn(&mut ClassReport),
     /// The copies, by the index of their replica.
     pub(super) copies: BTreeMap<u32, Running>,
     pub(super) bid_requests: usize,
@@ -57,6 +62,8 @@ impl Sites {
             in_sight: vec![EAST, WEST, NORTH],
             mute: Vec::new(),
             hold: SourceHold::NoPlace,
+            adjust_node: |_| (),
+            adjust_report: |_| (),
             copies: BTreeMap::new(),
             bid_requests: 0,
             recalls: 0,
@@ -100,9 +107,13 @@ impl Sites {
         };
         let facts_of = |lead: &MemberId| {
             let listed: Vec<_> = self.sources[lead].iter().map(|(id, state)| (id.as_str(), *state)).collect();
-            (cluster(*lead), testing::facts(CLASS, [(*lead, report(Reach::Node, &listed))]))
+            let mut report = report(Reach::Node, &listed);
+            (self.adjust_report)(&mut report);
+            (cluster(*lead), testing::facts(CLASS, [(*lead, report)]))
         };
-        self.fixture.home.set_nodes(self.in_sight.iter().map(node).collect());
+        let mut nodes: Vec<_> = self.in_sight.iter().map(node).collect();
+        nodes.iter_mut().for_each(|node| (self.adjust_node)(&mut node.facts));
+        self.fixture.home.set_nodes(nodes);
         self.fixture.home.set_sources(self.fixture.now, self.in_sight.iter().map(facts_of).collect());
     }
 
@@ -133,6 +144,13 @@ impl Sites {
             }
             self.report_losses();
         }
+    }
+
+    /// Like [`Self::run`], but only the first and the last two seconds have ticks.
+    pub(super) fn skip(&mut self, seconds: u64) {
+        self.run(2);
+        self.fixture.now = self.fixture.now + Micros::from_secs(seconds - 4);
+        self.run(2);
     }
 
     fn is_fresh(&self, lead: MemberId, id: &str) -> bool {

@@ -1,0 +1,67 @@
+//! Tests of the rules and the usage profiles that a bid request gives to a leader.
+
+use std::sync::Arc;
+
+use codeco_protocol::api::AdmitBy;
+use codeco_protocol::units::MilliWatts;
+use codeco_protocol::usage::{Admission, BidUsage, HOUR_MS_DEFAULT, ServiceKey, UsageProfile, Use, Version};
+
+use super::assured_channels::connected;
+use super::bid_rounds::{demands_to, describe_clusters, place_where};
+use super::*;
+
+#[test]
+fn energy_limit_is_split_by_cpu_requests_once_a_node_declares_its_power() {
+    let shares = |power_per_cluster| {
+        let mut fixture = Fixture::new();
+        describe_clusters(&mut fixture, |facts| facts.traits.power = power_per_cluster);
+        let mut spec = connected();
+        spec.services[1].spec.resources.cpu = MilliCpu(300);
+        spec.context.demands.energy_limit_percent = Some(50);
+        Vec::from_iter(demands_to(EAST, &fixture.apply(spec)).iter().map(|demand| demand.rules.power_max))
+    };
+    // Half of 100 W goes to replicas of 100, 100 and 300 millicores.
+    assert_eq!(shares(Some(MilliWatts(50_000))), [10_000, 10_000, 30_000].map(|it| Some(MilliWatts(it))));
+    assert_eq!(shares(None), [None; 3]);
+}
+
+#[test]
+fn limit_per_zone_comes_with_the_replica_counts_of_other_clusters() {
+    for (per_zone, expected) in [(Some(3), vec![("hall".to_owned(), 2)]), (None, vec![])] {
+        let mut fixture = Fixture::new();
+        let zones =
+            [("m", "yard"), ("n", "hall")].map(|(node, zone)| (node.parse().unwrap(), zone.to_owned()));
+        describe_clusters(&mut fixture, |facts| facts.traits.zones = zones.to_vec());
+        let mut spec = app(2, 100);
+        spec.services[0].spread.per_zone = per_zone;
+        place_where(&mut fixture, spec.clone(), |lead, _| lead == EAST);
+        spec.services[0].replicas = 3;
+        let asked = fixture.apply(spec);
+        assert_eq!(demands_to(WEST, &asked)[0].rules.zones_elsewhere, expected);
+        assert_eq!(demands_to(EAST, &asked)[0].rules.zones_elsewhere, [], "a leader counts its own");
+    }
+}
+
+#[test]
+fn bid_request_carries_the_usage_profile_of_its_service() {
+    let (mut fixture, spec) = (Fixture::new(), app(1, 100));
+    let ServiceSpec { name, spec: workload, .. } = &spec.services[0];
+    let profile =
+        UsageProfile::new(HOUR_MS_DEFAULT, WallTime(0), Version::of(workload), Use::of(&workload.resources));
+    fixture.home.set_profiles(Arc::new([(ServiceKey::of(workload, name), Arc::new(profile.clone()))].into()));
+    let (_, fields) = fixture.apply(spec).remove(0).1.into_parts();
+    let usage: BidUsage = fields.get().unwrap().unwrap();
+    assert_eq!(usage.by_service["s"].joined_profile(), Some(profile));
+}
+
+#[test]
+fn request_above_the_free_cpu_is_placed_only_if_it_is_admitted_by_usage() {
+    for (cpu, offered) in [(AdmitBy::Use, 1), (AdmitBy::default(), 0)] {
+        let mut fixture = Fixture::new();
+        describe_clusters(&mut fixture, |facts| facts.free.cpu = MilliCpu(200));
+        let mut spec = app(1, 500);
+        spec.services[0].spec.set_admission(Admission { cpu, ..Admission::default() }).unwrap();
+        let asked = fixture.apply(spec);
+        assert_eq!(offers(&fixture.answer_bids(&asked, EAST)).len(), offered, "{cpu:?}");
+    }
+}
