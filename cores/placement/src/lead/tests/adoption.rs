@@ -98,3 +98,12 @@ fn lead_follows_a_successor_only_if_the_mandates_own_home_names_it() {
         assert_eq!(matches!(sent[..], [(NEW_HOME, M::Accepted { .. })]), follows, "{sender:?}: {sent:?}");
     }
 }
+
+#[test]
+fn hub_that_takes_an_application_over_becomes_its_home_and_learns_its_assignments() {
+    let mut harness = Harness::with_nodes();
+    harness.place_replica(PartitionPolicy::Fence);
+    let sent = harness.receive(NEW_HOME, M::TakeOver { app: AppUid(1), epoch: NEW_HOME_EPOCH });
+    assert!(matches!(sent[..], [(NEW_HOME, M::Holds { epoch: NEW_HOME_EPOCH, .. })]), "{sent:?}");
+    assert_eq!(harness.send_recall(1), []);
+}

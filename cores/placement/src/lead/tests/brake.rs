@@ -1,6 +1,7 @@
 //! Tests of the brake: a lead loses most of its cluster at once. A number after a node is its free
 //! millicores.
 
+use super::steps::{PAST_LEASE, count_notes};
 use super::*;
 
 const N3: NodeId = MemberId(3);
@@ -10,7 +11,7 @@ const LONG: Micros = Micros::from_secs(8);
 
 impl Harness {
     /// Sets up four nodes with a copy on the first. Then all but the last go silent.
-    fn with_most_nodes_silent(partition: PartitionPolicy) -> (Self, Token) {
+    pub(super) fn with_most_nodes_silent(partition: PartitionPolicy) -> (Self, Token) {
         let mut harness = Self::with_nodes();
         harness.join_node(N3, 800);
         harness.join_node(N4, 700);
@@ -23,7 +24,7 @@ impl Harness {
 
     /// Advances time by `span`, during which only the nodes in `alive` request leases. Returns the messages
     /// sent.
-    fn advance_with_only(&mut self, span: Micros, alive: &[NodeId]) -> Vec<(MemberId, M)> {
+    pub(super) fn advance_with_only(&mut self, span: Micros, alive: &[NodeId]) -> Vec<(MemberId, M)> {
         let end = self.now + span;
         let mut sent = vec![];
         while self.now < end {
@@ -172,4 +173,44 @@ fn lead_that_was_paused_itself_moves_nothing() {
     let sent = harness.request_lease(N3, 700, vec![]);
     assert_eq!(find_reserve(&sent), None, "who asks first is not the only one there is");
     assert_eq!(harness.brake_counts(), Some((2, 3, 1)));
+}
+
+#[test]
+fn circuit_breaker_counts_a_node_that_fell_silent_shortly_after_the_lost_one() {
+    let mut harness = Harness::with_nodes();
+    harness.join_node(N3, 800);
+    harness.place_replica(PartitionPolicy::Autonomous);
+    harness.advance_with_only(Micros::from_millis(1_500), &[N2, N3]);
+    assert_eq!(find_reserve(&harness.advance_with_only(Micros::from_secs(3), &[N3])), None);
+    assert_eq!(harness.brake_counts(), Some((2, 3, 1)));
+}
+
+#[test]
+fn losses_within_ten_minutes_add_up_and_the_circuit_breaker_stays_engaged_beyond_them() {
+    let mut harness = Harness::with_nodes();
+    harness.join_node(N3, 800);
+    harness.advance_with_only(LONG, &[N2, N3]);
+    harness.advance_with_only(LONG, &[N3]);
+    assert_eq!(harness.brake_counts(), Some((2, 3, 0)));
+    harness.tick_after(Micros::from_secs(600));
+    harness.advance_with_only(LONG, &[N3]);
+    assert_eq!(harness.brake_counts(), Some((2, 3, 0)));
+
+    assert_eq!(harness.release_brake().0, Ok(0));
+    assert_eq!(harness.lead.excluded_from_brake, [N1, N2].into());
+}
+
+#[test]
+fn replica_held_by_the_circuit_breaker_gets_one_event() {
+    let (harness, _) = Harness::with_most_nodes_silent(PartitionPolicy::Autonomous);
+    let names_the_counts =
+        |note: &LeadNote| matches!(note, LeadNote::Unplaceable(_, why) if why.contains("3 of 4"));
+    assert_eq!(count_notes(&harness, names_the_counts), 1);
+}
+
+#[test]
+fn circuit_breaker_ignores_nodes_that_an_operator_has_declared_gone() {
+    let (mut harness, _) = Harness::with_most_nodes_silent(PartitionPolicy::Autonomous);
+    harness.lead.exclude_others_from_brake();
+    assert!(find_reserve(&harness.advance_with_only(PAST_LEASE, &[N4])).is_some());
 }

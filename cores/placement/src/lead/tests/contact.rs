@@ -1,13 +1,14 @@
 //! Tests of replicas whose home is silent. The lead asks the home for contact with `Watch`, and the home
 //! answers with `Watched`. A number after a node is its free millicores.
 
+use super::steps::{commit, count_notes, fence, offer_spec, stopped};
 use super::*;
 
 const LIMIT: Micros = Micros::from_secs(20);
 
 impl Harness {
     /// Sets up a `fence` replica on the first node, whose home may be silent for [`LIMIT`].
-    fn with_lost_after() -> Self {
+    pub(super) fn with_lost_after() -> Self {
         let mut harness = Self::with_nodes();
         let mut offer = harness.offer(1, 1, PartitionPolicy::Fence);
         if let M::Offer { spec, .. } = &mut offer {
@@ -49,7 +50,7 @@ impl Harness {
         vec![HeldBrief { replica: replica(), token, phase: HeldPhase::Committed, run: RunPhase::Ready }]
     }
 
-    fn tick_after(&mut self, span: Micros) -> Vec<(MemberId, M)> {
+    pub(super) fn tick_after(&mut self, span: Micros) -> Vec<(MemberId, M)> {
         self.now = self.now + span;
         self.feed(LeadInput::Tick)
     }
@@ -148,4 +149,62 @@ fn copy_that_is_reported_after_the_suspension_is_stopped_with_an_event() {
     harness.tick_after(Micros::from_secs(1));
     assert!(has_close(&harness.send_report(N1, 900, vec![HeldReplica { brief, spec }])));
     assert!(harness.notes.contains(&LeadNote::HomeLost(replica())), "{:?}", harness.notes);
+}
+
+fn with_limit(generation: u64, seconds: u64) -> WorkloadSpec {
+    WorkloadSpec { lost_after: Some(Micros::from_secs(seconds)), ..fence(generation) }
+}
+
+#[test]
+fn home_is_asked_five_times_per_limit_and_told_how_long_a_stop_may_take() {
+    let mut harness = Harness::with_nodes();
+    offer_spec(&mut harness, with_limit(1, 2), ReplacePolicy::Keep);
+    let mut nonces = BTreeSet::new();
+    for (_, request) in (0..20).flat_map(|_| harness.tick_after(Micros::from_millis(100))) {
+        let M::Watch { nonce, allowance, .. } = request else { panic!("{request:?}") };
+        // That is the lease with drift and margin, and one tick.
+        assert_eq!(allowance, Micros::from_millis(3_830));
+        nonces.insert(nonce);
+    }
+    assert_eq!(nonces.len(), 5);
+}
+
+#[test]
+fn leader_wakes_at_the_limit_to_stop_the_copy_and_reports_the_homes_return_once() {
+    let mut harness = Harness::with_lost_after();
+    let (token, asked_at) = (harness.token(), harness.now);
+    harness.advance(Micros::from_millis(19_500), N1, &[brief(token)]);
+    harness.tick_after(Micros::from_millis(400));
+    assert_eq!(harness.lead.last_home_contact(HOME), Some(asked_at));
+    assert_eq!(harness.lead.next_tick(harness.now), asked_at + LIMIT);
+    assert!(has_close(&harness.tick_after(Micros::from_millis(100))));
+    for _ in 0..2 {
+        let nonce = contact_nonce(&harness.tick_after(Micros::from_secs(1))).unwrap();
+        harness.send_contact_answer(nonce, vec![]);
+        assert_eq!(count_notes(&harness, |note| matches!(note, LeadNote::HomeBack(_))), 1);
+    }
+}
+
+#[test]
+fn reassignment_counts_only_from_the_home_and_for_the_held_assignment() {
+    for (sender, assignment) in [(N2, 1), (HOME, 2)] {
+        let mut harness = Harness::with_lost_after();
+        let (term, lost) = (harness.lead.term(), vec![(replica(), MandateId(assignment))]);
+        assert!(!has_close(&harness.receive(sender, M::Watched { nonce: 0, term, lost })));
+    }
+}
+
+#[test]
+fn outdated_copy_and_its_successor_each_stop_at_their_own_limit() {
+    let mut harness = Harness::with_lost_after();
+    let first = harness.token();
+    harness.request_lease(N1, 900, vec![brief(first)]);
+    offer_spec(&mut harness, with_limit(2, 30), ReplacePolicy::Overlap);
+    assert_eq!(stopped(&harness.advance(Micros::from_secs(21), N1, &[brief(first)])), [first]);
+    harness.send_closed(N1, first, ClosedReason::Stopped);
+    let sent = harness.advance(Micros::from_secs(1), N1, &[]);
+    let second = commit(&mut harness, &sent);
+    assert_eq!(stopped(&harness.advance(Micros::from_secs(7), N1, &[brief(second)])), []);
+    assert_eq!(stopped(&harness.advance(Micros::from_secs(2), N1, &[brief(second)])), [second]);
+    assert_eq!(count_notes(&harness, |note| matches!(note, LeadNote::HomeLost(_))), 2);
 }

@@ -10,7 +10,7 @@ fn replica_of(service: &str, index: u32) -> ReplicaId {
 
 impl Harness {
     /// Places a replica and makes it ready. Returns its node and token.
-    fn place_ready(&mut self, replica: &ReplicaId) -> (NodeId, Token) {
+    pub(super) fn place_ready(&mut self, replica: &ReplicaId) -> (NodeId, Token) {
         let (node, token) = find_reserve(&self.offer_replica(replica, 100)).expect("reserves");
         self.confirm_placement(node, replica, token);
         let (replica, run, order) = (replica.clone(), RunPhase::Ready, ReportOrder::default());

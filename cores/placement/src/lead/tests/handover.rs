@@ -196,3 +196,20 @@ fn lead_accepts_the_latest_checkpoint_from_a_waited_out_node() {
         Some(Checkpoint { reference: reference_seven(), fresh: true })
     );
 }
+
+#[test]
+fn late_checkpoint_replaces_the_one_that_its_copy_was_given() {
+    let mut harness = Harness::with_nodes();
+    let offered = Checkpoint { reference: Reference::read(b"6").unwrap(), fresh: true };
+    let (node, first) = find_reserve(&harness.offer_fenced_with(1, Some(&offered))).unwrap();
+    assert_eq!(harness.commit_copy(node, first), Some(offered));
+    let (node, second) = find_reserve(&harness.advance(Micros::from_secs(4), N2, &[])).unwrap();
+    harness.commit_copy(node, second);
+    harness.request_lease(N1, 1_000, vec![]);
+    harness.receive(N1, M::Left { replica: replica(), token: first, reference: reference_seven() });
+    let (node, third) = find_reserve(&harness.send_closed(node, second, ClosedReason::Stopped)).unwrap();
+    assert_eq!(
+        harness.commit_copy(node, third),
+        Some(Checkpoint { reference: reference_seven(), fresh: false })
+    );
+}

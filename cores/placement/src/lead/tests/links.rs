@@ -26,7 +26,7 @@ fn channel(from: &str, to: &str, bandwidth: u64) -> ChannelSpec {
 }
 
 /// Builds the offer of a replica whose channel to another cluster needs `uplink` bandwidth.
-fn offer(harness: &Harness, index: u32, generation: u64, uplink: u64) -> M {
+pub(super) fn offer(harness: &Harness, index: u32, generation: u64, uplink: u64) -> M {
     let M::Offer { term, epoch, mandate, spec, node_selector, context, replaces, .. } =
         harness.offer(1 + u64::from(index), generation, PartitionPolicy::Autonomous)
     else {

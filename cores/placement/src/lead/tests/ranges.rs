@@ -1,9 +1,10 @@
 //! Tests of scaling within a range. Nodes answer every order at once.
 
-use codeco_protocol::api::Autoscale;
+use codeco_protocol::api::{Autoscale, Each};
 use codeco_protocol::extension::Extensions;
 use codeco_protocol::scaling::{RangeReport, RangeTerms, Role, Scaling};
 
+use super::steps::{commit, elect, fence, offer_of, stopped};
 use super::*;
 
 fn terms(version: u64, role: Role) -> RangeTerms {
@@ -275,4 +276,72 @@ fn repeated_offer_is_journalled_only_if_its_lasting_terms_change() {
     assert_eq!(records_written(unproven(Role::Spare)), 0, "a proof applies to one offer");
     assert_eq!(records_written(RangeTerms { arrives_parked: false, ..terms(1, Role::Spare) }), 0);
     assert_eq!(records_written(terms(2, Role::Spare)), 1);
+}
+
+fn offer_with_terms(harness: &mut Harness, spec: WorkloadSpec, terms: &RangeTerms) -> Vec<(MemberId, M)> {
+    let offer = offer_of(harness, spec, ReplacePolicy::Overlap);
+    harness.receive(HOME, offer.with_fields(Extensions::of(terms)))
+}
+
+#[test]
+fn range_has_the_limits_of_its_newest_terms() {
+    let scaling = |max| Scaling::of(&Autoscale { max, ..Autoscale::default() }).unwrap();
+    let mut site = Site::with(&[]);
+    for (index, version, max) in [(0, 2, 4), (1, 3, 6), (2, 1, 5)] {
+        let terms = RangeTerms { scaling: scaling(max), ..terms(version, Role::Floor) };
+        site.offer(index, 1, ReplacePolicy::Keep, Some(terms));
+    }
+    let range = site.harness.lead.ranges().remove(0);
+    assert_eq!((range.ready(), range.is_per_cluster, range.scaling), (3, false, scaling(6)));
+}
+
+#[test]
+fn leader_scales_neither_an_unknown_service_nor_during_its_takeover() {
+    let mut site = Site::with(&[Role::Floor, Role::Spare]);
+    let other = ServiceName::new("t").unwrap();
+    let scaled = site.harness.lead.scale(site.harness.now, AppUid(1), &other, 2, &mut vec![]);
+    assert_eq!(scaled, Scaled { count: 0, hold: Some(ScaleHold::NotLeading) });
+    site.harness = elect(config(), &site.harness.journal);
+    assert_eq!(site.scale(2), (1, Some(ScaleHold::NotLeading)));
+    assert!(!site.harness.lead.ranges()[0].replicas[0].lacks_room, "no node was sought yet");
+}
+
+#[test]
+fn parked_replica_is_reported_under_its_assignment_and_closed_until_its_node_answers() {
+    let mut harness = Harness::with_nodes();
+    let sent = offer_with_terms(&mut harness, fence(1), &terms(1, Role::First));
+    let token = commit(&mut harness, &sent);
+    harness.request_lease(N1, 900, vec![brief(token)]);
+    harness.lead.scale(harness.now, AppUid(1), &replica().service, 0, &mut vec![]);
+    assert_eq!(stopped(&harness.tick_after(Micros::from_millis(200))), []);
+    assert_eq!(stopped(&harness.tick_after(Micros::from_millis(200))), [token]);
+    let sent = offer_with_terms(&mut harness, fence(1), &terms(1, Role::First));
+    let M::Accepted { token, .. } = sent[0].1.plain() else { panic!("{sent:?}") };
+    assert_eq!((token.epoch, token.mandate), (EPOCH, MandateId(1)));
+}
+
+#[test]
+fn only_a_per_cluster_spare_waits_for_capacity_instead_of_being_declined() {
+    for (role, each, waits) in [
+        (Role::Spare, Some(Each::Cluster), true),
+        (Role::Spare, None, false),
+        (Role::Floor, Some(Each::Cluster), false),
+    ] {
+        let mut harness = Harness::with_nodes();
+        let mut too_large = WorkloadSpec { resources: size(5_000), ..fence(1) };
+        too_large.settings_mut().each = each;
+        offer_with_terms(&mut harness, too_large, &RangeTerms { arrives_parked: false, ..terms(1, role) });
+        let awake = harness.lead.ranges().into_iter().flat_map(|range| range.replicas);
+        let lacks_room: Vec<_> = awake.map(|replica| replica.lacks_room).collect();
+        assert_eq!(lacks_room, if waits { vec![true] } else { vec![] }, "{role:?} {each:?}");
+    }
+}
+
+#[test]
+fn spare_that_joins_the_minimum_starts_the_version_that_has_served() {
+    let mut site = Site::with(&[Role::Floor, Role::Spare]);
+    site.offer(1, crate::home::KEEP_VERSION, ReplacePolicy::Keep, None);
+    assert_eq!(site.copies(), [(0, 1)], "an offer that precedes a recall wakes nothing");
+    site.offer(1, 2, ReplacePolicy::StopFirst, Some(terms(2, Role::Floor)));
+    assert_eq!(site.copies(), [(0, 1), (1, 1)]);
 }

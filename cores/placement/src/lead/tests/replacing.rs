@@ -1,9 +1,12 @@
 //! Tests of the replacement of copies. The two numbers of an offer are the mandate and the generation; a
 //! number after a node is its free millicores.
 
-use codeco_protocol::messages::Rejection;
+use codeco_protocol::messages::{DrainOutlook, Rejection};
 use codeco_protocol::workload::ChannelSpec;
 
+use super::steps::{
+    PAST_LEASE, autonomous, commit, draining, fence, mandate, offer_spec, renew, reports, serving, stopped,
+};
 use super::*;
 
 #[test]
@@ -160,4 +163,89 @@ fn permission_for_a_move_does_not_replace_an_outdated_copy() {
     // The home offers generation 0 to move a copy without updating it.
     assert!(!is_stopped_by(0));
     assert!(is_stopped_by(2));
+}
+
+#[test]
+fn newer_version_stops_a_successor_only_if_it_is_not_ready() {
+    for (run, is_stopped) in [(RunPhase::Starting, true), (RunPhase::Ready, false)] {
+        let (mut harness, first) = serving(autonomous(1));
+        let sent = harness.offer_overlap(2, PartitionPolicy::Autonomous);
+        let second = commit(&mut harness, &sent);
+        assert_eq!(stopped(&harness.request_lease(N1, 900, vec![brief(first)])), []);
+        harness.request_lease(N2, 700, vec![HeldBrief { run, ..brief(second) }]);
+        let sent = harness.offer_overlap(3, PartitionPolicy::Autonomous);
+        assert_eq!(stopped(&sent).contains(&second), is_stopped, "{run:?}");
+    }
+}
+
+#[test]
+fn update_of_a_fence_replica_does_not_wait_for_its_former_node() {
+    let (mut harness, _) = serving(fence(1));
+    let sent = harness.advance(PAST_LEASE, N2, &[]);
+    let token = commit(&mut harness, &sent);
+    harness.request_lease(N2, 700, vec![brief(token)]);
+    let sent = offer_spec(&mut harness, fence(2), ReplacePolicy::StopFirst);
+    assert_eq!(stopped(&sent), [token]);
+    assert_eq!(reports(&sent), [(RunPhase::Waiting, DrainOutlook::NotDraining)]);
+    assert_eq!(reports(&harness.feed(LeadInput::Tick)), []);
+}
+
+#[test]
+fn old_copy_still_counts_as_ready_after_its_successor_is_refused() {
+    let (mut harness, _) = serving(autonomous(1));
+    let (node, token) = find_reserve(&harness.offer_overlap(2, PartitionPolicy::Autonomous)).unwrap();
+    let sent = harness.send_closed(node, token, ClosedReason::NoRoom("cpu".into()));
+    assert_eq!(reports(&sent), [(RunPhase::Ready, DrainOutlook::NotDraining)]);
+}
+
+#[test]
+fn successor_of_a_rejected_copy_takes_a_new_version_without_permission() {
+    let (mut harness, token) = serving(fence(1));
+    harness.send_closed(N1, token, ClosedReason::Rejected(Rejection::Other("no image".into())));
+    offer_spec(&mut harness, fence(2), ReplacePolicy::Keep);
+    assert_eq!(mandate(&harness).spec.generation, 2);
+}
+
+#[test]
+fn start_and_end_of_a_drain_are_each_reported_once() {
+    let (mut harness, token) = serving(fence(1));
+    for (facts, outlook) in
+        [(draining(N1), DrainOutlook::MovableInCluster), (Some(facts(N1, 900)), DrainOutlook::NotDraining)]
+    {
+        assert_eq!(
+            reports(&renew(&mut harness, N1, facts, vec![brief(token)])),
+            [(RunPhase::Ready, outlook)]
+        );
+        assert_eq!(reports(&harness.feed(LeadInput::Tick)), []);
+    }
+}
+
+/// Returns a leader whose only node has `count` ready replicas of one service, and that node's list.
+fn with_replicas_on_one_node(count: u32) -> (Harness, Vec<HeldBrief>) {
+    let mut harness = Harness::new();
+    harness.join_node(N1, 5_000);
+    let place = |index| {
+        let replica = ReplicaId { index, ..replica() };
+        let (_, token) = harness.place_ready(&replica);
+        HeldBrief { replica, ..brief(token) }
+    };
+    let held = (0..count).map(place).collect();
+    (harness, held)
+}
+
+#[test]
+fn drain_moves_one_replica_of_a_service_at_a_time() {
+    let (mut harness, held) = with_replicas_on_one_node(2);
+    harness.join_node(N2, 800);
+    let sent = renew(&mut harness, N1, draining(N1), held);
+    assert_eq!(sent.iter().filter(|(_, m)| matches!(m, M::Reserve { .. })).count(), 1);
+}
+
+#[test]
+fn only_reports_about_a_drain_are_spread_over_passes() {
+    let (mut harness, mut held) = with_replicas_on_one_node(34);
+    held.iter_mut().for_each(|copy| copy.run = RunPhase::Starting);
+    assert_eq!(reports(&harness.request_lease(N1, 900, held.clone())).len(), 34);
+    assert_eq!(reports(&renew(&mut harness, N1, draining(N1), held)).len(), 32);
+    assert_eq!(reports(&harness.feed(LeadInput::Tick)).len(), 2);
 }

@@ -2,6 +2,7 @@
 //! after one second; each timeout doubles that, up to a lease. A number after a node or a replica is
 //! millicores, free or requested.
 
+use super::steps::{commit, is_reserving_on_n2, millis_until};
 use super::*;
 
 const SECOND: Micros = Micros::from_secs(1);
@@ -80,4 +81,17 @@ fn refusal_does_not_count_unreported_commitments_twice() {
     // The reported 500 already exclude the first replica's 100, which must not be subtracted again.
     assert!(find_reserve(&harness.offer_replica(&nth(2), 501)).is_none());
     assert!(find_reserve(&harness.offer_replica(&nth(3), 500)).is_some());
+}
+
+#[test]
+fn reservation_times_out_after_twice_the_time_of_the_last_answer() {
+    let mut harness = Harness::with_nodes();
+    let sent = harness.send_offer(1, 1, PartitionPolicy::Fence);
+    harness.feed(LeadInput::Tick);
+    harness.now = harness.now + Micros::from_millis(700);
+    let token = commit(&mut harness, &sent);
+    let reason = ClosedReason::Stopped;
+    harness.receive(N1, M::Closed { replica: replica(), token, reason, free: size(1_000) });
+    harness.feed(LeadInput::Tick);
+    assert_eq!(millis_until(&mut harness, is_reserving_on_n2), 1_400);
 }

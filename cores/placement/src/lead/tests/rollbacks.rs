@@ -70,3 +70,26 @@ fn late_rollback_does_not_undo_a_newer_generation() {
     let sent = offer_update(&mut harness, 3, Some(ROLLBACK));
     assert_eq!((wanted_generation(&harness.lead), confirmation(&sent)), (4, None));
 }
+
+#[test]
+fn repeated_rollback_is_not_journaled_again_and_a_later_one_is_followed() {
+    let mut harness = with_waiting_update();
+    offer_update(&mut harness, 3, Some(ROLLBACK));
+    let journal = harness.journal.clone();
+    offer_update(&mut harness, 3, Some(ROLLBACK));
+    assert_eq!(harness.journal, journal);
+    offer_update(&mut harness, 4, None);
+    let later = Some(Rollback { restored: 1, newest: 5 });
+    assert_eq!(confirmation(&offer_update(&mut harness, 5, later)), later);
+}
+
+#[test]
+fn rollback_is_not_confirmed_once_its_copy_has_ended() {
+    let mut harness = with_waiting_update();
+    offer_update(&mut harness, 3, Some(ROLLBACK));
+    let token = harness.stage().placement().unwrap().token;
+    harness.request_lease(N1, 0, vec![brief(token)]);
+    let sent = harness.send_closed(N1, token, ClosedReason::Stopped);
+    assert!(any_sent(&sent, |m| matches!(m, M::Accepted { .. })), "{sent:?}");
+    assert_eq!(confirmation(&sent), None);
+}

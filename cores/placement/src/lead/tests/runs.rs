@@ -10,6 +10,7 @@ use super::*;
 use crate::rules::Rule;
 use crate::testing::assert_needs;
 
+mod ends;
 mod ordered;
 
 const HOURLY: Option<&str> = Some("@hourly");

@@ -15,11 +15,11 @@ use super::*;
 use crate::sources::SourceBook;
 use crate::sources::testing::{self, need, report};
 
-fn needs() -> Needs {
+pub(super) fn needs() -> Needs {
     Needs { list: vec![need("camera")] }
 }
 
-fn plug(harness: &mut Harness, class: &ClassReport, on_n1: &[&str], on_n2: &[&str]) {
+pub(super) fn plug(harness: &mut Harness, class: &ClassReport, on_n1: &[&str], on_n2: &[&str]) {
     let listing = |ids: &[&str]| {
         let fresh: Vec<_> = ids.iter().map(|id| (*id, SourceState::Fresh)).collect();
         ClassReport { sources: report(Reach::Node, &fresh).sources, ..class.clone() }
@@ -29,12 +29,12 @@ fn plug(harness: &mut Harness, class: &ClassReport, on_n1: &[&str], on_n2: &[&st
     harness.lead.set_sources(&Arc::new(book));
 }
 
-fn exclusive(reach: Reach) -> ClassReport {
+pub(super) fn exclusive(reach: Reach) -> ClassReport {
     ClassReport { exclusive: true, ..report(reach, &[]) }
 }
 
 /// Places a ready copy that needs a camera. Returns its node and its entry there, with the specification it was sent.
-fn place_reader(harness: &mut Harness, pod: &str) -> (NodeId, HeldReplica) {
+pub(super) fn place_reader(harness: &mut Harness, pod: &str) -> (NodeId, HeldReplica) {
     let mut offer = harness.offer(1, 1, PartitionPolicy::Autonomous);
     let M::Offer { spec, .. } = &mut offer else { unreachable!() };
     spec.extensions.set(&needs()).unwrap();
@@ -51,7 +51,7 @@ fn newcomer(index: u32) -> ReplicaId {
     ReplicaId { app: AppUid(2), index, ..replica() }
 }
 
-fn bid(harness: &mut Harness, namespace: &str, class: Priority, count: u32) -> Vec<BidLine> {
+pub(super) fn bid(harness: &mut Harness, namespace: &str, class: Priority, count: u32) -> Vec<BidLine> {
     let M::Offer { context, .. } = harness.offer(1, 1, PartitionPolicy::Autonomous) else { unreachable!() };
     let (namespace, name) = (Namespace::new(namespace).unwrap(), AppName::new("b").unwrap());
     let mut context = AppContext { uid: AppUid(2), namespace, name, ..context };

@@ -250,3 +250,23 @@ fn copy_whose_node_is_lost_while_it_moves_goes_anywhere_if_the_planned_node_refu
     let sent = harness.send_closed(N2, new, ClosedReason::Expired);
     assert_eq!(find_reserve(&sent).map(|(node, _)| node), Some(N3), "{sent:?}");
 }
+
+#[test]
+fn at_most_eight_planned_moves_go_to_one_node_at_a_time() {
+    let mut harness = Harness::new();
+    harness.join_node(N1, 1_000);
+    let plan_move = |number| {
+        let replica = ReplicaId { service: ServiceName::new(format!("s{number}")).unwrap(), ..replica() };
+        let (_, token) = harness.place_ready(&replica);
+        Transfer { replica, token, to: if number < 9 { N2 } else { N3 }, gain: None }
+    };
+    let plan = (0..10).map(plan_move).collect();
+    harness.join_node(N2, 1_000);
+    harness.join_node(N3, 1_000);
+    harness.lead.transfer(harness.now, plan).unwrap();
+    let sent = harness.feed(LeadInput::Tick);
+    let reservations =
+        |node| sent.iter().filter(|(to, m)| *to == node && matches!(m, M::Reserve { .. })).count();
+    assert_eq!([N2, N3].map(reservations), [8, 1]);
+    assert!(!harness.lead.transfers.is_idle(), "the ninth move waits");
+}

@@ -3,7 +3,7 @@
 use super::*;
 
 /// Returns the job as `codeco run` leaves it, if all generations since the first were such orders.
-fn ordered(generation: u64, schedule: Option<&str>) -> WorkloadSpec {
+pub(super) fn ordered(generation: u64, schedule: Option<&str>) -> WorkloadSpec {
     let mut job = job(generation, schedule);
     job.set_run_orders(RunOrders { ordered_in: generation, unchanged_since: 1, ..RunOrders::default() });
     job
