@@ -164,8 +164,8 @@ pub struct PlaceRules {
     pub regions: Vec<String>,
     /// Number of the service's copies in other clusters, per zone.
     pub zones_elsewhere: Vec<(String, u32)>,
-    /// This replica's share of the application's power limit; `None` is no limit. Zero if the fleet's power
-    /// is unknown.
+    /// This replica's share of the application's power limit. `None` if there is no limit, or while no node's
+    /// power is known.
     pub power_max: Option<MilliWatts>,
     /// The cluster's region, from its labels.
     pub cluster_region: Option<String>,
