@@ -67,3 +67,52 @@ impl BidHints {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use codeco_protocol::ids::AppUid;
+
+    use super::*;
+
+    const HOME: MemberId = MemberId(9);
+    const HINTED: NodeId = MemberId(1);
+    const START: BootTime = BootTime(0);
+
+    fn replica(app: u128) -> ReplicaId {
+        ReplicaId { app: AppUid(app), service: "s".parse().unwrap(), index: 0 }
+    }
+
+    #[test]
+    fn placement_on_another_node_drops_the_hints_of_the_whole_application() {
+        let replicas = [replica(1), ReplicaId { index: 1, ..replica(1) }, replica(2)];
+        for (node, kept) in [(HINTED, [false, true, true]), (MemberId(2), [false, false, true])] {
+            let mut hints = BidHints::default();
+            for replica in &replicas {
+                hints.set(START, HOME, replica, Some((HINTED, 1.0)));
+            }
+            hints.on_placed(&replicas[0], node);
+            assert_eq!(replicas.each_ref().map(|replica| hints.node(START, HOME, replica).is_some()), kept);
+        }
+    }
+
+    #[test]
+    fn full_table_takes_a_hint_only_after_others_have_expired() {
+        let mut hints = BidHints::default();
+        for app in (1..).take(HINTS_MAX) {
+            hints.set(START, HOME, &replica(app), Some((HINTED, 1.0)));
+        }
+        for (now, is_taken) in [(START, false), (START + HINT_TTL, true)] {
+            hints.remove_expired(now);
+            hints.set(now, HOME, &replica(0), Some((HINTED, 1.0)));
+            assert_eq!(hints.node(now, HOME, &replica(0)).is_some(), is_taken);
+        }
+    }
+
+    #[test]
+    fn hint_tolerates_a_slightly_worse_score() {
+        let mut hints = BidHints::default();
+        hints.set(START, HOME, &replica(1), Some((HINTED, 1.0)));
+        let (_, score_max) = hints.node(START, HOME, &replica(1)).unwrap();
+        assert!((1.1..2.0).contains(&score_max), "{score_max}");
+    }
+}

@@ -193,4 +193,47 @@ mod tests {
         assert_eq!(due, [3, 18]);
         assert_eq!(unmet.due(second(100)).count(), 0, "nobody wants it any more");
     }
+
+    /// Repeats each demand in these seconds, and returns the time of the last request.
+    fn request(unmet: &mut UnmetDemands, demands: &[Demand], seconds: std::ops::Range<u64>) -> BootTime {
+        let mut now = BootTime(0);
+        for second in seconds {
+            now = BootTime(Micros::from_secs(second).0);
+            for demand in demands {
+                unmet.record(now, &context(), demand, &[]);
+            }
+        }
+        now
+    }
+
+    #[test]
+    fn demand_that_fits_for_a_moment_starts_anew_unless_it_has_a_retry_delay() {
+        for was_tried in [false, true] {
+            let mut unmet = UnmetDemands::default();
+            let now = request(&mut unmet, &[demand(0)], 0..4);
+            if was_tried {
+                unmet.mark_tried(now, Micros(0));
+            }
+            unmet.forget(now, &demand(0).replica);
+            assert_eq!(unmet.due(now).count(), 0);
+            let now = request(&mut unmet, &[demand(0)], 4..8);
+            assert_eq!(unmet.due(now).count(), usize::from(!was_tried));
+        }
+    }
+
+    #[test]
+    fn changed_demand_must_be_repeated_before_it_triggers_a_search() {
+        let mut unmet = UnmetDemands::default();
+        request(&mut unmet, &[demand(0)], 0..4);
+        let now = request(&mut unmet, &[Demand { has_fence_policy: true, ..demand(0) }], 4..5);
+        assert_eq!(unmet.due(now).count(), 0);
+    }
+
+    #[test]
+    fn full_table_of_untried_demands_takes_no_more() {
+        let mut unmet = UnmetDemands::default();
+        let demands: Vec<_> = (0..).take(DEMANDS_MAX + 1).map(demand).collect();
+        let now = request(&mut unmet, &demands, 0..4);
+        assert_eq!(unmet.due(now).count(), DEMANDS_MAX);
+    }
 }

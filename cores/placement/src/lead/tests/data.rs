@@ -528,3 +528,32 @@ fn new_stateful_replica_goes_to_the_node_that_has_its_claim() {
         assert_eq!(find_reserve(&harness.receive(HOME, offer)).map(|(node, _)| node), Some(expected));
     }
 }
+
+#[test]
+fn each_wait_for_data_raises_an_event_and_is_reported_under_the_assignment() {
+    let mut site = Site::serving(with_volume(HOST_PATH));
+    for waits in 1..=2 {
+        let facts = site.switch_off(N1);
+        let sent: Sent = (0..12).flat_map(|_| site.step()).collect();
+        assert_eq!(site.events().len(), waits);
+        let Some(M::Accepted { token, run, .. }) = sent.last().map(|(_, it)| it.plain()) else {
+            panic!("{sent:?}")
+        };
+        assert_eq!((token.epoch, token.mandate, *run), (EPOCH, MandateId(1), RunPhase::Waiting));
+        site.nodes.insert(N1, facts);
+        assert_eq!(site.start_next(), Some(N1));
+        site.step();
+    }
+}
+
+#[test]
+fn node_of_the_data_is_journalled_again_only_if_it_is_renamed() {
+    let mut site = Site::serving(with_volume(HOST_PATH));
+    let records = site.harness.journal.len();
+    site.step();
+    assert_eq!(site.harness.journal.len(), records);
+    site.facts_of(N1).name = NodeName::new("renamed").unwrap();
+    site.step();
+    site.elect_another();
+    assert_eq!(site.harness.lead.mandates().next().unwrap().1.data_node().unwrap().name.as_str(), "renamed");
+}

@@ -6,6 +6,8 @@ use codeco_protocol::image_pulls::{FetchImages, ImageStock, ImagesState};
 
 use super::super::image_search::ASK_EVERY;
 use super::super::images::{FETCHING_NODE, PULLING_NODE};
+use super::preempt::mark;
+use super::workloads::*;
 use super::*;
 
 /// Places a ready `fence` copy on `N1`, in a cluster whose nodes pull images.
@@ -178,5 +180,74 @@ fn pull_error_stays_in_reports_across_retries_until_the_version_changes() {
         assert_eq!(asked(&harness.feed(LeadInput::Tick)), Some((N1, generation)));
         let wait = reported_wait(&harness.send_offer(1, generation, PartitionPolicy::Fence)).unwrap();
         assert_eq!(wait.contains("cannot pull x"), has_error, "generation {generation}: {wait}");
+    }
+}
+
+#[test]
+fn only_a_starting_copy_on_a_pulling_node_causes_questions() {
+    for (label, run, asked) in [
+        (PULLING_NODE, RunPhase::Starting, vec![N1]),
+        (PULLING_NODE, RunPhase::Failed, vec![]),
+        (("fact/runtime", "process"), RunPhase::Starting, vec![]),
+    ] {
+        let (mut harness, token) = serving_among(label);
+        assert_eq!(
+            await_question(&mut harness, &HeldBrief { run, ..brief(token) }),
+            asked,
+            "{label:?}, {run:?}"
+        );
+    }
+}
+
+#[test]
+fn only_the_pulling_node_starts_or_ends_a_search() {
+    let (mut harness, token) = serving();
+    let waiting = HeldBrief { run: RunPhase::Waiting, ..brief(token) };
+    await_question(&mut harness, &waiting);
+    assert_eq!(asked_for_stock(&harness.receive(N2, stock(1, ImageStock::Unreachable))), []);
+    harness.receive(N1, stock(1, ImageStock::Held));
+    assert_eq!(await_question(&mut harness, &waiting), []);
+}
+
+#[test]
+fn slow_move_causes_questions_only_if_its_old_node_is_drained() {
+    for (is_drained, asked) in [(true, vec![N2]), (false, vec![])] {
+        let mut harness = Harness::with_nodes();
+        facts_of(&mut harness, N2).labels = label(PULLING_NODE.0, PULLING_NODE.1);
+        let (_, token) = Workload::of_app(1).run(&mut harness).unwrap();
+        harness
+            .lead
+            .transfer(harness.now, vec![Transfer { replica: replica(), token, to: N2, gain: Some(1.0) }])
+            .unwrap();
+        let sent = harness.feed(LeadInput::Tick);
+        start_reserved(&mut harness, &sent, RunPhase::Waiting);
+        if is_drained {
+            drain(&mut harness, N1);
+        }
+        assert_eq!(asked_for_stock(&pass_time(&mut harness, 4_000, &[])), asked);
+    }
+}
+
+#[test]
+fn pull_error_is_reported_once_and_only_for_the_asked_node_and_version() {
+    let (mut harness, _) = serving();
+    harness.send_offer(1, 2, PartitionPolicy::Fence);
+    for (node, generation, reports) in [(N2, 2, 0), (N1, 1, 0), (N1, 2, 1), (N1, 2, 0)] {
+        assert_eq!(harness.receive(node, answer(generation, Some("cannot pull x"))).len(), reports);
+    }
+}
+
+#[test]
+fn failed_or_preempted_copy_stops_without_waiting_for_images() {
+    for is_preempted in [false, true] {
+        let ((mut harness, _), copy) = (serving(), Workload::of_app(1));
+        if is_preempted {
+            mark(&mut harness, &copy);
+        } else {
+            copy.report(&mut harness, RunPhase::Failed);
+        }
+        harness.send_offer(1, 2, PartitionPolicy::Fence);
+        pass_time(&mut harness, 1_000, &[]);
+        assert!(matches!(harness.stage(), Stage::Closing(_)), "{is_preempted}");
     }
 }

@@ -7,12 +7,13 @@ use proptest::prelude::*;
 
 use super::super::constraints::{NodeRequest, Occupant};
 use super::super::links::usage;
+use super::workloads::*;
 use super::*;
 
 /// The capacity of each node's link.
 const LINK: BitsPerSecond = BitsPerSecond(100);
 
-fn channel(from: &str, to: &str, bandwidth: u64) -> ChannelSpec {
+pub(super) fn channel(from: &str, to: &str, bandwidth: u64) -> ChannelSpec {
     ChannelSpec {
         name: format!("{from}-{to}"),
         from: ServiceName::new(from).unwrap(),
@@ -179,5 +180,56 @@ proptest! {
             };
             prop_assert_eq!(found, first, "on {:?}", node);
         }
+    }
+}
+
+fn using_uplink(app: u128, bandwidth: u64) -> Workload {
+    Workload::of_app(app).with(|it| it.rules.uplink = BitsPerSecond(bandwidth))
+}
+
+fn with_uplink_of_100() -> Harness {
+    let mut harness = Harness::with_nodes();
+    harness.lead.config.uplink = Some(BitsPerSecond(100));
+    harness
+}
+
+#[test]
+fn replicas_share_the_uplink_and_may_always_lower_their_reservation() {
+    let mut harness = with_uplink_of_100();
+    using_uplink(1, 60).run(&mut harness).unwrap();
+    assert_eq!(using_uplink(2, 60).run(&mut harness), None);
+    assert_eq!(granted(&using_uplink(1, 90).offer(&mut harness)), Some(BitsPerSecond(90)));
+    harness.lead.config.uplink = Some(BitsPerSecond(50));
+    assert_eq!(granted(&using_uplink(1, 70).offer(&mut harness)), Some(BitsPerSecond(70)));
+    assert_eq!(harness.lead.traits().uplink_reserved, BitsPerSecond(70));
+}
+
+#[test]
+fn channel_to_another_cluster_is_reserved_on_the_nodes_link() {
+    let mut harness = cluster_of(&[1_000]);
+    harness.lead.config.uplink = Some(BitsPerSecond(1_000));
+    facts_of(&mut harness, N1).traits.link = Some(LINK);
+    let first = using_uplink(1, 60).with(|it| it.context.channels = vec![channel("s", "t", 60)]);
+    assert_eq!(fit_in_bid(&mut harness, &[first.clone(), first.sibling("s", 1)]), [true, false]);
+    first.run(&mut harness).unwrap();
+    assert_eq!(harness.lead.link_reservations(), [(N1, BitsPerSecond(60))].into());
+    for (capacity, overbooked) in [(60, 0), (59, 1)] {
+        facts_of(&mut harness, N1).traits.link = Some(BitsPerSecond(capacity));
+        assert_eq!(harness.lead.overbooked_links().len(), overbooked);
+    }
+}
+
+#[test]
+fn returning_copy_loses_its_uplink_reservation_only_if_another_has_taken_it() {
+    for (taken, reserved, events) in [(40, 100, 0), (50, 50, 1)] {
+        let mut harness = with_uplink_of_100();
+        facts_of(&mut harness, N1).labels = label("disk", "ssd");
+        let pinned = using_uplink(1, 60).with(|it| it.node_selector = label("disk", "ssd"));
+        let (_, token) = pinned.run(&mut harness).unwrap();
+        pass_time(&mut harness, 4_000, &[N1]);
+        using_uplink(2, taken).run(&mut harness).unwrap();
+        harness.send_report(N1, 900, vec![HeldReplica { brief: brief(token), spec: pinned.spec }]);
+        assert_eq!(harness.lead.traits().uplink_reserved, BitsPerSecond(reserved));
+        assert_eq!(count_notes(&harness, |note| matches!(note, LeadNote::Unassured(..))), events);
     }
 }

@@ -3,6 +3,7 @@
 use codeco_protocol::demands::HOST_NETWORK_LABEL;
 use codeco_protocol::messages::Demand;
 
+use super::workloads::*;
 use super::*;
 
 const WEB: &str = r#"{"containerPort": 8000}"#;
@@ -128,5 +129,42 @@ fn ended_copy_of_a_job_frees_its_port() {
         spec.pod_spec_json = format!(r#"{{"containers": [{{"ports": [{WEB}]}}]}}"#);
         harness.end_and_change_job(job, phase);
         assert_eq!(place(&mut harness, 1, WEB), Some(N1), "{phase:?}");
+    }
+}
+
+pub(super) fn with_host_port(app: u128) -> Workload {
+    let pod = r#"{"containers": [{"ports": [{"containerPort": 80, "hostPort": 8000}]}]}"#;
+    Workload::of_app(app).with(|it| it.spec.pod_spec_json = pod.into())
+}
+
+#[test]
+fn host_port_keeps_out_only_replicas_that_need_it_too() {
+    let (mut harness, web) = (cluster_of(&[1_000]), with_host_port(1));
+    Workload::of_app(2).run(&mut harness).unwrap();
+    assert!(web.run(&mut harness).is_some());
+    assert_eq!(fit_in_bid(&mut harness, &[web.sibling("s", 1), web.sibling("other", 1)]), [false, true]);
+    assert_eq!(with_host_port(3).run(&mut harness), None);
+}
+
+#[test]
+fn copy_without_an_assignment_blocks_ports_only_if_it_is_unwanted_and_may_run() {
+    for (is_recalled, phase, run, blocks) in [
+        (true, HeldPhase::Committed, RunPhase::Ready, true),
+        (false, HeldPhase::Stopping, RunPhase::Ready, true),
+        (false, HeldPhase::Committed, RunPhase::Ready, false),
+        (true, HeldPhase::Reserved, RunPhase::Waiting, false),
+        (true, HeldPhase::Committed, RunPhase::Finished, false),
+    ] {
+        let mut harness = cluster_of(&[1_000]);
+        if is_recalled {
+            harness.send_recall(1);
+        }
+        let token = Token { epoch: EPOCH, mandate: MandateId(1), ..Token::default() };
+        harness.request_lease(N1, 900, vec![HeldBrief { phase, run, ..brief(token) }]);
+        assert_eq!(
+            with_host_port(2).run(&mut harness).is_none(),
+            blocks,
+            "{is_recalled}, {phase:?}, {run:?}"
+        );
     }
 }

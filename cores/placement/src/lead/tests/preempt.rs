@@ -3,8 +3,10 @@
 //! numbers of an offer are the mandate and the generation.
 
 use codeco_protocol::demands::Priority;
+use codeco_protocol::extension::Extensions;
 use codeco_protocol::messages::{Demand, DrainOutlook};
 
+use super::workloads::*;
 use super::*;
 
 fn preemptor() -> ReplicaId {
@@ -146,4 +148,60 @@ fn victim_stays_if_its_preemption_expires() {
         "{sent:?}"
     );
     assert!(matches!(harness.stage(), Stage::Held(p) if p.token == token));
+}
+
+fn of_class(app: u128, class: Priority) -> Workload {
+    Workload::of_app(app).with(|it| it.context.demands.priority = class)
+}
+
+/// Lets replicas of one application ask until they may preempt, and returns their victims.
+fn victims_of(harness: &mut Harness, waiting: &[Workload]) -> Vec<ReplicaId> {
+    for _ in 0..8 {
+        keep_asking(harness, waiting, &Extensions::NONE);
+        harness.lead.on_room_search(harness.now);
+    }
+    let waiting: Vec<_> = waiting.iter().map(|it| it.replica.clone()).collect();
+    harness.lead.preemptions(harness.now, &waiting).into_iter().map(|victim| victim.replica).collect()
+}
+
+fn preemption_of(harness: &Harness, victim: &Workload) -> Preemption {
+    let token = victim.state(harness).stage.placement().unwrap().token;
+    Preemption { replica: victim.replica.clone(), token, in_favour_of: "gold".into(), class: Priority::Gold }
+}
+
+/// Marks the current copy of `victim` for preemption.
+pub(super) fn mark(harness: &mut Harness, victim: &Workload) -> Sent {
+    let preemption = preemption_of(harness, victim);
+    harness.lead.preempt(harness.now, &[preemption], &mut vec![]);
+    harness.feed(LeadInput::Tick)
+}
+
+#[test]
+fn each_preemptor_takes_another_node_beginning_with_the_lowest_priority() {
+    for (class, victims) in
+        [(Priority::Gold, vec![AppUid(2), AppUid(1)]), (Priority::Silver, vec![AppUid(2)])]
+    {
+        let mut harness = cluster_of(&[100, 100]);
+        assert_eq!(of_class(1, Priority::Silver).run(&mut harness).unwrap().0, N1);
+        of_class(2, Priority::BestEffort).run(&mut harness).unwrap();
+        let waiting = [0, 1].map(|index| of_class(3, class).sibling("s", index));
+        assert_eq!(victims_of(&mut harness, &waiting).iter().map(|it| it.app).collect::<Vec<_>>(), victims);
+    }
+}
+
+#[test]
+fn copy_is_marked_once_and_only_by_its_token_and_under_a_valid_lease() {
+    let (mut harness, victim) = (cluster_of(&[100]), Workload::of_app(1));
+    victim.run(&mut harness).unwrap();
+    let current = preemption_of(&harness, &victim);
+    let stale = Preemption { token: Token::default(), ..current.clone() };
+    let (valid, expired) = (BootTime(u64::MAX), harness.now);
+    for (preemption, lease, events) in
+        [(&stale, valid, 0), (&current, expired, 0), (&current, valid, 1), (&current, valid, 0)]
+    {
+        let mut out = vec![];
+        harness.feed(LeadInput::OwnLease(lease));
+        harness.lead.preempt(harness.now, std::slice::from_ref(preemption), &mut out);
+        assert_eq!(out.len(), events);
+    }
 }

@@ -488,3 +488,76 @@ fn explanation_of_admission_by_usage_names_the_measured_hours_until_a_week_is_co
         assert!(explanation.contains(expected), "{hours} hours: {explanation}");
     }
 }
+
+#[test]
+fn profile_from_a_home_counts_only_until_the_cluster_has_a_whole_week() {
+    for (own_hours, fitting) in [(48, 8), (168, 2)] {
+        let mut cluster = Cluster::new(&[N1]);
+        cluster.learn("s", &profile(own_hours, |_| 1_500));
+        assert_eq!(cluster.bid(&asking(1_500, BY_USE), &profile(168, |_| 5)), fitting);
+    }
+}
+
+#[test]
+fn profile_from_a_home_applies_to_running_replicas_and_expires_after_two_hours() {
+    let (mut cluster, spec) = (Cluster::new(&[N1]), asking(500, BY_USE));
+    cluster.learn("other", &profile(48, |_| 5));
+    cluster.place(&id("s", 0), spec.clone());
+    // The first bid leaves the node's load cached, which each change of the profile must invalidate.
+    cluster.bid(&spec, &profile(1, |_| 50));
+    cluster.bid(&spec, &profile(168, |_| 50));
+    for (index, minutes, promised) in [(1, 119, 50), (2, 121, 500)] {
+        cluster.bid(&spec, &profile(1, |_| 50));
+        cluster.lead.expire_weeks(cluster.now + Micros::from_secs(minutes * 60));
+        cluster.place(&id("s", index), spec.clone());
+        assert_eq!(cluster.promise(&id("s", index)).cpu, MilliCpu(promised));
+    }
+}
+
+#[test]
+fn reported_need_outlasts_an_assignment_by_ten_minutes() {
+    for (minutes, promised) in [(9, 500), (11, 50)] {
+        let (mut cluster, replica) = (Cluster::new(&[N1]), id("s", 0));
+        cluster.learn("s", &profile(168, |_| 50));
+        cluster.place(&replica, asking(1_500, BY_USE));
+        cluster.tell_node(&replica, amount(500, 900), |need| LedgerInput::Outgrown(vec![need]));
+        cluster.tell_node(&replica, amount(0, 0), |_| LedgerInput::Outgrown(vec![]));
+        let message = M::Recall { epoch: EPOCH, mandate: MandateId(1), replica: replica.clone() };
+        cluster.feed_lead(LeadInput::Message { from: HOME, message });
+        cluster.run(2);
+        cluster.lead.move_outgrown(cluster.now + Micros::from_secs(minutes * 60), &mut vec![]);
+        cluster.place(&replica, asking(1_500, BY_USE));
+        assert_eq!(cluster.promise(&replica).cpu, MilliCpu(promised));
+    }
+}
+
+#[test]
+fn explanation_of_a_planned_move_names_the_old_node_only_if_peaks_meet_there() {
+    for (busy, is_named) in [(14, true), (2, false)] {
+        let (mut cluster, replica) = (Cluster::new(&[N1, N2]), id("web", 0));
+        cluster.place(&id("db", 0), asking(200, BY_REQUEST));
+        cluster.place(&id("idle", 0), asking(2_500, BY_REQUEST));
+        assert_eq!(cluster.place(&replica, asking(200, BY_REQUEST)), Some(N1));
+        cluster.learn("db", &profile(48, at_hour(14, 2_500)));
+        cluster.learn("web", &profile(48, at_hour(busy, 2_500)));
+        let token = cluster.copy(&replica).unwrap().1;
+        cluster
+            .lead
+            .transfer(cluster.now, vec![Transfer { replica, token, to: N2, gain: Some(1.0) }])
+            .unwrap();
+        cluster.run(1);
+        let explanation = cluster.explanation();
+        assert_eq!(explanation.contains("n1: its peak meets"), is_named, "{explanation}");
+        assert_eq!(explanation.contains("when the node needs 125 % of its CPU"), is_named, "{explanation}");
+    }
+}
+
+#[test]
+fn explanation_of_an_unplaceable_replica_states_its_usage_from_a_days_history_on() {
+    for (hours, is_stated) in [(5, false), (48, true)] {
+        let mut cluster = Cluster::new(&[N1]);
+        cluster.learn("s", &profile(hours, |_| 50));
+        assert_eq!(cluster.place(&id("s", 0), asking(5_000, BY_REQUEST)), None);
+        assert_eq!(cluster.explanation().contains("it uses 50m at its peak"), is_stated);
+    }
+}
