@@ -4,6 +4,7 @@ use codeco_protocol::api::REPLICAS_PER_APP_MAX;
 use codeco_protocol::extension::Extensions;
 use codeco_protocol::growth::{GrowFor, PLACEHOLDERS_MAX, WaitingReplica};
 use codeco_protocol::messages::{FILTER_REASONS_MAX, Refusal};
+use codeco_protocol::scaling::Spares;
 use codeco_protocol::units::MilliWatts;
 
 use super::workloads::*;
@@ -33,12 +34,37 @@ fn bid_is_limited_in_its_replicas_and_its_filter_reasons() {
 }
 
 #[test]
+fn spare_needs_no_capacity_in_a_bid() {
+    let replicas = replicas(1, 3);
+    let spares = Extensions::of(&Spares::of([&replicas[0].replica]));
+    let lines = bid_for(&mut cluster_of(&[100]), &replicas, spares);
+    assert_eq!(lines.iter().map(|line| line.answer.is_ok()).collect::<Vec<_>>(), [true, true, false]);
+}
+
+#[test]
+fn running_replica_counts_once_in_a_bid() {
+    let (mut harness, replicas) = (cluster_of(&[200]), replicas(1, 3));
+    replicas[0].run(&mut harness).unwrap();
+    assert_eq!(fit_in_bid(&mut harness, &replicas), [true, true, false]);
+}
+
+#[test]
 fn bid_marks_a_running_replica_only_for_its_own_home() {
     let (mut harness, workload) = (Harness::with_nodes(), Workload::of_app(1));
     workload.run(&mut harness).unwrap();
     for (home, is_marked) in [(HOME, true), (MemberId(8), false)] {
         let lines = bid_for(&mut harness, &[workload.with(|it| it.epoch.owner = home)], Extensions::NONE);
         assert_eq!(lines.iter().any(|line| line.answer == Err(Refusal::HeldHere)), is_marked);
+    }
+}
+
+#[test]
+fn only_a_lack_of_resources_makes_the_leader_search_for_capacity() {
+    for (node_selector, searches) in [(vec![], true), (label("gpu", "yes"), false)] {
+        let mut harness = cluster_of(&[0]);
+        let workload = Workload::of_app(1).with(|it| it.node_selector = node_selector);
+        keep_asking(&mut harness, &[workload], &Extensions::NONE);
+        assert_eq!(harness.lead.needs_room(harness.now), searches);
     }
 }
 

@@ -4,6 +4,7 @@ use codeco_protocol::api::NODE_AFFINITY;
 use codeco_protocol::demands::{ARCH_LABEL, Level, REGION_LABEL, SpreadLimits, ZONE_LABEL};
 use codeco_protocol::extension::Extensions;
 use codeco_protocol::messages::FilterReason;
+use codeco_protocol::taints::{Taint, TaintEffect, UNSCHEDULABLE};
 use codeco_protocol::units::MilliWatts;
 
 use super::workloads::*;
@@ -70,6 +71,15 @@ fn node_affinity_matches_either_name_of_an_architecture() {
             fits,
             "{arch}"
         );
+    }
+}
+
+#[test]
+fn reason_for_a_taint_names_it_unless_it_is_a_kubernetes_cordon() {
+    for (key, words) in [("gpu", "the taint gpu:NoSchedule"), (UNSCHEDULABLE, "kubectl uncordon")] {
+        let taint = Taint { key: key.into(), value: String::new(), effect: TaintEffect::NoSchedule };
+        let reason = filter_reason(&Workload::of_app(1), |node| node.taints = vec![taint]).unwrap();
+        assert!(reason.to_string().contains(words), "{reason}");
     }
 }
 

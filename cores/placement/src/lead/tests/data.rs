@@ -557,3 +557,19 @@ fn node_of_the_data_is_journalled_again_only_if_it_is_renamed() {
     site.elect_another();
     assert_eq!(site.harness.lead.mandates().next().unwrap().1.data_node().unwrap().name.as_str(), "renamed");
 }
+
+#[test]
+fn new_node_is_requested_only_for_a_replica_whose_volume_can_follow_it() {
+    for (volume, requests) in [(CLAIM, 1), (HOST_PATH, 0)] {
+        let mut site = Site::starting(with_volume(volume), |facts| {
+            facts.capacity.extended.insert(PODS.into(), 110);
+        });
+        site.harness.lead.config.may_grow = true;
+        site.nodes.values_mut().for_each(|facts| facts.free = size(0));
+        site.step();
+        site.harness.send_closed(N1, site.copy.unwrap().1, ClosedReason::Stopped);
+        let awaited: Vec<_> = site.harness.lead.awaited_room(site.harness.now).collect();
+        assert_eq!(awaited.len(), requests);
+        assert!(awaited.iter().all(|room| room.demand.has_fence_policy && !room.needs_source));
+    }
+}

@@ -63,6 +63,16 @@ fn commit_names_the_source_that_has_settled() {
 }
 
 #[test]
+fn replicas_of_a_service_spread_over_shared_sources() {
+    let (mut harness, first) = (Harness::with_nodes(), reader(PartitionPolicy::Autonomous));
+    plug_shared(&mut harness, &["A1", "B2"], &[]);
+    for (workload, source) in [(first.sibling("s", 0), "A1"), (first.sibling("s", 1), "B2")] {
+        workload.run(&mut harness).unwrap();
+        assert_eq!(workload.state(&harness).sources()[0].id, source);
+    }
+}
+
+#[test]
 fn next_copy_keeps_its_source_although_another_node_has_more_capacity() {
     let (mut harness, workload) = (cluster_of(&[1_000, 300]), reader(PartitionPolicy::Autonomous));
     plug_shared(&mut harness, &[], &["C3"]);
@@ -83,6 +93,18 @@ fn preferred_source_attracts_a_copy_and_the_decision_has_its_one_way_delay() {
     assert_eq!(decision.chosen.as_deref(), Some("n2"));
     let part = decision.ranking.candidates[0].parts.last().unwrap();
     assert_eq!(format!("{}: {} {}", part.name, part.raw, part.unit), "source delay: 1 ms");
+}
+
+#[test]
+fn source_stays_exclusive_if_either_its_class_or_its_holder_is() {
+    let classes = [exclusive(Reach::Node), report(Reach::Node, &[])];
+    for (before, after) in [(&classes[0], &classes[1]), (&classes[1], &classes[0])] {
+        let (mut harness, first) = (Harness::with_nodes(), reader(PartitionPolicy::Autonomous));
+        plug(&mut harness, before, &["A1"], &[]);
+        first.run(&mut harness).unwrap();
+        plug(&mut harness, after, &["A1"], &[]);
+        assert_eq!(first.sibling("s", 1).run(&mut harness), None);
+    }
 }
 
 #[test]
@@ -141,6 +163,16 @@ fn copy_waits_for_a_new_source_to_settle_only_on_a_node_that_can_take_it() {
 }
 
 #[test]
+fn only_an_autonomous_copy_serves_on_while_it_follows_a_source() {
+    for (partition, overlaps) in [(PartitionPolicy::Autonomous, true), (PartitionPolicy::Fence, false)] {
+        let mut harness = reading(&reader(partition));
+        plug_shared(&mut harness, &[], &["B2"]);
+        let sent = pass_time(&mut harness, 10_500, &[]);
+        assert_eq!((find_reserve(&sent).is_some(), orders_close(&sent)), (overlaps, !overlaps));
+    }
+}
+
+#[test]
 fn copy_on_a_full_node_switches_to_another_source_there() {
     let mut harness = reading(&reader(PartitionPolicy::Autonomous));
     facts_of(&mut harness, N1).free = size(0);
@@ -166,6 +198,32 @@ fn copy_that_is_about_to_end_anyway_does_not_follow_its_source() {
 }
 
 #[test]
+fn job_does_not_follow_its_source_and_misses_it_only_while_it_runs() {
+    let job = reader(PartitionPolicy::Fence).with(|it| it.spec.restart = RestartPolicy::Never);
+    for (run, reason) in
+        [(RunPhase::Ready, Some(SourceHold::Run)), (RunPhase::Finished, None), (RunPhase::Failed, None)]
+    {
+        let mut harness = reading(&job);
+        job.report(&mut harness, run);
+        plug_shared(&mut harness, &[], &["A1"]);
+        pass_time(&mut harness, 11_000, &[]);
+        assert_eq!((hold(&harness), moves(&harness).len()), (reason, 0), "{run:?}");
+    }
+}
+
+#[test]
+fn source_that_was_lost_during_a_slow_commit_is_noticed_after_it() {
+    let mut harness = Harness::with_nodes();
+    plug_shared(&mut harness, &["A1"], &[]);
+    let (node, token) = find_reserve(&reader(PartitionPolicy::Fence).offer(&mut harness)).unwrap();
+    harness.receive(node, M::Reserved { replica: replica(), token });
+    plug_shared(&mut harness, &[], &["A1"]);
+    pass_time(&mut harness, 11_000, &[]);
+    harness.receive(node, M::Committed { replica: replica(), token });
+    assert_eq!(moves(&harness), ["n2/A1"]);
+}
+
+#[test]
 fn earlier_of_two_copies_with_one_exclusive_source_is_stopped() {
     let mut harness = Harness::with_nodes();
     plug(&mut harness, &exclusive(Reach::Cluster), &["A1"], &["A1"]);
@@ -176,6 +234,21 @@ fn earlier_of_two_copies_with_one_exclusive_source_is_stopped() {
     harness.send_report(N2, 700, vec![later]);
     let stopping = harness.lead.mandates().map(|(_, it)| matches!(it.stage, Stage::Closing(_)));
     assert_eq!(stopping.collect::<Vec<_>>(), [true, false]);
+}
+
+#[test]
+fn circuit_breaker_of_a_source_class_raises_one_event_at_each_change() {
+    let mut harness = reading(&reader(PartitionPolicy::Fence));
+    for (sources, released) in [(&["A1", "B2"][..], None), (&[], Some(0)), (&["A1", "B2"], Some(1))] {
+        plug_shared(&mut harness, sources, &[]);
+        pass_time(&mut harness, 11_000, &[]);
+        let engaged = count_notes(&harness, |note| matches!(note, LeadNote::SourceBrakeEngaged(..)));
+        assert_eq!(engaged, usize::from(released.is_some()));
+        assert_eq!(
+            count_notes(&harness, |note| matches!(note, LeadNote::SourceBrakeReleased(_))),
+            released.unwrap_or(0)
+        );
+    }
 }
 
 #[test]

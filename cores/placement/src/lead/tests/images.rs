@@ -251,3 +251,15 @@ fn failed_or_preempted_copy_stops_without_waiting_for_images() {
         assert!(matches!(harness.stage(), Stage::Closing(_)), "{is_preempted}");
     }
 }
+
+#[test]
+fn images_are_requested_only_from_a_node_that_can_take_the_next_copy() {
+    let (mut harness, _) = serving();
+    harness.join_node(MemberId(3), 200);
+    facts_of(&mut harness, MemberId(3)).labels = label(PULLING_NODE.0, PULLING_NODE.1);
+    harness.send_offer(1, 2, PartitionPolicy::Fence);
+    for (cordoned, next) in [(N1, N2), (N2, MemberId(3))] {
+        facts_of(&mut harness, cordoned).cordoned = true;
+        assert_eq!(asked(&pass_time(&mut harness, 1_000, &[])), Some((next, 2)));
+    }
+}

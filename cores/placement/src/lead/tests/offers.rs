@@ -48,6 +48,36 @@ fn recall_stops_the_current_assignment_and_confirms_only_those_that_have_ended()
 }
 
 #[test]
+fn recall_under_the_epoch_of_another_member_is_ignored() {
+    let mut harness = Harness::with_nodes();
+    Workload::of_app(1).run(&mut harness).unwrap();
+    assert_eq!(
+        harness.receive(HUB, M::Recall { epoch: EPOCH, mandate: MandateId(1), replica: replica() }),
+        []
+    );
+}
+
+#[test]
+fn late_offer_is_refused_up_to_the_newest_recalled_assignment() {
+    let mut harness = Harness::with_nodes();
+    for mandate in [1, 3, 2] {
+        harness.send_recall(mandate);
+    }
+    assert_eq!(assigned(1, HOME, 3).run(&mut harness), None);
+    assert!(assigned(1, HOME, 4).run(&mut harness).is_some());
+}
+
+#[test]
+fn recall_during_an_overlap_is_confirmed_only_after_the_old_copy_has_stopped() {
+    let (mut harness, workload) = (Harness::with_nodes(), Workload::of_app(1));
+    let (node, token) = workload.run(&mut harness).unwrap();
+    find_reserve(&workload.next_version(ReplacePolicy::Overlap).offer(&mut harness)).unwrap();
+    let sent = workload.recall(&mut harness);
+    assert!(orders_close(&sent) && !is_returned(&sent), "{sent:?}");
+    assert!(is_returned(&harness.send_closed(node, token, ClosedReason::Stopped)));
+}
+
+#[test]
 fn new_version_needs_permission_to_replace_a_lost_copy_but_not_a_first_reservation() {
     for (has_run, generation) in [(true, 1), (false, 2)] {
         let (mut harness, workload) = (Harness::with_nodes(), Workload::of_app(1));
@@ -134,6 +164,15 @@ fn takeover_needs_a_higher_epoch_of_the_sender() {
             usize::from(takes_over)
         );
     }
+}
+
+#[test]
+fn update_by_a_new_home_keeps_the_epoch_of_the_tokens() {
+    let (mut harness, adopted) = (Harness::with_nodes(), assigned(2, HUB, 1));
+    Workload::of_app(1).run(&mut harness).unwrap();
+    harness.receive(HUB, M::TakeOver { app: AppUid(1), epoch: adopted.epoch });
+    let (_, token) = adopted.next_version(ReplacePolicy::Overlap).run(&mut harness).unwrap();
+    assert_eq!((token.epoch, adopted.state(&harness).home), (EPOCH, adopted.epoch));
 }
 
 fn named_shop(app: u128, partition: PartitionPolicy) -> Workload {

@@ -41,6 +41,50 @@ fn only_a_copy_that_ended_before_it_started_returns_to_its_restarted_node() {
 }
 
 #[test]
+fn ready_copy_resets_the_back_off_after_rejections() {
+    for (run, retries_at_once) in [(RunPhase::Ready, true), (RunPhase::Starting, false)] {
+        let (mut harness, workload) = (cluster_of(&[1_000; 3]), Workload::of_app(1));
+        let mut sent = workload.offer(&mut harness);
+        for run in [RunPhase::Starting, run] {
+            let (node, token) = find_reserve(&sent).unwrap();
+            start_reserved(&mut harness, &sent, RunPhase::Waiting);
+            workload.report(&mut harness, run);
+            sent = harness.send_closed(node, token, ClosedReason::Rejected("OutOfcpu".into()));
+        }
+        assert_eq!(find_reserve(&sent).is_some(), retries_at_once);
+    }
+}
+
+#[test]
+fn replica_with_a_node_selector_fails_over_first() {
+    let mut harness = cluster_of(&[1_000]);
+    facts_of(&mut harness, N1).labels = label("disk", "ssd");
+    let selective = Workload::of_app(2).with(|it| it.node_selector = label("disk", "ssd"));
+    Workload::of_app(1).run(&mut harness).unwrap();
+    selective.run(&mut harness).unwrap();
+    harness.join_node(N2, 100);
+    facts_of(&mut harness, N2).labels = label("disk", "ssd");
+    pass_time(&mut harness, 4_000, &[N1]);
+    assert_eq!(selective.state(&harness).stage.placement().map(|copy| copy.node), Some(N2));
+}
+
+#[test]
+fn failover_keeps_to_the_rate_limit_and_still_moves_every_replica() {
+    let mut harness = cluster_of(&[1_000]);
+    harness.lead.config.moves_per_second = 4;
+    (1..=6).for_each(|app| assert!(Workload::of_app(app).run(&mut harness).is_some()));
+    harness.join_node(N2, 1_000);
+    let mut moves = Vec::new();
+    for _ in 0..14 {
+        let sent = pass_time(&mut harness, 500, &[N1]);
+        start_reserved(&mut harness, &sent, RunPhase::Ready);
+        moves.push(sent.iter().filter(|(_, message)| matches!(message, M::Reserve { .. })).count());
+    }
+    assert!(moves.windows(2).all(|second| second[0] + second[1] <= 4), "{moves:?}");
+    assert_eq!(moves.iter().sum::<usize>(), 6, "{moves:?}");
+}
+
+#[test]
 fn unplaceable_replica_is_not_handed_back_while_an_autonomous_copy_may_run() {
     for (partition, is_handed_back) in [(PartitionPolicy::Autonomous, false), (PartitionPolicy::Fence, true)]
     {

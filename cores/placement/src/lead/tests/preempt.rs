@@ -190,6 +190,16 @@ fn each_preemptor_takes_another_node_beginning_with_the_lowest_priority() {
 }
 
 #[test]
+fn preemption_takes_at_most_one_replica_of_a_service() {
+    let mut harness = cluster_of(&[300]);
+    let running =
+        [("s", 0), ("s", 1), ("t", 0)].map(|(service, index)| Workload::of_app(1).sibling(service, index));
+    assert!(running.iter().all(|it| it.run(&mut harness).is_some()));
+    let large = of_class(2, Priority::Gold).with(|it| it.spec.resources = size(200));
+    assert_eq!(victims_of(&mut harness, &[large]), [running[0].replica.clone(), running[2].replica.clone()]);
+}
+
+#[test]
 fn copy_is_marked_once_and_only_by_its_token_and_under_a_valid_lease() {
     let (mut harness, victim) = (cluster_of(&[100]), Workload::of_app(1));
     victim.run(&mut harness).unwrap();
@@ -203,5 +213,37 @@ fn copy_is_marked_once_and_only_by_its_token_and_under_a_valid_lease() {
         harness.feed(LeadInput::OwnLease(lease));
         harness.lead.preempt(harness.now, std::slice::from_ref(preemption), &mut out);
         assert_eq!(out.len(), events);
+    }
+}
+
+#[test]
+fn victims_stop_once_all_on_their_own_node_may() {
+    let mut harness = cluster_of(&[200]);
+    let [first, second, elsewhere] = [1, 2, 3].map(Workload::of_app);
+    first.run(&mut harness).unwrap();
+    second.run(&mut harness).unwrap();
+    harness.join_node(N2, 100);
+    elsewhere.run(&mut harness).unwrap();
+    for victim in [&first, &second, &elsewhere] {
+        mark(&mut harness, victim);
+    }
+    for (victim, stops) in [(first, false), (second, true)] {
+        let sent = Workload { replace: ReplacePolicy::StopFirst, ..victim }.offer(&mut harness);
+        assert_eq!(orders_close(&sent), stops);
+    }
+}
+
+#[test]
+fn freed_capacity_is_set_aside_for_three_seconds_from_the_nodes_next_report() {
+    let (mut harness, victim) = (cluster_of(&[100]), Workload::of_app(1));
+    let (_, token) = victim.run(&mut harness).unwrap();
+    mark(&mut harness, &victim);
+    Workload { replace: ReplacePolicy::StopFirst, ..victim }.offer(&mut harness);
+    harness.send_closed(N1, token, ClosedReason::Stopped);
+    // A node reports each second.
+    facts_of(&mut harness, N1).free = size(100);
+    for (millis, is_open) in [(3_500, false), (1_000, true)] {
+        pass_time(&mut harness, millis, &[]);
+        assert_eq!(has_room(&mut harness, Priority::Silver, 80), is_open);
     }
 }

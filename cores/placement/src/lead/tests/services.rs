@@ -123,3 +123,12 @@ fn lead_awaits_room_only_for_what_the_home_names_and_while_it_asks() {
     assert_eq!(harness.lead.awaited_room(harness.now + valid_for).count(), 0);
     assert_eq!(ask(&mut harness, 1, &[0]), (false, 0), "it fits now");
 }
+
+#[test]
+fn service_name_is_free_in_another_namespace() {
+    let mut offer = offer_of(2, 0, 1, WITH_PORT);
+    let M::Offer { spec, context, .. } = &mut offer else { unreachable!() };
+    context.namespace = Namespace::new("other").unwrap();
+    spec.namespace = context.namespace.clone();
+    assert_eq!(refusal(&mut on_kubernetes(), offer), None);
+}

@@ -60,6 +60,17 @@ fn unassured(from: &str, to: &str) -> ChannelSpec {
 }
 
 #[test]
+fn survey_has_only_channels_between_two_services_of_the_cluster() {
+    let mut harness = Harness::with_nodes();
+    let channels = vec![unassured("s", "s"), unassured("s", "t"), unassured("s", "remote")];
+    let first = Workload::of_app(1).with(|it| it.context.channels = channels);
+    first.run(&mut harness).unwrap();
+    first.sibling("t", 0).run(&mut harness).unwrap();
+    let channels = harness.lead.survey(harness.now).channels;
+    assert_eq!(channels.iter().map(|it| (it.one, it.other)).collect::<Vec<_>>(), [(0, 1)]);
+}
+
+#[test]
 fn score_scale_has_the_delay_of_an_average_replica_on_a_random_node() {
     let mut harness = cluster_of(&[1_000; 4]);
     let round_trip = |node, millis| (MemberId(node), Micros::from_millis(millis));

@@ -515,6 +515,13 @@ fn profile_from_a_home_applies_to_running_replicas_and_expires_after_two_hours()
 }
 
 #[test]
+fn private_leader_adds_up_the_peaks_of_the_replicas_in_a_bid() {
+    let mut cluster = Cluster::new(&[N1]);
+    cluster.lead.set_private(true);
+    assert_eq!(cluster.bid(&asking(1_500, BY_USE), &profile(168, at_hour(3, 700))), 5);
+}
+
+#[test]
 fn reported_need_outlasts_an_assignment_by_ten_minutes() {
     for (minutes, promised) in [(9, 500), (11, 50)] {
         let (mut cluster, replica) = (Cluster::new(&[N1]), id("s", 0));
@@ -550,6 +557,18 @@ fn explanation_of_a_planned_move_names_the_old_node_only_if_peaks_meet_there() {
         assert_eq!(explanation.contains("n1: its peak meets"), is_named, "{explanation}");
         assert_eq!(explanation.contains("when the node needs 125 % of its CPU"), is_named, "{explanation}");
     }
+}
+
+#[test]
+fn explanation_names_the_reduced_reservation_and_no_node_whose_load_stays_low() {
+    let mut cluster = Cluster::new(&[N1, N2]);
+    cluster.learn("s", &profile(168, |_| 50));
+    cluster.place(&id("s", 0), asking(1_500, BY_USE));
+    let explanation = cluster.explanation();
+    assert!(
+        explanation.contains("n1 promises it 50m and") && !explanation.contains("not on"),
+        "{explanation}"
+    );
 }
 
 #[test]
