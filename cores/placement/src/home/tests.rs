@@ -570,6 +570,7 @@ fn home_ignores_a_report_that_arrives_out_of_order() {
 }
 
 mod adoption;
+mod apply;
 mod assured_channels;
 mod backups;
 mod bid_requests;
@@ -586,6 +587,7 @@ mod following;
 mod growth;
 mod handover;
 mod idle;
+mod in_place;
 mod index;
 mod inquiry;
 #[cfg(debug_assertions)]
@@ -602,16 +604,21 @@ mod plan;
 mod ranges;
 mod residency;
 mod roll_call;
+mod rollbacks;
+mod rolling_updates;
 mod rollouts;
 mod sampling;
 mod scale;
 mod service_conflicts;
 mod shifting;
+mod simulated_fleet;
 mod source_supply;
 mod source_ties;
 mod sourced_sites;
 mod standbys;
 mod take_over;
+mod waves;
+mod windows;
 mod withdrawn;
 
 #[test]

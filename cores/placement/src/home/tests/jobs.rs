@@ -279,3 +279,42 @@ fn job_that_ends_its_run_in_a_drained_cluster_gets_no_new_version_there() {
     sent.retain(|(to, _)| *to == EAST);
     assert_eq!(offered(sent).unwrap().generation, crate::home::KEEP_VERSION);
 }
+
+#[test]
+fn job_that_is_stuck_starting_leaves_a_drained_cluster_only_if_it_is_retried_or_changed() {
+    for (restart, cpu, seconds, is_recalled) in [
+        (RestartPolicy::OnFailure, 100, 0, false),
+        (RestartPolicy::OnFailure, 100, 60, true),
+        (RestartPolicy::Never, 100, 60, false),
+        (RestartPolicy::Never, 200, 60, true),
+    ] {
+        let mut spec = job(None);
+        spec.services[0].spec.restart = restart;
+        let mut fixture = Fixture::with_job(spec.clone(), RunPhase::Starting);
+        fixture.advance(Micros::from_secs(seconds));
+        fixture.report_accepted_as(EAST, 0, 1, RunPhase::Starting);
+        spec.services[0].spec.resources.cpu = MilliCpu(cpu);
+        let asked = [fixture.apply(spec), fixture.begin_to_drain_east()].concat();
+        assert_eq!(recalls(&fixture.go_on(asked)).contains(&0), is_recalled, "{restart:?}, {cpu}, {seconds}");
+    }
+}
+
+#[test]
+fn restarted_home_passes_on_the_schedule_without_repeating_a_restart_or_an_order() {
+    let mut fixture = Fixture::with_job(job(HOURLY), RunPhase::Finished);
+    fixture.restart_job(job(HOURLY));
+    fixture.home.order_runs(fixture.now, WallTime(6), AppUid(1), None, &mut vec![]).unwrap();
+    let progress = RunProgress {
+        generation: 3,
+        restarted_in: 2,
+        served_order: 3,
+        schedule: job(HOURLY).services[0].spec.schedule_text().unwrap(),
+        waits_since_ms: Some(7),
+        ..RunProgress::default()
+    };
+    fixture.return_job(&progress);
+    let mut restarted = Fixture::from_journal(fixture.home.snapshot());
+    let asked = restarted.advance(Micros::from_secs(1));
+    let mut spec = offered(restarted.go_on(asked)).unwrap();
+    assert_eq!((spec.take_run_progress(), spec.run_orders().restarted_at_ms), (Some(progress), 5));
+}

@@ -5,6 +5,7 @@ use codeco_protocol::ids::Incarnation;
 use codeco_protocol::messages::{FilterReason, NodeFacts};
 use codeco_protocol::taints::{Taint, TaintEffect, UNSCHEDULABLE};
 
+use super::simulated_fleet::{Fleet, manifest};
 use super::*;
 
 /// Returns an application with a replica in each cluster that has the labels.
@@ -131,12 +132,10 @@ fn snapshot_equals_the_journal_if_a_place_returns_to_its_lost_mandate() {
     assert_eq!(Home::recover(config, &home.snapshot()), home);
 }
 
-/// Reports the only node, `n` in the east, with a taint for each of the keys.
-fn report_node(fixture: &mut Fixture, taints: &[&str]) {
-    let taint =
-        |key: &&str| Taint { key: (*key).to_owned(), value: String::new(), effect: TaintEffect::NoSchedule };
+/// Returns the facts of the empty node `n`.
+pub(super) fn node_facts() -> NodeFacts {
     let size = Resources::new(MilliCpu(1_000), Bytes(0));
-    let facts = NodeFacts {
+    NodeFacts {
         name: NodeName::new("n").unwrap(),
         incarnation: Incarnation(1),
         capacity: size.clone(),
@@ -148,8 +147,15 @@ fn report_node(fixture: &mut Fixture, taints: &[&str]) {
         draining: false,
         coordinate: None,
         traits: Default::default(),
-        taints: taints.iter().map(taint).collect(),
-    };
+        taints: vec![],
+    }
+}
+
+/// Reports the only node, `n` in the east, with a taint for each of the keys.
+fn report_node(fixture: &mut Fixture, taints: &[&str]) {
+    let taint =
+        |key: &&str| Taint { key: (*key).to_owned(), value: String::new(), effect: TaintEffect::NoSchedule };
+    let facts = NodeFacts { taints: taints.iter().map(taint).collect(), ..node_facts() };
     fixture.feed(HomeInput::Nodes(vec![ReportedNode { cluster: cluster(EAST), id: MemberId(77), facts }]));
     fixture.advance(Micros::from_secs(1));
 }
@@ -265,4 +271,33 @@ fn replica_of_a_node_raises_no_warning_if_the_lead_is_the_first_to_report_the_dr
     };
     assert_eq!(warning_for(FilterReason::Cordoned), None);
     assert!(warning_for(FilterReason::Unfenced).is_some());
+}
+
+#[test]
+fn unreachable_node_keeps_its_replica_until_it_is_renamed_or_forgotten() {
+    let mut fleet = Fleet::running(1, manifest(1, "replicas: 0"));
+    assert!(!fleet.home.wants_nodes());
+    fleet.apply(manifest(1, "each: node"));
+    assert!(fleet.home.wants_nodes());
+    let nodes = |fleet: &mut Fleet, input| {
+        fleet.feed(input);
+        fleet.run(2);
+        fleet.each(|held| held.node.to_string())
+    };
+    let [m, n, renamed] = [("m", 1), ("n", 2), ("o", 2)].map(|(name, id)| fleet.node(0, name, id));
+    assert_eq!(nodes(&mut fleet, HomeInput::Nodes(vec![m, n])), ["m", "n"]);
+    assert_eq!(nodes(&mut fleet, HomeInput::Nodes(vec![])), ["m", "n"]);
+    assert_eq!(nodes(&mut fleet, HomeInput::Nodes(vec![renamed])), ["m", "o"]);
+    let peers = PeerOverview { forgotten: [MemberId(1)].into(), ..PeerOverview::default() };
+    assert_eq!(nodes(&mut fleet, HomeInput::Peers(peers)), ["o"]);
+    assert_eq!(fleet.home.pinned_nodes(), [(fleet.clusters[0].name.clone(), MemberId(2))].into());
+}
+
+#[test]
+fn pinned_replica_that_is_reported_on_another_node_starts_anew_on_its_own() {
+    let mut fleet = Fleet::running(1, manifest(1, "each: node"));
+    fleet.feed(HomeInput::Nodes(vec![fleet.node(0, "n", 1)]));
+    fleet.change(0, |held| held.node = NodeName::new("m").unwrap());
+    fleet.run(3);
+    assert_eq!(fleet.each(|held| held.node.to_string()), ["n"]);
 }

@@ -1,7 +1,11 @@
 //! Tests of plans (dry runs of an apply). `app(n, cpu)` is an application with `n` replicas of `cpu`
 //! millicores each.
 
+use codeco_protocol::messages::FilterReason;
+
+use super::simulated_fleet::{Fleet, manifest};
 use super::*;
+use crate::testing::{HOST_PATH, pod_with};
 
 impl Fixture {
     /// Starts a plan and returns its id and the bid requests sent.
@@ -60,4 +64,77 @@ fn plan_requests_bids_only_for_new_and_changed_replicas() {
         [(EAST, vec![0, 2]), (WEST, vec![1, 2])],
         "what runs is replaced where it is"
     );
+}
+
+#[test]
+fn plans_are_limited_in_number_until_unfetched_ones_expire() {
+    let mut fixture = Fixture::new();
+    let requests = BTreeSet::from_iter((0..PLANS_MAX).map(|_| fixture.start_plan(app(1, 100)).0));
+    assert_eq!(requests.len(), PLANS_MAX);
+    for (seconds, is_accepted) in [(29, false), (31, true)] {
+        let request =
+            fixture.home.begin_plan(fixture.now + Micros::from_secs(seconds), app(1, 100), &mut vec![]);
+        assert_eq!(request.is_some(), is_accepted);
+    }
+}
+
+#[test]
+fn plan_names_the_next_generation_and_the_clusters_that_did_not_answer() {
+    let mut fleet = Fleet::running(2, manifest(1, "each: cluster"));
+    assert_eq!(fleet.plan(manifest(1, "each: cluster")).generation, 1);
+    fleet.mute = vec![1];
+    let plan = fleet.plan(manifest(2, "each: cluster"));
+    assert_eq!((plan.generation, plan.silent), (2, vec![fleet.clusters[1].name.clone()]));
+}
+
+#[test]
+fn plan_tells_whether_the_old_and_the_new_copy_overlap() {
+    for (partition, restart, pod, expected) in [
+        (PartitionPolicy::Autonomous, RestartPolicy::Always, String::new(), "ready before the old one stops"),
+        (
+            PartitionPolicy::Autonomous,
+            RestartPolicy::Always,
+            pod_with(HOST_PATH),
+            "stops before the new one starts",
+        ),
+        (PartitionPolicy::Fence, RestartPolicy::Always, String::new(), "stops before the new one starts"),
+        (PartitionPolicy::Fence, RestartPolicy::Never, String::new(), "a run under way ends"),
+    ] {
+        let mut next = manifest(2, "replicas: 1");
+        let workload = &mut next.services[0].spec;
+        (workload.partition, workload.restart, workload.pod_spec_json) = (partition, restart, pod);
+        let why = Fleet::running(1, manifest(1, "replicas: 1")).plan(next).replicas.remove(0).why;
+        assert!(why.contains(expected), "{why}");
+    }
+}
+
+#[test]
+fn plan_gives_the_capacity_of_an_unused_bid_to_a_like_replica_that_lacked_it() {
+    let lack = || FilterReason::Insufficient(vec![]);
+    for (cpu, regions, node, reason, action) in [
+        (100, vec![], "n", lack(), PlanAction::Create),
+        (200, vec![], "n", lack(), PlanAction::Wait),
+        (100, vec!["eu".to_owned()], "n", lack(), PlanAction::Wait),
+        (100, vec![], "m", lack(), PlanAction::Wait),
+        (100, vec![], "n", FilterReason::Cordoned, PlanAction::Wait),
+    ] {
+        let mut spec = app(1, 100);
+        spec.services.push(ServiceSpec {
+            name: ServiceName::new("t").unwrap(),
+            regions,
+            ..app(1, cpu).services.remove(0)
+        });
+        let mut fixture = Fixture::new();
+        let (request, asked) = fixture.start_plan(spec);
+        // Both clusters bid for the first service and refuse the second.
+        for (lead, message) in asked {
+            let M::BidRequest { demands, .. } = message else { continue };
+            let mut lines = Vec::from_iter(demands.iter().map(no_room));
+            lines[0].answer = Ok((1.0, NodeName::new("n").unwrap()));
+            lines[1].filter_reasons = vec![(NodeName::new(node).unwrap(), reason.clone())];
+            fixture.receive(lead, M::Bid { request, term: term(1, lead), cluster: cluster(lead), lines });
+        }
+        let plan = fixture.home.finish_plan(fixture.now, request, &mut vec![]).unwrap();
+        assert_eq!(plan.replicas[1].action, action, "{cpu}, {node}, {reason:?}");
+    }
 }

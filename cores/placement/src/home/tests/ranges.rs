@@ -469,3 +469,30 @@ fn application_with_parked_spares_is_at_rest() {
         assert_eq!(sites.recalls, 0);
     }
 }
+
+#[test]
+fn standby_tells_parked_replicas_from_the_reported_phases() {
+    let mut sites = Sites::with(1, scaled(0, 3));
+    sites.set_parked(0, true);
+    sites.set_parked(1, false);
+    let records = sites.home.records_of(AppUid(1));
+    let app = Home::app_of(AppUid(1), &records, &sites.app().reported_copies()).unwrap();
+    let parts = Vec::from_iter(app.replicas.values().map(|entry| (entry.is_spare(), entry.is_parked())));
+    assert_eq!(parts, [(false, true), (true, false), (true, true)]);
+    assert_eq!(sites.held[&0].terms.as_ref().unwrap().role(), Role::First);
+}
+
+#[test]
+fn running_spare_that_finds_no_cluster_is_parked_after_a_minute() {
+    let mut sites = Sites::with(1, scaled(1, 2));
+    sites.set_parked(1, false);
+    sites.refusing.insert(0);
+    let ClusterFacts { term, .. } = sites.clusters[0];
+    let (epoch, mandate) = (sites.app().epoch, sites.held.remove(&1).unwrap().mandate);
+    sites.feed(sites.input(0, M::Returned { term, epoch, mandate, replica: replica(1) }));
+    sites.apply(scaled(1, 3));
+    for (seconds, wanted) in [(50, 2), (10, 1)] {
+        sites.run(seconds);
+        assert_eq!(sites.app().count_wanted(&sites.app().spec.services[0]), wanted);
+    }
+}

@@ -243,3 +243,63 @@ impl Site {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use SiteState::{Closed, Due, Failed, Off, Unknown, Unready, Updated, Updating};
+
+    use super::*;
+
+    /// Returns the state of a cluster after each survey. Surveys are 30 s apart, and the deadline is 60 s.
+    fn states<const N: usize>(mut site: Site, surveys: [Survey; N]) -> [SiteState; N] {
+        let mut policy = Policy::default();
+        policy.progress_deadline = Micros::from_secs(60);
+        let mut now = BootTime(0);
+        surveys.map(|survey| {
+            now = now + Micros::from_secs(30);
+            site.observe(now, &policy, &survey);
+            site.state
+        })
+    }
+
+    fn admitted() -> Site {
+        Site { is_admitted: true, ..Site::default() }
+    }
+
+    #[test]
+    fn state_of_a_cluster_follows_from_its_replicas_its_admission_and_the_time() {
+        let empty = Survey { is_reachable: true, ..Survey::default() };
+        let serving = Survey { serving: 1, ..empty };
+        let outdated = Survey { outdated: 1, ..serving };
+        let (unready, overdue) = ([Unready, Unready, Failed], [Updating, Updating, Failed]);
+        for (survey, outside_its_wave, in_its_wave) in [
+            (empty, [Off; 3], [Off; 3]),
+            (serving, [Updated; 3], [Updated; 3]),
+            (Survey { vacated: 1, ..empty }, [Updated; 3], [Updated; 3]),
+            (Survey { restored: 1, ..empty }, [Updated; 3], [Updated; 3]),
+            (outdated, [Due; 3], [Updating; 3]),
+            (Survey { waiting: 1, ..outdated }, [Due; 3], [Updating; 3]),
+            (Survey { outdated: 1, ..empty }, [Due; 3], [Updating; 3]),
+            (Survey { is_picked: true, ..outdated }, unready, overdue),
+            (Survey { is_picked: true, is_replacing: true, ..outdated }, overdue, overdue),
+            (Survey { unready: 1, ..serving }, unready, overdue),
+            (Survey { unready: 1, failed: 1, ..serving }, [Failed; 3], [Failed; 3]),
+            (Survey { unreported: 1, ..serving }, [Unknown, Off, Off], overdue),
+            (Survey { uninstalled: 1, ..serving }, [Due; 3], overdue),
+            (Survey { waiting: 1, ..empty }, [Off; 3], overdue),
+            (Survey { deselected: 1, ..serving }, [Due; 3], [Due; 3]),
+            (Survey { awaiting_window: 1, ..outdated }, [Closed; 3], [Closed; 3]),
+            (Survey { awaiting_window: 1, unready: 1, ..outdated }, unready, overdue),
+            (Survey { is_reachable: false, is_picked: true, ..outdated }, [Off; 3], [Off; 3]),
+        ] {
+            assert_eq!(states(Site::default(), [survey; 3]), outside_its_wave, "{survey:?}");
+            assert_eq!(states(admitted(), [survey; 3]), in_its_wave, "{survey:?}");
+        }
+    }
+
+    #[test]
+    fn deadline_starts_over_with_each_further_replica_that_serves() {
+        let serving = |serving| Survey { is_reachable: true, unready: 1, serving, ..Survey::default() };
+        assert_eq!(states(admitted(), [0, 1, 1, 1].map(serving)), [Updating, Updating, Updating, Failed]);
+    }
+}

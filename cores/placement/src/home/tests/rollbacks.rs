@@ -1,0 +1,146 @@
+//! Tests of manual and automatic rollbacks.
+
+use codeco_protocol::api::{API_VERSION, FleetRules};
+
+use super::simulated_fleet::{Fleet, manifest, per_cluster, staged};
+use super::*;
+use crate::home::validation::NUMBER_MAX;
+
+const AUTOMATIC: &str = "waves: [1], autoRollback: true";
+
+/// Applies a version that fails in the first cluster. Returns the generation that the home goes back to.
+fn fail_with(fleet: &mut Fleet, spec: AppSpec) -> Result<u64, RollbackObstacle> {
+    fleet.set_phase(0, 9, RunPhase::Failed);
+    fleet.apply(spec);
+    let outcomes = fleet.notes.iter().filter_map(|note| match note {
+        HomeNote::RolledBack(.., rollback) => Some(Ok(rollback.restored_generation)),
+        HomeNote::NotRolledBack(.., obstacle) => Some(Err(obstacle.clone())),
+        _ => None,
+    });
+    let [outcome] = Vec::from_iter(outcomes).try_into().unwrap();
+    outcome
+}
+
+#[test]
+fn rollback_replaces_only_the_replicas_that_received_the_change() {
+    let mut fleet = Fleet::running(3, per_cluster(1));
+    fleet.set_phase(0, 2, RunPhase::Failed);
+    fleet.apply(per_cluster(2));
+    fleet.apply(per_cluster(1));
+    fleet.restart_home();
+    fleet.run(12);
+    assert_eq!((fleet.generations(), fleet.progress().current), (vec![3, 1, 1], 3));
+    assert_eq!(
+        fleet.each(|held| held.offered.0),
+        [3, 1, 1],
+        "a leader is offered the generation that it runs"
+    );
+    let service = &fleet.app().spec.services[0];
+    assert_eq!([1, 2, 3].map(|it| fleet.app().is_up_to_date(service, it)), [true, false, true]);
+    fleet.restart_replicas();
+    assert_eq!(fleet.generations(), [4; 3]);
+}
+
+#[test]
+fn staged_rollback_skips_the_waves_that_untouched_clusters_fill() {
+    let mut fleet = Fleet::running(4, per_cluster(1));
+    fleet.apply(staged(2, "waves: [2]"));
+    fleet.apply(staged(1, "waves: [1, 2, 3]"));
+    assert_eq!((fleet.rollout().wave, fleet.generations()), (3, vec![3, 2, 1, 1]));
+}
+
+#[test]
+fn rollback_waits_until_a_leader_that_could_replace_its_replica_confirms() {
+    let mut fleet = Fleet::running(2, per_cluster(1));
+    fleet.mute = vec![0];
+    fleet.apply(per_cluster(2));
+    fleet.apply(per_cluster(1));
+    assert_eq!(fleet.waits(), [(0, RolloutWait::Confirmation)]);
+    fleet.mute.clear();
+    fleet.run(2);
+    assert_eq!(fleet.each(|held| held.rollback), [Some(Rollback { restored: 1, newest: 3 }); 2]);
+    assert_eq!((fleet.generations(), fleet.progress().is_under_way()), (vec![1, 1], false));
+}
+
+#[test]
+fn next_generation_exceeds_a_plausible_rollback_that_only_a_leader_knows() {
+    for (newest, next) in [(5, 6), (NUMBER_MAX, 2), (u64::MAX, 2)] {
+        let mut fleet = Fleet::running(1, per_cluster(1));
+        fleet.change(0, |held| held.rollback = Some(Rollback { restored: 1, newest }));
+        fleet.apply(per_cluster(2));
+        assert_eq!(fleet.generations(), [next]);
+    }
+}
+
+#[test]
+fn failed_rollout_goes_back_to_the_last_version_that_passed_all_waves() {
+    for (seconds, restored) in [(0, 1), (10, 2)] {
+        let mut fleet = Fleet::running(2, per_cluster(1));
+        fleet.apply(staged(2, AUTOMATIC));
+        fleet.run(seconds);
+        assert_eq!(fail_with(&mut fleet, staged(9, AUTOMATIC)), Ok(restored.into()));
+        assert_eq!(fleet.versions(), [restored; 2]);
+        assert!(fleet.app().rolled_back().unwrap().reason.contains("edge-0"));
+    }
+}
+
+#[test]
+fn version_is_complete_without_an_unreachable_cluster_but_not_without_a_starting_one() {
+    for (is_reachable, fallback) in [(false, None), (true, Some(1))] {
+        let mut fleet = Fleet::running(3, per_cluster(1));
+        fleet.set_phase(2, 2, RunPhase::Starting);
+        fleet.apply(staged(2, AUTOMATIC));
+        if !is_reachable {
+            fleet.disconnect(2);
+        }
+        assert_eq!(fleet.rollout().falls_back_to, Some(1));
+        fleet.run(10);
+        assert_eq!(fleet.rollout().falls_back_to, fallback);
+    }
+}
+
+#[test]
+fn complete_version_remains_the_fallback_after_a_restart_of_its_replicas() {
+    let mut fleet = Fleet::running(2, per_cluster(1));
+    fleet.apply(staged(2, AUTOMATIC));
+    fleet.run(10);
+    fleet.restart_replicas();
+    assert_eq!(fail_with(&mut fleet, staged(9, AUTOMATIC)), Ok(3));
+}
+
+#[test]
+fn earlier_version_counts_as_complete_if_every_reachable_cluster_serves_it() {
+    let mut fleet = Fleet::running(2, per_cluster(1));
+    fleet.set_phase(1, 1, RunPhase::Starting);
+    fleet.disconnect(1);
+    assert_eq!(fail_with(&mut fleet, staged(9, AUTOMATIC)), Ok(1));
+}
+
+#[test]
+fn automatic_rollback_must_fit_the_quota_of_its_namespace() {
+    let larger = "each: node, overrides: [{clusters: [edge-0], containers: [{name: c, resources: {requests: {cpu: 300m}}}]}]";
+    // The earlier version requests 2 × 300 + 100 millicores, and the neighbour 100.
+    for (namespace, quota, fits) in [("default", 800, true), ("default", 799, false), ("other", 700, true)] {
+        let mut fleet = Fleet::running(2, manifest(1, larger));
+        fleet.feed(HomeInput::Nodes(vec![
+            fleet.node(0, "m", 1),
+            fleet.node(0, "n", 2),
+            fleet.node(1, "n", 3),
+        ]));
+        let mut neighbour = manifest(1, "clusterSelector: {tier: none}");
+        neighbour.context.uid = AppUid(2);
+        neighbour.context.name = AppName::new("b").unwrap();
+        neighbour.context.namespace = Namespace::new(namespace).unwrap();
+        fleet.apply(neighbour);
+        let rules = format!(
+            "apiVersion: {API_VERSION}\nkind: FleetRules\nnamespaces: [{{names: [default], quota: {{cpu: {quota}m}}}}]"
+        );
+        fleet.home.set_fleet_rules(Some(FleetRules::parse(&rules).unwrap().into()));
+        let outcome = fail_with(&mut fleet, manifest(9, &format!("each: node, rollout: {{{AUTOMATIC}}}")));
+        assert_eq!(
+            outcome.map_err(|it| matches!(it, RollbackObstacle::Rules(_))),
+            if fits { Ok(1) } else { Err(true) },
+            "{namespace}, {quota}"
+        );
+    }
+}
