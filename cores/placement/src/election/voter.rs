@@ -228,4 +228,18 @@ mod tests {
         let behind = voter.would_grant(BootTime(1), term(2, 1), at(1, 0));
         assert_eq!(behind, Err(Refusal::Behind(at(1, 1))));
     }
+
+    #[test]
+    fn vote_is_released_early_only_by_its_own_leader_for_its_own_term() {
+        let (mut bound, now) = (VoterState::admitted(), BootTime(10));
+        bound.grant(now, term(2, 1), Position::default(), &LEASE).unwrap();
+        let is_free = |voter: VoterState| voter.would_grant(now, term(3, 2), Position::default()).is_ok();
+        for (number, member, frees) in [(2, 1, true), (1, 2, false)] {
+            let (mut stepped_down, mut told) = (bound, bound);
+            stepped_down.release(MemberId(member));
+            assert_eq!(told.on_resigned(now, term(number, 1)), frees);
+            assert_eq!((is_free(stepped_down), is_free(told)), (frees, frees));
+            assert!(!told.on_resigned(now, term(number, 1)), "a repeated message changes nothing");
+        }
+    }
 }

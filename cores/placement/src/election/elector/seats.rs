@@ -153,4 +153,37 @@ mod tests {
         let pair = Seats { target: 1, ..seats(Leaving, &[open]) };
         assert_eq!(pair.next_step(None), Some(Step::AwaitSuccessor));
     }
+
+    #[test]
+    fn leader_hands_over_neither_during_a_change_nor_to_an_absent_or_lost_voter() {
+        let open = seat(2, Staying);
+        assert_eq!(seats(Leaving, &[open]).successors(), [], "a third voter is about to be added");
+        let unfit = [Seat { is_present: false, ..open }, Seat { is_lost: true, ..seat(3, Staying) }];
+        assert_eq!(seats(Leaving, &unfit).successors(), []);
+    }
+
+    #[test]
+    fn fourth_voter_is_removed_only_for_a_departure_and_preferably_an_unreachable_one() {
+        let unreachable = |seat| Seat { answers: false, ..seat };
+        let (cordoned, open, down) = (seat(2, Leaving), seat(3, Staying), unreachable(seat(4, Staying)));
+        let cordoned_and_down = unreachable(seat(5, Leaving));
+        for (own, others, removed) in [
+            (Staying, [open, down, seat(5, Staying)], None),
+            (Leaving, [open, down, seat(5, Staying)], Some(down)),
+            (Staying, [cordoned, open, cordoned_and_down], Some(cordoned_and_down)),
+            // The quorum needs the cordoned voter.
+            (Staying, [cordoned, down, unreachable(open)], Some(down)),
+        ] {
+            assert_eq!(seats(own, &others).next_step(None), removed.map(Step::Remove), "{own:?} {others:?}");
+        }
+    }
+
+    #[test]
+    fn cordoned_voter_of_five_is_removed_before_its_replacement_is_added() {
+        let five = seats(Staying, &[seat(2, Leaving), seat(3, Staying), seat(4, Staying), seat(5, Staying)]);
+        assert_eq!(
+            five.next_step(Some((seat(6, Staying).voter, Staying))),
+            Some(Step::Remove(seat(2, Leaving)))
+        );
+    }
 }

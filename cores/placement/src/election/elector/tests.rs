@@ -10,7 +10,11 @@ use super::record::{snapshot_records, to_pages};
 use super::*;
 use crate::lead::{LeadNote, LeadRecord};
 
+mod idle;
 mod journal;
+mod membership;
+mod records;
+mod voting;
 
 const LATENCY: Micros = Micros::from_millis(2);
 
