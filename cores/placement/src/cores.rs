@@ -228,3 +228,30 @@ impl Core for Home {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use codeco_protocol::token::Term;
+
+    use super::*;
+    use crate::clusters::tests::{hub, node};
+
+    #[test]
+    fn each_message_reaches_only_its_core_and_a_home_hears_only_from_clusters() {
+        let (agent, term) = (node(1, "east"), Term::default());
+        let to_home = ControlMessage::LeadIs { term, cluster: agent.cluster().unwrap().clone() };
+        for (from, message, expected) in [
+            (&agent, ControlMessage::Fence { term }, [true, false, false]),
+            (&agent, ControlMessage::Stale { highest: term }, [false, true, false]),
+            (&agent, to_home.clone(), [false, false, true]),
+            (&hub(2), to_home, [false; 3]),
+        ] {
+            let taken = [
+                Ledger::message(from, message.clone()).is_some(),
+                Elector::message(from, message.clone()).is_some(),
+                Home::message(from, message.clone()).is_some(),
+            ];
+            assert_eq!(taken, expected, "{message:?}");
+        }
+    }
+}

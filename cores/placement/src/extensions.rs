@@ -105,4 +105,17 @@ mod tests {
         kept.apply(&unknown("b", &half));
         assert_eq!(kept.changes().count(), 2);
     }
+
+    #[test]
+    fn key_and_content_count_towards_the_limit_until_they_are_removed() {
+        let mut kept = JournalledExtensions::default();
+        let content = vec![0; EXTENSION_BYTES_MAX - ENTRY_BYTES - 2];
+        kept.apply(&unknown("abc", &content));
+        assert_eq!(kept.changes().count(), 0);
+        for key in ["ab", "cd"] {
+            kept.apply(&unknown(key, &content));
+            assert_eq!(kept.changes().count(), 1, "{key}");
+            kept.apply(&ExtensionChange::Remove { key: key.into(), number: UNASSIGNED });
+        }
+    }
 }

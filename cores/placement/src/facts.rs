@@ -360,9 +360,11 @@ pub fn gossiped_electorate(views: &Views, cluster: &ClusterName) -> Option<(Term
 #[cfg(test)]
 mod tests {
     use codeco_protocol::ids::{AppName, Incarnation, MemberId, Namespace, ServiceName};
+    use codeco_protocol::sources::{BoundSource, BoundSources};
     use codeco_protocol::workload::{PartitionPolicy, RestartPolicy, Workload};
 
     use super::*;
+    use crate::clusters::tests::{node, summary};
     use crate::ledger::{LedgerConfig, LedgerInput, RuntimeFact};
     use crate::rules::lease::LeaseConfig;
 
@@ -480,5 +482,57 @@ mod tests {
             published.updates(&ledger, BTreeSet::new(), |_, _| None).len()
         });
         assert_eq!(counts, [1, 2], "the first copy is withdrawn, and the second published");
+    }
+
+    #[test]
+    fn bound_sources_are_published_as_fields_once_the_state_has_room_for_them() {
+        let (mut ledger, mut published, mut state) = (ledger(), PublishedCopies::default(), OwnState::new(1));
+        let mut reader = workload(0);
+        reader.token.attempt.0 = 1;
+        reader.spec.extensions.set(&BoundSources { list: vec![BoundSource::default()] }).unwrap();
+        let key = FactKey::Replica(reader.replica.clone());
+        ledger.handle(BootTime(1), LedgerInput::Listed(vec![reader, workload(1)]), &mut Vec::new());
+        let updates = published.updates(&ledger, BTreeSet::new(), |_, _| None);
+        let filler = |number| FactKey::App(AppUid(number));
+        assert!((0..100_000).any(|number| !state.set(&filler(number), Fact::Frugal)));
+        // The state has room for the reader's fact, but not for its fields.
+        state.remove(&filler(0));
+        published.publish(&mut state, updates);
+        assert!(state.fact(&key).is_some() && !state.has_fields(&key));
+        (1..4).for_each(|number| assert!(state.remove(&filler(number))));
+        for expected in [2, 0] {
+            let updates = published.updates(&ledger, BTreeSet::new(), |_, _| None);
+            assert_eq!(updates.len(), expected);
+            published.publish(&mut state, updates);
+        }
+        assert!(state.has_fields(&key) && !state.has_fields(&FactKey::Replica(workload(1).replica)));
+    }
+
+    #[test]
+    fn gossiped_term_and_voters_come_from_the_latest_leader_inside_the_cluster() {
+        let term = |number, owner| Term { number, owner: MemberId(owner) };
+        // Member 4 uses another member's term, and member 5 belongs to another cluster.
+        let claims = [
+            (2, "east", term(1, 2)),
+            (3, "east", term(5, 3)),
+            (4, "east", term(9, 2)),
+            (5, "west", term(9, 5)),
+        ];
+        let mut views = Views::default();
+        for (id, cluster, term) in claims {
+            let (mut state, (key, fact)) = (OwnState::new(1), summary("east", term.number, term.owner.0));
+            state.set(&key, fact);
+            let voters =
+                vec![VoterFact { member: MemberId(id), life: Incarnation(7), witness: false, answers: true }];
+            state.set(
+                &FactKey::Electorate,
+                Fact::Electorate(Box::new(ElectorateFact { term, version: 1, voters })),
+            );
+            views.apply(BootTime(1), &node(id, cluster), state.delta(0)).unwrap();
+        }
+        let east = ClusterName::new("east").unwrap();
+        let voters = Electorate::of_one(Voter { member: MemberId(3), incarnation: Incarnation(7) });
+        assert_eq!(gossiped_term(&views, &east), Some(term(5, 3)));
+        assert_eq!(gossiped_electorate(&views, &east), Some((term(5, 3), voters)));
     }
 }

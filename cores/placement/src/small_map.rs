@@ -278,4 +278,12 @@ mod tests {
         let capacity = |count: u8| (0..count).map(|key| (key, ())).collect::<SmallMap<_, _>>().0.capacity();
         assert_eq!([0, 1, 2, 5].map(capacity), [0, 1, 2, 8]);
     }
+
+    #[test]
+    fn set_holds_each_member_once_and_in_order() {
+        let mut set = SmallSet::default();
+        [3, 1, 3].into_iter().for_each(|member| set.insert(member));
+        assert_eq!((set.len(), set.contains(&1), set.contains(&2)), (2, true, false));
+        assert_eq!(format!("{set:?}"), "{1, 3}");
+    }
 }

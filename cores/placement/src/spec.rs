@@ -97,3 +97,22 @@ pub(crate) fn profile_on_wire(profile: api::Profile) -> Profile {
         api::Profile::Balanced => Profile::Balanced,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn classes_and_spread_limits_of_a_manifest_reach_the_home() {
+        let text = "{apiVersion: codeco.he-codeco.eu/v1alpha1, kind: CodecoApp, metadata: {name: a}, spec: \
+                    {qosClass: Gold, securityClass: Good, complianceClass: Medium, \
+                    placement: {spread: {maxPerNode: 1, maxPerZone: 2, maxPerCluster: 3}}, \
+                    codecoapp-msspec: [{serviceName: s, podspec: {containers: [{name: c, image: i}]}}]}}";
+        let manifest = api::load_manifests("a.yaml", text).unwrap().remove(0);
+        let spec = app_spec(manifest.resolve(1).unwrap(), &manifest, AppUid(1));
+        let Demands { priority, security, compliance, .. } = spec.context.demands;
+        assert_eq!((priority, security, compliance), (Priority::Gold, Level::Good, Level::Medium));
+        let SpreadLimits { per_node, per_zone, per_cluster } = spec.services[0].spread;
+        assert_eq!((per_node, per_zone, per_cluster), (Some(1), Some(2), Some(3)));
+    }
+}

@@ -34,7 +34,7 @@ pub(crate) fn views_of(published: impl IntoIterator<Item = (Identity, (FactKey, 
     views
 }
 
-fn summary(cluster: &str, term: u64, leader: u128) -> (FactKey, Fact) {
+pub(crate) fn summary(cluster: &str, term: u64, leader: u128) -> (FactKey, Fact) {
     let fact = ClusterFact {
         cluster: ClusterName::new(cluster).unwrap(),
         lead: NodeName::new("n").unwrap(),

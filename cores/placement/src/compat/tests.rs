@@ -152,3 +152,14 @@ fn application_with_open_services_is_stored_in_linear_space() {
     let closed = servers(16, false);
     assert_stored_as(&closed, &(&closed.context, &closed.services, &closed.manifest_json));
 }
+
+#[test]
+fn owed_run_keeps_its_cause_when_it_is_stored() {
+    use crate::home::SchedulePoint::{Owes, OwesOrder};
+    let ReplicaId { app, service, index } = replica();
+    for point in [Owes(WallTime(8)), OwesOrder(WallTime(8))] {
+        let mark = Mark::ScheduleReached { service: service.clone(), index, mandate: MandateId(2), point };
+        let record = HomeRecord::Marked { app, mark };
+        assert_eq!(decoded::<HomeRecord>(&encoded(&record)), record);
+    }
+}

@@ -549,7 +549,11 @@ fn ledger_does_not_rerun_a_finished_copy_after_a_restart() {
 }
 
 mod handover;
+mod idle;
 mod journal;
+mod requests;
+mod resizing;
+mod restarts;
 
 #[test]
 fn ledger_permanently_frees_the_room_of_a_finished_job() {

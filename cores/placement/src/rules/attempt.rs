@@ -172,4 +172,27 @@ mod tests {
         assert!(stage.on_waited_out(second.node));
         assert!(stage.reserve(placement(3, 1)));
     }
+
+    #[test]
+    fn commit_is_repeated_and_confirmed_only_for_its_own_token() {
+        let (own, other) = (placement(2, 1), placement(1, 1));
+        let mut stage = Stage::Committing(own);
+        assert!(!stage.on_reserved(other.token) && !stage.on_committed(other.token));
+        assert!(stage.on_reserved(own.token) && stage.on_committed(own.token));
+    }
+
+    #[test]
+    fn reported_copy_conflicts_only_with_another_copy_that_may_run() {
+        let (own, other) = (placement(2, 1), placement(1, 2));
+        for (before, reported, is_adopted, after) in [
+            (Stage::Reserving(own), other, true, Stage::Held(other)),
+            (Stage::Committing(own), own, true, Stage::Held(own)),
+            (Stage::Held(own), other, false, Stage::Held(own)),
+            (Stage::Closing(own), own, true, Stage::Closing(own)),
+            (Stage::Closing(own), other, false, Stage::Closing(own)),
+        ] {
+            let mut stage = before;
+            assert_eq!((stage.adopt(reported), stage), (is_adopted, after), "{before:?}");
+        }
+    }
 }

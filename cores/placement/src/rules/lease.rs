@@ -192,4 +192,26 @@ mod tests {
         // The second request was sent at 2, and its grant lasts 10.
         assert_eq!(node.until(), BootTime(12));
     }
+
+    #[test]
+    fn margin_scales_with_a_lease_that_is_lengthened_or_shortened() {
+        let lease = |duration, margin| LeaseConfig {
+            duration: Micros(duration),
+            drift_ppm: 7,
+            margin: Micros(margin),
+        };
+        let own = lease(100, 20);
+        assert_eq!([300, 50].map(|other| own.at_least(Micros(other))), [lease(300, 60), own]);
+        assert_eq!([300, 50].map(|other| own.at_most(Some(Micros(other)))), [own, lease(50, 10)]);
+    }
+
+    #[test]
+    fn late_grant_counts_from_its_request_and_expires_on_the_node_first() {
+        let (config, mut node) = (LeaseConfig::default(), NodeLease::new(1));
+        let first = node.start_request(BootTime(0));
+        node.start_request(BootTime(1_000));
+        assert!(node.on_granted(first, config.duration));
+        let end = BootTime(0) + config.duration;
+        assert!(!node.is_valid(end) && !LeadLease::assumed(BootTime(0)).is_waited_out(end, &config));
+    }
 }

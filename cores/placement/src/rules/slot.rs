@@ -271,4 +271,24 @@ mod tests {
         assert!(slot.is_closed(token(1, 1)));
         assert_eq!(slot.order_close(&mut node_term, term(1), token(1, 1)), OrderOutcome::Closed(false));
     }
+
+    #[test]
+    fn reservation_is_not_displaced_by_requests_about_other_attempts() {
+        let (mut slot, mut node_term) = (Slot::default(), Term::default());
+        slot.reserve(&mut node_term, token(1, 3), true);
+        assert_eq!(slot.reserve(&mut node_term, token(1, 1), true), OrderOutcome::Closed(true));
+        assert_eq!(slot.order_close(&mut node_term, term(1), token(1, 2)), OrderOutcome::Closed(true));
+        assert_eq!(slot.commit(&mut node_term, token(1, 3)), OrderOutcome::Done);
+    }
+
+    #[test]
+    fn commit_of_an_older_term_is_stale_for_a_reservation_but_confirmed_for_a_copy() {
+        for (phase, expected) in [
+            (HeldPhase::Reserved, OrderOutcome::Stale(term(2))),
+            (HeldPhase::Committed, OrderOutcome::Duplicate),
+        ] {
+            let mut slot = Slot { held: Some((token(1, 1), phase)), closed: None };
+            assert_eq!(slot.commit(&mut term(2), token(1, 1)), expected);
+        }
+    }
 }

@@ -56,3 +56,22 @@ impl Takeover {
         self.silent.is_empty() && self.waited_out.is_empty()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use codeco_protocol::ids::MemberId;
+
+    use super::*;
+
+    #[test]
+    fn node_that_is_waited_out_completes_the_takeover_but_has_not_reported() {
+        let node = MemberId(1);
+        let progress = |it: &Takeover| (it.is_complete(), it.has_reported(node), it.all_reported());
+        let mut takeover = Takeover::of([node]);
+        assert_eq!(progress(&takeover), (false, false, false));
+        takeover.on_waited_out(node);
+        assert_eq!(progress(&takeover), (true, false, false));
+        takeover.on_reported(node);
+        assert_eq!(progress(&takeover), (true, true, true));
+    }
+}

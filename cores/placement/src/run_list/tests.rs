@@ -97,3 +97,22 @@ fn node_drops_its_oldest_run_that_has_ended() {
     let indices: Vec<u32> = runs(&list).iter().map(|run| run.index).collect();
     assert_eq!((indices.len(), &indices[..2]), (RUNS_MAX, &[0, 2][..]));
 }
+
+#[test]
+fn change_marks_only_the_event_that_gives_a_run_its_result() {
+    let (mut list, job) = (RunList::default(), copy(1, None));
+    list.announce(WallTime(1), &job);
+    let steps = [
+        (Retried, Some(false)),
+        (Started, None),
+        // The retry has begun, so this loss is not the replacement of its pod.
+        (Stopped(StopCause::Lost), Some(true)),
+        (Started, Some(false)),
+        (Succeeded, Some(true)),
+        (Succeeded, None),
+    ];
+    for (time, (event, has_ended)) in (2..).zip(steps) {
+        let change = list.handle(Seen::At(WallTime(time)), &job.replica, job.token, event.clone());
+        assert_eq!(change.map(|change| change.has_ended), has_ended, "{event:?} at {time}");
+    }
+}

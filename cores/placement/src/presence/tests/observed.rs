@@ -26,3 +26,13 @@ fn presence_lists_the_own_cluster_and_nobody_is_alive_for_an_isolated_member() {
     assert_eq!(observe(false), [own, Some(Seen::Alive(1)), silent, left, None, None]);
     assert_eq!(observe(true), [own, silent, silent, left, None, silent]);
 }
+
+#[test]
+fn digest_of_lives_changes_when_a_member_of_another_cluster_goes() {
+    let views = views_of([(node(5, "west"), (FactKey::Frugal, Fact::Frugal))]);
+    let lives = |liveness| {
+        let members = vec![(node(5, "west"), liveness)];
+        Presence::observed(REST_INTERVAL, &node(1, "east"), members, &views, false).lives().unwrap()
+    };
+    assert_ne!(lives(Liveness::Alive), lives(Liveness::Dead));
+}
