@@ -134,7 +134,7 @@ fn cores_and_simulator_depend_on_no_runtime_and_no_socket_library() {
 
 #[test]
 fn standalone_agent_links_no_tensor_library() {
-    assert!(transitive_dependencies("codeco-hub").contains("burn-tensor"), "the check finds it in the hub");
+    assert!(transitive_dependencies("codeco-hub").contains("burn-autodiff"), "the check finds it in the hub");
     assert!(!transitive_dependencies("codeco-node-agent").contains("codeco-training"));
 }
 

@@ -1,10 +1,9 @@
 //! The training of the scaler's model, which forecasts quantiles of the highest load while a replica starts.
 
-use burn_tensor::activation::relu;
 use codeco_learning::scaling::model::{INPUTS, OUTPUTS, QUANTILES, UNITS};
 
 use crate::adam::{Adam, cosine_rate, glorot};
-use crate::tensors::{gradients_of, matrix, pinball};
+use crate::tensors::{Tensor, gradients_of, pinball};
 
 /// Shapes of the parts, in the order of [`ScalerWeights`].
 const SHAPES: [[usize; 2]; 5] =
@@ -50,12 +49,12 @@ pub fn train_scaler(examples: &[([f32; INPUTS], f32)], steps: u32, seed: u64) ->
 }
 
 fn gradients(weights: &[Vec<f32>; 5], inputs: Vec<f32>, targets: Vec<f32>) -> [Option<Vec<f32>>; 5] {
-    gradients_of(weights, &SHAPES, |[linear, bias, hidden, hidden_bias, output], device| {
-        let x = matrix(inputs, [BATCH, INPUTS], device);
-        let y = matrix(targets, [BATCH, 1], device);
-        let units = relu(x.clone().matmul(hidden) + hidden_bias);
+    gradients_of(weights, &SHAPES, |[linear, bias, hidden, hidden_bias, output]| {
+        let x = Tensor::matrix(inputs, [BATCH, INPUTS]);
+        let y = Tensor::matrix(targets, [BATCH, 1]);
+        let units = (x.clone().matmul(hidden) + hidden_bias).relu();
         let out = x.matmul(linear) + bias + units.matmul(output);
-        let loss = |at: usize| pinball(QUANTILES[at], y.clone(), out.clone().slice([0..BATCH, at..at + 1]));
+        let loss = |at: usize| pinball(QUANTILES[at], y.clone(), out.clone().slice(0..BATCH, at..at + 1));
         (1..OUTPUTS).fold(loss(0), |sum, at| sum + loss(at))
     })
 }

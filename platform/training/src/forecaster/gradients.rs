@@ -1,12 +1,11 @@
 //! The forecaster as tensors of `burn`, which gives the gradients of its loss.
 
-use burn_tensor::activation::{relu, softplus};
 use codeco_learning::forecaster::OUTPUTS;
 use codeco_learning::input::INPUTS;
 use codeco_protocol::gossip::HORIZON;
 
 use super::SHAPES;
-use crate::tensors::{gradients_of, matrix, pinball};
+use crate::tensors::{Tensor, gradients_of, pinball};
 
 /// Returns the gradient of each part of the weights for one batch, whose inputs and targets are given row by row.
 pub(super) fn gradients(
@@ -14,15 +13,15 @@ pub(super) fn gradients(
     inputs: Vec<f32>,
     targets: Vec<f32>,
 ) -> [Option<Vec<f32>>; 5] {
-    gradients_of(weights, &SHAPES, |[linear, bias, hidden, hidden_bias, output], device| {
+    gradients_of(weights, &SHAPES, |[linear, bias, hidden, hidden_bias, output]| {
         let batch = targets.len() / HORIZON;
-        let x = matrix(inputs, [batch, INPUTS], device);
-        let y = matrix(targets, [batch, HORIZON], device);
-        let units = relu(x.clone().matmul(hidden) + hidden_bias);
+        let x = Tensor::matrix(inputs, [batch, INPUTS]);
+        let y = Tensor::matrix(targets, [batch, HORIZON]);
+        let units = (x.clone().matmul(hidden) + hidden_bias).relu();
         let out = x.matmul(linear) + bias + units.matmul(output);
-        let p50 = out.clone().slice([0..batch, 0..HORIZON]);
+        let p50 = out.clone().slice(0..batch, 0..HORIZON);
         // The second half of the outputs is a positive margin, so the P95 is never below the median.
-        let p95 = p50.clone() + softplus(out.slice([0..batch, HORIZON..OUTPUTS]), 1.0);
+        let p95 = p50.clone() + out.slice(0..batch, HORIZON..OUTPUTS).softplus();
         pinball(0.5, y.clone(), p50) + pinball(0.95, y, p95)
     })
 }
