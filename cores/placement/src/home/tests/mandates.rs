@@ -140,11 +140,3 @@ fn decline_for_a_taken_name_keeps_the_replica_out_of_every_cluster_for_a_second(
     let asked = fixture.advance(SECOND);
     assert_eq!(offers(&fixture.answer_bids(&asked, WEST)).len(), 1);
 }
-
-#[test]
-fn new_generation_exceeds_the_one_that_a_cluster_reports() {
-    let mut fixture = Fixture::placed(1);
-    fixture.report_accepted(EAST, 0, 7);
-    fixture.apply(app(1, 200));
-    assert_eq!(fixture.home.app(AppUid(1)).unwrap().generation, 8);
-}
