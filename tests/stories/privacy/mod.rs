@@ -316,6 +316,6 @@ fn failing_job_keeps_its_amounts_at_a_private_site() {
         });
     }
     let address = format!("https://{}", stage.fleet.agents()[0].api());
-    let at_site = json!(stage.list(&["get", "events", "--agent", &address])).to_string();
-    assert!(at_site.contains("731Mi"), "{at_site}");
+    // The agent accepts the token only once gossip has brought it.
+    stage.await_output(&["get", "events", "--agent", &address, "-o", "json"], "731Mi");
 }
