@@ -45,10 +45,33 @@ pub struct EventLog {
 
 #[derive(Debug)]
 struct Inner {
+    main: Store,
+    /// Kept apart, because a restarted home records one for every replica, which must evict no warning.
+    routine: Store,
+}
+
+/// Events in memory, and the file that restores them after a restart.
+#[derive(Debug)]
+struct Store {
     events: Events,
-    /// Kept apart and only in memory. A restarted home records one for every replica, which must evict no warning.
-    routine: Events,
     file: RingFile,
+}
+
+impl Store {
+    fn open(path: &Path) -> Self {
+        let (file, old) = RingFile::open::<EventView>(path, SEGMENT_BYTES);
+        let mut events = Events::default();
+        for event in old {
+            let digest = digest(&event.member, &event.reason, &event.object, &event.message);
+            // A later line for the same event carries the updated count.
+            let same = events.newest(digest);
+            match same.filter(|same| same.first_at == event.first_at && has_same_content(same, &event)) {
+                Some(same) => *same = event,
+                None => events.push(digest, event),
+            }
+        }
+        Self { events, file }
+    }
 }
 
 /// Events by sequence number, oldest first, each with a digest: a hash of its member, reason, object and message.
@@ -86,24 +109,12 @@ impl Events {
 }
 
 impl EventLog {
-    /// Opens the log of `member`, kept at `path`.
+    /// Opens the log of `member`, kept at `path`. Routine events are in a file beside it.
     #[must_use]
     pub fn open(member: &str, path: &Path) -> Self {
-        let (file, old) = RingFile::open::<EventView>(path, SEGMENT_BYTES);
-        let mut events = Events::default();
-        for event in old {
-            let digest = digest(&event.member, &event.reason, &event.object, &event.message);
-            // A later line for the same event carries the updated count.
-            let same = events.newest(digest);
-            match same.filter(|same| same.first_at == event.first_at && has_same_content(same, &event)) {
-                Some(same) => *same = event,
-                None => events.push(digest, event),
-            }
-        }
-        Self {
-            member: member.into(),
-            inner: Arc::new(Mutex::new(Inner { events, routine: Events::default(), file })),
-        }
+        let inner =
+            Inner { main: Store::open(path), routine: Store::open(&path.with_extension("routine.jsonl")) };
+        Self { member: member.into(), inner: Arc::new(Mutex::new(inner)) }
     }
 
     /// Records an event about an object that has no namespace.
@@ -124,11 +135,11 @@ impl EventLog {
     /// Stores the copy of another member's event, in place of an earlier copy.
     pub fn keep(&self, event: EventView) {
         let digest = digest(&event.member, &event.reason, &event.object, &event.message);
-        let mut inner = self.inner.lock();
-        inner.file.push(&event);
-        match inner.events.newest(digest).filter(|same| same.first_at == event.first_at) {
+        let Store { events, file } = &mut self.inner.lock().main;
+        file.push(&event);
+        match events.newest(digest).filter(|same| same.first_at == event.first_at) {
             Some(same) => *same = event,
-            None => inner.events.push(digest, event),
+            None => events.push(digest, event),
         }
     }
 
@@ -137,8 +148,8 @@ impl EventLog {
             EventObject { kind: new_event.object_kind.to_owned(), name: new_event.object, namespace };
         let digest = digest(&self.member, new_event.reason, &object, &new_event.message);
         let is_routine = EventView::ROUTINE_REASONS.contains(&new_event.reason);
-        let Inner { events, routine, file } = &mut *self.inner.lock();
-        let events = if is_routine { routine } else { events };
+        let Inner { main, routine } = &mut *self.inner.lock();
+        let Store { events, file } = if is_routine { routine } else { main };
         let is_repeat = events.newest(digest).is_some_and(|event| {
             event.reason == new_event.reason
                 && event.object == object
@@ -178,7 +189,7 @@ impl EventLog {
         };
         // Write only when the count reaches the next power of two, so a flood of repeats causes few disk
         // writes.
-        if !is_routine && (count_before == 0 || count_before.ilog2() != event.count.ilog2()) {
+        if count_before == 0 || count_before.ilog2() != event.count.ilog2() {
             file.push(&event);
         }
         events.push(digest, event);
@@ -200,8 +211,9 @@ impl EventLog {
 
     fn filtered(&self, is_wanted: &dyn Fn(&EventView) -> bool) -> Vec<EventView> {
         let inner = self.inner.lock();
+        let stores = [&inner.main, &inner.routine];
         let all =
-            inner.events.by_number.values().chain(inner.routine.by_number.values()).map(|(_, event)| event);
+            stores.into_iter().flat_map(|store| store.events.by_number.values()).map(|(_, event)| event);
         let mut events: Vec<EventView> = all.filter(|event| is_wanted(event)).cloned().collect();
         events.sort_by_key(|event| event.at);
         events
@@ -233,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn flood_of_routine_events_evicts_no_other_event() {
+    fn routine_events_survive_a_restart_and_evict_no_other_event() {
         let folder = tempfile::tempdir().unwrap();
         let log = EventLog::open("hub", &folder.path().join("events.jsonl"));
         let record = |kind, reason, index: usize| {
@@ -249,6 +261,7 @@ mod tests {
         (0..=EVENTS_MAX).for_each(|index| record(EventType::Normal, "Accepted", index));
         let listed = log.list();
         assert_eq!((listed[0].reason.as_str(), listed.len()), ("Unplaceable", 1 + EVENTS_MAX));
+        assert_eq!(EventLog::open("hub", &folder.path().join("events.jsonl")).list(), listed);
     }
 
     #[test]
