@@ -86,6 +86,7 @@ mod tutorial;
 mod upgrade;
 mod usage;
 mod walls;
+mod watching;
 mod waves;
 
 use std::process::ExitCode;
@@ -200,6 +201,7 @@ fn main() -> ExitCode {
             rollout::STORIES,
             waves::STORIES,
             walls::STORIES,
+            watching::STORIES,
             homes::STORIES,
             rules::STORIES,
             sign_in::STORIES,

@@ -1,71 +1,30 @@
 //! The summary of a fleet, its past and its stream, while an agent dies, the hub restarts, and the hub is dead.
 
-use std::fs::File;
-use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
-
 use codeco_console::local::{Api, RuntimeKind};
 use codeco_hub::api::feed::{
     AttentionCause, ChangeView, ChangesView, ClusterHealth, NodeRow, ReplicaRow, SummaryView,
 };
 use codeco_protocol::api::{List, NodeStatus, NodeView, ReplicaPhase};
 use codeco_protocol::units::WallTime;
-use codeco_tests::{Story, program, story};
+use codeco_tests::{Story, story};
 use serde_json::json;
 
 use crate::stage::{Stage, scripts, until};
+use crate::watching::Watch;
 
 pub(crate) const STORIES: &[Story] =
     &[story!(summary_keeps_true_times_and_the_past_across_the_hubs_death, members: 5)];
 
-/// A running `codeco get changes --watch` with a confined token.
-struct Follower {
-    process: Child,
-    output: PathBuf,
-}
-
-impl Follower {
-    fn start(stage: &Stage, token: &str) -> Self {
-        let access = stage.fleet.access().unwrap();
-        let context = json!({
-            "current": "team",
-            "contexts": [{"name": "team", "server": access.server, "ca": access.ca, "token": token}],
-        });
-        let contexts = stage.folder().join("team.yaml");
-        codeco_transport::identity::write_private(&contexts, context.to_string().as_bytes()).unwrap();
-        let output = stage.folder().join("changes.json");
-        let process = Command::new(program())
-            .args(["get", "changes", "--watch", "-o", "json"])
-            .env("CODECO_CONFIG", contexts)
-            .env_remove("CODECO_CONTEXT")
-            .stdin(Stdio::null())
-            .stdout(File::create(&output).unwrap())
-            .stderr(Stdio::null())
-            .spawn()
-            .unwrap();
-        Self { process, output }
-    }
-
-    /// Waits for a change with `text`, and returns all that were printed.
-    fn until(&self, text: &str) -> Vec<ChangeView> {
-        until(text, || {
-            let printed = std::fs::read_to_string(&self.output).unwrap();
-            let changes: Vec<ChangeView> =
-                serde_json::Deserializer::from_str(&printed).into_iter().map_while(Result::ok).collect();
-            if changes.iter().any(|change| change.message.contains(text)) {
-                Ok(changes)
-            } else {
-                Err(printed)
-            }
-        })
-    }
-}
-
-impl Drop for Follower {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
+/// Starts `codeco get changes --watch` with a confined token.
+fn watch_changes(stage: &Stage, token: &str) -> Watch {
+    let access = stage.fleet.access().unwrap();
+    let context = json!({
+        "current": "team",
+        "contexts": [{"name": "team", "server": access.server, "ca": access.ca, "token": token}],
+    });
+    let contexts = stage.folder().join("team.yaml");
+    codeco_transport::identity::write_private(&contexts, context.to_string().as_bytes()).unwrap();
+    Watch::start(&contexts, "changes")
 }
 
 /// Applies an application with one replica on each node.
@@ -101,7 +60,7 @@ fn summary_keeps_true_times_and_the_past_across_the_hubs_death() {
     stage.clusters_ready();
     let hub = Api::new(&stage.fleet.access().unwrap(), Vec::new()).unwrap();
     let token = stage.run(&["token", "create", "--api", "viewer", "--name", "team", "-n", "team"]).ok();
-    let follower = Follower::start(&stage, token.trim());
+    let watch = watch_changes(&stage, token.trim());
     apply(&stage, "default", "secret");
     apply(&stage, "team", "shop");
     let is_well = |summary: &SummaryView| summary.counts.replicas_ready == 8 && summary.attention.is_empty();
@@ -151,7 +110,8 @@ fn summary_keeps_true_times_and_the_past_across_the_hubs_death() {
     );
 
     apply(&stage, "team", "later");
-    let told = follower.until("app team/later is created");
+    let created = "app team/later is created";
+    let told = watch.until(created, |change: &ChangeView| change.message.contains(created));
     let created: Vec<_> = told.iter().filter(|change| change.message == "app team/shop is created").collect();
     assert!(matches!(created[..], [change] if change.by.is_some()), "{told:#?}");
     assert!(told.iter().all(|change| !change.message.contains("secret")), "{told:#?}");

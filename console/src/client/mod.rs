@@ -15,7 +15,7 @@ mod tunnel;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use codeco_api::fleet::Filter;
 use codeco_api::{EndpointView, FILE_NAME_HEADER, MEMBER_HEADER, PATH_PREFIX};
@@ -23,6 +23,7 @@ use codeco_fabric::http::client::{self, Proxy};
 use codeco_protocol::api::{ErrorBody, List, codes};
 use codeco_protocol::ids::{Identity, Role};
 use codeco_transport::identity::{ExpectedPeer, TokenKey};
+use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use ureq::Agent;
@@ -44,6 +45,8 @@ const CONNECT_MAX: Duration = Duration::from_secs(5);
 const CALL_MAX: Duration = Duration::from_secs(40);
 /// Number of learned agents that are tried while the hub is unreachable. Each may cost `CONNECT_MAX`.
 const FALLBACKS_MAX: usize = 8;
+/// Interval at which a command that keeps running checks whether the hub is back.
+const HUB_RETRY: Duration = Duration::from_secs(10);
 /// Maximum size of a response, in bytes.
 pub(crate) const ANSWER_BYTES_MAX: u64 = 64 << 20;
 
@@ -68,7 +71,9 @@ pub(crate) struct Client {
     /// Index of the endpoint that answered last. It is tried first, so that later calls do not wait for the
     /// same unreachable endpoint again.
     last_endpoint: AtomicUsize,
-    /// True if a change of that endpoint is printed.
+    /// End of the last check whether the hub is back.
+    hub_checked_at: Mutex<Instant>,
+    /// True if a change of endpoint is printed.
     reports_fallback: bool,
     context: String,
     /// All that it takes to ask an agent to which another refers.
@@ -181,6 +186,7 @@ impl Client {
             learned: None,
             endpoints,
             last_endpoint: AtomicUsize::new(0),
+            hub_checked_at: Mutex::new(Instant::now()),
             reports_fallback: true,
             context: context.name.clone(),
             referrals,
@@ -260,6 +266,33 @@ impl Client {
     /// Returns `true` if the hub gave the last answer.
     pub(crate) fn is_at_hub(&self) -> bool {
         self.chosen.is_none() && self.last_endpoint.load(Ordering::Relaxed) == 0
+    }
+
+    /// Returns to the hub if it answers again. Commands that keep running call this between their polls, because an
+    /// agent lacks what only the hub records.
+    pub(crate) fn try_hub_again(&self) {
+        if self.chosen.is_some() || self.is_at_hub() || self.hub_checked_at.lock().elapsed() < HUB_RETRY {
+            return;
+        }
+        // A frozen hub must not hold up the command for the timeout of a whole call.
+        let answer =
+            Self::with_call_max(&self.referrals.context, CONNECT_MAX).and_then(|hub| hub.agents_of_hub());
+        *self.hub_checked_at.lock() = Instant::now();
+        if answer.map_or_else(|refusal| refusal.status.is_some(), |_| true) {
+            self.switch_to(0);
+        }
+    }
+
+    /// Makes an endpoint the first to be tried, and reports the change.
+    fn switch_to(&self, index: usize) {
+        if self.last_endpoint.swap(index, Ordering::Relaxed) == index || !self.reports_fallback {
+            return;
+        }
+        let hub = self.hub_description();
+        match index {
+            0 => eprintln!("{hub} is reachable again"),
+            _ => eprintln!("{hub} cannot be reached; asking {} instead", self.endpoints[index].server),
+        }
     }
 
     /// Sends a GET request to the hub, and to no other member.
@@ -354,12 +387,7 @@ impl Client {
                     if index == 0 && answer.is_ok() {
                         self.learn_members();
                     }
-                    if self.last_endpoint.swap(index, Ordering::Relaxed) != index && self.reports_fallback {
-                        eprintln!(
-                            "the hub of context {:?} cannot be reached: {} answers",
-                            self.context, self.endpoints[index].server
-                        );
-                    }
+                    self.switch_to(index);
                     return answer.or_else(|refusal| self.follow_referral(refusal, call));
                 }
             }

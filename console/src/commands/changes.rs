@@ -8,6 +8,7 @@ use codeco_api::routes;
 use codeco_protocol::api::{codes, rfc3339};
 
 use super::now;
+use super::watch::RowPrinter;
 use crate::client::{ANSWER_BYTES_MAX, Client};
 use crate::failure::{ExitClass, Failure};
 use crate::render::{self, TableOptions};
@@ -26,15 +27,29 @@ pub(super) struct ChangeList {
 }
 
 /// The progress of `--watch`.
-#[derive(Default)]
 struct Followed {
     cursor: Option<String>,
     /// The changes of the last list, which the stream may repeat, and those of the latest time since.
     shown: Vec<ChangeView>,
-    has_header: bool,
+    printer: RowPrinter,
 }
 
 impl Followed {
+    fn new(output: Output, table: TableOptions) -> Self {
+        Self { cursor: None, shown: Vec::new(), printer: RowPrinter::new(output, table) }
+    }
+
+    /// Prints those of some changes, given newest first, that have not been shown.
+    fn print_new(&mut self, session: &mut Session<'_>, mut changes: Vec<ChangeView>) -> Result<(), Failure> {
+        changes.retain(|change| !self.shown.contains(change));
+        changes.reverse();
+        let Some(first) = changes.first() else { return Ok(()) };
+        self.shown.retain(|change| change.at >= first.at);
+        self.printer.print(session, &changes, &|_| true)?;
+        self.shown.append(&mut changes);
+        Ok(())
+    }
+
     /// Returns the query for the changes that are not shown yet. The user's limit holds only for the first list.
     fn query_for_missed(&self, query: &ChangesQuery) -> ChangesQuery {
         let since = self.shown.iter().map(|change| change.at.0).max().or(query.since);
@@ -97,9 +112,10 @@ impl ChangeList {
     /// Prints the changes, and then each new one until it is interrupted. An outage is reported once.
     pub(super) fn watch(&self, session: &mut Session<'_>) -> Result<(), Failure> {
         let client = session.client()?;
-        let mut followed = Followed::default();
+        let mut followed = Followed::new(self.output, self.table);
         let mut is_unreachable = false;
         loop {
+            client.try_hub_again();
             match self.follow_stream(session, &client, &mut followed) {
                 Ok(()) => is_unreachable = false,
                 Err(failure) if matches!(failure.class, ExitClass::Unreachable | ExitClass::Timeout) => {
@@ -138,37 +154,10 @@ impl ChangeList {
             update
                 .changes
                 .retain(|change| self.query.selects(&change.subject) && self.query.includes(change));
-            self.print_new(session, followed, update.changes)?;
+            followed.print_new(session, update.changes)?;
             followed.cursor = Some(update.cursor);
         }
         Ok(())
-    }
-
-    /// Prints those of some changes, given newest first, that have not been shown.
-    fn print_new(
-        &self,
-        session: &mut Session<'_>,
-        followed: &mut Followed,
-        mut changes: Vec<ChangeView>,
-    ) -> Result<(), Failure> {
-        changes.retain(|change| !followed.shown.contains(change));
-        changes.reverse();
-        let Some(first) = changes.first() else { return Ok(()) };
-        followed.shown.retain(|change| change.at >= first.at);
-        if let Some(as_yaml) = self.output.yaml() {
-            for change in &changes {
-                write!(session.stdout, "{}", if as_yaml { "---\n" } else { "" })?;
-                session.write_value(change, as_yaml)?;
-            }
-        } else {
-            let lines = render::table(&changes, now()).lines(self.table);
-            for line in lines.iter().skip(usize::from(followed.has_header)) {
-                writeln!(session.stdout, "{line}")?;
-            }
-            followed.has_header = true;
-        }
-        followed.shown.append(&mut changes);
-        Ok(session.stdout.flush()?)
     }
 }
 
@@ -193,8 +182,9 @@ mod tests {
     #[test]
     fn limit_holds_for_the_first_list_and_not_for_missed_changes() {
         let query = ChangesQuery { limit: Some(3), ..ChangesQuery::default() };
-        let resumed = Followed { cursor: Some("a-1".into()), ..Followed::default() };
-        assert_eq!(Followed::default().query_for_missed(&query).limit(), 3);
+        let new = || Followed::new(Output::Table, TableOptions::default());
+        let resumed = Followed { cursor: Some("a-1".into()), ..new() };
+        assert_eq!(new().query_for_missed(&query).limit(), 3);
         assert_eq!(resumed.query_for_missed(&query).limit(), CHANGES_MAX);
     }
 }

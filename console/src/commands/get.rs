@@ -17,6 +17,7 @@ use super::changes::ChangeList;
 use super::manifests::to_yaml;
 use super::now;
 use super::queries::{QueryArgs, print_result};
+use super::watch::{RowPrinter, SeenRows};
 use crate::client::Client;
 use crate::failure::{ExitClass, Failure};
 use crate::object::{self, Kind, parse_arg};
@@ -120,7 +121,7 @@ pub(crate) struct GetArgs {
     /// Output format.
     #[arg(short, long, value_enum, default_value = "table")]
     output: GetFormat,
-    /// Keep running and print changes.
+    /// Keep running and print changes. JSON and YAML have one document per changed object.
     #[arg(short, long)]
     watch: bool,
 }
@@ -336,8 +337,10 @@ impl GetArgs {
             filter.limit = None;
         }
         let filter = &filter;
-        if self.watch {
-            return self.watch::<R>(session, &client, name, filter);
+        if let GetFormat::Common(output) = self.output
+            && self.watch
+        {
+            return self.watch::<R>(session, &client, name, filter, output);
         }
         let list = self.narrowed(self.fetch::<R>(&client, filter)?, name);
         session.warn(&list.warnings)?;
@@ -428,10 +431,13 @@ impl GetArgs {
         client: &Client,
         name: Option<&str>,
         filter: &Filter,
+        output: Output,
     ) -> Result<(), Failure> {
-        let (mut previous_rows, mut is_unreachable, mut is_header_printed) = (Vec::new(), false, false);
-        let mut warnings_before = 0;
+        let (mut seen, mut printer) =
+            (SeenRows::default(), RowPrinter::new(output, self.table_options(session)));
+        let (mut is_unreachable, mut warnings_before) = (false, 0);
         loop {
+            client.try_hub_again();
             match self.fetch::<R>(client, filter) {
                 Ok(list) => {
                     is_unreachable = false;
@@ -441,22 +447,8 @@ impl GetArgs {
                         session.warn(&list.warnings)?;
                     }
                     warnings_before = list.warnings.len();
-                    let table = render::table(&list.items, now());
-                    let current_rows = table.row_fingerprints();
-                    let lines = table.lines(self.table_options(session));
-                    if let (Some(header), false) = (lines.first(), is_header_printed) {
-                        writeln!(session.stdout, "{header}")?;
-                        is_header_printed = true;
-                    }
-                    // The first line is the header. A row is printed if the previous poll did not have its
-                    // fingerprint.
-                    for (row, line) in current_rows.iter().zip(lines.iter().skip(1)) {
-                        if !previous_rows.contains(row) {
-                            writeln!(session.stdout, "{line}")?;
-                        }
-                    }
-                    session.stdout.flush()?;
-                    previous_rows = current_rows;
+                    let is_new = seen.update(&list.items);
+                    printer.print(session, &list.items, &|index| is_new[index])?;
                 }
                 Err(failure) if matches!(failure.class, ExitClass::Unreachable | ExitClass::Timeout) => {
                     if !is_unreachable {

@@ -57,6 +57,7 @@ mod take_over;
 mod token;
 mod version;
 mod waiting;
+mod watch;
 
 pub(crate) use context::read as read_text;
 pub(crate) use manifests::to_yaml;

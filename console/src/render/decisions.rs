@@ -5,7 +5,7 @@ use codeco_protocol::api::DecisionView;
 use codeco_protocol::units::WallTime;
 
 use super::numbers::since;
-use super::{Cell, Column, Row};
+use super::{Cell, Column, Record, Row};
 
 impl Row for DecisionView {
     const PATH: &'static str = "decisions";
@@ -39,6 +39,10 @@ impl Row for DecisionView {
             Cell::maybe(self.token.as_ref()),
             Cell::new(self.id),
         ]
+    }
+
+    fn record(&self) -> Option<Record> {
+        Some(Record::new(self.id, self.at, 1))
     }
 
     /// Matches the decision id, the application name or the replica name.

@@ -4,7 +4,7 @@ use codeco_protocol::api::{EventType, EventView};
 use codeco_protocol::units::WallTime;
 
 use super::numbers::since;
-use super::{Cell, Column, Row, Tone};
+use super::{Cell, Column, Record, Row, Tone};
 
 impl Row for EventView {
     const PATH: &'static str = "events";
@@ -35,11 +35,16 @@ impl Row for EventView {
         ]
     }
 
-    /// Matches the object's name or its `kind/name`.
     fn is_hidden_by_default(&self) -> bool {
         self.is_routine()
     }
 
+    fn record(&self) -> Option<Record> {
+        let identity = (self.first_at.0, &self.member, &self.reason, &self.object, &self.message);
+        Some(Record::new(identity, self.at, self.count))
+    }
+
+    /// Matches the object's name or its `kind/name`.
     fn matches_name(&self, name: &str) -> bool {
         self.object.name == name || self.object.to_string() == name
     }

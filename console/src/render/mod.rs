@@ -38,6 +38,8 @@ pub(crate) mod usage;
 pub(crate) mod values;
 pub(crate) mod weeks;
 
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
+
 use codeco_protocol::units::WallTime;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -63,6 +65,24 @@ pub(crate) trait Row: Serialize + DeserializeOwned {
     /// Returns `true` if the default table leaves this object out.
     fn is_hidden_by_default(&self) -> bool {
         false
+    }
+    /// Identifies a record of the past, such as an event. Objects with a current state return `None`.
+    fn record(&self) -> Option<Record> {
+        None
+    }
+}
+
+/// The identity of an event or a decision, and its last occurrence.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Record {
+    pub(crate) id: u64,
+    pub(crate) at: WallTime,
+    pub(crate) count: u64,
+}
+
+impl Record {
+    fn new(identity: impl Hash, at: WallTime, count: u64) -> Self {
+        Self { id: BuildHasherDefault::<DefaultHasher>::new().hash_one(identity), at, count }
     }
 }
 

@@ -67,6 +67,7 @@ impl Poller {
         let mut followed: Option<Log> = None;
         let mut server = client.server();
         while let Some(query) = self.next(if followed.is_some() { every.min(LOG_PAUSE_MAX) } else { every }) {
+            client.try_hub_again();
             let earlier = followed.take();
             let update = match query {
                 Query::View(view) => Update::View(fetch(client, view).map_err(message)),
