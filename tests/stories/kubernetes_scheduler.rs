@@ -513,6 +513,8 @@ fn edge_cluster_authority_limits_the_scheduling_of_foreign_pods() {
     let mut others = write_requests(&cluster);
     expected_writes.iter().for_each(|object| assert!(others.remove(object), "{object:?}"));
     others.remove(&request("update", "leases"));
+    // The leader also reports its links after ten seconds, whatever its authority over pods.
+    others.retain(|(_, resource)| resource != "networktopologies");
     assert_eq!(others, BTreeSet::new(), "an observer writes nothing else");
     let term = "jsonpath={.metadata.annotations.codeco\\.he-codeco\\.eu/term}";
     let term = cluster.kubectl(&["get", "lease", "codeco-lead-edge-1", "-o", term], "").unwrap();
