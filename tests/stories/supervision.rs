@@ -13,6 +13,7 @@ pub(crate) const STORIES: &[Story] = &[
     story!(actor_that_panics_once_is_restarted_without_disturbing_replicas, members: 5).on_every_change(),
     story!(operator_restarts_every_actor_without_a_failure_or_harm_to_a_copy, members: 3),
     story!(node_without_the_link_to_its_guard_loses_its_replicas, members: 4),
+    story!(crash_looping_ledger_does_not_keep_its_replicas_under_a_long_lease, members: 4),
     story!(actor_that_keeps_panicking_makes_its_process_not_ready, members: 5),
 ];
 
@@ -213,7 +214,16 @@ fn actor_that_keeps_panicking_makes_its_process_not_ready() {
 }
 
 fn node_without_the_link_to_its_guard_loses_its_replicas() {
-    let stage = Stage::new(1, 3, RuntimeKind::Process);
+    fence_replica_leaves_the_node_whose_actor_fails(&Stage::new(1, 3, RuntimeKind::Process), "guard");
+}
+
+/// Each retry of the ledger asks for a lease, and the chart's lease outlasts the usual pause between retries.
+fn crash_looping_ledger_does_not_keep_its_replicas_under_a_long_lease() {
+    let stage = Stage::with(1, 3, RuntimeKind::Process, vec!["--lease-ms".into(), "30000".into()], |_| {});
+    fence_replica_leaves_the_node_whose_actor_fails(&stage, "ledger");
+}
+
+fn fence_replica_leaves_the_node_whose_actor_fails(stage: &Stage, actor: &str) {
     let manifest = "
 apiVersion: codeco.he-codeco.eu/v1alpha1
 kind: CodecoApp
@@ -228,7 +238,7 @@ spec:
     // Each value is `CLUSTER/NODE TOKEN`.
     let node = || stage.replicas_ready().values().next().unwrap().split_once(' ').unwrap().0.to_owned();
     let before = node();
-    panic_until_given_up(&stage, &before, "guard");
+    panic_until_given_up(stage, &before, actor);
     until(&format!("the replica to leave {before}"), || {
         let now = node();
         if now == before { Err(now) } else { Ok(()) }

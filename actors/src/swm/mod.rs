@@ -186,7 +186,11 @@ impl Swm {
             deliveries: Deliveries::of(member),
         };
         let (ledger_actor, ledger) = core_child(policy, restore, Arc::clone(router), Arc::new(effects));
-        let node_actors = actors.before_ledger.into_iter().chain([ledger_actor]).collect();
+        // Each retry of these actors starts the ledger, which asks for a lease. Unless that lease can run out before the
+        // next retry, the leader never declares the node lost, and its replicas never move.
+        let retry_after = Micros(config.lease.wait_out().0.saturating_mul(2));
+        let node_actors = actors.before_ledger.into_iter().chain([ledger_actor]);
+        let node_actors = node_actors.map(|actor| actor.retry_after_at_least(retry_after)).collect();
 
         let (drained, drains) = tokio::sync::watch::channel(0);
         let effects = cores::ElectorEffects {

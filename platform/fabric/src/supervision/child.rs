@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use codeco_protocol::units::Micros;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use ractor::{Actor, ActorCell};
@@ -129,6 +130,13 @@ impl ChildSpec {
     #[must_use]
     pub fn refusing_restarts(mut self, reason: &'static str) -> Self {
         self.restart_refusal = Some(reason);
+        self
+    }
+
+    /// Lengthens the wait before the child is retried once it was given up, if its policy's is shorter.
+    #[must_use]
+    pub fn retry_after_at_least(mut self, wait: Micros) -> Self {
+        self.policy.retry_after = self.policy.retry_after.max(wait);
         self
     }
 
