@@ -4,6 +4,7 @@
 //! [`WorkloadSpec`], so members of 0.2.0 store them and pass them on. Times are milliseconds since 1970.
 
 use crate::extension::{Content, numbers};
+use crate::messages::RunPhase;
 use crate::units::{Micros, WallTime};
 use crate::workload::{RestartPolicy, WorkloadSpec};
 
@@ -105,6 +106,30 @@ impl Content for RunProgress {
     const NUMBER: u16 = numbers::RUN_PROGRESS;
 }
 
+/// The phases from which a copy never runs again. Nodes and leaders both count free capacity by this, because a leader
+/// that counted more than a node would ask that node in vain for ever.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FinalPhases {
+    /// A server is restarted after any exit.
+    None,
+    /// A job that is retried until it succeeds.
+    Finished,
+    /// A job whose run also ends when it fails.
+    FinishedOrFailed,
+}
+
+impl FinalPhases {
+    /// Returns `true` if `phase` is one of them.
+    #[must_use]
+    pub fn contains(self, phase: RunPhase) -> bool {
+        match phase {
+            RunPhase::Finished => self != Self::None,
+            RunPhase::Failed => self == Self::FinishedOrFailed,
+            RunPhase::Waiting | RunPhase::Starting | RunPhase::Ready | RunPhase::Leaving => false,
+        }
+    }
+}
+
 impl WorkloadSpec {
     /// Returns the run that the specification stands for.
     #[must_use]
@@ -153,6 +178,16 @@ impl WorkloadSpec {
             || self.settings.schedule.is_some()
             || self.run_deadline().is_some()
             || self.backoff_limit().is_some()
+    }
+
+    /// Returns the phases in which a copy of this workload holds no resources, ports or devices.
+    #[must_use]
+    pub fn final_phases(&self) -> FinalPhases {
+        match (self.is_job(), self.ends_run_on_failure()) {
+            (false, _) => FinalPhases::None,
+            (true, false) => FinalPhases::Finished,
+            (true, true) => FinalPhases::FinishedOrFailed,
+        }
     }
 
     /// Returns the time after which a job's copy is stopped and has failed: the pod's `activeDeadlineSeconds`. It

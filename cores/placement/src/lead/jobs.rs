@@ -11,7 +11,7 @@
 use codeco_protocol::extension::Extensions;
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::messages::{DrainOutlook, RunPhase};
-use codeco_protocol::run::{AfterRun, Run};
+use codeco_protocol::run::{AfterRun, FinalPhases, Run};
 use codeco_protocol::token::Token;
 use codeco_protocol::token::{Epoch, MandateId};
 use codeco_protocol::units::{BootTime, Micros, WallTime};
@@ -37,6 +37,7 @@ pub(crate) fn stuck_after(spec: &WorkloadSpec) -> Micros {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct PlacedRun {
     name_ms: u64,
+    final_phases: FinalPhases,
     unready_since: Option<BootTime>,
     /// False for an adopted copy until it is seen at work. It may have ended at any time since its start.
     is_witnessed: bool,
@@ -45,7 +46,12 @@ pub(super) struct PlacedRun {
 impl PlacedRun {
     /// Returns the run of a copy with this specification; `None` for a server.
     pub(super) fn of(spec: &WorkloadSpec) -> Option<Self> {
-        spec.is_job().then(|| Self { name_ms: spec.run().name_ms, unready_since: None, is_witnessed: true })
+        spec.is_job().then(|| Self {
+            name_ms: spec.run().name_ms,
+            final_phases: spec.final_phases(),
+            unready_since: None,
+            is_witnessed: true,
+        })
     }
 
     /// Like [`Self::of`], for a copy that this lead has not placed.
@@ -96,9 +102,7 @@ impl Mandate {
 
     /// Returns `true` if the current copy uses nothing of its node, because its run is over. The next one may be due.
     pub(super) fn has_spent_copy(&self) -> bool {
-        let is_given_up = self.has_ended() || matches!(self.stage, Stage::Closing(_)) || self.is_outdated();
-        let has_failed_copy = self.placed.job.is_some() && self.placed.run == RunPhase::Failed && is_given_up;
-        self.has_finished_copy() || has_failed_copy
+        self.placed.job.is_some_and(|run| run.final_phases.contains(self.placed.run))
     }
 
     /// Returns `true` if a copy has ended the job's run and this is not journalled yet.

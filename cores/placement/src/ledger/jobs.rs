@@ -51,9 +51,7 @@ impl Entry {
             (RunPhase::Finished, _) => Some(LedgerRecord::Finished { replica: replica.clone(), token }),
             // Replaying `Committed` cancels an earlier end.
             (_, RunPhase::Finished) => self.committed_record(replica, token),
-            (RunPhase::Failed, _) | (_, RunPhase::Failed) if self.keeps_failure() => {
-                self.committed_record(replica, token)
-            }
+            (RunPhase::Failed, _) if self.keeps_failure() => self.committed_record(replica, token),
             _ => None,
         }
     }

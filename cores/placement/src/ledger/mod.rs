@@ -236,7 +236,14 @@ impl Entry {
         Some((token, held, self.spec.as_ref()?))
     }
 
-    /// Returns `true` for a finished job, which occupies no resources and never restarts under its token.
+    /// Returns `true` for a reservation, and for a copy that runs or may run again. Only those occupy resources and
+    /// exclusive sources.
+    fn is_occupying(&self) -> bool {
+        let has_ended = self.spec.as_ref().is_some_and(|spec| spec.final_phases().contains(self.run));
+        self.slot.held.is_some() && !has_ended
+    }
+
+    /// Returns `true` for a finished job, which never restarts under its token.
     fn has_finished(&self) -> bool {
         self.run == RunPhase::Finished && self.spec.as_ref().is_some_and(WorkloadSpec::is_job)
     }
@@ -536,7 +543,7 @@ impl Ledger {
     /// Returns the resources held by reservations and copies.
     #[must_use]
     pub fn allocated(&self) -> Resources {
-        let held = self.entries.values().filter(|entry| entry.slot.held.is_some() && !entry.has_finished());
+        let held = self.entries.values().filter(|entry| entry.is_occupying());
         Resources::of_replicas(held.map(|entry| &entry.resources), &self.capacity)
     }
 

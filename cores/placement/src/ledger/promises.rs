@@ -87,8 +87,7 @@ impl Ledger {
     #[must_use]
     pub fn free_by_requests(&self) -> Resources {
         let free = self.free();
-        let occupying =
-            self.entries.values().filter(|entry| entry.slot.held.is_some() && !entry.has_finished());
+        let occupying = self.entries.values().filter(|entry| entry.is_occupying());
         let trimmed = occupying.filter_map(|entry| {
             let spec = entry.spec.as_ref().filter(|spec| spec.is_trimmed())?;
             Some(Use::of(&spec.requested()).beyond(Use::of(&spec.resources)))

@@ -151,12 +151,8 @@ impl Ledger {
         let before = entry.run;
         match (fact, phase) {
             (RuntimeFact::Rejected(_) | RuntimeFact::Checkpointed(_), _) => return,
-            // A finished job stays finished, even if its pod is removed.
-            _ if entry.has_finished() => return,
-            // So does a failed one, unless the runtime shows that it has started after all.
-            (RuntimeFact::Leaving | RuntimeFact::Stopped | RuntimeFact::Fenced, _) if entry.has_failed() => {
-                return;
-            }
+            // The end of a run is final, even if its pod is removed. Other copies may have its resources by now.
+            _ if entry.has_finished() || entry.has_failed() => return,
             (RuntimeFact::Leaving, _) => entry.run = RunPhase::Leaving,
             (RuntimeFact::Stopped | RuntimeFact::Fenced, _) => entry.run = RunPhase::Waiting,
             (RuntimeFact::Starting, _) => entry.run = RunPhase::Starting,
@@ -166,7 +162,7 @@ impl Ledger {
         }
         let run = entry.run;
         out.extend(entry.end_record(replica, before).map(LedgerOutput::Journal));
-        if run == RunPhase::Finished {
+        if !entry.is_occupying() {
             self.report_freed_room(now);
         }
         if let Some(lead) = self.lead {

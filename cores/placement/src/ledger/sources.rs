@@ -16,10 +16,7 @@ impl Ledger {
         if wanted.is_empty() || !Rule::NodeKeepsSourceExclusive.is_enabled() {
             return None;
         }
-        let others = self
-            .entries
-            .iter()
-            .filter(|(other, entry)| *other != replica && entry.slot.held.is_some() && !entry.has_finished());
+        let others = self.entries.iter().filter(|(other, entry)| *other != replica && entry.is_occupying());
         let mut held =
             others.filter_map(|(_, entry)| entry.spec.as_ref()).flat_map(WorkloadSpec::bound_sources);
         let taken = held.find(|held| wanted.iter().any(|source| source.excludes(held)))?;

@@ -572,6 +572,31 @@ fn ledger_permanently_frees_the_room_of_a_finished_job() {
 }
 
 #[test]
+fn failed_replica_frees_its_resources_and_devices_only_if_it_is_never_retried() {
+    use codeco_protocol::sources::{BoundSource, BoundSources};
+    use codeco_protocol::workload::RestartPolicy::{Always, Never, OnFailure};
+    let camera =
+        BoundSource { class: "camera".into(), id: "front".into(), exclusive: true, ..Default::default() };
+    let mut reader = spec(400, PartitionPolicy::Autonomous);
+    reader.extensions.set(&BoundSources { list: vec![camera] }).unwrap();
+    for (restart, is_freed) in [(Never, true), (OnFailure, false), (Always, false)] {
+        let mut node = Node::new();
+        node.obtain_lease();
+        let empty = node.ledger.free();
+        node.reserve(0, token(1, 1), 400);
+        node.commit(0, token(1, 1), WorkloadSpec { restart, ..reader.clone() });
+        node.feed(LedgerInput::Runtime {
+            replica: replica(0),
+            token: token(1, 1),
+            fact: RuntimeFact::Failed,
+        });
+        assert_eq!(node.ledger.free() == empty, is_freed, "{restart:?}");
+        node.reserve(1, token(1, 2), 400);
+        assert_eq!(count_starts(&node.commit(1, token(1, 2), reader.clone())) == 1, is_freed, "{restart:?}");
+    }
+}
+
+#[test]
 fn room_of_a_stopped_copy_is_reported_before_the_next_renewal() {
     let (mut node, token) = (Node::new(), token(1, 1));
     node.obtain_lease();

@@ -25,7 +25,7 @@ fn failed_copy_frees_its_resources_only_if_it_is_not_retried() {
     for (restart, run, is_recalled, is_spent) in [
         (RestartPolicy::Never, RunPhase::Failed, false, true),
         (RestartPolicy::OnFailure, RunPhase::Failed, false, false),
-        (RestartPolicy::OnFailure, RunPhase::Failed, true, true),
+        (RestartPolicy::OnFailure, RunPhase::Failed, true, false),
         (RestartPolicy::OnFailure, RunPhase::Ready, true, false),
     ] {
         let (mut harness, token) = serving(WorkloadSpec { restart, ..job(1, None) });
