@@ -17,6 +17,7 @@ use codeco_placement::lead::Lead;
 use codeco_placement::ledger::{Ledger, LedgerConfig};
 use codeco_protocol::api::Each;
 use codeco_protocol::ids::{AppUid, ClusterName, ReplicaId, ServiceName};
+use codeco_protocol::resources::Resources;
 use codeco_protocol::token::MandateId;
 use codeco_protocol::workload::{Workload, WorkloadSpec};
 
@@ -53,6 +54,9 @@ pub(crate) struct SceneNode<'a> {
     pub(crate) cluster: usize,
     pub(crate) config: &'a LedgerConfig,
     pub(crate) runtime: &'a Runtime,
+    pub(crate) capacity: &'a Resources,
+    /// The resources that other workloads use.
+    pub(crate) foreign: &'a Resources,
     /// `None` while its agent is down.
     pub(crate) ledger: Option<&'a Ledger>,
     pub(crate) has_claim: bool,

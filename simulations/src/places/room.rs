@@ -139,10 +139,13 @@ pub(crate) trait Room: Scene {
     /// Returns `true` if a node could run a place's next copy, once its present one is gone.
     fn can_run(&self, host: usize, app: &App, service: &ServiceSpec, place: &Place) -> bool {
         let Some(node) = self.node(host).filter(|_| self.covers(place.spot, host)) else { return false };
-        let own = self.copies_at(place).filter(|(other, _)| *other == host);
-        let mut free = own.fold(node.ledger.map(Ledger::free).unwrap_or_default(), |free, (_, process)| {
-            free.plus(&process.workload.spec.resources)
-        });
+        // The ledger's own figure would hide capacity that it holds for nothing.
+        let others = node
+            .runtime
+            .processes()
+            .filter(|it| it.exit.is_none() && self.place_of(host, &it.workload) != *place);
+        let used = Resources::of_replicas(others.map(|it| &it.workload.spec.resources), node.capacity);
+        let mut free = node.capacity.minus(node.foreign).minus(&used);
         let demands = &app.spec.context.demands;
         // The peaks of trimmed neighbours may keep such a replica off a node, unless it fits by the requests of all.
         if service.spec.admission().cpu == AdmitBy::Use && demands.priority == Priority::BestEffort {
@@ -208,10 +211,11 @@ pub(crate) trait Room: Scene {
     }
 }
 
-/// Returns what the copies of these entries request beyond their promises. A job that has finished holds nothing.
+/// Returns what the copies of these entries request beyond their promises. A job that has ended holds nothing.
 pub(crate) fn beyond_promises<'a>(entries: impl Iterator<Item = &'a Entry>) -> Use {
-    let specs =
-        entries.filter(|entry| entry.run != RunPhase::Finished).filter_map(|entry| entry.spec.as_ref());
+    let specs = entries
+        .filter(|entry| !matches!(entry.run, RunPhase::Finished | RunPhase::Failed))
+        .filter_map(|entry| entry.spec.as_ref());
     Use::of(&specs.fold(Resources::default(), |sum, spec| sum.plus(&spec.requested().minus(&spec.resources))))
 }
 

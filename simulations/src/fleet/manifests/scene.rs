@@ -23,6 +23,8 @@ impl Scene for World {
             cluster: node.cluster,
             config: &node.ledger,
             runtime: &node.runtime,
+            capacity: &node.capacity,
+            foreign: &node.foreign,
             ledger: machine.process.as_ref().and_then(|process| process.ledger.as_ref()),
             has_claim: self.setting.claims.contains(&host),
         })

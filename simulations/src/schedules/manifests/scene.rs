@@ -22,6 +22,8 @@ impl Scene for World {
             cluster: node.cluster,
             config: &node.config,
             runtime: &node.runtime,
+            capacity: &node.capacity,
+            foreign: &node.foreign,
             ledger: node.ledger.as_ref(),
             has_claim: self.setting.claims.contains(&host),
         })
