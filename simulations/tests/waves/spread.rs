@@ -24,6 +24,23 @@ fn small_cluster_gets_a_copy_although_it_has_bid_for_another() {
 }
 
 #[test]
+fn replicas_beyond_the_limit_of_a_cluster_take_no_capacity_from_another_service() {
+    let containers =
+        |cpu| format!("containers: [{{name: c, image: v1, resources: {{requests: {{cpu: {cpu}}}}}}}]");
+    let mut fleet = Fleet::new(1, 1);
+    let text = format!(
+        "{{apiVersion: codeco.he-codeco.eu/v1alpha1, kind: CodecoApp, metadata: {{name: shop}}, spec: \
+         {{placement: {{services: {{backup: {{schedule: '@yearly', replicas: 4, spread: {{maxPerCluster: 1}}}}}}}}, \
+         codecoapp-msspec: [{{serviceName: backup, podspec: {{restartPolicy: OnFailure, {}}}}}, \
+         {{serviceName: web, podspec: {{{}}}}}]}}}}",
+        containers(3),
+        containers(2)
+    );
+    fleet.apply_text(&text, false);
+    fleet.run_until(|fleet| fleet.progress().available == 1);
+}
+
+#[test]
 #[cfg(debug_assertions)]
 fn each_rule_is_needed() {
     let rule = codeco_placement::rules::Rule::UnusedBidFreesItsRoom;

@@ -479,10 +479,11 @@ impl Home {
             // Leave out a replica that is pinned to another cluster.
             let (demand, service) =
                 app.pin(key).is_none_or(|pin| pin.cluster == facts.name).then(|| app.demand(uid, key))??;
-            // A demand may cause preemption, so do not send it to a cluster that the selector or the data
-            // excludes.
+            // A demand takes capacity from the later ones in its bid and may cause preemption, so do not send it to a
+            // cluster that the selector, the data or `maxPerCluster` excludes.
             let is_selected = self.is_selected(app, service, facts)
-                && self.tied_cluster(app, key).is_none_or(|cluster| *cluster == facts.name);
+                && self.tied_cluster(app, key).is_none_or(|cluster| *cluster == facts.name)
+                && app.cluster_limit_filter(key, service, &facts.name).is_none();
             is_selected.then(|| self.demand_in(app, key, service, facts, demand))
         };
         keys.iter().filter_map(demand).collect()
@@ -642,6 +643,20 @@ impl ClusterFacts {
 impl App {
     fn cluster_of(&self, key: &(ServiceName, u32)) -> Option<&ClusterName> {
         Some(&self.replicas.get(key)?.mandate.as_ref()?.cluster)
+    }
+
+    /// Returns a filter reason if other replicas of the service fill its `maxPerCluster` in `cluster`.
+    pub(super) fn cluster_limit_filter(
+        &self,
+        key: &(ServiceName, u32),
+        service: &ServiceSpec,
+        cluster: &ClusterName,
+    ) -> Option<FilterReason> {
+        let max = service.spread.per_cluster?;
+        let others =
+            self.mandates_of(&key.0).filter(|(other, held)| *other != key && held.cluster == *cluster);
+        let present = u32::try_from(others.count()).unwrap_or(u32::MAX);
+        (present >= max).then(|| FilterReason::Spread { place: "cluster".into(), present, max })
     }
 
     /// Counts the mandates of a service in each cluster.

@@ -233,20 +233,11 @@ impl Home {
         &self,
         app: &App,
         key: &Key,
-        service: &ServiceSpec,
         facts: &ClusterFacts,
         planning: bool,
     ) -> Option<FilterReason> {
         if let Some(reason) = app.reason_against_spare(key, &facts.name) {
             return Some(reason);
-        }
-        if let Some(max) = service.spread.per_cluster {
-            let present =
-                app.mandates_of(&key.0).filter(|(k, held)| *k != key && held.cluster == facts.name).count();
-            let present = u32::try_from(present).unwrap_or(u32::MAX);
-            if present >= max {
-                return Some(FilterReason::Spread { place: "cluster".into(), present, max });
-            }
         }
         self.uplink_filter_reason(app, key, facts, planning).map(|(reason, _)| reason)
     }

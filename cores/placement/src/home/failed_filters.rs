@@ -49,7 +49,9 @@ impl Home {
             let declined = app.replicas.get(key).and_then(|entry| entry.declined.get(&facts.name));
             let declined = declined.filter(|(until, _)| *until > now);
             let declined = declined.map(|(_, reason)| FilterReason::Other(declined_lately(reason)));
-            let crowded = self.cluster_filter_reason(app, key, service, facts, false);
+            let crowded = app
+                .cluster_limit_filter(key, service, &facts.name)
+                .or_else(|| self.cluster_filter_reason(app, key, facts, false));
             let partners = self.partners(app, &key.0, facts);
             let too_far = partners.iter().find_map(crate::ranking::score::Partner::delay_filter);
             ClusterLimits {

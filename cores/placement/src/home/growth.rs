@@ -100,15 +100,14 @@ impl Home {
         {
             return None;
         }
-        let per_cluster = app.service(&replica.service)?.spread.per_cluster;
+        let service = app.service(&replica.service)?;
+        let key = (replica.service.clone(), replica.index);
         let would_help = |cluster: &&ClusterName| {
-            let others = app.mandates_of(&replica.service).filter(|(key, _)| key.1 != replica.index);
-            let copies = others.filter(|(_, held)| held.cluster == **cluster).count();
             let lines = bidding.answers.get(*cluster).into_iter().flatten();
             let mut reasons =
                 lines.filter(|line| line.replica == *replica).flat_map(|line| &line.filter_reasons);
             !self.drained.contains(*cluster)
-                && per_cluster.is_none_or(|max| copies < max as usize)
+                && app.cluster_limit_filter(&key, service, cluster).is_none()
                 && reasons.any(|(_, reason)| is_cured_by_a_node(reason))
         };
         let candidates: Vec<&ClusterName> = bidding.may_grow.iter().filter(would_help).collect();

@@ -111,6 +111,7 @@ impl Home {
                 let because = |text: &str| Some(FilterReason::Other(text.to_owned()));
                 let lack =
                     bid_line.is_none().then(|| self.lack_of_own_source(app, key, &facts.name)).flatten();
+                let cluster_limit = app.cluster_limit_filter(key, service, &facts.name);
                 let exclusion = match (facts.reachable, missing_label, recent_decline, bid_line) {
                     _ if self.drained.contains(&facts.name) => because(DRAINED),
                     _ if app
@@ -134,6 +135,7 @@ impl Home {
                     (false, ..) => because(Absence::Unreachable.text()),
                     (_, Some(label), ..) => because(&label_missing(label)),
                     (_, _, Some((_, reason)), _) => because(&declined_lately(reason)),
+                    _ if cluster_limit.is_some() => cluster_limit,
                     (.., None) if lack.is_some() => lack.map(FilterReason::Other),
                     (.., None) if !bidding.asked.contains(&facts.name) => because(Absence::NotAsked.text()),
                     (.., None) => because(Absence::Late.text()),
@@ -144,12 +146,12 @@ impl Home {
                     (.., Some(BidLine { answer: Ok(_), .. })) => None,
                 };
                 let without_data = tied_to.filter(|cluster| **cluster != facts.name).map(data_elsewhere);
-                // A veto, the fleet's rules and the data take precedence; the constraints on spread and uplinks
+                // A veto, the fleet's rules and the data take precedence; the constraints on spares and uplinks
                 // count only if nothing else applies.
                 let barred = veto.clone().or_else(|| self.rule_against(app, service, facts)).or(without_data);
                 let exclusion = barred.map(FilterReason::Other).or(exclusion);
-                let exclusion = exclusion
-                    .or_else(|| self.cluster_filter_reason(app, key, service, facts, bidding.is_plan()));
+                let exclusion =
+                    exclusion.or_else(|| self.cluster_filter_reason(app, key, facts, bidding.is_plan()));
                 // Only the lead knows what it would promise a replica that is admitted by use, and its bid says that this fits.
                 let promise = is_admitted_by_use.then(|| {
                     Use::of(app.requests_in(service, facts.name.as_str())).min_each(Use::of(&facts.free))
