@@ -140,6 +140,8 @@ impl Book {
         let topic = std::str::from_utf8(message.topic).ok().filter(|topic| topic.len() <= SOURCE_TEXT_MAX);
         let Some(topic) = topic else { return self.leave_out(now, message.topic) };
         match (&self.filter, message.delivery) {
+            // An empty message deletes the retained one, and subscribers get it like any other (MQTT-3.3.1-10).
+            (Filter::Plain(_), _) if message.payload.is_empty() => {}
             (Filter::Plain(_), Delivery::Retained) => self.learn(now, topic),
             (Filter::Plain(_), Delivery::Live) => self.hear(now, topic, SourceState::Fresh),
             (Filter::Sparkplug(_), delivery) => match (Event::of(topic), delivery) {

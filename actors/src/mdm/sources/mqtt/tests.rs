@@ -194,6 +194,17 @@ fn retained_message_only_names_its_source() {
 }
 
 #[test]
+fn clearing_a_retained_message_is_no_data() {
+    let mut site = Site::plain().connected();
+    site.replay_retained("line/7");
+    site.pass(30);
+    site.receive([message("line/7", b""), message("line/8", b"")].concat());
+    site.pass(1);
+    assert_eq!(site.states(), [("7", Stale)]);
+    assert!(!site.has_reported(Fresh));
+}
+
+#[test]
 fn filter_without_wildcards_names_its_source() {
     let mut site = Site::at("broker", Filter::Plain("line/7".into())).connected();
     site.pass(30);
@@ -263,7 +274,7 @@ fn flood_of_topics_displaces_no_source_and_stops_being_news() {
     let mut site = Site::plain().connected();
     site.publish("line/real");
     let flood = |from: u32| {
-        (from..from + 2_000).flat_map(|n| message(&format!("line/{n}"), b"")).collect::<Vec<u8>>()
+        (from..from + 2_000).flat_map(|n| message(&format!("line/{n}"), b"1")).collect::<Vec<u8>>()
     };
     site.receive(flood(0));
     assert_eq!((site.report().sources.len(), site.report().left_out), (NODE_SOURCES_MAX, 1_000));
