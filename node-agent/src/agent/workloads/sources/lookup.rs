@@ -139,8 +139,15 @@ impl Known<'_> {
         wait.map_or(Lookup::Found(GivenSources { list }), Lookup::Waits)
     }
 
+    /// Returns `true` if any source of the class has the device file that a copy was given.
+    fn is_device_listed(&self, given: &GivenSource) -> bool {
+        let own = self.own.classes.get(&given.class).filter(|report| report.watch() != WatchState::Blind);
+        let mut sources = own.into_iter().flat_map(|report| &report.sources);
+        !given.device.is_empty() && sources.any(|source| is_usable(source) && source.device == given.device)
+    }
+
     /// Returns the first source of a running copy that is now somewhere else. One that is gone or unknown is not,
-    /// unless the copy could open the device that has taken its place.
+    /// unless another source or device has taken its place.
     pub(super) fn change_of(&self, given: &GivenSources, access: DeviceAccess) -> Option<Change> {
         given.list.iter().find_map(|given| {
             let mut listings = self.listings(&given.class, &given.id);
@@ -160,7 +167,9 @@ impl Known<'_> {
                 if let Some(place) = place.filter(|place| !place.is_empty()) {
                     format!("is now at {place}")
                 } else {
-                    let is_taken = access == DeviceAccess::Number && given.inode.is_some() && has_new_file();
+                    let has_new_device =
+                        access == DeviceAccess::Number && given.inode.is_some() && has_new_file();
+                    let is_taken = has_new_device || self.is_device_listed(given);
                     is_taken.then(|| format!("has left {} to another device", given.device))?
                 }
             };
@@ -287,6 +296,30 @@ mod tests {
         assert_eq!(device_of(look_up(&unbound(need), &own, &[], Preferred::Awaited)), "");
         assert!(matches!(look_up(&bound(need), &own, &[], Preferred::Awaited), Lookup::Waits(_)));
         assert_eq!(device_of(look_up(&bound(need), &own, &[], Preferred::LeftOut)), "");
+    }
+
+    #[test]
+    fn copy_is_stopped_once_its_device_file_belongs_to_another_source() {
+        let source = GivenSource {
+            class: "camera".into(),
+            id: "earlier-id".into(),
+            device: "/dev/a".into(),
+            ..GivenSource::default()
+        };
+        let given = GivenSources { list: vec![source] };
+        for (state, device, is_stopped) in [
+            (SourceState::Fresh, "/dev/a", true),
+            (SourceState::Fresh, "/dev/b", false),
+            (SourceState::Gone, "/dev/a", false),
+        ] {
+            let own = watching(state, device);
+            let known = Known { classes: &classes(&[]), own: &own, peers: &[], inode_of: &|_| None };
+            assert_eq!(
+                known.change_of(&given, DeviceAccess::Path).is_some(),
+                is_stopped,
+                "{state:?} {device}"
+            );
+        }
     }
 
     #[test]
