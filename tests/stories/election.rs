@@ -15,6 +15,7 @@ pub(crate) const STORIES: &[Story] = &[
     story!(cold_boot_starts_autonomous_replicas_at_once_and_fenced_ones_with_a_majority, members: 4),
     story!(lead_and_voters_that_lose_their_journals_are_replaced_one_at_a_time, members: 4),
     story!(operator_replaces_a_lost_majority_with_one_voter, members: 4),
+    story!(replaced_voter_returns_as_an_ordinary_node, members: 3),
 ];
 
 /// Starts one cluster and waits until it has three voters.
@@ -325,4 +326,29 @@ fn operator_replaces_a_lost_majority_with_one_voter() {
             if ready { Ok(()) } else { Err(format!("{apps:?}")) }
         })
         .unwrap();
+}
+
+fn replaced_voter_returns_as_an_ordinary_node() {
+    let mut fleet = Fleet::start(FleetShape { clusters: 1, nodes: 2, lease: Lease::Short }).unwrap();
+    let (former, term) = lead_above(&fleet, 0);
+    let former_index = agent_index(&fleet, &former);
+    let survivor = fleet.local.agents()[1 - former_index].name.clone();
+    let name = cluster(&fleet).unwrap().name.to_string();
+    fleet.local.kill_agent(former_index);
+    fleet.codeco(&["electorate", "replace", &name, "--with", &survivor]).unwrap();
+    assert_eq!(lead_above(&fleet, term).0, survivor);
+
+    // The former voter elects itself as it starts, with a term from its clock that exceeds the survivor's.
+    fleet.local.start_agent(former_index).unwrap();
+    wait_for_event(&fleet, &former, "Resigned").unwrap();
+    fleet
+        .until("the survivor leads both nodes", |fleet| {
+            let cluster = cluster(fleet)?;
+            let leads = cluster.lead.as_ref().is_some_and(|lead| lead.as_str() == survivor);
+            if leads && cluster.nodes_ready == 2 { Ok(()) } else { Err(format!("{cluster:?}")) }
+        })
+        .unwrap();
+    assert_eq!(wait_for_voters(&fleet, 1, &[]).into_keys().collect::<Vec<_>>(), [survivor]);
+    apply(&fleet, "alpha", 2, 2);
+    fleet.settle(&[("alpha".to_owned(), 4)]).unwrap();
 }

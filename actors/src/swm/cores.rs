@@ -355,7 +355,7 @@ impl Effects<Elector> for ElectorEffects {
         let now = boot_now();
         self.deliveries.observe_elector(elector);
         let elected = elector.elected_lead();
-        if self.elector_status.set(elected.map(Lead::term), elector.peers().collect()) {
+        if self.elector_status.set(elector.leader_rank(), elector.peers().collect()) {
             self.member.shared_state.notify_fleet_change();
         }
         match elected {
@@ -412,12 +412,13 @@ impl ElectorEffects {
         let before = shared_state.own_fact(&FactKey::Cluster);
         let has_same_term_and_readiness = matches!(&before, Some(Fact::Cluster(known)) if (known.term, known.ready) == (fact.term, fact.ready));
         shared_state.publish_fact(&FactKey::Cluster, Fact::Cluster(Box::new(fact)));
+        if let Some(fact) = electorate_fact(lead, elector, now) {
+            shared_state.publish_fact(&FactKey::Electorate, Fact::Electorate(Box::new(fact)));
+        }
         if !has_same_term_and_readiness {
-            // Publish at once: members have no lead until they receive this fact.
+            // Publish at once: members have no leader until they receive these two facts.
             shared_state.flush_facts();
         }
-        let Some(fact) = electorate_fact(lead, elector, now) else { return };
-        self.member.shared_state.publish_fact(&FactKey::Electorate, Fact::Electorate(Box::new(fact)));
         self.publish_brake(lead);
         self.publish_forgotten(lead);
     }

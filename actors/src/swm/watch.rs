@@ -13,8 +13,8 @@ use codeco_fabric::process::{Cadence, IntervalBounds, Member, Routine, routine_c
 use codeco_fabric::supervision::{ChildSpec, Policy};
 use codeco_membership::Liveness;
 use codeco_placement::election::elector::ElectorInput;
-use codeco_placement::election::electorate::Electorate;
-use codeco_placement::facts::{gossiped_electorate, gossiped_term};
+use codeco_placement::election::electorate::{Electorate, LeaderRank};
+use codeco_placement::facts::{gossiped_electorate, gossiped_leader};
 use codeco_placement::ledger::LedgerInput;
 use codeco_protocol::api::EventType;
 use codeco_protocol::atomic_file::{self, Durability};
@@ -40,40 +40,44 @@ pub struct AgentWatcher {
     name: NodeName,
     peers_file: PathBuf,
     elector_status: Arc<ElectorStatus>,
-    highest: Mutex<HighestTerm>,
+    highest: Mutex<HighestRank>,
 }
 
-/// The highest known term, cached with the version of the shared state in which it was found.
+/// The highest known rank of a leader, cached with the version of the shared state in which it was found.
 #[derive(Debug, Default)]
-struct HighestTerm {
-    term: Option<Term>,
+struct HighestRank {
+    rank: Option<LeaderRank>,
     checked_version: Option<u64>,
 }
 
 /// The state of this process's elector, the core that takes part in elections. Other actors read from it the
 /// term in which it is leading, and its peers.
 #[derive(Debug, Default)]
-pub struct ElectorStatus(Mutex<(Option<Term>, Vec<MemberId>)>);
+pub struct ElectorStatus(Mutex<(Option<LeaderRank>, Vec<MemberId>)>);
 
 impl ElectorStatus {
-    /// Sets the term in which the elector is leading, and its peers: the members whose votes it may need, or
+    /// Sets the rank in which the elector is leading, and its peers: the members whose votes it may need, or
     /// that may need its vote. Returns `true` if anything changed.
-    pub(super) fn set(&self, leading_term: Option<Term>, peers: Vec<MemberId>) -> bool {
+    pub(super) fn set(&self, rank: Option<LeaderRank>, peers: Vec<MemberId>) -> bool {
         let mut status = self.0.lock();
-        let changed = *status != (leading_term, peers.clone());
-        *status = (leading_term, peers);
+        let changed = *status != (rank, peers.clone());
+        *status = (rank, peers);
         changed
     }
 
     /// Returns the term in which this node leads its cluster.
     pub fn leading_term(&self) -> Option<Term> {
+        self.leader_rank().map(|rank| rank.term)
+    }
+
+    fn leader_rank(&self) -> Option<LeaderRank> {
         self.0.lock().0
     }
 
     /// Returns `true` if this node leads, or is one of several voters.
     fn may_lead(&self) -> bool {
-        let (leading_term, peers) = &*self.0.lock();
-        leading_term.is_some() || !peers.is_empty()
+        let (rank, peers) = &*self.0.lock();
+        rank.is_some() || !peers.is_empty()
     }
 
     fn peers(&self) -> Vec<MemberId> {
@@ -116,7 +120,7 @@ impl AgentWatcher {
         }
     }
 
-    /// Returns the cluster's electorate, as published by the lead with the highest term.
+    /// Returns the cluster's electorate, as published by the leader of the highest rank.
     fn electorate(&self) -> Option<(Term, Electorate)> {
         self.member.shared_state.with_views(|views| gossiped_electorate(views, &self.cluster))
     }
@@ -135,25 +139,25 @@ pub fn remembered_peers(state: &std::path::Path, configured: &[SocketAddr]) -> V
 }
 
 impl AgentWatcher {
-    /// Returns the highest term in which any member claims to lead this cluster.
-    fn highest_published_term(&self) -> Option<Term> {
-        self.member.shared_state.with_views(|views| gossiped_term(views, &self.cluster))
+    /// Returns the highest rank in which any member claims to lead this cluster.
+    fn highest_published_rank(&self) -> Option<LeaderRank> {
+        self.member.shared_state.with_views(|views| gossiped_leader(views, &self.cluster))
     }
 }
 
 impl LinksObserver for AgentWatcher {
-    /// Returns the member that claims to lead this cluster in the highest known term.
+    /// Returns the member that claims to lead this cluster in the highest known rank.
     fn lead(&self) -> Option<MemberId> {
-        let (own, leading_term) = (self.member.shared_state.own.id, self.elector_status.leading_term());
+        let (own, own_rank) = (self.member.shared_state.own.id, self.elector_status.leader_rank());
         let change_count = self.member.shared_state.fleet_change_count();
         let mut highest = self.highest.lock();
         if highest.checked_version != Some(change_count) {
-            highest.term = highest.term.max(self.highest_published_term());
+            highest.rank = highest.rank.max(self.highest_published_rank());
             highest.checked_version = Some(change_count);
         }
-        highest.term = highest.term.max(leading_term);
+        highest.rank = highest.rank.max(own_rank);
         // A term's owner is its lead. If that is this node but it no longer leads, there is no known lead.
-        highest.term.map(|term| term.owner).filter(|lead| *lead != own || leading_term.is_some())
+        highest.rank.map(|rank| rank.term.owner).filter(|lead| *lead != own || own_rank.is_some())
     }
 
     /// Returns the members to stay connected to: the elector's peers and the lead.

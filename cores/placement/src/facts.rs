@@ -18,7 +18,7 @@ use codeco_protocol::units::{BootTime, WallTime};
 use codeco_protocol::workload::WorkloadSpec;
 
 use crate::election::elector::Elector;
-use crate::election::electorate::{Electorate, Voter, VoterRole};
+use crate::election::electorate::{Electorate, LeaderRank, Voter, VoterRole};
 use crate::home::{App, ChangeMark, Home};
 use crate::lead::{Lead, Member};
 use crate::ledger::{Entry, Ledger, TouchMark};
@@ -328,18 +328,19 @@ fn app_fact(uid: AppUid, app: &App) -> AppFact {
     }
 }
 
-/// Returns the highest term in which any member claims, by gossip, to lead `cluster`.
+/// Returns the highest rank in which any member claims, by gossip, to lead `cluster`.
 #[must_use]
-pub fn gossiped_term(views: &Views, cluster: &ClusterName) -> Option<Term> {
-    let terms = views.cluster_publishers().filter_map(|view| {
+pub fn gossiped_leader(views: &Views, cluster: &ClusterName) -> Option<LeaderRank> {
+    let ranks = views.cluster_publishers().filter_map(|view| {
         let fact = view.cluster().filter(|fact| fact.cluster == *cluster)?;
         let is_in_cluster = view.identity.cluster() == Some(cluster);
-        (is_in_cluster && fact.term.owner == view.identity.id).then_some(fact.term)
+        let rank = LeaderRank::new(view.electorate().map_or(0, |voters| voters.version), fact.term);
+        (is_in_cluster && fact.term.owner == view.identity.id).then_some(rank)
     });
-    terms.max()
+    ranks.max()
 }
 
-/// Returns the electorate of `cluster`, as published by its lead with the highest term.
+/// Returns the electorate of `cluster`, as published by its leader of the highest rank.
 #[must_use]
 pub fn gossiped_electorate(views: &Views, cluster: &ClusterName) -> Option<(Term, Electorate)> {
     let facts = views.cluster_publishers().filter_map(|view| {
@@ -347,7 +348,7 @@ pub fn gossiped_electorate(views: &Views, cluster: &ClusterName) -> Option<(Term
         let is_in_cluster = view.identity.cluster() == Some(cluster);
         (is_in_cluster && fact.term.owner == view.identity.id).then_some(fact)
     });
-    facts.max_by_key(|fact| fact.term).map(|fact| {
+    facts.max_by_key(|fact| LeaderRank::new(fact.version, fact.term)).map(|fact| {
         let role = |witness| if witness { VoterRole::Witness } else { VoterRole::Member };
         let voters = fact
             .voters
@@ -511,12 +512,14 @@ mod tests {
     #[test]
     fn gossiped_term_and_voters_come_from_the_latest_leader_inside_the_cluster() {
         let term = |number, owner| Term { number, owner: MemberId(owner) };
-        // Member 4 uses another member's term, and member 5 belongs to another cluster.
+        // Member 4 uses another member's term, and member 5 belongs to another cluster. An operator has replaced the
+        // voters of member 6.
         let claims = [
             (2, "east", term(1, 2)),
             (3, "east", term(5, 3)),
             (4, "east", term(9, 2)),
             (5, "west", term(9, 5)),
+            (6, "east", term(9, 6)),
         ];
         let mut views = Views::default();
         for (id, cluster, term) in claims {
@@ -524,15 +527,16 @@ mod tests {
             state.set(&key, fact);
             let voters =
                 vec![VoterFact { member: MemberId(id), life: Incarnation(7), witness: false, answers: true }];
+            let version = if id == 6 { 9 } else { 1_000_000 };
             state.set(
                 &FactKey::Electorate,
-                Fact::Electorate(Box::new(ElectorateFact { term, version: 1, voters })),
+                Fact::Electorate(Box::new(ElectorateFact { term, version, voters })),
             );
             views.apply(BootTime(1), &node(id, cluster), state.delta(0)).unwrap();
         }
         let east = ClusterName::new("east").unwrap();
-        let voters = Electorate::of_one(Voter { member: MemberId(3), incarnation: Incarnation(7) });
-        assert_eq!(gossiped_term(&views, &east), Some(term(5, 3)));
+        let voters = Electorate::imposed(Voter { member: MemberId(3), incarnation: Incarnation(7) }, 1);
+        assert_eq!(gossiped_leader(&views, &east).map(|rank| rank.term), Some(term(5, 3)));
         assert_eq!(gossiped_electorate(&views, &east), Some((term(5, 3), voters)));
     }
 }

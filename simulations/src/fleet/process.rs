@@ -20,6 +20,7 @@ use codeco_membership::spread::sender::{GossipSender, GossipSource, Outgoing};
 use codeco_membership::{Liveness, OwnState, Ring, Signer, StateError, View, Views};
 use codeco_placement::clusters::PeerConnectivity;
 use codeco_placement::election::elector::Elector;
+use codeco_placement::election::electorate::LeaderRank;
 use codeco_placement::facts::{LeadDigest, PublishedApps, PublishedCopies};
 use codeco_placement::home::Home;
 use codeco_placement::ledger::Ledger;
@@ -349,8 +350,8 @@ pub(crate) struct Process {
     pub(crate) ticks: Ticks,
     /// The lead that the process follows.
     pub(crate) lead: Option<MemberId>,
-    // The highest term that the process knows.
-    pub(crate) term: Option<Term>,
+    // The highest rank of a leader that the process knows.
+    pub(crate) highest_rank: Option<LeaderRank>,
     // The term and version of the last electorate that it learned.
     pub(crate) electorate: Option<(Term, u64)>,
     /// The value of `change_count` at the last reconciliation.
@@ -373,8 +374,8 @@ pub(crate) struct Process {
     pub(crate) copies: PublishedCopies,
     pub(crate) cut_off: bool,
     pub(crate) syncing: SyncQueues,
-    /// The term in which the process led when its elector's records were last synced.
-    pub(crate) synced_leader_term: Option<Term>,
+    /// The rank in which the process led when its elector's records were last synced.
+    pub(crate) synced_leader_rank: Option<LeaderRank>,
     /// The network monitor, if the scenario enables measurement.
     pub(crate) network_monitor: Option<SimNetworkMonitor>,
     pub(crate) routines: Routines,
@@ -419,7 +420,7 @@ impl Process {
             dials: BTreeMap::new(),
             ticks: Ticks::default(),
             lead: None,
-            term: None,
+            highest_rank: None,
             electorate: None,
             reconciled_count: 0,
             presence: Default::default(),
@@ -434,19 +435,19 @@ impl Process {
             copies: PublishedCopies::default(),
             cut_off: false,
             syncing: SyncQueues::default(),
-            synced_leader_term: None,
+            synced_leader_rank: None,
             network_monitor: None,
             routines: Routines::default(),
         }
     }
 
-    /// Returns the term in which this process leads, according to its elector. During a sync it returns the
-    /// term as of the last sync, because newer state is not yet durable.
-    pub(crate) fn leader_term(&self) -> Option<Term> {
+    /// Returns the rank in which this process leads, according to its elector. During a sync it returns the
+    /// rank as of the last sync, because newer state is not yet durable.
+    pub(crate) fn leader_rank(&self) -> Option<LeaderRank> {
         if self.syncing.elector.is_syncing() {
-            return self.synced_leader_term;
+            return self.synced_leader_rank;
         }
-        self.elector.as_ref()?.elected_lead().map(codeco_placement::lead::Lead::term)
+        self.elector.as_ref()?.leader_rank()
     }
 
     /// Returns `true` if the process is the home of an application or keeps a backup of one.

@@ -5,7 +5,7 @@
 use codeco_membership::sites::{SitePeer, SitePlan};
 use codeco_membership::{DisconnectReason, MembershipInput, View};
 use codeco_placement::election::elector::ElectorInput;
-use codeco_placement::facts::{gossiped_electorate, gossiped_term};
+use codeco_placement::facts::{gossiped_electorate, gossiped_leader};
 use codeco_placement::ledger::LedgerInput;
 
 use super::machine::machine_of;
@@ -29,16 +29,19 @@ impl World {
         process.reconciled_count = process.knowledge.change_count;
         process.reconciled_at = self.now;
         self.work[host].scanned += process.links.len() as u64;
-        let leader_term = process.leader_term();
+        let leader_rank = process.leader_rank();
         if let Some(cluster) = &cluster {
             if views_changed {
-                process.term = process.term.max(gossiped_term(&process.knowledge.views, cluster));
+                process.highest_rank =
+                    process.highest_rank.max(gossiped_leader(&process.knowledge.views, cluster));
             }
-            process.term = process.term.max(leader_term);
-            // The lead is the owner of the highest known term. If that is this process, it counts only while
+            process.highest_rank = process.highest_rank.max(leader_rank);
+            // The lead is the leader of the highest known rank. If that is this process, it counts only while
             // the process really leads.
-            let lead =
-                process.term.map(|term| term.owner).filter(|lead| *lead != own_id || leader_term.is_some());
+            let lead = process
+                .highest_rank
+                .map(|rank| rank.term.owner)
+                .filter(|lead| *lead != own_id || leader_rank.is_some());
             let lead_changed = process.lead != lead;
             process.lead = lead;
             process.fact.lead = lead;

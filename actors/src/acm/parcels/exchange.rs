@@ -11,7 +11,7 @@ use codeco_fabric::cores::shell::ask;
 use codeco_fabric::parcels::ParcelStore;
 use codeco_fabric::peers::{InspectError, InspectRequest, ParcelRequest, inspect};
 use codeco_fabric::process::Member;
-use codeco_placement::facts::gossiped_term;
+use codeco_placement::facts::gossiped_leader;
 use codeco_protocol::ids::{ClusterName, Identity, MemberId};
 use codeco_protocol::objects::{Digest, PARCEL_LEN_MAX, Parcel};
 
@@ -47,8 +47,8 @@ pub(super) async fn ties_of(member: &Member, claim: &Claim) -> Ties {
     };
     if is_of_home {
         for cluster in mandated_clusters(member, claim.clone()).await.unwrap_or_default() {
-            let term = member.shared_state.with_views(|views| gossiped_term(views, &cluster));
-            ties.clusters.insert(cluster, term.map(|term| term.owner));
+            let leader = member.shared_state.with_views(|views| gossiped_leader(views, &cluster));
+            ties.clusters.insert(cluster, leader.map(|rank| rank.term.owner));
         }
     }
     if ties.is_led_by(member.shared_state.own.id) {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use codeco_fabric::clock::{GridTimer, boot_now};
 use codeco_fabric::process::Member;
-use codeco_placement::facts::gossiped_term;
+use codeco_placement::facts::gossiped_leader;
 use codeco_protocol::extension::Extensions;
 use codeco_protocol::gossip::{Fact, FactKey};
 use codeco_protocol::sources::{NodeSources, SourceClasses};
@@ -81,7 +81,7 @@ fn declared_labels(member: &Member) -> Option<Labels> {
     }
     let cluster = state.own.cluster()?;
     state.with_views(|views| {
-        let lead = views.get(gossiped_term(views, cluster)?.owner)?;
+        let lead = views.get(gossiped_leader(views, cluster)?.term.owner)?;
         Some(lead.cluster()?.labels.iter().cloned().collect())
     })
 }

@@ -2,14 +2,37 @@
 //!
 //! Any majority before such a change overlaps any majority after it, so disjoint majorities cannot elect two
 //! leads (Ongaro, «Consensus: Bridging Theory and Practice», 2014, §4.1).
+//!
+//! An operator's replacement has no such overlap, and the former voters may return and go on electing and changing
+//! their set. So a replacement skips to the next million of versions, which outranks every term and change before it.
 
 use std::collections::BTreeMap;
 
 use bincode::{Decode, Encode};
 use codeco_protocol::ids::{Incarnation, MemberId};
+use codeco_protocol::token::Term;
 
 /// Maximum number of voters in a cluster.
 pub const VOTERS_MAX: usize = 5;
+/// The versions from one replacement to the next. Members of 0.3.0 store and pass on a version unchanged, which they
+/// would not do with a new field.
+const VERSIONS_PER_REPLACEMENT: u64 = 1_000_000;
+
+/// The order of a cluster's leaders. Members follow the highest that they know.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct LeaderRank {
+    replacements: u64,
+    /// The leader's term, whose owner it is.
+    pub term: Term,
+}
+
+impl LeaderRank {
+    /// Returns the rank of the leader that the electorate of `version` has elected for `term`.
+    #[must_use]
+    pub fn new(version: u64, term: Term) -> Self {
+        Self { replacements: version / VERSIONS_PER_REPLACEMENT, term }
+    }
+}
 
 /// A voter: a member with one incarnation of its journal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
@@ -60,11 +83,18 @@ impl Electorate {
         Self { version: 1, voters: BTreeMap::from([(voter, VoterRole::Member)]) }
     }
 
-    /// Creates an electorate of one voter with a version greater than `above`. An operator imposes it when a
-    /// majority is permanently lost.
+    /// Creates an electorate of one voter that replaces the one with the version `above`. An operator imposes it when
+    /// a majority is lost.
     #[must_use]
     pub fn imposed(voter: Voter, above: u64) -> Self {
-        Self { version: above.saturating_add(1), voters: BTreeMap::from([(voter, VoterRole::Member)]) }
+        let version = (above / VERSIONS_PER_REPLACEMENT + 1).saturating_mul(VERSIONS_PER_REPLACEMENT);
+        Self { version, ..Self::of_one(voter) }
+    }
+
+    /// Returns `true` if an operator's replacement lies between `other` and this electorate.
+    #[must_use]
+    pub fn replaces(&self, other: &Self) -> bool {
+        self.version / VERSIONS_PER_REPLACEMENT > other.version / VERSIONS_PER_REPLACEMENT
     }
 
     /// Creates an electorate from received data, without validation: see [`Electorate::is_valid`].

@@ -16,6 +16,8 @@ pub enum Rule {
     LongestLeaseCounts,
     /// `election/elector/mod.rs`: a vote binds for as long as its lead relies on it.
     LongestVoteCounts,
+    /// `election/elector/campaign.rs`: voters that an operator has replaced give way whatever their term, and journal that.
+    ReplacedVotersStayReplaced,
     /// `lead/lease_rules.rs`: a copy that was started without a lease cannot be waited out; its end must be
     /// proven.
     PolicyOfTheCopyCounts,

@@ -138,7 +138,7 @@ impl World {
         is_plain_renewal: bool,
     ) -> Result<(), Violation> {
         if let Some(process) = &mut self.machines[host].process {
-            process.synced_leader_term = process.leader_term();
+            process.synced_leader_rank = process.leader_rank();
         }
         for output in &others {
             if let ElectorOutput::Send { to, message: ControlMessage::Commit { replica, .. } } = output {

@@ -38,7 +38,7 @@ impl World {
         {
             home.set_profiles(profiles);
         }
-        match process.leader_term().and_then(|_| learning.weeks_for(host, machine.life, moment)) {
+        match process.leader_rank().and_then(|_| learning.weeks_for(host, machine.life, moment)) {
             Some(weeks) => self.feed_elector(host, ElectorInput::Weeks(weeks)),
             None => Ok(()),
         }

@@ -155,7 +155,7 @@ impl World {
     fn tell_clock(&mut self, host: usize) -> Result<(), Violation> {
         let booted = self.booted(host);
         let Some(process) = &mut self.machines[host].process else { return Ok(()) };
-        let is_due = match process.leader_term() {
+        let is_due = match process.leader_rank() {
             Some(_) => self.now.is_multiple_of(LEAD_CLOCK_PERIOD),
             None => process.routines.told_booted.0.abs_diff(booted.0) > CLOCK_DRIFT_MAX_MS,
         };
@@ -170,7 +170,7 @@ impl World {
     fn tell_claims(&mut self, host: usize) -> Result<(), Violation> {
         let now = self.read_clock(host);
         let process = self.machines[host].process.as_mut();
-        let Some(process) = process.filter(|process| process.leader_term().is_some()) else { return Ok(()) };
+        let Some(process) = process.filter(|process| process.leader_rank().is_some()) else { return Ok(()) };
         let own = process.knowledge.own_view(now);
         let views = process.knowledge.views.iter().chain([&own]);
         let of_cluster = views.filter(|view| view.identity.cluster() == own.identity.cluster());

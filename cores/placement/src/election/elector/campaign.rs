@@ -17,6 +17,7 @@ use super::backoff::CROWD_LEASES;
 use super::leadership::Leadership;
 use super::record::{ElectionRecord, snapshot_records};
 use super::{Elector, ElectorNote, ElectorOutput, RaftRole, VOTER_LEASES_PER_NODE_LEASE, vote_lease};
+use crate::rules::Rule;
 
 /// The random election delay is at most a voter's lease (the time for which a vote binds) divided by this,
 /// before back-off.
@@ -323,8 +324,8 @@ impl Elector {
         }
     }
 
-    /// Handles an electorate learned by gossip. If it belongs to a later term and excludes this member, this
-    /// member stops running for election and leading.
+    /// Handles an electorate learned by gossip. If it is newer and excludes this member, this member stops running for
+    /// election and leading.
     pub(super) fn handle_gossiped_electorate(
         &mut self,
         now: BootTime,
@@ -333,12 +334,15 @@ impl Elector {
         out: &mut Vec<ElectorOutput>,
     ) {
         let Some(own_electorate) = self.electorate() else { return };
+        if !electorate.is_valid() || electorate.contains(self.me()) {
+            return;
+        }
         let is_newer = term > self.voter_state.promised() && electorate.version() > own_electorate.version();
-        if is_newer
-            && electorate.is_valid()
-            && !electorate.contains(self.me())
-            && own_electorate.contains(self.me())
-        {
+        if electorate.replaces(own_electorate) && Rule::ReplacedVotersStayReplaced.is_enabled() {
+            self.step_down(now, "an operator has replaced the electorate", out);
+            self.store_replacement(electorate.clone(), out);
+        } else if is_newer && own_electorate.contains(self.me()) {
+            // An ordinary change may never be committed, so it is not journalled.
             self.removed_in_version = Some(electorate.version());
             self.step_down(now, "another electorate has taken over", out);
         }
@@ -353,14 +357,27 @@ impl Elector {
         if term.is_plausible_report() {
             self.term_floor = self.term_floor.max(term);
         }
-        self.removed_in_version = None;
         // The operator has declared the majority gone, so the brake must not wait for it either.
         self.lead.exclude_others_from_brake();
+        self.store_replacement(electorate.clone(), out);
+        out.push(ElectorOutput::Note(ElectorNote::Imposed(electorate)));
+        self.not_before = now;
+    }
+
+    /// Journals an electorate that replaces this member's, so that a restart without a network does not undo that.
+    fn store_replacement(&mut self, electorate: Electorate, out: &mut Vec<ElectorOutput>) {
         let records = snapshot_records(self.voter_state.last(), &electorate, self.lead.snapshot());
         out.extend(records.into_iter().map(ElectorOutput::Journal));
-        out.push(ElectorOutput::Note(ElectorNote::Imposed(electorate.clone())));
+        self.incoming_snapshot = None;
+        self.out_of_order.clear();
+        self.removed_in_version = None;
         self.electorate = Some(electorate);
-        self.not_before = now;
+    }
+
+    /// Returns `true` if this member knows that an operator has replaced `electorate`. A leader that has not heard of
+    /// that yet may still send it.
+    pub(super) fn is_replaced(&self, electorate: &Electorate) -> bool {
+        self.electorate().is_some_and(|own| own.replaces(electorate))
     }
 
     /// Returns the voter for a member and an incarnation of its journal.

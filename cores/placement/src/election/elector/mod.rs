@@ -29,7 +29,7 @@ use codeco_protocol::splitmix;
 use codeco_protocol::token::Term;
 use codeco_protocol::units::{BootTime, Micros};
 
-use super::electorate::{Electorate, Voter, VoterRole};
+use super::electorate::{Electorate, LeaderRank, Voter, VoterRole};
 use super::voter::VoterState;
 use crate::extensions::JournalledExtensions;
 use crate::lead::{Lead, LeadConfig, LeadInput, LeadOutput, Standing};
@@ -106,7 +106,7 @@ pub enum ElectorInput {
         message: ControlMessage,
     },
     /// The electorate that the lead of a term has published by gossip. It is used only to learn that this
-    /// member was removed.
+    /// member was removed or replaced.
     GossipedElectorate {
         /// Its term.
         term: Term,
@@ -525,6 +525,12 @@ impl Elector {
             RaftRole::Leader(leadership) if leadership.elected => Some(&self.lead),
             _ => None,
         }
+    }
+
+    /// Returns this member's rank if it is the elected leader.
+    #[must_use]
+    pub fn leader_rank(&self) -> Option<LeaderRank> {
+        Some(LeaderRank::new(self.electorate()?.version(), self.elected_lead()?.term()))
     }
 
     /// Returns `true` if this member may act as lead now: its lease is valid and a majority has stored the

@@ -276,6 +276,7 @@ impl Elector {
         let decoded = from_pages(&incoming.pages);
         self.incoming_snapshot = None;
         match decoded {
+            Ok((electorate, _)) if self.is_replaced(&electorate) => {}
             Ok((electorate, records)) => {
                 if let Ok(last) = self.voter_state.install(at) {
                     out.push(ElectorOutput::Journal(ElectionRecord::Installed { at, pages }));
@@ -303,7 +304,8 @@ impl Elector {
             return;
         }
         let Ok(entry) = wire::decode::<Entry>(record) else { return };
-        if matches!(&entry, Entry::Electorate(electorate) if !electorate.is_valid()) {
+        if matches!(&entry, Entry::Electorate(electorate) if !electorate.is_valid() || self.is_replaced(electorate))
+        {
             return;
         }
         let before = self.voter_state.last();

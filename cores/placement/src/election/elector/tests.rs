@@ -324,12 +324,12 @@ fn elector_with_a_new_disk_does_not_count_as_its_old_voter() {
     net.electors.remove(&third);
     net.advance(Micros::from_secs(10));
     assert_eq!(net.leads(), vec![], "only one of three voters is left");
-    // The imposed electorate gets the version after 7, and has one voter.
+    // The imposed electorate skips to the next million of versions, and has one voter.
     net.feed(lead, ElectorInput::Impose { version: 7, term: Term::default() });
     net.advance(Micros::from_secs(1));
     assert_eq!(net.lead(), lead, "an operator imposed the electorate");
     let electorate = net.electors[&lead].electorate().unwrap();
-    assert_eq!((electorate.version(), electorate.size()), (8, 1));
+    assert_eq!((electorate.version(), electorate.size()), (1_000_000, 1));
 }
 
 #[test]

@@ -221,3 +221,36 @@ fn leader_retires_only_for_a_newer_valid_set_of_voters_that_excludes_it() {
         assert_eq!(net.tick_after(1, Micros(LEASE.0 / 2)).is_empty(), retires, "{term} {version} {only:?}");
     }
 }
+
+/// Returns a network whose first member leads three voters, and a set of voters with which an operator has replaced
+/// them, as a fourth member publishes it.
+fn replaced_voters() -> (Net, ElectorInput) {
+    let electorate = Electorate::imposed(voter(4), 0);
+    (Net::led_by_first(), ElectorInput::GossipedElectorate { term: term(0, 4), electorate })
+}
+
+#[test]
+fn replaced_voters_stay_replaced_despite_a_higher_term_and_version_and_a_restart() {
+    let (mut net, replacement) = replaced_voters();
+    for member in [1, 2, 3].map(id) {
+        net.feed(member, replacement.clone());
+    }
+    assert_eq!(net.leads(), []);
+    for member in [1, 2, 3].map(id) {
+        net.start(member);
+    }
+    net.advance(Micros::from_secs(3));
+    assert_eq!(net.leads(), []);
+}
+
+#[test]
+fn former_leader_cannot_bring_replaced_voters_back() {
+    let (mut net, replacement) = replaced_voters();
+    for member in [2, 3].map(id) {
+        net.feed(member, replacement.clone());
+    }
+    net.start(id(1));
+    net.advance(Micros::from_secs(3));
+    assert_eq!(net.leads(), []);
+    assert!(net.elector(2).electorate().is_some_and(|it| it.contains(voter(4))));
+}
