@@ -8,6 +8,8 @@ use crate::replica::{Exit, RuntimeEventKind};
 /// A run that fails sooner than this counts as short. The next probation is then extended by that run's
 /// length.
 const SHORT_RUN: Micros = Micros::from_secs(10);
+/// The least time by which a run must outlast a short one, since no two crashes take exactly as long.
+const MARGIN_MIN: Micros = Micros::from_secs(1);
 
 /// The probation of one copy.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -42,8 +44,9 @@ impl Probation {
     /// Starts the probation: the copy is running and its probes pass.
     fn begin(&mut self, now: BootTime) {
         let since = *self.running_since.get_or_insert(now);
-        // A `span` of zero turns probation off, including the penalty.
-        self.until = Some(if self.span == Micros::ZERO { now } else { since + self.span + self.penalty });
+        // A probe makes `span` zero, but cannot tell that the copy is about to crash again.
+        let span = if self.penalty == Micros::ZERO { self.span } else { self.span.max(MARGIN_MIN) };
+        self.until = Some(since + span + self.penalty);
     }
 
     /// Aborts the probation: the copy is no longer ready.
@@ -89,5 +92,17 @@ mod tests {
         assert_eq!(ready_in(&[3_000, 3_100, 3_000]), [true, false, false]);
         // A run of 60 s is not short, so it adds nothing.
         assert_eq!(ready_in(&[60_000, 1_000]), [true, true]);
+    }
+
+    #[test]
+    fn copy_with_a_probe_is_ready_at_once_unless_its_last_run_was_short() {
+        let at = |seconds: u64| BootTime(seconds * 1_000_000);
+        let mut probation = Probation::default();
+        probation.begin(at(0));
+        assert!(probation.passes(at(0)));
+        probation.interrupt(at(5));
+        probation.begin(at(10));
+        assert!(!probation.passes(at(15)), "it crashed at this age before");
+        assert!(probation.passes(at(16)));
     }
 }
