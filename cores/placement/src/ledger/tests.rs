@@ -575,8 +575,7 @@ fn ledger_permanently_frees_the_room_of_a_finished_job() {
 fn failed_replica_frees_its_resources_and_devices_only_if_it_is_never_retried() {
     use codeco_protocol::sources::{BoundSource, BoundSources};
     use codeco_protocol::workload::RestartPolicy::{Always, Never, OnFailure};
-    let camera =
-        BoundSource { class: "camera".into(), id: "front".into(), exclusive: true, ..Default::default() };
+    let camera = BoundSource { class: "camera".into(), id: "front".into(), exclusive: true };
     let mut reader = spec(400, PartitionPolicy::Autonomous);
     reader.extensions.set(&BoundSources { list: vec![camera] }).unwrap();
     for (restart, is_freed) in [(Never, true), (OnFailure, false), (Always, false)] {
