@@ -703,11 +703,11 @@ spec:
                         nullable: true
                         type: integer
                       progressDeadline:
-                        description: Time after which a cluster that makes no progress counts as failed. Defaults to ten minutes.
+                        description: Time after which a cluster that makes no progress or is crash-looping counts as failed. Defaults to ten minutes.
                         nullable: true
                         type: string
                       soak:
-                        description: Time that a wave must be healthy before the next one starts. Defaults to 60s. It starts over if the home restarts.
+                        description: Time that a wave must be healthy before the next one starts or the rollout completes. Defaults to 60s. It starts over if a replica or the home restarts.
                         nullable: true
                         type: string
                       waves:

@@ -1051,13 +1051,13 @@ spec:
                         type: integer
                       progressDeadline:
                         description: Time after which a cluster that makes no progress
-                          counts as failed. Defaults to ten minutes.
+                          or is crash-looping counts as failed. Defaults to ten minutes.
                         nullable: true
                         type: string
                       soak:
                         description: Time that a wave must be healthy before the next
-                          one starts. Defaults to 60s. It starts over if the home
-                          restarts.
+                          one starts or the rollout completes. Defaults to 60s. It
+                          starts over if a replica or the home restarts.
                         nullable: true
                         type: string
                       waves:

@@ -29,11 +29,12 @@ pub struct Rollout {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "waves_schema")]
     pub waves: Vec<Wave>,
-    /// Time that a wave must be healthy before the next one starts. Defaults to 60s. It starts over if the
-    /// home restarts.
+    /// Time that a wave must be healthy before the next one starts or the rollout completes. Defaults to
+    /// 60s. It starts over if a replica or the home restarts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub soak: Option<String>,
-    /// Time after which a cluster that makes no progress counts as failed. Defaults to ten minutes.
+    /// Time after which a cluster that makes no progress or is crash-looping counts as failed. Defaults to ten
+    /// minutes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub progress_deadline: Option<String>,
     /// Number of failed clusters to tolerate. Defaults to 0. A failed cluster still counts while it is

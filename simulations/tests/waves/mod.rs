@@ -7,6 +7,7 @@ mod overrides;
 mod places;
 mod rollbacks;
 mod sites;
+mod soaks;
 mod spread;
 
 use std::collections::BTreeSet;
@@ -122,6 +123,7 @@ fn bad_version_stops_and_good_one_arrives(sites: usize) {
     let until_caught_up = fleet.run_until(|fleet| fleet.running("v2").len() == on.len() + off.len() / 2);
     fleet.run(10);
     pass_windows(&mut fleet, 1);
+    fleet.run(10);
     assert_eq!((fleet.running("v2").len(), fleet.status().phase), (sites, RolloutPhase::Complete));
 
     fleet.apply("v3", EMERGENCY);

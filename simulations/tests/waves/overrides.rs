@@ -99,6 +99,7 @@ fn bad_override_is_rolled_back_automatically() {
 fn failure_in_a_spared_cluster_holds_up_no_change() {
     for placement in ["each: cluster, disruptionBudget: {maxUnavailable: 2}", IN_WAVES] {
         let mut fleet = installed(3, &[2], placement);
+        fleet.run_until(|fleet| !fleet.progress().is_under_way());
         fleet.crash_copies(0);
         fleet.run(10);
         fleet.apply("v1", &with_image(placement, "big2"));

@@ -30,6 +30,8 @@ const MIDNIGHT: WallTime = WallTime(1_798_761_600_000);
 const STEP_SECONDS: u64 = 2;
 /// Time that a copy takes to start. The image `bad` then fails, `job` finishes, and `hang` never gets ready.
 const START: Micros = Micros::from_secs(2);
+/// Interval at which the running copies of the image `crash` exit and are restarted.
+const CRASH_SECONDS: u64 = 12;
 
 /// The start of a copy.
 #[derive(Debug, Clone)]
@@ -337,6 +339,18 @@ impl Fleet {
         }
     }
 
+    /// Restarts the copies of a site under their tokens, as after a single crash.
+    pub(super) fn restart_copies(&mut self, site: usize) {
+        for member in 1..=self.sites[site].nodes.len() {
+            let copies = &mut self.sites[site].nodes[member - 1].copies;
+            copies.values_mut().for_each(|(_, due)| *due = Some(self.now + START));
+            for (replica, token) in copies.clone().into_keys() {
+                let fact = RuntimeFact::Starting;
+                self.feed_ledger(site, member, LedgerInput::Runtime { replica, token, fact });
+            }
+        }
+    }
+
     /// Drains the first node of a site that has a copy. Returns its index.
     pub(super) fn drain_node(&mut self, site: usize) -> usize {
         let node = self.sites[site].nodes.iter().position(|node| !node.copies.is_empty()).unwrap();
@@ -406,6 +420,11 @@ impl Fleet {
     fn tick_node(&mut self, site: usize, member: usize) {
         let mut inputs = vec![LedgerInput::Tick];
         for ((replica, token), (image, due)) in &mut self.sites[site].nodes[member - 1].copies {
+            if image == "crash" && due.is_none() && self.second.is_multiple_of(CRASH_SECONDS) {
+                *due = Some(self.now + START);
+                let fact = RuntimeFact::Starting;
+                inputs.push(LedgerInput::Runtime { replica: replica.clone(), token: *token, fact });
+            }
             if due.take_if(|due| *due <= self.now).is_some() && image != "hang" {
                 let fact = match image.as_str() {
                     "bad" => RuntimeFact::Failed,

@@ -316,6 +316,10 @@ impl Home {
             now + Micros(ASK_SOON.0 * stretch).min(ASK_AGAIN)
         };
         held.set_phase(now, report.run);
+        if held.accepted.as_ref() != Some(&report.accepted) {
+            held.readiness.begin_copy();
+        }
+        held.readiness.observe(report.run);
         held.leaving = report.leaving;
         held.waits_for = report.waits_for;
         held.uplink.granted = report.uplink;

@@ -170,6 +170,7 @@ pub struct HomeMandate {
     in_place: in_place::Delivery,
     /// The time for which the copy has been starting, which tells a job that is stuck from one at work.
     unready: Option<jobs::UnreadySpell>,
+    readiness: waves::ReadinessHistory,
     /// The time of the first report, while all reports say that the copy waits to start.
     unstarted_since: Option<BootTime>,
     /// The replica's reserved bandwidth on the cluster's connection to other clusters.
@@ -217,6 +218,7 @@ impl HomeMandate {
             confirmed_rollback: None,
             in_place: in_place::Delivery::default(),
             unready: None,
+            readiness: waves::ReadinessHistory::default(),
             unstarted_since: None,
             uplink: UplinkShare::default(),
             next_send: BootTime(0),
@@ -359,7 +361,7 @@ pub struct App {
     is_undated: bool,
     /// The epoch numbers of the undated rivals to which the application never gives way.
     outranked: BTreeSet<u64>,
-    /// The last generation that was complete; known only while the manifest asks for automatic rollbacks.
+    /// The last generation that was complete; known only while the manifest has waves.
     last_complete: Option<u64>,
     waves: waves::Waves,
     left_out: Option<LeftOut>,

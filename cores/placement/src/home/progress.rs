@@ -112,13 +112,15 @@ pub struct Progress {
     pub rollout: Option<RolloutView>,
     /// True if the change is done, and all that remains are moves for which no other cluster is found or allowed.
     pub has_only_blocked_moves: bool,
+    /// True until the last wave of a staged rollout has soaked.
+    pub awaits_soak: bool,
 }
 
 impl Progress {
-    /// Returns `true` if any replica remains to be replaced.
+    /// Returns `true` if any replica remains to be replaced, or the change may still fail its last wave.
     #[must_use]
     pub fn is_under_way(&self) -> bool {
-        !self.moving.is_empty() || !self.waiting.is_empty()
+        !self.moving.is_empty() || !self.waiting.is_empty() || self.awaits_soak
     }
 
     /// Returns the indices of the waiting replicas, grouped by their reason.
@@ -172,6 +174,7 @@ impl Home {
         let Some(service) = app.service(service) else { return Progress::default() };
         let mut progress = self.count_progress(app, service);
         progress.rollout = self.rollout_view(app, service);
+        progress.awaits_soak = app.awaits_soak(service) && !app.deleting;
         if progress.is_under_way() && !app.deleting {
             progress.waits = self.next_rollout_step(app, service).waits;
             let held: Vec<u32> =

@@ -11,7 +11,7 @@ use crate::units::WallTime;
 pub enum RolloutPhase {
     /// Clusters are being updated.
     Updating,
-    /// The wave is healthy, and the next one starts after the soak time.
+    /// The wave is healthy, and the rollout goes on or completes after the soak time.
     Soaking,
     /// No cluster can be updated for now.
     #[default]

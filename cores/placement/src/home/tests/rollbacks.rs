@@ -74,11 +74,12 @@ fn next_generation_exceeds_a_plausible_rollback_that_only_a_leader_knows() {
 
 #[test]
 fn failed_rollout_goes_back_to_the_last_version_that_passed_all_waves() {
-    for (seconds, restored) in [(0, 1), (10, 2)] {
+    for (seconds, restored) in [(0, 1), (10, 1), (20, 2)] {
         let mut fleet = Fleet::running(2, per_cluster(1));
         fleet.apply(staged(2, AUTOMATIC));
         fleet.run(seconds);
         assert_eq!(fail_with(&mut fleet, staged(9, AUTOMATIC)), Ok(restored.into()));
+        fleet.run(12);
         assert_eq!(fleet.versions(), [restored; 2]);
         assert!(fleet.app().rolled_back().unwrap().reason.contains("edge-0"));
     }
@@ -94,7 +95,7 @@ fn version_is_complete_without_an_unreachable_cluster_but_not_without_a_starting
             fleet.disconnect(2);
         }
         assert_eq!(fleet.rollout().falls_back_to, Some(1));
-        fleet.run(10);
+        fleet.run(22);
         assert_eq!(fleet.rollout().falls_back_to, fallback);
     }
 }
@@ -103,7 +104,7 @@ fn version_is_complete_without_an_unreachable_cluster_but_not_without_a_starting
 fn complete_version_remains_the_fallback_after_a_restart_of_its_replicas() {
     let mut fleet = Fleet::running(2, per_cluster(1));
     fleet.apply(staged(2, AUTOMATIC));
-    fleet.run(10);
+    fleet.run(20);
     fleet.restart_replicas();
     assert_eq!(fail_with(&mut fleet, staged(9, AUTOMATIC)), Ok(3));
 }

@@ -29,7 +29,9 @@ fn waves_are_cumulative_and_each_soaks_before_the_next() {
     assert_eq!((fleet.rollout().clusters_updated, fleet.versions()), (3, vec![2, 2, 2, 1]));
     assert!(fleet.app().is_in_waves());
     fleet.run(10);
-    assert_eq!((fleet.rollout().phase, fleet.versions()), (Complete, vec![2; 4]));
+    assert_eq!((fleet.rollout().phase, fleet.versions()), (Soaking, vec![2; 4]));
+    fleet.run(10);
+    assert_eq!(fleet.rollout().phase, Complete);
     assert!(!fleet.app().is_in_waves());
     assert_eq!(event_reasons(&fleet), ["WaveStarted", "WaveStarted", "WaveStarted", "RolloutComplete"]);
 }
@@ -45,7 +47,7 @@ fn cluster_without_progress_stops_the_rollout_at_the_deadline_until_it_recovers(
     assert_eq!(fleet.status(), (Stopped, 1, vec![0]));
     assert_eq!(fleet.waits(), [(1, RolloutWait::Halt)]);
     fleet.set_phase(0, 2, RunPhase::Ready);
-    fleet.run(12);
+    fleet.run(22);
     assert_eq!(event_reasons(&fleet), ["WaveStarted", "RolloutStopped", "WaveStarted", "RolloutComplete"]);
 }
 
@@ -63,7 +65,7 @@ fn rollout_stops_if_more_clusters_fail_than_max_failures_or_a_whole_wave_does() 
             fleet.set_phase(*cluster, 2, RunPhase::Failed);
         }
         fleet.apply(staged(2, rollout));
-        fleet.run(22);
+        fleet.run(32);
         assert_eq!(
             (fleet.rollout().phase, fleet.versions()),
             (phase, versions.to_vec()),
@@ -88,6 +90,7 @@ fn replica_that_is_no_longer_ready_cancels_the_soak() {
 fn failure_after_completion_does_not_reopen_the_rollout() {
     let mut fleet = Fleet::running(2, per_cluster(1));
     fleet.apply(staged(2, "waves: [100%]"));
+    fleet.run(10);
     let completed = fleet.rollout().message;
     fleet.set_phase(0, 2, RunPhase::Failed);
     fleet.run(2);
@@ -215,6 +218,7 @@ fn deselected_clusters_lose_their_replicas_in_waves_once_the_new_version_serves(
         fleet.run(11);
         assert_eq!(fleet.versions(), versions);
     }
+    fleet.run(10);
     assert_eq!((fleet.rollout().phase, fleet.rollout().clusters_updated), (Complete, 3));
 }
 
@@ -236,6 +240,7 @@ fn staged_rollout_completes_without_the_replica_of_a_cordoned_node() {
     nodes[0].facts.cordoned = true;
     fleet.feed(HomeInput::Nodes(nodes));
     fleet.apply(manifest(2, "each: node, rollout: {waves: [100%]}"));
+    fleet.run(60);
     assert_eq!((fleet.rollout().phase, fleet.versions()), (Complete, vec![1, 2]));
     assert_eq!(fleet.waits(), [(0, RolloutWait::Cordon)]);
 }

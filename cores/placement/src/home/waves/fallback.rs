@@ -1,9 +1,9 @@
 //! Automatic rollbacks (`rollout.autoRollback`): when a rollout fails, the home applies the last version that was
 //! complete, as `codeco rollback` would.
 //!
-//! A version is *complete* once it has passed all its waves, and every cluster has it that is neither off nor a
+//! A version is *complete* once its last wave has soaked, and every cluster has it that is neither off nor a
 //! tolerated failure. Copies that fail later look the same to a restarted home, so completion is journalled, but
-//! only for the applications that ask for rollbacks. The restored manifest does not ask for one, so there is no loop.
+//! only for the applications that have waves. The restored manifest does not ask for one, so there is no loop.
 //! `withdrawn.rs` keeps the failed manifest from coming back.
 
 use codeco_protocol::api::{CodecoApp, FleetRules, RolledBack, RolloutPhase, SiteState, Usage};
@@ -39,9 +39,9 @@ pub enum RollbackObstacle {
     Residency(String),
 }
 
-/// Returns `false` if the manifest surely asks for no rollback, which saves parsing it.
-fn may_ask_for_rollback(spec: &AppSpec) -> bool {
-    spec.manifest_json.contains("\"autoRollback\":true")
+/// Returns `false` if the manifest surely has no waves, which saves parsing it.
+fn may_have_waves(spec: &AppSpec) -> bool {
+    spec.manifest_json.contains("\"waves\":[")
 }
 
 impl Run {
@@ -49,6 +49,7 @@ impl Run {
         let is_done = |state| matches!(state, SiteState::Updated | SiteState::Off | SiteState::Failed);
         self.phase == RolloutPhase::Complete
             || (self.halt.is_none()
+                && !self.owes_soak()
                 && self.wave + 1 == policy.waves.len()
                 && self.sites.values().all(|site| is_done(site.state)))
     }
@@ -57,7 +58,7 @@ impl Run {
 impl App {
     /// Updates the last complete generation for a specification that is about to replace the present one.
     pub(in crate::home) fn carry_completion(&mut self, generation: u64, next: &AppSpec) {
-        if !may_ask_for_rollback(next) {
+        if !may_have_waves(next) {
             // Later completions go unrecorded, so this one would not be the last.
             self.last_complete = None;
         } else if self.last_complete == Some(self.generation) && self.spec.manifest_json == next.manifest_json
@@ -72,16 +73,32 @@ impl App {
         self.last_complete.filter(|_| self.is_on_trial() && self.is_changed_since_completion(service))
     }
 
-    /// Returns `true` while the present version is yet to be found complete or failed.
-    fn is_on_trial(&self) -> bool {
-        self.policy().is_some_and(|policy| policy.rolls_back)
+    /// Returns `true` if the service has the workload of the last complete version.
+    pub(super) fn has_soaked_before(&self, service: &ServiceSpec) -> bool {
+        self.last_complete.is_some_and(|complete| self.is_up_to_date(service, complete))
+    }
+
+    /// Returns `true` while the present version has waves, and is yet to be found complete.
+    fn awaits_completion(&self) -> bool {
+        self.policy().is_some_and(|policy| !policy.waves.is_empty())
             && self.last_complete != Some(self.generation)
-            && !self.waves.is_rollback_impossible
             && !self.deleting
+    }
+
+    /// Returns `true` while a failure of the present version would roll it back.
+    fn is_on_trial(&self) -> bool {
+        self.awaits_completion()
+            && self.policy().is_some_and(|policy| policy.rolls_back)
+            && !self.waves.is_rollback_impossible
     }
 
     fn is_changed_since_completion(&self, service: &ServiceSpec) -> bool {
         self.last_complete.is_none_or(|complete| complete < service.spec.generation)
+    }
+
+    fn changed_servers(&self) -> impl Iterator<Item = &ServiceSpec> {
+        let servers = self.spec.services.iter().filter(|service| !service.spec.is_job());
+        servers.filter(|service| self.is_changed_since_completion(service))
     }
 
     /// Describes the first failed rollout of a changed service. Silent clusters are no failure: the home itself may be
@@ -96,7 +113,7 @@ impl App {
 }
 
 impl Home {
-    /// Journals the completion of the versions that are on trial, and takes back those that have failed.
+    /// Journals the completion of staged rollouts, and takes back the versions on trial that have failed.
     pub(in crate::home) fn judge_trials(
         &mut self,
         now: BootTime,
@@ -104,9 +121,12 @@ impl Home {
         out: &mut Vec<HomeOutput>,
     ) {
         for uid in apps {
-            let app = self.app(*uid).filter(|app| app.is_on_trial() && !app.is_awaiting_keepers());
-            let Some(app) = app.filter(|_| Rule::FailedRolloutGoesBack.is_enabled()) else { continue };
-            if let Some(reason) = app.failure() {
+            let app = self.app(*uid).filter(|app| app.awaits_completion() && !app.is_awaiting_keepers());
+            let Some(app) = app else { continue };
+            if app.is_on_trial()
+                && Rule::FailedRolloutGoesBack.is_enabled()
+                && let Some(reason) = app.failure()
+            {
                 self.roll_back(now, *uid, reason, out);
             } else if self.is_complete(app) {
                 let mark = Mark::Complete { generation: app.generation };
@@ -115,29 +135,38 @@ impl Home {
         }
     }
 
-    /// Journals that the present version is complete, if `next` may need it to go back to. A rollback's manifest is
+    /// Journals that the present version is complete, if `next` has waves and so needs to know. A rollback's manifest is
     /// that of a complete version.
     pub(in crate::home) fn mark_fallback(&mut self, uid: AppUid, next: &AppSpec, out: &mut Vec<HomeOutput>) {
-        let Some(app) = self.app(uid).filter(|_| may_ask_for_rollback(next)) else { return };
-        if app.last_complete != Some(app.generation) && (app.rolled_back().is_some() || self.is_complete(app))
-        {
+        let Some(app) = self.app(uid).filter(|_| may_have_waves(next)) else { return };
+        // A first version that serves everywhere is better than none, even if its soak is cut short.
+        let is_only_candidate = app.last_complete.is_none() && self.serves_everywhere(app);
+        let is_fallback = app.rolled_back().is_some() || is_only_candidate || self.is_complete(app);
+        if is_fallback && app.last_complete != Some(app.generation) {
             let mark = Mark::Complete { generation: app.generation };
             self.record(HomeRecord::Marked { app: uid, mark }, out);
         }
     }
 
     fn is_complete(&self, app: &App) -> bool {
-        let has_passed = |service: &ServiceSpec| {
-            let sites = self.survey(app, service);
-            let serves = sites.values().any(|site| site.serving > 0) || app.count_wanted(service) == 0;
-            let is_everywhere = match app.policy().zip(app.waves.runs.get(&service.name)) {
-                Some((policy, run)) => run.has_passed_all_waves(policy),
-                None => sites.values().all(|site| !site.is_reachable || site.is_updated()),
-            };
-            serves && is_everywhere
-        };
-        let servers = app.spec.services.iter().filter(|service| !service.spec.is_job());
-        servers.filter(|service| app.is_changed_since_completion(service)).all(has_passed)
+        app.changed_servers().all(|service| match app.policy().zip(app.waves.runs.get(&service.name)) {
+            Some((policy, run)) => run.has_passed_all_waves(policy) && self.has_serving_copy(app, service),
+            None => self.is_updated_everywhere(app, service),
+        })
+    }
+
+    fn serves_everywhere(&self, app: &App) -> bool {
+        app.changed_servers().all(|service| self.is_updated_everywhere(app, service))
+    }
+
+    fn is_updated_everywhere(&self, app: &App, service: &ServiceSpec) -> bool {
+        self.has_serving_copy(app, service)
+            && self.survey(app, service).values().all(|site| !site.is_reachable || site.is_updated())
+    }
+
+    /// Returns `true` if the newest generation serves somewhere, or no replica is wanted.
+    fn has_serving_copy(&self, app: &App, service: &ServiceSpec) -> bool {
+        self.survey(app, service).values().any(|site| site.serving > 0) || app.count_wanted(service) == 0
     }
 
     fn roll_back(&mut self, now: BootTime, uid: AppUid, reason: String, out: &mut Vec<HomeOutput>) {

@@ -10,6 +10,7 @@ mod fallback;
 mod policy;
 mod run;
 mod sites;
+mod stability;
 mod view;
 mod windows;
 
@@ -31,6 +32,7 @@ use crate::rules::Rule;
 pub use fallback::RollbackObstacle;
 use policy::Policy;
 use run::{Facts, Run};
+pub(super) use stability::ReadinessHistory;
 pub(super) use windows::WallClock;
 
 /// The generation of a pick that moves a copy without updating it. A lead keeps its own specification when it
@@ -117,6 +119,12 @@ impl App {
     #[must_use]
     pub fn is_in_waves(&self) -> bool {
         self.waves.runs.values().any(|run| run.phase != RolloutPhase::Complete)
+    }
+
+    /// Returns `true` until the last wave of a service's staged rollout has soaked.
+    pub(super) fn awaits_soak(&self, service: &ServiceSpec) -> bool {
+        let run = self.waves.runs.get(&service.name);
+        run.is_some_and(|run| run.owes_soak() && run.phase != RolloutPhase::Complete)
     }
 
     /// Returns `true` if a pinned replica's first copy must wait for its wave.
@@ -276,6 +284,7 @@ impl Home {
         }
         let before = run.phase;
         run.awaits_placement = self.is_placing(now, app, service);
+        run.has_soaked_before = app.has_soaked_before(service);
         let admitted = run.advance(now, policy, &facts);
         run.awaits_repair = self.awaits_repair(app, service, run);
         let wave = format!("wave {} of {}", run.wave + 1, policy.waves.len());

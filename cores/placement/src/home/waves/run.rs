@@ -1,5 +1,7 @@
 //! One service's rollout in waves: the sites to admit, and the moments to soak, to go on and to stop.
 //!
+//! Every wave soaks, the last one too. Only a version that was complete before, as in a rollback, skips that one.
+//!
 //! No cluster is admitted while a replica moves between clusters, because it gets the new version there and
 //! may fill the wave. Broken replicas of later waves are updated first if they use up the budget that an
 //! admitted cluster needs. Otherwise each would wait for the other.
@@ -38,6 +40,10 @@ pub(super) struct Run {
     /// The latest wave that has admitted a site.
     pub(super) announced: Option<usize>,
     pub(super) soaking_since: Option<BootTime>,
+    /// True from the end of the last wave's soak until another site is admitted.
+    pub(super) has_soaked: bool,
+    /// True if the journal shows that this version was complete once.
+    pub(super) has_soaked_before: bool,
     pub(super) halt: Option<Halt>,
     /// True while deselected places keep their copies, because the version serves nowhere.
     pub(super) keeps_deselected: bool,
@@ -66,6 +72,10 @@ fn size(wave: &Wave, facts: &Facts<'_>) -> usize {
 impl Run {
     pub(super) fn count(&self, state: SiteState) -> usize {
         self.sites.values().filter(|site| site.state == state).count()
+    }
+
+    pub(super) fn owes_soak(&self) -> bool {
+        !self.has_soaked && !self.has_soaked_before
     }
 
     /// Counts the sites that have the version or are getting it. A site that is off leaves its place to
@@ -104,12 +114,15 @@ impl Run {
         let was_complete = self.phase == RolloutPhase::Complete && !has_yet_to_begin;
         let is_everywhere =
             facts.values().all(|(survey, _)| survey.is_updated() || (was_complete && !survey.has_work()));
-        if is_everywhere && (was_complete || !self.awaits_placement) {
+        self.halt = self.find_halt(policy, facts);
+        self.soak(now, policy, facts);
+        let has_passed = (facts.is_empty() || !self.owes_soak())
+            && !self.awaits_placement
+            && self.count(SiteState::Failed) == 0;
+        if is_everywhere && (was_complete || has_passed) {
             (self.halt, self.soaking_since, self.phase) = (None, None, RolloutPhase::Complete);
             return Vec::new();
         }
-        self.halt = self.find_halt(policy, facts);
-        self.soak(now, policy, facts);
         let admitted = if self.halt.is_none() { self.admit(policy, facts) } else { Vec::new() };
         self.phase = match self.halt {
             Some(Halt::Failed | Halt::Silenced) => RolloutPhase::Stopped,
@@ -178,24 +191,55 @@ impl Run {
 
     /// Starts or cancels the wave's soak, and opens the next wave at its end.
     fn soak(&mut self, now: BootTime, policy: &Policy, facts: &Facts<'_>) {
-        let Some(wave) = policy.waves.get(self.wave).filter(|_| self.wave + 1 < policy.waves.len()) else {
+        let Some(wave) = policy.waves.get(self.wave) else { return };
+        if self.soaking_since.is_some() && self.is_only_scaling_up(facts) {
             return;
-        };
-        let reached = self.reached();
-        // A numbered wave takes any site, so waiting until it is full holds nobody up. Its soak goes on while
-        // a minority falls silent, or that of a large wave would never end.
-        let is_full = match wave.size(facts.len()) {
-            Some(size) => reached >= size || (self.soaking_since.is_some() && 2 * reached > size),
-            None => !self.of_wave(wave, facts).any(|(site, _)| site.state == SiteState::Due),
-        };
-        let is_healthy = self.halt.is_none_or(|halt| halt == Halt::Unreported) && self.is_proven(wave, facts);
-        if !(is_full && is_healthy && self.count(SiteState::Updating) == 0) {
-            self.soaking_since = None;
-        } else if now.since(*self.soaking_since.get_or_insert(now)) >= policy.soak && self.halt.is_none() {
-            let adds_sites = |wave: &Wave| wave.size(facts.len()).is_none_or(|size| size > reached);
-            let next = (self.wave + 1..policy.waves.len()).find(|next| adds_sites(&policy.waves[*next]));
-            (self.wave, self.soaking_since) = (next.unwrap_or(policy.waves.len() - 1), None);
         }
+        let is_last = self.wave + 1 == policy.waves.len();
+        // Sites that a later wave would take may have got the version with their first replicas.
+        let is_everywhere = !facts.is_empty() && self.count(SiteState::Updated) == facts.len();
+        let is_needed = self.owes_soak() || !(is_last || is_everywhere);
+        let is_healthy = self.halt.is_none_or(|halt| halt == Halt::Unreported) && self.is_proven(wave, facts);
+        let is_settled =
+            is_healthy && self.count(SiteState::Updating) == 0 && self.is_full(policy, wave, facts);
+        if !is_needed || !(is_everywhere || is_settled) {
+            self.soaking_since = None;
+            return;
+        }
+        let since = *self.soaking_since.get_or_insert(now);
+        if now.since(since) < policy.soak || self.halt.is_some() {
+            return;
+        }
+        let reached = self.reached();
+        let adds_sites = |wave: &Wave| wave.size(facts.len()).is_none_or(|size| size > reached);
+        let next = (self.wave + 1..policy.waves.len()).find(|next| adds_sites(&policy.waves[*next]));
+        let next = next.filter(|_| !is_everywhere);
+        self.has_soaked = next.is_none();
+        self.wave = next.unwrap_or(policy.waves.len() - 1);
+        self.soaking_since = None;
+    }
+
+    /// Returns `true` if the current wave has all the sites that it waits for.
+    fn is_full(&self, policy: &Policy, wave: &Wave, facts: &Facts<'_>) -> bool {
+        let is_last = self.wave + 1 == policy.waves.len();
+        let reached = self.reached();
+        match wave.size(facts.len()) {
+            // A numbered wave takes any site, so waiting until it is full holds nobody up. Its soak goes on while
+            // a minority falls silent, or that of a large wave would never end.
+            Some(size) if !is_last => reached >= size || (self.soaking_since.is_some() && 2 * reached > size),
+            _ => !self.of_wave(wave, facts).any(|(site, _)| site.state == SiteState::Due),
+        }
+    }
+
+    /// Returns `true` if added replicas are all that is not known to be ready. A soak then neither begins anew nor ends.
+    fn is_only_scaling_up(&self, facts: &Facts<'_>) -> bool {
+        let sites = self.sites.values().zip(facts.values());
+        let mut unsettled = sites
+            .filter(|(site, _)| matches!(site.state, SiteState::Unready | SiteState::Unknown))
+            .peekable();
+        !matches!(self.halt, Some(Halt::Failed | Halt::Silenced))
+            && unsettled.peek().is_some()
+            && unsettled.all(|(_, (survey, _))| survey.is_scaling_up())
     }
 
     /// Admits the due sites of the groups so far, and others up to the size of the wave.
@@ -220,6 +264,10 @@ impl Run {
             if is_in_group || admitted.len() < room {
                 (site.state, site.is_admitted, site.was_admitted) = (SiteState::Updating, true, true);
                 admitted.push(cluster.clone());
+                self.has_soaked = false;
+                if is_last {
+                    self.soaking_since = None;
+                }
             }
         }
         admitted

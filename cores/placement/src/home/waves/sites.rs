@@ -8,6 +8,7 @@ use codeco_protocol::messages::RunPhase;
 use codeco_protocol::units::{BootTime, Micros};
 
 use super::policy::Policy;
+use super::stability::{CrashLoopDetector, Stability};
 use super::{is_down, is_uninstalled};
 use crate::home::{App, Home, HomeMandate, ServiceSpec};
 use crate::lead::is_available;
@@ -39,6 +40,10 @@ pub(super) struct Survey {
     /// Pinned replicas that the site has never had.
     uninstalled: u32,
     unreported: u32,
+    /// Those of the unready and unreported copies whose replicas have been added and have yet to serve.
+    added: u32,
+    /// The most times that one copy of the newest generation has become unready after being ready.
+    relapses: u32,
     /// True if a replica is picked for the newest generation.
     is_picked: bool,
     /// True if such a replica still has its old copy.
@@ -59,11 +64,18 @@ pub(super) struct Site {
     pub(super) was_admitted: bool,
     /// The start of the wait for the site, and the copies that were serving then.
     awaited: Option<(BootTime, u32)>,
+    crash_loop: CrashLoopDetector,
 }
 
 impl Default for Site {
     fn default() -> Self {
-        Self { state: SiteState::Unknown, is_admitted: false, was_admitted: false, awaited: None }
+        Self {
+            state: SiteState::Unknown,
+            is_admitted: false,
+            was_admitted: false,
+            awaited: None,
+            crash_loop: CrashLoopDetector::default(),
+        }
     }
 }
 
@@ -137,8 +149,12 @@ impl Survey {
         // With overrides, a site may have had its newest workload since an earlier generation.
         let first = app.unchanged_since(service, &held.cluster);
         let is_picked = held.rolling.is_some_and(|pick| (first..=newest).contains(&pick.generation));
+        let is_added = !is_picked && !held.readiness.has_served();
         let (Some((generation, ..)), Some(phase)) = (&held.accepted, held.phase) else {
             self.unreported += 1;
+            if is_added {
+                self.added += 1;
+            }
             self.is_picked |= is_picked;
             return;
         };
@@ -155,14 +171,25 @@ impl Survey {
             self.outdated += u32::from(!(is_pinned && is_node_silent));
             self.is_replacing |= is_picked;
             self.is_down |= is_down(held);
-        } else if is_available(phase) {
+            return;
+        }
+        self.relapses = self.relapses.max(held.readiness.relapses());
+        if is_available(phase) {
             self.serving += 1;
         } else if is_node_silent {
             self.waiting += 1;
         } else {
             self.unready += 1;
             self.failed += u32::from(phase == RunPhase::Failed);
+            if is_added {
+                self.added += 1;
+            }
         }
+    }
+
+    /// Returns `true` if added replicas are starting, and every other copy is known to be as it was.
+    pub(super) fn is_scaling_up(&self) -> bool {
+        self.added > 0 && self.added == self.unready + self.unreported
     }
 
     /// Returns `true` if the change is none of the site's, so that it must fill no wave. A copy that has failed in
@@ -207,9 +234,14 @@ impl Site {
     }
 
     fn judge(&mut self, now: BootTime, policy: &Policy, survey: &Survey) -> SiteState {
+        let stability = self.crash_loop.observe(now, policy, survey.relapses, survey.unready);
         if survey.is_updated() {
             self.awaited = None;
-            return SiteState::Updated;
+            return match stability {
+                Stability::Steady => SiteState::Updated,
+                Stability::Relapsed => SiteState::Unready,
+                Stability::CrashLooping => SiteState::Failed,
+            };
         }
         // A pick from the journal shows that an earlier life of this home admitted the site.
         self.is_admitted |= survey.is_replacing;
@@ -224,6 +256,7 @@ impl Site {
         let waited = self.awaited.map_or(Micros::ZERO, |(since, _)| now.since(since));
         let has_new_copy = self.is_admitted || survey.unready > 0 || survey.is_picked;
         let has_failed = survey.failed > 0
+            || stability == Stability::CrashLooping
             || (has_new_copy && waited >= policy.progress_deadline)
             || (is_awaited && self.state == SiteState::Failed);
         if has_failed {

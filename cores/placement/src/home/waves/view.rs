@@ -57,10 +57,15 @@ impl Run {
             }
             (_, RolloutPhase::Complete, _) => "every cluster has it".to_owned(),
             (_, RolloutPhase::Updating, _) => format!("updating {}", self.names_in(SiteState::Updating)),
-            (_, RolloutPhase::Soaking, _) => match soak_ends {
-                Some(at) => format!("the next wave starts at {}", rfc3339(at)),
-                None => format!("the next wave starts after {}", policy.soak),
-            },
+            (_, RolloutPhase::Soaking, _) => {
+                let is_last =
+                    self.wave + 1 == policy.waves.len() || self.count(SiteState::Updated) == self.sites.len();
+                let next = if is_last { "the last soak ends" } else { "the next wave starts" };
+                match soak_ends {
+                    Some(at) => format!("{next} at {}", rfc3339(at)),
+                    None => format!("{next} after {}", policy.soak),
+                }
+            }
             _ if self.keeps_deselected => {
                 "it serves nowhere, so the places that its selectors exclude keep their copies".to_owned()
             }
@@ -84,7 +89,10 @@ impl Home {
             SiteState::Closed => self.closed_site(cluster),
             _ => SiteView { cluster: cluster.clone(), state, opens_at: None, message: String::new() },
         };
-        let others = run.sites.iter().filter(|(cluster, _)| !is_updated(cluster));
+        // A crash-looping cluster has the version, and serves between its crashes.
+        let is_failing = |state| state == SiteState::Failed && run.phase != RolloutPhase::Complete;
+        let others =
+            run.sites.iter().filter(|(cluster, site)| !is_updated(cluster) || is_failing(site.state));
         let mut sites: Vec<SiteView> = others.map(|(cluster, site)| describe(cluster, site.state)).collect();
         sites.sort_by_key(|site| (site.state, site.opens_at));
         let soak_ends = run.soaking_since.and_then(|since| self.wall.at(since + policy.soak));
