@@ -185,6 +185,8 @@ pub mod numbers {
         PARTS_OF_FIRST = 1281;
         /// Field of a specification: its `statefulSet`, if it has one.
         STATEFUL_SET = 1290;
+        /// Kind of record of an application at its home: [`crate::change_log::ChangeLog`].
+        CHANGE_LOG = 1300;
 
         /// Never given a meaning, so that tests can play a later version.
         UNASSIGNED = 65535;

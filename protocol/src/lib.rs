@@ -11,6 +11,7 @@ pub mod atomic_file;
 pub mod authority;
 pub mod backoff;
 pub mod carbon;
+pub mod change_log;
 pub mod channels;
 pub mod checkpoint;
 pub mod claims;

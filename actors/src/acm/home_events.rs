@@ -105,10 +105,21 @@ pub(super) fn record_home_note(member: &Member, note: HomeNote) {
             app(Warning, "DeletionWaits", uid, &name, message);
         }
         HomeNote::Superseded(uid, name, epoch) => {
-            let adopter = name_of(epoch.owner);
-            let message =
-                format!("{adopter} has adopted it while {} was away, and stays its home", member.full_name());
+            let message = format!(
+                "{} has stepped down, and {} is its only home.",
+                member.full_name(),
+                name_of(epoch.owner)
+            );
             app(Normal, "HomeGaveUp", uid, &name, message);
+        }
+        HomeNote::ChangeConflict { app: uid, name, kept, discarded } => {
+            let message = format!(
+                "{kept} and {discarded} both acted as its home while they were disconnected. The state at {kept} stays, \
+                 and the last apply or delete at {discarded} was discarded. Repeat it if you still want it.",
+                kept = name_of(kept),
+                discarded = name_of(discarded)
+            );
+            app(Warning, "ChangeConflict", uid, &name, message);
         }
         HomeNote::LostNameConflict(uid, rival) => {
             let message = format!(

@@ -65,6 +65,11 @@ impl JournalledExtensions {
         }
     }
 
+    /// Decodes the extension of type `C` under `key`, if there is a readable one.
+    pub(crate) fn get<C: codeco_protocol::extension::Content>(&self, key: &str) -> Option<C> {
+        self.by_number_and_key.get(&(C::NUMBER, key.to_owned()))?.get().ok()?
+    }
+
     /// Returns the changes that reproduce these extensions, for a snapshot.
     pub(crate) fn changes(&self) -> impl Iterator<Item = ExtensionChange> {
         let all = self.by_number_and_key.iter();

@@ -36,13 +36,11 @@ pub struct Placement {
     /// Rules by service name. They override the application's rules field by field.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub services: BTreeMap<String, PlacementRules>,
-    /// Time that the application's home may be unreachable before a standby becomes its permanent home.
-    /// Defaults to never. An application with a `fence` service is never adopted (event `NotAdopted`); use
-    /// `codeco take-over`. If the old home is only disconnected, both act until they reconnect: a replica may
-    /// run twice, and changes or a deletion made at the old home may be undone. If such a change removed
-    /// `adoptAfter` or added a `fence` service, the old home takes the application back from an adopting
-    /// agent, whose changes are lost instead. A deletion completes only when every standby has received it or
-    /// has been removed with `codeco node forget`.
+    /// Time that the application's home may be unreachable before a standby becomes its home. Defaults to never. An
+    /// application with a `fence` service is never adopted (event `NotAdopted`); use `codeco take-over`. If the old
+    /// home is only disconnected, both act until they reconnect, so a replica may run twice. The home with the latest
+    /// apply or delete then stays, and the event `ChangeConflict` reports a concurrent change that was discarded. A
+    /// deletion completes only when every standby has received it or has been removed with `codeco node forget`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub adopt_after: Option<String>,
     /// Staged rollout of changes across clusters. Defaults to no waves. Changing it replaces no replica.

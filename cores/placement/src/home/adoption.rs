@@ -2,10 +2,10 @@
 //!
 //! The live keepers agree on the adopter without messages, by rendezvous hashing (Thaler and Ravishankar,
 //! «Using name-based mappings to increase hit rates», IEEE/ACM Transactions on Networking 1998). If their
-//! views differ, two may adopt; the one with the higher epoch stays home. Running copies are not affected:
+//! views differ, two may adopt, and `ownership.rs` decides between them. Running copies are not affected:
 //! mandates keep their numbers, copies keep their tokens, and leads learn the new home from the new epoch.
 //!
-//! A home that learns of a higher epoch *retires*: it gives the application up and becomes a keeper. It first
+//! A home that another has superseded *retires*: it gives the application up and becomes a keeper. It first
 //! recalls (takes back) the mandates that its successor does not know. It also tells its keepers to drop
 //! their backups, because no member may adopt from a superseded backup.
 //!
@@ -25,7 +25,7 @@ use codeco_protocol::token::{Epoch, MandateId};
 use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::workload::PartitionPolicy;
 
-use super::{App, AppRecords, Home, HomeMandate, HomeNote, HomeOutput, HomeRecord};
+use super::{App, AppBackup, AppRecords, Home, HomeNote, HomeOutput, HomeRecord};
 use crate::rules::Rule;
 
 /// Number of mandate ids skipped at an adoption: the former home may have used them after its last backup.
@@ -48,6 +48,10 @@ impl AdoptionPolicy {
     pub(super) fn of(app: &App) -> Self {
         let fenced = app.spec.services.iter().any(|s| s.spec.partition == PartitionPolicy::Fence);
         Self { after: app.spec.context.demands.adopt_after, fenced }
+    }
+
+    pub(super) fn allows_adoption(self) -> bool {
+        self.after.is_some() && !self.fenced
     }
 }
 
@@ -81,15 +85,11 @@ impl Home {
             if backup.adoption.fenced {
                 refused.push(*uid);
             } else if self.is_next_home(*uid, backup.epoch) {
-                due.push((*uid, backup.epoch, backup.records.clone()));
+                due.push(*uid);
             }
         }
-        for (app, former_epoch, records) in due {
-            let epoch = Epoch { number: former_epoch.number.saturating_add(1), owner: self.config.id };
-            self.record(HomeRecord::Adopted { app, epoch, former: former_epoch.owner, records }, out);
-            self.apps.get_mut(&app).into_iter().for_each(|app| app.sync_replica_entries());
-            let name = self.apps.get(&app).map(|app| app.spec.context.name.clone());
-            out.extend(name.map(|name| HomeOutput::Note(HomeNote::AdoptedApp(app, name, former_epoch))));
+        for uid in due {
+            self.adopt(uid, out);
         }
         for uid in refused {
             if self.peers.refusals_reported.insert(uid)
@@ -97,6 +97,16 @@ impl Home {
             {
                 out.push(HomeOutput::Note(HomeNote::NotAdopted(uid, app.spec.context.name)));
             }
+        }
+    }
+
+    fn adopt(&mut self, uid: AppUid, out: &mut Vec<HomeOutput>) {
+        let Some(AppBackup { epoch: former, records, .. }) = self.backups.get(&uid).cloned() else { return };
+        let epoch = Epoch { number: former.number.saturating_add(1), owner: self.config.id };
+        self.record(HomeRecord::Adopted { app: uid, epoch, former: former.owner, records }, out);
+        if let Some(app) = self.apps.get_mut(&uid) {
+            app.sync_replica_entries();
+            out.push(HomeOutput::Note(HomeNote::AdoptedApp(uid, app.spec.context.name.clone(), former)));
         }
     }
 
@@ -113,51 +123,30 @@ impl Home {
         })
     }
 
-    /// Retires an application of this home if a received backup shows that another home owns it under a
-    /// higher epoch.
-    pub(super) fn retire_if_superseded(
+    /// Returns `true` if the stored backup has a change that another home's backup lacks, and so must stay. If its own home
+    /// is unreachable, nobody else may know that change, so this member adopts the application and meets the sender.
+    pub(super) fn defend_backup(
         &mut self,
-        app: AppUid,
+        uid: AppUid,
         epoch: Epoch,
         records: &[u8],
         out: &mut Vec<HomeOutput>,
-    ) {
-        // The other home must be entitled: a keeper that could adopt the application, or a hub, which can
-        // take it over. Its epoch must be higher, and this home must not have retired already.
-        let is_superseded = |local: &&App| {
-            let policy = AdoptionPolicy::of(local);
-            let could_adopt = local.possible_adopters.contains_key(&epoch.owner)
-                && policy.after.is_some()
-                && !policy.fenced;
-            (could_adopt || self.peers.overview.hubs.contains(&epoch.owner))
-                && local.epoch < epoch
-                && !local.retired
-        };
-        let Some(local) = self.app(app).filter(is_superseded) else { return };
-        let Ok(AppRecords(records)) = AppRecords::from_backup(records) else { return };
-        let Some(theirs) = Home::app_of(app, &records, &[]) else { return };
-        let name = local.spec.context.name.clone();
-        // Collect the mandates that both homes know, whether current or `lost` (given up on a silent
-        // cluster). They pass to the successor and are not recalled.
-        let mut common: Vec<(ReplicaId, MandateId)> = Vec::new();
-        for ((service, index), entry) in &theirs.replicas {
-            let replica = ReplicaId { app, service: service.clone(), index: *index };
-            // Compare clusters as well as ids: both homes may have given a replica's first mandate, each to a
-            // different cluster.
-            let local_entry = local.replica(service, *index);
-            let is_known_locally = |held: &&HomeMandate| {
-                let mut local_mandates =
-                    local_entry.into_iter().flat_map(|own| own.mandate.iter().chain(&own.lost));
-                local_mandates.any(|ours| (ours.id, &ours.cluster) == (held.id, &held.cluster))
-            };
-            let shared = entry.mandate.iter().chain(&entry.lost).filter(is_known_locally);
-            common.extend(shared.map(|held| (replica.clone(), held.id)));
+    ) -> bool {
+        let stored = self.backups.get(&uid).filter(|it| it.epoch.owner != epoch.owner && it.epoch < epoch);
+        let Some(stored) = stored else { return false };
+        let Some((ours, theirs)) = stored.app(uid).zip(App::from_backup(uid, records)) else { return false };
+        if ours.possible_adopters.is_empty() || ours.change_log().rank() <= theirs.change_log().rank() {
+            return false;
         }
-        self.record(HomeRecord::Retired { app, common }, out);
-        out.push(HomeOutput::Note(HomeNote::Superseded(app, name, epoch)));
+        let is_orphan =
+            self.peers.silent_homes.contains_key(&stored.epoch.owner) && !self.apps.contains_key(&uid);
+        if is_orphan && stored.adoption.allows_adoption() {
+            self.adopt(uid, out);
+        }
+        true
     }
 
-    /// Returns `true` if every keeper under this home's epoch has acknowledged the deletion or retirement. A
+    /// Returns `true` if every possible adopter has acknowledged the deletion or retirement. A
     /// keeper that missed it could adopt an application that is deleted or has another home. The former home
     /// is awaited too, because it must notify its own keepers. Members that an operator has removed are not
     /// awaited.
@@ -171,8 +160,13 @@ impl Home {
         // A retired home waits until the backup is dropped, which a keeper acknowledges with the revision
         // `u64::MAX`. A deletion needs only the backup's current revision.
         let required_revision = if app.retired { u64::MAX } else { app.backup.revision };
-        let keepers =
-            app.possible_adopters.iter().filter(|(_, epoch)| **epoch == app.epoch).map(|(member, _)| *member);
+        // The standbys of earlier homes could revive a deleted application too. After a take-over they may be gone for good.
+        let awaits_all = !app.retired && !app.taken_over;
+        let keepers = app
+            .possible_adopters
+            .iter()
+            .filter(move |(_, epoch)| awaits_all || epoch.owner == own_id)
+            .map(|(member, _)| *member);
         let is_awaited = move |member: &MemberId| {
             let acked = app.backup.acked.get(member).map(|(revision, _)| *revision);
             *member != own_id
@@ -235,7 +229,7 @@ impl Home {
         for (uid, app) in self.among(apps).filter(|(_, app)| app.deleting && !app.retired) {
             // `all_returned`: the clusters have given back every mandate.
             let all_returned = app.replicas.values().all(|r| r.mandate.is_none() && r.lost.is_empty());
-            let missing: Vec<MemberId> = self.unacknowledged_members(app).collect();
+            let missing = Vec::from_iter(self.unacknowledged_members(app).collect::<BTreeSet<_>>());
             if !all_returned || missing.is_empty() {
                 continue;
             }

@@ -31,6 +31,12 @@ pub struct ServiceSpec {
     pub regions: Vec<String>,
 }
 
+impl ServiceSpec {
+    pub(super) fn has_selectors_of(&self, other: &Self) -> bool {
+        self.node_selector == other.node_selector && self.cluster_selector == other.cluster_selector
+    }
+}
+
 /// An application, ready to be placed. `Debug` leaves out the manifest, which may hold a password.
 /// `compat/home.rs` encodes and decodes it.
 #[derive(Clone, PartialEq, Eq, Hash)]

@@ -17,11 +17,15 @@ use super::{
     ServiceSpec,
 };
 
-/// The reason why an unchanged service gets a new generation.
+/// The cause of a new specification.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Renewal {
-    Restart,
+pub(super) enum Trigger {
+    /// A user's apply, which restarts the services to renew.
+    Apply,
+    /// `codeco run`, which runs the jobs to renew.
     Run,
+    /// A decision of the home, such as an automatic rollback.
+    Automatic,
 }
 
 /// The result of applying a specification.
@@ -106,7 +110,7 @@ impl Home {
         out: &mut Vec<HomeOutput>,
     ) -> Result<AppliedSpec, ApplyError> {
         let spec = self.respect_rollback(spec);
-        self.store_spec(now, wall, spec, renew, Renewal::Restart, out)
+        self.store_spec(now, wall, spec, renew, Trigger::Apply, out)
     }
 
     /// Stores a specification as it is, and acts on it.
@@ -116,7 +120,7 @@ impl Home {
         wall: WallTime,
         mut spec: AppSpec,
         renew: &[ServiceName],
-        renewal: Renewal,
+        trigger: Trigger,
         out: &mut Vec<HomeOutput>,
     ) -> Result<AppliedSpec, ApplyError> {
         let (namespace, name) = (spec.context.namespace.clone(), spec.context.name.clone());
@@ -149,20 +153,25 @@ impl Home {
         let generation = app.next_generation();
         assign_generations(&app, &mut spec, generation);
         for service in spec.services.iter_mut().filter(|service| renew.contains(&service.name)) {
-            match renewal {
-                Renewal::Restart => service.restart(generation, wall),
-                Renewal::Run => service.order_run(generation),
+            match trigger {
+                Trigger::Apply | Trigger::Automatic => service.restart(generation, wall),
+                Trigger::Run => service.order_run(generation),
             }
         }
         self.lay_tracks(Some(&app), &mut spec, generation, renew);
         if spec == app.spec {
             return Ok(AppliedSpec { uid, generation: app.generation, created: false, changed: false });
         }
+        // A change that the home makes by itself must not outrank a user's at another home.
+        let is_users_edit = trigger != Trigger::Automatic && spec.manifest_json != app.spec.manifest_json;
         self.mark_fallback(uid, &spec, out);
         self.suspend_lost_after(uid, &spec, out);
         let record =
             HomeRecord::Applied { app: uid, epoch: app.epoch, generation, spec, created: app.created };
         self.record(record, out);
+        if is_users_edit {
+            self.log_change(uid, wall, out);
+        }
         self.mark_rollbacks(uid, out);
         self.owe_restarts(uid, renew);
         self.after_apply(now, uid, generation, out);
@@ -210,6 +219,7 @@ impl Home {
         };
         if !app.deleting {
             self.record(HomeRecord::Deleting { app: uid }, out);
+            self.log_change(uid, self.wall.at(now).unwrap_or(WallTime(0)), out);
             if let Some(app) = self.apps.get_mut(&uid) {
                 app.bidding = None;
             }
@@ -362,14 +372,8 @@ pub(super) fn assign_generations(app: &App, spec: &mut AppSpec, generation: u64)
             service.spec.generation = before.spec.generation;
             service.inherit_run_orders(&before.spec, generation);
             service.spec.set_tracks(before.spec.tracks());
-            let selectors = |s: &ServiceSpec| (s.node_selector.clone(), s.cluster_selector.clone());
-            let has_new_selectors = |s: &ServiceSpec| {
-                app.spec
-                    .services
-                    .iter()
-                    .find(|b| b.name == s.name)
-                    .is_some_and(|b| selectors(b) != selectors(s))
-            };
+            let has_new_selectors =
+                |s: &ServiceSpec| app.service(&s.name).is_some_and(|before| !before.has_selectors_of(s));
             // A service that is placed near other services, its leaders, must be placed again if one of them
             // may move.
             let leader_moves = leaders_of(&services, &spec.context.channels, service).any(has_new_selectors);

@@ -87,8 +87,7 @@ impl AppBackup {
     /// Decodes the application from the backup.
     #[must_use]
     pub fn app(&self, uid: AppUid) -> Option<App> {
-        let AppRecords(records) = AppRecords::from_backup(&self.records).ok()?;
-        Home::app_of(uid, &records, &[])
+        App::from_backup(uid, &self.records)
     }
 }
 
@@ -153,14 +152,13 @@ impl Home {
         use ControlMessage as M;
         match message {
             M::StoreBackup { app, epoch, revision, records } if epoch.owner == from => {
-                self.retire_if_superseded(app, epoch, &records, out);
-                self.take_back_from_adopter(app, epoch, out);
+                self.meet_other_home(app, epoch, &records, out);
                 if self.apps.get(&app).is_some_and(|local| !local.retired) {
-                    // This home has the higher epoch. The backup it sends will make the other home retire.
+                    // The next step is the other home's, once it has this home's backup.
                     self.note_former_home(app, from, out);
                     return;
                 }
-                if self.was_dropped(app, epoch) {
+                if self.was_dropped(app, epoch) || self.defend_backup(app, epoch, &records, out) {
                     return;
                 }
                 let stored_version = self.backups.get(&app).map(|backup| (backup.epoch, backup.revision));
@@ -279,8 +277,7 @@ impl Home {
         }
     }
 
-    /// Records that `from` claims an application of this home under a lower epoch, so that it is sent a
-    /// backup and retires.
+    /// Records that `from` claims an application of this home, so that it is sent a backup.
     fn note_former_home(&mut self, app: AppUid, from: MemberId, out: &mut Vec<HomeOutput>) {
         let Some(local) = self.apps.get(&app) else { return };
         if local.former_home != Some(from) {
@@ -294,9 +291,7 @@ impl Home {
         let bytes = self.index.backup_bytes;
         let has_room = (replaced_bytes > 0 || self.backups.len() < BACKUPS_MAX)
             && bytes - replaced_bytes + records.len() <= BACKUP_BYTES_MAX;
-        has_room
-            && AppRecords::from_backup(records)
-                .is_ok_and(|AppRecords(records)| Home::app_of(app, &records, &[]).is_some())
+        has_room && App::from_backup(app, records).is_some()
     }
 
     /// Asks the keepers of a removed application to drop their backups.
@@ -342,6 +337,12 @@ impl Home {
 }
 
 impl App {
+    /// Decodes a backup; `None` if it is invalid.
+    pub(super) fn from_backup(uid: AppUid, bytes: &[u8]) -> Option<Self> {
+        let AppRecords(records) = AppRecords::from_backup(bytes).ok()?;
+        Home::app_of(uid, &records, &[])
+    }
+
     /// Returns the other members that have the current specification on disk.
     pub fn keepers(&self) -> impl Iterator<Item = MemberId> {
         let newest = self.generation;

@@ -204,8 +204,7 @@ impl Home {
 
     /// Replaces the application's state with a keeper's backup, if that is later.
     fn catch_up(&mut self, uid: AppUid, records: Opaque, out: &mut Vec<HomeOutput>) {
-        let Ok(AppRecords(list)) = AppRecords::from_backup(&records) else { return };
-        let Some(theirs) = Home::app_of(uid, &list, &[]).filter(|app| app.epoch.owner == self.config.id)
+        let Some(theirs) = App::from_backup(uid, &records).filter(|app| app.epoch.owner == self.config.id)
         else {
             return;
         };
@@ -261,8 +260,7 @@ impl Home {
     }
 
     pub(super) fn replay_restored(&mut self, uid: AppUid, epoch: Epoch, records: &[u8]) {
-        let Ok(AppRecords(records)) = AppRecords::from_backup(records) else { return };
-        let Some(mut app) = Home::app_of(uid, &records, &[]) else { return };
+        let Some(mut app) = App::from_backup(uid, records) else { return };
         (app.backup.revision, app.backup.spec_revision) =
             (self.config.first_revision, self.config.first_revision);
         // Backups do not contain these fields, so keep their values.

@@ -110,11 +110,10 @@ impl Home {
             self.add_fresh_keepers(uid, app, &mut chosen);
         }
         // The former home gets a backup until it acknowledges one: receiving it makes that home retire.
-        let former = app.former_home.iter().filter(|member| !progress.acked.contains_key(member));
         // After an operator's take-over the former home may never return, so send only while it is available.
-        let former = former.filter(|member| !app.taken_over || is_available(member));
-        // Every keeper that could adopt the application must learn of its deletion.
-        let adopters = app.possible_adopters.keys().filter(|member| app.deleting && is_available(member));
+        let former = app.former_home.iter().filter(|member| !app.taken_over || is_available(member));
+        // A former standby can still adopt the application, so its backup must not fall behind.
+        let adopters = app.possible_adopters.keys().filter(is_available);
         let is_outdated = |member: &&MemberId| {
             progress.acked.get(member).is_none_or(|(revision, _)| *revision < progress.revision)
         };

@@ -24,6 +24,10 @@ const ASK_SOON: Micros = Micros::from_secs(1);
 /// A lead that reminds of a mandate this soon after an offer has not received that offer.
 const REMINDED_EARLY: Micros = Micros::from_secs(20);
 
+/// Time for which an adopter offers nothing to a cluster that has reconnected. The former home may be back too, and
+/// may have deleted or moved the replicas that the offers would start.
+const FORMER_HOME_WAIT: Micros = Micros::from_secs(5);
+
 /// A lead's report on a copy.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct AcceptedReport {
@@ -55,6 +59,7 @@ impl Home {
         self.clusters = list.into_iter().map(|facts| (facts.name.clone(), facts)).collect();
         let mut changed = Vec::new();
         let mut to_ask = Vec::new();
+        let mut reconnected = Vec::new();
         let mut has_new_traits = false;
         let mut has_new_lead = false;
         for facts in self.clusters.values() {
@@ -62,6 +67,9 @@ impl Home {
             let previous = previous.as_ref();
             if facts.reachable && previous.is_none_or(|was| !was.reachable || was.term < facts.term) {
                 to_ask.push(facts.name.clone());
+            }
+            if facts.reachable && previous.is_none_or(|was| !was.reachable) {
+                reconnected.push(facts.name.clone());
             }
             if previous.is_none_or(|was| {
                 was.reachable != facts.reachable || (&was.labels, &was.taint) != (&facts.labels, &facts.taint)
@@ -91,6 +99,19 @@ impl Home {
             self.agenda.wake_all(self.apps.keys().copied());
         }
         to_ask.iter().for_each(|cluster| self.poll_cluster(now, cluster));
+        if !reconnected.is_empty() {
+            self.await_former_homes(now, &reconnected);
+        }
+    }
+
+    fn await_former_homes(&mut self, now: BootTime, reconnected: &[ClusterName]) {
+        for uid in &self.index.with_former_home {
+            let Some(app) = self.apps.get_mut(uid).filter(|app| !app.taken_over) else { continue };
+            let mandates = app.replicas.values_mut().flat_map(|it| it.mandate.iter_mut().chain(&mut it.lost));
+            for held in mandates.filter(|held| reconnected.contains(&held.cluster)) {
+                held.next_send = now + FORMER_HOME_WAIT;
+            }
+        }
     }
 
     /// Makes the polls of all copies in a cluster due.

@@ -45,6 +45,7 @@ mod node_ports;
 mod note;
 mod ordered_runs;
 mod overrides;
+mod ownership;
 mod pacing;
 mod packed_backups;
 mod passes;

@@ -66,6 +66,17 @@ pub enum HomeNote {
     DeletionWaits(AppUid, AppName, Vec<MemberId>),
     /// Another home now owns an application of this one, under the given epoch.
     Superseded(AppUid, AppName, Epoch),
+    /// Two homes have accepted different changes, and one is discarded.
+    ChangeConflict {
+        /// The application.
+        app: AppUid,
+        /// Its name.
+        name: AppName,
+        /// The home whose state stays.
+        kept: MemberId,
+        /// The home whose last apply or delete is discarded.
+        discarded: MemberId,
+    },
     /// An application is being deleted because another home has an earlier one with the same name.
     LostNameConflict(AppUid, Claim),
     /// An application was updated from a keeper or a lead because the journal was out of date.

@@ -4,7 +4,7 @@ use codeco_protocol::ids::{AppUid, ServiceName};
 use codeco_protocol::run::RunOrders;
 use codeco_protocol::units::{BootTime, WallTime};
 
-use super::apply::Renewal;
+use super::apply::Trigger;
 use super::{AppliedSpec, ApplyError, Home, HomeOutput, ServiceSpec};
 
 /// The reason why no run was ordered. Nothing was changed.
@@ -60,6 +60,6 @@ impl Home {
             held.ask_again = BootTime(0);
         }
         let spec = app.spec.clone();
-        Ok(self.store_spec(now, wall, spec, &jobs, Renewal::Run, out)?)
+        Ok(self.store_spec(now, wall, spec, &jobs, Trigger::Run, out)?)
     }
 }

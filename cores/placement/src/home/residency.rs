@@ -14,7 +14,7 @@ use codeco_protocol::sources::residency::{
 };
 use codeco_protocol::units::BootTime;
 
-use super::apply::Renewal;
+use super::apply::Trigger;
 use super::regions::{BindError, Hindrance};
 use super::{App, AppSpec, Home, HomeOutput, ServiceSpec};
 use crate::residency::wiring_of;
@@ -359,7 +359,7 @@ impl Home {
                 }
             }
             // `bind` has ruled out every refusal, and the agents would cut the channels of one that slipped through.
-            let _ = self.store_spec(now, wall, spec, &[], Renewal::Restart, out);
+            let _ = self.store_spec(now, wall, spec, &[], Trigger::Automatic, out);
         }
     }
 }

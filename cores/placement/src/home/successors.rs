@@ -2,9 +2,6 @@
 //!
 //! A lead follows an adopter by itself only if its own specification allows adoption. It may have an earlier or a
 //! later one that does not, and would then obey nobody. So the former home answers its reminder with the successor.
-//!
-//! A keeper may also adopt from a backup that lacks the change which forbids adoption. The home does not give way
-//! then. It *takes the application back*, as its own successor under a still higher epoch, and the adopter retires.
 
 use codeco_protocol::extension::Extension;
 use codeco_protocol::ids::{AppUid, MemberId};
@@ -12,8 +9,7 @@ use codeco_protocol::messages::{ControlMessage, Successor};
 use codeco_protocol::token::Epoch;
 
 use super::unknown_mandates::ReportedMandate;
-use super::validation::NUMBER_MAX;
-use super::{AdoptionPolicy, App, Home, HomeOutput, HomeRecord};
+use super::{App, Home, HomeOutput};
 
 fn announcement(to: MemberId, app: AppUid, successor: Epoch) -> HomeOutput {
     let message = ControlMessage::Extension(Extension::of(&Successor::new(app, successor)));
@@ -21,38 +17,22 @@ fn announcement(to: MemberId, app: AppUid, successor: Epoch) -> HomeOutput {
 }
 
 impl Home {
-    /// Takes an application back from a keeper that has it under `adopted`, if the specification forbids adoption.
-    pub(super) fn take_back_from_adopter(&mut self, uid: AppUid, adopted: Epoch, out: &mut Vec<HomeOutput>) {
-        let is_adopted = |app: &&App| {
-            let policy = AdoptionPolicy::of(app);
-            (policy.after.is_none() || policy.fenced)
-                && !app.retired
-                && app.epoch < adopted
-                && app.possible_adopters.contains_key(&adopted.owner)
-        };
-        let Some(app) = self.app(uid).filter(is_adopted).filter(|_| adopted.number < NUMBER_MAX) else {
-            return;
-        };
-        let epoch = Epoch { number: adopted.number + 1, ..app.epoch };
-        let App { generation, created, .. } = *app;
-        self.record(
-            HomeRecord::Applied { app: uid, epoch, generation, spec: app.spec.clone(), created },
-            out,
-        );
+    /// Tells the leaders of an epoch that this home has raised. They accept a higher epoch by themselves only from another member.
+    pub(super) fn announce_epoch(&self, uid: AppUid, epoch: Epoch, out: &mut Vec<HomeOutput>) {
         let leads = self.clusters.values().filter(|facts| facts.reachable).map(|facts| facts.lead);
         out.extend(leads.map(|lead| announcement(lead, uid, epoch)));
     }
 
     /// Answers the reminder of a mandate that this home gave under an epoch that has ended.
     pub(super) fn name_successor(&self, reported: &ReportedMandate<'_>, out: &mut Vec<HomeOutput>) {
-        let &ReportedMandate { term, epoch, replica, .. } = reported;
-        let is_listed = |app: &App| {
-            app.replica(&replica.service, replica.index).is_some_and(|it| it.newest_held().is_some())
+        let &ReportedMandate { cluster, term, epoch, replica, .. } = reported;
+        // A leader passes all assignments of an application to the successor, and would then ignore this home's recalls.
+        let has_recalls_there = |app: &App| {
+            let mut mandates = app.replicas.values().flat_map(|it| it.mandate.iter().chain(&it.lost));
+            mandates.any(|held| held.cluster == *cluster)
         };
         let successor = match self.app(replica.app) {
-            Some(app) if !app.retired => Some(app.epoch),
-            // A retired home recalls the mandates that it still lists.
-            Some(app) if is_listed(app) => None,
+            Some(app) if !app.retired || has_recalls_there(app) => Some(app.epoch),
             None if self.has_deleted(replica.app) => None,
             _ => self.other_home(replica.app),
         };

@@ -46,8 +46,12 @@ impl Home {
         if self.apps.contains_key(&uid) || self.find(&context.namespace, &context.name).is_some() {
             return Err(TakeOverError::NameTaken);
         }
-        let records =
-            AppRecords(backup.records(uid)).into_backup().ok().filter(|_| self.apps.len() < APPS_MAX);
+        // A former home that took a `fence` service back could assign a replica that this one has moved.
+        let mut log = backup.change_log();
+        log.overrule(&backup.change_log());
+        let mut records = backup.records(uid);
+        records.push(super::ownership::log_record(uid, &log));
+        let records = AppRecords(records).into_backup().ok().filter(|_| self.apps.len() < APPS_MAX);
         let records = records.ok_or(TakeOverError::Full)?;
         let epoch = Epoch { number: backup.epoch.number.saturating_add(1), owner: self.config.id };
         self.record(HomeRecord::Restored { app: uid, epoch, records }, out);

@@ -599,6 +599,7 @@ mod mandates;
 mod moving_out;
 mod name_conflicts;
 mod overrides;
+mod ownership;
 mod places;
 mod plan;
 mod ranges;

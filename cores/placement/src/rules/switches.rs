@@ -134,6 +134,8 @@ pub enum Rule {
     UnprovenCopyIsNotParked,
     /// `lead/ranges.rs`: a parked replica keeps its version until the new one has served in its cluster.
     SparesAwaitProof,
+    /// `home/ownership.rs`: of two homes, the one with the latest change goes on, whatever their epochs are.
+    LatestChangePrevails,
 }
 
 #[cfg(debug_assertions)]

@@ -93,7 +93,7 @@ pub(super) fn home_and_keeper(partition: PartitionPolicy) -> (Fixture, Fixture) 
 
 /// Returns the old home, the keeper that has just adopted its application, and the messages that the keeper
 /// sent.
-fn adopted() -> (Fixture, Fixture, Vec<(MemberId, M)>) {
+pub(super) fn adopted() -> (Fixture, Fixture, Vec<(MemberId, M)>) {
     let (old, mut keeper) = home_and_keeper(PartitionPolicy::Autonomous);
     keeper.feed_peers(&[KEEPER], &[]);
     keeper.now = keeper.now + ADOPT_AFTER;
@@ -320,12 +320,21 @@ fn home_takes_back_a_mandate_that_its_successor_does_not_know_of() {
     spec.services[0].replicas = 3;
     let asked = old.apply(spec);
     assert_eq!(offers(&old.answer_bids(&asked, EAST)).len(), 1);
+    // The adopter has the later generation, and so stays the home.
+    for more in [1, 2] {
+        let mut spec = adoptable(PartitionPolicy::Autonomous);
+        spec.services[0].max_unavailable += more;
+        keeper.apply(spec);
+    }
     keeper.now = keeper.now + Micros::from_secs(1);
     let backup = backup_sent_to(&keeper.feed_keepers(&[OTHER, WEST]), OLD);
     old.receive_backup_message(KEEPER, backup);
     let sent = old.advance(Micros::from_secs(1));
     assert_eq!(recalls(&sent), [2], "{sent:?}");
     assert_eq!(old.restart().home.apps().count(), 1, "not forgotten by a restart");
+    let (holder, epoch) = (old.holder(2), Epoch { number: 1, owner: OLD });
+    let reminder = M::Holds { term: term(1, holder), epoch, mandate: MandateId(1), replica: replica(0) };
+    assert_eq!(successors(&old.receive(holder, reminder)), [], "that leader must still obey the recall");
     old.return_mandate(old.holder(2), 2);
     let epoch = Epoch { number: 1, owner: OLD };
     // The revision `u64::MAX` confirms that a backup was dropped.

@@ -2,7 +2,7 @@
 
 use codeco_protocol::api::{API_VERSION, FleetRules};
 
-use super::adoption::{KEEPER, OLD, OTHER, adoptable, backup_sent_to};
+use super::adoption::{KEEPER, OLD, OTHER, backup_sent_to};
 use super::inquiry::{EPOCH, NEXT_EPOCH, applied_as, backup_of, stored};
 use super::scale::numbered;
 use super::*;
@@ -46,7 +46,7 @@ fn unacknowledged_backup_is_repeated_to_the_two_most_preferred_standbys() {
     assert!(!fixture.home.has_keepers());
     fixture.feed_keepers(&[OLD, KEEPER]);
     assert!(fixture.home.has_keepers());
-    assert_eq!(backups_in(&fixture.apply(adoptable(PartitionPolicy::Autonomous))), [(OLD, 1), (KEEPER, 1)]);
+    assert_eq!(backups_in(&fixture.apply(app(2, 100))), [(OLD, 1), (KEEPER, 1)]);
     assert_eq!(backups_in(&fixture.feed_keepers(&[OTHER])), [], "the resend interval has not passed");
     assert_eq!(backups_in(&fixture.advance(SECOND)), [(OTHER, 1)]);
     fixture.feed_keepers(&[OTHER, KEEPER, OLD]);

@@ -12,7 +12,7 @@ use codeco_protocol::units::BootTime;
 
 use super::policy::Policy;
 use super::run::{Halt, Run};
-use crate::home::apply::Renewal;
+use crate::home::apply::Trigger;
 use crate::home::{
     App, AppSpec, Binding, ClusterFacts, Elsewhere, Home, HomeNote, HomeOutput, HomeRecord, Mark, ServiceSpec,
 };
@@ -177,7 +177,7 @@ impl Home {
         let wall = app.created;
         match self.fallback_spec(uid, app, reason) {
             Ok((Binding { spec, others, .. }, rollback)) => {
-                if self.store_spec(now, wall, spec, &[], Renewal::Restart, out).is_ok() {
+                if self.store_spec(now, wall, spec, &[], Trigger::Automatic, out).is_ok() {
                     self.rebind(now, &others, out);
                     out.push(HomeOutput::Note(HomeNote::RolledBack(uid, name, rollback)));
                 }

@@ -107,6 +107,7 @@ fn unmarked_rollbacks(uid: AppUid, app: &App, earlier: &[Earlier]) -> Vec<Mark> 
     let resolve = |manifest: &CodecoApp| Some(app_spec(manifest.resolve(0).ok()?, manifest, uid));
     let specs: Vec<(&RangeInclusive<u64>, AppSpec)> =
         earlier.iter().filter_map(|(range, manifest)| Some((range, resolve(manifest.as_ref()?)?))).collect();
+    let first_unambiguous = app.change_log().ambiguous_until.saturating_add(1);
     let mut marks = Vec::new();
     // A job runs again after any change, and a follower moves with the services that it follows. A manifest does
     // not tell the labels that overrides went by, or a bound, so such a service has its rollbacks in its tracks.
@@ -131,8 +132,9 @@ fn unmarked_rollbacks(uid: AppUid, app: &App, earlier: &[Earlier]) -> Vec<Mark> 
             continue;
         }
         for (range, spec) in specs.iter().filter(|(range, _)| *range.end() < service.spec.generation) {
-            if is_same(spec) && !app.is_restored(service, *range.end()) {
-                marks.push(Mark::Restored { service: service.name.clone(), generations: (*range).clone() });
+            let generations = first_unambiguous.max(*range.start())..=*range.end();
+            if is_same(spec) && !generations.is_empty() && !app.is_restored(service, *range.end()) {
+                marks.push(Mark::Restored { service: service.name.clone(), generations });
             }
         }
     }

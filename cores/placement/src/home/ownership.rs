@@ -1,0 +1,231 @@
+//! Decides between two homes of one application, which meet when one receives the other's backup.
+//!
+//! Leaders obey the higher epoch, but an epoch says nothing about content: a standby may have adopted from an outdated
+//! backup. So the home with the latest change prevails, and raises its epoch if it must. It already has the history
+//! and the object payloads of that change, so nothing has to be transferred.
+//!
+//! The other home retires only once the prevailing one has *accounted for* it: a discarded change has been reported,
+//! and no generation number stands for two workloads. Until then each keeps sending its backup.
+
+use std::cmp::Ordering;
+
+use codeco_protocol::change_log::ChangeLog;
+use codeco_protocol::extension::Extension;
+use codeco_protocol::ids::{AppUid, ReplicaId, ServiceName};
+use codeco_protocol::in_place::InPlaceVersion;
+use codeco_protocol::token::{Epoch, MandateId};
+use codeco_protocol::units::WallTime;
+
+use super::validation::NUMBER_MAX;
+use super::{AdoptionPolicy, App, Home, HomeNote, HomeOutput, HomeRecord, ServiceSpec};
+use crate::extensions::ExtensionChange;
+use crate::rules::Rule;
+
+/// A home's next step after it has met another.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Verdict {
+    /// Nothing is to be done here.
+    Wait,
+    /// This home has the latest change.
+    Prevail,
+    /// The manifest forbids adoption, so this home goes on whatever its adopter has changed.
+    Overrule,
+    Retire,
+}
+
+impl App {
+    pub(super) fn change_log(&self) -> ChangeLog {
+        self.extensions.get("").unwrap_or_default()
+    }
+
+    /// The deletion and the generation order what no log has: the changes of a home itself, and those made by 0.3.0.
+    fn content_rank(&self) -> impl Ord + use<> {
+        (self.change_log().rank(), self.deleting, self.generation)
+    }
+}
+
+/// Returns the services of `winner` that would mistake a copy of the loser's version for an up-to-date one.
+fn ambiguous_services(winner: &App, loser: &App) -> Vec<ServiceName> {
+    let have_diverged = !winner.change_log().includes(&loser.change_log());
+    let is_ambiguous = |ours: &&ServiceSpec| {
+        let Some(theirs) = loser.service(&ours.name) else { return false };
+        match theirs.spec.generation.cmp(&ours.spec.generation) {
+            Ordering::Greater => true,
+            Ordering::Equal => !theirs.spec.has_same_template(&ours.spec) || !theirs.has_selectors_of(ours),
+            Ordering::Less => {
+                have_diverged && (winner.has_tracks(ours) || winner.is_restored(ours, theirs.spec.generation))
+            }
+        }
+    };
+    winner.spec.services.iter().filter(is_ambiguous).map(|service| service.name.clone()).collect()
+}
+
+/// Returns `true` if leaders may have a version from `loser` that the offers of `winner` would not replace.
+fn needs_new_generation(winner: &App, loser: &App) -> bool {
+    !winner.deleting
+        && (loser.generation > winner.generation
+            || loser.spec.in_place_version() > winner.spec.in_place_version()
+            || !ambiguous_services(winner, loser).is_empty())
+}
+
+fn has_accounted_for(winner: &App, loser: &App) -> bool {
+    winner.epoch > loser.epoch
+        && winner.change_log().includes(&loser.change_log())
+        && !needs_new_generation(winner, loser)
+}
+
+/// Returns the event for a change that is lost when `winner` replaces `loser`.
+fn conflict(winner: &App, loser: &App) -> Option<HomeOutput> {
+    let agree = winner.deleting == loser.deleting
+        && (winner.deleting || winner.spec.manifest_json == loser.spec.manifest_json);
+    if agree || winner.change_log().includes(&loser.change_log()) {
+        return None;
+    }
+    Some(HomeOutput::Note(HomeNote::ChangeConflict {
+        app: winner.spec.context.uid,
+        name: winner.spec.context.name.clone(),
+        kept: winner.epoch.owner,
+        discarded: loser.epoch.owner,
+    }))
+}
+
+/// Returns the assignments that both homes know. They pass to the successor, and are not recalled.
+fn common_mandates(uid: AppUid, local: &App, other: &App) -> Vec<(ReplicaId, MandateId)> {
+    let mut common = Vec::new();
+    for ((service, index), theirs) in &other.replicas {
+        let Some(ours) = local.replica(service, *index) else { continue };
+        for held in theirs.mandate.iter().chain(&theirs.lost) {
+            // Both homes may have given a replica's first assignment, each to a different cluster.
+            if ours
+                .mandate
+                .iter()
+                .chain(&ours.lost)
+                .any(|own| own.id == held.id && own.cluster == held.cluster)
+            {
+                common.push((ReplicaId { app: uid, service: service.clone(), index: *index }, held.id));
+            }
+        }
+    }
+    common
+}
+
+impl Home {
+    /// Journals the time of a user's apply or delete.
+    pub(super) fn log_change(&mut self, uid: AppUid, wall: WallTime, out: &mut Vec<HomeOutput>) {
+        let Some(mut log) = self.app(uid).map(App::change_log) else { return };
+        log.note_change(self.config.id, wall);
+        self.record(log_record(uid, &log), out);
+    }
+
+    /// Handles a backup that another member has sent as the home of one of this home's applications.
+    pub(super) fn meet_other_home(
+        &mut self,
+        uid: AppUid,
+        epoch: Epoch,
+        records: &[u8],
+        out: &mut Vec<HomeOutput>,
+    ) {
+        let Some(local) = self.app(uid) else { return };
+        let Some(mut other) = App::from_backup(uid, records) else { return };
+        other.epoch = epoch;
+        if local.retired {
+            // The successor may since have given an assignment of the same number, whose leader ignores this home.
+            let common = common_mandates(uid, local, &other);
+            if !common.is_empty() && self.backups.get(&uid).is_some_and(|backup| backup.epoch == epoch) {
+                self.record(HomeRecord::Retired { app: uid, common }, out);
+            }
+            return;
+        }
+        let mut log = local.change_log();
+        match self.verdict(local, &other) {
+            Verdict::Wait => {}
+            Verdict::Prevail => self.prevail(uid, &other, log, out),
+            Verdict::Overrule => {
+                log.overrule(&other.change_log());
+                self.prevail(uid, &other, log, out);
+            }
+            Verdict::Retire => {
+                let name = local.spec.context.name.clone();
+                out.extend(conflict(&other, local));
+                self.record(
+                    HomeRecord::Retired { app: uid, common: common_mandates(uid, local, &other) },
+                    out,
+                );
+                out.push(HomeOutput::Note(HomeNote::Superseded(uid, name, epoch)));
+            }
+        }
+    }
+
+    fn verdict(&self, local: &App, other: &App) -> Verdict {
+        let sender = other.epoch.owner;
+        let is_hub = self.peers.overview.hubs.contains(&sender);
+        let was_taken_from =
+            local.taken_over && local.former_home == Some(sender) && other.epoch < local.epoch;
+        let may_be_home = is_hub || was_taken_from || local.possible_adopters.contains_key(&sender);
+        let is_settled = has_accounted_for(local, other) && local.content_rank() >= other.content_rank();
+        if !may_be_home || is_settled || other.epoch.number >= NUMBER_MAX {
+            return Verdict::Wait;
+        }
+        if !Rule::LatestChangePrevails.is_enabled() {
+            return if other.epoch > local.epoch { Verdict::Retire } else { Verdict::Wait };
+        }
+        // If an adopter could overrule too, two homes would take the application from each other for ever.
+        let is_adopter = local.possible_adopters.contains_key(&self.config.id);
+        if !AdoptionPolicy::of(local).allows_adoption() && !is_hub && !is_adopter {
+            return Verdict::Overrule;
+        }
+        let prevails = match local.content_rank().cmp(&other.content_rank()) {
+            Ordering::Greater => true,
+            Ordering::Equal => local.epoch < other.epoch && !has_accounted_for(other, local),
+            Ordering::Less => false,
+        };
+        // A hub of 0.3.0 does not log its take-over, but nothing else gives such an application another home.
+        let is_taken_over = local.possible_adopters.is_empty() && other.epoch > local.epoch;
+        if prevails && !is_taken_over {
+            Verdict::Prevail
+        } else if prevails || has_accounted_for(other, local) {
+            Verdict::Retire
+        } else {
+            Verdict::Wait
+        }
+    }
+
+    /// Accounts for the other home, which retires when it gets the next backup.
+    fn prevail(&mut self, uid: AppUid, other: &App, mut log: ChangeLog, out: &mut Vec<HomeOutput>) {
+        let Some(local) = self.app(uid) else { return };
+        out.extend(conflict(local, other));
+        let App { mut epoch, mut generation, created, .. } = *local;
+        if epoch < other.epoch {
+            epoch.number = other.epoch.number + 1;
+        }
+        if needs_new_generation(local, other) || !log.includes(&other.change_log()) {
+            log.ambiguous_until = log.ambiguous_until.max(other.generation);
+        }
+        let mut spec = local.spec.clone();
+        if needs_new_generation(local, other) {
+            generation = local.next_generation().max(other.generation + 1);
+            let renewed = ambiguous_services(local, other);
+            for service in &mut spec.services {
+                if renewed.contains(&service.name) {
+                    service.spec.generation = generation;
+                }
+                if other.spec.in_place_version() > local.spec.in_place_version() {
+                    service
+                        .spec
+                        .set_in_place_version(Some(InPlaceVersion { epoch: epoch.number, generation }));
+                }
+            }
+            self.lay_tracks(Some(local), &mut spec, generation, &renewed);
+        }
+        self.record(HomeRecord::Applied { app: uid, epoch, generation, spec, created }, out);
+        // The log comes last, so that a home that crashes in between repeats this step.
+        log.include(&other.change_log());
+        self.record(log_record(uid, &log), out);
+        self.announce_epoch(uid, epoch, out);
+    }
+}
+
+pub(super) fn log_record(app: AppUid, log: &ChangeLog) -> HomeRecord {
+    let change = ExtensionChange::Set { key: String::new(), extension: Extension::of(log) };
+    HomeRecord::Extended { app: Some(app), change }
+}

@@ -1,0 +1,196 @@
+//! Tests of an application that has had two homes at once. Members 0, 1 and 2 exchange real backups, and 0 is the first
+//! home.
+
+use super::simulated_fleet::manifest;
+use super::*;
+
+const APP: AppUid = AppUid(1);
+const ALL: &[usize] = &[0, 1, 2];
+
+struct Members(Vec<Fixture>);
+
+fn id(member: usize) -> MemberId {
+    MemberId(20 + member as u128)
+}
+
+fn version(number: u32) -> AppSpec {
+    manifest(number, "adoptAfter: 10s")
+}
+
+impl Members {
+    fn new() -> Self {
+        let mut members = Self((0..4).map(|member| Fixture::for_member(id(member), vec![])).collect());
+        members.apply(0, version(1), 0);
+        members.run(ALL);
+        members
+    }
+
+    /// Returns members of which 1 was cut off, and has adopted the application.
+    fn split() -> Self {
+        let mut members = Self::new();
+        members.run(&[1]);
+        assert_eq!(members.homes(ALL), [(0, 1), (1, 1)]);
+        members
+    }
+
+    /// Lets half a minute pass for the members of one partition.
+    fn run(&mut self, connected: &[usize]) {
+        let ids = Vec::from_iter(connected.iter().copied().map(id));
+        for member in connected.iter().copied().cycle().take(30 * connected.len()) {
+            let held = |other: &usize| {
+                let home = &self.0[*other].home;
+                let epoch = home.backup(APP).map(|it| it.epoch).or(home.app(APP).map(|it| it.epoch))?;
+                Some((id(*other), epoch))
+            };
+            let holders = Vec::from_iter(connected.iter().filter_map(held));
+            let others = Vec::from_iter(ids.iter().copied().filter(|other| *other != id(member)));
+            let fixture = &mut self.0[member];
+            let mut sent = fixture.feed_peers(&ids, &holders);
+            sent.extend(fixture.feed_keepers(&others));
+            sent.extend(fixture.advance(Micros::from_secs(1)));
+            self.deliver(member, sent, connected);
+        }
+    }
+
+    fn deliver(&mut self, from: usize, sent: Vec<(MemberId, M)>, connected: &[usize]) {
+        for (to, message) in sent {
+            if let Some(to) = connected.iter().copied().find(|member| id(*member) == to) {
+                let answers = self.0[to].receive_backup_message(id(from), message);
+                self.deliver(to, answers, connected);
+            }
+        }
+    }
+
+    fn apply(&mut self, member: usize, spec: AppSpec, time: u64) {
+        let (fixture, mut out) = (&mut self.0[member], vec![]);
+        fixture.home.apply(fixture.now, WallTime(time), spec, &mut out).unwrap();
+        fixture.carry_out(out);
+    }
+
+    /// Returns those of `members` that have the application, each with its version.
+    fn homes(&self, members: &[usize]) -> Vec<(usize, u32)> {
+        let home = |member: &usize| {
+            let app = self.0[*member].home.app(APP).filter(|app| !app.retired)?;
+            Some((*member, app.spec.services[0].spec.containers[0].image[1..].parse().unwrap()))
+        };
+        members.iter().filter_map(home).collect()
+    }
+
+    fn generation_at(&self, member: usize) -> u64 {
+        self.0[member].home.app(APP).unwrap().spec.services[0].spec.generation
+    }
+
+    /// Returns the homes whose change was reported as discarded.
+    fn conflicts(&self) -> Vec<MemberId> {
+        let discarded = |note: &HomeNote| match note {
+            HomeNote::ChangeConflict { discarded, .. } => Some(*discarded),
+            _ => None,
+        };
+        self.0.iter().flat_map(|fixture| &fixture.notes).filter_map(discarded).collect()
+    }
+}
+
+#[test]
+fn change_at_either_home_survives_the_reconnect_and_keeps_its_generation() {
+    for changed in [0, 1] {
+        let mut members = Members::split();
+        members.apply(changed, version(2), 10);
+        members.run(ALL);
+        assert_eq!(members.homes(ALL), [(changed, 2)]);
+        assert_eq!((members.generation_at(changed), members.conflicts()), (2, vec![]));
+    }
+}
+
+#[test]
+fn deletion_at_either_home_survives_the_reconnect_and_leaves_no_backup() {
+    for deleting in [0, 1] {
+        let mut members = Members::split();
+        members.0[deleting].delete();
+        members.run(ALL);
+        assert_eq!((members.homes(ALL), members.conflicts()), (vec![], vec![]));
+        assert!(members.0.iter().all(|fixture| fixture.home.backup(APP).is_none()));
+    }
+}
+
+#[test]
+fn later_of_two_concurrent_changes_gets_a_new_generation_and_the_other_is_reported() {
+    for (earlier, later) in [(0, 1), (1, 0)] {
+        let mut members = Members::split();
+        members.apply(earlier, version(2), 10);
+        members.apply(later, version(3), 20);
+        members.run(ALL);
+        assert_eq!(members.homes(ALL), [(later, 3)]);
+        assert_eq!((members.generation_at(later), members.conflicts()), (3, vec![id(earlier)]));
+    }
+}
+
+#[test]
+fn first_home_overrules_its_adopter_if_both_have_forbidden_adoption() {
+    let mut members = Members::split();
+    members.apply(0, manifest(2, ""), 10);
+    members.apply(1, manifest(3, ""), 20);
+    members.run(ALL);
+    assert_eq!(members.homes(ALL), [(0, 2)]);
+    assert!(members.conflicts().contains(&id(1)));
+}
+
+#[test]
+fn former_standby_is_kept_up_to_date() {
+    let mut members = Members::new();
+    members.run(&[0, 1, 3]);
+    members.apply(0, version(2), 10);
+    members.run(&[0, 1, 2, 3]);
+    members.run(&[3]);
+    assert_eq!(members.homes(&[3]), [(3, 2)]);
+}
+
+#[test]
+fn change_survives_on_a_standby_that_was_off_during_the_adoption() {
+    let mut members = Members::split();
+    members.apply(0, version(2), 10);
+    members.run(&[0, 2]);
+    members.run(&[1, 2]);
+    assert_eq!(members.homes(&[1, 2]), [(2, 2)]);
+}
+
+#[test]
+fn home_steps_down_after_two_successive_adoptions() {
+    let mut members = Members::split();
+    members.run(&[1, 3]);
+    members.run(&[3]);
+    members.run(&[0, 3]);
+    assert_eq!(members.homes(&[0, 3]), [(3, 1)]);
+}
+
+#[test]
+fn take_over_stands_against_a_change_that_its_backup_lacked_and_reports_it() {
+    let mut members = Members::new();
+    members.apply(0, version(2), 10);
+    let hub = &mut members.0[1];
+    hub.feed_peers(&[], &[]);
+    let backup = hub.home.backup(APP).unwrap().app(APP).unwrap();
+    hub.home.take_over(hub.now, APP, &backup, &mut vec![]).unwrap();
+    members.run(ALL);
+    assert_eq!((members.homes(ALL), members.conflicts()), (vec![(1, 1)], vec![id(0)]));
+}
+
+#[test]
+fn adopter_gives_the_former_home_time_before_it_offers_to_a_reconnected_cluster() {
+    let (_, mut adopter, _) = adoption::adopted();
+    adopter.feed(HomeInput::Clusters(vec![]));
+    adopter.advance(Micros::from_secs(20));
+    assert_eq!(offers(&adopter.feed_clusters()), []);
+    assert_eq!(offers(&adopter.advance(Micros::from_secs(5))).len(), 2);
+}
+
+#[test]
+fn rollback_after_a_conflict_trusts_no_generation_that_both_homes_have_used() {
+    let mut members = Members::split();
+    members.apply(1, version(2), 10);
+    members.apply(0, version(3), 20);
+    members.run(ALL);
+    members.apply(0, version(4), 30);
+    members.apply(0, version(3), 40);
+    let app = members.0[0].home.app(APP).unwrap();
+    assert_eq!([2, 3].map(|generation| app.is_up_to_date(&app.spec.services[0], generation)), [false, true]);
+}
