@@ -17,6 +17,7 @@ mod engine;
 pub mod fleet;
 mod generator;
 pub mod membership;
+mod oracles;
 mod places;
 mod ranges;
 pub mod schedules;

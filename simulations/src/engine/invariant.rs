@@ -23,6 +23,8 @@ pub enum Invariant {
     Stops,
     /// I6 for deletions: a deleted application never returns.
     Deleted,
+    /// I6 for changes: the last acknowledged apply or delete stays in force.
+    Acknowledged,
     /// I2 for attempts: an attempt that a node has closed never runs there.
     Closed,
     /// A snapshot is equivalent to the journal records it replaces.
@@ -122,6 +124,7 @@ impl fmt::Display for Invariant {
             Self::Unknown => "I5: unknown is never free, absent or zero",
             Self::Stops => "I6: what runs is stopped only by a newer decision",
             Self::Deleted => "I6: the deleted never return",
+            Self::Acknowledged => "I6: the last acknowledged apply or delete stays in force",
             Self::Closed => "I2: an attempt that its node calls closed never runs there",
             Self::Journal => "journal: a snapshot stands for the records it replaces",
             Self::Durable => "journal: what was promised to others is there after a crash",

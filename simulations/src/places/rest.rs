@@ -43,7 +43,7 @@ pub(crate) struct Judged<'a, S> {
     pub(crate) home_cluster: Option<usize>,
     pub(crate) app: &'a App,
     pub(crate) service: &'a ServiceSpec,
-    /// True if the application has changed its home, which may give a generation's number to another specification.
+    /// True if the application has changed its home, which then does not know where earlier versions left data.
     pub(crate) has_changed_home: bool,
     pub(crate) has_home_restarted: bool,
     /// True if a home that this one does not hear has an application of the same name.
@@ -189,9 +189,6 @@ impl<S: Scene> Judged<'_, S> {
             }
             _ => {}
         }
-        // An adopter lacks the last changes of the former home, and leaves their copies alone.
-        let is_ahead = self.has_changed_home
-            && copies.iter().any(|(_, process)| process.workload.spec.generation > service.spec.generation);
         Ok(match copies[..] {
             [(host, process)]
                 if place.spot == Spot::Node(host)
@@ -201,7 +198,6 @@ impl<S: Scene> Judged<'_, S> {
                 Standing::Cordoned
             }
             _ if self.is_unknown(place.spot)
-                || is_ahead
                 || self.awaits_data_of_past_run(place)
                 || self.has_unheard_rival
                 || !self.has_room(place, copies.first().copied().or_else(|| self.converting_copy(place)))
@@ -243,7 +239,6 @@ impl<S: Scene> Judged<'_, S> {
         };
         let has_room = service.spread.per_cluster.is_none()
             && service.max_unavailable > 0
-            && !self.has_changed_home
             && !self.has_unheard_rival
             && scene.hosts().any(is_spare);
         Ok(match copies.len() {
@@ -357,9 +352,7 @@ impl<S: Scene> Judged<'_, S> {
         check(accepted.is_some_and(|(.., accepted)| accepted == token), Invariant::Converges, || {
             format!("{replica} runs under {token}, its home has {accepted:?}")
         })?;
-        if self.has_changed_home {
-            return Ok(());
-        }
+
         let expected = scene.workload_in(scene.cluster_of(host), service);
         for (holder, held) in [("node", Some(spec)), ("lead", at_lead.map(|mandate| &mandate.spec))] {
             check(held.is_some_and(|held| is_same_version(held, &expected)), Invariant::Agreement, || {

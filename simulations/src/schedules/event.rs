@@ -97,6 +97,7 @@ pub(crate) enum Event {
     Fault,
     // A restart or a cut, in a schedule that draws manifests.
     Outage,
+    SplitHomes,
     ClockJumps,
     // The cores are told the time, and the homes the state of the nodes and of each other.
     Gossip,

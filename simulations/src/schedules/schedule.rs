@@ -110,6 +110,7 @@ fn run_with(draw: Draw, seed: u64, log: EventLog) -> Result<Outcome, Box<Failure
             world.draw_residency(seed);
             world.draw_scaling(seed);
             world.draw_pulls(seed);
+            world.draw_split_homes(seed);
         }
     }
     let result = catch_unwind(AssertUnwindSafe(|| run_to_convergence(&mut world)));

@@ -192,7 +192,7 @@ impl World {
 
     /// Sends a message in the name of `sender`, because the two homes share one machine.
     pub(crate) fn send_as(&mut self, sender: MemberId, from: usize, to: MemberId, message: &ControlMessage) {
-        let Some(&machine) = self.machines.get(&to) else { return };
+        let Some((from, machine)) = self.route(sender, from, to) else { return };
         let plan = self.network.plan_delivery(from, machine, &mut self.rng);
         self.counts.cut += u64::from(plan.cut);
         self.counts.delayed += u64::from(plan.held_up);
@@ -264,6 +264,10 @@ impl World {
             Event::Chore => self.step_chore(),
             Event::Fault => self.inject_fault(),
             Event::Outage => self.cause_outage(),
+            Event::SplitHomes => {
+                self.split_homes();
+                Ok(())
+            }
             Event::ClockJumps => {
                 self.jump_clocks();
                 Ok(())
@@ -429,6 +433,7 @@ impl World {
             traits: lead.traits(),
         };
         let (number, sent) = (cluster.summaries, self.now);
+        self.note_summary_in_split(self.nodes[node].cluster, &facts);
         for delay in self.network.plan_delivery(node, self.home_machine(), &mut self.rng).arrivals {
             self.after(delay, Event::Summary { number, sent, facts: facts.clone() });
         }
@@ -511,7 +516,7 @@ impl World {
             Draw::Workloads => self.gossip_with_peer(&list)?,
             Draw::Manifests => {
                 self.describe_clusters(&mut list);
-                self.feed_peer(HomeInput::Clusters(list.clone()))?;
+                self.feed_peer(HomeInput::Clusters(self.clusters_seen_by_peer(list.clone())))?;
             }
         }
         self.feed_home(HomeInput::Clusters(list))

@@ -18,6 +18,7 @@ use super::run_lists::RunLists;
 use super::runs::{EndedRun, OwedRun};
 use crate::engine::invariant::{Invariant, Violation, check};
 use crate::generator::Sight;
+use crate::oracles::Acknowledged;
 use crate::places::{Place, Room, Spot, has_data};
 use crate::ranges::Ranges;
 use crate::schedules::world::World;
@@ -28,6 +29,7 @@ pub(crate) struct History {
     /// `None` unless the run scales.
     pub(crate) ranges: Option<Ranges>,
     pub(super) pulls: Pulls,
+    pub(super) requests: Acknowledged,
     /// The true time at which each application was first applied.
     pub(super) created: BTreeMap<AppUid, WallTime>,
     /// The highest token with which a `fence` copy has started.
@@ -114,8 +116,9 @@ impl World {
                     format!("{replica} gets a mandate for {cluster}")
                 })?;
             }
-            HomeRecord::Adopted { app, .. } | HomeRecord::Restored { app, .. } if seat == Seat::Second => {
-                // Both homes may act until they meet, and the changes of the first are lost.
+            HomeRecord::Restored { .. } if seat == Seat::First => {}
+            HomeRecord::Adopted { app, .. } | HomeRecord::Restored { app, .. } => {
+                // Both homes may act until they meet.
                 self.drawn.count_sight(Sight::HomeReplaced);
                 self.oracle.excused.insert(*app);
             }
@@ -221,6 +224,9 @@ impl World {
         ) = note
         {
             self.history.owed_rollbacks.clear();
+        }
+        if let HomeNote::ChangeConflict { app, .. } = note {
+            self.history.requests.note_conflict(*app);
         }
         if let HomeNote::DataLeft(replica, ..) = note {
             self.history.said_to_leave_data.insert(replica.clone());

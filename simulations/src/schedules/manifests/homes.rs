@@ -7,6 +7,7 @@ use codeco_protocol::token::MandateId;
 use codeco_protocol::units::BootTime;
 
 use crate::engine::invariant::Violation;
+use crate::oracles::{Answer, Request};
 use crate::schedules::peer::gossip_view_of;
 use crate::schedules::world::World;
 
@@ -78,6 +79,16 @@ impl World {
         }
     }
 
+    /// Tells the oracle of a request that the home at `seat` has just accepted.
+    pub(super) fn note_request(&mut self, seat: Seat, app: AppUid, request: Request) {
+        let home = match (seat, &self.peer) {
+            (Seat::Second, Some(peer)) => peer.id,
+            _ => self.home.config.id,
+        };
+        let answer = if self.home_at(seat).is_some() { Answer::Acknowledged } else { Answer::Missing };
+        self.history.requests.note_request(app, home, request, answer);
+    }
+
     /// Gives each home new rules together with the labels that they correct, as its shell does.
     pub(super) fn tell_homes_rules(&mut self) -> Result<(), Violation> {
         for seat in Seat::BOTH {
@@ -131,6 +142,7 @@ impl World {
     /// Returns what the home at `seat` knows of the other members. Both homes count as hubs.
     fn view_from(&self, seat: Seat) -> PeerOverview {
         let other: Option<(MemberId, &Home)> = match seat {
+            _ if self.split_cluster().is_some() => None,
             Seat::First => self.peer.as_ref().map(|peer| (peer.id, &peer.home)),
             Seat::Second => self.home.home.as_ref().map(|home| (self.home.config.id, home)),
         };

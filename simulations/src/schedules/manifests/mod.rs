@@ -20,6 +20,7 @@ mod scaling;
 mod scene;
 mod setting;
 mod sources;
+mod split_homes;
 
 pub(crate) use history::History;
 pub(crate) use homes::Seat;

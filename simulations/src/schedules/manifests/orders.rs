@@ -13,6 +13,7 @@ use codeco_protocol::ids::{AppUid, ServiceName};
 use super::{Seat, Weather};
 use crate::engine::invariant::{Invariant, Violation, check};
 use crate::generator::{self, Change, Dice, Habit, Order, Pause, Step, sites};
+use crate::oracles::Request;
 use crate::places::Room;
 use crate::schedules::event::Event;
 use crate::schedules::world::World;
@@ -199,6 +200,9 @@ impl World {
             }
             manifest = self.setting.generator.manifest(name, &mut self.rng);
         }
+        if self.setting.splits_homes {
+            super::split_homes::allow_adoption(&mut manifest);
+        }
         self.wire_new(&mut manifest);
         self.apply(&Target { seat, uid, manifest }, &[])
     }
@@ -214,6 +218,9 @@ impl World {
             self.now,
             format_args!("{:?} home applies {:?} {}", target.seat, target.uid, spec.manifest_json),
         );
+        let present = self.home_at(target.seat).and_then(|home| home.app(target.uid));
+        let is_edited = present.is_none_or(|app| app.spec.manifest_json != spec.manifest_json);
+        let request = Request::Apply { manifest_json: spec.manifest_json.clone() };
         let at_rest = self.services_at_rest(target.seat, target.uid);
         let wall = self.wall_of(self.home_machine());
         let nodes = self.reachable_nodes();
@@ -235,6 +242,12 @@ impl World {
             }
         })?;
         self.log.line(self.now, format_args!("its answer: {answer:?}"));
+        if let Some(Ok(applied)) = answer
+            && applied.changed
+            && is_edited
+        {
+            self.note_request(target.seat, applied.uid, request);
+        }
         self.watch_change(target.uid, &target.manifest, &at_rest);
         self.note_owed_rollback(target.uid, &at_rest);
         Ok(Effect::Given)
@@ -340,6 +353,9 @@ impl World {
             answer = Some(home.delete(now, &context.namespace, &context.name, out));
         })?;
         self.log.line(self.now, format_args!("{:?} is deleted: {answer:?}", target.uid));
+        if let Some(Ok(uid)) = answer {
+            self.note_request(target.seat, uid, Request::Delete);
+        }
         Ok(Effect::Given)
     }
 

@@ -21,6 +21,8 @@ impl World {
         }
         for (seat, uid, app) in self.apps() {
             check(!app.deleting, Invariant::Converges, || format!("{uid:?} is still being deleted"))?;
+            let homes = self.apps().filter(|(_, other, _)| *other == uid).count();
+            check(homes == 1, Invariant::Converges, || format!("{uid:?} has two homes"))?;
             for service in &app.spec.services {
                 let Some(home) = self.home_at(seat) else { continue };
                 let has_changed_home = self.oracle.excused.contains(&uid);
@@ -45,6 +47,7 @@ impl World {
                 process.workload.replica
             )));
         }
+        self.history.requests.check(|uid| Some(&self.app(uid)?.spec.manifest_json))?;
         self.check_run_lists()?;
         if let Some(learning) = &self.learning {
             learning.oracle.check_known_promises(self.now, &*self)?;

@@ -68,6 +68,9 @@ pub(crate) struct Setting {
     /// The nodes that an operator has forgotten, and that have not come back.
     pub(super) forgotten: BTreeSet<MemberId>,
     pub(super) residency: Option<super::residency::Residency>,
+    pub(super) splits_homes: bool,
+    /// The latest partition between the homes.
+    pub(super) split: Option<super::split_homes::Split>,
     pub(super) do_clocks_jump: bool,
     /// The error of each machine's wall clock that has one.
     pub(super) clock_errors_ms: BTreeMap<usize, i64>,
@@ -102,6 +105,8 @@ impl Default for Setting {
             rules_set_at: 0,
             forgotten: BTreeSet::new(),
             residency: None,
+            splits_homes: false,
+            split: None,
             do_clocks_jump: false,
             clock_errors_ms: BTreeMap::new(),
             started_at: WallTime(0),
