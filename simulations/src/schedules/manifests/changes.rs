@@ -26,6 +26,7 @@ const MOVES_BEGIN_WITHIN: u64 = 4_000_000;
 /// A service whose copies all serve its present workload.
 pub(super) struct AtRest {
     pub(super) service: ServiceSpec,
+    has_channels: bool,
     /// The place of each copy, with its cluster.
     pub(super) serving: Vec<(Spot, usize)>,
 }
@@ -95,7 +96,8 @@ impl World {
             let serving = copies.iter().map(|(node, process)| {
                 (self.place_of(*node, &process.workload).spot, self.nodes[*node].cluster)
             });
-            is_at_rest.then(|| AtRest { service: service.clone(), serving: serving.collect() })
+            let has_channels = home.app(uid).is_some_and(|app| !app.spec.context.channels.is_empty());
+            is_at_rest.then(|| AtRest { service: service.clone(), has_channels, serving: serving.collect() })
         };
         let services =
             home.app(uid).filter(|app| !app.deleting).into_iter().flat_map(|app| &app.spec.services);
@@ -110,7 +112,7 @@ impl World {
     /// Begins to watch the services that were at rest before `manifest` was applied.
     pub(super) fn watch_change(&mut self, uid: AppUid, manifest: &CodecoApp, at_rest: &[AtRest]) {
         self.history.watches.retain(|(app, _), _| *app != uid);
-        for AtRest { service: before, serving } in at_rest {
+        for AtRest { service: before, has_channels, serving } in at_rest {
             let services = self.app(uid).into_iter().flat_map(|app| &app.spec.services);
             let mut same_kind =
                 services.filter(|after| !after.spec.is_job() && after.spec.each() == before.spec.each());
@@ -123,7 +125,13 @@ impl World {
             // Fewer replicas by an override are a scaling too.
             serving.retain(|(_, cluster)| self.count_in(*cluster, after) >= self.count_in(*cluster, before));
             let is_changed = after.spec.generation != before.spec.generation;
-            let limits = is_changed.then(|| self.limits_of(manifest, before, after));
+            let mut limits = is_changed.then(|| self.limits_of(manifest, before, after));
+            if let Some(limits) = &mut limits
+                && *has_channels
+            {
+                // Removing a channel replaces its senders in every cluster.
+                limits.spared.clear();
+            }
             if limits.as_ref().is_some_and(|limits| limits.first_wave_until > self.now) {
                 self.drawn.count_sight(Sight::WaveWatched);
             }
@@ -200,7 +208,7 @@ impl World {
     pub(super) fn watch_new_rules(&mut self) {
         let mut watches = Vec::new();
         for (seat, uid, _) in self.apps() {
-            for AtRest { service, serving } in self.services_at_rest(seat, uid) {
+            for AtRest { service, serving, .. } in self.services_at_rest(seat, uid) {
                 let entries = [service.spec.container_overrides(), service.spec.count_overrides()].concat();
                 let mut selectors = entries.iter().filter_map(|entry| entry.cluster_selector.as_ref());
                 if !selectors.any(|selector| selector.contains_key(TIER_LABEL)) {
