@@ -10,6 +10,7 @@ use codeco_protocol::ids::{AppUid, ReplicaId, ServiceName};
 use codeco_protocol::messages::RunPhase;
 use codeco_protocol::overrides::count_in;
 use codeco_protocol::resources::Resources;
+use codeco_protocol::token::Token;
 use codeco_protocol::usage::Use;
 use codeco_protocol::workload::{PartitionPolicy, WorkloadSpec};
 
@@ -41,6 +42,13 @@ pub(crate) trait Room: Scene {
 
     fn maintenance_of(&self, host: usize) -> Option<Maintenance> {
         self.node(host)?.ledger.map(Ledger::maintenance)
+    }
+
+    /// Returns `true` for a copy that is not ready, and whose predecessor therefore still runs on a node that was drained.
+    fn holds_up_drain(&self, replica: &ReplicaId, token: Token, was_drained: impl Fn(usize) -> bool) -> bool {
+        let copies = || self.copies().filter(|(_, process)| process.workload.replica == *replica);
+        !copies().any(|(_, process)| process.workload.token == token && process.serves(replica))
+            && copies().any(|(host, process)| process.workload.token < token && was_drained(host))
     }
 
     /// Returns the workload that a cluster should have, by its true labels.
@@ -220,7 +228,7 @@ pub(crate) fn beyond_promises<'a>(entries: impl Iterator<Item = &'a Entry>) -> U
 }
 
 /// Returns `true` if a service has a demand that [`Room::can_run`] does not judge, and may thus wait anywhere.
-pub(super) fn has_unjudged_demands(app: &App, service: &ServiceSpec) -> bool {
+pub(crate) fn has_unjudged_demands(app: &App, service: &ServiceSpec) -> bool {
     let context = &app.spec.context;
     context.channels.iter().any(|channel| channel.assured)
         || context.demands.energy_limit_percent.is_some()

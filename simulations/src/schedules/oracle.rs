@@ -494,6 +494,7 @@ impl World {
                     || replaced
                     || lacks_home
                     || drained
+                    || self.holds_up_drain(&replica, token, |host| self.nodes[host].drained)
                     || self.oracle.has_newer_decision(&replica, token),
                 Invariant::Stops,
                 || format!("lead on {node} stops {replica} {token}; its own placement is {placed:?}"),

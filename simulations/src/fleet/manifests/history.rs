@@ -168,6 +168,9 @@ impl World {
     pub(crate) fn may_stop_unasked(&self, replica: &ReplicaId, token: Token) -> bool {
         self.oracles.excused.contains(&replica.app)
             || self.history.suspended.contains(replica)
+            || self.holds_up_drain(replica, token, |host| {
+                self.machines[host].node.as_ref().is_some_and(|it| it.drained)
+            })
             || self.history.preempted.contains(&(replica.clone(), token))
             || self.history.ranges.as_ref().is_some_and(|ranges| ranges.is_parked_copy(replica, token))
     }
