@@ -187,6 +187,8 @@ pub mod numbers {
         STATEFUL_SET = 1290;
         /// Kind of record of an application at its home: [`crate::change_log::ChangeLog`].
         CHANGE_LOG = 1300;
+        /// Kind of record of an application at its home: [`crate::workload::LastGoodVersion`].
+        LAST_GOOD_VERSION = 1301;
 
         /// Never given a meaning, so that tests can play a later version.
         UNASSIGNED = 65535;

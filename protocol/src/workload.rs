@@ -203,3 +203,22 @@ pub struct Workload {
     /// The specification to run.
     pub spec: WorkloadSpec,
 }
+
+/// The version of a service that served before its unfinished rollout. Its key in the journal is the service's name.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+#[prost(skip_debug)]
+pub struct LastGoodVersion {
+    /// The service's specification as its home encodes it. It may contain passwords.
+    #[prost(bytes = "vec", tag = "1")]
+    pub service: Vec<u8>,
+}
+
+impl std::fmt::Debug for LastGoodVersion {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("LastGoodVersion").finish_non_exhaustive()
+    }
+}
+
+impl crate::extension::Content for LastGoodVersion {
+    const NUMBER: u16 = crate::extension::numbers::LAST_GOOD_VERSION;
+}

@@ -24,8 +24,8 @@ pub struct Rollout {
     /// `{group: NAME}`. A final wave takes the rest. Each service has its own waves, which take clusters by
     /// name, starting with those that an earlier change broke. A cluster that is unreachable or outside its
     /// maintenance window is skipped and catches up later, but a wave needs at least one healthy cluster.
-    /// With `each`, new replicas also wait for their wave. While a replica moves between clusters, no further
-    /// cluster gets the change.
+    /// A replica that is placed outside the admitted waves gets the last good version; with `each` and no such
+    /// version, it waits for its wave. While a replica moves between clusters, no further cluster gets the change.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "waves_schema")]
     pub waves: Vec<Wave>,

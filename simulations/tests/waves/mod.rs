@@ -9,6 +9,7 @@ mod rollbacks;
 mod sites;
 mod soaks;
 mod spread;
+mod stopped;
 
 use std::collections::BTreeSet;
 

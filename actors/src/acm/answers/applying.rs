@@ -232,6 +232,11 @@ pub(super) fn apply_error(name: &AppName, why: &ApplyError) -> ApiError {
         }
         ApplyError::InDoubt => (503, codes::HOME_UNAVAILABLE, "apply again in some seconds"),
         ApplyError::Elsewhere { .. } => (409, codes::APP_ELSEWHERE, "ask that member"),
+        ApplyError::SkipsWaves { .. } => (
+            422,
+            codes::INVALID_MANIFEST,
+            "add it as a new service and remove the old one later, or apply without `rollout.waves`",
+        ),
         ApplyError::Full => (409, codes::HUB_FULL, "`codeco get apps -A` lists them"),
     };
     error(status, code, Some(format!("app/{name}")), why.to_string(), &format!("{next}; nothing was changed"))

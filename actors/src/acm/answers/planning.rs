@@ -76,26 +76,20 @@ impl MemberFleet {
         let sources = self.sources_for(&spec);
         let (nodes, new_manifest) =
             (self.nodes_for(&spec), serde_json::from_str(&spec.manifest_json).unwrap_or_default());
-        // The home returns three values:
-        // - `existing`: the pair `(generation, deleting)`, if it has the application already;
-        // - `old_manifest`: the manifest of that application;
-        // - `begun`: the id of the new plan. None is begun for an application that is being deleted.
-        let (existing, old_manifest, begun) = ask(&self.home, move |home, now, out| {
+        let (old_generation, old_manifest, begun) = ask(&self.home, move |home, now, out| {
             nodes.into_iter().for_each(|nodes| home.set_nodes(nodes));
             sources.into_iter().for_each(|sources| home.set_sources(now, sources));
-            // The stored application, which the `match` reduces to that pair.
-            let existing = home.find(&spec.context.namespace, &spec.context.name);
-            let old_manifest = existing.map(|(_, app)| app.spec.manifest_json.clone());
-            match existing.map(|(_, app)| (app.generation, app.deleting)) {
-                Some((before, true)) => (Some((before, true)), old_manifest, None),
-                existing => (existing, old_manifest, home.begin_plan(now, spec, out)),
+            let existing = home.find(&spec.context.namespace, &spec.context.name).map(|(_, app)| app);
+            if let Some(app) = existing {
+                app.check_change(&spec)?;
             }
+            let old_generation = existing.map(|app| app.generation);
+            let old_manifest = existing.map(|app| app.spec.manifest_json.clone());
+            Ok((old_generation, old_manifest, home.begin_plan(now, spec, out)))
         })
         .await
-        .map_err(|e| unavailable(e.to_string()))?;
-        if existing.is_some_and(|(_, deleting)| deleting) {
-            return Err(apply_error(&name, &ApplyError::Deleting { namespace, name: name.clone() }));
-        }
+        .map_err(|e| unavailable(e.to_string()))?
+        .map_err(|why: ApplyError| apply_error(&name, &why))?;
         let request = begun.ok_or_else(|| unavailable("too many plans are under way".into()))?;
         let began = std::time::Instant::now();
         let plan = loop {
@@ -120,7 +114,7 @@ impl MemberFleet {
         warnings.extend(data_warnings);
         warnings.extend(window_warning(&closed));
         warnings.extend(silent.iter().map(|cluster| format!("cluster {cluster} did not bid in time")));
-        let has_changes = existing.map(|(old_generation, _)| old_generation) != Some(generation);
+        let has_changes = old_generation != Some(generation);
         if purpose == Purpose::Check {
             replicas.iter_mut().for_each(|planned| planned.decision = None);
         }

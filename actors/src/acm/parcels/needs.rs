@@ -77,7 +77,7 @@ impl AppNeeds {
     fn of(home: &Home, uid: AppUid) -> Option<Self> {
         let app = home.app(uid).filter(|app| !app.deleting)?;
         let mut needs = Self::default();
-        for service in &app.spec.services {
+        for service in app.spec.services.iter().chain(app.last_good_versions()) {
             needs.current.add(&service.spec, app.epoch.owner);
         }
         needs.revisions.extend(needs.current.0.keys().map(|claim| claim.digest));

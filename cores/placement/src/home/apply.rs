@@ -66,6 +66,14 @@ pub enum ApplyError {
         /// The other home.
         home: MemberId,
     },
+    /// The manifest has waves, and a change that cannot keep to them.
+    #[error(
+        "changing service {service} to `each: source` would replace its replicas in all clusters at once, despite the waves"
+    )]
+    SkipsWaves {
+        /// The service.
+        service: ServiceName,
+    },
     /// The home has reached its maximum number of applications.
     #[error("this hub is already the home of {APPS_MAX} applications; delete some, or apply to another hub")]
     Full,
@@ -110,6 +118,9 @@ impl Home {
         out: &mut Vec<HomeOutput>,
     ) -> Result<AppliedSpec, ApplyError> {
         let spec = self.respect_rollback(spec);
+        if let Some((_, app)) = self.find(&spec.context.namespace, &spec.context.name) {
+            app.check_change(&spec)?;
+        }
         self.store_spec(now, wall, spec, renew, Trigger::Apply, out)
     }
 
@@ -165,6 +176,9 @@ impl Home {
         // A change that the home makes by itself must not outrank a user's at another home.
         let is_users_edit = trigger != Trigger::Automatic && spec.manifest_json != app.spec.manifest_json;
         self.mark_fallback(uid, &spec, out);
+        for record in super::last_good::records_before(&app, &spec) {
+            self.record(record, out);
+        }
         self.suspend_lost_after(uid, &spec, out);
         let record =
             HomeRecord::Applied { app: uid, epoch: app.epoch, generation, spec, created: app.created };
@@ -246,7 +260,7 @@ impl Home {
         replica: &HomeReplica,
         held: &HomeMandate,
     ) -> bool {
-        (!app.wants(service, *index) && !self.lets_run_end_in_place(app, key, held))
+        (!app.wants(service, *index) && !self.lets_run_end_in_place(app, key, held) && !self.covers_broken_replica(app, key, held))
             || replica.pin.as_ref().is_some_and(|pin| pin.excludes(held))
             || (app.source_of(key).is_some() && self.is_left_out_by_override(app, service, &held.cluster))
             || self.is_move_abandoned(app, key, held)
@@ -308,6 +322,32 @@ impl Home {
 }
 
 impl App {
+    /// Checks that a user may replace the specification with `next`.
+    ///
+    /// # Errors
+    /// [`ApplyError::Deleting`] or [`ApplyError::SkipsWaves`].
+    pub fn check_change(&self, next: &AppSpec) -> Result<(), ApplyError> {
+        let context = &self.spec.context;
+        if self.deleting {
+            return Err(ApplyError::Deleting {
+                namespace: context.namespace.clone(),
+                name: context.name.clone(),
+            });
+        }
+        // Sources get replicas of their own, so there are no copies for a wave to update. A rollback is never refused.
+        for service in next.services.iter().filter(|it| it.is_per_source() && !it.spec.is_job()) {
+            let mut versions = self.spec.services.iter().chain(self.last_good_versions());
+            let was_per_source = versions.any(|it| it.name == service.name && it.is_per_source());
+            if !was_per_source
+                && self.copies_by_cluster(&service.name).len() > 1
+                && super::waves::has_waves(next)
+            {
+                return Err(ApplyError::SkipsWaves { service: service.name.clone() });
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the number for a new generation. It must exceed those that clusters report, because a journal
     /// restored from an old copy may be behind them. Implausibly high numbers are ignored.
     pub(super) fn next_generation(&self) -> u64 {

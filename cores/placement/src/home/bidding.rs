@@ -250,7 +250,7 @@ impl Home {
                 (held.rolling.is_some() || held.follows_source()) && self.wants_to_migrate(app, key)
             }) && app.wants(&key.0, key.1)
                 && !app.has_finished(&key.0, key.1)
-                && !app.awaits_wave(&key.0, replica)
+                && !app.awaits_wave(key, replica)
                 && !app.lacks_host(&key.0, replica)
         })
     }
@@ -361,6 +361,7 @@ impl Home {
         let growth_obstacle = could_grow.then(|| app.growth_obstacle(&demand)).flatten();
         let retry_max = self.stretched(RETRY_MAX);
         let starts_successor_first = self.may_start_successor_first(app, key);
+        let moves_for_update = self.update_that_moves(app, key);
         // Only the kinds of reasons are compared, so that changing ages and amounts cause no new event.
         let mut kinds = feasibility::reason_kinds(&reasons);
         let with_needs = app.service(&key.0).filter(|service| service.has_needs());
@@ -434,6 +435,7 @@ impl Home {
         let mandate = MandateId(entry.next_mandate.max(1));
         entry.end_source_move();
         if let Some(old) = current_mandate {
+            entry.moves_for_update = moves_for_update;
             entry.next_try = now;
             let replica = demand.replica.clone();
             if !starts_successor_first {

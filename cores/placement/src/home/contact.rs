@@ -297,7 +297,14 @@ impl Home {
         // Only the current mandate gets new versions, so an original with a bad one would never serve.
         let is_outdated = original.reported_generation() < replacement.reported_generation();
         let has_failed = |held: &HomeMandate| held.phase == Some(RunPhase::Failed);
-        let is_original_spent = has_failed(original) || (is_outdated && !self.is_serving(original));
+        // The replacement may have the last good version, and the original the one that has failed.
+        let is_not_newest = |held: &HomeMandate| held.reported_generation() < Some(service.spec.generation);
+        let has_bad_version = original.is_stuck(&service.spec)
+            && self.is_serving(replacement)
+            && (original.reported_generation() > replacement.reported_generation()
+                || is_not_newest(original));
+        let is_original_spent =
+            has_failed(original) || has_bad_version || (is_outdated && !self.is_serving(original));
         // No `fence` copy may start while there are two, so a broken one cannot wait to be replaced.
         let blocks_repair = |held: &HomeMandate| {
             service.spec.partition == PartitionPolicy::Fence && held.is_stuck(&service.spec)

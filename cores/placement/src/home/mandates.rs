@@ -5,6 +5,7 @@
 //! the stop grace period are the mandate's *bounds*. A *generation* is the version number of a specification.
 
 use codeco_protocol::checkpoint::Checkpoint;
+use codeco_protocol::demands::PlaceRules;
 use codeco_protocol::extension::Extensions;
 use codeco_protocol::ids::{AppUid, ClusterName, NodeName, ReplicaId};
 use codeco_protocol::in_place::{InPlaceDigest, InPlaceVersion};
@@ -13,6 +14,7 @@ use codeco_protocol::scaling::RangeReport;
 use codeco_protocol::sources::WithoutSource;
 use codeco_protocol::token::{MandateId, Term, Token};
 use codeco_protocol::units::{BitsPerSecond, BootTime, Micros};
+use codeco_protocol::workload::WorkloadSpec;
 
 use super::pacing::ASK_AGAIN;
 use super::unknown_mandates::ReportedMandate;
@@ -225,8 +227,16 @@ impl Home {
         // `replace` is the lead's permission to replace the copy in a rollout, and `replaces` is that copy's
         // token.
         let (replace, replaces) = if is_lost { Default::default() } else { self.replace_permission(replica) };
-        let mut spec = app.workload_in(service, &cluster).for_replica(replica.index);
-        spec.generation = self.offered_generation(app, service, replica);
+        let stand_in = current
+            .filter(|_| self.may_run_unleased(app, replica).is_none())
+            .and_then(|held| self.stand_in(app, &key, held));
+        let (version, workload) = if let Some(good) = stand_in {
+            (good.service(), good.workload_in(&cluster, service))
+        } else {
+            let generation = self.offered_generation(app, service, replica);
+            (service, WorkloadSpec { generation, ..app.workload_in(service, &cluster) })
+        };
+        let mut spec = workload.for_replica(replica.index);
         // The node that the replica is pinned to, if any.
         let node =
             app.replica(&replica.service, replica.index).and_then(|entry| entry.pin.as_ref()?.target().1);
@@ -252,11 +262,11 @@ impl Home {
             mandate,
             replica: replica.clone(),
             spec,
-            node_selector: app.selector(service, replica.index),
+            node_selector: app.selector(version, replica.index),
             context: app.spec.context.clone(),
             replace,
             replaces,
-            rules: self.rules_for(app, &key, service, facts),
+            rules: PlaceRules { spread: service.spread, ..self.rules_for(app, &key, version, facts) },
         };
         let mut fields = rollback.as_ref().map_or(Extensions::NONE, Extensions::of);
         if let Some(terms) = terms {
@@ -266,7 +276,7 @@ impl Home {
         if let Some(digest) = omitted_parts {
             let _ = fields.set(&digest);
         }
-        let (limit, grace) = (service.spec.lost_after, service.spec.stop_grace);
+        let (limit, grace) = (service.spec.lost_after, service.spec.stop_grace.max(version.spec.stop_grace));
         let current_bounds = (held_limit, held_grace);
         // Keep the longest silence limit that the cluster may have received; `None` is unlimited. The cases:
         // nothing was really offered yet (the default term marks an offer only assumed after a restart); both

@@ -37,6 +37,7 @@ mod io;
 mod jobs;
 mod keepers;
 mod kept_names;
+mod last_good;
 mod mandates;
 mod marks;
 mod moving_out;
@@ -251,6 +252,8 @@ pub struct HomeReplica {
     /// True if the last round of bids has failed, and no cluster had a source for the replica.
     is_sourceless: bool,
     source_move: Option<Box<following::SourceMove>>,
+    /// The generation for whose sake the replica last left a cluster.
+    moves_for_update: Option<u64>,
     /// The last generation under which the replica finished.
     finished: Option<u64>,
     /// The last generation under which the replica, a job without a schedule, failed for good.
@@ -364,6 +367,8 @@ pub struct App {
     outranked: BTreeSet<u64>,
     /// The last generation that was complete; known only while the manifest has waves.
     last_complete: Option<u64>,
+    /// By the name of the service.
+    last_good: BTreeMap<String, last_good::LastGood>,
     waves: waves::Waves,
     left_out: Option<LeftOut>,
     extensions: JournalledExtensions,

@@ -15,12 +15,16 @@ impl Home {
     pub(super) fn may_start_successor_first(&self, app: &App, key: &(ServiceName, u32)) -> bool {
         let Some((service, entry)) = app.service(&key.0).zip(app.replicas.get(key)) else { return false };
         let Some(held) = &entry.mandate else { return false };
+        let runs_last_good = || {
+            let good = app.last_good_for(key, &held.cluster);
+            good.is_some_and(|good| held.reported_generation() == Some(good.service().spec.generation))
+        };
         self.drained.contains(&held.cluster)
             && service.spec.partition == PartitionPolicy::Autonomous
             && !service.spec.is_job()
             && self.is_serving(held)
-            // An outdated copy may have been started as `fence`.
-            && app.running_generation(service, held) >= Some(service.spec.generation)
+            // A copy of any other version may have been started as `fence`.
+&& (app.running_generation(service, held) >= Some(service.spec.generation) || runs_last_good())
             && !held.follows_source()
             && !self.may_need_exclusive_source(service)
             // At most two copies run.

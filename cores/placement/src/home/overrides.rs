@@ -29,7 +29,7 @@ pub(super) struct Overrides {
 }
 
 impl Overrides {
-    fn of(spec: &WorkloadSpec) -> Option<Self> {
+    pub(super) fn of(spec: &WorkloadSpec) -> Option<Self> {
         let (containers, counts, tracks) =
             (spec.container_overrides(), spec.count_overrides(), spec.tracks());
         if containers.is_empty() && counts.is_empty() && tracks.is_empty() {

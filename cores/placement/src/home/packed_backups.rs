@@ -107,7 +107,12 @@ impl AppRecords {
     ///
     /// # Errors
     /// [`WireError::TooLong`] if they are too large even when packed.
-    pub fn into_backup(self) -> Result<Opaque, WireError> {
+    pub fn into_backup(mut self) -> Result<Opaque, WireError> {
+        if let Ok(bytes) = wire::encode(&self) {
+            return Ok(Opaque(bytes));
+        }
+        // A rollout must not cost a large application its backup.
+        self.0.retain(|record| !super::last_good::is_kept_by(record));
         wire::encode(&self).or_else(|_| wire::encode(&PackedRecords::of(self.0))).map(Opaque)
     }
 

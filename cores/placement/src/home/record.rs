@@ -604,6 +604,7 @@ impl App {
             is_undated: false,
             outranked: std::collections::BTreeSet::new(),
             last_complete: None,
+            last_good: std::collections::BTreeMap::new(),
             waves: super::waves::Waves::default(),
             left_out: None,
             extensions: Default::default(),

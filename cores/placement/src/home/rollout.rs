@@ -10,6 +10,9 @@
 //! and no longer is. Until the new version has served, copies that are not serving also wait for their turn:
 //! they may just be starting after the loss of a node.
 //!
+//! A stopped rollout blocks no drain: copies move in the version that they have, and a broken new copy that is in the
+//! way gives place to the last good version (`last_good.rs`).
+//!
 //! Waves and maintenance windows (`waves/`) limit the clusters whose copies may be picked for an update.
 //! Taking a replica from a deselected place (`deselection.rs`) needs a slot too, and comes after the updates.
 //!
@@ -33,6 +36,7 @@ use super::{
     App, Home, HomeMandate, HomeOutput, HomeRecord, HomeReplica, Mark, RolloutWait, Scope, ServiceSpec,
 };
 use crate::lead::is_available;
+use crate::rules::Rule;
 
 /// The permission to replace a replica's copy during a rollout.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
@@ -58,6 +62,7 @@ pub(super) struct RolloutStep {
 }
 
 /// A replica to be replaced.
+#[derive(Clone, Copy)]
 struct Candidate {
     index: u32,
     mandate: MandateId,
@@ -69,6 +74,7 @@ struct Candidate {
     has_ended: bool,
     /// True if the copy is to be updated; false if it only has to leave its node or cluster.
     is_outdated: bool,
+    is_to_move: bool,
 }
 
 /// A copy of the newest generation that is starting or has failed.
@@ -83,6 +89,10 @@ struct Budget {
     slots_taken: u32,
     /// Number of those slots whose old copy serves and may not stop.
     slots_awaiting_budget: u32,
+    /// Number of those slots whose update is stuck, and may never free them.
+    slots_stuck: u32,
+    /// Number of those slots whose replica moves in the version that it has.
+    slots_moving: u32,
     /// Number of replicas that are not known to be serving, or are permitted to stop.
     unavailable: u32,
     unproven: Vec<Unproven>,
@@ -97,6 +107,12 @@ impl Budget {
     /// Returns the reason why no further replica gets a slot, if all are taken.
     fn lack_of_slot(&self, service: &ServiceSpec) -> Option<RolloutWait> {
         (self.slots_taken >= service.max_unavailable.max(1)).then_some(RolloutWait::Slot)
+    }
+
+    /// Like `lack_of_slot`, for a move that changes no version.
+    fn lack_of_slot_for_move(&self, service: &ServiceSpec) -> Option<RolloutWait> {
+        Self { slots_taken: self.slots_taken.saturating_sub(self.slots_stuck), ..Self::default() }
+            .lack_of_slot(service)
     }
 
     /// Like `lack_of_slot`, for an update. Each of the `relapsed` copies takes a slot from it.
@@ -270,7 +286,14 @@ impl Planner<'_> {
         let is_off = !is_reachable && app.has_waves(service);
         let awaits_wave = matches!(clearance, Clearance::Withheld(_)) && !home.is_leaving(held);
 
-        budget.slots_taken += u32::from(pick.is_some() && !is_off && !awaits_wave);
+        if pick.is_some() && !is_off && !awaits_wave {
+            budget.slots_taken += 1;
+            if self.is_update_stuck(index, held) {
+                budget.slots_stuck += 1;
+            } else if pick.is_some_and(|pick| pick.generation == KEEP_VERSION) {
+                budget.slots_moving += 1;
+            }
+        }
         // A permission that is withdrawn may be on its way.
         let is_withdrawn = is_outdated && pick.is_none() && held.rolling.is_some_and(|pick| pick.stop_first);
         self.step.withdrawn.extend(is_withdrawn.then_some(index));
@@ -281,6 +304,7 @@ impl Planner<'_> {
             u32::from(is_outdated && is_serving && pick.is_some_and(|pick| !pick.stop_first));
 
         let keeps_version_for = match clearance {
+            _ if self.moves_without_update(index, held, pick) => Some(RolloutWait::Halt),
             Clearance::Given => None,
             Clearance::Paused => {
                 pick.is_none_or(|pick| pick.generation != newest).then_some(RolloutWait::Halt)
@@ -314,7 +338,39 @@ impl Planner<'_> {
                 has_ended: (held.phase == Some(RunPhase::Finished) && !held.is_parked())
                     || (held.phase == Some(RunPhase::Failed) && service.spec.is_job()),
                 is_outdated: is_to_update,
+                is_to_move,
             });
+        }
+    }
+
+    /// Returns `true` if a picked replica's new copy does not become ready, or fits nowhere.
+    fn is_update_stuck(&self, index: u32, held: &HomeMandate) -> bool {
+        let Self { app, service, .. } = *self;
+        let newest = service.spec.generation;
+        let is_stuck = if app.running_generation(service, held) >= Some(newest) {
+            held.is_stuck(&service.spec) || held.phase == Some(RunPhase::Failed)
+        } else {
+            held.rolling.is_some_and(|pick| pick.generation == newest)
+                && app.replica(&service.name, index).is_some_and(|entry| entry.waiting.is_some())
+        };
+        is_stuck && Rule::StuckUpdateBlocksNoDrain.is_enabled()
+    }
+
+    /// Returns `true` if a replica must not get the newest version on its way out, because that version has failed.
+    fn moves_without_update(&self, index: u32, held: &HomeMandate, pick: Option<Pick>) -> bool {
+        let Self { home, app, service, .. } = *self;
+        if !app.has_failed_version(service) {
+            return false;
+        }
+        if app.running_generation(service, held) >= Some(service.spec.generation) {
+            return held.leaving == DrainOutlook::MovableInCluster
+                && self.is_update_stuck(index, held)
+                && app.last_good_for(&(service.name.clone(), index), &held.cluster).is_some();
+        }
+        let is_arriving = held.phase == Some(RunPhase::Starting) && !held.is_stuck(&service.spec);
+        match pick {
+            None => home.is_leaving(held),
+            Some(pick) => pick.generation == KEEP_VERSION && (home.is_leaving(held) || is_arriving),
         }
     }
 
@@ -356,7 +412,12 @@ impl Planner<'_> {
         // Those already picked come first. Then those that are not serving, which cost no availability.
         candidates.sort_unstable_by_key(|it| (it.pick.is_none(), it.is_serving, it.index));
         for candidate in &candidates {
-            match self.try_pick(candidate, relapsed, &mut budget) {
+            let mut outcome = self.try_pick(candidate, relapsed, &mut budget);
+            if outcome.is_err() && candidate.is_outdated && candidate.is_to_move {
+                let as_it_is = Candidate { generation: KEEP_VERSION, is_outdated: false, ..*candidate };
+                outcome = self.try_pick(&as_it_is, relapsed, &mut budget).or(outcome);
+            }
+            match outcome {
                 Ok(pick) if candidate.pick == Some(pick) => {}
                 Ok(pick) => self.set_pick(candidate.index, candidate.mandate, Some(pick)),
                 Err(reason) => _ = self.step.waits.entry(candidate.index).or_insert(reason),
@@ -388,6 +449,17 @@ impl Planner<'_> {
         let counts_as_unavailable = was_stopping_first || !candidate.is_serving;
         let may_stop = candidate.has_ended
             || budget.unavailable - u32::from(counts_as_unavailable) < service.max_unavailable;
+        // A move may have got its slot beside a stuck update, and must not turn into a second one.
+        let was_move = candidate.pick.is_some_and(|pick| pick.generation == KEEP_VERSION);
+        if was_move && candidate.is_outdated {
+            let slots_taken = budget.slots_taken.saturating_sub(budget.slots_moving);
+            if let Some(reason) =
+                (Budget { slots_taken, ..Budget::default() }).lack_of_slot_for_update(service, relapsed)
+            {
+                return Err(reason);
+            }
+            budget.slots_moving = budget.slots_moving.saturating_sub(1);
+        }
         if candidate.pick.is_none() {
             // The newest version is trusted if one of its copies serves and none is starting or has failed.
             let is_trusted = budget.is_proven && budget.unproven.is_empty();
@@ -398,7 +470,7 @@ impl Planner<'_> {
             } else if candidate.is_outdated {
                 budget.lack_of_slot_for_update(service, relapsed)
             } else {
-                budget.lack_of_slot(service)
+                budget.lack_of_slot_for_move(service)
             };
             if let Some(reason) = lack.filter(|_| needs_slot) {
                 return Err(reason);
@@ -571,6 +643,16 @@ impl Home {
                 && !lets_run_end
                 && (self.must_migrate(held) || self.is_misplaced(app, key, held))
         })
+    }
+
+    /// Returns the newest generation, if a replica leaves its cluster in the course of its update.
+    pub(super) fn update_that_moves(&self, app: &App, key: &(ServiceName, u32)) -> Option<u64> {
+        let service = app.service(&key.0)?;
+        let held = app.replicas.get(key)?.mandate.as_ref()?;
+        let newest = service.spec.generation;
+        let is_updating =
+            held.rolling?.generation == newest && app.running_generation(service, held) < Some(newest);
+        is_updating.then_some(newest)
     }
 
     /// Starts or ends a cluster's drain, which keeps new replicas out and moves existing ones away. Returns

@@ -83,19 +83,24 @@ impl HomeReplica {
 }
 
 impl App {
-    /// Applies a change of the application's extensions, and acts on it if it concerns a tie.
+    /// Applies a change of the application's extensions, and acts on it if it concerns a tie or a last good version.
     pub(super) fn replay_extension(&mut self, change: &ExtensionChange) {
         self.extensions.apply(change);
         match change {
             ExtensionChange::Set { key, extension } => {
                 if let (Some(key), Ok(Some(tie))) = (parse_key(key), extension.get()) {
                     self.replicas.get_or_default(key).set_tie(tie);
+                } else if let Some(good) = super::last_good::LastGood::decode(extension) {
+                    self.last_good.insert(key.clone(), good);
                 }
             }
             ExtensionChange::Remove { key, number: numbers::SOURCE_TIE } => {
                 if let Some(entry) = parse_key(key).and_then(|key| self.replicas.get_mut(&key)) {
                     entry.source = None;
                 }
+            }
+            ExtensionChange::Remove { key, number: numbers::LAST_GOOD_VERSION } => {
+                self.last_good.remove(key);
             }
             ExtensionChange::Remove { .. } => {}
         }

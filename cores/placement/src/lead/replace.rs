@@ -229,7 +229,7 @@ impl Lead {
         if m.change.outgoing.is_some() {
             // The copy in `stage` is itself a replacement. Until it is ready the outgoing copy serves, so
             // this one may be stopped. Once it is ready, the outgoing copy stops first.
-            return if is_serving || !outdated {
+            return if is_serving {
                 ReplaceStep::Wait(WaitReason::PredecessorRuns)
             } else {
                 ReplaceStep::StopFirst
@@ -309,11 +309,10 @@ impl Lead {
         at_data.unwrap_or(WaitReason::NoRoomForSuccessor)
     }
 
-    /// Counts the copies of the replica's service that are being replaced by overlap. A replacement that has
-    /// not become ready for long may never do so, and is not counted.
+    /// Counts the copies of the replica's service that are being moved by overlap. A move that has taken too long may
+    /// never end, and is not counted.
     pub(super) fn moves_in_progress(&self, now: BootTime, replica: &ReplicaId) -> usize {
-        let is_moving =
-            |m: &Mandate| m.change.outgoing.as_ref().is_some_and(|o| now.since(o.since) < MOVE_TIMEOUT);
+        let is_moving = |m: &Mandate| m.moving_copy().is_some_and(|old| now.since(old.since) < MOVE_TIMEOUT);
         self.mandates.of_service(replica).filter(|(_, m)| is_moving(m)).count()
     }
 
@@ -370,6 +369,9 @@ impl Lead {
     pub(super) fn leaving_status(&self, now: BootTime, replica: &ReplicaId) -> DrainOutlook {
         let Some(m) = self.mandates.get(replica) else { return DrainOutlook::NotDraining };
         let Some(p) = m.stage.placement() else { return DrainOutlook::NotDraining };
+        if self.does_update_hold_up_drain(replica, m) {
+            return DrainOutlook::MovableInCluster;
+        }
         let (must_leave, outdated) = (self.must_leave_node(replica), m.is_outdated());
         // A version that the home has replaced already, or does not let start, is no reason to leave.
         let is_superseded = m.spec.generation < m.reporting.newest_generation;
@@ -392,6 +394,16 @@ impl Lead {
             true => DrainOutlook::NotDraining,
             false => DrainOutlook::MustLeaveCluster,
         }
+    }
+
+    /// Returns `true` if an old copy serves on a draining node in place of a new version that is not ready. A leader that
+    /// did not begin the update knows that copy only as owed.
+    fn does_update_hold_up_drain(&self, replica: &ReplicaId, m: &Mandate) -> bool {
+        let is_draining =
+            |node| self.members.get(node).is_some_and(|member| member.is_draining() && !member.lost);
+        !is_available(m.placed.run)
+            && m.change.outgoing.as_ref().is_none_or(|old| old.generation < m.placed.generation)
+            && self.owed.iter().any(|(node, copies)| copies.contains_key(replica) && is_draining(node))
     }
 
     /// Returns `true` while a live node has yet to report, as in a takeover. Unknown room is no lack of room, for which
@@ -574,6 +586,11 @@ impl Mandate {
         self.stage.placement().or_else(|| self.change.outgoing.as_ref().map(|outgoing| outgoing.placement))
     }
 
+    /// Returns the old copy of a move. That of an update is left out, because a bad version would hold up all moves.
+    pub(super) fn moving_copy(&self) -> Option<&OutgoingCopy> {
+        self.change.outgoing.as_ref().filter(|old| old.generation >= self.spec.generation)
+    }
+
     /// Returns `true` if the copy's node is in `draining`, or the copy is being evicted or preempted.
     fn must_leave(&self, draining: &BTreeSet<NodeId>) -> bool {
         let node = self.stage.placement().map(|p| p.node);
@@ -592,7 +609,7 @@ impl Mandate {
         match (self.stage, &self.reporting.last_report) {
             (Stage::Closing(_), _) if self.has_ended() => false,
             // Report, in order: a new token, phase or generation; the start of a need to leave the node; the
-            // end of that need.
+            // end of that need. The home polls an unready copy, whose need may be that of its predecessor.
             (Stage::Held(p), Some(report)) => {
                 (report.token, report.run, report.generation)
                     != (p.token, self.placed.run, self.placed.generation)
@@ -601,7 +618,8 @@ impl Mandate {
                         && !self.has_ended())
                     || (report.leaving != DrainOutlook::NotDraining
                         && !self.must_leave(draining)
-                        && !self.is_outdated())
+                        && !self.is_outdated()
+                        && is_available(self.placed.run))
             }
             (Stage::Held(_), None) => true,
             // The Commit is being repeated to check that the copy still exists.

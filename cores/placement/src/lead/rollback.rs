@@ -3,12 +3,13 @@
 //! generation, so that the withdrawn version never starts and its rules no longer apply.
 
 use codeco_protocol::extension::Extensions;
-use codeco_protocol::messages::{ReplacePolicy, Rollback};
+use codeco_protocol::messages::{DrainOutlook, ReplacePolicy, Rollback};
 use codeco_protocol::units::BootTime;
 
 use super::offers::Offer;
 use super::state::PlacementHolds;
-use super::{Cause, Lead, LeadOutput, LeadRecord, Mandate};
+use super::{Cause, Lead, LeadOutput, LeadRecord, Mandate, is_available};
+use crate::home::KEEP_VERSION;
 use crate::rules::attempt::Stage;
 
 impl Mandate {
@@ -62,6 +63,31 @@ impl Lead {
             self.restore_spec(now, &offer, out);
         }
         offer
+    }
+
+    /// Abandons an update that holds up a drain, if the home offers an earlier version in place of the unready copy.
+    pub(super) fn abandon_update(&mut self, now: BootTime, offer: &Offer, out: &mut Vec<LeadOutput>) {
+        let Some(m) = self.mandates.get(&offer.replica) else { return };
+        let Stage::Held(copy) = m.stage else { return };
+        let is_requested = offer.permission.1 == Some(copy.token)
+            && (KEEP_VERSION + 1..m.placed.generation).contains(&offer.spec.generation);
+        if !is_requested
+            || is_available(m.placed.run)
+            || self.leaving_status(now, &offer.replica) != DrainOutlook::MovableInCluster
+            || self.rule_against_offer(offer).is_some()
+        {
+            return;
+        }
+        let rollback = Rollback { restored: offer.spec.generation, newest: m.placed.generation };
+        if let Some(m) = self.mandates.get_mut(&offer.replica) {
+            m.reporting.rollback = Some(rollback);
+        }
+        self.restore_spec(now, offer, out);
+        if let Some(m) = self.mandates.get_mut(&offer.replica) {
+            m.search.cause = Cause::Drained;
+            m.stage.close();
+            m.placed.next_send = now;
+        }
     }
 
     /// Journals the offer's specification in place of a later one, and leaves the copy as it is.

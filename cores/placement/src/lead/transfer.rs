@@ -202,7 +202,7 @@ impl Lead {
         }
         let service = |replica: &ReplicaId| (replica.app, replica.service.clone());
         // The services that have a move in progress. Its old copy, which still serves, is called outgoing.
-        let moves = self.mandates.awake().filter(|(_, m)| m.change.outgoing.is_some());
+        let moves = self.mandates.awake().filter(|(_, m)| m.moving_copy().is_some());
         let mut moving: BTreeSet<_> = moves.map(|(replica, _)| service(replica)).collect();
         let (mut tries, mut deferred) = (0, Vec::new());
         for transfer in std::mem::take(&mut self.transfers.waiting) {

@@ -136,6 +136,16 @@ pub enum Rule {
     SparesAwaitProof,
     /// `home/ownership.rs`: of two homes, the one with the latest change goes on, whatever their epochs are.
     LatestChangePrevails,
+    /// `home/last_good.rs`: a replica that is placed outside the admitted waves gets the last good version.
+    LastGoodVersionStandsIn,
+    /// `home/last_good.rs`: scaling down keeps a serving copy for each replica that a rollout has broken.
+    SurplusCoversBrokenReplicas,
+    /// `home/rollout.rs`: an update that is stuck takes no slot from a drain.
+    StuckUpdateBlocksNoDrain,
+    /// `home/waves/stability.rs`: a copy that keeps crashing fails its wave, although it is ready in between.
+    CrashLoopFailsItsWave,
+    /// `home/waves/run.rs`: a rollout is complete only after its last wave has soaked.
+    LastWaveSoaks,
 }
 
 #[cfg(debug_assertions)]

@@ -14,7 +14,8 @@ use super::policy::Policy;
 use super::run::{Halt, Run};
 use crate::home::apply::Trigger;
 use crate::home::{
-    App, AppSpec, Binding, ClusterFacts, Elsewhere, Home, HomeNote, HomeOutput, HomeRecord, Mark, ServiceSpec,
+    App, AppSpec, Binding, ClusterFacts, Elsewhere, Home, HomeMandate, HomeNote, HomeOutput, HomeRecord,
+    Mark, ServiceSpec,
 };
 use crate::rules::Rule;
 use crate::spec::app_spec;
@@ -155,6 +156,20 @@ impl Home {
         })
     }
 
+    /// Returns `true` if a service's newest version serves, and no update that could still fail is under way.
+    pub(in crate::home) fn is_rolled_out(&self, app: &App, service: &ServiceSpec) -> bool {
+        let has_ended = if let Some((policy, run)) = app.policy().zip(app.waves.runs.get(&service.name)) {
+            run.has_passed_all_waves(policy)
+        } else {
+            let is_settled = |held: &HomeMandate| {
+                held.rolling.is_none() && (held.accepted.is_some() || !self.is_reachable(&held.cluster))
+            };
+            !app.stalls.contains_key(&service.name)
+                && app.mandates_of(&service.name).all(|(_, held)| is_settled(held))
+        };
+        has_ended && self.has_serving_copy(app, service)
+    }
+
     fn serves_everywhere(&self, app: &App) -> bool {
         app.changed_servers().all(|service| self.is_updated_everywhere(app, service))
     }
@@ -166,7 +181,11 @@ impl Home {
 
     /// Returns `true` if the newest generation serves somewhere, or no replica is wanted.
     fn has_serving_copy(&self, app: &App, service: &ServiceSpec) -> bool {
-        self.survey(app, service).values().any(|site| site.serving > 0) || app.count_wanted(service) == 0
+        // Scaling to zero interrupts a rollout, and proves nothing about its version.
+        let is_interrupted =
+            app.last_good.contains_key(service.name.as_str()) && app.generation > service.spec.generation;
+        self.survey(app, service).values().any(|site| site.serving > 0)
+            || (app.count_wanted(service) == 0 && !is_interrupted)
     }
 
     fn roll_back(&mut self, now: BootTime, uid: AppUid, reason: String, out: &mut Vec<HomeOutput>) {

@@ -17,7 +17,7 @@ mod windows;
 use std::collections::{BTreeMap, BTreeSet};
 
 use codeco_protocol::api::{EventType, GROUP_LABEL, RolloutPhase, SiteState};
-use codeco_protocol::ids::{AppName, AppUid, ReplicaId, ServiceName};
+use codeco_protocol::ids::{AppName, AppUid, ClusterName, ReplicaId, ServiceName};
 use codeco_protocol::messages::RunPhase;
 use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::workload::PartitionPolicy;
@@ -31,6 +31,7 @@ use crate::lead::is_available;
 use crate::rules::Rule;
 pub use fallback::RollbackObstacle;
 use policy::Policy;
+pub(super) use policy::has_waves;
 use run::{Facts, Run};
 pub(super) use stability::ReadinessHistory;
 pub(super) use windows::WallClock;
@@ -127,11 +128,26 @@ impl App {
         run.is_some_and(|run| run.owes_soak() && run.phase != RolloutPhase::Complete)
     }
 
-    /// Returns `true` if a pinned replica's first copy must wait for its wave.
-    pub(super) fn awaits_wave(&self, service: &ServiceName, entry: &HomeReplica) -> bool {
+    /// Returns `true` if a wave has brought a service's newest version to a cluster, and it serves there.
+    pub(super) fn has_wave_reached(&self, service: &ServiceSpec, cluster: &ClusterName) -> bool {
+        let site = self.waves.runs.get(&service.name).and_then(|run| run.sites.get(cluster));
+        site.is_some_and(|site| site.serves_newest)
+    }
+
+    /// Returns `true` if a service's rollout has stalled or failed.
+    pub(super) fn is_rollout_stopped(&self, service: &ServiceSpec) -> bool {
+        let run = self.waves.runs.get(&service.name);
+        self.stalled(&service.name).is_some() || run.is_some_and(|run| run.phase == RolloutPhase::Stopped)
+    }
+
+    /// Returns `true` if a pinned replica's first copy must wait for its wave, because no earlier version can stand in.
+    pub(super) fn awaits_wave(&self, key @ (service, _): &(ServiceName, u32), entry: &HomeReplica) -> bool {
         let Some(pin) = entry.pin.as_ref().filter(|_| is_uninstalled(entry) && !entry.is_idle_spare()) else {
             return false;
         };
+        if self.last_good_for(key, &pin.cluster).is_some() {
+            return false;
+        }
         if self.waves.generation != self.generation {
             return policy::may_have_section(self);
         }
@@ -344,7 +360,7 @@ impl App {
     /// Gives the replicas that wait for their wave a status message.
     fn explain_waiting_pins(&mut self) {
         let unexplained = self.replicas.iter().filter(|(key, entry)| {
-            entry.waiting.as_deref() != Some(AWAITS_WAVE) && self.awaits_wave(&key.0, entry)
+            entry.waiting.as_deref() != Some(AWAITS_WAVE) && self.awaits_wave(key, entry)
         });
         for key in unexplained.map(|(key, _)| key.clone()).collect::<Vec<_>>() {
             self.replicas.get_or_default(key).waiting = Some(AWAITS_WAVE.to_owned());

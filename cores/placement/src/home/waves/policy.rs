@@ -46,6 +46,12 @@ pub(super) fn may_have_section(app: &App) -> bool {
     app.spec.manifest_json.contains("\"rollout\":")
 }
 
+/// Returns `true` if a specification has waves.
+pub(in crate::home) fn has_waves(spec: &AppSpec) -> bool {
+    let manifest = serde_json::from_str(&spec.manifest_json).ok();
+    manifest.as_ref().and_then(section).is_some_and(|rollout| !rollout.waves.is_empty())
+}
+
 fn section(manifest: &CodecoApp) -> Option<&Rollout> {
     manifest.spec.placement.as_ref()?.rollout.as_ref()
 }

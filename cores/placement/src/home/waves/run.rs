@@ -2,8 +2,8 @@
 //!
 //! Every wave soaks, the last one too. Only a version that was complete before, as in a rollback, skips that one.
 //!
-//! No cluster is admitted while a replica moves between clusters, because it gets the new version there and
-//! may fill the wave. Broken replicas of later waves are updated first if they use up the budget that an
+//! No cluster is admitted while a replica moves between clusters, because it may get the new version there and
+//! fill the wave. Broken replicas of later waves are updated first if they use up the budget that an
 //! admitted cluster needs. Otherwise each would wait for the other.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,6 +14,7 @@ use codeco_protocol::units::BootTime;
 
 use super::policy::Policy;
 use super::sites::{Site, Survey};
+use crate::rules::Rule;
 
 /// The present facts about each site: its replicas, and its group.
 pub(super) type Facts<'a> = BTreeMap<&'a ClusterName, (Survey, Option<&'a String>)>;
@@ -47,7 +48,7 @@ pub(super) struct Run {
     pub(super) halt: Option<Halt>,
     /// True while deselected places keep their copies, because the version serves nowhere.
     pub(super) keeps_deselected: bool,
-    /// True while a replica is on its way to a cluster, where it gets the version whatever the wave.
+    /// True while a replica is on its way to a cluster, where it may get the version whatever the wave.
     pub(super) awaits_placement: bool,
     /// True while an admitted site waits for a disruption budget that broken copies of other sites use up.
     pub(super) awaits_repair: bool,
@@ -75,7 +76,7 @@ impl Run {
     }
 
     pub(super) fn owes_soak(&self) -> bool {
-        !self.has_soaked && !self.has_soaked_before
+        !self.has_soaked && !self.has_soaked_before && Rule::LastWaveSoaks.is_enabled()
     }
 
     /// Counts the sites that have the version or are getting it. A site that is off leaves its place to

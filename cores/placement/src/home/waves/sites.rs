@@ -62,6 +62,7 @@ pub(super) struct Site {
     pub(super) is_admitted: bool,
     /// True if the site was ever admitted.
     pub(super) was_admitted: bool,
+    pub(super) serves_newest: bool,
     /// The start of the wait for the site, and the copies that were serving then.
     awaited: Option<(BootTime, u32)>,
     crash_loop: CrashLoopDetector,
@@ -73,6 +74,7 @@ impl Default for Site {
             state: SiteState::Unknown,
             is_admitted: false,
             was_admitted: false,
+            serves_newest: false,
             awaited: None,
             crash_loop: CrashLoopDetector::default(),
         }
@@ -221,6 +223,7 @@ impl Site {
         self.is_admitted &=
             survey.is_reachable && !matches!(self.state, SiteState::Updated | SiteState::Closed);
         self.was_admitted |= self.is_admitted;
+        self.serves_newest = survey.serving > 0;
     }
 
     /// Judges a site that cannot be reached. A version may have cut it off, so its failure still counts.

@@ -8,6 +8,7 @@ use codeco_protocol::units::{BootTime, Micros};
 
 use super::policy::Policy;
 use crate::lead::is_available;
+use crate::rules::Rule;
 
 /// The changes of readiness in the reports about one assignment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -36,7 +37,7 @@ impl ReadinessHistory {
         }
     }
 
-    pub(super) fn has_served(self) -> bool {
+    pub(in crate::home) fn has_served(self) -> bool {
         self.has_served
     }
 
@@ -91,7 +92,10 @@ impl CrashLoopDetector {
             streak.last_unready = now;
         }
         let lasted = self.streak.map_or(Micros::ZERO, |it| it.last_relapse.since(it.first_relapse));
-        if lasted > Micros::ZERO && lasted >= policy.progress_deadline {
+        if lasted > Micros::ZERO
+            && lasted >= policy.progress_deadline
+            && Rule::CrashLoopFailsItsWave.is_enabled()
+        {
             Stability::CrashLooping
         } else if has_relapsed {
             Stability::Relapsed

@@ -1,0 +1,253 @@
+//! The *last good version* of a service: the one that served before its unfinished rollout. It makes a stopped rollout a
+//! safe state, because a replica that is added, moved or failed over outside the admitted waves starts in that version.
+//! The rollout then updates it like any other.
+//!
+//! Bids and safety rules follow the newest specification, so the last good version stands in only if they suit both.
+
+use codeco_protocol::extension::{Extension, numbers};
+use codeco_protocol::ids::{AppUid, ClusterName, ServiceName};
+use codeco_protocol::messages::{DrainOutlook, RunPhase};
+use codeco_protocol::workload::{LastGoodVersion, WorkloadSpec};
+
+use super::overrides::Overrides;
+use super::{App, AppSpec, Home, HomeMandate, HomeOutput, HomeRecord, KEEP_VERSION, ServiceSpec};
+use crate::extensions::{EXTENSION_BYTES_MAX, ExtensionChange};
+use crate::rules::Rule;
+
+type Key = (ServiceName, u32);
+
+/// The last good version of one service.
+#[derive(Debug, Clone, PartialEq)]
+pub(super) struct LastGood {
+    service: ServiceSpec,
+    overrides: Option<Overrides>,
+    /// The generation whose rollout has stalled or failed, until it serves. It outlasts the copy that showed the
+    /// failure, but is not journalled.
+    failed_generation: Option<u64>,
+}
+
+impl LastGood {
+    pub(super) fn decode(extension: &Extension) -> Option<Self> {
+        let LastGoodVersion { service } = extension.get().ok()??;
+        let config = bincode::config::standard().with_limit::<EXTENSION_BYTES_MAX>();
+        let (service, _): (ServiceSpec, _) = bincode::decode_from_slice(&service, config).ok()?;
+        Some(Self { overrides: Overrides::of(&service.spec), service, failed_generation: None })
+    }
+
+    pub(super) fn service(&self) -> &ServiceSpec {
+        &self.service
+    }
+
+    /// Returns the workload for a cluster. The in-place parts belong to no version, and are those of `newest`.
+    pub(super) fn workload_in(&self, cluster: &ClusterName, newest: &ServiceSpec) -> WorkloadSpec {
+        let overrides = self.overrides.iter().flat_map(|it| it.matching(cluster.as_str()));
+        let mut workload = self.service.spec.overridden_by(overrides);
+        workload.set_in_place_parts(newest.spec.in_place_parts());
+        workload
+    }
+
+    fn can_stand_in_for(&self, newest: &ServiceSpec) -> bool {
+        let (old, new) = (&self.service.spec, &newest.spec);
+        !new.is_job()
+            && old.partition == new.partition
+            && old.lost_after == new.lost_after
+            && old.each() == new.each()
+            && old.needs() == new.needs()
+            && old.bound() == new.bound()
+            && old.local_data() == new.local_data()
+            && self.service.regions == newest.regions
+            && Rule::LastGoodVersionStandsIn.is_enabled()
+    }
+
+    fn has_places_of(&self, newest: &ServiceSpec) -> bool {
+        self.service.has_selectors_of(newest)
+            && self.service.spec.count_overrides() == newest.spec.count_overrides()
+    }
+}
+
+fn keep_record(app: AppUid, service: &ServiceSpec) -> Option<HomeRecord> {
+    let bare = ServiceSpec { spec: service.spec.clone().without_in_place_parts(), ..service.clone() };
+    let version =
+        LastGoodVersion { service: bincode::encode_to_vec(bare, bincode::config::standard()).ok()? };
+    let change = ExtensionChange::Set { key: service.name.to_string(), extension: Extension::of(&version) };
+    Some(HomeRecord::Extended { app: Some(app), change })
+}
+
+/// Returns `true` if a record holds a last good version.
+pub(super) fn is_kept_by(record: &HomeRecord) -> bool {
+    let HomeRecord::Extended { change: ExtensionChange::Set { extension, .. }, .. } = record else {
+        return false;
+    };
+    extension.number == numbers::LAST_GOOD_VERSION
+}
+
+fn forget_record(app: AppUid, service: &str) -> HomeRecord {
+    let change = ExtensionChange::Remove { key: service.to_owned(), number: numbers::LAST_GOOD_VERSION };
+    HomeRecord::Extended { app: Some(app), change }
+}
+
+/// Returns the records that must precede the specification `next`.
+pub(super) fn records_before(app: &App, next: &AppSpec) -> Vec<HomeRecord> {
+    let uid = app.spec.context.uid;
+    let mut records = Vec::new();
+    for present in &app.spec.services {
+        let changed = next
+            .services
+            .iter()
+            .find(|it| it.name == present.name && it.spec.generation != present.spec.generation);
+        let Some(changed) = changed else { continue };
+        let is_kept = app.last_good.contains_key(present.name.as_str());
+        // An offer has only the newest channels, which an earlier version may not work with.
+        if app.spec.context.channels != next.context.channels {
+            if is_kept {
+                records.push(forget_record(uid, present.name.as_str()));
+            }
+            continue;
+        }
+        let renumbered = WorkloadSpec { generation: present.spec.generation, ..changed.spec.clone() };
+        let is_restart = renumbered.has_same_template(&present.spec) && changed.has_selectors_of(present);
+        // A home that has just started has no reports, but would have journalled an unfinished rollout.
+        let may_have_served =
+            app.mandates_of(&present.name).any(|(_, held)| match held.reported_generation() {
+                Some(generation) => {
+                    held.readiness.has_served()
+                        && held.rolling.is_none()
+                        && app.is_up_to_date_in(present, &held.cluster, generation)
+                }
+                None => app.inherited,
+            });
+        if may_have_served && !is_kept && !is_restart && !present.spec.is_job() {
+            records.extend(keep_record(uid, present));
+        }
+    }
+    records
+}
+
+impl App {
+    /// Returns the last good version of each service whose rollout is unfinished.
+    pub fn last_good_versions(&self) -> impl Iterator<Item = &ServiceSpec> {
+        self.last_good.values().map(LastGood::service)
+    }
+
+    /// Returns `true` if the rollout of the service's newest version has stalled or failed.
+    pub(super) fn has_failed_version(&self, service: &ServiceSpec) -> bool {
+        let good = self.last_good.get(service.name.as_str());
+        good.is_some_and(|good| good.failed_generation == Some(service.spec.generation))
+    }
+
+    /// Returns the last good version, if a replica could run it in `cluster` in place of the newest one.
+    pub(super) fn last_good_for(&self, key: &Key, cluster: &ClusterName) -> Option<&LastGood> {
+        let good = self.last_good.get(key.0.as_str())?;
+        let (newest, entry) = self.service(&key.0).zip(self.replicas.get(key))?;
+        // The newest version may have migrated the data.
+        let may_find_data = match entry.pin {
+            Some(_) => newest.spec.local_data().is_some(),
+            None => self.data_of(key).is_some_and(|(with_data, _)| with_data == cluster),
+        };
+        let is_usable = good.can_stand_in_for(newest)
+            && !self.is_up_to_date_in(newest, cluster, good.service.spec.generation)
+            && (newest.spec.each().is_none() || good.has_places_of(newest))
+            && !may_find_data
+            && !entry.is_idle_spare()
+            // The change may be the fix for whatever keeps the earlier version from starting.
+            && !entry.declined.contains_key(cluster);
+        is_usable.then_some(good)
+    }
+}
+
+impl Home {
+    /// Returns the version to offer under an assignment in place of the newest one, if any.
+    pub(super) fn stand_in<'a>(&self, app: &'a App, key: &Key, held: &HomeMandate) -> Option<&'a LastGood> {
+        let newest = app.service(&key.0)?;
+        let is_due = match (held.reported_generation(), held.rolling) {
+            (None, None) => {
+                app.last_good.contains_key(key.0.as_str()) && !self.may_start_newest(app, key, newest, held)
+            }
+            // The rollout has abandoned this update for the sake of a drain.
+            (Some(running), Some(pick)) => {
+                pick.generation == KEEP_VERSION && running >= newest.spec.generation
+            }
+            (None, Some(_)) | (Some(_), None) => false,
+        };
+        if !is_due || !app.wants(&key.0, key.1) {
+            return None;
+        }
+        let facts = self.clusters.get(&held.cluster)?;
+        app.last_good_for(key, &held.cluster).filter(|good| facts.suits(&good.service))
+    }
+
+    fn may_start_newest(&self, app: &App, key: &Key, newest: &ServiceSpec, held: &HomeMandate) -> bool {
+        let generation = newest.spec.generation;
+        if app.has_failed_version(newest) {
+            false
+        } else if app.replicas.get(key).is_some_and(|entry| entry.moves_for_update == Some(generation)) {
+            true
+        } else if app.has_waves(newest) {
+            app.has_wave_reached(newest, &held.cluster)
+        } else {
+            let is_added_by_the_change = held.id.0 == 1 && app.generation == generation;
+            is_added_by_the_change || self.serves_somewhere(app, newest)
+        }
+    }
+
+    /// Returns `true` if a replica beyond the service's count must go on serving, because a rollout has taken one of
+    /// the remaining replicas out of service.
+    pub(super) fn covers_broken_replica(&self, app: &App, key: &Key, held: &HomeMandate) -> bool {
+        let Some(service) = app.service(&key.0).filter(|it| it.spec.each().is_none() && !it.spec.is_job())
+        else {
+            return false;
+        };
+        let is_updated =
+            |held: &HomeMandate| app.running_generation(service, held) >= Some(service.spec.generation);
+        let can_cover = |held: &HomeMandate| {
+            matches!(held.phase, None | Some(RunPhase::Ready))
+                && !is_updated(held)
+                && held.rolling.is_none()
+                && !held.recalling
+                && !self.is_leaving(held)
+        };
+        if app.deleting || !can_cover(held) || !Rule::SurplusCoversBrokenReplicas.is_enabled() {
+            return false;
+        }
+        let is_broken = |held: &HomeMandate| match held.phase {
+            Some(RunPhase::Starting | RunPhase::Failed) => held.rolling.is_some() || is_updated(held),
+            // An update that waits may need the capacity that scaling down frees.
+            _ if held.waits_for.is_some() || held.leaving == DrainOutlook::MustLeaveCluster => false,
+            _ => held.rolling.is_some_and(|pick| pick.stop_first),
+        };
+        let count = app.counted(service);
+        let lower = || app.mandates_of(&key.0).take_while(|(other, _)| other.1 < key.1);
+        let broken =
+            lower().take_while(|(other, _)| other.1 < count).filter(|(_, held)| is_broken(held)).count();
+        lower().filter(|(other, held)| other.1 >= count && can_cover(held)).take(broken).count() < broken
+    }
+
+    /// Notes the rollouts that have failed, and forgets the last good version of those that are finished.
+    pub(super) fn review_last_good(&mut self, uid: AppUid, out: &mut Vec<HomeOutput>) {
+        let Some(app) = self.app(uid).filter(|app| !app.deleting && !app.is_awaiting_keepers()) else {
+            return;
+        };
+        let mut finished = Vec::new();
+        let mut verdicts = Vec::new();
+        for (name, good) in &app.last_good {
+            match app.service(&good.service.name).filter(|it| !it.spec.is_job()) {
+                Some(service) if !self.is_rolled_out(app, service) => {
+                    if app.is_rollout_stopped(service) {
+                        verdicts.push((name.clone(), Some(service.spec.generation)));
+                    } else if good.failed_generation.is_some() && self.serves_somewhere(app, service) {
+                        verdicts.push((name.clone(), None));
+                    }
+                }
+                _ => finished.push(forget_record(uid, name)),
+            }
+        }
+        for (name, failed_generation) in verdicts {
+            if let Some(good) = self.apps.get_mut(&uid).and_then(|app| app.last_good.get_mut(&name)) {
+                good.failed_generation = failed_generation;
+            }
+        }
+        for record in finished {
+            self.record(record, out);
+        }
+    }
+}

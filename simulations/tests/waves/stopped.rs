@@ -1,0 +1,133 @@
+//! A stopped rollout is a safe state: failovers, scaling and drains go on in the last good version.
+
+use codeco_placement::ledger::Maintenance::Draining;
+use codeco_protocol::api::RolloutPhase::Complete;
+
+use super::sites::Fleet;
+use super::{installed, is_in};
+
+const WAVES: &str = "rollout: {waves: [1], soak: 10s, progressDeadline: 10s}";
+
+/// Returns a fleet whose update from `v1` to `hang` has stalled.
+fn stalled(sites: usize, nodes: usize, placement: &str) -> Fleet {
+    let mut fleet = Fleet::new(sites, nodes);
+    fleet.apply("v1", placement);
+    fleet.run(30);
+    fleet.apply("hang", placement);
+    fleet.run(20);
+    assert_eq!(count(&fleet, "hang"), 1);
+    fleet
+}
+
+fn count(fleet: &Fleet, image: &str) -> usize {
+    fleet.ledger_specs().filter(|spec| spec.containers[0].image == image).count()
+}
+
+#[test]
+fn failover_gets_the_last_good_version_also_after_a_restart_of_the_home() {
+    let mut fleet =
+        stalled(3, 1, &format!("replicas: 2, spread: {{maxPerCluster: 1}}, lostAfter: 10s, {WAVES}"));
+    let spare = fleet.copies().iter().position(|copies| *copies == 0).unwrap();
+    fleet.compact_and_restart_home();
+    fleet.run(4);
+    fleet.switch_off(&fleet.running("v1"));
+    fleet.run_until(|fleet| fleet.copies()[spare] == 1);
+    fleet.run(20);
+    assert_eq!(fleet.images_on(spare, 0), ["v1"]);
+}
+
+#[test]
+fn added_replicas_get_the_last_good_version_and_later_the_fix() {
+    for rollout in ["", WAVES] {
+        let mut fleet = stalled(2, 1, &format!("replicas: 2, {rollout}"));
+        fleet.apply("hang", &format!("replicas: 4, {rollout}"));
+        fleet.run(20);
+        assert_eq!((count(&fleet, "v1"), count(&fleet, "hang")), (3, 1));
+        fleet.apply("v2", &format!("replicas: 4, {rollout}"));
+        fleet.run_until(|fleet| count(fleet, "v2") == 4 && fleet.app().last_good_versions().next().is_none());
+    }
+}
+
+#[test]
+fn scaling_through_zero_does_not_release_the_failed_version() {
+    let mut fleet = stalled(1, 1, "replicas: 3");
+    for replicas in [0, 3] {
+        fleet.apply("hang", &format!("replicas: {replicas}"));
+        fleet.run(20);
+    }
+    assert_eq!((count(&fleet, "v1"), count(&fleet, "hang")), (2, 1));
+}
+
+#[test]
+fn version_that_was_applied_at_zero_replicas_is_the_only_one_to_start() {
+    let mut fleet = installed(1, 1, "replicas: 1");
+    for replicas in [0, 2] {
+        fleet.apply("v2", &format!("replicas: {replicas}"));
+        fleet.run(20);
+    }
+    assert_eq!((fleet.starts.len(), count(&fleet, "v2")), (3, 2));
+}
+
+#[test]
+fn scaling_up_during_a_soak_brings_the_new_version_to_no_further_cluster() {
+    let placement = |replicas| format!("replicas: {replicas}, rollout: {{waves: [1], soak: 60s}}");
+    let mut fleet = installed(3, 1, &placement(3));
+    for replicas in [3, 9] {
+        fleet.apply("v2", &placement(replicas));
+        fleet.run(16);
+    }
+    assert_eq!((fleet.touched("v2").len(), fleet.copies().iter().sum::<usize>()), (1, 9));
+    fleet.run_until(is_in(Complete));
+    assert_eq!(count(&fleet, "v2"), 9);
+}
+
+#[test]
+fn scaling_down_keeps_a_serving_copy_until_the_broken_replica_is_fixed() {
+    let mut fleet = stalled(1, 1, "replicas: 3");
+    fleet.apply("hang", "replicas: 1");
+    fleet.run(20);
+    fleet.compact_and_restart_home();
+    fleet.run(20);
+    assert_eq!(fleet.images_on(0, 0), ["hang", "v1"]);
+    fleet.apply("v2", "replicas: 1");
+    fleet.run_until(|fleet| fleet.images_on(0, 0) == ["v2"]);
+}
+
+#[test]
+fn any_node_can_be_drained_while_all_good_copies_go_on() {
+    for node in 0..3 {
+        let mut fleet = stalled(1, 3, "replicas: 3");
+        fleet.maintain(0, node, Draining);
+        for _ in 0..20 {
+            fleet.run(2);
+            assert!(count(&fleet, "v1") >= 3 && count(&fleet, "hang") <= 1, "node {node}");
+        }
+        assert_eq!(fleet.images_on(0, node), [""; 0], "node {node}");
+    }
+}
+
+#[test]
+fn cluster_with_good_copies_can_be_drained() {
+    let mut fleet = stalled(2, 1, "replicas: 4");
+    let good = 1 - fleet.touched("hang").first().unwrap();
+    assert!(fleet.copies()[good] > 0);
+    fleet.maintain_site(good, Draining);
+    fleet.run(60);
+    assert_eq!((fleet.copies()[good], count(&fleet, "v1"), count(&fleet, "hang")), (0, 3, 1));
+}
+
+#[test]
+#[cfg(debug_assertions)]
+fn each_rule_is_needed() {
+    use codeco_placement::rules::Rule::{
+        LastGoodVersionStandsIn, StuckUpdateBlocksNoDrain, SurplusCoversBrokenReplicas,
+    };
+    super::assert_each_fails_without_its_rule(&[
+        (LastGoodVersionStandsIn, failover_gets_the_last_good_version_also_after_a_restart_of_the_home),
+        (LastGoodVersionStandsIn, added_replicas_get_the_last_good_version_and_later_the_fix),
+        (LastGoodVersionStandsIn, scaling_up_during_a_soak_brings_the_new_version_to_no_further_cluster),
+        (SurplusCoversBrokenReplicas, scaling_down_keeps_a_serving_copy_until_the_broken_replica_is_fixed),
+        (StuckUpdateBlocksNoDrain, any_node_can_be_drained_while_all_good_copies_go_on),
+        (StuckUpdateBlocksNoDrain, cluster_with_good_copies_can_be_drained),
+    ]);
+}
