@@ -64,6 +64,8 @@ pub enum Invariant {
     Data,
     /// A change keeps to its waves and to the maintenance windows.
     Waves,
+    /// A bad version reaches no more replicas than the budget, and costs no further serving copy.
+    Contained,
     /// New rules and changed settings stop no copy.
     Unchanged,
     /// Nothing is placed in a drained cluster.
@@ -147,6 +149,7 @@ impl fmt::Display for Invariant {
             Self::RunsToItsEnd => "jobs: a run is neither moved nor cut off by a change",
             Self::Data => "data: a replica leaves it only on its owner's word, after a loss, or with an event",
             Self::Waves => "waves: a change keeps to its waves and to the maintenance windows",
+            Self::Contained => "rollouts: a bad version stays within its budget, never completes and blocks no drain",
             Self::Unchanged => "I6: new rules and changed settings stop no copy",
             Self::Compliance => "compliance: a node that fails a rule gets no copy that demands its level",
             Self::Drained => "drains: nothing is placed in a drained cluster",

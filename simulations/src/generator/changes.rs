@@ -17,6 +17,8 @@ use super::{Dice, Focus, Generator, listed};
 
 /// The image of a version that never becomes ready, or fails if it is a job.
 const BROKEN_IMAGE: &str = "broken:";
+/// The image of a server that becomes ready and then crashes, again and again.
+const CRASHING_IMAGE: &str = "crashing:";
 /// A misspelt label, which no node or cluster has.
 const SLIP: &str = "dsik";
 
@@ -223,11 +225,21 @@ pub(crate) fn is_broken(spec: &WorkloadSpec) -> bool {
     spec.containers.iter().any(|container| container.image.starts_with(BROKEN_IMAGE))
 }
 
+/// Gives the first service a version that crashes after it has become ready.
+pub(crate) fn make_crashing(manifest: &mut CodecoApp, rng: &mut fastrand::Rng) {
+    manifest.spec.services[0].pod_spec.containers[0].image = Some(format!("{CRASHING_IMAGE}{}", rng.u16(..)));
+}
+
+pub(crate) fn is_crashing(spec: &WorkloadSpec) -> bool {
+    spec.containers.iter().any(|container| container.image.starts_with(CRASHING_IMAGE))
+}
+
 /// Returns `true` if a service has a bad version or a slip.
 pub(crate) fn is_mistaken(service: &ServiceSpec) -> bool {
     let mut labels = service.node_selector.iter().chain(&service.cluster_selector);
     let is_broken_by = |entry: &Override| is_broken(&service.spec.overridden_by([entry]));
     is_broken(&service.spec)
+        || is_crashing(&service.spec)
         || service.spec.container_overrides().iter().any(is_broken_by)
         || labels.any(|(label, _)| label == SLIP)
 }
@@ -235,7 +247,10 @@ pub(crate) fn is_mistaken(service: &ServiceSpec) -> bool {
 /// Takes bad versions and slips out of a manifest.
 pub(crate) fn mend(manifest: &mut CodecoApp) {
     for container in manifest.spec.services.iter_mut().flat_map(|service| &mut service.pod_spec.containers) {
-        container.image = container.image.as_ref().map(|image| image.replace(BROKEN_IMAGE, "app:"));
+        container.image = container
+            .image
+            .as_ref()
+            .map(|image| image.replace(BROKEN_IMAGE, "app:").replace(CRASHING_IMAGE, "app:"));
     }
     for container in overrides(manifest).flat_map(|entry| &mut entry.containers) {
         container.image = container.image.as_ref().map(|image| image.replace(BROKEN_IMAGE, "app:"));

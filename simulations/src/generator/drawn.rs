@@ -16,6 +16,8 @@ listed! {
         CopyWithDataStarted,
         ChangeWatched,
         WaveWatched,
+        BadVersionLeftInPlace,
+        ServerCrashed,
         RolledBackAutomatically,
         ClockJumped,
         HomeReplaced,

@@ -4,7 +4,7 @@
 //! random times that happens in one run of thousands. So some runs keep to one habit. Their places and delays
 //! are drawn like all others, and so is their manifest, until it has the few fields that the habit is about.
 
-use codeco_protocol::api::{CodecoApp, Partition};
+use codeco_protocol::api::{CodecoApp, Partition, Restart};
 
 use super::{Change, Dice, Focus, Order, Variety};
 
@@ -15,6 +15,9 @@ pub(crate) enum Step {
     Make(Change),
     /// Every cluster loses its way to the homes.
     CutOff,
+    /// A version that crashes after becoming ready is applied.
+    Crash,
+    Wait,
 }
 
 /// The time from one step to the next.
@@ -54,6 +57,10 @@ pub(crate) enum Habit {
     Insisting,
     /// The clusters are cut off while another partition policy is on its way.
     Stranding,
+    /// A version that never becomes ready is left in place, and this order is given twice.
+    Neglecting(Order),
+    /// A crash-looping version is rolled out in waves, and left in place.
+    Crashing,
 }
 
 impl Habit {
@@ -80,8 +87,14 @@ impl Habit {
         let Some(placement) = &manifest.spec.placement else { return false };
         let rules = placement.rules_for(&manifest.spec.services[0].service_name);
         let is_fenced = rules.partition_policy == Some(Partition::Fence);
+        let pod = &manifest.spec.services[0].pod_spec;
+        let is_plain_server = manifest.spec.services.len() == 1
+            && matches!(pod.restart_policy, None | Some(Restart::Always))
+            && !pod.has_state();
         match (self, &placement.rollout) {
             (Self::Reopening | Self::Ruling, _) => true,
+            (Self::Neglecting(_), _) => is_plain_server && rules.replicas > Some(1),
+            (Self::Crashing, rollout) => is_plain_server && rollout.is_some(),
             (Self::Slipping, rollout) => rules.each.is_some() && rollout.is_none(),
             (Self::Stranding, _) => is_fenced && rules.lost_after.is_some(),
             (Self::Withdrawing(Change::Policy), Some(_)) => is_fenced,
@@ -109,6 +122,12 @@ impl Habit {
                 (Make(Change::Version), Long),
             ],
             Self::Stranding => &[(Make(Change::Policy), Short), (CutOff, Long)],
+            Self::Neglecting(order) => match position {
+                0 => &[(Make(Change::BadVersion), Long)],
+                1 | 3 => &[(Give(order), Long)],
+                _ => &[(Step::Wait, Long)],
+            },
+            Self::Crashing => &[(if position == 0 { Step::Crash } else { Step::Wait }, Long)],
         };
         steps[position % steps.len()]
     }

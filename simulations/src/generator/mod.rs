@@ -20,7 +20,9 @@ mod scaling;
 pub(crate) mod sites;
 pub(crate) mod sources;
 
-pub(crate) use changes::{Change, is_broken, is_mistaken, mend, read_stored, repeated, scale};
+pub(crate) use changes::{
+    Change, is_broken, is_crashing, is_mistaken, make_crashing, mend, read_stored, repeated, scale,
+};
 pub(crate) use dice::Dice;
 pub use drawn::Drawn;
 pub(crate) use drawn::Sight;

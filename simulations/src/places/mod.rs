@@ -27,7 +27,7 @@ use crate::sources::Sources;
 
 pub(crate) use in_place::check_update_replaces_nothing;
 pub(crate) use rest::{Judged, is_same_version};
-pub(crate) use room::{Room, beyond_promises};
+pub(crate) use room::{Room, beyond_promises, has_unjudged_demands};
 
 /// The mark by which users tell a service's replicas apart: the index, or with `each` the cluster, node or source.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

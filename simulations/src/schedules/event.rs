@@ -45,6 +45,11 @@ pub(crate) enum Event {
         node: usize,
         process: u64,
     },
+    // A server exits, and its runtime restarts it.
+    ProcessCrashes {
+        node: usize,
+        process: u64,
+    },
     // A job's process ends by itself.
     ProcessEnds {
         node: usize,

@@ -106,6 +106,7 @@ fn run_with(draw: Draw, seed: u64, log: EventLog) -> Result<Outcome, Box<Failure
         Draw::Workloads => world.prepare_chore(Chore::for_seed(seed)),
         Draw::Manifests => {
             world.draw_setting(Focus::for_seed(seed), Requests::for_seed(seed), Variety::for_seed(seed));
+            world.draw_bad_version(seed);
             world.draw_sources(seed);
             world.draw_residency(seed);
             world.draw_scaling(seed);
@@ -129,7 +130,7 @@ fn run_with(draw: Draw, seed: u64, log: EventLog) -> Result<Outcome, Box<Failure
 fn run_to_convergence(world: &mut World) -> Result<u64, Violation> {
     let mut faults_end = world.rng.u64(8_000_000..30_000_000) + world.chores.extra_fault_time();
     if world.draw == Draw::Manifests {
-        faults_end += MORE_ORDERS_FOR;
+        faults_end += MORE_ORDERS_FOR + world.setting.extra_time;
     }
     world.begin(faults_end);
     let mut passed_checks = 0;

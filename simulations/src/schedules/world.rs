@@ -23,7 +23,7 @@ use crate::engine::invariant::{Invariant, Violation, check};
 use crate::engine::log::EventLog;
 use crate::engine::queue::Queue;
 use crate::engine::runtime::{Runtime, State};
-use crate::generator::{Drawn, is_broken};
+use crate::generator::{Drawn, Sight, is_broken, is_crashing};
 use crate::schedules::apps::Users;
 use crate::schedules::chores::ChoreState;
 use crate::schedules::counts::Counts;
@@ -245,6 +245,7 @@ impl World {
             Event::AgentStart { .. } | Event::ElectorStart { .. } | Event::HomeStart { .. } => Ok(()),
             Event::ProcessStarts { node, process } => self.process_starts(node, process),
             Event::ProcessReady { node, process } => self.process_ready(node, process),
+            Event::ProcessCrashes { node, process } => self.process_crashes(node, process),
             Event::ProcessEnds { node, process } => self.process_ends(node, process),
             Event::ProcessStops { node, replica, token } => self.process_stops(node, replica, token),
             Event::GuardFires { node, boot } => self.guard_fires(node, boot),
@@ -366,7 +367,24 @@ impl World {
         self.history.ranges.iter_mut().for_each(|ranges| ranges.note_ready(cluster, &process.workload));
         self.oracle.on_serving(&process.workload.replica);
         let (replica, token) = (process.workload.replica.clone(), process.workload.token);
+        if is_crashing(&process.workload.spec) && !process.workload.spec.is_job() {
+            // This is shorter than every drawn soak.
+            let uptime = self.rng.u64(300_000..1_200_000);
+            self.after(uptime, Event::ProcessCrashes { node, process: id });
+        }
         self.feed_ledger(node, LedgerInput::Runtime { replica, token, fact: RuntimeFact::Ready })
+    }
+
+    fn process_crashes(&mut self, node: usize, id: u64) -> Result<(), Violation> {
+        let Some(process) = self.nodes[node].runtime.by_id(id).filter(|process| !process.stopping) else {
+            return Ok(());
+        };
+        process.state = State::Running;
+        let (replica, token) = (process.workload.replica.clone(), process.workload.token);
+        self.drawn.count_sight(Sight::ServerCrashed);
+        let back_off = self.rng.u64(500_000..2_000_000);
+        self.after(back_off, Event::ProcessReady { node, process: id });
+        self.feed_ledger(node, LedgerInput::Runtime { replica, token, fact: RuntimeFact::Starting })
     }
 
     fn process_stops(&mut self, node: usize, replica: ReplicaId, token: Token) -> Result<(), Violation> {

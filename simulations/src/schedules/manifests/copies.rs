@@ -52,6 +52,9 @@ impl World {
         }
         check_ports(&self.nodes[node].config, &self.nodes[node].runtime, &workload)?;
         self.check_sources_of_copy(node, &workload)?;
+        if let Some(oracle) = &self.history.bad_version {
+            oracle.check_spread(self)?;
+        }
         if self.oracle.excused.contains(&workload.replica.app) {
             return Ok(());
         }
@@ -152,6 +155,9 @@ impl World {
             true => self.check_run_stops(node, &process.workload),
             false => {
                 self.check_pull_has_ended(node, replica, token)?;
+                if let Some(oracle) = &self.history.bad_version {
+                    oracle.check_stop(self, &process.workload)?;
+                }
                 self.check_watched_stop(node, &process.workload)
             }
         }

@@ -18,7 +18,7 @@ use super::run_lists::RunLists;
 use super::runs::{EndedRun, OwedRun};
 use crate::engine::invariant::{Invariant, Violation, check};
 use crate::generator::Sight;
-use crate::oracles::Acknowledged;
+use crate::oracles::{Acknowledged, BadVersion};
 use crate::places::{Place, Room, Spot, has_data};
 use crate::ranges::Ranges;
 use crate::schedules::world::World;
@@ -30,6 +30,7 @@ pub(crate) struct History {
     pub(crate) ranges: Option<Ranges>,
     pub(super) pulls: Pulls,
     pub(super) requests: Acknowledged,
+    pub(super) bad_version: Option<BadVersion>,
     /// The true time at which each application was first applied.
     pub(super) created: BTreeMap<AppUid, WallTime>,
     /// The highest token with which a `fence` copy has started.
@@ -224,6 +225,11 @@ impl World {
         ) = note
         {
             self.history.owed_rollbacks.clear();
+        }
+        if let (HomeNote::Wave(wave), Some(oracle)) = (note, &self.history.bad_version)
+            && wave.phase == codeco_protocol::api::RolloutPhase::Complete
+        {
+            oracle.check_completion(self)?;
         }
         if let HomeNote::ChangeConflict { app, .. } = note {
             self.history.requests.note_conflict(*app);

@@ -12,8 +12,8 @@ use codeco_protocol::ids::{AppUid, ServiceName};
 
 use super::{Seat, Weather};
 use crate::engine::invariant::{Invariant, Violation, check};
-use crate::generator::{self, Change, Dice, Habit, Order, Pause, Step, sites};
-use crate::oracles::Request;
+use crate::generator::{self, Change, Dice, Habit, Order, Pause, Sight, Step, sites};
+use crate::oracles::{BadVersion, Request};
 use crate::places::Room;
 use crate::schedules::event::Event;
 use crate::schedules::world::World;
@@ -98,7 +98,17 @@ impl World {
             self.setting.steps_taken += 1;
             habit.step(self.setting.steps_taken - 1)
         };
+        if self.setting.steps_taken == 1 && matches!(habit, Habit::Neglecting(_) | Habit::Crashing) {
+            self.watch_bad_version(habit);
+        }
         match step {
+            Step::Wait => {}
+            Step::Crash => {
+                self.on_an_app(|world, mut target| {
+                    generator::make_crashing(&mut target.manifest, &mut world.rng);
+                    world.apply(&target, &[])
+                })?;
+            }
             Step::Give(order) => {
                 if self.give(order)? == Effect::Given {
                     self.drawn.count_order(order);
@@ -112,6 +122,23 @@ impl World {
             Step::CutOff => (0..self.clusters.len()).for_each(|cluster| self.cut_off(cluster, HABITUAL_CUT)),
         }
         Ok(pause)
+    }
+
+    /// Begins to watch the only application, if it suits the habit and all its replicas serve.
+    fn watch_bad_version(&mut self, habit: Habit) {
+        let Some(target) = self.apps().next().map(|(seat, uid, app)| Target::of(seat, uid, app)) else {
+            return;
+        };
+        if let Some(at_rest) = self.services_at_rest(target.seat, target.uid).pop()
+            && habit.suits(&target.manifest)
+        {
+            self.history.bad_version = Some(BadVersion::new(target.uid, at_rest.service.name));
+            self.drawn.count_sight(Sight::BadVersionLeftInPlace);
+        }
+        if habit == Habit::Neglecting(Order::ClusterLost) && self.setting.weather == Weather::Calm {
+            self.setting.weather = Weather::Outages;
+            self.note_disturbance();
+        }
     }
 
     fn give(&mut self, order: Order) -> Result<Effect, Violation> {
@@ -140,6 +167,9 @@ impl World {
             Order::Cordon => self.set_maintenance(node, Maintenance::Cordoned)?,
             Order::DrainNode => {
                 self.note_disturbance();
+                if let Some(oracle) = &mut self.history.bad_version {
+                    oracle.note_drain(self.now, node);
+                }
                 self.set_maintenance(node, Maintenance::Draining)?;
             }
             Order::DrainCluster => self.drain_cluster(cluster)?,
@@ -430,6 +460,9 @@ impl World {
         }
         // With `coldStart: alone`, the site starts its copies again without asking.
         self.oracle.excused.extend(&self.history.starting_alone);
+        if let Some(oracle) = &mut self.history.bad_version {
+            oracle.note_lost_cluster(cluster);
+        }
         self.lose_site(cluster)?;
         let name = self.clusters[cluster].name.clone();
         self.command_home(Seat::Second, |home, now, out| {
@@ -509,6 +542,9 @@ impl World {
     /// Removes what may rightly keep the fleet from converging: drains, rules, windows, wrong clocks, bad
     /// versions and slips. Cordons stay. A member that is down misses this, so every inspection repeats it.
     pub(crate) fn clear_obstacles(&mut self) -> Result<(), Violation> {
+        if let Some(oracle) = self.history.bad_version.take() {
+            oracle.check_end(self, self.now)?;
+        }
         if self.setting.ended_at.is_none() {
             self.setting.ended_at = Some(self.true_wall());
             self.note_disturbance();

@@ -30,6 +30,9 @@ const CLOCK_PERIOD: u64 = 5_000_000;
 /// Time between two rounds of gossip about nodes and homes.
 const GOSSIP_PERIOD: u64 = 500_000;
 
+/// Further time for a bad version that is left in place, so that deadlines pass and drains can end.
+const BAD_VERSION_STAYS_FOR: u64 = 30_000_000;
+
 /// The faults of a schedule. Some promises hold only without faults, and a storm hides their breach.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) enum Weather {
@@ -55,6 +58,8 @@ pub(crate) struct Setting {
     /// The habit that takes the place of `orders`, if the run has one.
     pub(super) habit: Option<Habit>,
     pub(super) steps_taken: usize,
+    /// The time by which the habit prolongs the orders.
+    pub(crate) extra_time: u64,
     pub(super) apps_created: u32,
     /// The labels of each cluster, before the rules correct them.
     pub(super) cluster_labels: Vec<BTreeMap<String, String>>,
@@ -97,6 +102,7 @@ impl Default for Setting {
             last_target: None,
             habit: None,
             steps_taken: 0,
+            extra_time: 0,
             apps_created: 0,
             cluster_labels: Vec::new(),
             claims: BTreeSet::new(),
@@ -175,6 +181,24 @@ impl World {
         self.after(GOSSIP_PERIOD, Event::Gossip);
         if requests == Requests::Generous {
             self.draw_learning();
+        }
+    }
+
+    /// Decides whether the users of this schedule leave a bad version in place, independently of its other features.
+    pub(crate) fn draw_bad_version(&mut self, seed: u64) {
+        let rng = &mut fastrand::Rng::with_seed(!seed.rotate_left(32));
+        if !rng.chance(10) {
+            return;
+        }
+        let order = rng.pick(&[Order::Scale, Order::DrainNode, Order::DrainCluster, Order::ClusterLost]);
+        let setting = &mut self.setting;
+        setting.habit = Some(if rng.chance(25) { Habit::Crashing } else { Habit::Neglecting(order) });
+        setting.generator.focus = rng.pick(&[Focus::Anything, Focus::Waves]);
+        setting.extra_time = BAD_VERSION_STAYS_FOR;
+        if rng.chance(75) {
+            setting.weather = Weather::Calm;
+            self.network.end_faults();
+            self.queue.retain(|event| !matches!(**event, Event::Outage));
         }
     }
 

@@ -1,0 +1,117 @@
+//! A bad version that is left in place does no further harm. Times are in microseconds.
+//!
+//! |Exemption|Reason|
+//! |---|---|
+//! |A copy in a cluster that was declared lost is not counted.|It restarts before its cluster reaches the home.|
+//! |A drain may wait for a copy that must stop first.|The broken replica uses up the disruption budget.|
+//! |A drain may wait if the service has `maxPerZone` or an energy limit.|The oracle cannot tell whether another node fits.|
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use codeco_protocol::ids::{AppUid, ServiceName};
+use codeco_protocol::workload::Workload;
+
+use crate::engine::invariant::{Invariant, Violation, check};
+use crate::engine::runtime::Process;
+use crate::generator::{is_broken, is_crashing};
+use crate::places::{Room, Scene, has_unjudged_demands};
+
+/// Time within which a drain has moved its copies, also those of an update that had to be found stuck first.
+const DRAINS_WITHIN: u64 = 25_000_000;
+
+/// A service whose replicas all served until it got a bad image.
+#[derive(Debug)]
+pub(crate) struct BadVersion {
+    app: AppUid,
+    service: ServiceName,
+    drains_began: BTreeMap<usize, u64>,
+    lost_clusters: BTreeSet<usize>,
+}
+
+impl BadVersion {
+    pub(crate) fn new(app: AppUid, service: ServiceName) -> Self {
+        Self { app, service, drains_began: BTreeMap::new(), lost_clusters: BTreeSet::new() }
+    }
+
+    pub(crate) fn note_drain(&mut self, now: u64, host: usize) {
+        self.drains_began.entry(host).or_insert(now);
+    }
+
+    pub(crate) fn note_lost_cluster(&mut self, cluster: usize) {
+        self.lost_clusters.insert(cluster);
+    }
+
+    fn copies<'a>(&'a self, scene: &'a impl Scene) -> impl Iterator<Item = (usize, &'a Process)> {
+        scene.copies().filter(move |(host, process)| {
+            let replica = &process.workload.replica;
+            replica.app == self.app
+                && replica.service == self.service
+                && !process.stopping
+                && !self.lost_clusters.contains(&scene.cluster_of(*host))
+        })
+    }
+
+    /// Returns those of the first `count` replicas that have a copy which never becomes ready.
+    fn broken_replicas(&self, scene: &impl Scene, count: u32) -> BTreeSet<u32> {
+        let broken = self.copies(scene).filter(|(_, process)| is_broken(&process.workload.spec));
+        broken.map(|(_, process)| process.workload.replica.index).filter(|index| *index < count).collect()
+    }
+
+    /// Checks that the version has reached no more replicas than one step of a rollout may.
+    pub(crate) fn check_spread(&self, scene: &impl Scene) -> Result<(), Violation> {
+        let Some(service) = scene.service(self.app, &self.service) else { return Ok(()) };
+        let broken = self.broken_replicas(scene, service.replicas);
+        check(broken.len() <= service.max_unavailable.max(1) as usize, Invariant::Contained, || {
+            format!("the replicas {broken:?} of {} have the bad version", self.service)
+        })
+    }
+
+    /// Checks that scaling down stops no serving copy while a broken one takes its place.
+    pub(crate) fn check_stop(&self, scene: &impl Scene, stopped: &Workload) -> Result<(), Violation> {
+        let Some(service) = scene.service(self.app, &self.service) else { return Ok(()) };
+        let serving: BTreeSet<_> = self
+            .copies(scene)
+            .filter(|(_, it)| it.serves(&it.workload.replica))
+            .map(|(_, it)| &it.workload.replica)
+            .collect();
+        let is_scaled_away = stopped.replica.index >= service.replicas && serving.contains(&stopped.replica);
+        let is_needed = serving.len() <= service.replicas as usize
+            && !self.broken_replicas(scene, service.replicas).is_empty();
+        check(!(is_scaled_away && is_needed), Invariant::Contained, || {
+            format!("{} is scaled away, although only {serving:?} serve", stopped.replica)
+        })
+    }
+
+    /// Checks the event that calls a rollout complete.
+    pub(crate) fn check_completion(&self, scene: &impl Scene) -> Result<(), Violation> {
+        let crashes = self.copies(scene).any(|(_, process)| is_crashing(&process.workload.spec));
+        let is_wanted = scene.service(self.app, &self.service).is_some_and(|it| is_crashing(&it.spec));
+        check(!(crashes && is_wanted), Invariant::Contained, || {
+            "a crash-looping version is called complete".into()
+        })
+    }
+
+    /// Checks drains and automatic rollbacks, before the user withdraws the version.
+    pub(crate) fn check_end(&self, scene: &impl Scene, now: u64) -> Result<(), Violation> {
+        let Some(((_, app), service)) = scene.home_of(self.app).zip(scene.service(self.app, &self.service))
+        else {
+            return Ok(());
+        };
+        let owes_rollback = app.spec.manifest_json.contains("\"autoRollback\":true");
+        for (host, process) in self.copies(scene) {
+            let copy = &process.workload;
+            check(!(owes_rollback && is_crashing(&copy.spec)), Invariant::RolledBack, || {
+                format!("{} is still crash-looping", copy.replica)
+            })?;
+            let is_overdue = self.drains_began.get(&host).is_some_and(|began| began + DRAINS_WITHIN < now);
+            let place = scene.place_of(host, copy);
+            let can_overlap = !process.needs_lease()
+                && !has_unjudged_demands(app, service)
+                && scene.neighbours(host).any(|other| scene.can_run(other, app, service, &place));
+            check(!(is_overdue && can_overlap), Invariant::Contained, || {
+                format!("{} {} is still on the drained node {host}", copy.replica, copy.token)
+            })?;
+        }
+        Ok(())
+    }
+}
