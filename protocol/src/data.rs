@@ -204,6 +204,18 @@ fn is_volatile(path: &Path) -> bool {
     !may_lead_out && VOLATILE_FOLDERS.iter().any(|folder| path.starts_with(folder))
 }
 
+/// The recall of a replica that has written data in its cluster. Its key in the journal is `SERVICE/INDEX`.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct RecalledWithData {
+    /// The number of the recalled assignment.
+    #[prost(uint64, tag = "1")]
+    pub mandate: u64,
+}
+
+impl Content for RecalledWithData {
+    const NUMBER: u16 = numbers::RECALLED_WITH_DATA;
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

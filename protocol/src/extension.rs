@@ -189,6 +189,8 @@ pub mod numbers {
         CHANGE_LOG = 1300;
         /// Kind of record of an application at its home: [`crate::workload::LastGoodVersion`].
         LAST_GOOD_VERSION = 1301;
+        /// Kind of record of an application at its home: [`crate::data::RecalledWithData`].
+        RECALLED_WITH_DATA = 1302;
 
         /// Never given a meaning, so that tests can play a later version.
         UNASSIGNED = 65535;

@@ -283,13 +283,14 @@ impl Home {
                     let id = ReplicaId { app: *uid, service: service.clone(), index: *index };
                     // A parked replica has no copy to lose.
                     let is_unlimited = app.deleting || held.is_parked();
-                    unwanted.push((is_unlimited, HomeRecord::Recalling { replica: id, mandate: held.id }));
+                    unwanted.push((is_unlimited, id, held.id));
                 }
             }
         }
-        for (is_unlimited, record) in unwanted {
+        for (is_unlimited, replica, mandate) in unwanted {
             if is_unlimited || self.brake.rate_limit.try_step(now) {
-                self.record(record, out);
+                self.before_recall(&replica, mandate, out);
+                self.record(HomeRecord::Recalling { replica, mandate }, out);
             }
         }
     }

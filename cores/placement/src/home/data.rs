@@ -4,14 +4,15 @@
 //! another cluster: neither in a drain, nor for a changed selector, nor for cleaner electricity. Once the cluster is
 //! lost or has given the replica back, it may go elsewhere, with an event.
 //!
-//! Nothing here is journalled. A home that has restarted takes the cluster of the latest mandate.
+//! A home that has restarted takes the cluster of the latest mandate. Only the recall of a replica with data is journalled,
+//! because it would otherwise look like a replica that its cluster has given back.
 
 use std::collections::BTreeSet;
 
 use codeco_protocol::api::{DataPolicy, items};
 use codeco_protocol::claims::{Claims, NeededClaims};
-use codeco_protocol::data::LocalData;
-use codeco_protocol::extension::Extensions;
+use codeco_protocol::data::{LocalData, RecalledWithData};
+use codeco_protocol::extension::{Extension, Extensions};
 use codeco_protocol::ids::{ClusterName, ReplicaId, ServiceName};
 use codeco_protocol::messages::FilterReason;
 use codeco_protocol::token::MandateId;
@@ -19,8 +20,10 @@ use codeco_protocol::workload::WorkloadSpec;
 use serde_json::Value;
 
 use super::{
-    App, AppSpec, Home, HomeMandate, HomeNote, HomeOutput, HomeReplica, PlanAction, PlanEntry, ServiceSpec,
+    App, AppSpec, Home, HomeMandate, HomeNote, HomeOutput, HomeRecord, HomeReplica, PlanAction, PlanEntry,
+    ServiceSpec,
 };
+use crate::extensions::ExtensionChange;
 use crate::ranking::score::Ranking;
 use crate::rules::Rule;
 
@@ -131,6 +134,13 @@ impl App {
         since.is_none_or(|since| running.is_some_and(|running| running < *since))
     }
 
+    fn was_recalled_with_data(&self, key @ (service, index): &Key) -> bool {
+        let recall = self.extensions.get::<RecalledWithData>(&format!("{service}/{index}"));
+        recall
+            .zip(self.replicas.get(key))
+            .is_some_and(|(recall, entry)| entry.is_last(MandateId(recall.mandate)) && entry.lost.is_empty())
+    }
+
     /// Counts the replicas that have no copy, because they cannot start where their data is.
     #[must_use]
     pub fn count_awaiting_data(&self) -> u32 {
@@ -226,9 +236,34 @@ impl Home {
         let (cluster, data) = app.data_of(key)?;
         let entry = app.replicas.get(key)?;
         let has_mandate_there = entry.mandate.as_ref().is_some_and(|held| held.cluster == *cluster);
-        let has_served_there =
-            matches!(entry.data, DataCluster::In(_)) && !self.written_off.clusters.contains(cluster);
+        let has_written_data = match entry.data {
+            DataCluster::In(_) => true,
+            DataCluster::Unknown => app.was_recalled_with_data(key),
+            DataCluster::Nowhere | DataCluster::Left(_) => false,
+        };
+        let has_served_there = has_written_data && !self.written_off.clusters.contains(cluster);
         (data.policy == DataPolicy::Stay && (has_mandate_there || has_served_there)).then_some(cluster)
+    }
+
+    /// Journals that a replica has data in its cluster, before its assignment is recalled.
+    pub(super) fn before_recall(
+        &mut self,
+        replica: &ReplicaId,
+        mandate: MandateId,
+        out: &mut Vec<HomeOutput>,
+    ) {
+        let app = self.app(replica.app).filter(|app| !app.deleting);
+        let Some(entry) = app.and_then(|app| app.replica(&replica.service, replica.index)) else { return };
+        let Some(held) = entry.mandate.as_ref().filter(|held| held.id == mandate && entry.place().is_none())
+        else {
+            return;
+        };
+        if entry.data == DataCluster::In(held.cluster.clone()) {
+            let extension = Extension::of(&RecalledWithData { mandate: mandate.0 });
+            let change =
+                ExtensionChange::Set { key: format!("{}/{}", replica.service, replica.index), extension };
+            self.record(HomeRecord::Extended { app: Some(replica.app), change }, out);
+        }
     }
 
     /// Notes that a copy of `generation` serves in `cluster`.

@@ -247,3 +247,16 @@ fn loss_of_a_cluster_leaves_no_data_there_if_the_service_has_had_no_volumes() {
     fixture.bid_for_a_while(asked);
     assert_eq!((fixture.holder(0), fixture.data_events()), (WEST, vec![]));
 }
+
+#[test]
+fn recalled_replica_waits_for_the_cluster_of_its_data_also_after_a_restart_of_its_home() {
+    let mut fixture = Fixture::with_data(DataPolicy::Stay);
+    fixture.apply(with_claim(0, DataPolicy::Stay));
+    fixture.return_mandate(EAST, 0);
+    fixture.drain_east();
+    for journal in [fixture.journal.clone(), fixture.home.snapshot()] {
+        let mut restarted = Fixture::from_journal(journal);
+        let asked = restarted.apply(with_claim(1, DataPolicy::Stay));
+        assert_eq!(offers(&restarted.bid_for_a_while(asked)), []);
+    }
+}
