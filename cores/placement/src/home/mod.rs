@@ -486,6 +486,8 @@ impl Home {
             app.inherited = true;
             app.assume_offers();
             app.begin_inquiry();
+            // Records that cancel each other leave an empty entry, which a snapshot does not reproduce.
+            app.replicas.retain(|_, entry| **entry != HomeReplica::default());
             app.sync_replica_entries();
             home.index.update(*uid, Some(app));
         }

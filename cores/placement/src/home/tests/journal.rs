@@ -38,3 +38,14 @@ fn home_journal_with_any_flipped_bit_is_refused_or_loses_its_last_batch() {
     let (old, keeper) = home_and_keeper(PartitionPolicy::Fence);
     assert_every_flipped_bit_is_noticed(&[keeper.journal, old.journal].concat());
 }
+
+#[test]
+fn removed_source_tie_leaves_no_entry_that_a_snapshot_would_lack() {
+    let mut journal = Fixture::placed(1).journal;
+    for tie in [Some(&codeco_protocol::sources::SourceTie::default()), None] {
+        let change = crate::home::source_ties::tie_change(&(replica(5).service, 5), tie);
+        journal.push(HomeRecord::Extended { app: Some(AppUid(1)), change });
+    }
+    let home = Home::recover(HomeConfig::new(HOME, 1), &journal);
+    assert!(home == Home::recover(HomeConfig::new(HOME, 1), &home.snapshot()));
+}
