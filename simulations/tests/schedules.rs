@@ -120,6 +120,15 @@ fn schedules_of_regression_seeds_keep_invariants() {
     }
 }
 
+/// Like the test above, for drawn manifests.
+#[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
+fn schedules_with_manifests_of_regression_seeds_keep_invariants() {
+    for seed in [284, 1_185, 3_140, 3_252, 3_901, 5_670, 9_403_181] {
+        Draw::Manifests.search(seed).unwrap_or_else(|failure| panic!("{failure}"));
+    }
+}
+
 #[test]
 #[ignore = "slow; `.ci/run` runs it for every change"]
 fn schedules_are_identical_for_any_thread_count() {

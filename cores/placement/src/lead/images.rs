@@ -86,7 +86,8 @@ impl Lead {
         if is_exempt || !self.members.values().any(fetches) {
             return None;
         }
-        let node = self.node_of_next_copy(now, replica, m, p)?;
+        // No node may fit for a moment, as while a source is stale. That does not end a pull.
+        let node = self.node_of_next_copy(now, replica, m, p).or_else(|| m.fetching_node())?;
         let has_them = m.present_fetch().is_some_and(|fetch| {
             fetch.node == node && matches!(fetch.answer, Answer::Has(at) if now.since(at) < WORD_HOLDS)
         });

@@ -337,8 +337,13 @@ impl Home {
             };
             let is_unready = *running >= app.unchanged_since(service, &held.cluster)
                 && !held.phase.is_some_and(is_available);
+            // The rollout clears the pick of a copy without its source, so the two would undo each other in every pass.
+            let lacks_source =
+                || app.replica(&service.name, *index).is_some_and(|entry| entry.is_held_up_by_source(false));
             let pick = match (site.state, held.rolling) {
-                (SiteState::Failed, None) if is_unready && run.phase != RolloutPhase::Complete => {
+                (SiteState::Failed, None)
+                    if is_unready && run.phase != RolloutPhase::Complete && !lacks_source() =>
+                {
                     Some(Pick { generation: newest.min(*running), stop_first: false })
                 }
                 (SiteState::Off, Some(pick))
