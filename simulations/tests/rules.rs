@@ -136,7 +136,7 @@ fn lead_keeps_a_withdrawn_version_unless_the_rollback_reaches_it() {
 #[test]
 #[ignore = "slow; `.ci/run` runs it for every change"]
 fn settings_replace_copies_unless_the_rollback_is_journalled() {
-    assert_manifests_need(Rule::RollbackIsJournalled, Invariant::Unchanged, 139);
+    assert_manifests_need(Rule::RollbackIsJournalled, Invariant::Unchanged, 144);
 }
 
 #[test]
@@ -167,7 +167,7 @@ fn controller_repeats_a_bad_version_unless_the_withdrawn_manifest_stays_out() {
 #[test]
 #[ignore = "slow; `.ci/run` runs it for every change"]
 fn scheduled_run_is_skipped_unless_only_its_copy_ends_it() {
-    assert_manifests_need(Rule::OnlyItsCopyEndsARun, Invariant::Owed, 402);
+    assert_manifests_need(Rule::OnlyItsCopyEndsARun, Invariant::Owed, 407);
 }
 
 #[test]
@@ -185,13 +185,13 @@ fn change_cuts_a_run_off_unless_it_ends_by_itself() {
 #[test]
 #[ignore = "slow; `.ci/run` runs it for every change"]
 fn runs_overlap_unless_jobs_never_move() {
-    assert_manifests_need(Rule::JobsNeverMove, Invariant::Overlap, 12);
+    assert_manifests_need(Rule::JobsNeverMove, Invariant::Overlap, 262);
 }
 
 #[test]
 #[ignore = "slow; `.ci/run` runs it for every change"]
 fn failed_job_runs_again_unless_its_failure_is_kept() {
-    assert_manifests_need(Rule::FailedRunIsKept, Invariant::Once, 232);
+    assert_manifests_need(Rule::FailedRunIsKept, Invariant::Once, 287);
 }
 
 #[test]
@@ -227,7 +227,7 @@ fn replica_never_reaches_its_claim_unless_declining_clusters_rank_last() {
 #[test]
 #[ignore = "slow; `.ci/run` runs it for every change"]
 fn two_copies_hold_one_port_unless_ports_are_resources() {
-    assert_manifests_need(Rule::PortsAreResources, Invariant::Ports, 195);
+    assert_manifests_need(Rule::PortsAreResources, Invariant::Ports, 300);
 }
 
 #[test]
@@ -240,7 +240,7 @@ fn node_that_watches_nothing_gets_a_trimmed_copy_unless_only_watchful_nodes_trim
 #[ignore = "slow; `.ci/run` runs it for every change"]
 fn bytes_leave_through_a_free_copy_unless_both_ends_share_their_bound() {
     // Every eleventh seed has classes with a residency.
-    let first = 253;
+    let first = 759;
     let mut seeds = (first..2_200).step_by(11).chain((0..first).step_by(11));
     let weakened = |seed| Rule::EndsShareTheirBound.with_disabled(|| Draw::Manifests.search(seed)).err();
     let failure = seeds.find_map(weakened).expect("a violation without the rule");
@@ -252,7 +252,7 @@ fn bytes_leave_through_a_free_copy_unless_both_ends_share_their_bound() {
 #[test]
 #[ignore = "slow; `.ci/run` runs it for every change"]
 fn two_copies_have_one_exclusive_source_unless_leads_give_it_once() {
-    assert_sources_need(Rule::ExclusiveSourceIsGivenOnce, Invariant::Exclusive, 137);
+    assert_sources_need(Rule::ExclusiveSourceIsGivenOnce, Invariant::Exclusive, 151);
 }
 
 #[test]
@@ -264,13 +264,13 @@ fn copy_stays_without_its_source_unless_copies_follow() {
 #[test]
 #[ignore = "slow; `.ci/run` runs it for every change"]
 fn copy_follows_a_blip_unless_sources_settle() {
-    assert_sources_need(Rule::SourcesSettle, Invariant::Follows, 39);
+    assert_sources_need(Rule::SourcesSettle, Invariant::Follows, 88);
 }
 
 #[test]
 #[ignore = "slow; `.ci/run` runs it for every change"]
 fn blip_ends_a_replica_unless_a_source_that_is_gone_keeps_it() {
-    assert_sources_need(Rule::GoneSourceKeepsItsReplica, Invariant::Follows, 39);
+    assert_sources_need(Rule::GoneSourceKeepsItsReplica, Invariant::Follows, 60);
 }
 
 /// Like `assert_manifests_need`, for the schedules with sources: `first` and every seventh from there.
@@ -291,7 +291,7 @@ fn assert_some_seed_needs(rule: Rule, invariant: Invariant, seeds: impl Iterator
 #[test]
 #[ignore = "slow; `.ci/run` runs it for every change"]
 fn failed_copy_is_parked_unless_its_version_must_have_served() {
-    assert_scaling_needs(Rule::UnprovenCopyIsNotParked, Invariant::Proven, 100);
+    assert_scaling_needs(Rule::UnprovenCopyIsNotParked, Invariant::Proven, 113);
 }
 
 #[test]
@@ -304,6 +304,42 @@ fn spare_takes_an_untried_version_unless_it_awaits_proof() {
 #[ignore = "slow; `.ci/run` runs it for every change"]
 fn lead_that_misses_most_nodes_scales_down_unless_its_brake_parks_nothing() {
     assert_scaling_needs(Rule::BrakeParksNothing, Invariant::Brakes, 1_595);
+}
+
+#[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
+fn adoption_undoes_a_change_unless_the_latest_one_prevails() {
+    assert_some_seed_needs(Rule::LatestChangePrevails, Invariant::Acknowledged, 21..2_000);
+}
+
+#[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
+fn bad_version_spreads_unless_the_last_good_one_stands_in() {
+    assert_some_seed_needs(Rule::LastGoodVersionStandsIn, Invariant::Contained, 141..2_000);
+}
+
+#[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
+fn scaling_down_keeps_a_broken_copy_unless_a_surplus_one_covers_it() {
+    assert_some_seed_needs(Rule::SurplusCoversBrokenReplicas, Invariant::Contained, 453..2_000);
+}
+
+#[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
+fn drain_hangs_unless_a_stuck_update_yields_its_slot() {
+    assert_some_seed_needs(Rule::StuckUpdateBlocksNoDrain, Invariant::Contained, 349..2_000);
+}
+
+#[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
+fn crash_loop_is_never_rolled_back_unless_it_fails_its_wave() {
+    assert_some_seed_needs(Rule::CrashLoopFailsItsWave, Invariant::RolledBack, 1_557..2_000);
+}
+
+#[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
+fn crash_loop_is_called_complete_unless_the_last_wave_soaks() {
+    assert_some_seed_needs(Rule::LastWaveSoaks, Invariant::Contained, 40..2_000);
 }
 
 /// Like `assert_manifests_need`, for the schedules that scale: `first` and every thirteenth from there.

@@ -86,7 +86,8 @@ impl World {
                 process.workload.replica.app == uid && process.workload.replica.service == service.name
             });
             let copies: Vec<_> = copies.collect();
-            let is_at_rest = !progress.is_under_way()
+            let is_at_rest = progress.moving.is_empty()
+                && progress.waiting.is_empty()
                 && progress.current == progress.wanted
                 && copies.len() == progress.wanted as usize
                 && copies.iter().all(|(_, process)| {

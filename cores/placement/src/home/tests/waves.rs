@@ -247,7 +247,9 @@ fn staged_rollout_completes_without_the_replica_of_a_cordoned_node() {
 
 #[test]
 fn change_to_one_replica_per_source_is_refused_only_if_it_would_skip_waves() {
-    for (clusters, rollout, is_refused) in [(2, "{waves: [1]}", true), (1, "{waves: [1]}", false), (2, "{}", false)] {
+    for (clusters, rollout, is_refused) in
+        [(2, "{waves: [1]}", true), (1, "{waves: [1]}", false), (2, "{}", false)]
+    {
         let mut fleet = Fleet::running(clusters, per_cluster(1));
         let spec = manifest(2, &format!("each: source, needs: [{{source: camera}}], rollout: {rollout}"));
         let outcome = fleet.call(|home, now, out| home.apply(now, WallTime(0), spec, out));
