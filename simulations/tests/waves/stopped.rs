@@ -1,7 +1,7 @@
 //! A stopped rollout is a safe state: failovers, scaling and drains go on in the last good version.
 
 use codeco_placement::ledger::Maintenance::Draining;
-use codeco_protocol::api::RolloutPhase::Complete;
+use codeco_protocol::api::RolloutPhase::{Complete, Stopped};
 
 use super::sites::Fleet;
 use super::{installed, is_in};
@@ -49,13 +49,15 @@ fn added_replicas_get_the_last_good_version_and_later_the_fix() {
 }
 
 #[test]
-fn scaling_through_zero_does_not_release_the_failed_version() {
+fn scaling_through_zero_releases_the_failed_version_only_after_a_restart() {
     let mut fleet = stalled(1, 1, "replicas: 3");
     for replicas in [0, 3] {
         fleet.apply("hang", &format!("replicas: {replicas}"));
         fleet.run(20);
     }
-    assert_eq!((count(&fleet, "v1"), count(&fleet, "hang")), (2, 1));
+    assert_eq!((count(&fleet, "v1"), count(&fleet, "hang")), (3, 0));
+    fleet.apply_renewing("hang", "replicas: 3", true);
+    fleet.run_until(|fleet| count(fleet, "hang") == 1);
 }
 
 #[test]
@@ -114,6 +116,35 @@ fn cluster_with_good_copies_can_be_drained() {
     fleet.maintain_site(good, Draining);
     fleet.run(60);
     assert_eq!((fleet.copies()[good], count(&fleet, "v1"), count(&fleet, "hang")), (0, 3, 1));
+}
+
+#[test]
+fn rollout_stays_stopped_when_its_failed_cluster_is_drained() {
+    for (image, replicas) in [("hang", "replicas: 2"), ("crash", "replicas: 2"), ("hang", "each: cluster")] {
+        let placement = format!("{replicas}, rollout: {{waves: [1], soak: 30s, progressDeadline: 16s}}");
+        let mut fleet = installed(2, 2, &placement);
+        fleet.apply(image, &placement);
+        fleet.run_until(is_in(Stopped));
+        let good = count(&fleet, "v1");
+        fleet.maintain_site(0, Draining);
+        for _ in 0..30 {
+            fleet.run(2);
+            assert!(count(&fleet, "v1") >= good || replicas == "each: cluster", "{image}");
+        }
+        assert_eq!((fleet.status().phase, fleet.copies()[0], fleet.touched(image).len()), (Stopped, 0, 1));
+        fleet.apply("v2", &placement);
+        fleet.run_until(|fleet| count(fleet, "v1") == 0 && fleet.status().phase == Complete);
+    }
+}
+
+#[test]
+fn drain_that_leaves_no_room_to_overlap_stops_no_good_copy_for_the_failed_version() {
+    for (node, rollout) in [(0, ""), (1, ""), (0, WAVES), (1, WAVES)] {
+        let mut fleet = stalled(1, 2, &format!("replicas: 2, {rollout}"));
+        fleet.maintain(0, node, Draining);
+        fleet.run(60);
+        assert_eq!((fleet.images_on(0, node).len(), count(&fleet, "v1")), (0, 2), "node {node}, {rollout}");
+    }
 }
 
 #[test]

@@ -65,6 +65,8 @@ pub enum RolloutWait {
     Data,
     /// Its cluster has no source with which the next copy could start.
     Source,
+    /// The newest version has stalled before, and could only be tried again by stopping this copy.
+    Retry,
 }
 
 impl fmt::Display for RolloutWait {
@@ -84,6 +86,7 @@ impl fmt::Display for RolloutWait {
             Self::Successor => {
                 "for a ready successor on another node, because maxUnavailable forbids stopping first"
             }
+            Self::Retry => "because the new version did not become ready; roll back, or retry with `codeco restart`",
             Self::Room => "for a place that can take its successor",
             Self::Proof => "until the new version serves somewhere, because its selectors exclude this place",
             Self::Confirmation => "until its cluster confirms the rollback",

@@ -44,7 +44,7 @@ pub struct Pick {
     /// The generation to reach.
     pub generation: u64,
     /// True if the copy may be stopped before its replacement is ready. Once granted, this holds until the
-    /// replacement is done, because the lead may already have received it.
+    /// replacement is done or its version has failed, because the lead may already have received it.
     pub stop_first: bool,
 }
 
@@ -136,6 +136,8 @@ struct Planner<'a> {
     service: &'a ServiceSpec,
     /// True if the newest generation serves somewhere, so that deselected places may lose their replicas.
     may_remove: bool,
+    /// True if the newest version has stalled and serves nowhere. No serving copy stops for it then.
+    must_overlap: bool,
     step: RolloutStep,
 }
 
@@ -367,7 +369,8 @@ impl Planner<'_> {
                 && self.is_update_stuck(index, held)
                 && app.last_good_for(&(service.name.clone(), index), &held.cluster).is_some();
         }
-        let is_arriving = held.phase == Some(RunPhase::Starting) && !held.is_stuck(&service.spec);
+        let is_arriving = matches!(held.phase, Some(RunPhase::Waiting | RunPhase::Starting))
+            && !held.is_stuck(&service.spec);
         match pick {
             None => home.is_leaving(held),
             Some(pick) => pick.generation == KEEP_VERSION && (home.is_leaving(held) || is_arriving),
@@ -396,6 +399,8 @@ impl Planner<'_> {
             Some(RolloutWait::Room)
         } else if app.unconfirmed_rollback(service, held).is_some() {
             Some(RolloutWait::Confirmation)
+        } else if self.must_overlap && pick.generation != KEEP_VERSION {
+            Some(RolloutWait::Retry)
         } else {
             (!pick.stop_first).then_some(RolloutWait::Successor)
         }
@@ -419,7 +424,12 @@ impl Planner<'_> {
             }
             match outcome {
                 Ok(pick) if candidate.pick == Some(pick) => {}
-                Ok(pick) => self.set_pick(candidate.index, candidate.mandate, Some(pick)),
+                Ok(pick) => {
+                    if !pick.stop_first && candidate.pick.is_some_and(|before| before.stop_first) {
+                        self.step.withdrawn.push(candidate.index);
+                    }
+                    self.set_pick(candidate.index, candidate.mandate, Some(pick));
+                }
                 Err(reason) => _ = self.step.waits.entry(candidate.index).or_insert(reason),
             }
         }
@@ -445,10 +455,12 @@ impl Planner<'_> {
         budget: &mut Budget,
     ) -> Result<Pick, RolloutWait> {
         let service = self.service;
+        let must_overlap = self.must_overlap && candidate.is_outdated && candidate.is_serving;
         let was_stopping_first = candidate.pick.is_some_and(|pick| pick.stop_first);
         let counts_as_unavailable = was_stopping_first || !candidate.is_serving;
         let may_stop = candidate.has_ended
-            || budget.unavailable - u32::from(counts_as_unavailable) < service.max_unavailable;
+            || (!must_overlap
+                && budget.unavailable - u32::from(counts_as_unavailable) < service.max_unavailable);
         // A move may have got its slot beside a stuck update, and must not turn into a second one.
         let was_move = candidate.pick.is_some_and(|pick| pick.generation == KEEP_VERSION);
         if was_move && candidate.is_outdated {
@@ -475,15 +487,20 @@ impl Planner<'_> {
             if let Some(reason) = lack.filter(|_| needs_slot) {
                 return Err(reason);
             }
+            // The copy may just be starting in the last good version.
+            if self.must_overlap && candidate.is_outdated && !candidate.is_serving {
+                return Err(RolloutWait::Retry);
+            }
             // A `fence` copy cannot overlap with its replacement.
             if candidate.is_serving && service.spec.partition == PartitionPolicy::Fence && !may_stop {
-                return Err(RolloutWait::Budget);
+                return Err(if must_overlap { RolloutWait::Retry } else { RolloutWait::Budget });
             }
             budget.slots_taken += 1;
         }
         // A serving copy counts as unavailable from the moment it is first permitted to stop.
         budget.unavailable += u32::from(may_stop && !counts_as_unavailable);
-        Ok(Pick { generation: candidate.generation, stop_first: was_stopping_first || may_stop })
+        let keeps_permission = was_stopping_first && !must_overlap;
+        Ok(Pick { generation: candidate.generation, stop_first: keeps_permission || may_stop })
     }
 
     /// Takes a replica from its deselected place. The next pass recalls its mandate.
@@ -543,7 +560,12 @@ impl Home {
     /// Decides the next step of a service's rollout.
     pub(super) fn next_rollout_step(&self, app: &App, service: &ServiceSpec) -> RolloutStep {
         let may_remove = service.spec.each().is_some() && self.serves_somewhere(app, service);
-        let mut planner = Planner { home: self, app, service, may_remove, step: RolloutStep::default() };
+        // With a budget for each cluster, the waves decide how many clusters may fail.
+        let is_per_cluster = service.spec.each().is_some() && app.has_waves(service);
+        let must_overlap =
+            app.has_failed_version(service) && !is_per_cluster && !self.serves_somewhere(app, service);
+        let mut planner =
+            Planner { home: self, app, service, may_remove, must_overlap, step: RolloutStep::default() };
         // A service that is placed near other services, its leaders, waits until they have finished their
         // rollout.
         let mut leaders = leaders_of(&app.spec.services, &app.spec.context.channels, service)

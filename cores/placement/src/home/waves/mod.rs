@@ -287,9 +287,14 @@ impl Home {
         policy: &Policy,
         run: &mut Run,
     ) -> Option<WaveNote> {
+        let failed = run.sites.iter().filter(|(_, site)| site.has_shown_failure);
+        let failed: Vec<ClusterName> = failed.map(|(cluster, _)| cluster.clone()).collect();
         let group = |cluster| self.clusters.get(cluster).and_then(|facts| facts.labels.get(GROUP_LABEL));
-        let surveys = self.survey(app, service).into_iter();
-        let all = surveys.map(|(cluster, survey)| (cluster, (survey, group(cluster))));
+        let mut surveys = self.survey(app, service);
+        for cluster in &failed {
+            surveys.entry(cluster).or_insert_with(sites::Survey::of_deserted_site);
+        }
+        let all = surveys.into_iter().map(|(cluster, survey)| (cluster, (survey, group(cluster))));
         let (spared, facts): (Facts<'_>, Facts<'_>) = all.partition(|(_, (survey, _))| survey.is_spared());
         let groups_of = |sites: &Facts<'_>| -> BTreeSet<String> {
             sites.values().filter_map(|(_, group)| group.cloned()).collect()

@@ -116,6 +116,11 @@ impl Run {
         let is_everywhere =
             facts.values().all(|(survey, _)| survey.is_updated() || (was_complete && !survey.has_work()));
         self.halt = self.find_halt(policy, facts);
+        if self.halt != Some(Halt::Failed) || was_complete {
+            for site in self.sites.values_mut() {
+                site.has_shown_failure = false;
+            }
+        }
         self.soak(now, policy, facts);
         let has_passed = (facts.is_empty() || !self.owes_soak())
             && !self.awaits_placement

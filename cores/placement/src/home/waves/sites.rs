@@ -27,6 +27,8 @@ pub(super) struct Survey {
     /// Copies of the newest generation that are starting or have failed.
     unready: u32,
     failed: u32,
+    /// Those of the unready copies that have been starting for too long.
+    stuck: u32,
     /// Copies of the newest generation that wait for their node.
     waiting: u32,
     /// Copies to update or to remove.
@@ -63,6 +65,9 @@ pub(super) struct Site {
     /// True if the site was ever admitted.
     pub(super) was_admitted: bool,
     pub(super) serves_newest: bool,
+    /// True if a broken copy here has stopped the rollout. Only a serving copy ends that: if draining or losing the
+    /// broken one did, the rollout would go on to break the next cluster.
+    pub(super) has_shown_failure: bool,
     /// The start of the wait for the site, and the copies that were serving then.
     awaited: Option<(BootTime, u32)>,
     crash_loop: CrashLoopDetector,
@@ -75,6 +80,7 @@ impl Default for Site {
             is_admitted: false,
             was_admitted: false,
             serves_newest: false,
+            has_shown_failure: false,
             awaited: None,
             crash_loop: CrashLoopDetector::default(),
         }
@@ -146,6 +152,11 @@ impl Home {
 }
 
 impl Survey {
+    /// Returns the survey of a site whose replicas have all left.
+    pub(super) fn of_deserted_site() -> Self {
+        Self { is_changed: true, ..Self::default() }
+    }
+
     fn count(&mut self, app: &App, service: &ServiceSpec, held: &HomeMandate, is_pinned: bool) {
         let newest = service.spec.generation;
         // With overrides, a site may have had its newest workload since an earlier generation.
@@ -183,6 +194,9 @@ impl Survey {
         } else {
             self.unready += 1;
             self.failed += u32::from(phase == RunPhase::Failed);
+            if held.is_stuck(&service.spec) {
+                self.stuck += 1;
+            }
             if is_added {
                 self.added += 1;
             }
@@ -238,7 +252,13 @@ impl Site {
 
     fn judge(&mut self, now: BootTime, policy: &Policy, survey: &Survey) -> SiteState {
         let stability = self.crash_loop.observe(now, policy, survey.relapses, survey.unready);
-        if survey.is_updated() {
+        let has_broken_copy = survey.failed + survey.stuck > 0 || stability == Stability::CrashLooping;
+        if self.state == SiteState::Failed && has_broken_copy {
+            self.has_shown_failure = true;
+        } else if survey.serving > 0 {
+            self.has_shown_failure = false;
+        }
+        if survey.is_updated() && !self.has_shown_failure {
             self.awaited = None;
             return match stability {
                 Stability::Steady => SiteState::Updated,
@@ -259,6 +279,7 @@ impl Site {
         let waited = self.awaited.map_or(Micros::ZERO, |(since, _)| now.since(since));
         let has_new_copy = self.is_admitted || survey.unready > 0 || survey.is_picked;
         let has_failed = survey.failed > 0
+            || self.has_shown_failure
             || stability == Stability::CrashLooping
             || (has_new_copy && waited >= policy.progress_deadline)
             || (is_awaited && self.state == SiteState::Failed);
