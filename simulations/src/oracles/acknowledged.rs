@@ -5,6 +5,7 @@
 //! |A later request got no answer.|Its user cannot know whether it took effect.|
 //! |The manifest asked for `autoRollback`, and was rolled back.|The annotation and an event say so.|
 //! |Another home's last request is in force, and an event reported the conflict.|Partitioned homes cannot order their requests exactly.|
+//! |An operator took the application over from an older backup, and an event reported the conflict.|The operator has declared the home lost, with all that only it knew.|
 
 use std::collections::BTreeMap;
 
@@ -65,6 +66,11 @@ impl Acknowledged {
             candidates.retain(|(other, ..)| *other != home);
         }
         candidates.push((home, request, answer));
+    }
+
+    /// Notes the state that a take-over has started from. It ranks below every request, so it needs a reported conflict.
+    pub(crate) fn note_take_over(&mut self, app: AppUid, home: MemberId, state: Request) {
+        self.0.entry(app).or_default().candidates.insert(0, (home, state, Answer::Missing));
     }
 
     pub(crate) fn note_conflict(&mut self, app: AppUid) {

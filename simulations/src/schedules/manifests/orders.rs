@@ -536,6 +536,10 @@ impl World {
         let mut answer = None;
         self.command_home(Seat::Second, |home, now, out| answer = Some(home.take_over(now, uid, &app, out)))?;
         self.log.line(self.now, format_args!("{uid:?} is taken over: {answer:?}"));
+        if let (Some(Ok(())), Some(peer)) = (answer, &self.peer) {
+            let state = Request::Apply { manifest_json: app.spec.manifest_json };
+            self.history.requests.note_take_over(uid, peer.id, state);
+        }
         Ok(Effect::Given)
     }
 
