@@ -380,7 +380,9 @@ impl World {
             return Ok(());
         };
         process.state = State::Running;
-        let (replica, token) = (process.workload.replica.clone(), process.workload.token);
+        let copy = process.workload.clone();
+        self.end_watch_of_crashed(node, &copy);
+        let (replica, token) = (copy.replica, copy.token);
         self.drawn.count_sight(Sight::ServerCrashed);
         let back_off = self.rng.u64(500_000..2_000_000);
         self.after(back_off, Event::ProcessReady { node, process: id });

@@ -70,6 +70,14 @@ impl World {
         }
     }
 
+    /// Takes a replica out of the watch of its service, because its copy has crashed after it had become ready.
+    pub(crate) fn end_watch_of_crashed(&mut self, node: usize, copy: &Workload) {
+        let Place { app, service, spot } = self.place_of(node, copy);
+        if let Some(watch) = self.history.watches.get_mut(&(app, service)) {
+            watch.serving.retain(|(other, _)| *other != spot);
+        }
+    }
+
     fn is_undisturbed(&self) -> bool {
         self.setting.weather == Weather::Calm
             && self.history.disturbed_at.is_none_or(|at| at + MOVES_BEGIN_WITHIN < self.now)
