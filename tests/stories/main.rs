@@ -2,6 +2,7 @@
 //! how stories run and fail, and CONTRIBUTING.md for how to run one.
 #![allow(clippy::unwrap_used)]
 
+mod acknowledged;
 mod addresses;
 mod adoption;
 mod attacker;
@@ -189,6 +190,7 @@ fn main() -> ExitCode {
             brake::STORIES,
             restart::STORIES,
             small_init::STORIES,
+            acknowledged::STORIES,
             adoption::STORIES,
             rebalance::STORIES,
             life::STORIES,

@@ -1,0 +1,200 @@
+//! Generated applies and deletes amid kills and partitions, judged from outside: once the faults end, the last
+//! acknowledged request is what runs, and an application that is reported ready has its processes.
+
+use std::time::{Duration, Instant};
+
+use codeco_protocol::api::AppPhase;
+use codeco_tests::{Fleet, FleetShape, Lease, Story, processes_mentioning, story};
+
+pub(crate) const STORIES: &[Story] = &[
+    story!(last_acknowledged_request_runs_after_each_kind_of_fault, members: 5),
+    story!(long_last_acknowledged_request_runs_through_thirty_minutes_of_faults, members: 5),
+];
+
+const AGENTS: usize = 4;
+/// Long enough for a standby to adopt, and for requests to reach both homes.
+const FAULT_DURATION: Duration = Duration::from_secs(25);
+
+#[derive(Debug, Clone, Copy)]
+enum Fault {
+    Partition,
+    DeadHub,
+    DeadAgent,
+}
+
+const FAULTS: [Fault; 3] = [Fault::Partition, Fault::DeadHub, Fault::DeadAgent];
+
+/// The version of each process of an application. A deleted one has none.
+type Versions = Vec<u32>;
+
+struct User {
+    fleet: Fleet,
+    rng: fastrand::Rng,
+    /// The last version that was requested.
+    version: u32,
+    app: String,
+    /// The outcome of the last acknowledged request, and of those that have failed since and may still take effect.
+    allowed: Vec<Versions>,
+}
+
+impl User {
+    fn new() -> Self {
+        let seed = std::env::var("CODECO_TEST_SEED").ok().and_then(|text| text.parse().ok()).unwrap_or(1);
+        println!("seed {seed}; another one: CODECO_TEST_SEED=N");
+        let fleet =
+            Fleet::start_with(FleetShape { clusters: 2, nodes: 2, lease: Lease::Short }, true).unwrap();
+        std::fs::write(fleet.state().join("server.sh"), "trap exit TERM\nsleep 3600 & wait\n").unwrap();
+        Self { fleet, rng: fastrand::Rng::with_seed(seed), version: 0, app: String::new(), allowed: vec![] }
+    }
+
+    fn server(&self) -> String {
+        self.fleet.state().join("server.sh").display().to_string()
+    }
+
+    /// Runs a command at an agent, or at the hub if `member` is past the agents.
+    fn run_at(&self, member: usize, arguments: &[&str]) -> Result<String, String> {
+        let outcome = match member {
+            0..AGENTS => self.fleet.codeco_at(member, arguments),
+            _ => self.fleet.codeco_at_hub(arguments),
+        };
+        outcome.map_err(|error| error.to_string())
+    }
+
+    fn request(&mut self, member: usize, arguments: &[&str], outcome: Versions) {
+        let answer = self.run_at(member, arguments);
+        println!("{} {outcome:?} at member {member}, acknowledged: {}", arguments[0], answer.is_ok());
+        match answer {
+            Ok(_) => self.allowed = vec![outcome],
+            Err(error) if ["[app-elsewhere]", "[app-deleting]"].iter().any(|code| error.contains(code)) => {}
+            Err(_) => self.allowed.push(outcome),
+        }
+    }
+
+    fn apply(&mut self, member: usize) {
+        self.version += 1;
+        let (app, server, version) = (&self.app, self.server(), self.version);
+        let replicas = self.rng.usize(1..=3);
+        let rollout = if self.rng.bool() { "waves: [1], soak: 1s" } else { "" };
+        let text = format!(
+            "apiVersion: codeco.he-codeco.eu/v1alpha1
+kind: CodecoApp
+metadata: {{name: {app}}}
+spec:
+  codecoapp-msspec:
+    - serviceName: main
+      podspec:
+        terminationGracePeriodSeconds: 1
+        containers: [{{name: main, command: [sh, {server}, '{version}'], resources: {{requests: {{cpu: 10m}}}}}}]
+  placement: {{replicas: {replicas}, adoptAfter: 3s, rollout: {{{rollout}}}}}
+"
+        );
+        let file = self.fleet.write_manifest("app", &text).unwrap();
+        self.request(member, &["apply", "-f", &file, "--timeout", "5s"], vec![version; replicas]);
+    }
+
+    /// Makes requests at random members for the length of a fault.
+    fn work(&mut self) {
+        let began = Instant::now();
+        while began.elapsed() < FAULT_DURATION {
+            let member = self.rng.usize(..=AGENTS);
+            let app = format!("app/{}", self.app);
+            // A member that does not know the application would create another one of that name.
+            if self.run_at(member, &["get", &app]).is_ok() {
+                if self.rng.u8(..20) == 0 {
+                    self.request(member, &["delete", &app], vec![]);
+                } else {
+                    self.apply(member);
+                }
+            }
+            std::thread::sleep(Duration::from_millis(self.rng.u64(..2_000)));
+        }
+    }
+
+    /// Waits until the fleet reports the processes that really run, and those follow an allowed request.
+    fn settle(&mut self) {
+        let server = self.server();
+        let running = self.fleet.until("the last acknowledged request runs", |fleet| {
+            let version_of =
+                |command: &str| command.split(&server).nth(1)?.trim_matches([' ', '\0']).parse().ok();
+            let running: Versions =
+                processes_mentioning(&server).iter().filter_map(|(_, it)| version_of(it)).collect();
+            if !self.allowed.contains(&running) {
+                return Err(format!("{running:?} runs, and not one of {:?}", self.allowed));
+            }
+            let apps = fleet.apps().map_err(|error| error.to_string())?;
+            match &apps[..] {
+                [] if running.is_empty() => Ok(running),
+                [app] if app.phase == AppPhase::Running && app.replicas_ready as usize == running.len() => {
+                    Ok(running)
+                }
+                _ => Err(format!("{running:?} runs, and the fleet reports {apps:#?}")),
+            }
+        });
+        println!("settled on {:?}", running.unwrap());
+    }
+
+    fn live_through(&mut self, fault: Fault) {
+        if self.fleet.apps().unwrap().is_empty() {
+            self.app = format!("app-{}", self.version);
+            self.apply(AGENTS);
+            self.settle();
+        }
+        println!("{fault:?}");
+        match fault {
+            Fault::Partition => {
+                let cluster = format!("cluster/edge-{}", self.rng.u8(1..=2));
+                let span = format!("{}s", FAULT_DURATION.as_secs());
+                self.fleet.codeco(&["fault", "partition", &cluster, "--for", &span]).unwrap();
+                self.work();
+            }
+            Fault::DeadHub => {
+                self.fleet.local.kill_hub();
+                self.work();
+                self.fleet.local.start_hub().unwrap();
+                self.fleet.local.wait_hub().unwrap();
+                self.fleet.write_context().unwrap();
+            }
+            Fault::DeadAgent => {
+                let agent = self.rng.usize(..AGENTS);
+                self.fleet.local.kill_agent(agent);
+                self.work();
+                self.fleet.local.start_agent(agent).unwrap();
+                self.fleet.local.wait_agent(agent).unwrap();
+            }
+        }
+        self.await_one_home();
+        self.settle();
+    }
+
+    /// A second home could still undo the request, so nothing counts until it has stepped down.
+    fn await_one_home(&self) {
+        let agreed = self.fleet.until("at most one member is the home", |_| {
+            let mut homes = Vec::new();
+            for member in 0..=AGENTS {
+                let list: serde_json::Value =
+                    serde_json::from_str(&self.run_at(member, &["get", "apps", "-o", "json"])?).unwrap();
+                // Only the home itself leaves this field out.
+                if list["items"].as_array().unwrap().iter().any(|app| app["home"].is_null()) {
+                    homes.push(member);
+                }
+            }
+            if homes.len() <= 1 { Ok(()) } else { Err(format!("{homes:?}")) }
+        });
+        agreed.unwrap();
+    }
+}
+
+fn last_acknowledged_request_runs_after_each_kind_of_fault() {
+    let mut user = User::new();
+    for fault in FAULTS {
+        user.live_through(fault);
+    }
+}
+
+fn long_last_acknowledged_request_runs_through_thirty_minutes_of_faults() {
+    let (mut user, began) = (User::new(), Instant::now());
+    while began.elapsed() < Duration::from_mins(30) {
+        let fault = user.rng.choice(FAULTS).unwrap();
+        user.live_through(fault);
+    }
+}
