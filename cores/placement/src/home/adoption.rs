@@ -160,7 +160,8 @@ impl Home {
         // A retired home waits until the backup is dropped, which a keeper acknowledges with the revision
         // `u64::MAX`. A deletion needs only the backup's current revision.
         let required_revision = if app.retired { u64::MAX } else { app.backup.revision };
-        // The standbys of earlier homes could revive a deleted application too. After a take-over they may be gone for good.
+        // The standbys of earlier homes could revive a deleted application too. After a take-over they
+        // may be gone for good.
         let awaits_all = !app.retired && !app.taken_over;
         let keepers = app
             .possible_adopters

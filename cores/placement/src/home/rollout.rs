@@ -109,10 +109,9 @@ impl Budget {
         (self.slots_taken >= service.max_unavailable.max(1)).then_some(RolloutWait::Slot)
     }
 
-    /// Like `lack_of_slot`, for a move that changes no version.
-    fn lack_of_slot_for_move(&self, service: &ServiceSpec) -> Option<RolloutWait> {
-        Self { slots_taken: self.slots_taken.saturating_sub(self.slots_stuck), ..Self::default() }
-            .lack_of_slot(service)
+    /// Returns the slots that remain taken if `ignored` of them do not count.
+    fn without_slots(&self, ignored: u32) -> Self {
+        Self { slots_taken: self.slots_taken.saturating_sub(ignored), ..Self::default() }
     }
 
     /// Like `lack_of_slot`, for an update. Each of the `relapsed` copies takes a slot from it.
@@ -124,8 +123,7 @@ impl Budget {
     /// Like `lack_of_slot_for_update`, for a copy that does not serve. A pick that awaits the budget is not in its
     /// way, because only such repairs can free the budget.
     fn lack_of_slot_for_repair(&self, service: &ServiceSpec, relapsed: u32) -> Option<RolloutWait> {
-        let slots_taken = self.slots_taken.saturating_sub(self.slots_awaiting_budget);
-        Self { slots_taken, ..Self::default() }.lack_of_slot_for_update(service, relapsed)
+        self.without_slots(self.slots_awaiting_budget).lack_of_slot_for_update(service, relapsed)
     }
 }
 
@@ -464,10 +462,8 @@ impl Planner<'_> {
         // A move may have got its slot beside a stuck update, and must not turn into a second one.
         let was_move = candidate.pick.is_some_and(|pick| pick.generation == KEEP_VERSION);
         if was_move && candidate.is_outdated {
-            let slots_taken = budget.slots_taken.saturating_sub(budget.slots_moving);
-            if let Some(reason) =
-                (Budget { slots_taken, ..Budget::default() }).lack_of_slot_for_update(service, relapsed)
-            {
+            let updates = budget.without_slots(budget.slots_moving);
+            if let Some(reason) = updates.lack_of_slot_for_update(service, relapsed) {
                 return Err(reason);
             }
             budget.slots_moving = budget.slots_moving.saturating_sub(1);
@@ -482,7 +478,7 @@ impl Planner<'_> {
             } else if candidate.is_outdated {
                 budget.lack_of_slot_for_update(service, relapsed)
             } else {
-                budget.lack_of_slot_for_move(service)
+                budget.without_slots(budget.slots_stuck).lack_of_slot(service)
             };
             if let Some(reason) = lack.filter(|_| needs_slot) {
                 return Err(reason);

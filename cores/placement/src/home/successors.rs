@@ -17,7 +17,8 @@ fn announcement(to: MemberId, app: AppUid, successor: Epoch) -> HomeOutput {
 }
 
 impl Home {
-    /// Tells the leaders of an epoch that this home has raised. They accept a higher epoch by themselves only from another member.
+    /// Tells the leaders of an epoch that this home has raised. They accept a higher epoch by themselves
+    /// only from another member.
     pub(super) fn announce_epoch(&self, uid: AppUid, epoch: Epoch, out: &mut Vec<HomeOutput>) {
         let leads = self.clusters.values().filter(|facts| facts.reachable).map(|facts| facts.lead);
         out.extend(leads.map(|lead| announcement(lead, uid, epoch)));
