@@ -637,17 +637,15 @@ spec:
                         type: string
                     type: object
                   adoptAfter:
-                    description: 'Time that the application''s home may be unreachable
-                      before a standby becomes its permanent home. Defaults to never.
-                      An application with a `fence` service is never adopted (event
-                      `NotAdopted`); use `codeco take-over`. If the old home is only
-                      disconnected, both act until they reconnect: a replica may run
-                      twice, and changes or a deletion made at the old home may be
-                      undone. If such a change removed `adoptAfter` or added a `fence`
-                      service, the old home takes the application back from an adopting
-                      agent, whose changes are lost instead. A deletion completes
-                      only when every standby has received it or has been removed
-                      with `codeco node forget`.'
+                    description: Time that the application's home may be unreachable
+                      before a standby becomes its home. Defaults to never. An application
+                      with a `fence` service is never adopted (event `NotAdopted`);
+                      use `codeco take-over`. If the old home is only disconnected,
+                      both act until they reconnect, so a replica may run twice. The
+                      home with the latest apply or delete then stays, and the event
+                      `ChangeConflict` reports a concurrent change that was discarded.
+                      A deletion completes only when every standby has received it
+                      or has been removed with `codeco node forget`.
                     nullable: true
                     type: string
                   autoscale:
@@ -1068,9 +1066,10 @@ spec:
                           with those that an earlier change broke. A cluster that
                           is unreachable or outside its maintenance window is skipped
                           and catches up later, but a wave needs at least one healthy
-                          cluster. With `each`, new replicas also wait for their wave.
-                          While a replica moves between clusters, no further cluster
-                          gets the change.'
+                          cluster. A replica that is placed outside the admitted waves
+                          gets the last good version; with `each` and no such version,
+                          it waits for its wave. While a replica moves between clusters,
+                          no further cluster gets the change.'
                         items:
                           x-kubernetes-preserve-unknown-fields: true
                         type: array
