@@ -181,9 +181,9 @@ impl Home {
             .chain(app.former_home.filter(|member| !app.taken_over && !forgotten.contains(member)))
     }
 
-    /// Returns the members for whose acknowledgement a deletion waits, those that still keep a deleted application,
-    /// and the former homes that are back and have yet to retire. The shell must open a session to each: one that has
-    /// restarted, and leads no longer, opens none.
+    /// Returns the members for whose acknowledgement a deletion or retirement waits, those that still keep a
+    /// deleted application, and the former homes that are back and have yet to retire. The shell must open a session
+    /// to each: one that has restarted, and leads no longer, opens none.
     #[must_use]
     pub fn awaited_members(&self) -> BTreeSet<MemberId> {
         let waiting =
@@ -219,7 +219,7 @@ impl Home {
         self.peers.dropped.iter().any(|(uid, dropped_epoch)| *uid == app && *dropped_epoch >= epoch)
     }
 
-    /// Reports, once per deletion, the members whose acknowledgement it waits for.
+    /// Notes the deletions and retirements that wait only for acknowledgements, and reports each such deletion once.
     pub(super) fn report_waiting_deletions(
         &mut self,
         now: BootTime,
@@ -227,7 +227,7 @@ impl Home {
         out: &mut Vec<HomeOutput>,
     ) {
         let mut waiting = BTreeMap::new();
-        for (uid, app) in self.among(apps).filter(|(_, app)| app.deleting && !app.retired) {
+        for (uid, app) in self.among(apps).filter(|(_, app)| app.deleting) {
             // `all_returned`: the clusters have given back every mandate.
             let all_returned = app.replicas.values().all(|r| r.mandate.is_none() && r.lost.is_empty());
             let missing = Vec::from_iter(self.unacknowledged_members(app).collect::<BTreeSet<_>>());
@@ -237,7 +237,7 @@ impl Home {
             let (since, was_reported) =
                 self.peers.waiting_deletions.get(uid).copied().unwrap_or((now, false));
             let is_due = now.since(since) >= REPORT_WAIT_AFTER;
-            if is_due && !was_reported {
+            if is_due && !was_reported && !app.retired {
                 let name = app.spec.context.name.clone();
                 out.push(HomeOutput::Note(HomeNote::DeletionWaits(*uid, name, missing)));
             }

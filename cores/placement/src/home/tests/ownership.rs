@@ -194,3 +194,12 @@ fn rollback_after_a_conflict_trusts_no_generation_that_both_homes_have_used() {
     let app = members.0[0].home.app(APP).unwrap();
     assert_eq!([2, 3].map(|generation| app.is_up_to_date(&app.spec.services[0], generation)), [false, true]);
 }
+
+#[test]
+fn retired_home_connects_to_the_standbys_that_must_drop_its_backup() {
+    let mut members = Members::split();
+    members.run(&[0, 1]);
+    assert_eq!(members.homes(ALL), [(1, 1)]);
+    assert_eq!(members.0[0].home.awaited_members(), [id(2)].into());
+    assert!(!members.0[0].notes.iter().any(|note| matches!(note, HomeNote::DeletionWaits(..))));
+}
