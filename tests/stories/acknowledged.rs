@@ -185,9 +185,8 @@ spec:
 }
 
 fn last_acknowledged_request_runs_after_each_kind_of_fault() {
-    let mut user = User::new();
     for fault in FAULTS {
-        user.live_through(fault);
+        User::new().live_through(fault);
     }
 }
 
