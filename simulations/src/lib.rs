@@ -17,6 +17,7 @@ mod engine;
 pub mod fleet;
 mod generator;
 pub mod membership;
+mod operations;
 mod oracles;
 mod places;
 mod ranges;
@@ -26,4 +27,5 @@ mod usage;
 
 pub use engine::invariant::{Invariant, Violation};
 pub use engine::memory::peak_megabytes;
+pub use engine::tally::Tally;
 pub use generator::{Drawn, Focus};

@@ -161,7 +161,8 @@ fn sources(folder: &Path) -> String {
 /// An order reaches a core as a public method that changes it and has outputs.
 #[test]
 fn schedules_call_every_command_of_the_cores() {
-    let schedules = sources(Path::new("src/schedules")) + &sources(Path::new("src/ranges"));
+    let schedules =
+        ["src/schedules", "src/operations", "src/ranges"].map(|it| sources(Path::new(it))).concat();
     let cores = ["home", "lead", "ledger", "election"]
         .map(|core| sources(&Path::new("../cores/placement/src").join(core)));
     let mut commands = Vec::new();
@@ -172,6 +173,8 @@ fn schedules_call_every_command_of_the_cores() {
         }
     }
     assert!(commands.contains(&"drain_cluster"), "{commands:?}");
-    commands.retain(|name| !schedules.contains(&format!(".{name}(")));
+    commands.retain(|name| {
+        !schedules.contains(&format!(".{name}(")) && !schedules.contains(&format!("Lead::{name})"))
+    });
     assert_eq!(commands, Vec::<&str>::new(), "give each an `Order` in src/generator/orders.rs");
 }

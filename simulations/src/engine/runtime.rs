@@ -5,6 +5,7 @@
 //! expires. A reboot kills all of them.
 
 use std::collections::BTreeMap;
+use std::fmt::Debug;
 
 use codeco_placement::ledger::RuntimeFact;
 use codeco_protocol::checkpoint::Reference;
@@ -126,6 +127,10 @@ impl Runtime {
 
     pub(crate) fn remove(&mut self, replica: &ReplicaId, token: Token) {
         self.processes.remove(&(replica.clone(), token));
+    }
+
+    pub(crate) fn process(&self, replica: &ReplicaId, token: Token) -> Option<&Process> {
+        self.processes.get(&(replica.clone(), token))
     }
 
     pub(crate) fn by_id(&mut self, id: u64) -> Option<&mut Process> {

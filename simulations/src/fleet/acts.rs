@@ -8,16 +8,16 @@ use codeco_placement::election::elector::RecoveredJournal;
 use codeco_placement::election::electorate::Voter;
 use codeco_placement::home::{Home, HomeOutput};
 use codeco_placement::ledger::{LedgerInput, Maintenance};
-use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::resources::Resources;
 use codeco_protocol::units::{BootTime, Bytes, MilliCpu};
-use codeco_protocol::workload::PartitionPolicy;
 
 use super::machine::FOREVER;
 use super::net::{MILLION, MachineSet};
 use super::scenario::{Act, FaultKind};
 use super::world::{Core, Event, World};
 use crate::engine::invariant::{Invariant, Violation};
+use crate::oracles::Fate;
+use crate::places::Scene;
 
 /// Converts seconds to microseconds.
 pub(crate) fn micros(seconds: f64) -> u64 {
@@ -304,6 +304,8 @@ impl World {
         let machine = &mut self.machines[hub];
         machine.disk.home.clear();
         machine.offered.clear();
+        self.shared.oracles.ownership.note_lost_disk(hub);
+        self.shared.oracles.requests.note_lost_disk(hub);
         self.note(hub, format_args!("has lost all it had"));
         Ok(())
     }
@@ -369,15 +371,14 @@ impl World {
     /// An operator declares a cluster lost. If the cluster still runs copies, a replica may run twice.
     fn cluster_lost(&mut self, cluster: usize) -> Result<(), Violation> {
         let name = self.clusters[cluster].clone();
-        let fence_replicas: Vec<ReplicaId> = self
-            .nodes_of(cluster)
-            .filter_map(|host| self.machines[host].node.as_ref())
-            .flat_map(|node| node.runtime.processes())
-            .filter(|process| process.workload.spec.partition == PartitionPolicy::Fence)
-            .map(|process| process.workload.replica.clone())
-            .collect();
-        // These replicas are exempt from the check that a `fence` replica runs only once.
-        self.oracles.single.excused.extend(fence_replicas);
+        let nodes = self.machines[self.nodes_of(cluster)].iter().filter_map(|machine| machine.node.as_ref());
+        for copy in nodes.flat_map(|node| node.runtime.processes()).map(|process| &process.workload) {
+            self.shared.oracles.history.note_fates(
+                &copy.replica,
+                copy.token.mandate,
+                &[Fate::FalselyDeclaredLost],
+            );
+        }
         self.command_all_homes(|home, now, out| {
             home.cluster_lost(now, &name, out);
         })?;
@@ -386,8 +387,9 @@ impl World {
     }
 
     pub(crate) fn set_maintenance(&mut self, host: usize, maintenance: Maintenance) -> Result<(), Violation> {
-        let Some(node) = &mut self.machines[host].node else { return Ok(()) };
-        node.drained |= maintenance == Maintenance::Draining;
+        if self.machines[host].node.is_none() {
+            return Ok(());
+        }
         self.counts.drains += u64::from(maintenance != Maintenance::Open);
         self.feed_ledger(host, LedgerInput::Maintenance(maintenance))
     }

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::fmt::Debug;
 
 use super::scenario::{FaultKind, Scenario};
 use super::world::World;
 use crate::engine::invariant::{Invariant, Violation, check};
-use crate::generator::Drawn;
+use crate::generator::{Drawn, Sight};
 
 /// Faults by kind.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -63,9 +64,10 @@ macro_rules! counts {
                 let faults = self.faults.iter().map(|(kind, count)| (format!("faults: {kind:?}"), count));
                 let mut lines: Vec<(String, u64)> = faults.collect();
                 $(lines.push(($label.to_owned(), self.$name));)*
-                if self.drawn != Drawn::default() {
+                if self.drawn.has_manifests() {
                     lines.extend(self.drawn.choices());
                 }
+                lines.extend(self.drawn.checks.lines());
                 lines
             }
         }
@@ -73,6 +75,16 @@ macro_rules! counts {
 }
 
 impl Counts {
+    /// Adds what the shared operations and oracles have counted, at the end of a run.
+    pub(crate) fn complete(&mut self, drawn: &Drawn) {
+        self.runs_completed = drawn.sightings(Sight::RunCompleted);
+        self.runs_failed = drawn.sightings(Sight::RunFailed);
+        self.scheduled_runs = drawn.sightings(Sight::ScheduledRunStarted);
+        self.copies_with_data = drawn.sightings(Sight::CopyWithDataStarted);
+        self.claims_refused = drawn.sightings(Sight::ClaimRefused);
+        self.drawn.clone_from(drawn);
+    }
+
     /// Returns the events that the scenario requires but that never occurred.
     #[must_use]
     pub fn missing(&self, scenario: &Scenario) -> Vec<String> {

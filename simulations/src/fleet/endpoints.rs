@@ -5,6 +5,7 @@
 //! until the home accepts it.
 
 use std::collections::BTreeMap;
+use std::fmt::Debug;
 
 use codeco_placement::spec::app_spec;
 use codeco_protocol::ids::AppUid;
@@ -12,6 +13,7 @@ use codeco_protocol::ids::AppUid;
 use super::scenario::Act;
 use super::world::{Event, World};
 use crate::engine::invariant::{Invariant, Violation};
+use crate::places::Scene;
 
 /// Delay before retrying a manifest that was not accepted, in microseconds.
 const RETRY_DELAY: u64 = 1_000_000;

@@ -1,6 +1,8 @@
 //! Feeds a home its view of the fleet, at the pace of `codeco_actors::acm::clusters`. A `host` is the index
 //! of a machine, and times are in microseconds.
 
+use std::fmt::Debug;
+
 use codeco_membership::{Liveness, View};
 use codeco_placement::clusters::{clusters_of, keepers_of, peer_changes_of};
 use codeco_placement::home::{HomeInput, ReportedNode};
@@ -8,6 +10,7 @@ use codeco_placement::home::{HomeInput, ReportedNode};
 use super::process::{SimConnectivity, interval_since_change};
 use super::world::{Event, World};
 use crate::engine::invariant::Violation;
+use crate::places::Scene;
 
 /// Shortest pause between two updates on a hub, and on an agent.
 const PAUSE_MIN: (u64, u64) = (50_000, 100_000);
@@ -78,7 +81,7 @@ impl World {
             self.feed_home_at(host, now + PAUSE_MIN.1);
             return Ok(());
         };
-        home.set_fleet_rules(self.setting.rules.clone());
+        home.set_fleet_rules(self.shared.setup.rules.clone());
         // Only homes use the age of a view.
         if !process.ring.is_cut_off() {
             for (member, started) in process.ring.living_since() {
@@ -94,7 +97,7 @@ impl World {
         let forgotten = process.routines.forgotten.clone();
         let changes = peer_changes_of(home, &own.identity, views, forgotten, &connectivity);
         let mut clusters = clusters_of(views, &own, &connectivity, clock);
-        if let Some(rules) = &self.setting.rules {
+        if let Some(rules) = &self.shared.setup.rules {
             clusters.iter_mut().for_each(|facts| rules.correct_labels(&facts.name, &mut facts.labels));
         }
         let mut inputs = vec![

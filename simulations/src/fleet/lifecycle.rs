@@ -4,23 +4,23 @@
 //! A `host` is the index of a machine, and times are in microseconds. The ring is the membership core.
 
 use codeco_membership::{MembershipInput, Ring};
-use codeco_placement::election::elector::{ElectionRecord, Elector, ElectorInput, RecoveredJournal};
+use codeco_placement::election::elector::{Elector, ElectorInput};
 use codeco_placement::home::{Home, HomeConfig, HomeInput};
-use codeco_placement::lead::Lead;
 use codeco_placement::ledger::{Ledger, LedgerInput, RuntimeFact};
 use codeco_protocol::gossip::{Fact, FactKey};
 use codeco_protocol::ids::{Identity, Incarnation};
 use codeco_protocol::messages::HeldPhase;
-use codeco_protocol::units::BootTime;
 use codeco_protocol::workload::Workload;
 
-use super::machine::machine_of;
+use super::machine::{Machine, machine_of};
 use super::netma::SimNetworkMonitor;
 use super::process::Process;
 use super::world::{Core, Event, World};
 use crate::engine::clock::Clock;
 use crate::engine::invariant::{Invariant, Violation, check};
 use crate::engine::runtime::{Exit, State};
+use crate::oracles::journals;
+use crate::places::Scene;
 
 /// Number of peers remembered from an earlier life that are dialled at start.
 const CONTACTS: usize = 4;
@@ -65,9 +65,6 @@ impl World {
         self.counts.reboots += 1;
         self.note(host, format_args!("reboots"));
         let Some(node) = &mut self.machines[host].node else { return self.crash(host) };
-        for process in node.runtime.processes() {
-            self.oracles.single.stopped(host, &process.workload.replica, process.workload.token);
-        }
         node.runtime.reboot();
         self.machines[host].boot += 1;
         if self.machines[host].process.is_some() {
@@ -77,51 +74,20 @@ impl World {
         Ok(())
     }
 
-    /// Checks that recovery from each journal equals recovery from its snapshot.
+    /// Checks that recovery from each of a machine's journals equals recovery from its snapshot.
     fn compare_recoveries(&mut self, host: usize) -> Result<(), Violation> {
-        // `recover` uses this incarnation only if the journal has none.
-        let fresh = Incarnation(1);
-        let machine = &self.machines[host];
-        if let Some(node) = &machine.node
-            && !machine.disk.ledger.records.is_empty()
-        {
-            let from_records = Ledger::recover(node.ledger.clone(), &machine.disk.ledger.records, fresh).0;
-            let snapshot = from_records.snapshot();
-            let from_snapshot = Ledger::recover(node.ledger.clone(), &snapshot, fresh).0;
-            self.counts.recoveries += 1;
-            check(from_records == from_snapshot, Invariant::Journal, || {
-                format!("ledger from records {from_records:?}\n  from its snapshot {from_snapshot:?}")
-            })?;
+        let Machine { node, process, disk, identity, .. } = &self.machines[host];
+        if let Some(node) = node {
+            self.counts.recoveries += 2;
+            journals::check_ledger(
+                &node.ledger,
+                &disk.ledger.records,
+                process.as_ref().and_then(|it| it.ledger.as_ref()),
+            )?;
+            journals::check_elector(&node.elector, &disk.election.records, None)?;
         }
-        if let Some(node) = &machine.node
-            && !machine.disk.election.records.is_empty()
-        {
-            let records = &machine.disk.election.records;
-            let recovered = Elector::recover(node.elector.clone(), records, fresh, BootTime(0));
-            let snapshot = recovered.map(|(revived, _)| revived.snapshot()).unwrap_or_default();
-            self.counts.recoveries += 1;
-            let read = |journal: &[ElectionRecord]| {
-                RecoveredJournal::read(journal).map(|recovered| {
-                    let lead = Lead::recover(node.elector.lead.clone(), &recovered.records);
-                    (recovered.incarnation, recovered.promised, recovered.last, recovered.electorate, lead)
-                })
-            };
-            let (a, b) = (read(records), read(&snapshot));
-            check(a == b && a.is_ok(), Invariant::Journal, || {
-                format!("elector from records {a:?}\n  from its snapshot {b:?}")
-            })?;
-        }
-        if !machine.disk.home.records.is_empty() {
-            // The seed and the first revision do not matter for the comparison.
-            let config = home_config(&machine.identity, 0, 0);
-            let from_records = Home::recover(config.clone(), &machine.disk.home.records);
-            let from_snapshot = Home::recover(config, &from_records.snapshot());
-            self.counts.recoveries += 1;
-            check(from_records == from_snapshot, Invariant::Journal, || {
-                format!("home from records {from_records:?}\n  from its snapshot {from_snapshot:?}")
-            })?;
-        }
-        Ok(())
+        self.counts.recoveries += 1;
+        journals::check_home(&home_config(identity, 0, 0), &disk.home.records, self.home_at(host)).map(drop)
     }
 
     /// Starts a machine's process, or postpones that if the machine is still down.
@@ -257,8 +223,8 @@ impl World {
         process.elector = Some(elector);
         process.electorate = None;
         self.execute_elector_outputs(host, out, false)?;
-        if self.setting.rules.is_some() {
-            self.feed_elector(host, ElectorInput::Rules(self.setting.rules.clone()))?;
+        if self.shared.setup.rules.is_some() {
+            self.feed_elector(host, ElectorInput::Rules(self.shared.setup.rules.clone()))?;
         }
         self.feed_elector(host, ElectorInput::Tick)
     }
@@ -304,30 +270,8 @@ impl World {
         Ok(())
     }
 
-    /// Checks, without a crash, that each live core's snapshot is equivalent to its journal.
     pub(crate) fn compare_snapshots(&mut self) -> Result<(), Violation> {
-        let fresh = Incarnation(1);
-        for machine in &self.machines {
-            let Some(process) = &machine.process else { continue };
-            if let (Some(node), Some(ledger)) = (&machine.node, &process.ledger) {
-                let from_records =
-                    Ledger::recover(node.ledger.clone(), &machine.disk.ledger.records, fresh).0;
-                let from_snapshot = Ledger::recover(node.ledger.clone(), &ledger.snapshot(), fresh).0;
-                check(from_records == from_snapshot, Invariant::Journal, || {
-                    format!("ledger from records {from_records:?}\n  from the live one {from_snapshot:?}")
-                })?;
-            }
-            if let Some(home) = &process.home {
-                let config = home_config(&machine.identity, 0, 0);
-                let from_records = Home::recover(config.clone(), &machine.disk.home.records);
-                let from_snapshot = Home::recover(config, &home.snapshot());
-                check(from_records == from_snapshot, Invariant::Journal, || {
-                    format!("home from records {from_records:?}\n  from the live one {from_snapshot:?}")
-                })?;
-            }
-            self.counts.recoveries += 2;
-        }
-        Ok(())
+        (0..self.machines.len()).try_for_each(|host| self.compare_recoveries(host))
     }
 }
 

@@ -1,6 +1,7 @@
 //! Simulated machines: the state that outlives a process, and the process itself. Times are in microseconds.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Debug;
 
 use codeco_placement::election::elector::{ElectionRecord, ElectorConfig};
 use codeco_placement::home::HomeRecord;
@@ -100,8 +101,6 @@ pub(crate) struct NodePart {
     pub(crate) foreign: Resources,
     /// True if the node reports more capacity than it has.
     pub(crate) inflates_capacity: bool,
-    /// True if an operator has ever drained the node.
-    pub(crate) drained: bool,
     pub(crate) runtime: Runtime,
     /// Copies for which the node sent `Committed` and has not journalled `Closed` since.
     pub(crate) reported_commits: BTreeSet<(ReplicaId, Token)>,

@@ -46,6 +46,7 @@ mod counts;
 mod direct;
 mod disks;
 mod endpoints;
+mod environment;
 mod event;
 mod gossip;
 mod home_feed;

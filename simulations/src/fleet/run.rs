@@ -2,6 +2,7 @@
 //!
 //! An act is a fault, a user request or an operator command. Its field `lot` is its own random seed.
 
+use std::fmt::Debug;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use serde::Serialize;
@@ -14,6 +15,8 @@ use super::scenario::{Act, Scenario, TimedAct};
 use super::world::{Event, World};
 use crate::engine::invariant::{Invariant, Violation};
 use crate::engine::log::fold;
+use crate::engine::tally::Tally;
+use crate::places::Scene;
 
 /// The interval between convergence checks, in microseconds: it grows by this much with each machine.
 const CHECK_INTERVAL_PER_MACHINE: u64 = 100;
@@ -145,7 +148,11 @@ pub(super) fn run_world(
     acts: &[TimedAct],
     end_s: f64,
 ) -> Result<Outcome, Box<Failure>> {
+    // A benchmark may have left its checks on this thread.
+    Tally::take();
     let result = catch_unwind(AssertUnwindSafe(|| run_to_convergence(world, acts, end_s)));
+    world.counts.complete(&world.shared.drawn);
+    world.counts.drawn.checks = Tally::take();
     let violation = match result {
         Ok(Ok((settled, kpis))) => {
             return Ok(Outcome {
@@ -226,6 +233,7 @@ pub(super) fn await_convergence(
             None => {
                 if since.all.is_some_and(|since| now - since >= stable_for) {
                     world.compare_snapshots()?;
+                    world.counts.complete(&world.shared.drawn);
                     world.check_never()?;
                     world.compare_views()?;
                     let seconds_after_faults =

@@ -12,6 +12,9 @@ use codeco_protocol::workload::{ChannelSpec, PartitionPolicy, RestartPolicy, Wor
 
 use super::world::World;
 use crate::engine::invariant::Violation;
+use crate::operations::Environment;
+use crate::oracles::Observation;
+use crate::places::Scene;
 
 fn namespace() -> Namespace {
     Namespace::new("default").unwrap_or_else(|_| unreachable!("an RFC 1123 label"))
@@ -28,6 +31,7 @@ impl World {
         if self.draws_manifests() {
             return self.give_an_order(rng);
         }
+        self.observe(Observation::Poll)?;
         // One request in twelve sets a node's maintenance state, and one in twelve drains a cluster or undoes
         // that.
         match rng.u8(0..12) {

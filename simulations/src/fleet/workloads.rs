@@ -7,12 +7,12 @@ use codeco_placement::ledger::{LedgerInput, RuntimeFact};
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::token::Token;
 use codeco_protocol::units::BootTime;
-use codeco_protocol::workload::Workload;
+use codeco_protocol::workload::{PartitionPolicy, Workload};
 
 use super::world::{Event, World};
 use crate::engine::invariant::Violation;
-use crate::engine::runtime::State;
-use crate::generator::is_broken;
+use crate::operations::processes;
+use crate::places::Scene;
 
 impl World {
     pub(crate) fn start_workload(&mut self, host: usize, workload: Workload) {
@@ -30,10 +30,7 @@ impl World {
         replica: ReplicaId,
         token: Token,
     ) -> Result<(), Violation> {
-        self.check_stop(host, &replica, token)?;
-        if self.draws_manifests() {
-            self.check_run_stops(host, &replica, token)?;
-        }
+        processes::check_stop(self, host, &replica, token)?;
         let boot = self.machines[host].boot;
         let Some(node) = &mut self.machines[host].node else { return Ok(()) };
         // `Some(true)`: the process runs, and takes up to a second to stop. `Some(false)`: nothing runs, so
@@ -52,33 +49,19 @@ impl World {
         Ok(())
     }
 
-    /// Starts a pending process. The guard refuses a `fence` copy without a valid lease.
     pub(crate) fn process_starts(&mut self, host: usize, id: u64) -> Result<(), Violation> {
-        if self.draws_manifests() {
-            self.refuse_without_claim(host, id)?;
-        }
-        let (now, boot) = (self.read_clock(host), self.machines[host].boot);
-        let Some(node) = &mut self.machines[host].node else { return Ok(()) };
-        let lease_holds = node.runtime.lease_holds(now);
-        let until = node.runtime.lease_until();
-        let Some(process) = node.runtime.by_id(id).filter(|process| process.state == State::Pending) else {
+        let Some(Workload { replica, token, spec }) = processes::start(self, host, id)? else {
             return Ok(());
         };
-        let (replica, token, needs_lease) =
-            (process.workload.replica.clone(), process.workload.token, process.needs_lease());
-        if needs_lease && !lease_holds {
-            node.runtime.remove(&replica, token);
-            return self
-                .feed_ledger(host, LedgerInput::Runtime { replica, token, fact: RuntimeFact::Fenced });
+        let boot = self.machines[host].boot;
+        if self.draws_manifests() && spec.is_job() {
+            let duration = self.rng.u64(300_000..5_000_000);
+            self.after(duration, Event::ProcessEnds { host, boot, process: id });
         }
-        process.state = State::Running;
-        self.note(host, format_args!("runs {replica} {token}"));
-        self.check_started(host, &replica, token, needs_lease)?;
-        if self.draws_manifests() {
-            self.on_copy_started(host, id)?;
-        }
-        if needs_lease {
-            let when = self.true_time_of(host, until);
+        if spec.partition == PartitionPolicy::Fence
+            && let Some(node) = self.node(host)
+        {
+            let when = self.true_time_of(host, node.runtime.lease_until());
             self.queue.push(when, Event::GuardFires { host, boot });
         }
         let delay = self.rng.u64(1_000..800_000);
@@ -87,15 +70,9 @@ impl World {
     }
 
     pub(crate) fn process_ready(&mut self, host: usize, id: u64) -> Result<(), Violation> {
-        let Some(node) = &mut self.machines[host].node else { return Ok(()) };
-        let cluster = node.cluster;
-        let Some(process) = node.runtime.by_id(id).filter(|process| process.runs()) else { return Ok(()) };
-        if is_broken(&process.workload.spec) {
+        let Some(Workload { replica, token, .. }) = processes::become_ready(self, host, id)? else {
             return Ok(());
-        }
-        process.state = State::Ready;
-        self.history.ranges.iter_mut().for_each(|ranges| ranges.note_ready(cluster, &process.workload));
-        let (replica, token) = (process.workload.replica.clone(), process.workload.token);
+        };
         self.feed_ledger(host, LedgerInput::Runtime { replica, token, fact: RuntimeFact::Ready })
     }
 
@@ -107,7 +84,7 @@ impl World {
     ) -> Result<(), Violation> {
         let Some(node) = &mut self.machines[host].node else { return Ok(()) };
         node.runtime.remove(&replica, token);
-        self.oracles.single.stopped(host, &replica, token);
+
         self.note(host, format_args!("stopped {replica} {token}"));
         self.feed_ledger(host, LedgerInput::Runtime { replica, token, fact: RuntimeFact::Stopped })
     }
@@ -132,7 +109,7 @@ impl World {
         }
         for (replica, token) in node.runtime.kill_fenced() {
             self.counts.guard_kills += 1;
-            self.oracles.single.stopped(host, &replica, token);
+
             self.note(host, format_args!("guard kills {replica}"));
             self.feed_ledger(host, LedgerInput::Runtime { replica, token, fact: RuntimeFact::Fenced })?;
         }

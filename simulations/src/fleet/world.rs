@@ -5,6 +5,7 @@
 //! that drops packets.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Debug;
 
 use codeco_membership::RingConfig;
 use codeco_placement::election::elector::{ElectorConfig, ElectorInput, founding_journal};
@@ -19,10 +20,9 @@ use codeco_protocol::resources::Resources;
 use codeco_protocol::units::{BitsPerSecond, BootTime, Bytes, Micros, MilliCpu, MilliWatts, WallTime};
 
 use super::counts::Counts;
-pub(crate) use super::event::Event;
-use super::invariants::Oracles;
+use super::invariants::FleetOracles;
 use super::machine::{Disk, Machine, NodePart, machine_of, member_id};
-use super::manifests::{History, Setting};
+use super::manifests::Setting;
 use super::net::Net;
 use super::planted::PlantedDefect;
 use super::process::identity;
@@ -35,7 +35,11 @@ use crate::engine::invariant::Violation;
 use crate::engine::log::EventLog;
 use crate::engine::queue::Queue;
 use crate::engine::runtime::Runtime;
+use crate::operations::{Shared, processes};
+use crate::places::Scene;
 use crate::usage::Learning;
+
+pub(crate) use super::event::Event;
 
 /// The time at which a run begins: a day after the origin of epochs. A home restores only applications whose
 /// epoch is from a clock.
@@ -65,7 +69,7 @@ pub(crate) struct World {
     pub(crate) clusters: Vec<ClusterName>,
     pub(crate) next_link: u64,
     // The invariant checkers.
-    pub(crate) oracles: Oracles,
+    pub(crate) oracles: FleetOracles,
     pub(crate) counts: Counts,
     /// `None` unless the run is recorded for a report.
     pub(crate) recorder: Option<Box<Recorder>>,
@@ -88,7 +92,9 @@ pub(crate) struct World {
     pub(crate) setting: Setting,
     /// `None` unless the fleet draws manifests and learns.
     pub(crate) learning: Option<Learning>,
-    pub(crate) history: History,
+    pub(crate) shared: Shared,
+    /// The random numbers of the latest operation. They come from its act, so that shrinking keeps its meaning.
+    pub(crate) operation_rng: fastrand::Rng,
 }
 
 impl World {
@@ -137,7 +143,7 @@ impl World {
             machines,
             clusters,
             next_link: 0,
-            oracles: Oracles::default(),
+            oracles: FleetOracles::default(),
             counts: Counts::default(),
             recorder: None,
             endpoints: BTreeMap::new(),
@@ -152,7 +158,8 @@ impl World {
             profiler: Profiler::default(),
             setting: Setting::default(),
             learning: None,
-            history: History::default(),
+            shared: Shared::default(),
+            operation_rng: fastrand::Rng::with_seed(seed),
         };
         if world.draws_manifests() {
             world.draw_setting(seed);
@@ -167,11 +174,6 @@ impl World {
 
     pub(crate) fn read_clock(&self, host: usize) -> BootTime {
         self.machines[host].clock.read(self.now)
-    }
-
-    /// Returns the time that a right wall clock shows.
-    pub(crate) fn wall(&self) -> WallTime {
-        WallTime(self.started_at.0 + self.now / 1_000)
     }
 
     /// Returns the true time at which a machine's clock reads `when`, but no earlier than now.
@@ -294,7 +296,7 @@ impl World {
                 self.process_ready(host, process)
             }
             Event::ProcessEnds { host, boot, process } if self.machines[host].boot == boot => {
-                self.process_ends(host, process)
+                processes::end(self, host, process)
             }
             Event::ProcessStops { host, boot, copy } if self.machines[host].boot == boot => {
                 let (replica, token) = *copy;
@@ -450,7 +452,6 @@ fn node_part(
         capacity: Resources::new(MilliCpu(cpu), Bytes(cpu)),
         foreign: Resources::default(),
         inflates_capacity: false,
-        drained: false,
         cluster_labels: Vec::new(),
         runtime: Runtime::default(),
         reported_commits: BTreeSet::new(),

@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::fmt::Debug;
 
 use codeco_protocol::api::{CodecoApp, manifest_fields};
 
 use super::{Change, Order, listed};
+use crate::engine::tally::{Tally, add_all};
 
 listed! {
     /// A situation without which some invariant is never put to the test.
@@ -14,6 +16,7 @@ listed! {
         RunFailed,
         ScheduledRunStarted,
         CopyWithDataStarted,
+        ClaimRefused,
         ChangeWatched,
         WaveWatched,
         BadVersionLeftInPlace,
@@ -60,12 +63,8 @@ pub struct Drawn {
     changes: BTreeMap<Change, u64>,
     orders: BTreeMap<Order, u64>,
     sights: BTreeMap<Sight, u64>,
-}
-
-fn add_all<K: Ord + Copy>(sums: &mut BTreeMap<K, u64>, counts: &BTreeMap<K, u64>) {
-    for (key, count) in counts {
-        *sums.entry(*key).or_default() += count;
-    }
+    /// The checks of the invariants.
+    pub checks: Tally,
 }
 
 fn lines_of<K: Ord + fmt::Debug>(kind: &str, all: &[K], counts: &BTreeMap<K, u64>) -> Vec<(String, u64)> {
@@ -91,12 +90,17 @@ impl Drawn {
         *self.sights.entry(sight).or_default() += 1;
     }
 
+    pub(crate) fn sightings(&self, sight: Sight) -> u64 {
+        self.sights.get(&sight).copied().unwrap_or(0)
+    }
+
     /// Adds the counts of another run.
     pub fn add(&mut self, other: &Self) {
         add_all(&mut self.fields, &other.fields);
         add_all(&mut self.changes, &other.changes);
         add_all(&mut self.orders, &other.orders);
         add_all(&mut self.sights, &other.sights);
+        self.checks.add(&other.checks);
     }
 
     /// Returns each count with its label, also those that are zero.
@@ -115,6 +119,10 @@ impl Drawn {
             .collect()
     }
 
+    pub(crate) fn has_manifests(&self) -> bool {
+        !self.fields.is_empty()
+    }
+
     /// Returns the labels of the counts that are zero.
     #[must_use]
     pub fn missing(&self) -> Vec<String> {
@@ -124,6 +132,9 @@ impl Drawn {
 
 impl fmt::Display for Drawn {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.lines().iter().try_for_each(|(label, count)| writeln!(f, "{count:>12}  {label}"))
+        self.lines()
+            .iter()
+            .chain(&self.checks.lines())
+            .try_for_each(|(label, count)| writeln!(f, "{count:>12}  {label}"))
     }
 }

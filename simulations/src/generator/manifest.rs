@@ -1,6 +1,7 @@
 //! Draws manifests as YAML, from every field of the application model.
 
-use std::fmt::{self, Display};
+use std::fmt;
+use std::fmt::{Debug, Display};
 
 use codeco_protocol::api::{API_VERSION, CodecoApp, KIND, load_manifests};
 
@@ -115,7 +116,25 @@ pub(crate) struct Generator {
     pub(crate) node: String,
 }
 
+impl Default for Generator {
+    fn default() -> Self {
+        Self::for_seed(0, String::new(), String::new())
+    }
+}
+
 impl Generator {
+    pub(crate) fn for_seed(seed: u64, cluster: String, node: String) -> Self {
+        Self {
+            focus: Focus::for_seed(seed),
+            requests: Requests::for_seed(seed),
+            variety: Variety::for_seed(seed),
+            sourcing: Sourcing::None,
+            sizing: Sizing::for_seed(seed),
+            cluster,
+            node,
+        }
+    }
+
     /// Draws a manifest that the reader accepts.
     pub(crate) fn manifest(&self, name: &str, rng: &mut fastrand::Rng) -> CodecoApp {
         let mut refusals = Vec::new();

@@ -48,5 +48,5 @@ macro_rules! listed {
         }
     };
 }
-use listed;
+pub(crate) use listed;
 pub(crate) use overrides::Variety;

@@ -1,19 +1,18 @@
 //! The last acknowledged apply or delete is in force once the fleet has settled.
 //!
-//! |Exemption|Reason|
-//! |---|---|
-//! |A later request got no answer.|Its user cannot know whether it took effect.|
-//! |The manifest asked for `autoRollback`, and was rolled back.|The annotation and an event say so.|
-//! |Another home's last request is in force, and an event reported the conflict.|Partitioned homes cannot order their requests exactly.|
-//! |An operator took the application over from an older backup, and an event reported the conflict.|The operator has declared the home lost, with all that only it knew.|
+//! A request that got no answer may be in force too, and a manifest with `autoRollback` may have been rolled back.
 
 use std::collections::BTreeMap;
+use std::fmt::Debug;
 
+use codeco_placement::home::HomeNote;
 use codeco_protocol::api::RolledBack;
-use codeco_protocol::ids::{AppUid, MemberId};
+use codeco_protocol::ids::AppUid;
 
-use crate::engine::invariant::{Invariant, Violation, check};
+use crate::engine::exemption::Exemption;
+use crate::engine::invariant::{Invariant, Violation, check_unless};
 use crate::generator::read_stored;
+use crate::oracles::Observation;
 
 /// A user's request to change an application.
 #[derive(Debug)]
@@ -51,8 +50,10 @@ impl Request {
 #[derive(Debug, Default)]
 struct AppRequests {
     /// For each home, its last acknowledged request and those that it has left unanswered since. Oldest first.
-    candidates: Vec<(MemberId, Request, Answer)>,
+    candidates: Vec<(usize, Request, Answer)>,
     is_conflict_reported: bool,
+    /// The reason why none of them need be in force.
+    loss: Option<Exemption>,
 }
 
 /// The requests of one run.
@@ -60,32 +61,51 @@ struct AppRequests {
 pub(crate) struct Acknowledged(BTreeMap<AppUid, AppRequests>);
 
 impl Acknowledged {
-    pub(crate) fn note_request(&mut self, app: AppUid, home: MemberId, request: Request, answer: Answer) {
-        let candidates = &mut self.0.entry(app).or_default().candidates;
+    pub(crate) fn note_request(&mut self, app: AppUid, home: usize, request: Request, answer: Answer) {
+        let AppRequests { candidates, loss, .. } = self.0.entry(app).or_default();
         if answer == Answer::Acknowledged {
+            loss.take_if(|loss| *loss == Exemption::LostDisk);
             candidates.retain(|(other, ..)| *other != home);
         }
         candidates.push((home, request, answer));
     }
 
     /// Notes the state that a take-over has started from. It ranks below every request, so it needs a reported conflict.
-    pub(crate) fn note_take_over(&mut self, app: AppUid, home: MemberId, state: Request) {
+    pub(crate) fn note_take_over(&mut self, app: AppUid, home: usize, state: Request) {
         self.0.entry(app).or_default().candidates.insert(0, (home, state, Answer::Missing));
     }
 
-    pub(crate) fn note_conflict(&mut self, app: AppUid) {
-        self.0.entry(app).or_default().is_conflict_reported = true;
+    pub(crate) fn note_lost_disk(&mut self, home: usize) {
+        for requests in
+            self.0.values_mut().filter(|it| it.candidates.iter().any(|(other, ..)| *other == home))
+        {
+            requests.loss.get_or_insert(Exemption::LostDisk);
+        }
+    }
+
+    pub(super) fn observe(&mut self, seen: Observation<'_>) {
+        match seen {
+            Observation::HomeNote(HomeNote::ChangeConflict { app, .. }) => {
+                self.0.entry(*app).or_default().is_conflict_reported = true
+            }
+            Observation::HomeNote(HomeNote::LostNameConflict(app, ..)) => {
+                self.0.entry(*app).or_default().loss = Some(Exemption::Namesake)
+            }
+            _ => {}
+        }
     }
 
     /// Checks the manifests that a settled fleet shows.
     pub(crate) fn check<'a>(&self, manifest_of: impl Fn(AppUid) -> Option<&'a str>) -> Result<(), Violation> {
-        for (app, AppRequests { candidates, is_conflict_reported }) in &self.0 {
+        for (app, AppRequests { candidates, is_conflict_reported, loss }) in &self.0 {
             let last = candidates.iter().rposition(|(.., answer)| *answer == Answer::Acknowledged);
             let Some(last) = last else { continue };
-            let allowed = if *is_conflict_reported { candidates } else { &candidates[last..] };
             let shown = manifest_of(*app);
-            check(
-                allowed.iter().any(|(_, request, _)| request.is_in_force(shown)),
+            let is_in_force = |(_, request, _): &(_, Request, _)| request.is_in_force(shown);
+            let is_conflict = *is_conflict_reported && candidates.iter().any(is_in_force);
+            check_unless(
+                loss.or(Exemption::ReportedConflict.when(is_conflict)),
+                candidates[last..].iter().any(is_in_force),
                 Invariant::Acknowledged,
                 || format!("{app:?} has {shown:?} after {:?}", candidates[last]),
             )?;

@@ -1,19 +1,20 @@
 //! A bad version that is left in place does no further harm. Times are in microseconds.
 //!
-//! |Exemption|Reason|
-//! |---|---|
-//! |A copy in a cluster that was declared lost is not counted.|It restarts before its cluster reaches the home.|
-//! |A drain may wait for a copy that must stop first.|The broken replica uses up the disruption budget.|
-//! |A drain may wait if the service has `maxPerZone` or an energy limit.|The oracle cannot tell whether another node fits.|
+//! A copy in a cluster that was declared lost is not counted: it restarts before its cluster reaches the home.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Debug;
 
+use codeco_placement::home::HomeNote;
+use codeco_protocol::api::RolloutPhase;
 use codeco_protocol::ids::{AppUid, ServiceName};
 use codeco_protocol::workload::Workload;
 
-use crate::engine::invariant::{Invariant, Violation, check};
+use crate::engine::exemption::Exemption;
+use crate::engine::invariant::{Invariant, Violation, check, check_unless};
 use crate::engine::runtime::Process;
 use crate::generator::{is_broken, is_crashing};
+use crate::oracles::Observation;
 use crate::places::{Room, Scene, has_unjudged_demands};
 
 /// Time within which a drain has moved its copies, also those of an update that had to be found stuck first.
@@ -31,6 +32,19 @@ pub(crate) struct BadVersion {
 impl BadVersion {
     pub(crate) fn new(app: AppUid, service: ServiceName) -> Self {
         Self { app, service, drains_began: BTreeMap::new(), lost_clusters: BTreeSet::new() }
+    }
+
+    pub(super) fn observe(&self, scene: &impl Scene, seen: Observation<'_>) -> Result<(), Violation> {
+        match seen {
+            Observation::Started { .. } => self.check_spread(scene),
+            Observation::Stopping { process, .. } if process.runs() => {
+                self.check_stop(scene, &process.workload)
+            }
+            Observation::HomeNote(HomeNote::Wave(wave)) if wave.phase == RolloutPhase::Complete => {
+                self.check_completion(scene)
+            }
+            _ => Ok(()),
+        }
     }
 
     pub(crate) fn note_drain(&mut self, now: u64, host: usize) {
@@ -58,7 +72,7 @@ impl BadVersion {
     }
 
     /// Checks that the version has reached no more replicas than one step of a rollout may.
-    pub(crate) fn check_spread(&self, scene: &impl Scene) -> Result<(), Violation> {
+    fn check_spread(&self, scene: &impl Scene) -> Result<(), Violation> {
         let Some(service) = scene.service(self.app, &self.service) else { return Ok(()) };
         let broken = self.broken_replicas(scene, service.replicas);
         check(broken.len() <= service.max_unavailable.max(1) as usize, Invariant::Contained, || {
@@ -67,7 +81,7 @@ impl BadVersion {
     }
 
     /// Checks that scaling down stops no serving copy while a broken one takes its place.
-    pub(crate) fn check_stop(&self, scene: &impl Scene, stopped: &Workload) -> Result<(), Violation> {
+    fn check_stop(&self, scene: &impl Scene, stopped: &Workload) -> Result<(), Violation> {
         let Some(service) = scene.service(self.app, &self.service) else { return Ok(()) };
         let serving: BTreeSet<_> = self
             .copies(scene)
@@ -83,7 +97,7 @@ impl BadVersion {
     }
 
     /// Checks the event that calls a rollout complete.
-    pub(crate) fn check_completion(&self, scene: &impl Scene) -> Result<(), Violation> {
+    fn check_completion(&self, scene: &impl Scene) -> Result<(), Violation> {
         let crashes = self.copies(scene).any(|(_, process)| is_crashing(&process.workload.spec));
         let is_wanted = scene.service(self.app, &self.service).is_some_and(|it| is_crashing(&it.spec));
         check(!(crashes && is_wanted), Invariant::Contained, || {
@@ -103,12 +117,15 @@ impl BadVersion {
             check(!(owes_rollback && is_crashing(&copy.spec)), Invariant::RolledBack, || {
                 format!("{} is still crash-looping", copy.replica)
             })?;
-            let is_overdue = self.drains_began.get(&host).is_some_and(|began| began + DRAINS_WITHIN < now);
+            if self.drains_began.get(&host).is_none_or(|began| now <= began + DRAINS_WITHIN) {
+                continue;
+            }
             let place = scene.place_of(host, copy);
-            let can_overlap = !process.needs_lease()
-                && !has_unjudged_demands(app, service)
-                && scene.neighbours(host).any(|other| scene.can_run(other, app, service, &place));
-            check(!(is_overdue && can_overlap), Invariant::Contained, || {
+            let can_move = scene.neighbours(host).any(|other| scene.can_run(other, app, service, &place));
+            let exemption = Exemption::NoBudgetLeft
+                .when(process.needs_lease())
+                .or(Exemption::UnjudgedDemand.when(has_unjudged_demands(app, service)));
+            check_unless(exemption, !can_move, Invariant::Contained, || {
                 format!("{} {} is still on the drained node {host}", copy.replica, copy.token)
             })?;
         }

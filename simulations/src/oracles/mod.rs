@@ -1,7 +1,124 @@
-//! Oracles that know only what users were told and which processes run. They read no state of a core.
+//! The oracles that schedules and fleets share. Each keeps its own state, and reads [`Observation`]s and the
+//! [`Scene`]. A `host` is the index of a machine, and times are in microseconds.
+//!
+//! `engine/exemption.rs` lists the cases in which an invariant is not enforced.
 
 mod acknowledged;
 mod bad_version;
+mod budget;
+mod data;
+mod history;
+pub(crate) mod journals;
+mod leaders;
+mod ownership;
+mod runs;
+pub(crate) mod settled;
+mod single;
+mod stops;
 
-pub(crate) use acknowledged::{Acknowledged, Answer, Request};
+use std::fmt::Debug;
+
+use codeco_placement::home::{HomeNote, HomeRecord};
+use codeco_placement::lead::{LeadNote, LeadRecord};
+use codeco_placement::ledger::LedgerRecord;
+use codeco_protocol::ids::ReplicaId;
+use codeco_protocol::messages::ControlMessage;
+use codeco_protocol::workload::Workload;
+
+use crate::engine::invariant::Violation;
+use crate::engine::runtime::{Exit, Process};
+use crate::places::Scene;
+
+pub(crate) use acknowledged::{Answer, Request};
 pub(crate) use bad_version::BadVersion;
+pub(crate) use history::{Fate, StopCause};
+pub(crate) use leaders::check_one_lead;
+
+pub(crate) use single::Restore;
+
+/// Something that a member or a process has done.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Observation<'a> {
+    HomeRecord {
+        home: usize,
+        record: &'a HomeRecord,
+    },
+    HomeNote(&'a HomeNote),
+    /// An elector has handled an input. Its outputs follow, perhaps much later.
+    LeadStep {
+        host: usize,
+    },
+    LeadRecord {
+        host: usize,
+        record: &'a LeadRecord,
+    },
+    LeadMessage {
+        host: usize,
+        message: &'a ControlMessage,
+    },
+    LeadNote {
+        host: usize,
+        note: &'a LeadNote,
+    },
+    LedgerRecord {
+        host: usize,
+        record: &'a LedgerRecord,
+    },
+    Started {
+        host: usize,
+        copy: &'a Workload,
+    },
+    Ready(&'a ReplicaId),
+    /// A job has ended by itself.
+    Ended {
+        host: usize,
+        copy: &'a Workload,
+        exit: Exit,
+    },
+    /// A node is about to stop a process.
+    Stopping {
+        host: usize,
+        process: &'a Process,
+    },
+    /// Time has passed.
+    Poll,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Oracles {
+    pub(crate) history: history::History,
+    pub(crate) ownership: ownership::Ownership,
+    pub(crate) single: single::Single,
+    pub(crate) leaders: leaders::Leaders,
+    stops: stops::Stops,
+    pub(crate) budget: budget::Budget,
+    pub(crate) runs: runs::Runs,
+    pub(crate) data: data::Data,
+    pub(crate) requests: acknowledged::Acknowledged,
+    pub(crate) bad_version: Option<BadVersion>,
+}
+
+/// What an oracle may read beside its own state.
+struct Evidence<'a, S> {
+    scene: &'a S,
+    history: &'a history::History,
+    ownership: &'a ownership::Ownership,
+}
+
+impl Oracles {
+    pub(crate) fn observe(&mut self, scene: &impl Scene, seen: Observation<'_>) -> Result<(), Violation> {
+        self.ownership.observe(scene, &mut self.history, seen);
+        self.history.observe(scene, seen);
+        let evidence = Evidence { scene, history: &self.history, ownership: &self.ownership };
+        self.single.observe(&evidence, seen)?;
+        self.leaders.observe(scene, seen)?;
+        self.stops.observe(&evidence, seen)?;
+        self.budget.observe(&evidence, seen)?;
+        if scene.draws_manifests() {
+            self.runs.observe(&evidence, seen)?;
+            self.data.observe(&evidence, seen)?;
+            self.requests.observe(seen);
+        }
+        self.bad_version.as_ref().map_or(Ok(()), |oracle| oracle.observe(scene, seen))
+    }
+}

@@ -37,10 +37,8 @@ impl<S: Scene> Judged<'_, S> {
         let Self { scene, app, service, .. } = *self;
         let wanted = &service.spec;
         let has_arrived = |spec: &WorkloadSpec| {
-            // An adopter may lack the last update of the former home, and does not undo it.
-            let is_ahead = self.has_changed_home && spec.in_place_version() > wanted.in_place_version();
             let has_objects = spec.carried_for(Need::Listed).eq(wanted.carried_for(Need::Listed));
-            is_ahead || (has_objects && spec.catalog() == wanted.catalog())
+            has_objects && spec.catalog() == wanted.catalog()
         };
         for lead in (0..scene.cluster_count()).filter_map(|cluster| scene.lead(cluster)) {
             for (replica, mandate) in lead.mandates() {

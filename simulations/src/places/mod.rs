@@ -11,17 +11,22 @@ mod sources;
 mod views;
 
 use std::collections::BTreeMap;
+use std::fmt::Debug;
+use std::ops::Range;
 
-use codeco_placement::home::{App, Home, ServiceSpec};
-use codeco_placement::lead::Lead;
+use codeco_placement::election::elector::Elector;
+use codeco_placement::home::{App, AppSpec, Home, HomeMandate};
+use codeco_placement::lead::{Lead, Mandate};
 use codeco_placement::ledger::{Ledger, LedgerConfig};
 use codeco_protocol::api::Each;
-use codeco_protocol::ids::{AppUid, ClusterName, ReplicaId, ServiceName};
+use codeco_protocol::ids::{AppUid, ClusterName, MemberId, ReplicaId, ServiceName};
 use codeco_protocol::resources::Resources;
-use codeco_protocol::token::MandateId;
+use codeco_protocol::token::{MandateId, Token};
+use codeco_protocol::units::{BootTime, WallTime};
 use codeco_protocol::workload::{Workload, WorkloadSpec};
 
 use crate::engine::runtime::{Process, Runtime};
+use crate::operations::Setup;
 use crate::ranges::Ranges;
 use crate::sources::Sources;
 
@@ -49,6 +54,38 @@ pub(crate) struct Place {
     pub(crate) spot: Spot,
 }
 
+impl Place {
+    /// Returns `false` if a specification takes this place away. If it is wanted again, it is a new one.
+    pub(crate) fn outlasts(&self, spec: &AppSpec) -> bool {
+        let service = spec.services.iter().find(|service| service.name == self.service);
+        self.app != spec.context.uid
+            || service.is_some_and(|service| match self.spot {
+                Spot::Index(index) => index < service.replicas_max(),
+                Spot::Cluster(_) | Spot::Share(..) => service.spec.each() == Some(Each::Cluster),
+                Spot::Node(_) => service.spec.each() == Some(Each::Node),
+                Spot::Source(..) => service.spec.each() == Some(Each::Source),
+            })
+    }
+}
+
+/// What a home cannot know about one of its applications.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Outlook {
+    /// The cluster of the home, if that is an agent. Such a home does not know the nodes of other clusters.
+    pub(crate) cluster: Option<usize>,
+    pub(crate) has_restarted: bool,
+    /// True if a home that this one does not reach has an application of the same name.
+    pub(crate) has_unheard_rival: bool,
+}
+
+pub(crate) fn mandate_of<'a>(lead: &'a Lead, replica: &ReplicaId) -> Option<&'a Mandate> {
+    lead.mandates().find(|(id, _)| *id == replica).map(|(_, mandate)| mandate)
+}
+
+pub(crate) fn assignment_of<'a>(app: &'a App, replica: &ReplicaId) -> Option<&'a HomeMandate> {
+    app.replicas.get(&(replica.service.clone(), replica.index))?.mandate.as_ref()
+}
+
 /// A machine that runs copies.
 pub(crate) struct SceneNode<'a> {
     pub(crate) cluster: usize,
@@ -62,14 +99,6 @@ pub(crate) struct SceneNode<'a> {
     pub(crate) has_claim: bool,
 }
 
-/// A run of a job that has ended by itself.
-pub(crate) struct PastRun<'a> {
-    pub(crate) place: &'a Place,
-    pub(crate) index: u32,
-    pub(crate) generation: u64,
-    pub(crate) has_failed: bool,
-}
-
 pub(crate) fn has_claim(spec: &WorkloadSpec) -> bool {
     spec.pod_spec_json.contains("\"persistentVolumeClaim\"")
 }
@@ -80,7 +109,23 @@ pub(crate) fn has_data(spec: &WorkloadSpec) -> bool {
 
 /// The truth about a simulated world.
 pub(crate) trait Scene {
+    /// Returns the true time in microseconds.
+    fn now(&self) -> u64;
+    /// Returns the time that a right wall clock shows.
+    fn wall(&self) -> WallTime;
+    fn clock(&self, host: usize) -> BootTime;
+    /// Returns the most by which a leader's time may differ from its machine's wall clock.
+    fn clock_drift_ms(&self) -> u64;
+    fn are_faults_active(&self) -> bool;
+    fn draws_manifests(&self) -> bool;
+    fn setup(&self) -> &Setup;
+
     fn host_count(&self) -> usize;
+    fn host_of(&self, member: MemberId) -> Option<usize>;
+    fn hosts_of(&self, cluster: usize) -> Range<usize>;
+    /// Returns `true` for a member whose machine is down for good.
+    fn is_gone(&self, member: MemberId) -> bool;
+    fn elector(&self, host: usize) -> Option<&Elector>;
 
     /// Returns a machine, unless it is a hub.
     fn node(&self, host: usize) -> Option<SceneNode<'_>>;
@@ -95,15 +140,65 @@ pub(crate) trait Scene {
     /// Returns `true` if a cluster's drain outlasts the faults.
     fn stays_drained(&self, cluster: usize) -> bool;
 
-    fn lead(&self, cluster: usize) -> Option<&Lead>;
+    fn home_count(&self) -> usize;
+    /// Returns a home that is up.
+    fn home_at(&self, home: usize) -> Option<&Home>;
+    fn outlook(&self, home: usize, app: &App) -> Outlook;
+    /// Returns `false` if a home may place an application without asking the clusters that run its namesake.
+    fn do_homes_reach_all_clusters(&self) -> bool;
 
-    /// Returns `true` if the place's service has ever started a copy with data on `host`.
-    fn has_held_data(&self, place: &Place, host: usize) -> bool;
+    /// Returns the machine that leads a cluster now, and its leader.
+    fn lead_of(&self, cluster: usize) -> Option<(usize, &Lead)> {
+        let in_charge = |host| self.elector(host).filter(|elector| elector.is_in_charge(self.clock(host)));
+        let leading =
+            self.hosts_of(cluster).filter_map(|host| Some((host, in_charge(host)?.elected_lead()?)));
+        leading.max_by_key(|(_, lead)| lead.term())
+    }
 
-    fn past_runs(&self) -> impl Iterator<Item = PastRun<'_>>;
+    fn lead(&self, cluster: usize) -> Option<&Lead> {
+        self.lead_of(cluster).map(|(_, lead)| lead)
+    }
+
+    fn mandate_on(&self, host: usize, replica: &ReplicaId) -> Option<&Mandate> {
+        mandate_of(self.elector(host)?.lead(), replica)
+    }
+
+    /// Returns the applications of the homes that are up, without those that they have given up.
+    fn owned_apps(&self) -> impl Iterator<Item = (usize, AppUid, &App)> {
+        (0..self.home_count()).flat_map(move |home| {
+            let apps = self.home_at(home).into_iter().flat_map(Home::apps);
+            apps.filter(|(_, app)| !app.retired).map(move |(uid, app)| (home, uid, app))
+        })
+    }
+
+    /// Returns each application with the home of the highest epoch.
+    fn apps(&self) -> BTreeMap<AppUid, (usize, &App)> {
+        let mut apps = BTreeMap::new();
+        for (home, uid, app) in self.owned_apps() {
+            let newest = apps.entry(uid).or_insert((home, app));
+            if newest.1.epoch < app.epoch {
+                *newest = (home, app);
+            }
+        }
+        apps
+    }
 
     /// Returns an application with its home, unless that is down.
-    fn home_of(&self, app: AppUid) -> Option<(&Home, &App)>;
+    fn home_of(&self, uid: AppUid) -> Option<(&Home, &App)> {
+        let homes = (0..self.home_count()).filter_map(|home| self.home_at(home));
+        let owners = homes.filter_map(|home| Some((home, home.app(uid).filter(|app| !app.retired)?)));
+        owners.max_by_key(|(_, app)| app.epoch)
+    }
+
+    fn assignment(&self, replica: &ReplicaId) -> Option<&HomeMandate> {
+        assignment_of(self.home_of(replica.app)?.1, replica)
+    }
+
+    /// Returns the time that a machine's wall clock shows.
+    fn wall_of(&self, host: usize) -> WallTime {
+        let error = self.setup().clock_errors_ms.get(&host).copied().unwrap_or(0);
+        WallTime(self.wall().0.saturating_add_signed(error))
+    }
 
     /// Returns the true sources, if the fleet has any.
     fn sources(&self) -> Option<&Sources> {
@@ -111,7 +206,14 @@ pub(crate) trait Scene {
     }
 
     /// Returns the history of the ranges, if the run scales.
-    fn ranges(&self) -> Option<&Ranges>;
+    fn ranges(&self) -> Option<&Ranges> {
+        self.setup().ranges.as_ref()
+    }
+
+    /// Returns `true` for a copy that a leader has closed in order to park its replica.
+    fn is_parked_copy(&self, replica: &ReplicaId, token: Token) -> bool {
+        self.ranges().is_some_and(|ranges| ranges.is_parked_copy(replica, token))
+    }
 
     fn shares_clusters(&self, app: AppUid, service: &ServiceName) -> bool {
         self.ranges().is_some_and(|ranges| ranges.shares_clusters(app, service))
@@ -146,16 +248,6 @@ pub(crate) trait Scene {
     fn copies_at<'a>(&'a self, place: &'a Place) -> impl Iterator<Item = (usize, &'a Process)> {
         self.copies().filter(move |(host, process)| {
             process.workload.replica.app == place.app && self.place_of(*host, &process.workload) == *place
-        })
-    }
-
-    /// Returns `true` if a run of the service's newest version has failed. That may be a bad version, so the change
-    /// stops there.
-    fn has_failed_run(&self, app: AppUid, service: &ServiceSpec) -> bool {
-        self.past_runs().any(|run| {
-            (run.place.app, &run.place.service) == (app, &service.name)
-                && run.generation >= service.spec.generation
-                && run.has_failed
         })
     }
 

@@ -61,8 +61,7 @@ impl<S: Scene> Judged<'_, S> {
             (true, false) if scaling.min == 0 => {
                 let has_room =
                     self.scene.hosts().any(|it| self.scene.can_run(it, self.app, self.service, place));
-                let may_stay =
-                    self.scene.may_await_data(self.app, self.service, place) || has_data(&self.service.spec);
+                let may_stay = self.may_await_data(place) || has_data(&self.service.spec);
                 Some(if has_room && !may_stay { Standing::Unsettled } else { Standing::Blocked })
             }
             _ => None,
@@ -86,11 +85,11 @@ impl<S: Scene> Judged<'_, S> {
                         && nodes.any(|host| scene.covers(place.spot, host))
                 };
                 let has_data_elsewhere = has_data(&service.spec)
-                    && scene
-                        .hosts()
-                        .any(|it| scene.has_held_data(place, it) && !hosts.contains(&scene.cluster_of(it)));
+                    && scene.hosts().any(|it| {
+                        self.oracles.data.has_been_on(place, it) && !hosts.contains(&scene.cluster_of(it))
+                    });
                 let may_wait = !hosts.iter().any(is_open)
-                    || self.has_unheard_rival
+                    || self.outlook.has_unheard_rival
                     || (has_data_elsewhere && service.spec.each().is_none())
                     || entry.is_some_and(|entry| !entry.lost.is_empty());
                 check(may_wait, Invariant::Ranges, || format!("{place:?} is in no range"))?;
@@ -100,11 +99,9 @@ impl<S: Scene> Judged<'_, S> {
                 format!("the home does not know that {place:?} is parked")
             })?;
             let is_current = is_same_version(&m.spec, &scene.workload_in(cluster, service));
-            check(
-                is_current || !hosts.contains(&cluster) || self.has_changed_home,
-                Invariant::Agreement,
-                || format!("{place:?} is parked with generation {}", m.spec.generation),
-            )?;
+            check(is_current || !hosts.contains(&cluster), Invariant::Agreement, || {
+                format!("{place:?} is parked with generation {}", m.spec.generation)
+            })?;
             check(!scene.stays_drained(cluster) || has_data(&service.spec), Invariant::Drained, || {
                 format!("{place:?} is parked in cluster {cluster}")
             })?;

@@ -1,23 +1,28 @@
 //! Invariant I8 for one service: what must hold some time after the faults and orders have ended.
 //!
-//! A service with an `ASSURED` channel, an energy limit or `maxPerZone` may stay pending without proof that
-//! no node fits. A rollout may also stay stopped at a failed job, or where no other node has the replica's
-//! claim.
+//! A replica need not run, or be updated, if no node fits it or has its claim.
+
+use std::fmt::Debug;
 
 use codeco_placement::home::{App, Home, RolloutWait, ServiceSpec};
 use codeco_placement::lead::{Lead, Mandate};
 use codeco_placement::ledger::Maintenance;
 use codeco_placement::rules::attempt::Stage;
 use codeco_protocol::api::RolloutPhase;
+use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::objects::Need;
 use codeco_protocol::workload::{Workload, WorkloadSpec};
 
 use super::room::has_unjudged_demands;
 use super::sources::has_further_sources;
 use super::{Place, Room, Scene, Spot, has_data};
-use crate::engine::invariant::{Invariant, Violation, check};
+use crate::engine::exemption::Exemption;
+use crate::engine::invariant::{Invariant, Violation, check, check_unless};
 use crate::engine::runtime::Process;
 use crate::generator::sites::CANARY;
+use crate::operations::Weather;
+use crate::oracles::Oracles;
+use crate::places::{Outlook, assignment_of};
 
 /// The state of a wanted place.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,16 +43,11 @@ pub(super) enum Standing {
 /// A service in its world.
 pub(crate) struct Judged<'a, S> {
     pub(crate) scene: &'a S,
+    pub(crate) oracles: &'a Oracles,
     pub(crate) home: &'a Home,
-    /// The cluster of the home, if that is an agent. Such a home does not know the nodes of other clusters.
-    pub(crate) home_cluster: Option<usize>,
+    pub(crate) outlook: Outlook,
     pub(crate) app: &'a App,
     pub(crate) service: &'a ServiceSpec,
-    /// True if the application has changed its home, which then does not know where earlier versions left data.
-    pub(crate) has_changed_home: bool,
-    pub(crate) has_home_restarted: bool,
-    /// True if a home that this one does not hear has an application of the same name.
-    pub(crate) has_unheard_rival: bool,
 }
 
 /// Returns `true` if two specifications stand for the same version. Homes and leads add to a workload, so they
@@ -68,20 +68,15 @@ pub(crate) fn is_same_version(a: &WorkloadSpec, b: &WorkloadSpec) -> bool {
 }
 
 impl<S: Scene> Judged<'_, S> {
-    /// Checks that everything of the service runs that can. A scheduled job is left to `check_owed_runs`.
-    pub(crate) fn check(
-        &self,
-        check_owed_runs: impl FnOnce() -> Result<(), Violation>,
-    ) -> Result<(), Violation> {
-        self.check_places(check_owed_runs).and_then(|()| self.check_updates_arrived()).map_err(
-            |mut violation| {
-                violation.detail += &self.describe_views();
-                violation
-            },
-        )
+    /// Checks that everything of the service runs that can.
+    pub(crate) fn check(&self) -> Result<(), Violation> {
+        self.check_places().and_then(|()| self.check_updates_arrived()).map_err(|mut violation| {
+            violation.detail += &self.describe_views();
+            violation
+        })
     }
 
-    fn check_places(&self, check_owed_runs: impl FnOnce() -> Result<(), Violation>) -> Result<(), Violation> {
+    fn check_places(&self) -> Result<(), Violation> {
         let Self { scene, home, app, service, .. } = *self;
         let uid = app.spec.context.uid;
         let spots = scene.wanted_spots(uid, service);
@@ -90,19 +85,22 @@ impl<S: Scene> Judged<'_, S> {
             let place = Place { app: uid, service: service.name.clone(), spot: *spot };
             standings.push((self.standing(&place)?, place));
         }
-        if has_unjudged_demands(app, service) || self.has_share_of_earlier_job() {
-            return self.check_last_orders(false);
+        let unjudged = Exemption::UnjudgedDemand
+            .when(has_unjudged_demands(app, service) || self.has_share_of_earlier_job());
+        if unjudged.is_some() {
+            self.check_last_orders(false)?;
+        } else {
+            self.check_ranges(&standings)?;
         }
-        self.check_ranges(&standings)?;
         let is_blocked = standings.iter().any(|(standing, _)| *standing == Standing::Blocked);
         if service.spec.schedule().is_some() {
-            return if is_blocked { Ok(()) } else { check_owed_runs() };
+            return self.check_owed_runs(&standings, unjudged);
         }
         let rollout = home.progress(uid, &service.name).rollout;
         let all = scene.copies().map(|(host, process)| (host, &process.workload));
         let copies: Vec<_> =
             all.filter(|(_, it)| it.replica.app == uid && it.replica.service == service.name).collect();
-        self.check_sources(&copies)?;
+        self.check_sources(&copies, unjudged)?;
         let is_wanted = |(host, copy): &(usize, &Workload)| spots.contains(&scene.place_of(*host, copy).spot);
         // After a change of `each`, an old copy may hold the index of a place until its turn comes.
         let is_converting = copies.iter().any(|(_, copy)| copy.spec.each() != service.spec.each());
@@ -120,20 +118,21 @@ impl<S: Scene> Judged<'_, S> {
         // A blocked place uses up the budget or fails its wave, and so holds up the others.
         let is_held_up = awaits_group
             || is_blocked
-            || scene.has_failed_run(uid, service)
+            || self.oracles.runs.has_failed(uid, service)
             || (is_converting && service.max_unavailable == 0);
         let awaits_its_turn =
             is_held_up && (is_converting || (rollout.is_some() && service.spec.each().is_some()));
 
         // The run may be from a version with another `each`.
         let has_earlier_run = |place: &Place| {
-            scene.past_runs().any(|run| {
-                run.place == place || Place { spot: Spot::Index(run.index), ..run.place.clone() } == *place
+            self.oracles.runs.ended().any(|run| {
+                run.place == *place
+                    || Place { spot: Spot::Index(run.replica.index), ..run.place.clone() } == *place
             })
         };
         for (standing, place) in &standings {
-            let is_excused = match standing {
-                Standing::Settled | Standing::Spare | Standing::Blocked | Standing::Cordoned => true,
+            let is_waiting = match standing {
+                Standing::Settled | Standing::Spare | Standing::Blocked | Standing::Cordoned => false,
                 // An earlier run that has ended waits for its turn like an outdated copy.
                 Standing::Missing => {
                     awaits_its_turn
@@ -141,7 +140,11 @@ impl<S: Scene> Judged<'_, S> {
                 }
                 Standing::Unsettled => is_held_up,
             };
-            check(is_excused, Invariant::Converges, || format!("{place:?} is {standing:?}; {rollout:?}"))?;
+            let exemption = unjudged.or(Exemption::StoppedRollout.when(is_waiting));
+            let is_right = !matches!(standing, Standing::Missing | Standing::Unsettled);
+            check_unless(exemption, is_right, Invariant::Converges, || {
+                format!("{place:?} is {standing:?}; {rollout:?}")
+            })?;
         }
         // A change takes places away only after its version serves somewhere.
         let is_unproven =
@@ -151,16 +154,86 @@ impl<S: Scene> Judged<'_, S> {
             let is_excused = if is_drained {
                 has_data(&copy.spec)
             } else {
-                is_held_up
-                    || is_unproven
+                is_unproven
                     || self.keeps_lost_source(*host, copy)
                     || self.is_unknown(scene.place_of(*host, copy).spot)
             };
-            check(is_excused, if is_drained { Invariant::Drained } else { Invariant::Converges }, || {
-                format!("{} is not wanted and runs on node {host}; {rollout:?}", copy.replica)
-            })?;
+            let exemption = unjudged.or(Exemption::StoppedRollout.when(is_held_up && !is_drained));
+            check_unless(
+                exemption,
+                is_excused,
+                if is_drained { Invariant::Drained } else { Invariant::Converges },
+                || format!("{} is not wanted and runs on node {host}; {rollout:?}", copy.replica),
+            )?;
         }
         Ok(())
+    }
+
+    /// Checks that each replica of a scheduled job has run for its last request, and for the last time that was due.
+    fn check_owed_runs(
+        &self,
+        standings: &[(Standing, Place)],
+        unjudged: Option<Exemption>,
+    ) -> Result<(), Violation> {
+        let Self { scene, oracles, app, service, .. } = *self;
+        let is_any_blocked = standings.is_empty() || standings.iter().any(|(it, _)| *it == Standing::Blocked);
+        for index in app.wanted(service) {
+            let replica = ReplicaId { app: app.spec.context.uid, service: service.name.clone(), index };
+            if !standings
+                .iter()
+                .any(|(it, place)| *it != Standing::Blocked && self.has_index(place.spot, index))
+            {
+                continue;
+            }
+            let accepted = assignment_of(app, &replica).and_then(|held| held.accepted.as_ref());
+            let is_behind = accepted.is_none_or(|(generation, ..)| *generation < service.spec.generation);
+            let exemption = unjudged.or(Exemption::StoppedRollout.when(is_behind && is_any_blocked));
+            let missed = oracles.runs.owed_at(&replica).filter(|due| Some(*due) <= scene.setup().ended_at);
+            check_unless(exemption, missed.is_none(), Invariant::Owed, || {
+                format!("{replica} has not run for {missed:?}")
+            })?;
+            if scene.setup().weather == Weather::Calm && oracles.runs.has_orders(replica.app) {
+                // A request waits behind a change that its replica has yet to get.
+                let is_stopped = is_behind && oracles.runs.has_failed(replica.app, service);
+                let exemption = exemption.or(Exemption::StoppedRollout.when(is_stopped));
+                check_unless(
+                    exemption,
+                    !oracles.runs.owes_ordered_run(&replica),
+                    Invariant::Ordered,
+                    || format!("{replica} has not run"),
+                )?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns `true` if the home has given a spot to the replica with this index.
+    fn has_index(&self, spot: Spot, index: u32) -> bool {
+        let Self { scene, app, service, .. } = *self;
+        let key = (service.name.clone(), index);
+        let pin = app.replicas.get(&key).and_then(|entry| entry.pin.as_ref());
+        match spot {
+            Spot::Index(own) | Spot::Share(_, own) => own == index,
+            Spot::Cluster(cluster) => pin.is_some_and(|pin| pin.cluster == *scene.cluster_name(cluster)),
+            Spot::Node(host) => {
+                pin.and_then(|pin| pin.node.as_ref()).map(|(name, _)| name)
+                    == scene.node(host).map(|node| &node.config.name)
+            }
+            Spot::Source(class, id) => {
+                app.source_of(&key).is_some_and(|tie| class == tie.class && id == tie.id)
+            }
+        }
+    }
+
+    /// Returns `true` if a place may wait for a node that has its service's data.
+    pub(super) fn may_await_data(&self, place: &Place) -> bool {
+        let Self { scene, oracles, app, service, .. } = *self;
+        let mut hosts = scene
+            .hosts()
+            .filter(|host| oracles.data.has_been_on(place, *host) && scene.covers(place.spot, *host));
+        // A copy that stays with its data cannot overlap with its successor.
+        has_data(&service.spec)
+            && hosts.any(|host| service.max_unavailable == 0 || !scene.can_run(host, app, service, place))
     }
 
     fn standing(&self, place: &Place) -> Result<Standing, Violation> {
@@ -174,8 +247,12 @@ impl<S: Scene> Judged<'_, S> {
         if let Some(standing) = self.standing_if_parked(place, &copies) {
             return Ok(standing);
         }
-        let has_run =
-            || scene.past_runs().any(|run| run.place == place && app.is_up_to_date(service, run.generation));
+        let has_run = || {
+            self.oracles
+                .runs
+                .ended()
+                .any(|run| run.place == *place && app.is_up_to_date(service, run.generation))
+        };
         match copies[..] {
             [] if service.spec.schedule().is_none() && has_run() => return Ok(Standing::Settled),
             [(host, process)]
@@ -199,9 +276,9 @@ impl<S: Scene> Judged<'_, S> {
             }
             _ if self.is_unknown(place.spot)
                 || self.awaits_data_of_past_run(place)
-                || self.has_unheard_rival
+                || self.outlook.has_unheard_rival
                 || !self.has_room(place, copies.first().copied().or_else(|| self.converting_copy(place)))
-                || scene.may_await_data(app, service, place) =>
+                || self.may_await_data(place) =>
             {
                 Standing::Blocked
             }
@@ -239,7 +316,7 @@ impl<S: Scene> Judged<'_, S> {
         };
         let has_room = service.spread.per_cluster.is_none()
             && service.max_unavailable > 0
-            && !self.has_unheard_rival
+            && !self.outlook.has_unheard_rival
             && scene.hosts().any(is_spare);
         Ok(match copies.len() {
             _ if !has_room => Standing::Blocked,
@@ -284,19 +361,20 @@ impl<S: Scene> Judged<'_, S> {
 
     /// Returns `true` for a node that the home does not know.
     fn is_unknown(&self, spot: Spot) -> bool {
-        matches!(spot, Spot::Node(host) if self.home_cluster.is_some_and(|own| own != self.scene.cluster_of(host)))
+        matches!(spot, Spot::Node(host) if self.outlook.cluster.is_some_and(|own| own != self.scene.cluster_of(host)))
     }
 
     /// Returns `true` if the home cannot know that an earlier version has left no data.
     fn may_assume_data(&self) -> bool {
-        (self.has_home_restarted || self.has_changed_home) && has_data(&self.service.spec)
+        (self.outlook.has_restarted || self.oracles.ownership.is_inherited(self.app.spec.context.uid))
+            && has_data(&self.service.spec)
     }
 
     /// Returns `true` if a place stays in the cluster where it has run as a job, for the data that it may have left.
     fn awaits_data_of_past_run(&self, place: &Place) -> bool {
         let Spot::Index(index) = place.spot else { return false };
         self.may_assume_data()
-            && self.scene.past_runs().any(|run| run.place == place)
+            && self.oracles.runs.ended().any(|run| run.place == *place)
             && self.home.progress(place.app, &place.service).waits.get(&index) == Some(&RolloutWait::Data)
     }
 

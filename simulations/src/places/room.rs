@@ -5,17 +5,16 @@ use std::borrow::Cow;
 use codeco_placement::home::{App, ServiceSpec};
 use codeco_placement::ledger::{Entry, Ledger, Maintenance};
 use codeco_protocol::api::{AdmitBy, Each};
-use codeco_protocol::demands::{Level, Priority, REGION_LABEL};
+use codeco_protocol::demands::{Level, Priority, REGION_LABEL, ZONE_LABEL};
 use codeco_protocol::ids::{AppUid, ReplicaId, ServiceName};
 use codeco_protocol::messages::RunPhase;
 use codeco_protocol::overrides::count_in;
 use codeco_protocol::resources::Resources;
-use codeco_protocol::token::Token;
 use codeco_protocol::usage::Use;
 use codeco_protocol::workload::{PartitionPolicy, WorkloadSpec};
 
 use super::sources::{fresh_spots, has_sources};
-use super::{Place, Scene, Spot, has_claim, has_data};
+use super::{Place, Scene, Spot, has_claim};
 use crate::engine::ports::ports_on;
 
 impl<S: Scene> Room for S {}
@@ -42,13 +41,6 @@ pub(crate) trait Room: Scene {
 
     fn maintenance_of(&self, host: usize) -> Option<Maintenance> {
         self.node(host)?.ledger.map(Ledger::maintenance)
-    }
-
-    /// Returns `true` for a copy that is not ready, and whose predecessor therefore still runs on a node that was drained.
-    fn holds_up_drain(&self, replica: &ReplicaId, token: Token, was_drained: impl Fn(usize) -> bool) -> bool {
-        let copies = || self.copies().filter(|(_, process)| process.workload.replica == *replica);
-        !copies().any(|(_, process)| process.workload.token == token && process.serves(replica))
-            && copies().any(|(host, process)| process.workload.token < token && was_drained(host))
     }
 
     /// Returns the workload that a cluster should have, by its true labels.
@@ -186,21 +178,14 @@ pub(crate) trait Room: Scene {
             && !self.neighbours(own).any(|host| self.can_run(host, app, service, place))
     }
 
-    /// Returns `true` if a place may wait for a node that has its service's data.
-    fn may_await_data(&self, app: &App, service: &ServiceSpec, place: &Place) -> bool {
-        let mut hosts =
-            self.hosts().filter(|host| self.has_held_data(place, *host) && self.covers(place.spot, *host));
-        // A copy that stays with its data cannot overlap with its successor.
-        has_data(&service.spec)
-            && hosts.any(|host| service.max_unavailable == 0 || !self.can_run(host, app, service, place))
-    }
-
     /// Returns `true` if a copy on `host` would keep the limits of spread, and find its ports free.
     fn suits_other_copies(&self, host: usize, service: &ServiceSpec, place: &Place) -> bool {
         let Some(node) = self.node(host) else { return false };
         let ports = ports_on(node.config, &service.spec);
         let mut on_node = 0;
         let mut in_cluster = 0;
+        let mut in_zone = 0;
+        let zone_of = |host| self.node(host)?.config.labels.iter().find(|(label, _)| label == ZONE_LABEL);
         for (other_host, process) in self.copies() {
             let other = self.place_of(other_host, &process.workload);
             if other == *place {
@@ -212,10 +197,12 @@ pub(crate) trait Room: Scene {
             if other.app == place.app && other.service == place.service {
                 on_node += u32::from(other_host == host);
                 in_cluster += u32::from(self.cluster_of(other_host) == node.cluster);
+                in_zone += u32::from(zone_of(other_host) == zone_of(host));
             }
         }
         service.spread.per_node.is_none_or(|limit| on_node < limit)
             && service.spread.per_cluster.is_none_or(|limit| in_cluster < limit)
+            && service.spread.per_zone.is_none_or(|limit| in_zone < limit)
     }
 }
 
@@ -230,9 +217,8 @@ pub(crate) fn beyond_promises<'a>(entries: impl Iterator<Item = &'a Entry>) -> U
 /// Returns `true` if a service has a demand that [`Room::can_run`] does not judge, and may thus wait anywhere.
 pub(crate) fn has_unjudged_demands(app: &App, service: &ServiceSpec) -> bool {
     let context = &app.spec.context;
-    context.channels.iter().any(|channel| channel.assured)
+    context.channels.iter().any(|channel| channel.assured && channel.other_end(&service.name).is_some())
         || context.demands.energy_limit_percent.is_some()
-        || service.spread.per_zone.is_some()
         // A replica that has finished keeps its share of a cluster, although it has no copy.
-        || (service.spec.is_job() && service.spread.per_cluster.is_some())
+        || (service.spec.is_job() && service.spread.per_cluster.or(service.spread.per_zone).is_some())
 }

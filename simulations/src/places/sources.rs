@@ -5,7 +5,8 @@ use codeco_protocol::sources::{BoundSource, Need, SourceHold};
 use codeco_protocol::workload::{Workload, WorkloadSpec};
 
 use super::{Judged, Place, Room, Scene, Spot, has_data};
-use crate::engine::invariant::{Invariant, Violation, check};
+use crate::engine::exemption::Exemption;
+use crate::engine::invariant::{Invariant, Violation, check_unless};
 use crate::generator::sources::{CLASSES, SOURCE_IDS};
 use crate::sources::Sources;
 
@@ -98,7 +99,11 @@ impl<S: Scene> Judged<'_, S> {
 
     /// Checks that each server of the newest version has fresh sources, or else that its lead says why, and no
     /// cluster has a place for it.
-    pub(super) fn check_sources(&self, copies: &[(usize, &Workload)]) -> Result<(), Violation> {
+    pub(super) fn check_sources(
+        &self,
+        copies: &[(usize, &Workload)],
+        exemption: Option<Exemption>,
+    ) -> Result<(), Violation> {
         let Self { scene, app, service, .. } = *self;
         let Some(sources) = scene.sources().filter(|_| !service.spec.is_job()) else { return Ok(()) };
         for (host, copy) in copies.iter().filter(|(_, copy)| copy.spec.generation == service.spec.generation)
@@ -125,11 +130,11 @@ impl<S: Scene> Judged<'_, S> {
                 Some(SourceHold::Brake | SourceHold::BackOff | SourceHold::Data) => true,
                 Some(SourceHold::NoPlace) => {
                     let has_place_near = near.any(|other| scene.can_run(other, app, service, &place));
-                    self.has_changed_home || (!has_place_near && self.may_stay_in_its_cluster(copy, &place))
+                    !has_place_near && self.may_stay_in_its_cluster(copy, &place)
                 }
                 Some(SourceHold::Settling | SourceHold::Run | SourceHold::Other) | None => false,
             };
-            check(is_excused, Invariant::Follows, || {
+            check_unless(exemption, is_excused, Invariant::Follows, || {
                 format!("{} stays on node {host} without {}/{}: {hold:?}", copy.replica, lost.class, lost.id)
             })?;
         }

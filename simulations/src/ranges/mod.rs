@@ -7,8 +7,10 @@ mod oracle;
 mod orders;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Debug;
 
 use codeco_placement::home::{AppSpec, HomeRecord, ServiceSpec};
+use codeco_placement::lead::LeadNote;
 use codeco_protocol::api::Each;
 use codeco_protocol::ids::{AppUid, ReplicaId, ServiceName};
 use codeco_protocol::token::{MandateId, Token};
@@ -16,6 +18,7 @@ use codeco_protocol::workload::{Workload, WorkloadSpec};
 
 use crate::engine::invariant::{Invariant, Violation, check};
 use crate::generator::{Sizing, read_stored};
+use crate::oracles::{Observation, Oracles};
 
 pub(crate) use oracle::Moment;
 pub(crate) use orders::ScaleOrder;
@@ -41,7 +44,7 @@ pub(crate) struct Ranges {
     parked_copies: BTreeSet<(ReplicaId, Token)>,
     ever_parked: BTreeSet<(ReplicaId, MandateId)>,
     /// The replicas for which a lead has waited to hear from their home.
-    pub(crate) unconfirmed: BTreeSet<ReplicaId>,
+    unconfirmed: BTreeSet<ReplicaId>,
 }
 
 /// The counts that a service has had.
@@ -96,12 +99,12 @@ impl Ranges {
         }
     }
 
-    /// Notes a home's decision, and checks that other limits make no new version.
-    pub(crate) fn note_home_record(
-        &mut self,
-        record: &HomeRecord,
-        excused: &BTreeSet<AppUid>,
-    ) -> Result<(), Violation> {
+    /// Notes what homes and leaders decide, and checks that other limits make no new version.
+    pub(crate) fn observe(&mut self, seen: Observation<'_>, oracles: &Oracles) -> Result<(), Violation> {
+        if let Observation::LeadNote { note: LeadNote::AwaitsHome(replica), .. } = seen {
+            self.unconfirmed.insert(replica.clone());
+        }
+        let Observation::HomeRecord { record, .. } = seen else { return Ok(()) };
         match record {
             HomeRecord::Pinned { replica, pin: None } => {
                 self.services.entry((replica.app, replica.service.clone())).or_default().may_have_promoted =
@@ -114,7 +117,10 @@ impl Ranges {
                         before.iter().flat_map(|it| &it.services).find(|it| it.name == service.name);
                     self.note_counts(*app, earlier, service, before.is_some());
                 }
-                if let Some(before) = before.filter(|_| !excused.contains(app)) {
+                // Another home may have written the last specification.
+                if let Some(before) = before
+                    && !oracles.ownership.is_inherited(*app)
+                {
                     check_limits_make_no_version(&before, spec)?;
                     crate::places::check_update_replaces_nothing(&before, spec)?;
                 }

@@ -1,17 +1,19 @@
 //! The checks of a lead's ranges after each of its steps.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::fmt::Debug;
 
 use codeco_placement::lead::{Lead, Mandate};
 use codeco_placement::rules::attempt::Stage;
-use codeco_protocol::ids::{AppUid, ReplicaId};
+use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::scaling::Role;
 use codeco_protocol::token::{MandateId, Term};
 use codeco_protocol::workload::PartitionPolicy;
 
 use super::Ranges;
-use crate::engine::invariant::{Invariant, Violation, check};
+use crate::engine::invariant::{Invariant, Violation, check, check_unless};
 use crate::generator::{Drawn, Sight};
+use crate::oracles::Oracles;
 use crate::places::is_same_version;
 
 /// Time within which a lead has asked a node for a replica that it has woken, or has found that none has room. After a
@@ -24,8 +26,7 @@ pub(crate) struct Moment<'a> {
     pub(crate) cluster: usize,
     /// True if the lead has no way to the homes.
     pub(crate) is_cut_off: bool,
-    /// The applications that have had two homes, which may give one generation to two specifications.
-    pub(crate) excused: &'a BTreeSet<AppUid>,
+    pub(crate) oracles: &'a Oracles,
 }
 
 /// The mandates of a lead.
@@ -139,7 +140,7 @@ impl Ranges {
     fn check_proof(&self, moment: &Moment<'_>, replica: &ReplicaId, m: &Mandate) -> Result<(), Violation> {
         let served = self.served.get(&(moment.cluster, (replica.app, replica.service.clone())));
         let has_served = served.into_iter().flatten().any(|spec| is_same_version(spec, &m.spec));
-        check(has_served || moment.excused.contains(&replica.app), Invariant::Proven, || {
+        check_unless(moment.oracles.ownership.exemption(replica), has_served, Invariant::Proven, || {
             format!("{replica} is parked in cluster {} with generation {}", moment.cluster, m.spec.generation)
         })
     }
@@ -153,15 +154,14 @@ impl Ranges {
         m: &Mandate,
     ) -> Result<(), Violation> {
         let key = (replica.app, replica.service.clone());
-        let may_be_promoted = self.services.get(&key).is_some_and(|past| past.may_have_promoted)
-            || moment.excused.contains(&key.0);
+        let may_be_promoted = self.services.get(&key).is_some_and(|past| past.may_have_promoted);
         let has_reason = match m.role() {
             None | Some(Role::Floor) => may_be_promoted,
             Some(Role::First) => was.generation < m.spec.generation,
             Some(Role::Spare) => false,
         };
         self.last_orders.remove(&(moment.cluster, key));
-        check(has_reason, Invariant::Ranges, || {
+        check_unless(moment.oracles.ownership.exemption(replica), has_reason, Invariant::Ranges, || {
             format!("{replica} is woken as {:?} without an order", m.role())
         })
     }

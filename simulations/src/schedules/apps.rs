@@ -2,6 +2,8 @@
 //!
 //! A schedule is one simulated run. Its chore, if it has one, is a special operator action that it tests.
 
+use std::fmt::Debug;
+
 use codeco_placement::home::{AppSpec, ServiceSpec};
 use codeco_placement::ledger::{LedgerInput, Maintenance};
 use codeco_protocol::demands::Demands;
@@ -13,6 +15,8 @@ use codeco_protocol::units::{BitsPerSecond, Bytes, Micros, MilliCpu};
 use codeco_protocol::workload::{ChannelSpec, ContainerSpec, PartitionPolicy, RestartPolicy, WorkloadSpec};
 
 use crate::engine::invariant::Violation;
+use crate::operations::leaders;
+use crate::places::Scene;
 use crate::schedules::chores::Chore;
 use crate::schedules::event::Event;
 use crate::schedules::world::World;
@@ -39,7 +43,10 @@ impl World {
         match self.rng.u8(0..9) {
             0 => return self.operate_on_a_node(),
             1 => return self.operate_on_a_cluster(),
-            2 => return self.plan_random_moves(),
+            2 => {
+                return leaders::plan_random_moves(self)
+                    .map(|is_accepted| self.counts.plans += u64::from(is_accepted));
+            }
             _ => {}
         }
         let now = self.read_clock(self.home_machine());
@@ -112,7 +119,7 @@ impl World {
             return Ok(());
         }
         self.counts.drains += u64::from(maintenance != Maintenance::Open);
-        self.nodes[node].drained |= maintenance == Maintenance::Draining;
+
         self.log.line(
             self.now,
             format_args!("operator sets {:?} to {maintenance:?}", self.nodes[node].config.id),

@@ -4,19 +4,19 @@
 //! which must not change. An elector is a node's election core and contains the lead. The oracle keeps the
 //! history needed to check invariants. Times are in microseconds.
 
-use codeco_placement::election::elector::{
-    ElectionRecord, Elector, ElectorInput, ElectorNote, ElectorOutput, Entry,
-};
+use codeco_placement::election::elector::{ElectionRecord, ElectorInput, ElectorNote, ElectorOutput, Entry};
 use codeco_placement::home::{HomeInput, HomeNote, HomeOutput, HomeRecord};
 use codeco_placement::lead::{Lead, LeadNote, LeadOutput, LeadRecord};
 use codeco_placement::ledger::{LedgerInput, LedgerOutput, LedgerRecord};
-use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::messages::ControlMessage;
 
-use crate::engine::invariant::{Invariant, Violation, check};
+use crate::engine::invariant::Violation;
 use crate::fleet::invariants::{check_links, check_promises, check_reservations};
+use crate::operations::{Environment, processes};
+use crate::oracles::{Observation, check_one_lead};
+use crate::places::Scene;
+use crate::schedules::environment::FIRST_HOME;
 use crate::schedules::event::Event;
-use crate::schedules::manifests::Seat;
 use crate::schedules::schedule::Draw;
 use crate::schedules::world::World;
 use crate::usage::check_mandate;
@@ -87,7 +87,12 @@ impl World {
                 let host = (node, self.nodes[node].ledger.as_ref());
                 match &output {
                     LedgerOutput::Journal(record) => {
-                        learning.oracle.check_ledger_record(self.now, host, record, &mut self.drawn)?;
+                        learning.oracle.check_ledger_record(
+                            self.now,
+                            host,
+                            record,
+                            &mut self.shared.drawn,
+                        )?;
                     }
                     LedgerOutput::Send { message, .. } => {
                         learning.oracle.note_message(self.now, node, message);
@@ -97,7 +102,7 @@ impl World {
             }
             match output {
                 LedgerOutput::Journal(record) => {
-                    self.check_ledger_record(node, &record)?;
+                    self.observe(Observation::LedgerRecord { host: node, record: &record })?;
                     self.note_ledger_record(node, &record);
                     self.nodes[node].disk.push(record);
                 }
@@ -121,9 +126,12 @@ impl World {
                     }
                 }
                 LedgerOutput::Stop { replica, token } => {
-                    self.check_stop(node, &replica, token)?;
-                    if self.draw == Draw::Manifests {
-                        self.check_copy_stops(node, &replica, token)?;
+                    if let Some(process) = processes::check_stop(self, node, &replica, token)?
+                        && process.runs()
+                        && !process.workload.spec.is_job()
+                    {
+                        self.check_pull_has_ended(node, &replica, token)?;
+                        self.check_watched_stop(node, &process.workload)?;
                     }
                     // `None`: already stopping. `Some(true)`: a running process takes time to stop.
                     // `Some(false)`: nothing runs.
@@ -192,7 +200,6 @@ impl World {
             self.counts.links_full += u64::from(links.values().any(|used| used.0 > 60) || uplinks > 20);
         }
         if let Some(lead) = elector.elected_lead() {
-            self.oracle.on_lead_step(lead);
             self.counts.brake_held += u64::from(lead.brake().is_some_and(|brake| brake.held > 0));
         }
         // Skip the replay if the lead became ready in this step: it ignored the input, so the repeat rightly
@@ -208,7 +215,7 @@ impl World {
             return self.crash_elector(node);
         }
         self.execute_elector_outputs(node, out)?;
-        self.check_one_lead(node)?;
+        check_one_lead(self, node)?;
         let host = &self.electors[node];
         let Some(elector) = &host.elector else { return Ok(()) };
         let when = self.clocks[node].true_time_of(elector.next_tick(now)).max(self.now + 1_000);
@@ -222,28 +229,9 @@ impl World {
 
     /// Sends an operator's command to release the brake to the elector on `node`.
     pub(crate) fn release_brake(&mut self, node: usize) -> Result<(), Violation> {
-        let now = self.read_clock(node);
-        let Some(elector) = &mut self.electors[node].elector else { return Ok(()) };
-        let mut out = Vec::new();
-        let result = elector.command(now, &mut out, Lead::release_brake);
+        let result = self.command_lead(node, Lead::release_brake)?;
         self.log.line(self.now, format_args!("operator releases the brake of node {node}: {result:?}"));
-        self.execute_elector_outputs(node, out)?;
-        self.feed_elector(node, ElectorInput::Tick)
-    }
-
-    fn check_one_lead(&self, node: usize) -> Result<(), Violation> {
-        let cluster = self.nodes[node].cluster;
-        let acting: Vec<_> = (0..self.nodes.len())
-            .filter(|other| self.nodes[*other].cluster == cluster)
-            .filter(|other| {
-                let elector = self.electors[*other].elector.as_ref();
-                elector.is_some_and(|elector| elector.is_leading(self.read_clock(*other)))
-            })
-            .map(|other| {
-                (self.nodes[other].config.id, self.electors[other].elector.as_ref().map(|e| e.lead().term()))
-            })
-            .collect();
-        check(acting.len() <= 1, Invariant::OneLead, || format!("{acting:?}"))
+        Ok(())
     }
 
     pub(crate) fn execute_elector_outputs(
@@ -253,6 +241,9 @@ impl World {
     ) -> Result<(), Violation> {
         let (own_id, cluster) = (self.nodes[node].config.id, self.nodes[node].cluster);
         self.check_ranges_of(node)?;
+        if self.elector(node).is_some_and(|elector| elector.elected_lead().is_some()) {
+            self.observe(Observation::LeadStep { host: node })?;
+        }
         for output in out {
             match output {
                 ElectorOutput::Journal(record) => {
@@ -261,19 +252,12 @@ impl World {
                     if let ElectionRecord::Appended { entry: Entry::Lead(record), .. } = &record
                         && is_lead
                     {
-                        if let LeadRecord::HandedBack { replica, mandate, .. } = record {
-                            self.counts.handed_back += 1;
-                            self.oracle.on_handed_back(replica, *mandate);
-                            self.clusters[cluster].accepted_mandates.remove(&(replica.clone(), *mandate));
-                        }
+                        self.observe(Observation::LeadRecord { host: node, record })?;
+                        self.counts.handed_back += u64::from(matches!(record, LeadRecord::HandedBack { .. }));
                         if let LeadRecord::Checkpoint { replica, reference, given_to: next, .. } = record {
-                            self.oracle.on_checkpoint_journalled(replica, reference.as_str(), *next);
-                        }
-                        if let LeadRecord::WaitedOut { node, .. } = record {
-                            self.note_waited_out(*node);
+                            self.checkpoints.on_checkpoint_journalled(replica, reference.as_str(), *next);
                         }
                         if self.draw == Draw::Manifests {
-                            self.check_lead_record(node, record)?;
                             check_mandate(record)?;
                         }
                         if !matches!(record, LeadRecord::Mandated { .. }) {
@@ -283,31 +267,22 @@ impl World {
                     self.electors[node].disk.push(record);
                 }
                 ElectorOutput::Send { to, message } => {
-                    self.check_lead_orders(node, &message)?;
+                    self.observe(Observation::LeadMessage { host: node, message: &message })?;
                     match &message {
-                        ControlMessage::Taken { replica, token, .. } => self.oracle.on_taken(replica, *token),
+                        ControlMessage::Taken { replica, token, .. } => {
+                            self.checkpoints.on_taken(replica, *token)
+                        }
                         ControlMessage::Commit { replica, token, .. } => {
-                            self.oracle.on_commit(replica, *token);
+                            self.checkpoints.on_commit(&self.shared.oracles, replica, *token);
                         }
                         _ => {}
-                    }
-                    let lead = self.electors[node].elector.as_ref().map(Elector::lead);
-                    let has_mandate = |replica: &ReplicaId| {
-                        lead.is_some_and(|lead| lead.mandates().any(|(id, _)| id == replica))
-                    };
-                    // The answer may be about a mandate that has been handed back since. It was true when the
-                    // lead produced it.
-                    if let ControlMessage::Accepted { replica, mandate, .. } = message.plain()
-                        && has_mandate(replica)
-                    {
-                        self.clusters[cluster].accepted_mandates.insert((replica.clone(), *mandate));
                     }
                     self.send(node, to, &message);
                 }
                 ElectorOutput::Lead(LeadOutput::Note(note)) => {
-                    self.count_lead_note(node, cluster, &note)?;
+                    self.observe(Observation::LeadNote { host: node, note: &note })?;
+                    self.count_lead_note(node, cluster, &note);
                     if self.draw == Draw::Manifests {
-                        self.note_lead_event(&note);
                         self.check_move_for_use(&note)?;
                         self.check_following(cluster, &note)?;
                     }
@@ -331,13 +306,13 @@ impl World {
         Ok(())
     }
 
-    fn count_lead_note(&mut self, node: usize, cluster: usize, note: &LeadNote) -> Result<(), Violation> {
+    fn count_lead_note(&mut self, node: usize, cluster: usize, note: &LeadNote) {
         match note {
             LeadNote::TermStarted(_) => {
                 let elector = self.electors[node].elector.as_ref();
                 let knows_nodes = elector.is_some_and(|elector| elector.lead().members().next().is_some());
                 self.counts.takeovers += u64::from(knows_nodes);
-                self.check_succession(node)?;
+                self.counts.successions += u64::from(self.shared.oracles.leaders.note_leader(cluster, node));
             }
             LeadNote::NodeLost(_) => self.counts.nodes_lost += 1,
             LeadNote::NodeSilent(_) => self.counts.nodes_silent += 1,
@@ -355,24 +330,15 @@ impl World {
             LeadNote::BrakeReleased { by_operator: true } => self.counts.brakes_released += 1,
             LeadNote::Revoked(..) => self.counts.revocations += 1,
             LeadNote::Overlaps(..) => self.counts.overlaps += 1,
-            LeadNote::Adopted(replica, _, token) => {
-                self.counts.unknown_copies_kept += 1;
-                // The lead keeps a copy that it found running. If that copy still serves, no stop order for
-                // it has arrived.
-                let mut processes = self.nodes.iter().flat_map(|host| host.runtime.processes());
-                if processes.any(|process| process.serves(replica) && process.workload.token == *token) {
-                    self.oracle.on_serving(replica);
-                }
-            }
-            LeadNote::Placed(replica, node, _) => {
+            LeadNote::Adopted(..) => self.counts.unknown_copies_kept += 1,
+            LeadNote::Placed(replica, node, token) => {
                 self.counts.placements += 1;
-                let (moved, migrated) = self.oracle.placed(replica, cluster, node);
+                let (moved, migrated) = self.placements.placed(replica, cluster, node, token.mandate);
                 self.counts.moves += u64::from(moved);
                 self.counts.migrations += u64::from(migrated);
             }
             _ => {}
         }
-        Ok(())
     }
 
     pub(crate) fn feed_home(&mut self, input: HomeInput) -> Result<(), Violation> {
@@ -417,15 +383,14 @@ impl World {
         for output in out {
             match output {
                 HomeOutput::Journal(record) => {
-                    self.check_home_record(&record)?;
-                    if self.draw == Draw::Manifests {
-                        self.note_home_record(Seat::First, &record)?;
-                    }
-                    self.oracle.on_home_record(&record);
+                    self.note_home_record(FIRST_HOME, &record)?;
                     match &record {
                         HomeRecord::HandedBack { replica, mandate }
                         | HomeRecord::WrittenOff { replica, mandate, .. } => {
                             self.home.offered.remove(&(replica.clone(), *mandate));
+                        }
+                        HomeRecord::Retired { common, .. } => {
+                            self.home.offered.retain(|offer, _| !common.contains(offer))
                         }
                         HomeRecord::Recalling { .. } => self.counts.recalls += 1,
                         HomeRecord::Removed { .. } => self.counts.removed += 1,

@@ -3,15 +3,18 @@
 //!
 //! A site is a cluster, and times are in microseconds.
 
+use std::fmt::Debug;
+
 use codeco_placement::election::elector::{ElectionRecord, ElectorConfig};
 use codeco_placement::home::HomeRecord;
 use codeco_placement::lead::LeadConfig;
 use codeco_placement::ledger::LedgerRecord;
 use codeco_placement::rules::lease::LeaseConfig;
 use codeco_protocol::units::Micros;
-use codeco_protocol::workload::Workload;
 
 use crate::engine::invariant::Violation;
+use crate::oracles::Restore;
+use crate::places::Scene;
 use crate::schedules::event::Event;
 use crate::schedules::world::World;
 
@@ -68,8 +71,6 @@ impl Chore {
 #[derive(Debug, Default)]
 pub(crate) struct ChoreState {
     pub(crate) kind: Option<Chore>,
-    /// Copies still running on the originals of cloned disks, each with the end of its lease.
-    pub(crate) originals: Vec<(Workload, u64)>,
     /// Snapshot of the disks of the first cluster's nodes.
     snapshot: Vec<(Vec<LedgerRecord>, Vec<ElectionRecord>)>,
     // The backup of the home's journal, once it is taken.
@@ -209,7 +210,7 @@ impl World {
         let runtime = &self.nodes[node].runtime;
         let lease_end = self.clocks[node].true_time_of(runtime.lease_until());
         let running = runtime.processes().filter(|process| process.runs() && process.needs_lease());
-        self.chores.originals.extend(running.map(|process| (process.workload.clone(), lease_end)));
+        running.for_each(|it| self.shared.oracles.single.note_original(node, it.workload.clone(), lease_end));
         self.reboot(node)?;
         // One clone in four lacks the ledger's journal.
         if self.rng.u8(..4) == 0 {
@@ -220,7 +221,7 @@ impl World {
     }
 
     pub(crate) fn nodes_of(&self, cluster: usize) -> Vec<usize> {
-        (0..self.nodes.len()).filter(|node| self.nodes[*node].cluster == cluster).collect()
+        self.hosts_of(cluster).collect()
     }
 
     /// Reboots all nodes of a cluster. Their connections close, so messages in flight are dropped.
@@ -259,7 +260,8 @@ impl World {
         self.counts.restored_sites += 1;
         self.chores.disk_restored = true;
         self.switch_off(0)?;
-        self.clusters[0].accepted_mandates.clear();
+        self.shared.oracles.leaders.forget(0);
+        self.shared.oracles.single.note_restore(Restore::Cluster(0));
         for (node, (ledger, elector)) in nodes.into_iter().zip(snapshot) {
             (self.nodes[node].disk, self.electors[node].disk) = (ledger, elector);
             self.nodes[node].reported_commits.clear();

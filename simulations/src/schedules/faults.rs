@@ -11,15 +11,16 @@ use codeco_protocol::units::{Bytes, MilliCpu};
 
 use crate::engine::clock::Clock;
 use crate::engine::invariant::Violation;
+use crate::operations::Weather;
+use crate::places::Scene;
 use crate::schedules::event::Event;
-use crate::schedules::manifests::Weather;
 use crate::schedules::schedule::Draw;
 use crate::schedules::world::World;
 
 impl World {
     /// Returns `true` while every kind of fault occurs.
     pub(crate) fn is_stormy(&self) -> bool {
-        self.faults_active && self.setting.weather == Weather::Storm
+        self.faults_active && self.shared.setup.weather == Weather::Storm
     }
 
     /// Injects one random fault and schedules the next.

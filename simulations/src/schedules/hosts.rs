@@ -3,6 +3,7 @@
 //! tick.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Debug;
 
 use codeco_placement::election::elector::{ElectionRecord, Elector, ElectorConfig};
 use codeco_placement::home::{ClusterFacts, Home, HomeConfig, HomeRecord};
@@ -24,8 +25,6 @@ pub(crate) struct NodeHost {
     pub(crate) capacity: Resources,
     // Resources used by foreign pods.
     pub(crate) foreign: Resources,
-    /// True if an operator has ever drained the node.
-    pub(crate) drained: bool,
     /// Sequence number of the agent's life. Events of earlier lives are ignored.
     pub(crate) life: u64,
     /// Sequence number of the machine's boot.
@@ -53,10 +52,6 @@ pub(crate) struct ClusterHost {
     pub(crate) name: ClusterName,
     // Number of summaries (reports of the cluster's facts to the home) sent so far.
     pub(crate) summaries: u64,
-    /// Mandates that the cluster's leads have accepted and not handed back.
-    pub(crate) accepted_mandates: BTreeSet<(ReplicaId, MandateId)>,
-    /// The member that most recently became the lead.
-    pub(crate) last_lead: Option<MemberId>,
 }
 
 /// The home and its disk.

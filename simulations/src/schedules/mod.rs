@@ -14,17 +14,17 @@
 
 mod apps;
 mod carry;
+mod checkpoints;
 mod chores;
 mod counts;
 mod detector;
+mod environment;
 mod event;
 mod faults;
 mod hosts;
 mod liveness;
 pub(crate) mod manifests;
-mod moves;
 mod network;
-mod oracle;
 mod peer;
 mod recovery;
 mod schedule;

@@ -4,18 +4,19 @@
 //! A chore is the special operator action that a run tests. A site is a cluster, and times are in
 //! microseconds.
 
+use std::fmt::Debug;
+
 use codeco_placement::home::{
     Claim, ClusterFacts, Home, HomeConfig, HomeInput, HomeOutput, HomeRecord, PeerOverview,
 };
 use codeco_protocol::ids::{AppUid, MemberId};
-use codeco_protocol::token::ORIGIN;
-use codeco_protocol::units::WallTime;
 
 use crate::engine::invariant::Violation;
+use crate::oracles::Restore;
+use crate::places::Scene;
 use crate::schedules::chores::Chore;
+use crate::schedules::environment::SECOND_HOME;
 use crate::schedules::hosts::member_id;
-use crate::schedules::manifests::Seat;
-use crate::schedules::schedule::Draw;
 use crate::schedules::world::World;
 
 /// Time for which the two homes get no gossip about each other after both have the same applications.
@@ -50,12 +51,6 @@ pub(crate) fn gossip_view_of(id: MemberId, home: &Home) -> PeerOverview {
 }
 
 impl World {
-    /// Returns the wall clock of all machines, in milliseconds. It starts about a day after `ORIGIN`, from
-    /// which epochs are counted.
-    pub(crate) fn wall(&self) -> WallTime {
-        WallTime(ORIGIN.0 + 100_000_000 + self.now / 1_000)
-    }
-
     pub(crate) fn start_peer(&mut self) {
         // The first home is member 1.
         let id = member_id(2);
@@ -80,13 +75,10 @@ impl World {
         for output in out {
             match output {
                 HomeOutput::Journal(record) => {
-                    if self.draw == Draw::Manifests {
-                        if !matches!(record, HomeRecord::Applied { .. }) {
-                            self.log.line(self.now, format_args!("peer journals {record:?}"));
-                        }
-                        self.note_home_record(Seat::Second, &record)?;
+                    if !matches!(record, HomeRecord::Applied { .. }) {
+                        self.log.line(self.now, format_args!("peer journals {record:?}"));
                     }
-                    self.oracle.on_home_record(&record);
+                    self.note_home_record(SECOND_HOME, &record)?;
                 }
                 HomeOutput::Send { to, message } => self.send_as(id, self.home_machine(), to, &message),
                 HomeOutput::Note(note) => {
@@ -147,7 +139,12 @@ impl World {
         // `HomeBackupAlone` removes the peer, which was the only keeper.
         self.chores.home_is_alone = self.peer.take_if(|_| kind == Chore::HomeBackupAlone).is_some();
         if self.chores.home_is_alone {
-            self.oracle.restore_budgets_from(&self.home.disk);
+            self.shared.oracles.single.note_restore(Restore::LoneHome);
+            for record in &self.home.disk {
+                if let HomeRecord::Applied { app, spec, .. } = record {
+                    self.shared.oracles.history.note_counts(*app, &spec.services);
+                }
+            }
             self.delay_a_site();
         }
         Ok(true)

@@ -3,35 +3,19 @@
 //! An elector is a node's election core and contains the lead. A snapshot is a compacted journal, which must
 //! recover to the same state as the full one.
 
-use std::fmt::Debug;
-
-use codeco_placement::election::elector::{ElectionRecord, Elector, ElectorInput, RecoveredJournal};
+use codeco_placement::election::elector::{Elector, ElectorInput};
 use codeco_placement::home::{Home, HomeInput};
-use codeco_placement::lead::Lead;
 use codeco_placement::ledger::{Ledger, LedgerInput, Maintenance, RuntimeFact};
 use codeco_protocol::ids::Incarnation;
 use codeco_protocol::messages::HeldPhase;
-use codeco_protocol::units::BootTime;
 use codeco_protocol::workload::Workload;
 
 use crate::engine::invariant::{Invariant, Violation, check};
 use crate::engine::runtime::{Exit, Process, State};
+use crate::oracles::journals;
 use crate::schedules::event::Event;
-use crate::schedules::hosts::ElectorHost;
 use crate::schedules::schedule::Draw;
 use crate::schedules::world::World;
-
-/// Number of characters shown on each side of the first difference between two states.
-const CONTEXT: usize = 160;
-
-/// Describes where the state from a journal first differs from that of a snapshot. A whole state fills pages.
-fn difference(subject: &str, from_records: &impl Debug, from_snapshot: &impl Debug) -> String {
-    let texts = [format!("{from_records:?}"), format!("{from_snapshot:?}")];
-    let common = texts[0].chars().zip(texts[1].chars()).take_while(|(a, b)| a == b).count();
-    let [records, snapshot] = texts
-        .map(|text| text.chars().skip(common.saturating_sub(CONTEXT)).take(2 * CONTEXT).collect::<String>());
-    format!("{subject} differ:\n  from records …{records}…\n  from the snapshot …{snapshot}…")
-}
 
 impl World {
     /// Kills a node's agent and schedules its restart.
@@ -45,15 +29,8 @@ impl World {
         host.life += 1;
         host.tick_at = None;
         host.known_term = codeco_protocol::token::Term::default();
-        // `recover` uses this incarnation only if the journal has none.
-        let (config, fresh_incarnation) = (host.config.clone(), Incarnation(1));
-        let from_records = Ledger::recover(config.clone(), &host.disk, fresh_incarnation).0;
-        let snapshot = from_records.snapshot();
-        let from_snapshot = Ledger::recover(config, &snapshot, fresh_incarnation).0;
         self.counts.recoveries += 1;
-        check(host.disk.is_empty() || from_records == from_snapshot, Invariant::Journal, || {
-            difference("ledger and its snapshot", &from_records, &from_snapshot)
-        })?;
+        let snapshot = journals::check_ledger(&host.config, &host.disk, None)?;
         // One crash in four also compacts the journal.
         if self.rng.u8(..) < 64 && !self.nodes[node].disk.is_empty() {
             self.counts.compactions += 1;
@@ -126,13 +103,8 @@ impl World {
         let host = &mut self.electors[node];
         host.life += 1;
         host.tick_at = None;
-        let host = &self.electors[node];
         self.counts.recoveries += 1;
-        let recovered = Elector::recover(host.config.clone(), &host.disk, Incarnation(1), BootTime(0));
-        let snapshot = recovered.map(|(revived, _)| revived.snapshot()).unwrap_or_default();
-        if !host.disk.is_empty() {
-            self.check_elector_snapshot(host, &snapshot, "its snapshot")?;
-        }
+        let snapshot = journals::check_elector(&host.config, &host.disk, None)?;
         // One crash in four also compacts the journal.
         if self.rng.u8(..) < 64 && !self.electors[node].disk.is_empty() {
             self.counts.compactions += 1;
@@ -141,33 +113,6 @@ impl World {
         let (downtime, life) = (self.downtime(), self.electors[node].life);
         self.after(downtime, Event::ElectorStart { node, life });
         Ok(())
-    }
-
-    /// Checks that `snapshot` recovers to the same state as the host's journal. `label` names it in the
-    /// message.
-    fn check_elector_snapshot(
-        &self,
-        host: &ElectorHost,
-        snapshot: &[ElectionRecord],
-        label: &str,
-    ) -> Result<(), Violation> {
-        let read = |journal: &[ElectionRecord]| {
-            let recovered = RecoveredJournal::read(journal);
-            recovered.map(|journal_state| {
-                let lead = Lead::recover(host.config.lead.clone(), &journal_state.records);
-                (
-                    journal_state.incarnation,
-                    journal_state.promised,
-                    journal_state.last,
-                    journal_state.electorate,
-                    lead,
-                )
-            })
-        };
-        let (from_records, from_snapshot) = (read(&host.disk), read(snapshot));
-        check(from_records == from_snapshot && from_records.is_ok(), Invariant::Journal, || {
-            difference(&format!("elector and {label}"), &from_records, &from_snapshot)
-        })
     }
 
     pub(crate) fn start_elector(&mut self, node: usize) -> Result<(), Violation> {
@@ -197,23 +142,6 @@ impl World {
         self.feed_elector(node, ElectorInput::Tick)
     }
 
-    /// Checks that a new lead knows every mandate that earlier leads of its cluster accepted.
-    pub(crate) fn check_succession(&mut self, node: usize) -> Result<(), Violation> {
-        let cluster = self.nodes[node].cluster;
-        let Some(elector) = &self.electors[node].elector else { return Ok(()) };
-        let lead = elector.lead();
-        for (replica, mandate) in &self.clusters[cluster].accepted_mandates {
-            let is_known = lead.mandates().any(|(id, m)| id == replica && m.mandate >= *mandate);
-            check(is_known, Invariant::Durable, || {
-                format!("a lead said Accepted of {replica} mandate {}; the next one: {lead:?}", mandate.0)
-            })?;
-        }
-        let lead_id = self.nodes[node].config.id;
-        let previous = self.clusters[cluster].last_lead.replace(lead_id);
-        self.counts.successions += u64::from(previous.is_some_and(|before| before != lead_id));
-        Ok(())
-    }
-
     pub(crate) fn crash_home(&mut self) -> Result<(), Violation> {
         if self.home.home.take().is_none() {
             return Ok(());
@@ -223,13 +151,8 @@ impl World {
         self.home.life += 1;
         self.home.tick_at = None;
         self.home.view.clear();
-        let from_records = Home::recover(self.home.config.clone(), &self.home.disk);
-        let snapshot = from_records.snapshot();
-        let from_snapshot = Home::recover(self.home.config.clone(), &snapshot);
         self.counts.recoveries += 1;
-        check(from_records == from_snapshot, Invariant::Journal, || {
-            difference("home and its snapshot", &from_records, &from_snapshot)
-        })?;
+        let snapshot = journals::check_home(&self.home.config, &self.home.disk, None)?;
         // One crash in four also compacts the journal.
         if self.rng.u8(..) < 64 {
             self.counts.compactions += 1;
@@ -256,7 +179,7 @@ impl World {
                     app.replicas.get(&key).into_iter().flat_map(|r| r.mandate.iter().chain(&r.lost));
                 uid == replica.app && held.any(|m| m.id == *mandate && m.offers.offered_to >= Some(*term))
             });
-            check(survived || self.oracle.excused.contains(&replica.app), Invariant::Durable, || {
+            check(survived, Invariant::Durable, || {
                 format!("home offered {replica} mandate {} to {term}; after a restart: {home:?}", mandate.0)
             })?;
         }
@@ -270,31 +193,13 @@ impl World {
         self.feed_home(HomeInput::Tick)
     }
 
-    /// Checks, without a crash, that each live core's snapshot is equivalent to its journal.
+    /// Checks, without a crash, that each core's snapshot is equivalent to its journal.
     pub(crate) fn compare_snapshots(&mut self) -> Result<(), Violation> {
-        let fresh = Incarnation(1);
-        for host in &self.nodes {
-            let Some(ledger) = &host.ledger else { continue };
-            self.counts.recoveries += 1;
-            let from_records = Ledger::recover(host.config.clone(), &host.disk, fresh).0;
-            let from_snapshot = Ledger::recover(host.config.clone(), &ledger.snapshot(), fresh).0;
-            check(from_records == from_snapshot, Invariant::Journal, || {
-                difference("ledger and the live one", &from_records, &from_snapshot)
-            })?;
+        for (node, elector) in self.nodes.iter().zip(&self.electors) {
+            self.counts.recoveries += 2;
+            journals::check_ledger(&node.config, &node.disk, node.ledger.as_ref())?;
+            journals::check_elector(&elector.config, &elector.disk, elector.elector.as_ref())?;
         }
-        for host in &self.electors {
-            let Some(elector) = &host.elector else { continue };
-            self.counts.recoveries += 1;
-            self.check_elector_snapshot(host, &elector.snapshot(), "the live one")?;
-        }
-        if let Some(home) = &self.home.home {
-            self.counts.recoveries += 1;
-            let from_records = Home::recover(self.home.config.clone(), &self.home.disk);
-            let from_snapshot = Home::recover(self.home.config.clone(), &home.snapshot());
-            check(from_records == from_snapshot, Invariant::Journal, || {
-                difference("home and the live one", &from_records, &from_snapshot)
-            })?;
-        }
-        Ok(())
+        journals::check_home(&self.home.config, &self.home.disk, self.home.home.as_ref()).map(drop)
     }
 }

@@ -2,11 +2,13 @@
 //!
 //! A chore is the special operator action that a schedule tests, such as restoring the home from a backup.
 
+use std::fmt::Debug;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use crate::engine::invariant::{Invariant, Violation};
 use crate::engine::log::{EventLog, fold};
-use crate::generator::{Drawn, Focus, Requests, Variety};
+use crate::engine::tally::Tally;
+use crate::generator::Drawn;
 use crate::schedules::chores::Chore;
 use crate::schedules::counts::Counts;
 use crate::schedules::event::Event;
@@ -105,20 +107,27 @@ fn run_with(draw: Draw, seed: u64, log: EventLog) -> Result<Outcome, Box<Failure
     match draw {
         Draw::Workloads => world.prepare_chore(Chore::for_seed(seed)),
         Draw::Manifests => {
-            world.draw_setting(Focus::for_seed(seed), Requests::for_seed(seed), Variety::for_seed(seed));
+            world.draw_setting(seed);
             world.draw_bad_version(seed);
             world.draw_sources(seed);
             world.draw_residency(seed);
-            world.draw_scaling(seed);
+
             world.draw_pulls(seed);
             world.draw_split_homes(seed);
         }
     }
     let result = catch_unwind(AssertUnwindSafe(|| run_to_convergence(&mut world)));
+    world.shared.drawn.checks = Tally::take();
+    world.counts.stopped_before_replacement = world.shared.oracles.budget.interruptions();
     let violation = match result {
         Ok(Ok(converged_after_us)) => {
             let digest = digest(&world);
-            return Ok(Outcome { digest, counts: world.counts, drawn: world.drawn, converged_after_us });
+            return Ok(Outcome {
+                digest,
+                counts: world.counts,
+                drawn: world.shared.drawn,
+                converged_after_us,
+            });
         }
         Ok(Err(violation)) => violation,
         Err(panic) => Violation::of_panic(&*panic),
@@ -164,17 +173,11 @@ fn run_to_convergence(world: &mut World) -> Result<u64, Violation> {
 
 /// Returns the first thing that has not converged yet, if there is one.
 fn inspect(world: &mut World) -> Result<Option<Violation>, Violation> {
-    Ok(match world.draw {
-        Draw::Workloads => {
-            world.delete_lost_nodes(0)?;
-            let problem = world.find_unconverged().or_else(|| world.unconverged_homes());
-            problem.map(|problem| Violation::of(Invariant::Converges, problem))
-        }
-        Draw::Manifests => {
-            world.clear_obstacles()?;
-            world.check_rest().err()
-        }
-    })
+    match world.draw {
+        Draw::Workloads => world.delete_lost_nodes(0)?,
+        Draw::Manifests => world.clear_obstacles()?,
+    }
+    Ok(world.check_converged(CHECK_INTERVAL).err())
 }
 
 fn digest(world: &World) -> u64 {

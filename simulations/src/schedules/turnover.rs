@@ -10,6 +10,7 @@ use codeco_protocol::ids::MemberId;
 use codeco_protocol::units::Micros;
 
 use crate::engine::invariant::Violation;
+use crate::places::Scene;
 use crate::schedules::hosts::member_id;
 use crate::schedules::world::World;
 

@@ -8,23 +8,31 @@ use std::collections::BTreeMap;
 use codeco_placement::election::elector::{ElectorConfig, ElectorInput, founding_journal};
 use codeco_placement::election::electorate::{Electorate, Voter};
 use codeco_placement::home::{ClusterFacts, HomeConfig, HomeInput};
-use codeco_placement::lead::{Lead, LeadConfig};
+use codeco_placement::lead::LeadConfig;
 use codeco_placement::ledger::{LedgerConfig, LedgerInput, RuntimeFact};
 use codeco_placement::rules::lease::LeaseConfig;
+use codeco_protocol::api::ColdStart;
 use codeco_protocol::demands::NodeTraits;
 use codeco_protocol::ids::{ClusterName, Incarnation, MemberId, NodeName, ReplicaId};
 use codeco_protocol::messages::{Addressee, ControlMessage};
 use codeco_protocol::resources::Resources;
-use codeco_protocol::token::{Term, Token};
-use codeco_protocol::units::{BitsPerSecond, BootTime, Bytes, Micros, MilliCpu};
+use codeco_protocol::token::{MandateId, ORIGIN, Term, Token};
+use codeco_protocol::units::{BitsPerSecond, BootTime, Bytes, Micros, MilliCpu, WallTime};
+use codeco_protocol::workload::{PartitionPolicy, Workload};
 
 use crate::engine::clock::Clock;
+use crate::engine::exemption::Exemption;
 use crate::engine::invariant::{Invariant, Violation, check};
 use crate::engine::log::EventLog;
+use crate::engine::placements::LastPlacements;
 use crate::engine::queue::Queue;
 use crate::engine::runtime::{Runtime, State};
-use crate::generator::{Drawn, Sight, is_broken, is_crashing};
+use crate::generator::{Sight, is_crashing};
+use crate::operations::{Shared, leaders, processes};
+use crate::oracles::Fate;
+use crate::places::Scene;
 use crate::schedules::apps::Users;
+use crate::schedules::checkpoints::Checkpoints;
 use crate::schedules::chores::ChoreState;
 use crate::schedules::counts::Counts;
 use crate::schedules::detector::Detector;
@@ -32,7 +40,6 @@ use crate::schedules::event::Event;
 use crate::schedules::hosts::{ClusterHost, ElectorHost, HomeHost, NodeHost, member_id};
 use crate::schedules::manifests::{History, Setting};
 use crate::schedules::network::Network;
-use crate::schedules::oracle::Oracle;
 use crate::schedules::peer::PeerHome;
 use crate::schedules::schedule::Draw;
 use crate::usage::Learning;
@@ -57,8 +64,10 @@ pub(crate) struct World {
     pub(crate) clusters: Vec<ClusterHost>,
     pub(crate) home: HomeHost,
     pub(crate) users: Users,
-    // The history needed to check invariants.
-    pub(crate) oracle: Oracle,
+    pub(crate) started_at: WallTime,
+    pub(crate) shared: Shared,
+    pub(crate) checkpoints: Checkpoints,
+    pub(crate) placements: LastPlacements,
     pub(crate) counts: Counts,
     /// True during the fault phase.
     pub(crate) faults_active: bool,
@@ -71,10 +80,9 @@ pub(crate) struct World {
     pub(crate) detector: Option<Detector>,
     // The machine of each member.
     pub(crate) machines: BTreeMap<MemberId, usize>,
-    // The next four fields are in use only with `Draw::Manifests`.
+    // The next three fields are in use only with `Draw::Manifests`.
     pub(crate) setting: Setting,
     pub(crate) history: History,
-    pub(crate) drawn: Drawn,
     /// `None` unless the schedule's fleet learns.
     pub(crate) learning: Option<Learning>,
 }
@@ -91,12 +99,7 @@ impl World {
             Draw::Manifests => (3, 1..=3),
         };
         for cluster in 0..cluster_count {
-            clusters.push(ClusterHost {
-                name: cluster_name(cluster),
-                summaries: 0,
-                accepted_mandates: std::collections::BTreeSet::new(),
-                last_lead: None,
-            });
+            clusters.push(ClusterHost { name: cluster_name(cluster), summaries: 0 });
             // Some clusters replace a silent voter quickly.
             let lost_after = if rng.bool() { Micros::from_secs(6) } else { Micros::from_secs(90) };
             for index in 0..rng.u32(sizes.clone()) {
@@ -137,7 +140,11 @@ impl World {
             clusters,
             home,
             users: Users::default(),
-            oracle: Oracle::default(),
+            // About a day after the time from which epochs are counted.
+            started_at: WallTime(ORIGIN.0 + 100_000_000),
+            shared: Shared::default(),
+            checkpoints: Checkpoints::default(),
+            placements: LastPlacements::default(),
             counts: Counts::default(),
             faults_active: true,
             disk_losses_left: 2,
@@ -147,7 +154,6 @@ impl World {
             detector: Detector::for_seed(seed),
             setting: Setting::default(),
             history: History::default(),
-            drawn: Drawn::default(),
             learning: None,
         }
     }
@@ -246,7 +252,7 @@ impl World {
             Event::ProcessStarts { node, process } => self.process_starts(node, process),
             Event::ProcessReady { node, process } => self.process_ready(node, process),
             Event::ProcessCrashes { node, process } => self.process_crashes(node, process),
-            Event::ProcessEnds { node, process } => self.process_ends(node, process),
+            Event::ProcessEnds { node, process } => processes::end(self, node, process),
             Event::ProcessStops { node, replica, token } => self.process_stops(node, replica, token),
             Event::GuardFires { node, boot } => self.guard_fires(node, boot),
             Event::GuardKills { node, boot } => self.guard_kills(node, boot),
@@ -312,43 +318,34 @@ impl World {
     }
 
     fn process_starts(&mut self, node: usize, id: u64) -> Result<(), Violation> {
-        if self.draw == Draw::Manifests && self.refuse_without_claim(node, id)? {
-            return Ok(());
+        let Some(copy) = processes::start(self, node, id)? else { return Ok(()) };
+        if copy.spec.is_job() {
+            self.note_run_start(node, &copy);
+            let duration = self.rng.u64(300_000..5_000_000);
+            self.after(duration, Event::ProcessEnds { node, process: id });
         }
-        let now = self.read_clock(node);
-        let runtime = &mut self.nodes[node].runtime;
-        let lease_holds = runtime.lease_holds(now);
-        let Some(process) = runtime.by_id(id).filter(|process| process.state == State::Pending) else {
-            return Ok(());
-        };
-        let (replica, token) = (process.workload.replica.clone(), process.workload.token);
-        let spec = &process.workload.spec;
-        let is_intact =
-            self.draw == Draw::Manifests || spec.extensions == super::apps::extensions_of(&spec.app);
-        check(is_intact, Invariant::Extensions, || {
-            format!("{replica} {token} starts with {:?}", spec.extensions)
-        })?;
-        // `None` unless it is a `fence` copy; the inner option is the checkpoint that it received.
-        let checkpoint = process.needs_lease().then(|| process.workload.spec.checkpoint.clone());
-        if process.needs_lease() && !lease_holds {
-            runtime.remove(&replica, token);
-            return self
-                .feed_ledger(node, LedgerInput::Runtime { replica, token, fact: RuntimeFact::Fenced });
+        if self.draws_manifests() {
+            self.check_sources_of_copy(node, &copy)?;
+        } else {
+            check(
+                copy.spec.extensions == super::apps::extensions_of(&copy.spec.app),
+                Invariant::Extensions,
+                || format!("{} starts with {:?}", copy.replica, copy.spec.extensions),
+            )?;
         }
-        process.state = State::Running;
-        self.log.line(self.now, format_args!("{:?} runs {replica} {token}", self.nodes[node].config.id));
-        self.check_started(node, &replica, token)?;
-        if self.draw == Draw::Manifests {
-            self.on_copy_started(node, id)?;
-        }
-        // Checkpoints are not checked after a restore, which may have lost the newest ones.
-        let has_checkpoints = !self.chores.disk_restored
-            && !self.oracle.excused.contains(&replica.app)
-            && !self.history.without_checkpoints.contains(&(replica.app, replica.service.clone()));
-        if let Some(checkpoint) = checkpoint.filter(|_| has_checkpoints) {
-            self.counts.handed_over +=
-                u64::from(checkpoint.as_ref().is_some_and(|checkpoint| checkpoint.fresh));
-            self.oracle.check_checkpoint(&replica, token, checkpoint.as_ref())?;
+        let Workload { replica, token, spec } = copy;
+        let oracles = &self.shared.oracles;
+        // The indices of a job, or of a service with `each`, do not name one line of copies.
+        let is_one_line = oracles.history.versions(&replica).all(|it| !it.is_job() && it.each().is_none());
+        if spec.partition == PartitionPolicy::Fence && is_one_line {
+            let starts_alone = spec.settings.cold_start == ColdStart::Alone
+                && oracles.history.is_any_since(Fate::Lost, &replica, MandateId(0));
+            let exemption = Exemption::RestoredDisk
+                .when(self.chores.disk_restored)
+                .or(Exemption::StartsAlone.when(starts_alone))
+                .or(oracles.ownership.exemption(&replica));
+            self.counts.handed_over += u64::from(spec.checkpoint.as_ref().is_some_and(|it| it.fresh));
+            self.checkpoints.check_checkpoint(&replica, token, spec.checkpoint.as_ref(), exemption)?;
         }
         let delay = self.rng.u64(1_000..800_000);
         self.after(delay, Event::ProcessReady { node, process: id });
@@ -356,18 +353,10 @@ impl World {
     }
 
     fn process_ready(&mut self, node: usize, id: u64) -> Result<(), Violation> {
-        let cluster = self.nodes[node].cluster;
-        let Some(process) = self.nodes[node].runtime.by_id(id).filter(|process| process.runs()) else {
+        let Some(Workload { replica, token, spec }) = processes::become_ready(self, node, id)? else {
             return Ok(());
         };
-        if is_broken(&process.workload.spec) {
-            return Ok(());
-        }
-        process.state = State::Ready;
-        self.history.ranges.iter_mut().for_each(|ranges| ranges.note_ready(cluster, &process.workload));
-        self.oracle.on_serving(&process.workload.replica);
-        let (replica, token) = (process.workload.replica.clone(), process.workload.token);
-        if is_crashing(&process.workload.spec) && !process.workload.spec.is_job() {
+        if is_crashing(&spec) && !spec.is_job() {
             // This is shorter than every drawn soak.
             let uptime = self.rng.u64(300_000..1_200_000);
             self.after(uptime, Event::ProcessCrashes { node, process: id });
@@ -383,7 +372,7 @@ impl World {
         let copy = process.workload.clone();
         self.end_watch_of_crashed(node, &copy);
         let (replica, token) = (copy.replica, copy.token);
-        self.drawn.count_sight(Sight::ServerCrashed);
+        self.shared.drawn.count_sight(Sight::ServerCrashed);
         let back_off = self.rng.u64(500_000..2_000_000);
         self.after(back_off, Event::ProcessReady { node, process: id });
         self.feed_ledger(node, LedgerInput::Runtime { replica, token, fact: RuntimeFact::Starting })
@@ -423,7 +412,7 @@ impl World {
     /// Sends a lead's summary of its cluster to the home, in place of gossip.
     fn summarize(&mut self, node: usize) -> Result<(), Violation> {
         self.after(500_000, Event::Summarize { node });
-        self.plan_for_drained_nodes(node)?;
+        self.counts.plans += u64::from(leaders::plan_for_drained_nodes(self, node)?);
         let now = self.read_clock(node);
         let host = &mut self.electors[node];
         let Some(lead) = host.elector.as_ref().filter(|e| e.is_in_charge(now)).and_then(|e| e.elected_lead())
@@ -510,17 +499,6 @@ impl World {
         Ok(())
     }
 
-    /// Returns the node that currently leads a cluster, and its lead.
-    pub(crate) fn lead_of(&self, cluster: usize) -> Option<(usize, &Lead)> {
-        let cluster_nodes = (0..self.nodes.len()).filter(|node| self.nodes[*node].cluster == cluster);
-        let leading = cluster_nodes.filter_map(|node| {
-            let elector = self.electors[node].elector.as_ref()?;
-            let lead = elector.elected_lead().filter(|_| elector.is_in_charge(self.read_clock(node)))?;
-            Some((node, lead))
-        });
-        leading.max_by_key(|(_, lead)| lead.term())
-    }
-
     /// Feeds the home the latest summary of each cluster, with its current age.
     fn refresh_clusters(&mut self) -> Result<(), Violation> {
         let now = self.now;
@@ -575,7 +553,6 @@ fn node_host(number: u32, cluster: u32, lease: LeaseConfig, rng: &mut fastrand::
         runtime: Runtime::default(),
         capacity,
         foreign: Resources::default(),
-        drained: false,
         life: 0,
         boot: 0,
         tick_at: None,

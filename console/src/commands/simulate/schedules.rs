@@ -69,6 +69,7 @@ pub(super) fn run(arguments: &SimulateArgs, session: &mut Session<'_>) -> Result
     if draw == Draw::Manifests {
         lines.extend(drawn.lines());
     }
+    lines.extend(drawn.checks.lines());
     if let Some(as_yaml) = arguments.output.yaml() {
         let counts = lines.into_iter().collect();
         session.write_value(

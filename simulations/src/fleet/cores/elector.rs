@@ -3,9 +3,9 @@
 //! A `host` is the index of a machine. An oracle is an observer that keeps the history needed to check an
 //! invariant. A plain lease renewal is a step with only lease requests, and grants that revoke nothing.
 
-use codeco_placement::election::elector::{ElectorInput, ElectorNote, ElectorOutput};
+use codeco_placement::election::elector::{ElectionRecord, ElectorInput, ElectorNote, ElectorOutput, Entry};
 use codeco_placement::facts::{LeadDigest, brake_fact, cluster_fact, electorate_fact};
-use codeco_placement::lead::{LeadNote, LeadOutput};
+use codeco_placement::lead::{LeadNote, LeadOutput, LeadRecord};
 use codeco_protocol::gossip::{Fact, FactKey};
 use codeco_protocol::ids::NodeName;
 use codeco_protocol::messages::ControlMessage;
@@ -17,6 +17,9 @@ use super::super::machine::Machine;
 use super::super::world::{Core, Event, World};
 use super::StepExtent;
 use crate::engine::invariant::Violation;
+use crate::operations::Environment;
+use crate::oracles::{Observation, check_one_lead};
+use crate::places::Scene;
 
 /// Interval at which a lead publishes the non-urgent facts about its cluster.
 const PUBLISH_INTERVAL: Micros = Micros::from_millis(250);
@@ -74,7 +77,6 @@ impl World {
             // The brake check also enforces the limit on moves per second, which needs these three values.
             let pace = (now, cluster, self.scenario.fleet.moves_per_second);
             self.oracles.brakes.check_step(pace, lead, &waiting, &self.oracles.places, &node_report)?;
-            self.oracles.stops.note_silence(self.now, now, host, lead);
         }
         // Skip the replay if the lead became ready in this step: it did not answer the input before that.
         if let Some(input) = replayed.filter(|_| elector.lead().is_ready() == was_ready) {
@@ -86,7 +88,7 @@ impl World {
         // It is enough to check each lead when it begins to act: if two overlap, the second one fails the
         // check.
         if elector.is_leading(now) && !was_leading {
-            self.check_one_lead(host)?;
+            check_one_lead(self, host)?;
         }
         self.execute_elector_outputs(host, out, is_plain_renewal)?;
         if leadership_changed {
@@ -104,6 +106,10 @@ impl World {
         is_plain_renewal: bool,
     ) -> Result<(), Violation> {
         self.check_ranges_of(host)?;
+        let is_leader = self.elector(host).is_some_and(|elector| elector.elected_lead().is_some());
+        if is_leader && !is_plain_renewal {
+            self.observe(Observation::LeadStep { host })?;
+        }
         let classify = |output, records: &mut Vec<_>, others: &mut Vec<_>| match output {
             ElectorOutput::Journal(record) => records.push(record),
             other => others.push(other),
@@ -113,7 +119,12 @@ impl World {
         };
         let wrote = !records.is_empty();
         for record in records {
-            self.on_election_record(host, &record);
+            if let ElectionRecord::Appended { entry: Entry::Lead(record), .. } = &record
+                && is_leader
+            {
+                self.counts.handed_back += u64::from(matches!(record, LeadRecord::HandedBack { .. }));
+                self.observe(Observation::LeadRecord { host, record })?;
+            }
             self.check_journalled_mandate(&record)?;
             self.machines[host].disk.election.records.push(record);
         }
@@ -156,7 +167,10 @@ impl World {
         for output in others {
             match output {
                 ElectorOutput::Send { to, message } => {
-                    self.check_lead_orders(host, &message)?;
+                    self.check_known(host, &message)?;
+                    if !is_plain_renewal {
+                        self.observe(Observation::LeadMessage { host, message: &message })?;
+                    }
                     messages.extend(self.machine(to).map(|to| (to, message)));
                 }
                 ElectorOutput::Lead(LeadOutput::Note(note)) => {
@@ -257,11 +271,9 @@ impl World {
 
     fn on_lead_note(&mut self, host: usize, note: &LeadNote) -> Result<(), Violation> {
         let cluster = self.machines[host].cluster().unwrap_or(0);
-        if self.draws_manifests() {
-            self.note_lead_event(note);
-        }
+        self.observe(Observation::LeadNote { host, note })?;
         if let Some(learning) = &mut self.learning {
-            learning.oracle.check_lead_note(note, &mut self.counts.drawn)?;
+            learning.oracle.check_lead_note(note, &mut self.shared.drawn)?;
         }
         match note {
             LeadNote::TermStarted(term) => {
@@ -271,7 +283,7 @@ impl World {
                     .and_then(|process| process.elector.as_ref())
                     .is_some_and(|elector| elector.lead().members().next().is_some());
                 self.counts.takeovers += u64::from(knows_nodes);
-                self.check_succession(host)?;
+                self.counts.successions += u64::from(self.shared.oracles.leaders.note_leader(cluster, host));
                 // `skip_the_wait` and `take_the_brake_off` below are deliberate defects. They do nothing
                 // unless a test has switched them on.
                 self.skip_the_wait(host, *term)?;

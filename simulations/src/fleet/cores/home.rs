@@ -9,6 +9,9 @@ use super::super::machine::Machine;
 use super::super::world::{Core, Event, World};
 use super::StepExtent;
 use crate::engine::invariant::Violation;
+use crate::operations::Environment;
+use crate::oracles::Observation;
+use crate::places::Scene;
 
 /// Replays to a home become rarer with each this many records in its journal.
 const RECORDS_PER_REPLAY: usize = 256;
@@ -104,6 +107,7 @@ impl World {
                     messages.extend(self.machine(to).map(|to| (to, message)));
                 }
                 HomeOutput::Note(note) => {
+                    self.observe(Observation::HomeNote(&note))?;
                     self.on_home_note(&note);
                     if !matches!(note, HomeNote::Unplaceable(..) | HomeNote::CannotMigrate(..)) {
                         self.note(host, format_args!("home notes {note:?}"));
@@ -162,6 +166,29 @@ impl World {
         if !updates.is_empty() {
             self.publish_apps(host, updates);
         }
+    }
+
+    fn on_home_record(&mut self, host: usize, record: &HomeRecord) -> Result<(), Violation> {
+        self.observe(Observation::HomeRecord { home: host, record })?;
+        match record {
+            HomeRecord::Mandated { replica, cluster, .. } if self.draws_manifests() => {
+                self.check_mandate(host, replica, cluster)?
+            }
+            HomeRecord::HandedBack { replica, mandate } => {
+                self.counts.handed_back += 1;
+                self.machines[host].offered.remove(&(replica.clone(), *mandate));
+            }
+            HomeRecord::WrittenOff { replica, mandate, .. } => {
+                self.machines[host].offered.remove(&(replica.clone(), *mandate));
+            }
+            HomeRecord::Recalling { .. } => self.counts.recalls += 1,
+            HomeRecord::Removed { .. } => self.counts.removed += 1,
+            _ => {}
+        }
+        if !matches!(record, HomeRecord::Applied { .. }) {
+            self.note(host, format_args!("home journals {record:?}"));
+        }
+        Ok(())
     }
 
     fn on_home_note(&mut self, note: &HomeNote) {

@@ -15,6 +15,8 @@ use super::super::planted::PlantedDefect;
 use super::super::world::{Core, Event, World};
 use super::StepExtent;
 use crate::engine::invariant::Violation;
+use crate::operations::Environment;
+use crate::oracles::Observation;
 
 /// Time after a pause, in microseconds, during which a process may still have overdue work.
 const PAUSE_GRACE: u64 = 200_000;
@@ -68,11 +70,7 @@ impl World {
         };
         let wrote = !records.is_empty();
         for record in records {
-            let excused = &self.oracles.excused;
-            if !matches!(&record, LedgerRecord::Committed { replica, .. } if excused.contains(&replica.app)) {
-                self.oracles.deleted.on_ledger_record(&self.machines[host].name, &record)?;
-            }
-            self.oracles.stops.on_ledger_record(&record);
+            self.observe(Observation::LedgerRecord { host, record: &record })?;
             self.oracles.closed.on_ledger_record(self.now, host, &record);
             self.check_promise(host, &record)?;
             self.note_ledger_record(host, &record);

@@ -2,6 +2,7 @@
 //! moves per second never exceed the rate limit.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::fmt::Debug;
 
 use codeco_placement::lead::{Lead, Mandate};
 use codeco_placement::rules::attempt::Stage;
@@ -10,8 +11,8 @@ use codeco_protocol::ids::{MemberId, NodeName, ReplicaId};
 use codeco_protocol::token::Term;
 use codeco_protocol::units::{BootTime, Micros};
 
-use super::i6_stops::LastPlacements;
 use crate::engine::invariant::{Invariant, Violation, check};
+use crate::engine::placements::LastPlacements;
 
 /// The replicas that a node has just reported on, and the node's id if it reported all its copies.
 #[derive(Debug, Default)]

@@ -4,6 +4,7 @@
 //! microseconds.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Debug;
 
 use codeco_membership::View;
 use codeco_placement::every_home::{Recipients, published_drains};
@@ -15,6 +16,8 @@ use codeco_protocol::ids::{ClusterName, MemberId, ReplicaId};
 use super::super::machine::machine_of;
 use super::super::world::World;
 use crate::engine::invariant::{Invariant, Violation, check};
+use crate::operations::Environment;
+use crate::places::Scene;
 
 /// Time within which a member that has heard of a drain follows it: some runs of its task, and a slow sync.
 const FOLLOWS_WITHIN: u64 = 1_500_000;
@@ -160,8 +163,8 @@ impl World {
         cluster: usize,
         order: HomeOrder,
     ) -> Result<(), Violation> {
-        self.history.words.remove(&cluster);
-        self.history.ever_drained.insert(cluster);
+        self.setting.words.remove(&cluster);
+
         let hubs = 0..self.scenario.fleet.hubs;
         let mut confirmed = self.order_every_home(entry, cluster, order)?;
         for hub in hubs.clone() {
@@ -172,31 +175,31 @@ impl World {
         let version =
             |hub: usize| Some(self.awake(hub).filter(|_| confirmed.contains(&hub))?.knowledge.own_mark());
         let word = Word { order, published_in: hubs.map(version).collect(), heard_since: BTreeMap::new() };
-        self.history.words.insert(cluster, word);
+        self.setting.words.insert(cluster, word);
         Ok(())
     }
 
     /// Repeats each word that a hub has not confirmed, as the warning of the command asks.
     pub(super) fn repeat_words(&mut self) -> Result<(), Violation> {
-        let unconfirmed = self.history.words.iter().filter(|(_, word)| word.published_in.is_none());
+        let unconfirmed = self.setting.words.iter().filter(|(_, word)| word.published_in.is_none());
         let orders: Vec<_> = unconfirmed.map(|(cluster, word)| (*cluster, word.order)).collect();
         orders.into_iter().try_for_each(|(cluster, order)| self.give_word(0, cluster, order))
     }
 
     /// Returns `true` if the operator's last word about a cluster is to drain it.
-    pub(super) fn is_drained(&self, cluster: usize) -> bool {
-        self.history.words.get(&cluster).is_some_and(|word| word.order == HomeOrder::Drain)
+    pub(crate) fn is_drained(&self, cluster: usize) -> bool {
+        self.setting.words.get(&cluster).is_some_and(|word| word.order == HomeOrder::Drain)
     }
 
     /// Notes since when a machine has heard each word from the hubs, and could follow it.
     pub(super) fn note_hearing(&mut self, host: usize) {
-        let is_able = self.has_idle_home(host) && self.machines[host].disk.full_until <= self.now;
+        let is_able = self.is_home_idle(host) && self.machines[host].disk.full_until <= self.now;
         let knowledge = self.machines[host].process.as_ref().map(|process| &process.knowledge);
         let has_heard = |(hub, version): (usize, &MapVersion)| {
             let hub_id = self.machines[hub].id();
             hub == host || knowledge.and_then(|knowledge| knowledge.mark(hub_id)) >= Some(*version)
         };
-        for word in self.history.words.values_mut() {
+        for word in self.setting.words.values_mut() {
             let hears = word.published_in.as_ref().is_some_and(|all| all.iter().enumerate().all(has_heard));
             if hears && is_able {
                 word.heard_since.entry(host).or_insert(self.now);
@@ -207,7 +210,7 @@ impl World {
     }
 
     /// Checks that no home that hears the hubs gives a mandate to a drained cluster.
-    pub(super) fn check_mandate(
+    pub(crate) fn check_mandate(
         &self,
         host: usize,
         replica: &ReplicaId,
@@ -215,7 +218,7 @@ impl World {
     ) -> Result<(), Violation> {
         let cluster = self.clusters.iter().position(|other| other == name);
         let word =
-            cluster.filter(|cluster| self.is_drained(*cluster)).and_then(|it| self.history.words.get(&it));
+            cluster.filter(|cluster| self.is_drained(*cluster)).and_then(|it| self.setting.words.get(&it));
         let since = word.and_then(|word| word.heard_since.get(&host));
         check(since.is_none_or(|since| self.now < since + FOLLOWS_WITHIN), Invariant::Drained, || {
             format!(
@@ -226,7 +229,7 @@ impl World {
     }
 
     /// Checks that every home drains the clusters that the operator wants drained, and no others.
-    pub(super) fn check_words_are_followed(&self) -> Result<(), Violation> {
+    pub(crate) fn check_words_are_followed(&self) -> Result<(), Violation> {
         let drained = (0..self.clusters.len()).filter(|cluster| self.is_drained(*cluster));
         let wanted: BTreeSet<ClusterName> = drained.map(|cluster| self.clusters[cluster].clone()).collect();
         for machine in &self.machines {

@@ -1,12 +1,14 @@
 //! Learning in a fleet: the shell between [`Learning`] and the cores. A `host` is the index of a machine.
 
 use codeco_placement::election::elector::{ElectionRecord, ElectorInput, Entry};
-use codeco_placement::ledger::{LedgerInput, LedgerRecord, RuntimeFact};
+use codeco_placement::ledger::LedgerRecord;
 
 use super::super::world::World;
-use super::requests::NAMES;
+use super::orders::NAMES;
 use crate::engine::invariant::Violation;
-use crate::usage::{self, Agent, Learning, Moment, Reader};
+use crate::places::Scene;
+use crate::usage;
+use crate::usage::{Agent, Learning, Moment, Reader};
 
 impl World {
     /// Draws the use of services, and what the members make of it.
@@ -50,11 +52,8 @@ impl World {
         let (Some(learning), Some(node)) = (&mut self.learning, node) else { return Ok(()) };
         let ledger = machine.process.as_ref().and_then(|process| process.ledger.as_ref());
         let agent = ledger.map(|ledger| Agent { ledger, life: machine.life });
-        for input in learning.tend(host, agent, &mut node.runtime, moment, &mut self.counts.drawn)? {
+        for input in learning.tend(host, agent, &mut node.runtime, moment, &mut self.shared.drawn)? {
             self.note(host, format_args!("learns {input:?}"));
-            if let LedgerInput::Runtime { replica, token, fact: RuntimeFact::Rejected(_) } = &input {
-                self.oracles.single.stopped(host, replica, *token);
-            }
             self.feed_ledger(host, input)?;
         }
         Ok(())
@@ -64,7 +63,7 @@ impl World {
     pub(crate) fn check_promise(&mut self, host: usize, record: &LedgerRecord) -> Result<(), Violation> {
         let Some(learning) = &mut self.learning else { return Ok(()) };
         let ledger = self.machines[host].process.as_ref().and_then(|process| process.ledger.as_ref());
-        learning.oracle.check_ledger_record(self.now, (host, ledger), record, &mut self.counts.drawn)
+        learning.oracle.check_ledger_record(self.now, (host, ledger), record, &mut self.shared.drawn)
     }
 
     /// Checks the request in a record of an elector.

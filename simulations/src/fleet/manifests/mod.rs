@@ -6,30 +6,22 @@
 //! | file | purpose |
 //! |---|---|
 //! | `setting`, `routines` | labels, claims and wall clocks; the periodic tasks that tell them to the cores |
-//! | `orders`, `requests` | the orders of operators, and those about an application |
+//! | `orders` | the operations that depend on gossip, connections and disks |
 //! | `every_home` | orders that every home must hear, and the invariant about drains |
-//! | `history`, `copies`, `runs` | the invariants about places, data and the runs of jobs |
 //! | `learning` | the use of copies, and the profiles of leads and homes |
-//! | `scaling` | the orders to scale |
-//! | `scene`, `rest` | what must run in the end |
+//! | `scaling` | the checks of autoscaling |
 //!
-//! `Budget`, `Waves` and `Unchanged` are not checked here, because they hold only without faults. A leader of
+//! `Waves` and `Unchanged` are not checked here, because they hold only without faults. A leader of
 //! three nodes loses its quorum before its circuit breaker engages; use `--nodes 21` to exercise the breaker.
 
-mod copies;
 mod every_home;
-mod history;
 mod learning;
 mod orders;
-mod requests;
-mod rest;
 
 mod routines;
-mod runs;
 mod scaling;
-mod scene;
+
 mod setting;
 
-pub(crate) use history::History;
 pub(crate) use routines::Routines;
 pub(crate) use setting::Setting;

@@ -6,12 +6,11 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use codeco_placement::election::elector::ElectorInput;
-use codeco_placement::election::electorate::Electorate;
 use codeco_placement::home::Home;
-use codeco_placement::lead::{Lead, Preemption, Transfer};
-use codeco_placement::ledger::Maintenance;
+use codeco_placement::lead::Lead;
 use codeco_protocol::api::{FleetRules, WINDOW_LABEL};
-use codeco_protocol::demands::Priority;
+use codeco_protocol::ids::AppUid;
+use codeco_protocol::units::WallTime;
 use fastrand::Rng;
 
 use super::super::machine::machine_of;
@@ -19,94 +18,85 @@ use super::super::world::{Event, World};
 use super::every_home::HomeOrder;
 use crate::engine::invariant::Violation;
 use crate::generator::{Dice, Order, sites};
+use crate::operations::{Effect, Environment, Target, give_any, give_common, leaders, requests};
+use crate::places::Scene;
 
-/// Maximum number of orders drawn until one can be given.
-const TRIES_MAX: usize = 8;
-/// Maximum number of copies in a random plan.
-const MOVES_MAX: usize = 4;
+/// The names of applications. They are few, so that deleted applications come back under another uid.
+pub(super) const NAMES: [&str; 5] = ["alpha", "beta", "gamma", "delta", "epsilon"];
+/// Time after the end of the faults within which every scheduled time must be followed by a run. It is longer than
+/// the period of the schedule that repeats.
+const OWED_FOR_MS: u64 = 8_000;
 /// Time for which machines stay off after an operator has declared them gone.
 const GONE_FOR: Range<u64> = 5_000_000..15_000_000;
 /// Time that an agent takes to restart with other options.
 const RESTART_TAKES: u64 = 200_000;
 
-/// An order's effect on the run.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Effect {
-    Given,
-    /// Nothing exists that the order could refer to, or the reader has refused it.
-    Void,
-}
-
 impl World {
     /// Gives one drawn order.
     pub(crate) fn give_an_order(&mut self, rng: &mut Rng) -> Result<(), Violation> {
-        let mut sequel = self.setting.sequel.take();
-        for _ in 0..TRIES_MAX {
-            let order = match sequel.take() {
-                Some(order) => order,
-                None if self.apps().is_empty() => Order::Create,
-                None => {
-                    self.setting.last_target = None;
-                    rng.pick(&self.setting.orders)
-                }
-            };
-            if self.give(order, rng)? == Effect::Given {
-                self.counts.drawn.count_order(order);
-                self.setting.sequel = order.sequel().filter(|_| rng.chance(40));
-                break;
-            }
+        self.operation_rng = rng.fork();
+        match give_any(self)? {
+            Some(Order::Change) => self.counts.changed += 1,
+            Some(Order::Scale) => self.counts.scaled += 1,
+            Some(Order::Delete) => self.counts.deleted += 1,
+            _ => {}
         }
         Ok(())
     }
 
-    fn give(&mut self, order: Order, rng: &mut Rng) -> Result<Effect, Violation> {
+    /// Applies one of the applications with which a run begins.
+    pub(crate) fn create_first_app(&mut self, rng: &mut Rng) -> Result<(), Violation> {
+        if self.create(rng)? == Effect::Given {
+            self.shared.drawn.count_order(Order::Create);
+        }
+        Ok(())
+    }
+
+    /// Applies a new application at a hub or an agent. Its name may be that of one whose home is down.
+    fn create(&mut self, rng: &mut Rng) -> Result<Effect, Violation> {
+        let home = self.draw_entry(rng);
+        let is_free =
+            |name: &&str| self.owned_apps().all(|(.., app)| app.spec.context.name.as_str() != *name);
+        let free: Vec<&str> = NAMES.into_iter().filter(is_free).collect();
+        let (Some(name), true) = (rng.choice(free), self.is_home_idle(home)) else { return Ok(Effect::Void) };
+        self.apps_created += 1;
+        self.counts.applied += 1;
+        let uid = AppUid(u128::from(0xa000_0000 + self.apps_created) << 96);
+        let manifest = self.shared.setup.generator.manifest(name, rng);
+        self.put_home_to_use(home)?;
+        self.apply_target(&Target { home, uid, manifest }, &[])
+    }
+
+    /// Draws the member at which a person gives an order.
+    fn draw_entry(&self, rng: &mut Rng) -> usize {
+        let hubs = self.scenario.fleet.hubs;
+        if rng.chance(self.scenario.users.at_agents_percent) {
+            rng.usize(hubs..self.machines.len())
+        } else {
+            rng.usize(..hubs)
+        }
+    }
+
+    pub(crate) fn carry_out(&mut self, order: Order) -> Result<Effect, Violation> {
+        let rng = &mut self.operation_rng.fork();
         let cluster = rng.usize(..self.clusters.len());
         let host = rng.usize(self.nodes_of(cluster));
         let entry = self.draw_entry(rng);
         self.log.line(self.now, format_args!("order {order:?}; drawn are c{cluster} and n{host}"));
         match order {
             Order::Create => return self.create(rng),
-            Order::Change => return self.on_an_app(rng, Self::change),
-            Order::ChangeSettings => return self.on_an_app(rng, Self::change_settings),
-            Order::Reapply => return self.on_an_app(rng, Self::reapply),
-            Order::Plan => return self.on_an_app(rng, Self::plan_change),
-            Order::Scale => return self.on_an_app(rng, Self::scale),
-            Order::Restart => return self.on_an_app(rng, Self::restart),
-            Order::Run => return self.on_an_app(rng, Self::run_jobs),
-            Order::Rollback => return self.on_an_app(rng, Self::roll_back),
-            Order::Delete => return self.on_an_app(rng, Self::delete),
-            Order::UncordonNode => return self.uncordon_a_node(rng),
             Order::UncordonCluster => return self.uncordon_a_cluster(entry, rng),
-            Order::Rebalance => return self.plan_random_moves(cluster, rng),
             Order::ForgetNode => return self.forget_a_node(entry),
             Order::ReleaseLeadBrake => return self.release_a_lead_brake(),
             Order::ReleaseHomeBrake => return self.release_a_home_brake(entry, cluster),
-            Order::ReplaceElectorate => return self.replace_electorate(cluster, rng),
+            Order::ReplaceElectorate => return self.replace_electorate(cluster),
             Order::TakeOver => return self.take_over(rng),
             Order::ClusterLost => self.declare_lost(entry, cluster, rng)?,
-            Order::Cordon => self.set_maintenance(host, Maintenance::Cordoned)?,
-            Order::DrainNode => self.set_maintenance(host, Maintenance::Draining)?,
             Order::DrainCluster => self.give_word(entry, cluster, HomeOrder::Drain)?,
             Order::Relabel => self.relabel(cluster, &sites::cluster_labels(cluster, rng))?,
             Order::SetRules => self.set_rules(Some(sites::fleet_rules(&self.clusters[cluster], rng)))?,
+            _ => return give_common(self, order, host),
         }
-        Ok(Effect::Given)
-    }
-
-    /// Returns the home on a machine, if it is up.
-    pub(super) fn home_at(&self, host: usize) -> Option<&Home> {
-        self.machines[host].process.as_ref()?.home.as_ref()
-    }
-
-    fn uncordon_a_node(&mut self, rng: &mut Rng) -> Result<Effect, Violation> {
-        let is_closed = |host: &usize| {
-            let ledger = self.awake(*host).and_then(|process| process.ledger.as_ref());
-            ledger.is_some_and(|ledger| ledger.maintenance() != Maintenance::Open)
-        };
-        let closed: Vec<usize> = (0..self.machines.len()).filter(is_closed).collect();
-        let Some(host) = rng.choice(closed) else { return Ok(Effect::Void) };
-        self.note(host, format_args!("is uncordoned"));
-        self.set_maintenance(host, Maintenance::Open)?;
         Ok(Effect::Given)
     }
 
@@ -115,34 +105,6 @@ impl World {
             (0..self.clusters.len()).filter(|cluster| self.is_drained(*cluster)).collect();
         let Some(cluster) = rng.choice(drained) else { return Ok(Effect::Void) };
         self.give_word(entry, cluster, HomeOrder::Uncordon)?;
-        Ok(Effect::Given)
-    }
-
-    /// Gives a lead a random plan of moves or of preemptions. It must not carry out the steps that are infeasible.
-    fn plan_random_moves(&mut self, cluster: usize, rng: &mut Rng) -> Result<Effect, Violation> {
-        let Some((host, lead)) = self.lead_of(cluster) else { return Ok(Effect::Void) };
-        let survey = lead.survey(self.read_clock(host));
-        let mut transfers = Vec::new();
-        for _ in 0..MOVES_MAX {
-            let Some(running) = rng.choice(&survey.running) else { return Ok(Effect::Void) };
-            let Some(node) = rng.choice(&survey.nodes) else { return Ok(Effect::Void) };
-            let replica = running.replica.clone();
-            transfers.push(Transfer { replica, token: running.token, to: node.id, gain: Some(0.0) });
-        }
-        self.note(host, format_args!("gets a plan about {transfers:?}"));
-        if rng.bool() {
-            self.command_lead(host, |lead, now, _| lead.transfer(now, transfers))?;
-            return Ok(Effect::Given);
-        }
-        let preemption = |Transfer { replica, token, .. }| Preemption {
-            replica,
-            token,
-            in_favour_of: String::new(),
-            class: Priority::Gold,
-        };
-        let preemptions: Vec<Preemption> = transfers.into_iter().map(preemption).collect();
-        self.history.preempted.extend(preemptions.iter().map(|copy| (copy.replica.clone(), copy.token)));
-        self.command_lead(host, |lead, now, out| lead.preempt(now, &preemptions, out))?;
         Ok(Effect::Given)
     }
 
@@ -156,9 +118,9 @@ impl World {
     /// Gives the fleet's rules to all members at once.
     fn set_rules(&mut self, rules: Option<FleetRules>) -> Result<(), Violation> {
         self.log.line(self.now, format_args!("the rules are {rules:?}"));
-        self.setting.rules = rules.map(Arc::new);
+        self.shared.setup.rules = rules.map(Arc::new);
         for host in 0..self.machines.len() {
-            self.feed_elector(host, ElectorInput::Rules(self.setting.rules.clone()))?;
+            self.feed_elector(host, ElectorInput::Rules(self.shared.setup.rules.clone()))?;
             self.feed_home_soon(host);
         }
         Ok(())
@@ -172,16 +134,11 @@ impl World {
 
     /// Forgets a node that its lead has waited out. It joins again when it returns.
     fn forget_a_node(&mut self, entry: usize) -> Result<Effect, Violation> {
-        let lost_of = |lead: &Lead| lead.members().find(|(_, member)| member.lost).map(|(member, _)| member);
-        let Some((cluster, host)) = self.find_lead(|lead| lost_of(lead).is_some()) else {
+        let Some((cluster, host)) = self.find_lead(|lead| leaders::lost_member(lead).is_some()) else {
             return Ok(Effect::Void);
         };
-        let Some(member) = self.idle_lead(host).and_then(lost_of) else { return Ok(Effect::Void) };
-        self.history.written_off.insert(machine_of(member));
         self.oracles.brakes.overruled.insert(cluster);
-        let answer = self.command_lead(host, |lead, now, out| lead.forget(now, member, false, out))?;
-        self.note(host, format_args!("forgets {member:?}: {answer:?}"));
-        if matches!(answer, Some(Ok(()))) {
+        if let Some(member) = leaders::forget_node(self, host)? {
             for peer in self.nodes_of(cluster).filter(|peer| *peer != machine_of(member)) {
                 self.obey(peer, cluster, HomeOrder::Forget(member))?;
             }
@@ -195,14 +152,12 @@ impl World {
     fn switch_off(&mut self, host: usize, span: u64) -> Result<(), Violation> {
         let machine = &mut self.machines[host];
         machine.down_until = machine.down_until.max(self.now + span);
-        self.history.written_off.insert(host);
+        self.shared.oracles.history.note_gone(self.now, host);
         self.reboot(host)
     }
 
     /// Switches a cluster off, and tells the homes that nothing runs there. Its power returns by itself.
     fn declare_lost(&mut self, entry: usize, cluster: usize, rng: &mut Rng) -> Result<(), Violation> {
-        // With `coldStart: alone`, the site starts its copies again without asking.
-        self.oracles.excused.extend(&self.history.starting_alone);
         let span = rng.u64(GONE_FOR);
         self.nodes_of(cluster).try_for_each(|host| self.switch_off(host, span))?;
         self.order_every_home(entry, cluster, HomeOrder::Lost)?;
@@ -231,37 +186,17 @@ impl World {
     }
 
     /// Destroys all nodes of a cluster but its lead, which continues alone. They come back without their promises.
-    fn replace_electorate(&mut self, cluster: usize, rng: &mut Rng) -> Result<Effect, Violation> {
-        let lead = self.nodes_of(cluster).find_map(|host| Some((host, self.idle_lead(host)?.term())));
-
-        let Some((survivor, term)) = lead else { return Ok(Effect::Void) };
-        let electorate = self.awake(survivor).and_then(|process| process.elector.as_ref()?.electorate());
-        let Some(version) = electorate.filter(|voters| voters.size() > 1).map(Electorate::version) else {
-            return Ok(Effect::Void);
-        };
-        self.oracles.brakes.overruled.insert(cluster);
-        for host in self.nodes_of(cluster).filter(|host| *host != survivor) {
-            self.switch_off(host, rng.u64(GONE_FOR))?;
-            self.erase_promises(host);
-            self.queue.retain(
+    fn replace_electorate(&mut self, cluster: usize) -> Result<Effect, Violation> {
+        leaders::replace_voters(self, cluster, |world, host| {
+            world.oracles.brakes.overruled.insert(cluster);
+            let span = world.operation_rng.u64(GONE_FOR);
+            world.switch_off(host, span)?;
+            world.erase_promises(host);
+            world.queue.retain(
                 |event| !matches!(event, Event::Control { from, to, .. } if [*from, *to].contains(&host)),
             );
-        }
-        self.history.impositions.insert(survivor, (version, term));
-        self.feed_elector(survivor, ElectorInput::Impose { version, term })?;
-        Ok(Effect::Given)
-    }
-
-    /// Repeats each replacement of an electorate that a crash has swallowed, as its operator would.
-    fn repeat_impositions(&mut self) -> Result<(), Violation> {
-        for (survivor, (version, term)) in self.history.impositions.clone() {
-            let process = self.awake(survivor).filter(|process| !process.syncing.elector.is_syncing());
-            let electorate = process.and_then(|process| process.elector.as_ref()?.electorate());
-            if electorate.is_some_and(|voters| voters.version() == version) {
-                self.feed_elector(survivor, ElectorInput::Impose { version, term })?;
-            }
-        }
-        Ok(())
+            Ok(())
+        })
     }
 
     /// Lets a hub take over an application whose home is down, from a keeper's backup.
@@ -270,20 +205,16 @@ impl World {
         let kept = (0..self.machines.len()).filter_map(|keeper| self.home_at(keeper)).flat_map(Home::backups);
         let orphaned = kept.filter(|(_, backup)| self.home_at(machine_of(backup.epoch.owner)).is_none());
         let newest = orphaned.max_by_key(|(uid, backup)| (*uid, backup.epoch, backup.revision));
-        let Some((uid, app)) = newest.and_then(|(uid, backup)| Some((uid, backup.app(uid)?))) else {
-            return Ok(Effect::Void);
-        };
-        let answer = self.command_home(host, |home, now, out| home.take_over(now, uid, &app, out))?;
-        self.note(host, format_args!("takes {uid:?} over: {answer:?}"));
-        Ok(Effect::Given)
+        let app = newest.and_then(|(uid, backup)| backup.app(uid));
+        app.map_or(Ok(Effect::Void), |app| requests::take_over(self, host, app))
     }
 
     /// Removes what may rightly keep the fleet from converging: rules, windows, wrong clocks, bad versions, slips,
     /// and in most runs the drains of clusters. A member that is down misses this, so every inspection repeats it.
     pub(crate) fn clear_obstacles(&mut self) -> Result<(), Violation> {
-        if self.setting.ended_at.is_none() {
-            self.setting.ended_at = Some(self.wall());
-            self.setting.clock_errors_ms.clear();
+        if self.shared.setup.ended_at.is_none() {
+            self.shared.setup.ended_at = Some(WallTime(self.wall().0 + OWED_FOR_MS));
+            self.shared.setup.clock_errors_ms.clear();
             self.set_rules(None)?;
             if self.setting.keeps_drains {
                 let cluster = self.rng.usize(..self.clusters.len());
@@ -301,7 +232,7 @@ impl World {
             }
         }
         self.repeat_words()?;
-        self.repeat_impositions()?;
-        self.mend_mistakes()
+        leaders::repeat_impositions(self)?;
+        requests::fix_mistakes(self)
     }
 }

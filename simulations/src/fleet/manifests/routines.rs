@@ -3,24 +3,26 @@
 //! A `host` is the index of a machine, and times are in microseconds unless their name says otherwise.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Debug;
 use std::sync::Arc;
 
 use codeco_placement::election::elector::ElectorInput;
-use codeco_placement::home::{Home, HomeOutput};
-use codeco_placement::lead::{ClaimsByNode, Lead, LeadOutput, Transfer};
-use codeco_placement::rebalance::evacuate;
+use codeco_placement::lead::ClaimsByNode;
 use codeco_protocol::carbon::CarbonForecast;
 use codeco_protocol::claims::Claims;
 use codeco_protocol::extension::Extensions;
 use codeco_protocol::gossip::{DrainOrder, Fact, FactKey};
 use codeco_protocol::ids::MemberId;
-use codeco_protocol::units::{BootTime, WallTime};
+use codeco_protocol::units::WallTime;
 
 use super::super::machine::machine_of;
 use super::super::process::Process;
 use super::super::world::{Event, World};
 use crate::engine::invariant::Violation;
 use crate::generator::{NAMESPACE, sites};
+use crate::operations::{Environment, leaders};
+use crate::oracles::Observation;
+use crate::places::Scene;
 
 /// Time between two runs of the tasks.
 const PERIOD: u64 = 250_000;
@@ -59,67 +61,18 @@ impl World {
             self.follow_drains(host)?;
             self.tell_clock(host)?;
             self.tell_claims(host)?;
-            self.plan_for_drained_nodes(host)?;
+            leaders::plan_for_drained_nodes(self, host)?;
         }
         if self.now.is_multiple_of(2 * PERIOD) {
-            self.scale_ranges()?;
+            leaders::scale_ranges(self)?;
         }
-        self.note_reported_runs();
-        self.note_data_nodes();
-        Ok(())
+        self.observe(Observation::Poll)
     }
 
     /// Returns the process of a machine, unless it is down or paused.
-    pub(super) fn awake(&self, host: usize) -> Option<&Process> {
+    pub(crate) fn awake(&self, host: usize) -> Option<&Process> {
         let machine = &self.machines[host];
         machine.process.as_deref().filter(|_| machine.paused_until <= self.now)
-    }
-
-    /// Runs a command on a home and executes its outputs. Returns `None` if no answer comes, because the home is
-    /// down or busy, or has not stored its records.
-    pub(super) fn command_home<T>(
-        &mut self,
-        host: usize,
-        command: impl FnOnce(&mut Home, BootTime, &mut Vec<HomeOutput>) -> T,
-    ) -> Result<Option<T>, Violation> {
-        if !self.has_idle_home(host) {
-            return Ok(None);
-        }
-        let now = self.read_clock(host);
-        let home = self.machines[host].process.as_mut().and_then(|process| process.home.as_mut());
-        let mut out = Vec::new();
-        let answer = home.map(|home| command(home, now, &mut out));
-        self.execute_home_outputs(host, out)?;
-        Ok(answer.filter(|_| self.has_idle_home(host)))
-    }
-
-    pub(super) fn has_idle_home(&self, host: usize) -> bool {
-        self.awake(host).is_some_and(|process| process.home.is_some() && !process.syncing.home.is_syncing())
-    }
-
-    /// Returns the lead on a machine, if it can take a command now.
-    pub(super) fn idle_lead(&self, host: usize) -> Option<&Lead> {
-        let process = self.awake(host).filter(|process| !process.syncing.elector.is_syncing())?;
-        let elector = process.elector.as_ref()?;
-        elector.elected_lead().filter(|_| elector.is_in_charge(self.read_clock(host)))
-    }
-
-    /// Runs a command on a lead and executes its outputs. Returns `None` if it takes no command now.
-    pub(super) fn command_lead<T>(
-        &mut self,
-        host: usize,
-        command: impl FnOnce(&mut Lead, BootTime, &mut Vec<LeadOutput>) -> T,
-    ) -> Result<Option<T>, Violation> {
-        if self.idle_lead(host).is_none() {
-            return Ok(None);
-        }
-        let now = self.read_clock(host);
-        let elector = self.machines[host].process.as_mut().and_then(|process| process.elector.as_mut());
-        let mut out = Vec::new();
-        let answer = elector.and_then(|elector| elector.command(now, &mut out, command));
-        self.execute_elector_outputs(host, out, false)?;
-        self.feed_elector(host, ElectorInput::Tick)?;
-        Ok(answer)
     }
 
     /// Publishes the claims and the carbon intensity of a node that has just started.
@@ -130,7 +83,8 @@ impl World {
         let forecast = CarbonForecast::constant(INTENSITIES[node.cluster % INTENSITIES.len()]);
         process.knowledge.publish_fact(now, &FactKey::Carbon, Fact::Carbon(Box::new(forecast)));
         if self.setting.claim_reporters.contains(&host) {
-            let claim = self.setting.claims.contains(&host).then(|| format!("{NAMESPACE}/{}", sites::CLAIM));
+            let claim =
+                self.shared.setup.claims.contains(&host).then(|| format!("{NAMESPACE}/{}", sites::CLAIM));
             let claims = Claims { names: claim.into_iter().collect() };
             process.knowledge.publish_fact(now, &FactKey::Claims, Fact::Extensions(Extensions::of(&claims)));
         }
@@ -182,24 +136,5 @@ impl World {
         let claims = Arc::new(by_node);
         process.routines.told_claims = Some(Arc::clone(&claims));
         self.feed_elector(host, ElectorInput::Claims(claims))
-    }
-
-    /// Gives a plan of evacuation to a lead that asks for one.
-    fn plan_for_drained_nodes(&mut self, host: usize) -> Result<(), Violation> {
-        if !self.idle_lead(host).is_some_and(|lead| lead.needs_drain_plan(self.read_clock(host))) {
-            return Ok(());
-        }
-        let answer = self.command_lead(host, |lead, now, _| {
-            let steps = evacuate(&lead.survey(now)).unwrap_or_else(|error| unreachable!("{error}"));
-            let transfers = steps.iter().map(|step| Transfer {
-                replica: step.replica.clone(),
-                token: step.token,
-                to: step.to.0,
-                gain: None,
-            });
-            lead.evacuate(now, transfers.collect())
-        })?;
-        self.note(host, format_args!("gets a plan for its drained nodes: {answer:?}"));
-        Ok(())
     }
 }

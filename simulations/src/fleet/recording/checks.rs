@@ -1,11 +1,14 @@
 //! The invariants and key performance indicators (KPIs) that a run was checked against, and how it stood to each.
 
+use std::fmt::Debug;
+
 use serde::Serialize;
 
 use super::catalog::{ENTRIES, Scope};
 use crate::engine::invariant::Invariant;
 use crate::fleet::run::Failure;
 use crate::fleet::world::World;
+use crate::places::Scene;
 
 /// Maximum length of a violation's details, which may print whole cores, and of a line of the log.
 const DETAIL_CHARS_MAX: usize = 4_000;
@@ -104,7 +107,7 @@ pub(super) fn invariants(world: &World, violated: Option<Invariant>) -> Vec<Inva
         Scope::Always => true,
         Scope::Manifests => world.draws_manifests(),
         Scope::Learning => world.learning.is_some(),
-        Scope::Scaling => world.history.ranges.is_some(),
+        Scope::Scaling => world.shared.setup.ranges.is_some(),
         Scope::Forbidding => !world.scenario.ends.never.is_empty(),
         Scope::Judged => !world.scenario.kpis.is_empty(),
     };

@@ -3,11 +3,13 @@
 //! An act draws its targets while it is executed. So they are found by comparing the machines before and after it.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::fmt::Debug;
 
 use codeco_protocol::units::MilliCpu;
 use serde::Serialize;
 
-use super::wording::{self, Telling};
+use super::wording;
+use super::wording::Telling;
 use crate::fleet::acts::seconds;
 use crate::fleet::scenario::{Act, FaultKind};
 use crate::fleet::world::{Event, World};
@@ -224,7 +226,7 @@ impl World {
             tears_next_write: machine.disk.tear_next_write,
             inflates_capacity: machine.node.as_ref().is_some_and(|node| node.inflates_capacity),
             foreign: machine.node.as_ref().map_or(MilliCpu(0), |node| node.foreign.cpu),
-            clock_error_ms: self.setting.clock_errors_ms.get(&host).copied(),
+            clock_error_ms: self.shared.setup.clock_errors_ms.get(&host).copied(),
         }
     }
 

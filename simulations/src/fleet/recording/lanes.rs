@@ -1,12 +1,14 @@
 //! The leads of each cluster over time, and the choice of the clusters that get a lane.
 
 use std::collections::BTreeMap;
+use std::fmt::Debug;
 
 use serde::Serialize;
 
 use super::incidents::Incident;
 use crate::fleet::acts::seconds;
 use crate::fleet::world::World;
+use crate::places::Scene;
 
 const LANES_MAX: usize = 12;
 

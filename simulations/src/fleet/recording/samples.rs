@@ -8,6 +8,7 @@ use serde::Serialize;
 
 use crate::fleet::acts::seconds;
 use crate::fleet::world::World;
+use crate::places::Scene;
 
 /// Maximum number of members whose views are inspected for a sample.
 const OBSERVERS: usize = 200;

@@ -5,6 +5,7 @@
 //! until the next order that may move its copies.
 
 use std::collections::BTreeSet;
+use std::fmt::Debug;
 
 use codeco_placement::home::ServiceSpec;
 use codeco_placement::ledger::Maintenance;
@@ -13,10 +14,10 @@ use codeco_protocol::ids::{AppUid, ReplicaId};
 use codeco_protocol::units::{Micros, WallTime};
 use codeco_protocol::workload::{Workload, WorkloadSpec};
 
-use super::{Seat, Weather};
 use crate::engine::invariant::{Invariant, Violation, check};
 use crate::generator::Sight;
 use crate::generator::sites::{CANARY, TIER_LABEL};
+use crate::operations::{Environment, Weather};
 use crate::places::{Place, Room, Scene, Spot};
 use crate::schedules::world::World;
 
@@ -56,7 +57,7 @@ struct Limits {
 
 impl World {
     /// Ends all watches, because an order may move any copy.
-    pub(super) fn note_disturbance(&mut self) {
+    pub(crate) fn end_watches(&mut self) {
         self.history.watches.clear();
         self.history.owed_rollbacks.clear();
         self.history.disturbed_at = Some(self.now);
@@ -79,14 +80,14 @@ impl World {
     }
 
     fn is_undisturbed(&self) -> bool {
-        self.setting.weather == Weather::Calm
+        self.shared.setup.weather == Weather::Calm
             && self.history.disturbed_at.is_none_or(|at| at + MOVES_BEGIN_WITHIN < self.now)
             && self.history.drained.is_empty()
             && (0..self.nodes.len()).all(|node| self.maintenance_of(node) != Some(Maintenance::Draining))
     }
 
     /// Returns those services of an application whose next change can be watched.
-    pub(super) fn services_at_rest(&self, seat: Seat, uid: AppUid) -> Vec<AtRest> {
+    pub(super) fn services_at_rest(&self, seat: usize, uid: AppUid) -> Vec<AtRest> {
         let Some(home) = self.home_at(seat).filter(|_| self.is_undisturbed()) else { return Vec::new() };
         let at_rest = |service: &ServiceSpec| {
             let progress = home.progress(uid, &service.name);
@@ -142,9 +143,9 @@ impl World {
                 limits.spared.clear();
             }
             if limits.as_ref().is_some_and(|limits| limits.first_wave_until > self.now) {
-                self.drawn.count_sight(Sight::WaveWatched);
+                self.shared.drawn.count_sight(Sight::WaveWatched);
             }
-            self.drawn.count_sight(Sight::ChangeWatched);
+            self.shared.drawn.count_sight(Sight::ChangeWatched);
             self.history.watches.insert((uid, before.name.clone()), Watch { serving, limits });
         }
     }
@@ -206,8 +207,7 @@ impl World {
     fn closed_moments(&self, cluster: usize) -> [bool; 3] {
         let window = self.setting.cluster_labels[cluster].get(WINDOW_LABEL);
         // The home's time may lag by the age of its last reading, or be ahead by the drift of its clock since.
-        let moments =
-            [-1_000, 0, 50].map(|error_ms| WallTime(self.true_wall().0.saturating_add_signed(error_ms)));
+        let moments = [-1_000, 0, 50].map(|error_ms| WallTime(self.wall().0.saturating_add_signed(error_ms)));
         let window = window.and_then(|text| text.parse::<Window>().ok());
         moments.map(|moment| window.as_ref().is_some_and(|window| !window.is_open(moment)))
     }
@@ -216,7 +216,7 @@ impl World {
     /// rules give.
     pub(super) fn watch_new_rules(&mut self) {
         let mut watches = Vec::new();
-        for (seat, uid, _) in self.apps() {
+        for (seat, uid, _) in self.owned_apps() {
             for AtRest { service, serving, .. } in self.services_at_rest(seat, uid) {
                 let entries = [service.spec.container_overrides(), service.spec.count_overrides()].concat();
                 let mut selectors = entries.iter().filter_map(|entry| entry.cluster_selector.as_ref());
@@ -230,7 +230,7 @@ impl World {
     }
 
     /// Checks the stop of a server's copy against the limits of its change.
-    pub(super) fn check_watched_stop(&mut self, node: usize, workload: &Workload) -> Result<(), Violation> {
+    pub(crate) fn check_watched_stop(&mut self, node: usize, workload: &Workload) -> Result<(), Violation> {
         let Workload { replica, token, .. } = workload;
         let place = self.place_of(node, workload);
         let cluster = self.nodes[node].cluster;

@@ -12,7 +12,7 @@ pub(super) const HELD_BACK_US: u64 = 2_000_000;
 
 impl World {
     pub(crate) fn check_compliance(&self, cluster: usize, decision: &Decision) -> Result<(), Violation> {
-        let has_rule = self.setting.rules.as_ref().is_some_and(|rules| !rules.compliance.is_empty());
+        let has_rule = self.shared.setup.rules.as_ref().is_some_and(|rules| !rules.compliance.is_empty());
         let is_bound = has_rule
             && self.now > self.setting.rules_set_at + HELD_BACK_US
             && decision.intents.iter().any(|intent| intent.starts_with("complianceClass"));

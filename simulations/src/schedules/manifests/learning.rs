@@ -4,11 +4,14 @@ use codeco_placement::election::elector::ElectorInput;
 use codeco_placement::lead::LeadNote;
 
 use super::orders::NAMES;
-use super::{Seat, Weather};
 use crate::engine::invariant::Violation;
+use crate::operations::{Environment, Weather};
+use crate::places::Scene;
+use crate::schedules::environment::{FIRST_HOME, SECOND_HOME};
 use crate::schedules::event::Event;
 use crate::schedules::world::World;
-use crate::usage::{self, Agent, Learning, Moment, Reader};
+use crate::usage;
+use crate::usage::{Agent, Learning, Moment, Reader};
 
 /// Time within which a lead acts on a node's word, unless messages are lost or held up, in microseconds.
 const HEARD_WITHIN: u64 = 2_000_000;
@@ -20,7 +23,7 @@ impl World {
         for host in &mut self.nodes {
             host.capacity.memory = usage::draw_memory(&mut rng);
         }
-        let heard_within = if self.setting.weather == Weather::Storm { u64::MAX } else { HEARD_WITHIN };
+        let heard_within = if self.shared.setup.weather == Weather::Storm { u64::MAX } else { HEARD_WITHIN };
         self.learning = Some(Learning::draw(&NAMES, heard_within, rng));
         self.after(usage::PERIOD, Event::Learn);
     }
@@ -43,10 +46,10 @@ impl World {
         }
         let moment = self.moment_of(self.home_machine());
         let Some(learning) = &mut self.learning else { return Ok(()) };
-        let first = self.home.home.as_mut().map(|home| (Seat::First, home, self.home.life));
-        let second = self.peer.as_mut().map(|peer| (Seat::Second, &mut peer.home, 0));
+        let first = self.home.home.as_mut().map(|home| (FIRST_HOME, home, self.home.life));
+        let second = self.peer.as_mut().map(|peer| (SECOND_HOME, &mut peer.home, 0));
         for (seat, home, life) in first.into_iter().chain(second) {
-            if let Some(profiles) = learning.profiles_for(Reader::Home(seat as usize), life, moment) {
+            if let Some(profiles) = learning.profiles_for(Reader::Home(seat), life, moment) {
                 home.set_profiles(profiles);
             }
         }
@@ -58,7 +61,7 @@ impl World {
         let Some(learning) = &mut self.learning else { return Ok(()) };
         let host = &mut self.nodes[node];
         let agent = host.ledger.as_ref().map(|ledger| Agent { ledger, life: host.life });
-        let inputs = learning.tend(node, agent, &mut host.runtime, moment, &mut self.drawn)?;
+        let inputs = learning.tend(node, agent, &mut host.runtime, moment, &mut self.shared.drawn)?;
         for input in inputs {
             self.log.line(self.now, format_args!("{:?} learns {input:?}", self.nodes[node].config.id));
             if usage::is_eviction(&input) {
@@ -87,6 +90,6 @@ impl World {
             self.note_disturbance();
         }
         let Some(learning) = &mut self.learning else { return Ok(()) };
-        learning.oracle.check_lead_note(note, &mut self.drawn)
+        learning.oracle.check_lead_note(note, &mut self.shared.drawn)
     }
 }

@@ -2,6 +2,7 @@
 //! microseconds.
 
 use std::collections::BTreeMap;
+use std::fmt::Debug;
 
 use codeco_protocol::extension::Extension;
 use codeco_protocol::ids::{MemberId, ReplicaId};
@@ -9,9 +10,10 @@ use codeco_protocol::image_pulls::{ImageNeeds, ImageStock, ImagesState};
 use codeco_protocol::messages::ControlMessage;
 use codeco_protocol::token::Token;
 
-use super::Weather;
 use crate::engine::invariant::{Invariant, Violation, check};
 use crate::generator::Sight;
+use crate::operations::Weather;
+use crate::oracles::StopCause;
 use crate::places::Scene as _;
 use crate::schedules::world::World;
 
@@ -67,7 +69,7 @@ impl World {
         pulls.requests.insert(replica.clone(), Request { node, generation: needs.generation, ends_at });
         let lack = (self.now < ends_at).then(|| "is pulling".to_owned());
         if lack.is_some() {
-            self.drawn.count_sight(Sight::CopyOutlastedPull);
+            self.shared.drawn.count_sight(Sight::CopyOutlastedPull);
         }
         let state = ImagesState::new(replica, needs.generation, lack);
         self.send(node, lead, &ControlMessage::Extension(Extension::of(&state)));
@@ -75,14 +77,15 @@ impl World {
 
     /// Checks that a copy is not stopped while the pull for which its lead waits is under way. With faults, a new lead
     /// may have asked another node, and the copy may have failed.
-    pub(super) fn check_pull_has_ended(
+    pub(crate) fn check_pull_has_ended(
         &self,
         node: usize,
         replica: &ReplicaId,
         token: Token,
     ) -> Result<(), Violation> {
         let Some(request) = self.history.pulls.requests.get(replica) else { return Ok(()) };
-        if self.setting.weather != Weather::Calm || self.oracle.preempted.contains(&(replica.clone(), token))
+        if self.shared.setup.weather != Weather::Calm
+            || self.shared.oracles.history.has_cause(replica, token, StopCause::Preempted)
         {
             return Ok(());
         }

@@ -5,6 +5,7 @@
 //! on with the bytes, and looks where they arrive.
 
 use std::collections::BTreeMap;
+use std::fmt::Debug;
 use std::sync::Arc;
 
 use codeco_placement::election::elector::ElectorInput;
@@ -16,15 +17,16 @@ use codeco_protocol::channels::ServiceKey;
 use codeco_protocol::demands::REGION_LABEL;
 use codeco_protocol::ids::{AppUid, ReplicaId};
 use codeco_protocol::sources::SOURCES_LABEL;
-use codeco_protocol::sources::residency::{Borders, Bound, CopyBound};
+use codeco_protocol::sources::residency::{Borders, CopyBound};
 use codeco_protocol::token::Token;
 
-use super::Seat;
 use super::compliance::HELD_BACK_US;
 use super::orders::NAMES;
 use crate::engine::invariant::{Invariant, Violation, check};
 use crate::generator::{Charter, Dice, Order, Sight};
+use crate::operations::Environment;
 use crate::places::Scene;
+use crate::schedules::environment::{FIRST_HOME, SECOND_HOME};
 use crate::schedules::world::World;
 
 /// Maximum number of manifests drawn until one has two services.
@@ -118,8 +120,9 @@ impl World {
         }
         // A habit is about one application, and paths need all three.
         self.setting.habit = None;
-        let more = self.setting.orders.len().div_ceil(2);
-        self.setting
+        let more = self.shared.setup.orders.len().div_ceil(2);
+        self.shared
+            .setup
             .orders
             .extend([Order::Create, Order::Create, Order::Change, Order::Reapply].repeat(more));
         let borders = Arc::new(charter.borders());
@@ -137,7 +140,7 @@ impl World {
         let Some(Residency { charter, .. }) = &mut self.setting.residency else { return };
         for _ in 0..MANIFESTS_MAX {
             if manifest.spec.services.len() == 1 {
-                *manifest = self.setting.generator.manifest(&manifest.metadata.name, &mut charter.rng);
+                *manifest = self.shared.setup.generator.manifest(&manifest.metadata.name, &mut charter.rng);
             }
         }
         charter.wire(manifest, &NAMES);
@@ -152,12 +155,6 @@ impl World {
         }
     }
 
-    /// Returns the bounds of an application's services.
-    pub(super) fn bounds_of(&self, seat: Seat, uid: AppUid) -> Vec<Option<Bound>> {
-        let app = self.home_at(seat).and_then(|home| home.app(uid));
-        app.iter().flat_map(|app| &app.spec.services).map(|service| service.spec.bound()).collect()
-    }
-
     /// Ends the watches of changes if a specification has other bounds than the one before, because the change of
     /// another application may have caused that.
     pub(super) fn note_bounds(&mut self, app: AppUid, spec: &AppSpec) {
@@ -170,14 +167,14 @@ impl World {
     }
 
     /// Binds a specification as the API of its home would. Returns `None` if that refuses it.
-    pub(super) fn bind(&mut self, seat: Seat, spec: AppSpec) -> Result<Option<Binding>, Violation> {
+    pub(super) fn bind(&mut self, seat: usize, spec: AppSpec) -> Result<Option<Binding>, Violation> {
         let Some(residency) = &mut self.setting.residency else {
             return Ok(Some(Binding { spec, others: Vec::new(), warnings: Vec::new() }));
         };
         let mut elsewhere = Elsewhere::default();
         // Otherwise the homes do not hear each other.
         if residency.charter.rng.chance(70) {
-            let foreign = self.apps().filter(|(other, _, app)| *other != seat && !app.deleting);
+            let foreign = self.owned_apps().filter(|(other, _, app)| *other != seat && !app.deleting);
             elsewhere.apps = foreign.map(|(.., app)| (app.spec.clone(), "the other".to_owned())).collect();
             elsewhere.knowledge = Knowledge::Complete;
         }
@@ -185,12 +182,12 @@ impl World {
         match self.home_at(seat).map(|home| home.bind(spec, &elsewhere)) {
             Some(Ok(binding)) => {
                 if !binding.others.is_empty() {
-                    self.drawn.count_sight(Sight::OtherAppRebound);
+                    self.shared.drawn.count_sight(Sight::OtherAppRebound);
                 }
                 Ok(Some(binding))
             }
             Some(Err(why)) => {
-                self.drawn.count_sight(Sight::RefusedForResidency);
+                self.shared.drawn.count_sight(Sight::RefusedForResidency);
                 self.log.line(self.now, format_args!("refused: {why}"));
                 Ok(None)
             }
@@ -202,7 +199,7 @@ impl World {
         let Some(borders) = self.setting.residency.as_ref().map(|it| Arc::clone(&it.borders)) else {
             return Ok(());
         };
-        for seat in Seat::BOTH {
+        for seat in [FIRST_HOME, SECOND_HOME] {
             self.command_home(seat, |home, _, _| home.set_borders(Arc::clone(&borders)))?;
         }
         Ok(())
@@ -212,7 +209,7 @@ impl World {
     /// so leads lose them with the rules when the faults end. Homes and agents keep them.
     pub(super) fn tell_borders(&mut self, node: usize) -> Result<(), Violation> {
         let Some(residency) = &self.setting.residency else { return Ok(()) };
-        let has_ended = self.setting.ended_at.is_some();
+        let has_ended = self.shared.setup.ended_at.is_some();
         let borders = if has_ended { Arc::default() } else { Arc::clone(&residency.borders) };
         self.feed_elector(node, ElectorInput::Borders(borders))
     }
@@ -220,7 +217,7 @@ impl World {
     /// Checks that a lead gives a reader no node outside the regions that its classes have now.
     pub(crate) fn check_region_of_reader(&self, node: usize, decision: &Decision) -> Result<(), Violation> {
         let residency = self.setting.residency.as_ref().filter(|residency| {
-            self.setting.ended_at.is_none()
+            self.shared.setup.ended_at.is_none()
                 && residency.leads_told_at.is_some_and(|at| self.now > at + HELD_BACK_US)
         });
         let Some((residency, elector)) = residency.zip(self.electors[node].elector.as_ref()) else {
@@ -309,7 +306,7 @@ impl World {
         let pairs = parties.iter().flat_map(|from| parties.iter().map(move |to| (from, to)));
         for (sender, receiver) in pairs.filter(|(from, to)| from.receivers.contains(&to.service)) {
             if check_passage(&residency.borders, sender.end(), receiver.end()).is_err() {
-                self.drawn.count_sight(Sight::ChannelForbidden);
+                self.shared.drawn.count_sight(Sight::ChannelForbidden);
                 continue;
             }
             // An admin has vouched for what a released channel carries.
@@ -318,7 +315,7 @@ impl World {
                 .released
                 .contains(&(sender.service.to_string(), receiver.service.to_string()))
             {
-                self.drawn.count_sight(Sight::ChannelReleased);
+                self.shared.drawn.count_sight(Sight::ChannelReleased);
                 continue;
             }
             let ways =
@@ -334,7 +331,7 @@ impl World {
                     (first_node != *node, Sight::BoundBytesReachedMovedReplica),
                 ];
                 for (_, sight) in sights.into_iter().filter(|(is_seen, _)| *is_seen) {
-                    self.drawn.count_sight(sight);
+                    self.shared.drawn.count_sight(sight);
                 }
             }
         }

@@ -8,10 +8,11 @@ use codeco_protocol::api::{RolledBack, RolloutPhase};
 use codeco_protocol::ids::{AppUid, ReplicaId};
 use codeco_protocol::scaling::Role;
 
-use super::Weather;
 use super::changes::AtRest;
-use crate::engine::invariant::{Invariant, Violation, check};
+use crate::engine::exemption::Exemption;
+use crate::engine::invariant::{Invariant, Violation, check, check_unless};
 use crate::generator::{Sight, is_broken};
+use crate::operations::Weather;
 use crate::places::{Room, Scene, is_same_version};
 use crate::schedules::world::World;
 
@@ -78,9 +79,10 @@ impl World {
         } else {
             None
         };
-        self.drawn.count_sight(Sight::RolledBackAutomatically);
+        self.shared.drawn.count_sight(Sight::RolledBackAutomatically);
         self.history.watches.retain(|(watched, _), _| *watched != app);
-        check(problem.is_none() || self.oracle.excused.contains(&app), Invariant::RolledBack, || {
+        let exemption = Exemption::TwoHomes.when(self.shared.oracles.ownership.has_two_homes(app));
+        check_unless(exemption, problem.is_none(), Invariant::RolledBack, || {
             format!("{app:?}: {rollback}, but {}", problem.unwrap_or_default())
         })
     }
@@ -105,7 +107,7 @@ impl World {
 
     /// Checks that no rollout stays stopped that must be rolled back.
     pub(super) fn check_owed_rollbacks(&self) -> Result<(), Violation> {
-        for (seat, uid, app) in self.apps() {
+        for (seat, uid, app) in self.owned_apps() {
             let Some(service) = self.history.owed_rollbacks.get(&(uid, app.generation)) else { continue };
             let rollout = self.home_at(seat).and_then(|home| home.progress(uid, service).rollout);
             let is_stopped = rollout.as_ref().is_some_and(|it| it.phase == RolloutPhase::Stopped);
@@ -119,7 +121,7 @@ impl World {
     /// Checks that no lead keeps a withdrawn version of a service that its home calls up to date. The check at the end
     /// of a run sees only the last rollback, because the next change overwrites the lead's specification.
     pub(super) fn check_specs_of_leads(&mut self) -> Result<(), Violation> {
-        if self.setting.weather != Weather::Calm {
+        if self.shared.setup.weather != Weather::Calm {
             return Ok(());
         }
         let mut disagreeing = BTreeMap::new();
@@ -156,7 +158,7 @@ impl World {
 
     /// Returns `true` if a replica's home has only one mandate for it, and sees nothing left to do for its service.
     fn counts_as_up_to_date(&self, replica: &ReplicaId) -> bool {
-        let Some((seat, uid, app)) = self.apps().find(|(_, uid, _)| *uid == replica.app) else {
+        let Some((seat, uid, app)) = self.owned_apps().find(|(_, uid, _)| *uid == replica.app) else {
             return false;
         };
         let entry = app.replicas.get(&(replica.service.clone(), replica.index));
@@ -168,7 +170,7 @@ impl World {
 
     /// Checks that no `fence` copy outlives the `lostAfter` that it started with, in a cluster that is cut off.
     pub(super) fn check_silence_limits(&self) -> Result<(), Violation> {
-        if self.setting.weather != Weather::Outages {
+        if self.shared.setup.weather != Weather::Outages {
             return Ok(());
         }
         for (node, process) in self.copies().filter(|(_, it)| it.runs() && it.needs_lease()) {

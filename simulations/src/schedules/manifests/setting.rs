@@ -2,29 +2,25 @@
 //! times in milliseconds.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Debug;
 use std::sync::Arc;
 
 use codeco_placement::election::elector::ElectorInput;
 use codeco_placement::home::ClusterFacts;
-use codeco_protocol::api::FleetRules;
 use codeco_protocol::carbon::CarbonForecast;
-use codeco_protocol::demands::{HOSTNAME_LABEL, Level, ZONE_LABEL};
-use codeco_protocol::ids::{AppUid, MemberId};
-use codeco_protocol::units::{Bytes, MilliWatts, WallTime};
+use codeco_protocol::ids::MemberId;
+use codeco_protocol::units::WallTime;
 
 use crate::engine::invariant::Violation;
-use crate::engine::ports::host_network_label;
-use crate::generator::{
-    Dice, Focus, Generator, Habit, Order, Requests, Sight, Sizing, Sourcing, Variety, sites,
-};
+use crate::generator::{Dice, Focus, Generator, Habit, Order, Requests, Sight, sites};
+use crate::operations::{CLOCK_ERROR_MAX_MS, Environment, UNSET_CLOCK_MS, Weather, describe_node, leaders};
+use crate::oracles::Observation;
+use crate::places::Scene;
+use crate::ranges::Ranges;
 use crate::schedules::event::Event;
 use crate::schedules::world::World;
 use crate::sources::Sources;
 
-/// Largest error of a wall clock that is about right.
-pub(crate) const CLOCK_ERROR_MAX_MS: i64 = 8_000;
-/// The error of a wall clock that was never set: thirty days and five hours behind.
-pub(crate) const UNSET_CLOCK_MS: i64 = -(30 * 24 + 5) * 3_600_000;
 /// Time between two readings of the wall clock that an agent gives to its elector.
 const CLOCK_PERIOD: u64 = 5_000_000;
 /// Time between two rounds of gossip about nodes and homes.
@@ -33,28 +29,9 @@ const GOSSIP_PERIOD: u64 = 500_000;
 /// Further time for a bad version that is left in place, so that deadlines pass and drains can end.
 const BAD_VERSION_STAYS_FOR: u64 = 30_000_000;
 
-/// The faults of a schedule. Some promises hold only without faults, and a storm hides their breach.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) enum Weather {
-    /// Nothing fails.
-    Calm,
-    /// Now and then a machine restarts or a cluster is cut off.
-    Outages,
-    /// Every kind of fault occurs.
-    #[default]
-    Storm,
-}
-
 /// The surroundings of one schedule.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Setting {
-    pub(crate) weather: Weather,
-    pub(super) generator: Generator,
-    /// The orders to draw from.
-    pub(super) orders: Vec<Order>,
-    /// The next order, if it follows up the last one, and the application that the last one was about.
-    pub(super) sequel: Option<Order>,
-    pub(super) last_target: Option<AppUid>,
     /// The habit that takes the place of `orders`, if the run has one.
     pub(super) habit: Option<Habit>,
     pub(super) steps_taken: usize,
@@ -62,68 +39,29 @@ pub(crate) struct Setting {
     pub(crate) extra_time: u64,
     pub(super) apps_created: u32,
     /// The labels of each cluster, before the rules correct them.
-    pub(super) cluster_labels: Vec<BTreeMap<String, String>>,
-    /// The nodes that have the volume claim.
-    pub(super) claims: BTreeSet<usize>,
+    pub(crate) cluster_labels: Vec<BTreeMap<String, String>>,
     /// The devices and streams, if the fleet has classes of them.
-    pub(super) sources: Option<Sources>,
-    pub(super) rules: Option<Arc<FleetRules>>,
+    pub(crate) sources: Option<Sources>,
     /// The time of the last change to the rules, in microseconds.
     pub(super) rules_set_at: u64,
     /// The nodes that an operator has forgotten, and that have not come back.
     pub(super) forgotten: BTreeSet<MemberId>,
     pub(super) residency: Option<super::residency::Residency>,
-    pub(super) splits_homes: bool,
+    pub(crate) splits_homes: bool,
     /// The latest partition between the homes.
     pub(super) split: Option<super::split_homes::Split>,
     pub(super) do_clocks_jump: bool,
-    /// The error of each machine's wall clock that has one.
-    pub(super) clock_errors_ms: BTreeMap<usize, i64>,
-    started_at: WallTime,
-    /// The time at which the faults and orders ended.
-    pub(super) ended_at: Option<WallTime>,
-}
-
-impl Default for Setting {
-    fn default() -> Self {
-        Self {
-            weather: Weather::default(),
-            generator: Generator {
-                focus: Focus::Anything,
-                requests: Requests::Modest,
-                variety: Variety::Uniform,
-                sourcing: Sourcing::None,
-                sizing: Sizing::Fixed,
-                cluster: String::new(),
-                node: String::new(),
-            },
-            orders: Vec::new(),
-            sequel: None,
-            last_target: None,
-            habit: None,
-            steps_taken: 0,
-            extra_time: 0,
-            apps_created: 0,
-            cluster_labels: Vec::new(),
-            claims: BTreeSet::new(),
-            sources: None,
-            rules: None,
-            rules_set_at: 0,
-            forgotten: BTreeSet::new(),
-            residency: None,
-            splits_homes: false,
-            split: None,
-            do_clocks_jump: false,
-            clock_errors_ms: BTreeMap::new(),
-            started_at: WallTime(0),
-            ended_at: None,
-        }
-    }
 }
 
 impl World {
     /// Draws the surroundings, and queues their first events.
-    pub(crate) fn draw_setting(&mut self, focus: Focus, requests: Requests, variety: Variety) {
+    pub(crate) fn draw_setting(&mut self, seed: u64) {
+        let generator = Generator::for_seed(
+            seed,
+            self.clusters[0].name.to_string(),
+            self.nodes[0].config.name.to_string(),
+        );
+        let Generator { focus, requests, variety, .. } = generator;
         let rng = &mut self.rng;
 
         let habit = Habit::draw(focus, variety, rng);
@@ -133,46 +71,30 @@ impl World {
             // Most of what these habits are about is checked only in calm weather.
             Some(_) => &[Weather::Calm, Weather::Calm, Weather::Calm, Weather::Outages],
         };
-        self.setting = Setting {
-            weather: rng.pick(weathers),
-            habit,
-            generator: Generator {
-                focus,
-                requests,
-                variety,
-                sourcing: Sourcing::None,
-                sizing: Sizing::Fixed,
-                cluster: self.clusters[0].name.to_string(),
-                node: self.nodes[0].config.name.to_string(),
-            },
-            orders: Order::draw_mix(focus, rng),
-            cluster_labels: (0..self.clusters.len()).map(|index| sites::cluster_labels(index, rng)).collect(),
-            do_clocks_jump: rng.chance(30),
-            started_at: WallTime(sites::EVENING.0 - rng.u64(8_000..24_000)),
-            ..Setting::default()
-        };
+        let setup = &mut self.shared.setup;
+        setup.weather = rng.pick(weathers);
+        setup.generator = generator;
+        setup.orders = Order::draw_mix(focus, rng);
+        setup.ranges = Ranges::for_seed(seed);
+        self.setting.habit = habit;
+        self.setting.cluster_labels =
+            (0..self.clusters.len()).map(|index| sites::cluster_labels(index, rng)).collect();
+        self.setting.do_clocks_jump = rng.chance(30);
+        self.started_at = WallTime(sites::EVENING.0 - rng.u64(8_000..24_000));
         let claim_percent = rng.pick(&[25, 60, 100]);
         for (node, host) in self.nodes.iter_mut().enumerate() {
-            let config = &mut host.config;
-            config.labels.push((HOSTNAME_LABEL.to_owned(), config.name.to_string()));
-            config.labels.push((ZONE_LABEL.to_owned(), format!("zone-{}", node % 2)));
-            config.labels.extend(rng.bool().then(host_network_label));
-            config.power = Some((MilliWatts(20_000), MilliWatts(rng.u64(50..200) * 1_000)));
-            config.traits.security = rng.chance(80).then_some(Level::High);
-            config.traits.compliance = config.traits.security;
-            config.traits.cost = Some(rng.u64(10..100));
-            host.capacity.memory = Bytes(8 << 30);
+            describe_node(node, &mut host.config, &mut host.capacity, rng);
             if rng.chance(claim_percent) {
-                self.setting.claims.insert(node);
+                self.shared.setup.claims.insert(node);
             }
         }
         if self.rng.chance(35) {
             self.start_peer();
         }
-        if self.setting.weather != Weather::Storm {
+        if self.shared.setup.weather != Weather::Storm {
             self.network.end_faults();
         }
-        if self.setting.weather != Weather::Calm {
+        if self.shared.setup.weather != Weather::Calm {
             self.after(5_000_000, Event::Outage);
         }
         if self.setting.do_clocks_jump {
@@ -193,24 +115,13 @@ impl World {
         let order = rng.pick(&[Order::Scale, Order::DrainNode, Order::DrainCluster, Order::ClusterLost]);
         let setting = &mut self.setting;
         setting.habit = Some(if rng.chance(25) { Habit::Crashing } else { Habit::Neglecting(order) });
-        setting.generator.focus = rng.pick(&[Focus::Anything, Focus::Waves]);
+        self.shared.setup.generator.focus = rng.pick(&[Focus::Anything, Focus::Waves]);
         setting.extra_time = BAD_VERSION_STAYS_FOR;
         if rng.chance(75) {
-            setting.weather = Weather::Calm;
+            self.shared.setup.weather = Weather::Calm;
             self.network.end_faults();
             self.queue.retain(|event| !matches!(**event, Event::Outage));
         }
-    }
-
-    /// Returns the time that a right wall clock shows.
-    pub(super) fn true_wall(&self) -> WallTime {
-        WallTime(self.setting.started_at.0 + self.now / 1_000)
-    }
-
-    /// Returns the time that a machine's wall clock shows.
-    pub(super) fn wall_of(&self, machine: usize) -> WallTime {
-        let error = self.setting.clock_errors_ms.get(&machine).copied().unwrap_or(0);
-        WallTime(self.true_wall().0.saturating_add_signed(error))
     }
 
     /// Gives an elector that is about to start the time of its machine's boot, as its agent would.
@@ -222,7 +133,7 @@ impl World {
     /// Gives an elector that has just started the fleet's rules and classes.
     pub(crate) fn tell_rules(&mut self, node: usize) -> Result<(), Violation> {
         self.tell_borders(node)?;
-        self.feed_elector(node, ElectorInput::Rules(self.setting.rules.clone()))
+        self.feed_elector(node, ElectorInput::Rules(self.shared.setup.rules.clone()))
     }
 
     /// Adds the labels and the carbon intensity to the summaries of clusters.
@@ -232,7 +143,7 @@ impl World {
                 continue;
             };
             facts.labels = self.setting.cluster_labels[cluster].clone();
-            if let Some(rules) = &self.setting.rules {
+            if let Some(rules) = &self.shared.setup.rules {
                 rules.correct_labels(&facts.name, &mut facts.labels);
             }
             facts.carbon = Some(Arc::new(CarbonForecast::constant([600, 300, 50][cluster % 3])));
@@ -250,9 +161,8 @@ impl World {
         self.play_sources()?;
         self.play_residency()?;
         self.inform_homes()?;
-        self.scale_ranges()?;
-        self.note_reported_runs();
-        self.note_data_nodes();
+        leaders::scale_ranges(self)?;
+        self.observe(Observation::Poll)?;
         self.check_owed_rollbacks()?;
         self.check_specs_of_leads()?;
         self.check_silence_limits()
@@ -265,7 +175,8 @@ impl World {
         }
         let delay = self.rng.u64(1_000_000..6_000_000);
         self.after(delay, Event::ClockJumps);
-        self.drawn.count_sight(Sight::ClockJumped);
+        self.shared.drawn.count_sight(Sight::ClockJumped);
+        self.shared.oracles.runs.note_clock_jump();
         let small = self.rng.i64(-CLOCK_ERROR_MAX_MS..=CLOCK_ERROR_MAX_MS);
         let cluster = self.rng.usize(..=self.clusters.len());
         let mut machines = self.nodes_of(cluster);
@@ -275,7 +186,7 @@ impl World {
             error = small;
         }
         self.log.line(self.now, format_args!("the clocks of machines {machines:?} are off by {error} ms"));
-        self.setting.clock_errors_ms.extend(machines.into_iter().map(|machine| (machine, error)));
+        self.shared.setup.clock_errors_ms.extend(machines.into_iter().map(|machine| (machine, error)));
     }
 
     /// Restarts a machine or a process, or cuts a cluster off from the homes.

@@ -10,7 +10,8 @@ use codeco_protocol::ids::NodeName;
 use codeco_protocol::sources::SOURCES_LABEL;
 use codeco_protocol::workload::{PartitionPolicy, Workload};
 
-use crate::engine::invariant::{Invariant, Violation, check};
+use crate::engine::exemption::Exemption;
+use crate::engine::invariant::{Invariant, Violation, check, check_unless};
 use crate::generator::{Sight, Sourcing};
 use crate::places::{Room, Scene};
 use crate::schedules::world::World;
@@ -22,16 +23,15 @@ const GONE_KEPT_FOR: u64 = 600_000_000;
 impl World {
     /// Gives the fleet sources, if the seed has them.
     pub(crate) fn draw_sources(&mut self, seed: u64) {
-        self.setting.generator.sourcing = Sourcing::for_seed(seed);
-        if self.setting.generator.sourcing == Sourcing::None {
+        self.shared.setup.generator.sourcing = Sourcing::for_seed(seed);
+        if self.shared.setup.generator.sourcing == Sourcing::None {
             return;
         }
         for host in &mut self.nodes {
             host.config.labels.push((SOURCES_LABEL.to_owned(), "true".to_owned()));
         }
         let clusters = self.nodes.iter().map(|host| host.cluster).collect();
-        self.setting.sources =
-            Some(Sources::draw(fastrand::Rng::with_seed(!seed), clusters, self.true_wall()));
+        self.setting.sources = Some(Sources::draw(fastrand::Rng::with_seed(!seed), clusters, self.wall()));
     }
 
     /// Returns the facts of a cluster's nodes as the machine `reader` has them: those that are up, and not cut off
@@ -59,18 +59,14 @@ impl World {
     /// Checks a home's move of a copy for its source, and its reason for taking a replica from one.
     pub(super) fn check_sources_at_home(&mut self, note: &HomeNote) -> Result<(), Violation> {
         match note {
-            HomeNote::SourceGotReplica(..) => self.drawn.count_sight(Sight::SourceGotReplica),
+            HomeNote::SourceGotReplica(..) => self.shared.drawn.count_sight(Sight::SourceGotReplica),
             HomeNote::SourceLostReplica(replica, source, loss) => {
                 check(*loss != SourceLoss::Gone || self.now >= GONE_KEPT_FOR, Invariant::Follows, || {
                     format!("{source} loses {replica}, although it cannot have been gone for long")
                 })?;
             }
             HomeNote::FollowsSource(replica, from, to, _) => {
-                self.drawn.count_sight(Sight::SourceFollowedToCluster);
-                let copies = self.copies().filter(|(_, process)| process.workload.replica == *replica);
-                let left: Vec<_> =
-                    copies.map(|(_, process)| (replica.clone(), process.workload.token)).collect();
-                self.oracle.left_sources.extend(left);
+                self.shared.drawn.count_sight(Sight::SourceFollowedToCluster);
                 let is_in = |host: usize, name| self.cluster_name(self.nodes[host].cluster) == name;
                 let own = self.copies().filter(|(_, process)| process.workload.replica == *replica);
                 let own: Vec<_> = own.filter(|(host, _)| is_in(*host, from)).collect();
@@ -98,7 +94,7 @@ impl World {
         if self.setting.sources.is_none() {
             return Ok(());
         }
-        let wall = self.true_wall();
+        let wall = self.wall();
         let in_use = self.copies().flat_map(|(node, process)| {
             process.workload.spec.bound_sources().into_iter().map(move |source| (node, source))
         });
@@ -118,7 +114,7 @@ impl World {
     }
 
     /// Checks the sources of a copy that has just started.
-    pub(super) fn check_sources_of_copy(
+    pub(crate) fn check_sources_of_copy(
         &mut self,
         node: usize,
         workload: &Workload,
@@ -128,12 +124,13 @@ impl World {
         if !own.iter().any(|source| source.exclusive) {
             return Ok(());
         }
-        self.drawn.count_sight(Sight::ExclusiveCopyStarted);
+        self.shared.drawn.count_sight(Sight::ExclusiveCopyStarted);
         // An `autonomous` copy runs on while its node is silent, and starts again when that boots.
         let is_given_up = |host: usize, copy: &Workload| {
-            copy.spec.partition == PartitionPolicy::Autonomous && self.may_be_given_up(host, &copy.replica)
+            copy.spec.partition == PartitionPolicy::Autonomous
+                && self.shared.oracles.history.is_given_up(host, copy)
         };
-        let rival = self.copies().find(|(host, process)| {
+        let rivals = self.copies().filter(|(host, process)| {
             let other = &process.workload;
             process.runs()
                 && (*host, &other.replica, other.token) != (node, &workload.replica, workload.token)
@@ -143,24 +140,25 @@ impl World {
                     .bound_sources()
                     .iter()
                     .any(|held| own.iter().any(|source| source.excludes(held)))
-                && (*host == node || !(is_given_up(*host, other) || is_given_up(node, workload)))
         });
-        let rival = rival.map(|(host, process)| (host, process.workload.replica.to_string()));
-        check(rival.is_none(), Invariant::Exclusive, || {
+        let is_exempt =
+            |host, other| host != node && (is_given_up(host, other) || is_given_up(node, workload));
+        let rival = rivals
+            .map(|(host, it)| (is_exempt(host, &it.workload), host, it.workload.replica.to_string()))
+            .min();
+        let exemption = Exemption::GivenUp.when(rival.as_ref().is_some_and(|(is_exempt, ..)| *is_exempt));
+        check_unless(exemption, rival.is_none(), Invariant::Exclusive, || {
             format!("{} starts on node {node} with {own:?}, which {rival:?} has", workload.replica)
         })
     }
 
-    /// Checks a lead's move of a copy for its source, and notes the stops that sources justify.
+    /// Checks a lead's move of a copy for its source.
     pub(crate) fn check_following(&mut self, cluster: usize, note: &LeadNote) -> Result<(), Violation> {
-        if let LeadNote::StoppedForSource(replica, _, token, _) = note {
-            self.oracle.left_sources.insert((replica.clone(), *token));
-        }
-        let LeadNote::FollowsSource(replica, SourceMove { token, from, lost, to, next_id, .. }) = note else {
+        let LeadNote::FollowsSource(_, SourceMove { from, lost, to, next_id, .. }) = note else {
             return Ok(());
         };
-        self.drawn.count_sight(Sight::SourceFollowed);
-        self.oracle.left_sources.insert((replica.clone(), *token));
+        self.shared.drawn.count_sight(Sight::SourceFollowed);
+
         let host_of = |name: &NodeName| {
             self.nodes_of(cluster).into_iter().find(|node| self.nodes[*node].config.name == *name)
         };

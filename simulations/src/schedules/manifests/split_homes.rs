@@ -1,12 +1,14 @@
 //! Network partitions between the two homes. The second home is cut off together with one cluster, like a standby at a
 //! site that has lost its uplink. Users go on working on both sides. Times are in microseconds.
 
+use std::fmt::Debug;
+
 use codeco_placement::home::ClusterFacts;
 use codeco_protocol::api::{CodecoApp, Partition};
 use codeco_protocol::ids::MemberId;
 
-use super::Weather;
 use crate::generator::Dice;
+use crate::operations::Weather;
 use crate::schedules::event::Event;
 use crate::schedules::world::World;
 
@@ -46,8 +48,8 @@ impl World {
         if self.peer.is_none() {
             self.start_peer();
         }
-        if self.setting.weather == Weather::Calm {
-            self.setting.weather = Weather::Outages;
+        if self.shared.setup.weather == Weather::Calm {
+            self.shared.setup.weather = Weather::Outages;
         }
         let delay = self.rng.u64(3_000_000..10_000_000);
         self.after(delay, Event::SplitHomes);

@@ -1,0 +1,45 @@
+//! The cases in which an invariant is not enforced, each with the reason why a user would accept that.
+//!
+//! A reason that an invariant itself names is no exemption: a copy may stop for a newer decision, and a replica that
+//! fits nowhere need not run. `Waves`, `Unchanged`, `Ordered` and `Pulled` are checked only in schedules without
+//! faults, because a failover also stops and starts copies.
+
+use std::fmt::Debug;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Exemption {
+    /// A home has decided about this replica without the knowledge of the application's other home. `adoptAfter` and
+    /// `take-over` trade that for availability. It ends once one home is left and every cluster agrees with it.
+    TwoHomes,
+    /// Two homes that do not reach each other each have an application of this name.
+    Namesake,
+    /// The copy's node or cluster was given up after the copy was placed. It runs on until it hears of that.
+    GivenUp,
+    /// The copy has `coldStart: alone`, and its cluster was declared lost. It starts without asking its home.
+    StartsAlone,
+    /// An operator has declared the copy's cluster lost although it was running.
+    FalseDeclaration,
+    /// An operator has restored an older disk, and no member that it reaches knows what happened since.
+    RestoredDisk,
+    /// The home lost its disk after this request, perhaps before a standby had stored it.
+    LostDisk,
+    /// An event has reported that another home's change was kept. Partitioned homes cannot order their requests, and
+    /// `take-over` declares a home lost with all that only it knew.
+    ReportedConflict,
+    /// The run had to leave its node amid faults. A drain does not wait for a copy that has long seemed unready.
+    SeemedUnready,
+    /// The oracle cannot tell whether a node meets the service's `ASSURED` channel or energy limit, or the spread
+    /// of a job.
+    UnjudgedDemand,
+    /// The replica waits for its turn in a rollout that has stopped at a replica that fits nowhere, at a failed run or
+    /// at an empty group. Going on would exceed the disruption budget, or spread an unproven version.
+    StoppedRollout,
+    /// The copy must stop before it moves, and a broken replica uses up the disruption budget.
+    NoBudgetLeft,
+}
+
+impl Exemption {
+    pub(crate) fn when(self, applies: bool) -> Option<Self> {
+        applies.then_some(self)
+    }
+}

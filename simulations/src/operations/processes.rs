@@ -1,0 +1,116 @@
+//! What the process of a copy does by itself. Each world decides when.
+
+use codeco_placement::ledger::{LedgerInput, RuntimeFact};
+use codeco_protocol::ids::ReplicaId;
+use codeco_protocol::messages::Rejection;
+use codeco_protocol::token::Token;
+use codeco_protocol::workload::{RestartPolicy, Workload};
+
+use crate::engine::invariant::Violation;
+use crate::engine::ports::check_ports;
+use crate::engine::runtime::{Exit, Process, State};
+use crate::generator::{Dice, Sight, is_broken, sites};
+use crate::operations::Environment;
+use crate::oracles::Observation;
+use crate::places::{has_claim, has_data};
+
+fn report(
+    world: &mut impl Environment,
+    host: usize,
+    copy: Workload,
+    fact: RuntimeFact,
+) -> Result<(), Violation> {
+    world.tell_ledger(host, LedgerInput::Runtime { replica: copy.replica, token: copy.token, fact })
+}
+
+fn process(world: &mut impl Environment, host: usize, id: u64) -> Option<&mut Process> {
+    world.runtime(host)?.by_id(id)
+}
+
+/// Starts a pending process and returns its copy. A runtime refuses one whose claim is missing, and the guard a `fence`
+/// copy without a lease.
+pub(crate) fn start(
+    world: &mut impl Environment,
+    host: usize,
+    id: u64,
+) -> Result<Option<Workload>, Violation> {
+    let clock = world.clock(host);
+    let lacks_claim = world.draws_manifests() && !world.setup().claims.contains(&host);
+    let Some(runtime) = world.runtime(host) else { return Ok(None) };
+    let has_lease = runtime.lease_holds(clock);
+    let Some(process) = runtime.by_id(id).filter(|it| it.state == State::Pending) else { return Ok(None) };
+    let copy = process.workload.clone();
+    if has_claim(&copy.spec) && lacks_claim {
+        runtime.remove(&copy.replica, copy.token);
+        world.shared().drawn.count_sight(Sight::ClaimRefused);
+        world.trace(format_args!("node {host} lacks the claim of {}", copy.replica));
+        let rejection = Rejection::NoVolume(format!("no claim {}", sites::CLAIM));
+        return report(world, host, copy, RuntimeFact::Rejected(rejection)).map(|()| None);
+    }
+    if process.needs_lease() && !has_lease {
+        runtime.remove(&copy.replica, copy.token);
+        return report(world, host, copy, RuntimeFact::Fenced).map(|()| None);
+    }
+    process.state = State::Running;
+    if let Some(name) = world.node(host).map(|node| node.config.name.clone()) {
+        world.trace(format_args!("{name} runs {} {}", copy.replica, copy.token));
+    }
+    if has_data(&copy.spec) {
+        world.shared().drawn.count_sight(Sight::CopyWithDataStarted);
+    }
+    if copy.spec.schedule().is_some() {
+        world.shared().drawn.count_sight(Sight::ScheduledRunStarted);
+    }
+    world.observe(Observation::Started { host, copy: &copy })?;
+    if world.draws_manifests()
+        && let Some(node) = world.node(host)
+    {
+        check_ports(node.config, node.runtime, &copy)?;
+    }
+    Ok(Some(copy))
+}
+
+/// Makes a process ready and returns its copy, unless its version is broken.
+pub(crate) fn become_ready(
+    world: &mut impl Environment,
+    host: usize,
+    id: u64,
+) -> Result<Option<Workload>, Violation> {
+    let process = process(world, host, id).filter(|it| it.runs() && !is_broken(&it.workload.spec));
+    let Some(process) = process else { return Ok(None) };
+    process.state = State::Ready;
+    let copy = process.workload.clone();
+    let cluster = world.cluster_of(host);
+    world.shared().setup.ranges.iter_mut().for_each(|ranges| ranges.note_ready(cluster, &copy));
+    world.observe(Observation::Ready(&copy.replica))?;
+    Ok(Some(copy))
+}
+
+/// Ends a job's process, unless it is being stopped. With `OnFailure` and no limit, it is retried until it succeeds.
+pub(crate) fn end(world: &mut impl Environment, host: usize, id: u64) -> Result<(), Violation> {
+    let running = process(world, host, id).filter(|it| it.runs() && !it.stopping);
+    let Some(copy) = running.map(|it| it.workload.clone()) else { return Ok(()) };
+    let fails = copy.spec.restart_policy_after(u32::MAX) == RestartPolicy::Never
+        && (is_broken(&copy.spec) || world.rng().chance(25));
+    let exit = if fails { Exit::Failure } else { Exit::Success };
+    if let Some(process) = process(world, host, id) {
+        process.exit = Some(exit);
+    }
+    world.shared().drawn.count_sight(if fails { Sight::RunFailed } else { Sight::RunCompleted });
+    world.trace(format_args!("node {host} ends {} {}: {exit:?}", copy.replica, copy.token));
+    world.observe(Observation::Ended { host, copy: &copy, exit })?;
+    report(world, host, copy, exit.fact())
+}
+
+/// Checks a ledger's first order to stop a process, before the runtime obeys it. Returns that process.
+pub(crate) fn check_stop(
+    world: &mut impl Environment,
+    host: usize,
+    replica: &ReplicaId,
+    token: Token,
+) -> Result<Option<Process>, Violation> {
+    let process = world.node(host).and_then(|node| node.runtime.process(replica, token));
+    let Some(process) = process.filter(|it| !it.stopping).cloned() else { return Ok(None) };
+    world.observe(Observation::Stopping { host, process: &process })?;
+    Ok(Some(process))
+}

@@ -1,0 +1,126 @@
+//! A replica with data starts on the node on which it was ready last, unless its owner or an operator says otherwise.
+//! A node that is merely unreachable is no reason to leave.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Debug;
+
+use codeco_placement::home::{HomeNote, HomeRecord};
+use codeco_placement::lead::LeadNote;
+use codeco_protocol::ids::{AppUid, ReplicaId, ServiceName};
+use codeco_protocol::messages::RunPhase;
+use codeco_protocol::workload::{PartitionPolicy, Workload};
+
+use crate::engine::exemption::Exemption;
+use crate::engine::invariant::{Invariant, Violation, check, check_unless};
+use crate::oracles::{Evidence, Fate, Observation};
+use crate::places::{Place, Room, Scene, Spot, has_data};
+
+#[derive(Debug, Default)]
+pub(crate) struct Data {
+    /// The last copy with data that its home has known to be ready, and its node.
+    last_ready: BTreeMap<Place, (usize, Workload)>,
+    /// The nodes on which a service has ever started a copy with data.
+    hosts: BTreeSet<(AppUid, ServiceName, usize)>,
+    /// The replicas that have started away from their data, and those for which an event has said so.
+    moved: BTreeSet<ReplicaId>,
+    reported: BTreeSet<ReplicaId>,
+}
+
+impl Data {
+    pub(super) fn observe(
+        &mut self,
+        evidence: &Evidence<'_, impl Scene>,
+        seen: Observation<'_>,
+    ) -> Result<(), Violation> {
+        let scene = evidence.scene;
+        match seen {
+            Observation::HomeRecord { record: HomeRecord::Applied { spec, .. }, .. } => {
+                self.last_ready.retain(|place, _| place.outlasts(spec));
+            }
+            // A version without volumes may go anywhere, and a later one with volumes begins there.
+            Observation::HomeRecord { record: HomeRecord::Mandated { replica, .. }, .. }
+                if scene.service_of(replica).is_some_and(|service| !has_data(&service.spec)) =>
+            {
+                let spot = Spot::Index(replica.index);
+                self.last_ready.remove(&Place { app: replica.app, service: replica.service.clone(), spot });
+            }
+            Observation::HomeNote(HomeNote::DataLeft(replica, ..))
+            | Observation::LeadNote { note: LeadNote::DataLeft(replica, ..), .. } => {
+                self.reported.insert(replica.clone());
+            }
+            Observation::Started { host, copy } if has_data(&copy.spec) => {
+                self.check_start(evidence, host, copy)?
+            }
+            Observation::Started { host, copy } => _ = self.last_ready.remove(&scene.place_of(host, copy)),
+            Observation::Poll => self.note_ready_copies(scene),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn note_ready_copies(&mut self, scene: &impl Scene) {
+        for (host, process) in scene.copies().filter(|(_, it)| !it.stopping && has_data(&it.workload.spec)) {
+            let copy = &process.workload;
+            let is_reported = scene.assignment(&copy.replica).is_some_and(|held| {
+                held.phase == Some(RunPhase::Ready)
+                    && !held.recalling
+                    && held.accepted.as_ref().is_some_and(|(.., token)| *token == copy.token)
+            });
+            // After a change of `each` the place of an outdated copy is gone, and would be a new one if it came back.
+            if is_reported
+                && scene.service_of(&copy.replica).is_some_and(|it| it.spec.each() == copy.spec.each())
+            {
+                self.last_ready.insert(scene.place_of(host, copy), (host, copy.clone()));
+            }
+        }
+    }
+
+    fn check_start(
+        &mut self,
+        evidence: &Evidence<'_, impl Scene>,
+        host: usize,
+        copy: &Workload,
+    ) -> Result<(), Violation> {
+        let Evidence { scene, history, ownership } = *evidence;
+        let replica = &copy.replica;
+        self.hosts.insert((replica.app, replica.service.clone(), host));
+        let place = scene.place_of(host, copy);
+        let Some((last_host, last)) = self.last_ready.get(&place).cloned() else { return Ok(()) };
+        // A node that was given up starts its old copy again when it boots, until its leader says otherwise.
+        let is_stray = history.is_given_up(host, copy) && last.token > copy.token;
+        let exemption = Exemption::GivenUp.when(is_stray).or(ownership.exemption(replica));
+        let is_lost = history.is_declared_gone(last_host, &last)
+            || history.is_any_since(Fate::Lost, &last.replica, last.token.mandate)
+            || history.is(Fate::Dropped, &last.replica, last.token.mandate);
+        if last_host != host && !is_stray {
+            self.last_ready.remove(&place);
+            if exemption.is_none() && !is_lost && !history.is_given_up(last_host, &last) {
+                self.moved.insert(replica.clone());
+            }
+        }
+        let mut since = history.specs(replica.app).iter().filter(|(it, _)| *it >= last.spec.generation);
+        let may_leave = is_lost
+            // A selector that excludes the node is its owner's word.
+            || scene.service_of(replica).is_none_or(|service| !scene.is_selected(last_host, service))
+            || since.any(|(_, spec)| spec.manifest_json.contains("leaveBehind"))
+            // In a drain, a copy that leaves a checkpoint moves on.
+            || (last.spec.partition == PartitionPolicy::Fence && history.was_drained(scene, last_host, &last));
+        check_unless(exemption, last_host == host || may_leave, Invariant::Data, || {
+            format!("{replica} {} starts on node {host}, and its data is on node {last_host}", copy.token)
+        })
+    }
+
+    /// Checks that an event has reported each move. It may follow the start, so this is left to the end.
+    pub(super) fn check_moves_are_reported(&self) -> Result<(), Violation> {
+        self.moved.iter().try_for_each(|replica| {
+            check(self.reported.contains(replica), Invariant::Data, || {
+                format!("{replica} has left its data without an event")
+            })
+        })
+    }
+
+    /// Returns `true` if the place's service has ever started a copy with data on `host`.
+    pub(crate) fn has_been_on(&self, place: &Place, host: usize) -> bool {
+        self.hosts.contains(&(place.app, place.service.clone(), host))
+    }
+}
