@@ -124,7 +124,7 @@ fn schedules_of_regression_seeds_keep_invariants() {
 #[test]
 #[ignore = "slow; `.ci/run` runs it for every change"]
 fn schedules_with_manifests_of_regression_seeds_keep_invariants() {
-    for seed in [284, 1_185, 3_140, 3_252, 3_901, 5_670, 9_403_181] {
+    for seed in [284, 1_185, 3_140, 3_252, 3_901, 5_670, 9_403_181, 84_001_017, 84_002_448, 84_002_985] {
         Draw::Manifests.search(seed).unwrap_or_else(|failure| panic!("{failure}"));
     }
 }

@@ -4,9 +4,12 @@
 //!
 //! Bids and safety rules follow the newest specification, so the last good version stands in only if they suit both.
 
+use std::ops::Bound;
+
 use codeco_protocol::extension::{Extension, numbers};
 use codeco_protocol::ids::{AppUid, ClusterName, ServiceName};
 use codeco_protocol::messages::{DrainOutlook, RunPhase};
+use codeco_protocol::units::BootTime;
 use codeco_protocol::workload::{LastGoodVersion, WorkloadSpec};
 
 use super::overrides::Overrides;
@@ -223,7 +226,7 @@ impl Home {
     }
 
     /// Notes the rollouts that have failed, and forgets the last good version of those that are finished.
-    pub(super) fn review_last_good(&mut self, uid: AppUid, out: &mut Vec<HomeOutput>) {
+    pub(super) fn review_last_good(&mut self, now: BootTime, uid: AppUid, out: &mut Vec<HomeOutput>) {
         let Some(app) = self.app(uid).filter(|app| !app.deleting && !app.is_awaiting_keepers()) else {
             return;
         };
@@ -232,8 +235,10 @@ impl Home {
         for (name, good) in &app.last_good {
             match app.service(&good.service.name).filter(|it| !it.spec.is_job()) {
                 Some(service) if !self.is_rolled_out(app, service) => {
-                    if app.is_rollout_stopped(service) {
-                        verdicts.push((name.clone(), Some(service.spec.generation)));
+                    if app.has_rollout_failed(service) {
+                        if !app.has_failed_version(service) {
+                            verdicts.push((name.clone(), Some(service.spec.generation)));
+                        }
                     } else if good.failed_generation.is_some() && self.serves_somewhere(app, service) {
                         verdicts.push((name.clone(), None));
                     }
@@ -241,6 +246,7 @@ impl Home {
                 _ => finished.push(forget_record(uid, name)),
             }
         }
+        let has_news = !verdicts.is_empty() || !finished.is_empty();
         for (name, failed_generation) in verdicts {
             if let Some(good) = self.apps.get_mut(&uid).and_then(|app| app.last_good.get_mut(&name)) {
                 good.failed_generation = failed_generation;
@@ -248,6 +254,10 @@ impl Home {
         }
         for record in finished {
             self.record(record, out);
+        }
+        if has_news {
+            // The rollout has just been planned without this knowledge.
+            self.advance_rollouts(now, (Bound::Included(uid), Bound::Included(uid)), out);
         }
     }
 }

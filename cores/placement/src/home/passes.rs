@@ -135,7 +135,7 @@ impl Home {
         self.decide_bids(now, apps, out);
         self.ask_for_bids(now, apps, out);
         scopes().for_each(|scope| self.advance_rollouts(now, scope, out));
-        apps.iter().for_each(|uid| self.review_last_good(*uid, out));
+        apps.iter().for_each(|uid| self.review_last_good(now, *uid, out));
         self.repeat_offers(now, apps, out);
         self.send_backups(now, apps, out);
         self.complete_deletions(now, apps, out);

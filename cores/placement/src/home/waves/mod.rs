@@ -134,10 +134,12 @@ impl App {
         site.is_some_and(|site| site.serves_newest)
     }
 
-    /// Returns `true` if a service's rollout has stalled or failed.
-    pub(super) fn is_rollout_stopped(&self, service: &ServiceSpec) -> bool {
+    /// Returns `true` if a broken copy has stopped a service's rollout. A cluster that is merely slow, unreachable or full
+    /// says nothing about the version.
+    pub(super) fn has_rollout_failed(&self, service: &ServiceSpec) -> bool {
         let run = self.waves.runs.get(&service.name);
-        self.stalled(&service.name).is_some() || run.is_some_and(|run| run.phase == RolloutPhase::Stopped)
+        self.stalled(&service.name).is_some()
+            || run.is_some_and(|run| run.sites.values().any(|site| site.has_shown_failure))
     }
 
     /// Returns `true` if a pinned replica's first copy must wait for its wave, because no earlier version can stand in.
