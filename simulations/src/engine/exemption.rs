@@ -4,8 +4,6 @@
 //! fits nowhere need not run. `Waves`, `Unchanged`, `Ordered` and `Pulled` are checked only in schedules without
 //! faults, because a failover also stops and starts copies.
 
-use std::fmt::Debug;
-
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Exemption {
     /// A home has decided about this replica without the knowledge of the application's other home. `adoptAfter` and

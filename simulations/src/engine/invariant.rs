@@ -1,7 +1,6 @@
 //! The invariants that the simulations check, and their violations.
 
 use std::fmt;
-use std::fmt::Debug;
 
 use crate::engine::exemption::Exemption;
 use crate::engine::tally::Tally;

@@ -1,7 +1,6 @@
 //! The last placement of each replica, from which moves are counted.
 
 use std::collections::BTreeMap;
-use std::fmt::Debug;
 
 use codeco_protocol::ids::{NodeName, ReplicaId};
 use codeco_protocol::token::MandateId;

@@ -5,7 +5,6 @@
 //! expires. A reboot kills all of them.
 
 use std::collections::BTreeMap;
-use std::fmt::Debug;
 
 use codeco_placement::ledger::RuntimeFact;
 use codeco_protocol::checkpoint::Reference;

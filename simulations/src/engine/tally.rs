@@ -4,7 +4,6 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::fmt::Debug;
 
 use crate::engine::exemption::Exemption;
 use crate::engine::invariant::Invariant;

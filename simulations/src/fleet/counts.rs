@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::fmt::Debug;
 
 use super::scenario::{FaultKind, Scenario};
 use super::world::World;

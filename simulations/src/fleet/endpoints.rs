@@ -5,7 +5,6 @@
 //! until the home accepts it.
 
 use std::collections::BTreeMap;
-use std::fmt::Debug;
 
 use codeco_placement::spec::app_spec;
 use codeco_protocol::ids::AppUid;

@@ -1,8 +1,6 @@
 //! Feeds a home its view of the fleet, at the pace of `codeco_actors::acm::clusters`. A `host` is the index
 //! of a machine, and times are in microseconds.
 
-use std::fmt::Debug;
-
 use codeco_membership::{Liveness, View};
 use codeco_placement::clusters::{clusters_of, keepers_of, peer_changes_of};
 use codeco_placement::home::{HomeInput, ReportedNode};

@@ -1,7 +1,6 @@
 //! Simulated machines: the state that outlives a process, and the process itself. Times are in microseconds.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Debug;
 
 use codeco_placement::election::elector::{ElectionRecord, ElectorConfig};
 use codeco_placement::home::HomeRecord;

@@ -2,7 +2,6 @@
 //!
 //! An act is a fault, a user request or an operator command. Its field `lot` is its own random seed.
 
-use std::fmt::Debug;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use serde::Serialize;

@@ -5,7 +5,6 @@
 //! that drops packets.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Debug;
 
 use codeco_membership::RingConfig;
 use codeco_placement::election::elector::{ElectorConfig, ElectorInput, founding_journal};

@@ -1,7 +1,6 @@
 //! Draws manifests as YAML, from every field of the application model.
 
-use std::fmt;
-use std::fmt::{Debug, Display};
+use std::fmt::{self, Display};
 
 use codeco_protocol::api::{API_VERSION, CodecoApp, KIND, load_manifests};
 

@@ -1,12 +1,10 @@
-//! What users, operators and processes do, written once for schedules and fleets. Each world is an [`Environment`].
+//! The actions of users, operators and processes, shared by schedules and fleets. Each world is an [`Environment`].
 //! A `host` is the index of a machine, and times are in microseconds.
 
 pub(crate) mod leaders;
 pub(crate) mod processes;
 pub(crate) mod requests;
 mod setup;
-
-use std::fmt::Debug;
 
 use codeco_placement::election::elector::ElectorInput;
 use codeco_placement::home::{Home, HomeOutput};

@@ -1,4 +1,4 @@
-//! What the process of a copy does by itself. Each world decides when.
+//! The events that the process of a copy causes by itself. Each world decides when they happen.
 
 use codeco_placement::ledger::{LedgerInput, RuntimeFact};
 use codeco_protocol::ids::ReplicaId;

@@ -1,7 +1,6 @@
 //! The choices and surroundings of a run with generated manifests. Wall times are in milliseconds.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Debug;
 use std::sync::Arc;
 
 use codeco_placement::ledger::LedgerConfig;

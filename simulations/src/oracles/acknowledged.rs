@@ -3,7 +3,6 @@
 //! A request that got no answer may be in force too, and a manifest with `autoRollback` may have been rolled back.
 
 use std::collections::BTreeMap;
-use std::fmt::Debug;
 
 use codeco_placement::home::HomeNote;
 use codeco_protocol::api::RolledBack;

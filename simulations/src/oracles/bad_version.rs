@@ -3,7 +3,6 @@
 //! A copy in a cluster that was declared lost is not counted: it restarts before its cluster reaches the home.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Debug;
 
 use codeco_placement::home::HomeNote;
 use codeco_protocol::api::RolloutPhase;

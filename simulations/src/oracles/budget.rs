@@ -1,7 +1,6 @@
 //! Leaders knowingly stop no more serving replicas of a counted service than its disruption budget allows.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Debug;
 
 use codeco_placement::election::elector::Elector;
 use codeco_placement::home::HomeRecord;

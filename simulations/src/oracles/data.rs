@@ -2,7 +2,6 @@
 //! A node that is merely unreachable is no reason to leave.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Debug;
 
 use codeco_placement::home::{HomeNote, HomeRecord};
 use codeco_placement::lead::LeadNote;

@@ -1,7 +1,6 @@
-//! What homes, leaders and operators have decided about each assignment and each copy. It checks nothing.
+//! The decisions of homes, leaders and operators about each assignment and each copy. It checks nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Debug;
 
 use codeco_placement::election::elector::Elector;
 use codeco_placement::home::{AppSpec, HomeNote, HomeRecord, ServiceSpec};

@@ -1,7 +1,6 @@
 //! A cluster has one acting leader, which knows every assignment that its predecessors have accepted.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Debug;
 
 use codeco_placement::lead::{LeadNote, LeadRecord};
 use codeco_protocol::ids::ReplicaId;

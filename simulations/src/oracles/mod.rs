@@ -16,8 +16,6 @@ pub(crate) mod settled;
 mod single;
 mod stops;
 
-use std::fmt::Debug;
-
 use codeco_placement::home::{HomeNote, HomeRecord};
 use codeco_placement::lead::{LeadNote, LeadRecord};
 use codeco_placement::ledger::LedgerRecord;
@@ -98,7 +96,7 @@ pub(crate) struct Oracles {
     pub(crate) bad_version: Option<BadVersion>,
 }
 
-/// What an oracle may read beside its own state.
+/// The state that an oracle may read beside its own.
 struct Evidence<'a, S> {
     scene: &'a S,
     history: &'a history::History,

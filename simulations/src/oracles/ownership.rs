@@ -1,7 +1,6 @@
 //! The homes of each application, and the replicas to which [`Exemption::TwoHomes`] applies. It checks nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Debug;
 
 use codeco_placement::home::{App, HomeRecord};
 use codeco_protocol::ids::{AppUid, ReplicaId};

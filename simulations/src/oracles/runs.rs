@@ -3,7 +3,6 @@
 //! A job may run twice if it ends while its node is cut off. So an end counts only once its home has heard of it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Debug;
 
 use codeco_placement::extensions::ExtensionChange;
 use codeco_placement::home::{App, HomeRecord, ServiceSpec};

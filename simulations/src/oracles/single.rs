@@ -2,7 +2,6 @@
 //! returned, or for an application that was removed.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Debug;
 
 use codeco_placement::home::HomeRecord;
 use codeco_placement::ledger::LedgerRecord;

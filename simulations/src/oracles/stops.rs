@@ -1,7 +1,6 @@
 //! I6: a leader stops a running copy only for a newer decision, and a node only on its leader's order.
 
 use std::collections::BTreeSet;
-use std::fmt::Debug;
 
 use codeco_placement::lead::Mandate;
 use codeco_protocol::ids::ReplicaId;
@@ -77,8 +76,9 @@ fn check_order(
         || history.is(Fate::Returned, replica, token.mandate)
         || history.is_any_since(Fate::ReturnedByLeader, replica, token.mandate)
         || history.may_update(copy)
-// A leader that had no copy has taken the newest version without a permission.
-|| (history.is_given_up(host, copy) && mandate.is_some_and(|it| it.spec.generation > copy.spec.generation));
+        // A leader that had no copy has taken the newest version without a permission.
+        || (history.is_given_up(host, copy)
+            && mandate.is_some_and(|it| it.spec.generation > copy.spec.generation));
     // A copy that is not ready keeps its predecessor on a drained node.
     let holds_up_drain = !process.serves(replica)
         && processes()

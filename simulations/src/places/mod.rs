@@ -11,7 +11,6 @@ mod sources;
 mod views;
 
 use std::collections::BTreeMap;
-use std::fmt::Debug;
 use std::ops::Range;
 
 use codeco_placement::election::elector::Elector;
@@ -68,7 +67,7 @@ impl Place {
     }
 }
 
-/// What a home cannot know about one of its applications.
+/// The facts that a home cannot know about one of its applications.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Outlook {
     /// The cluster of the home, if that is an agent. Such a home does not know the nodes of other clusters.

@@ -2,8 +2,6 @@
 //!
 //! A replica need not run, or be updated, if no node fits it or has its claim.
 
-use std::fmt::Debug;
-
 use codeco_placement::home::{App, Home, RolloutWait, ServiceSpec};
 use codeco_placement::lead::{Lead, Mandate};
 use codeco_placement::ledger::Maintenance;

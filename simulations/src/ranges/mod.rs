@@ -7,7 +7,6 @@ mod oracle;
 mod orders;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Debug;
 
 use codeco_placement::home::{AppSpec, HomeRecord, ServiceSpec};
 use codeco_placement::lead::LeadNote;

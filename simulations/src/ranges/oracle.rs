@@ -1,7 +1,6 @@
 //! The checks of a lead's ranges after each of its steps.
 
 use std::collections::BTreeMap;
-use std::fmt::Debug;
 
 use codeco_placement::lead::{Lead, Mandate};
 use codeco_placement::rules::attempt::Stage;

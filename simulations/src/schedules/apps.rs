@@ -2,8 +2,6 @@
 //!
 //! A schedule is one simulated run. Its chore, if it has one, is a special operator action that it tests.
 
-use std::fmt::Debug;
-
 use codeco_placement::home::{AppSpec, ServiceSpec};
 use codeco_placement::ledger::{LedgerInput, Maintenance};
 use codeco_protocol::demands::Demands;

@@ -1,7 +1,6 @@
 //! The next `fence` copy gets the checkpoint of its predecessor. A simulated checkpoint is the text of its copy's token.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Debug;
 
 use codeco_protocol::checkpoint::Checkpoint;
 use codeco_protocol::ids::ReplicaId;

@@ -3,8 +3,6 @@
 //!
 //! A site is a cluster, and times are in microseconds.
 
-use std::fmt::Debug;
-
 use codeco_placement::election::elector::{ElectionRecord, ElectorConfig};
 use codeco_placement::home::HomeRecord;
 use codeco_placement::lead::LeadConfig;

@@ -3,7 +3,6 @@
 //! tick.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Debug;
 
 use codeco_placement::election::elector::{ElectionRecord, Elector, ElectorConfig};
 use codeco_placement::home::{ClusterFacts, Home, HomeConfig, HomeRecord};

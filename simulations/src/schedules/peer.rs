@@ -4,8 +4,6 @@
 //! A chore is the special operator action that a run tests. A site is a cluster, and times are in
 //! microseconds.
 
-use std::fmt::Debug;
-
 use codeco_placement::home::{
     Claim, ClusterFacts, Home, HomeConfig, HomeInput, HomeOutput, HomeRecord, PeerOverview,
 };

@@ -2,7 +2,6 @@
 //!
 //! A chore is the special operator action that a schedule tests, such as restoring the home from a backup.
 
-use std::fmt::Debug;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use crate::engine::invariant::{Invariant, Violation};

@@ -2,7 +2,6 @@
 //! moves per second never exceed the rate limit.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::fmt::Debug;
 
 use codeco_placement::lead::{Lead, Mandate};
 use codeco_placement::rules::attempt::Stage;

@@ -11,8 +11,6 @@ mod i8_converges;
 mod queues;
 mod views;
 
-use std::fmt::Debug;
-
 use crate::engine::placements::LastPlacements;
 
 pub(crate) use brakes::{BrakeOracle, NodeReportSummary};

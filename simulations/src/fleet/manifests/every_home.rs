@@ -4,7 +4,6 @@
 //! microseconds.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Debug;
 
 use codeco_membership::View;
 use codeco_placement::every_home::{Recipients, published_drains};

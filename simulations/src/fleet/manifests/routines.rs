@@ -3,7 +3,6 @@
 //! A `host` is the index of a machine, and times are in microseconds unless their name says otherwise.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Debug;
 use std::sync::Arc;
 
 use codeco_placement::election::elector::ElectorInput;

@@ -1,7 +1,6 @@
 //! The surroundings of the cores: labels, claims, rules and wall clocks. A `host` is the index of a machine.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Debug;
 
 use codeco_protocol::units::WallTime;
 

@@ -1,7 +1,5 @@
 //! The invariants and key performance indicators (KPIs) that a run was checked against, and how it stood to each.
 
-use std::fmt::Debug;
-
 use serde::Serialize;
 
 use super::catalog::{ENTRIES, Scope};

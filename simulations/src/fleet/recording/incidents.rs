@@ -3,7 +3,6 @@
 //! An act draws its targets while it is executed. So they are found by comparing the machines before and after it.
 
 use std::collections::{BTreeSet, VecDeque};
-use std::fmt::Debug;
 
 use codeco_protocol::units::MilliCpu;
 use serde::Serialize;

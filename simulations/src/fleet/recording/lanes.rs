@@ -1,7 +1,6 @@
 //! The leads of each cluster over time, and the choice of the clusters that get a lane.
 
 use std::collections::BTreeMap;
-use std::fmt::Debug;
 
 use serde::Serialize;
 

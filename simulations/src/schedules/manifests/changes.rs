@@ -5,7 +5,6 @@
 //! until the next order that may move its copies.
 
 use std::collections::BTreeSet;
-use std::fmt::Debug;
 
 use codeco_placement::home::ServiceSpec;
 use codeco_placement::ledger::Maintenance;

@@ -1,7 +1,6 @@
 //! The history of the invariants that only schedules check.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Debug;
 
 use codeco_placement::home::{AppSpec, HomeNote, HomeRecord, RollbackObstacle};
 use codeco_placement::run_list::RunList;

@@ -2,7 +2,6 @@
 //! microseconds.
 
 use std::collections::BTreeMap;
-use std::fmt::Debug;
 
 use codeco_protocol::extension::Extension;
 use codeco_protocol::ids::{MemberId, ReplicaId};

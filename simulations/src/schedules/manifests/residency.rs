@@ -5,7 +5,6 @@
 //! on with the bytes, and looks where they arrive.
 
 use std::collections::BTreeMap;
-use std::fmt::Debug;
 use std::sync::Arc;
 
 use codeco_placement::election::elector::ElectorInput;

@@ -2,7 +2,6 @@
 //! times in milliseconds.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Debug;
 use std::sync::Arc;
 
 use codeco_placement::election::elector::ElectorInput;

@@ -1,8 +1,6 @@
 //! Network partitions between the two homes. The second home is cut off together with one cluster, like a standby at a
 //! site that has lost its uplink. Users go on working on both sides. Times are in microseconds.
 
-use std::fmt::Debug;
-
 use codeco_placement::home::ClusterFacts;
 use codeco_protocol::api::{CodecoApp, Partition};
 use codeco_protocol::ids::MemberId;
