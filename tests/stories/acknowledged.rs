@@ -8,10 +8,10 @@ use codeco_tests::{Fleet, FleetShape, Lease, Story, processes_mentioning, story}
 
 pub(crate) const STORIES: &[Story] = &[
     story!(last_acknowledged_request_runs_after_each_kind_of_fault, members: 5),
+    story!(agent_creates_no_second_application_under_a_name_that_it_shows, members: 7),
     story!(long_last_acknowledged_request_runs_through_thirty_minutes_of_faults, members: 5),
 ];
 
-const AGENTS: usize = 4;
 /// Long enough for a standby to adopt, and for requests to reach both homes.
 const FAULT_DURATION: Duration = Duration::from_secs(25);
 
@@ -29,6 +29,7 @@ type Versions = Vec<u32>;
 
 struct User {
     fleet: Fleet,
+    agents: usize,
     rng: fastrand::Rng,
     /// The last version that was requested.
     version: u32,
@@ -38,13 +39,19 @@ struct User {
 }
 
 impl User {
-    fn new() -> Self {
+    fn new(clusters: usize) -> Self {
         let seed = std::env::var("CODECO_TEST_SEED").ok().and_then(|text| text.parse().ok()).unwrap_or(1);
         println!("seed {seed}; another one: CODECO_TEST_SEED=N");
-        let fleet =
-            Fleet::start_with(FleetShape { clusters: 2, nodes: 2, lease: Lease::Short }, true).unwrap();
+        let fleet = Fleet::start_with(FleetShape { clusters, nodes: 2, lease: Lease::Short }, true).unwrap();
         std::fs::write(fleet.state().join("server.sh"), "trap exit TERM\nsleep 3600 & wait\n").unwrap();
-        Self { fleet, rng: fastrand::Rng::with_seed(seed), version: 0, app: String::new(), allowed: vec![] }
+        Self {
+            fleet,
+            agents: 2 * clusters,
+            rng: fastrand::Rng::with_seed(seed),
+            version: 0,
+            app: String::new(),
+            allowed: vec![],
+        }
     }
 
     fn server(&self) -> String {
@@ -53,9 +60,10 @@ impl User {
 
     /// Runs a command at an agent, or at the hub if `member` is past the agents.
     fn run_at(&self, member: usize, arguments: &[&str]) -> Result<String, String> {
-        let outcome = match member {
-            0..AGENTS => self.fleet.codeco_at(member, arguments),
-            _ => self.fleet.codeco_at_hub(arguments),
+        let outcome = if member < self.agents {
+            self.fleet.codeco_at(member, arguments)
+        } else {
+            self.fleet.codeco_at_hub(arguments)
         };
         outcome.map_err(|error| error.to_string())
     }
@@ -96,7 +104,7 @@ spec:
     fn work(&mut self) {
         let began = Instant::now();
         while began.elapsed() < FAULT_DURATION {
-            let member = self.rng.usize(..=AGENTS);
+            let member = self.rng.usize(..=self.agents);
             let app = format!("app/{}", self.app);
             // A member that does not know the application would create another one of that name.
             if self.run_at(member, &["get", &app]).is_ok() {
@@ -136,7 +144,7 @@ spec:
     fn live_through(&mut self, fault: Fault) {
         if self.fleet.apps().unwrap().is_empty() {
             self.app = format!("app-{}", self.version);
-            self.apply(AGENTS);
+            self.apply(self.agents);
             self.settle();
         }
         println!("{fault:?}");
@@ -155,7 +163,7 @@ spec:
                 self.fleet.write_context().unwrap();
             }
             Fault::DeadAgent => {
-                let agent = self.rng.usize(..AGENTS);
+                let agent = self.rng.usize(..self.agents);
                 self.fleet.local.kill_agent(agent);
                 self.work();
                 self.fleet.local.start_agent(agent).unwrap();
@@ -170,7 +178,7 @@ spec:
     fn await_one_home(&self) {
         let agreed = self.fleet.until("at most one member is the home", |_| {
             let mut homes = Vec::new();
-            for member in 0..=AGENTS {
+            for member in 0..=self.agents {
                 let list: serde_json::Value =
                     serde_json::from_str(&self.run_at(member, &["get", "apps", "-o", "json"])?).unwrap();
                 // Only the home itself leaves this field out.
@@ -186,14 +194,30 @@ spec:
 
 fn last_acknowledged_request_runs_after_each_kind_of_fault() {
     for fault in FAULTS {
-        User::new().live_through(fault);
+        User::new(2).live_through(fault);
     }
 }
 
 fn long_last_acknowledged_request_runs_through_thirty_minutes_of_faults() {
-    let (mut user, began) = (User::new(), Instant::now());
+    let (mut user, began) = (User::new(2), Instant::now());
     while began.elapsed() < Duration::from_mins(30) {
         let fault = user.rng.choice(FAULTS).unwrap();
         user.live_through(fault);
+    }
+}
+
+fn agent_creates_no_second_application_under_a_name_that_it_shows() {
+    let mut user = User::new(3);
+    let home = 5;
+    user.app = "till".to_owned();
+    user.apply(home);
+    user.settle();
+    let accepted = user.allowed.clone();
+
+    user.fleet.local.kill_hub();
+    for member in 0..home {
+        user.fleet.until("the agent shows it", |_| user.run_at(member, &["get", "app/till"])).unwrap();
+        user.apply(member);
+        assert_eq!(user.allowed, accepted, "at member {member}");
     }
 }

@@ -49,12 +49,43 @@ impl MemberFleet {
         Ok(ended)
     }
 
-    /// Fails if gossip shows that another member is the home of the name, and this one is not.
+    /// Fails if another member is the home of the name, and this one is not.
     pub(super) async fn ensure_unclaimed(
         &self,
         namespace: &Namespace,
         name: &AppName,
     ) -> Result<(), ApiError> {
+        self.ensure_no_gossiped_home(namespace, name).await?;
+        self.ensure_no_listed_home(namespace, name).await
+    }
+
+    /// Asks the members that `codeco get` asks. Gossip alone can miss an application: an agent hears few members of other
+    /// clusters, and the view of an unreachable home may predate its adoption.
+    async fn ensure_no_listed_home(&self, namespace: &Namespace, name: &AppName) -> Result<(), ApiError> {
+        let shared_state = &self.member.shared_state;
+        let is_gossiped =
+            Directory::read(shared_state, |entries, _| entries.named(Some(namespace), name).next().is_some());
+        if shared_state.own.is_hub() && !is_gossiped {
+            return Ok(());
+        }
+        let key = (namespace.clone(), name.clone());
+        if self.read_home(move |home| home.find(&key.0, &key.1).is_some()).await? {
+            return Ok(());
+        }
+        let filter =
+            Filter { namespace: Some(namespace.clone()), app: Some(name.clone()), ..Filter::default() };
+        let (apps, _) = self.all_apps(&filter).await?;
+        let elsewhere = apps.iter().filter(|found| found.home.is_some() && !found.app.deleting);
+        let listed: Vec<_> = elsewhere.map(|found| (found.app.epoch, found.uid)).collect();
+        let newest =
+            self.read_home(move |home| listed.into_iter().filter(|(_, uid)| !home.has_deleted(*uid)).max());
+        match newest.await? {
+            Some((epoch, _)) => Err(self.other_home_error(namespace, name, epoch.owner)),
+            None => Ok(()),
+        }
+    }
+
+    async fn ensure_no_gossiped_home(&self, namespace: &Namespace, name: &AppName) -> Result<(), ApiError> {
         let (own_id, began) = (self.member.shared_state.own.id, Instant::now());
         let claims: Vec<_> = Directory::read(&self.member.shared_state, |entries, views| {
             let named = entries.named(Some(namespace), name);
