@@ -326,8 +326,8 @@ impl Home {
         let (next_poll, stretch) = (self.next_poll(now, replica), self.poll_interval().0 / ASK_AGAIN.0);
         let in_place = self.app(replica.app).and_then(|app| app.spec.in_place_version());
         let Some(held) = self.mandate_mut(replica, mandate) else { return };
-        // Ignore a report from another cluster, or one that a later report has overtaken.
-        if held.cluster != *cluster || held.report_order.is_some_and(|latest| report.order < latest) {
+        // Ignore a report from another cluster, a duplicate, or one that a later report has overtaken.
+        if held.cluster != *cluster || held.report_order.is_some_and(|latest| report.order <= latest) {
             return;
         }
         held.report_order = Some(report.order);

@@ -49,6 +49,12 @@ fn facts(name: ClusterName, term: Term, reachable: bool) -> ClusterFacts {
     }
 }
 
+/// Leaders number their reports, and a home ignores a number that it has seen.
+fn next_report_number() -> u64 {
+    static NEXT: std::sync::atomic::AtomicU64 = std::sync::atomic::AtomicU64::new(0);
+    NEXT.fetch_add(1, std::sync::atomic::Ordering::Relaxed)
+}
+
 fn term(number: u64, lead: NodeId) -> Term {
     Term { number, owner: lead }
 }
@@ -222,7 +228,7 @@ impl Fixture {
                 token,
                 run,
                 leaving: DrainOutlook::NotDraining,
-                number: 0,
+                number: next_report_number(),
                 uplink: Default::default(),
             },
         )
@@ -542,7 +548,7 @@ fn home_never_gives_a_mandate_number_twice() {
 }
 
 #[test]
-fn home_ignores_a_report_that_arrives_out_of_order() {
+fn home_ignores_a_report_that_arrives_out_of_order_or_twice() {
     let mut fixture = Fixture::placed(1);
     let lead = fixture.holder(0);
     let report = |number, run, generation| M::Accepted {
@@ -558,14 +564,16 @@ fn home_ignores_a_report_that_arrives_out_of_order() {
         uplink: Default::default(),
     };
     // The first argument is the report's sequence number.
-    fixture.receive(lead, report(9, RunPhase::Ready, 1));
-    fixture.receive(lead, report(8, RunPhase::Waiting, 1));
+    let first = next_report_number();
+    fixture.receive(lead, report(first + 1, RunPhase::Ready, 1));
+    fixture.receive(lead, report(first, RunPhase::Waiting, 1));
+    fixture.receive(lead, report(first + 1, RunPhase::Waiting, 1));
     let phase_of = |fixture: &Fixture| {
         let (_, app) = fixture.home.apps().next().unwrap();
         app.replicas[&(replica(0).service, 0)].mandate.as_ref().unwrap().phase
     };
     assert_eq!(phase_of(&fixture), Some(RunPhase::Ready), "the other was overtaken");
-    fixture.receive(lead, report(10, RunPhase::Failed, 1));
+    fixture.receive(lead, report(first + 2, RunPhase::Failed, 1));
     assert_eq!(phase_of(&fixture), Some(RunPhase::Failed));
 }
 

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 use codeco_fabric::clock::wall_now;
@@ -36,6 +37,9 @@ const CPU: u64 = 64_000;
 type Message = CoreMessage<Elector>;
 /// The token and generation of each copy.
 type Copies = BTreeMap<ReplicaId, (Token, u64)>;
+
+/// A home ignores a report whose number it has seen.
+static REPORT_COUNT: AtomicU64 = AtomicU64::new(0);
 
 #[derive(Clone)]
 struct Lead {
@@ -125,7 +129,7 @@ impl Lead {
                     token,
                     run,
                     leaving,
-                    number: generation,
+                    number: REPORT_COUNT.fetch_add(1, Ordering::Relaxed),
                     uplink,
                 })
             }

@@ -62,7 +62,7 @@ fn home_gives_the_same_result_for_batched_and_single_inputs() {
                 token: Token { term: term(1, fixture.holder(index)), ..Token::default() },
                 run: RunPhase::Ready,
                 leaving: DrainOutlook::NotDraining,
-                number: 0,
+                number: next_report_number(),
                 uplink: Default::default(),
             },
         };

@@ -93,7 +93,7 @@ pub(super) fn accept_offers(fixture: &mut Fixture, sent: &[(MemberId, M)], uplin
             token: Token { epoch, mandate, term, attempt: Attempt(1) },
             run: RunPhase::Ready,
             leaving: DrainOutlook::NotDraining,
-            number: 0,
+            number: next_report_number(),
             uplink,
         };
         fixture.receive(*lead, accepted);

@@ -49,7 +49,7 @@ impl Fixture {
         let token = Token { term, mandate, attempt: Attempt(attempt), ..Token::default() };
         let node = NodeName::new("n").unwrap();
         let leaving = DrainOutlook::NotDraining;
-        let number = self.now.0;
+        let number = next_report_number();
         let (replica, uplink) = (replica(0), Default::default());
         self.receive(
             lead,

@@ -196,7 +196,7 @@ fn home_keeps_the_reason_of_the_latest_report() {
         token: Token::default(),
         run: RunPhase::Waiting,
         leaving: DrainOutlook::NotDraining,
-        number: 0,
+        number: next_report_number(),
         uplink: Default::default(),
     };
     let wait = WaitsFor { reason: "it waits for its data".into(), awaits_data: true };

@@ -19,7 +19,7 @@ fn with_secret(content: &[u8]) -> AppSpec {
 fn report(fixture: &mut Fixture, fields: Extensions) {
     let (term, mandate, replica) = (term(1, EAST), MandateId(1), replica(0));
     let (node, token) = (NodeName::new("n").unwrap(), Token { term, mandate, ..Token::default() });
-    let (run, (leaving, number, uplink)) = (RunPhase::Ready, Default::default());
+    let (run, number, (leaving, uplink)) = (RunPhase::Ready, next_report_number(), Default::default());
     let report =
         M::Accepted { term, mandate, replica, generation: 1, node, token, run, leaving, number, uplink };
     fixture.receive(EAST, report.with_fields(fields));

@@ -45,7 +45,7 @@ fn message_counts_only_if_its_sender_leads_the_term_that_it_names() {
                 token: Token::default(),
                 run: RunPhase::Ready,
                 leaving: DrainOutlook::NotDraining,
-                number: 0,
+                number: next_report_number(),
                 uplink: Default::default(),
             },
             M::Declined { term, epoch, mandate, replica: replica(0), reason: "full".into() },

@@ -105,7 +105,7 @@ impl Sites {
             token,
             run,
             leaving: DrainOutlook::NotDraining,
-            number: 0,
+            number: next_report_number(),
             uplink: Default::default(),
         };
         message.with_fields(report.as_ref().map_or(Extensions::NONE, Extensions::of))

@@ -97,7 +97,7 @@ impl Fleet {
                     token,
                     run,
                     leaving,
-                    number: 0,
+                    number: next_report_number(),
                     uplink,
                 }
             }

@@ -87,7 +87,7 @@ impl Fleet {
         let (term, (replica, mandate)) = (self.clusters[cluster].term, key.clone());
         let token = Token { term, mandate, attempt: Attempt(1), ..Token::default() };
         let run = self.phases.get(&(cluster, version)).copied().unwrap_or(RunPhase::Ready);
-        let (number, uplink) = Default::default();
+        let (number, uplink) = (next_report_number(), Default::default());
         let report =
             M::Accepted { term, mandate, replica, generation, node, token, run, leaving, number, uplink };
         report.with_fields(rollback.as_ref().map_or(Extensions::NONE, Extensions::of))

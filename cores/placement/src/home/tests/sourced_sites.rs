@@ -190,7 +190,7 @@ impl Sites {
             token: Token { term, mandate, attempt: Attempt(1), ..Token::default() },
             run: RunPhase::Ready,
             leaving: DrainOutlook::NotDraining,
-            number: 0,
+            number: next_report_number(),
             uplink: Default::default(),
         };
         let without = WithoutSource {
