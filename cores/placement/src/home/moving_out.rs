@@ -1,16 +1,34 @@
-//! Moves of `autonomous` copies out of a drained cluster, without a gap in service.
+//! Moves of replicas to another cluster, and the drains of clusters. `rollout.rs` decides when a replica may move.
 //!
-//! A replica has one current mandate, so the old one is set aside like that of a silent cluster, and its copy
-//! runs on. Once the successor serves, `contact.rs` recalls it. If the other cluster gives the replica back,
-//! the old mandate becomes the current one again.
+//! An `autonomous` copy leaves a drained cluster without a gap in service. A replica has one current mandate, so the
+//! old one is set aside like that of a silent cluster, and its copy runs on. Once the successor serves, `contact.rs`
+//! recalls it. If the other cluster gives the replica back, the old mandate becomes the current one again.
 
-use codeco_protocol::ids::ServiceName;
+use codeco_protocol::ids::{ClusterName, ServiceName};
+use codeco_protocol::messages::{DrainOutlook, RunPhase};
+use codeco_protocol::units::BootTime;
 use codeco_protocol::workload::PartitionPolicy;
 
-use super::{App, Home, HomeMandate, HomeReplica};
+use super::shifting::Shift;
+use super::{App, Home, HomeMandate, HomeOutput, HomeRecord, HomeReplica, ServiceSpec};
 use crate::rules::Rule;
 
 impl Home {
+    /// Returns `true` if a copy must leave its node or its cluster.
+    pub(super) fn is_leaving(&self, held: &HomeMandate) -> bool {
+        held.leaving != DrainOutlook::NotDraining || self.must_migrate(held)
+    }
+
+    /// Returns `true` if a picked copy can only go to another cluster.
+    pub(super) fn must_migrate(&self, held: &HomeMandate) -> bool {
+        self.must_leave_cluster(held) || held.shift == Shift::Leaves
+    }
+
+    /// Returns `true` if a drain leaves a copy no place in its cluster.
+    pub(super) fn must_leave_cluster(&self, held: &HomeMandate) -> bool {
+        held.leaving == DrainOutlook::MustLeaveCluster || self.drained.contains(&held.cluster)
+    }
+
     /// Returns `true` if a replica gets its mandate in another cluster before the present one is recalled.
     pub(super) fn may_start_successor_first(&self, app: &App, key: &(ServiceName, u32)) -> bool {
         let Some((service, entry)) = app.service(&key.0).zip(app.replicas.get(key)) else { return false };
@@ -23,9 +41,9 @@ impl Home {
             && service.spec.partition == PartitionPolicy::Autonomous
             && !service.spec.is_job()
             // The predecessor of a failed version may still serve.
-&& (self.is_serving(held) || app.has_failed_version(service))
+            && (self.is_serving(held) || app.has_failed_version(service))
             // A copy of any other version may have been started as `fence`.
-&& (app.running_generation(service, held) >= Some(service.spec.generation) || runs_last_good())
+            && (app.running_generation(service, held) >= Some(service.spec.generation) || runs_last_good())
             && !held.follows_source()
             && !self.may_need_exclusive_source(service)
             // At most two copies run.
@@ -51,5 +69,75 @@ impl Home {
                 && entry.mandate.as_ref().is_some_and(|current| current.id == held.id)
                 && app.partition(&key.0) == PartitionPolicy::Fence
         })
+    }
+
+    /// Returns `true` for a picked replica that must move to another cluster, or one that follows its source. Bids are
+    /// requested before its mandate is recalled.
+    pub(super) fn wants_to_migrate(&self, app: &App, key: &(ServiceName, u32)) -> bool {
+        app.replicas.get(key).and_then(|r| r.mandate.as_ref()).is_some_and(|held| {
+            let lets_run_end = app.service(&key.0).is_some_and(|service| service.lets_run_end(held));
+            if held.follows_source() {
+                return !lets_run_end;
+            }
+            // Stopping a broken copy costs nothing, and only its successor can free the budget.
+            let is_broken = held.phase == Some(RunPhase::Failed)
+                || app.service(&key.0).is_some_and(|service| held.is_stuck(&service.spec));
+            held.rolling.is_some_and(|pick| {
+                pick.stop_first
+                    || is_broken
+                    || self.may_start_successor_first(app, key)
+                    || self.tied_cluster(app, key) == Some(&held.cluster)
+            }) && !held.recalling
+                && !lets_run_end
+                && (self.must_migrate(held) || self.is_misplaced(app, key, held))
+        })
+    }
+
+    /// Returns the newest generation, if a replica leaves its cluster in the course of its update.
+    pub(super) fn update_that_moves(&self, app: &App, key: &(ServiceName, u32)) -> Option<u64> {
+        let service = app.service(&key.0)?;
+        let held = app.replicas.get(key)?.mandate.as_ref()?;
+        let newest = service.spec.generation;
+        let is_updating =
+            held.rolling?.generation == newest && app.running_generation(service, held) < Some(newest);
+        is_updating.then_some(newest)
+    }
+
+    /// Starts or ends a cluster's drain, which keeps new replicas out and moves existing ones away. Returns
+    /// `false` if nothing changed.
+    pub fn drain_cluster(
+        &mut self,
+        now: BootTime,
+        cluster: &ClusterName,
+        drained: bool,
+        out: &mut Vec<HomeOutput>,
+    ) -> bool {
+        if self.drained.contains(cluster) == drained {
+            return false;
+        }
+        self.record(HomeRecord::ClusterDrained { cluster: cluster.clone(), drained }, out);
+        self.run_full_pass(now, out);
+        true
+    }
+
+    /// Returns the clusters that are being drained.
+    pub fn drained(&self) -> impl Iterator<Item = &ClusterName> {
+        self.drained.iter()
+    }
+}
+
+impl HomeReplica {
+    /// Returns `true` from the end of the assignment that an update has picked until the new copy starts in another
+    /// cluster. No pick holds the replica's slot in that time.
+    pub(super) fn is_between_clusters_for_update(&self, service: &ServiceSpec) -> bool {
+        let has_yet_to_start = |held: &HomeMandate| {
+            held.rolling.is_none()
+                && !held.readiness.has_served()
+                && matches!(held.phase, None | Some(RunPhase::Waiting))
+        };
+        self.moves_for_update == Some(service.spec.generation)
+            && !service.spec.is_job()
+            && !self.is_idle_spare()
+            && self.mandate.as_ref().is_none_or(has_yet_to_start)
     }
 }

@@ -29,7 +29,6 @@ use codeco_protocol::workload::PartitionPolicy;
 
 use super::constraints::leaders_of;
 use super::progress::AwaitedCopy;
-use super::shifting::Shift;
 use super::source_ties::idle_record;
 use super::waves::{Clearance, KEEP_VERSION};
 use super::{
@@ -87,7 +86,7 @@ struct Unproven {
 #[derive(Default)]
 struct Budget {
     slots_taken: u32,
-    /// Number of those slots whose old copy serves and may not stop.
+    /// Number of those slots that only the repair of a broken copy can free.
     slots_awaiting_budget: u32,
     /// Number of those slots whose update is stuck, and may never free them.
     slots_stuck: u32,
@@ -179,6 +178,12 @@ impl Planner<'_> {
     fn count(&mut self, index: u32, budget: &mut Budget) {
         let Self { home, app, service, .. } = *self;
         let entry = app.replica(&service.name, index);
+        if let Some(entry) = entry.filter(|entry| entry.is_between_clusters_for_update(service)) {
+            budget.slots_taken += 1;
+            if entry.waiting.is_some() {
+                budget.slots_stuck += 1;
+            }
+        }
         let Some((entry, held)) = entry.and_then(|entry| Some((entry, entry.mandate.as_ref()?))) else {
             // Pinned replicas do not substitute for each other, so a missing one does not count as
             // unavailable.
@@ -199,11 +204,20 @@ impl Planner<'_> {
         let is_cordoned = is_outdated && home.is_pinned_to_cordon(service, entry);
         let lacks_source = entry.is_held_up_by_source(is_outdated) && !home.is_leaving(held);
         if !is_removal && !is_cordoned && !lacks_source {
-            budget.slots_taken += u32::from(home.is_moving_out(entry));
+            if home.is_moving_out(entry) {
+                budget.slots_taken += 1;
+                // A broken successor ends the move only once it is repaired, so the move must not block that.
+                budget.slots_awaiting_budget += u32::from(is_outdated && held.is_stuck(&service.spec));
+            }
             return self.count_copy(index, held, budget);
         }
         // A pick is the only sign that the lead may still have a version that a rollback has withdrawn.
-        if held.rolling.is_some() && (is_removal || app.unconfirmed_rollback(service, held).is_none()) {
+        let may_be_withdrawn = app.unconfirmed_rollback(service, held).is_some()
+            || (lacks_source
+                && is_outdated
+                && !home.is_serving(held)
+                && !app.restored_generations(service).is_empty());
+        if held.rolling.is_some() && (is_removal || !may_be_withdrawn) {
             self.set_pick(index, held.id, None);
         }
         budget.unavailable +=
@@ -463,7 +477,8 @@ impl Planner<'_> {
         let was_move = candidate.pick.is_some_and(|pick| pick.generation == KEEP_VERSION);
         if was_move && candidate.is_outdated {
             let updates = budget.without_slots(budget.slots_moving);
-            if let Some(reason) = updates.lack_of_slot_for_update(service, relapsed) {
+            let awaiting = if candidate.is_serving { 0 } else { budget.slots_awaiting_budget };
+            if let Some(reason) = updates.without_slots(awaiting).lack_of_slot_for_update(service, relapsed) {
                 return Err(reason);
             }
             budget.slots_moving = budget.slots_moving.saturating_sub(1);
@@ -590,21 +605,6 @@ impl Home {
             && self.clusters.get(&held.cluster).is_some_and(|facts| facts.reachable)
     }
 
-    /// Returns `true` if a copy must leave its node or its cluster.
-    pub(super) fn is_leaving(&self, held: &HomeMandate) -> bool {
-        held.leaving != DrainOutlook::NotDraining || self.must_migrate(held)
-    }
-
-    /// Returns `true` if a picked copy can only go to another cluster.
-    fn must_migrate(&self, held: &HomeMandate) -> bool {
-        self.must_leave_cluster(held) || held.shift == Shift::Leaves
-    }
-
-    /// Returns `true` if a drain leaves a copy no place in its cluster.
-    pub(super) fn must_leave_cluster(&self, held: &HomeMandate) -> bool {
-        held.leaving == DrainOutlook::MustLeaveCluster || self.drained.contains(&held.cluster)
-    }
-
     /// Returns the lead's permission to replace the copy of `replica`, and the token of the copy that it
     /// applies to.
     pub(super) fn replace_permission(&self, replica: &ReplicaId) -> (ReplacePolicy, Option<Token>) {
@@ -639,60 +639,6 @@ impl Home {
             }
             _ => no_permission,
         }
-    }
-
-    /// Returns `true` for a picked replica that must move to another cluster, or one that follows its source. Bids are requested before its
-    /// mandate is recalled.
-    pub(super) fn wants_to_migrate(&self, app: &App, key: &(ServiceName, u32)) -> bool {
-        app.replicas.get(key).and_then(|r| r.mandate.as_ref()).is_some_and(|held| {
-            let lets_run_end = app.service(&key.0).is_some_and(|service| service.lets_run_end(held));
-            if held.follows_source() {
-                return !lets_run_end;
-            }
-            // Stopping a broken copy costs nothing, and only its successor can free the budget.
-            let is_broken = held.phase == Some(RunPhase::Failed)
-                || app.service(&key.0).is_some_and(|service| held.is_stuck(&service.spec));
-            held.rolling.is_some_and(|pick| {
-                pick.stop_first
-                    || is_broken
-                    || self.may_start_successor_first(app, key)
-                    || self.tied_cluster(app, key) == Some(&held.cluster)
-            }) && !held.recalling
-                && !lets_run_end
-                && (self.must_migrate(held) || self.is_misplaced(app, key, held))
-        })
-    }
-
-    /// Returns the newest generation, if a replica leaves its cluster in the course of its update.
-    pub(super) fn update_that_moves(&self, app: &App, key: &(ServiceName, u32)) -> Option<u64> {
-        let service = app.service(&key.0)?;
-        let held = app.replicas.get(key)?.mandate.as_ref()?;
-        let newest = service.spec.generation;
-        let is_updating =
-            held.rolling?.generation == newest && app.running_generation(service, held) < Some(newest);
-        is_updating.then_some(newest)
-    }
-
-    /// Starts or ends a cluster's drain, which keeps new replicas out and moves existing ones away. Returns
-    /// `false` if nothing changed.
-    pub fn drain_cluster(
-        &mut self,
-        now: BootTime,
-        cluster: &ClusterName,
-        drained: bool,
-        out: &mut Vec<HomeOutput>,
-    ) -> bool {
-        if self.drained.contains(cluster) == drained {
-            return false;
-        }
-        self.record(HomeRecord::ClusterDrained { cluster: cluster.clone(), drained }, out);
-        self.run_full_pass(now, out);
-        true
-    }
-
-    /// Returns the clusters that are being drained.
-    pub fn drained(&self) -> impl Iterator<Item = &ClusterName> {
-        self.drained.iter()
     }
 }
 
