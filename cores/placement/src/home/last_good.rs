@@ -189,8 +189,18 @@ impl Home {
             app.has_wave_reached(newest, &held.cluster)
         } else {
             let is_added_by_the_change = held.id.0 == 1 && app.generation == generation;
-            is_added_by_the_change || self.serves_somewhere(app, newest)
+            is_added_by_the_change || self.is_change_serving(app, newest)
         }
+    }
+
+    /// Returns `true` if the newest version serves in a cluster whose workload it has changed.
+    fn is_change_serving(&self, app: &App, service: &ServiceSpec) -> bool {
+        let newest = service.spec.generation;
+        app.mandates_of(&service.name).any(|(_, held)| {
+            self.is_serving(held)
+                && app.running_generation(service, held) >= Some(newest)
+                && app.unchanged_since(service, &held.cluster) >= newest
+        })
     }
 
     /// Returns `true` if a replica beyond the service's count must go on serving, because a rollout has taken one of
@@ -239,7 +249,7 @@ impl Home {
                         if !app.has_failed_version(service) {
                             verdicts.push((name.clone(), Some(service.spec.generation)));
                         }
-                    } else if good.failed_generation.is_some() && self.serves_somewhere(app, service) {
+                    } else if good.failed_generation.is_some() && self.is_change_serving(app, service) {
                         verdicts.push((name.clone(), None));
                     }
                 }

@@ -181,10 +181,12 @@ impl Home {
 
     /// Returns `true` if the newest generation serves somewhere, or no replica is wanted.
     fn has_serving_copy(&self, app: &App, service: &ServiceSpec) -> bool {
-        // Scaling to zero interrupts a rollout, and proves nothing about its version.
+        // Scaling down to nothing, or to clusters whose overrides spare them, proves nothing about a version.
         let is_interrupted =
             app.last_good.contains_key(service.name.as_str()) && app.generation > service.spec.generation;
-        self.survey(app, service).values().any(|site| site.serving > 0)
+        self.survey(app, service)
+            .values()
+            .any(|site| site.serving > 0 && (site.is_changed || !is_interrupted))
             || (app.count_wanted(service) == 0 && !is_interrupted)
     }
 

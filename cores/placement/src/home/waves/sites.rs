@@ -53,7 +53,7 @@ pub(super) struct Survey {
     /// True if an earlier rollout has left a copy that does not serve.
     pub(super) is_down: bool,
     /// True if the newest generation has changed the site's workload, or the site has a copy of it.
-    is_changed: bool,
+    pub(super) is_changed: bool,
 }
 
 /// A home's memory of a site during one rollout.
