@@ -37,6 +37,10 @@ pub struct RangeTerms {
     /// True if the offered workload has served in the lead's cluster, so that a parked spare may take it.
     #[prost(bool, tag = "5")]
     pub is_workload_proven: bool,
+    /// True while a staged rollout watches this cluster's new copies. The last one is then not parked, because a
+    /// version cannot crash while it does not run.
+    #[prost(bool, tag = "6")]
+    pub is_soaking: bool,
 }
 
 impl Content for RangeTerms {

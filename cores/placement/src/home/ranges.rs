@@ -294,6 +294,7 @@ impl App {
             role: role.into(),
             arrives_parked: entry.is_idle_spare() || !is_wanted,
             is_workload_proven: generation != KEEP_VERSION && range.proven.contains(&held.cluster),
+            is_soaking: role == Role::First && self.is_under_watch(&key.0, &held.cluster),
         })
     }
 

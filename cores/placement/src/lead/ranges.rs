@@ -86,7 +86,7 @@ pub enum ScaleHold {
     Ceiling,
     /// The brake is engaged, so the silent nodes may carry load that nobody sees.
     Brake,
-    /// The other copies are being replaced, or have a version that has not served.
+    /// The other copies are being replaced, or have a version that has not served or still soaks.
     Rollout,
     /// Stopping a ready copy would leave too few ready ones.
     Unready,
@@ -100,7 +100,7 @@ impl fmt::Display for ScaleHold {
             Self::Ceiling => "this cluster may run no more",
             Self::Brake => "the brake is engaged, so no copy is stopped",
             Self::Rollout => {
-                "copies that are being replaced, or whose version has not served yet, are not stopped"
+                "copies that are being replaced, or whose version has yet to serve or soak, are not stopped"
             }
             Self::Unready => "too few of the other copies are ready",
         })
@@ -360,6 +360,7 @@ impl Lead {
             let proven_generation = m.range.as_ref().map(|range| range.proven_generation);
             m.change.outgoing.is_none()
                 && !m.is_outdated()
+                && !m.range.as_ref().is_some_and(|range| range.terms.is_soaking)
                 && (proven.contains(&m.spec.generation) || proven_generation == Some(m.spec.generation))
         };
         // A service that was a job until now has runs, and those are never cut short.

@@ -128,6 +128,14 @@ impl App {
         run.is_some_and(|run| run.owes_soak() && run.phase != RolloutPhase::Complete)
     }
 
+    /// Returns `true` if a cluster has or is getting a version whose staged rollout may still fail there.
+    pub(super) fn is_under_watch(&self, service: &ServiceName, cluster: &ClusterName) -> bool {
+        let Some(run) = self.waves.runs.get(service).filter(|run| run.owes_soak()) else { return false };
+        let state = run.sites.get(cluster).map(|site| site.state);
+        !matches!(run.phase, RolloutPhase::Complete | RolloutPhase::Stopped)
+            && matches!(state, Some(SiteState::Updating | SiteState::Unready | SiteState::Updated))
+    }
+
     /// Returns `true` if a wave has brought a service's newest version to a cluster, and it serves there.
     pub(super) fn has_wave_reached(&self, service: &ServiceSpec, cluster: &ClusterName) -> bool {
         let site = self.waves.runs.get(&service.name).and_then(|run| run.sites.get(cluster));

@@ -14,6 +14,7 @@ fn terms(version: u64, role: Role) -> RangeTerms {
         role: role.into(),
         arrives_parked: role == Role::Spare,
         is_workload_proven: true,
+        is_soaking: false,
     }
 }
 
@@ -206,6 +207,15 @@ fn copy_of_a_version_that_has_not_served_is_not_parked() {
     site.offer(1, 2, ReplacePolicy::StopFirst, Some(unproven(Role::Spare)));
     assert_eq!(site.copies(), [(0, 1), (1, 2)]);
     assert_eq!(site.scale(1), (2, Some(ScaleHold::Rollout)));
+}
+
+#[test]
+fn last_copy_is_not_parked_until_its_version_has_soaked() {
+    let mut site = Site::with(&[]);
+    site.offer(0, 1, ReplacePolicy::Keep, Some(RangeTerms { is_soaking: true, ..terms(1, Role::First) }));
+    assert_eq!(site.scale(0), (1, Some(ScaleHold::Rollout)));
+    site.offer(0, 1, ReplacePolicy::Keep, Some(terms(1, Role::First)));
+    assert_eq!(site.scale(0), (0, None));
 }
 
 #[test]

@@ -23,6 +23,7 @@ fn terms() -> RangeTerms {
         role: Role::Spare.into(),
         arrives_parked: true,
         is_workload_proven: true,
+        is_soaking: false,
     }
 }
 
