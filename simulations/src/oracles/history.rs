@@ -43,6 +43,7 @@ pub(crate) enum Fate {
 
 #[derive(Debug, Default)]
 pub(super) struct Assignment {
+    home: usize,
     pub(super) fates: BTreeSet<Fate>,
     /// The highest generation to which the home has permitted an update.
     permitted_generation: u64,
@@ -158,7 +159,14 @@ impl History {
                 }
             }
             HomeRecord::Deleting { app } => self.note_counts(*app, &[]),
-            HomeRecord::Mandated { replica, mandate, .. } => self.note_fates(replica, *mandate, &[]),
+            HomeRecord::Mandated { replica, mandate, .. } => {
+                let assignment = self.assignment_mut(replica, *mandate);
+                // An adopter may use the number of an assignment that has ended without its knowledge.
+                if assignment.fates.contains(&Fate::Returned) && assignment.home != home {
+                    *assignment = Assignment::default();
+                }
+                assignment.home = home;
+            }
             HomeRecord::Rolling { replica, mandate, pick: Some(pick) } => {
                 let permitted = &mut self.assignment_mut(replica, *mandate).permitted_generation;
                 *permitted = pick.generation.max(*permitted);

@@ -252,6 +252,7 @@ impl Home {
         if !super::validation::are_valid_for(app, &records) {
             return;
         }
+        self.written_off.forget_app(app);
         for record in records {
             self.replay(&record);
         }
@@ -280,6 +281,7 @@ impl Home {
             if let Some(entry) = app.replicas.get_mut(&(replica.service.clone(), replica.index)) {
                 entry.mandate = entry.mandate.take().filter(|held| held.id != *mandate);
                 entry.lost.retain(|held| held.id != *mandate);
+                entry.update_last_cluster();
             }
         }
     }

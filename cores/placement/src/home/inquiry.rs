@@ -277,6 +277,7 @@ impl Home {
         if app.epoch != epoch {
             (app.former_home, app.taken_over, app.epoch) = (Some(app.epoch.owner), true, epoch);
         }
+        self.written_off.forget_app(uid);
         self.set_backup(uid, None);
         self.apps.insert(uid, Box::new(app));
     }

@@ -15,6 +15,7 @@ use codeco_protocol::ids::{AppUid, ReplicaId, ServiceName};
 use codeco_protocol::in_place::InPlaceVersion;
 use codeco_protocol::token::{Epoch, MandateId};
 use codeco_protocol::units::WallTime;
+use codeco_protocol::workload::WorkloadSpec;
 
 use super::validation::NUMBER_MAX;
 use super::{AdoptionPolicy, App, Home, HomeNote, HomeOutput, HomeRecord, ServiceSpec};
@@ -49,11 +50,22 @@ fn ambiguous_services(winner: &App, loser: &App) -> Vec<ServiceName> {
     let have_diverged = !winner.change_log().includes(&loser.change_log());
     let is_ambiguous = |ours: &&ServiceSpec| {
         let Some(theirs) = loser.service(&ours.name) else { return false };
+        // A copy may run any of the loser's generations, not only its last.
+        let accepts_earlier =
+            have_diverged && (winner.has_tracks(ours) || !winner.restored_generations(ours).is_empty());
         match theirs.spec.generation.cmp(&ours.spec.generation) {
             Ordering::Greater => true,
-            Ordering::Equal => !theirs.spec.has_same_template(&ours.spec) || !theirs.has_selectors_of(ours),
+            Ordering::Equal => {
+                accepts_earlier
+                    || !theirs.spec.has_same_template(&ours.spec)
+                    || !theirs.has_selectors_of(ours)
+            }
             Ordering::Less => {
-                have_diverged && (winner.has_tracks(ours) || winner.is_restored(ours, theirs.spec.generation))
+                // A restart makes a generation without an entry in the log.
+                let renumbered = WorkloadSpec { generation: ours.spec.generation, ..theirs.spec.clone() };
+                accepts_earlier
+                    || (winner.is_restored(ours, theirs.spec.generation)
+                        && !renumbered.has_same_template(&ours.spec))
             }
         }
     };

@@ -25,12 +25,15 @@ fn accepts_lead_reports(app: &App) -> bool {
 }
 
 impl Home {
-    /// Records a mandate that is later than any in the journal: this home gave it after the restored backup
-    /// was made.
+    /// Records a mandate that is later than any in the journal: it was given after the backup that this home has
+    /// restored or adopted.
     pub(super) fn learn_mandate(&mut self, reported: &ReportedMandate<'_>, out: &mut Vec<HomeOutput>) {
         let &ReportedMandate { cluster, term, epoch, mandate, replica } = reported;
-        // Only an inherited application, one restored from a journal or backup, can lack a mandate.
-        let journal_may_lag = |app: &&App| app.inherited && app.epoch == epoch && accepts_lead_reports(app);
+        // Only an application that was restored or adopted can lack a mandate.
+        let was_adopted = |app: &App| app.possible_adopters.contains_key(&self.config.id);
+        let journal_may_lag = |app: &&App| {
+            (app.inherited || was_adopted(app)) && app.epoch == epoch && accepts_lead_reports(app)
+        };
         let Some(app) = self.app(replica.app).filter(journal_may_lag) else { return };
         let Some(entry) = app.replica(&replica.service, replica.index) else { return };
         // The id must be later than the journal's, and plausible. `Rule` lets simulations switch this step

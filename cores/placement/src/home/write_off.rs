@@ -31,6 +31,11 @@ impl WriteOffs {
         }
     }
 
+    /// Voids the write-offs of a deletion that a later change at another home has overruled.
+    pub(super) fn forget_app(&mut self, app: AppUid) {
+        self.mandates.retain(|(replica, _), _| replica.app != app);
+    }
+
     pub(super) fn mandates_of(&self, cluster: &ClusterName) -> impl Iterator<Item = (ReplicaId, MandateId)> {
         self.mandates.iter().filter(move |(_, holder)| *holder == cluster).map(|(mandate, _)| mandate.clone())
     }

@@ -182,9 +182,12 @@ impl Lead {
         declined: Option<Refusal>,
     ) -> ControlMessage {
         let term = self.term;
-        let handed_back = self.handed_back.get(&(replica.clone(), epoch.owner));
-        let handed_back = handed_back.filter(|handed_back| handed_back.mandate == mandate);
-        let stored = handed_back.and_then(|handed_back| handed_back.checkpoint.as_ref());
+        // The checkpoint is stored under the home that gave the mandate, which another may have succeeded.
+        let homes = (replica.clone(), MemberId(0))..=(replica.clone(), MemberId(u128::MAX));
+        let entries = self.handed_back.range(homes).map(|(_, entry)| entry);
+        let entry =
+            entries.filter(|it| it.mandate == mandate && it.checkpoint.is_some()).max_by_key(|it| it.epoch);
+        let stored = entry.and_then(|entry| entry.checkpoint.as_ref());
         let run_progress = self.returned_progress(&replica, mandate);
         let message = match (stored, declined) {
             (Some(stored), declined) => {

@@ -254,6 +254,10 @@ impl Lead {
                     .remove(replica)
                     .filter(|m| m.mandate == *mandate)
                     .and_then(|m| m.checkpoint);
+                // A home that has raised its epoch gets a second record, which must not erase the checkpoint.
+                let earlier = self.handed_back.remove(&(replica.clone(), epoch.owner));
+                let checkpoint =
+                    checkpoint.or(earlier.filter(|it| it.mandate == *mandate).and_then(|it| it.checkpoint));
                 let entry = HandedBack { epoch: *epoch, mandate: *mandate, term: self.term, checkpoint };
                 self.handed_back.insert((replica.clone(), epoch.owner), entry);
             }
