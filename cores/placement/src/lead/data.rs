@@ -223,9 +223,15 @@ impl Lead {
 
     /// Returns the node to journal for a mandate's copy, if it differs from the known one.
     fn changed_data_node(&self, m: &Mandate) -> Option<DataNode> {
-        m.data.local.as_ref().filter(|_| m.stage.may_run() && Rule::DataHoldsItsNode.is_enabled())?;
-        let copy = m.stage.placement()?;
+        let copy =
+            m.stage.placement().filter(|_| m.stage.may_run() && Rule::DataHoldsItsNode.is_enabled())?;
         let id = copy.node;
+        // An outdated copy may write data although the newest version keeps none, and that one may yet be undone.
+        let may_write_data = m.data.local.is_some()
+            || (m.is_outdated() && m.data.node.as_ref().is_some_and(|known| known.id == id));
+        if !may_write_data {
+            return None;
+        }
         let member = self.members.get(&id)?;
         let has_served_before = m.data.node.as_ref().is_some_and(|known| known.id == id && known.has_served);
         let has_served = has_served_before || is_available(m.placed.run);
