@@ -104,6 +104,8 @@ impl Ledger {
         let report =
             ControlMessage::Report { term: self.term, facts: self.facts(), held: self.held(), order };
         out.push(LedgerOutput::Send { to: from, message: report });
+        // The leader's view of the promises may be outdated too. They travel with the facts of a lease request.
+        self.facts_acked = None;
         if self.lead == Some(from) {
             self.request_lease(now, out);
         }
