@@ -9,6 +9,7 @@
 //! before the takeover is complete.
 
 use codeco_protocol::ids::{NodeId, ReplicaId};
+use codeco_protocol::messages::NodeFacts;
 use codeco_protocol::units::{BootTime, Micros};
 
 use super::rest::{DETECTION, NodeRest};
@@ -36,10 +37,15 @@ impl Member {
         self.lost && !self.may_hold_lease
     }
 
+    /// Returns `true` if an operator may switch the node off. `kubectl drain` leaves no other mark than a cordon.
+    pub(super) fn is_in_maintenance(&self) -> bool {
+        self.facts.as_ref().is_some_and(NodeFacts::is_leaving)
+    }
+
     /// Marks the node as lost, from `now`.
     pub(super) fn lose(&mut self, now: BootTime, resend: Micros) {
         self.lost = true;
-        self.is_in_outage = !self.has_left && !self.is_draining();
+        self.is_in_outage = !self.has_left && !self.is_in_maintenance();
         self.rest = NodeRest::Awake;
         self.lost_since = Some(now);
         self.next_fence = now + resend;

@@ -121,7 +121,8 @@ impl Lead {
             self.departures.on_joined(from);
             self.last_return = Some(now);
             member.in_place = Delivery::default();
-            if std::mem::take(&mut member.is_in_outage) {
+            // A leader that was elected during the absence learns only now that it was planned.
+            if std::mem::take(&mut member.is_in_outage) && !member.is_in_maintenance() {
                 member.back_from_outage = Some(now);
             }
             out.push(LeadOutput::Note(LeadNote::NodeBack(member.name.clone())));

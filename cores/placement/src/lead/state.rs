@@ -65,7 +65,7 @@ pub struct Member {
     // The time at which `Fence`, the request for a report, is next sent.
     pub(super) next_fence: BootTime,
     pub(super) rest: NodeRest,
-    /// True if it is lost without having announced a stop or being drained.
+    /// True if it is lost without having announced a stop or being in maintenance.
     pub(super) is_in_outage: bool,
     /// The end of its last such outage.
     pub(super) back_from_outage: Option<BootTime>,

@@ -3,7 +3,7 @@
 
 use codeco_protocol::messages::DrainOutlook;
 use codeco_protocol::resources::PODS;
-use codeco_protocol::taints::{Taint, TaintEffect, Toleration};
+use codeco_protocol::taints::{Taint, TaintEffect, Toleration, UNSCHEDULABLE};
 
 use super::*;
 
@@ -254,4 +254,49 @@ fn new_lead_sends_a_drained_copy_out_of_the_cluster_only_once_it_knows_the_other
     harness.send_report(N2, 0, vec![]);
     let answer = harness.send_offer(1, 1, PartitionPolicy::Autonomous);
     assert_eq!(outlook(answer), Some(DrainOutlook::MustLeaveCluster), "the other node is full");
+}
+
+#[test]
+fn planned_absence_is_no_failure_whichever_tool_drained_the_node_and_whoever_led_then() {
+    let open = facts(N1, 1_000);
+    let drained = NodeFacts { cordoned: true, draining: true, ..open.clone() };
+    let taint = Taint { key: UNSCHEDULABLE.into(), value: String::new(), effect: TaintEffect::NoSchedule };
+    let by_kubectl = NodeFacts { taints: vec![taint], ..open.clone() };
+    // `before` is `None` if the leader was elected while the node was off.
+    let has_failed = |before: Option<&NodeFacts>, after: &NodeFacts| {
+        let report = |harness: &mut Harness, facts: &NodeFacts| {
+            let (term, order) = (harness.lead.term(), ReportOrder::default());
+            harness.receive(N1, M::Report { term, facts: facts.clone(), held: vec![], order });
+        };
+        let mut harness = Harness::with_nodes();
+        match before {
+            Some(facts) => report(&mut harness, facts),
+            None => {
+                harness = Harness::from_journal(harness.journal);
+                harness.join_node(N2, 800);
+            }
+        }
+        harness.advance(Micros::from_secs(10), N2, &[]);
+        assert!(harness.lead.members[&N1].lost);
+
+        report(&mut harness, after);
+        let request = M::LeaseRequest {
+            nonce: 1_000,
+            term_seen: harness.lead.term(),
+            incarnation: after.incarnation,
+            facts: None,
+            held: vec![],
+            order: ReportOrder::default(),
+        };
+        harness.receive(N1, request);
+        assert!(!harness.lead.members[&N1].lost);
+        harness.lead.members[&N1].has_failed_lately(harness.now)
+    };
+
+    assert!(has_failed(Some(&open), &open));
+    assert!(has_failed(None, &open));
+    for marked in [&drained, &by_kubectl] {
+        assert!(!has_failed(None, marked), "{marked:?}");
+        assert!(!has_failed(Some(marked), &open), "{marked:?}");
+    }
 }
