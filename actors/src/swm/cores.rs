@@ -19,6 +19,7 @@ use codeco_placement::facts::{LeadDigest, PublishedCopies, brake_fact, cluster_f
 use codeco_placement::lead::{Lead, LeadConfig, LeadOutput, Standing};
 use codeco_placement::ledger::{Ledger, LedgerConfig, LedgerInput, LedgerNote, LedgerOutput, Maintenance};
 use codeco_protocol::api::EventType;
+use codeco_protocol::demands::REGION_LABEL;
 use codeco_protocol::extension::Extensions;
 use codeco_protocol::gossip::{Fact, FactKey, ForgottenNodes};
 use codeco_protocol::ids::{ClusterName, Incarnation, MemberId, NodeName, ReplicaId};
@@ -94,6 +95,8 @@ pub(super) fn restore_elector(
     let path = config.state.join(ELECTION_JOURNAL);
     let own = member.shared_state.own.id;
     let mut lead_config = LeadConfig::new(own, cluster.clone(), config.lease);
+    lead_config.region =
+        config.cluster_labels.iter().find(|(key, _)| key == REGION_LABEL).map(|(_, region)| region.clone());
     lead_config.uplink = config.uplink;
     lead_config.moves_per_second = config.moves_per_second;
     lead_config.plan_within = PLAN_WITHIN;

@@ -33,6 +33,14 @@ pub(crate) enum Weather {
     Storm,
 }
 
+impl Weather {
+    pub(crate) fn allow_outages(&mut self) {
+        if *self == Self::Calm {
+            *self = Self::Outages;
+        }
+    }
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Setup {
     pub(crate) weather: Weather,

@@ -127,6 +127,7 @@ impl World {
         self.electors[node].config.first_term = self.now / 10_000;
         if self.draw == Draw::Manifests {
             self.set_boot_time(node);
+            self.electors[node].config.lead.region = self.declared_region(node);
         }
         let host = &mut self.electors[node];
         host.config.first_nonce = first_nonce;

@@ -25,6 +25,8 @@ pub struct LeadConfig {
     pub id: MemberId,
     /// Its cluster.
     pub cluster: ClusterName,
+    /// The region that this agent declares for its cluster.
+    pub region: Option<String>,
     /// The length of leases, and their margins.
     pub lease: LeaseConfig,
     /// The base of the timers that no `fence` copy relies on; `None` for the lease.
@@ -59,6 +61,7 @@ impl LeadConfig {
             booted: WallTime(0),
             id,
             cluster,
+            region: None,
             lease,
             failover: None,
             reserve_timeout_min: Micros(Micros::from_secs(1).0.min(lease.duration.0)),

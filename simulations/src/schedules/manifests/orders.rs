@@ -114,6 +114,7 @@ impl World {
             Order::Relabel => {
                 self.note_disturbance();
                 self.setting.cluster_labels[cluster] = sites::cluster_labels(cluster, &mut self.rng);
+                self.restart_for_new_region(cluster)?;
             }
             Order::SetRules => {
                 let rules = sites::fleet_rules(&self.clusters[cluster].name, &mut self.rng);

@@ -213,6 +213,23 @@ impl World {
         self.feed_elector(node, ElectorInput::Borders(borders))
     }
 
+    /// Returns the region that a node's agent is started with, if the schedule has a use for it.
+    pub(crate) fn declared_region(&self, node: usize) -> Option<String> {
+        self.setting.residency.as_ref()?;
+        self.setting.cluster_labels[self.nodes[node].cluster].get(REGION_LABEL).cloned()
+    }
+
+    /// Restarts the electors of a cluster whose region has changed, because that is an option of their agents.
+    pub(super) fn restart_for_new_region(&mut self, cluster: usize) -> Result<(), Violation> {
+        for node in self.hosts_of(cluster) {
+            if self.electors[node].config.lead.region != self.declared_region(node) {
+                self.shared.setup.weather.allow_outages();
+                self.crash_elector(node)?;
+            }
+        }
+        Ok(())
+    }
+
     /// Checks that a lead gives a reader no node outside the regions that its classes have now.
     pub(crate) fn check_region_of_reader(&self, node: usize, decision: &Decision) -> Result<(), Violation> {
         let residency = self.setting.residency.as_ref().filter(|residency| {

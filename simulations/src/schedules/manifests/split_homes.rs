@@ -6,7 +6,6 @@ use codeco_protocol::api::{CodecoApp, Partition};
 use codeco_protocol::ids::MemberId;
 
 use crate::generator::Dice;
-use crate::operations::Weather;
 use crate::schedules::event::Event;
 use crate::schedules::world::World;
 
@@ -46,9 +45,7 @@ impl World {
         if self.peer.is_none() {
             self.start_peer();
         }
-        if self.shared.setup.weather == Weather::Calm {
-            self.shared.setup.weather = Weather::Outages;
-        }
+        self.shared.setup.weather.allow_outages();
         let delay = self.rng.u64(3_000_000..10_000_000);
         self.after(delay, Event::SplitHomes);
     }

@@ -185,6 +185,27 @@ fn new_reader_gets_no_node_outside_the_present_regions_of_its_class() {
 }
 
 #[test]
+fn leader_goes_by_its_own_region_and_not_by_the_one_that_the_home_last_knew() {
+    for (own, is_allowed) in [(None, true), (Some("eu"), true), (Some("us"), false)] {
+        let mut lead = Harness::new().lead;
+        lead.config.region = own.map(str::to_owned);
+        let mut borders = Borders::default();
+        borders.set_class("camera", &["eu".to_owned()]);
+        lead.set_borders(Arc::new(borders));
+        let mut harness = Harness::with_nodes();
+        plug(&mut harness, &report(Reach::Node, &[]), &["A1"], &[]);
+        place_reader(&mut harness, "");
+        let (replica, mandate) = harness.lead.mandates().next().unwrap();
+        let mut mandate = mandate.clone();
+        mandate.rules.cluster_region = Some("eu".to_owned());
+
+        let refused = std::collections::BTreeSet::new();
+        let reason = lead.class_region_filter(&mandate.node_request(replica, &refused), &facts(N1, 1_000));
+        assert_eq!(reason.is_none(), is_allowed, "{own:?}: {reason:?}");
+    }
+}
+
+#[test]
 fn reader_outside_the_present_regions_runs_on_and_is_not_replaced_there() {
     for (region, is_replaced) in [("eu", true), ("us", false)] {
         let mut harness = Harness::with_nodes();
