@@ -2408,7 +2408,7 @@ export interface CarbonTable {
  */
 export interface ElectorateView {
   /**
-   * Incremented on every change.
+   * Grows with every change. `electorate replace` raises it to the next million.
    */
   version: number;
   /**

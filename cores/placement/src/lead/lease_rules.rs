@@ -62,7 +62,7 @@ impl Lead {
     }
 
     /// Returns this lead's lease settings, or a predecessor's longer lease while nodes may still hold it.
-    pub(super) fn effective_lease(&self) -> LeaseConfig {
+    pub(crate) fn effective_lease(&self) -> LeaseConfig {
         let lease = self.config.lease;
         // Each `Rule` here is on, except in simulations that show why it is needed.
         if Rule::LongestLeaseCounts.is_enabled() { lease.at_least(self.recorded_lease()) } else { lease }

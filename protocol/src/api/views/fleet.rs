@@ -137,7 +137,7 @@ pub struct VoterView {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ElectorateView {
-    /// Incremented on every change.
+    /// Grows with every change. `electorate replace` raises it to the next million.
     pub version: u64,
     /// The voters.
     pub voters: Vec<VoterView>,

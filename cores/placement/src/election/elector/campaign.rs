@@ -361,7 +361,10 @@ impl Elector {
         self.lead.exclude_others_from_brake();
         self.store_replacement(electorate.clone(), out);
         out.push(ElectorOutput::Note(ElectorNote::Imposed(electorate)));
-        self.not_before = now;
+        // This journal may lack any of the last leader's decisions. So homes must confirm its assignments, as after a
+        // cold start, and the leases of the copies that it lacks must end before it declines one.
+        self.warm = false;
+        self.not_before = now + self.lead.effective_lease().wait_out();
     }
 
     /// Journals an electorate that replaces this member's, so that a restart without a network does not undo that.

@@ -327,6 +327,8 @@ fn elector_with_a_new_disk_does_not_count_as_its_old_voter() {
     // The imposed electorate skips to the next million of versions, and has one voter.
     net.feed(lead, ElectorInput::Impose { version: 7, term: Term::default() });
     net.advance(Micros::from_secs(1));
+    assert_eq!(net.leads(), vec![], "a lease of the last leader may still hold");
+    net.advance(LeaseConfig::default().wait_out());
     assert_eq!(net.lead(), lead, "an operator imposed the electorate");
     let electorate = net.electors[&lead].electorate().unwrap();
     assert_eq!((electorate.version(), electorate.size()), (1_000_000, 1));
