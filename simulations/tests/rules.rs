@@ -89,7 +89,13 @@ fn restored_home_with_a_late_site_runs_twice_without_a_roll_call() {
     assert_rule_is_needed(Rule::HomeCallsTheRoll, Chore::HomeBackupAlone, Invariant::Single, 2_918);
 }
 
-/// Asserts that without `rule`, one of the first 1,000 schedules with drawn manifests violates `invariant`, and
+#[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
+fn returning_voter_leads_too_unless_it_stays_replaced() {
+    assert_rule_is_needed(Rule::ReplacedVotersStayReplaced, Chore::ReturningVoter, Invariant::OneLead, 25);
+}
+
+/// Asserts that without `rule`, one of the first 2,000 schedules with drawn manifests violates `invariant`, and
 /// passes with it. The search starts at the seed `first`, and keeps to that seed's focus.
 fn assert_manifests_need(rule: Rule, invariant: Invariant, first: u64) {
     let seeds =

@@ -17,7 +17,8 @@ pub(crate) enum Exemption {
     StartsAlone,
     /// An operator has declared the copy's cluster lost although it was running.
     FalseDeclaration,
-    /// An operator has restored an older disk, and no member that it reaches knows what happened since.
+    /// An operator has restored an older disk, or made a node with an older journal the only voter, and no member that
+    /// it reaches knows what happened since.
     RestoredDisk,
     /// The home lost its disk after this request, perhaps before a standby had stored it.
     LostDisk,

@@ -43,10 +43,13 @@ pub enum Chore {
     /// The Nodes of lost members are deleted. Once the fleet has converged, all nodes of a cluster are replaced
     /// in turn.
     ReplacedNodes,
+    /// Once the fleet has converged, the only voter of two nodes dies and is replaced. It returns with its disk, and
+    /// later restarts without a network.
+    ReturningVoter,
 }
 
 impl Chore {
-    const ALL: [Self; 9] = [
+    const ALL: [Self; 10] = [
         Self::CopiedDisk,
         Self::ChangedLease,
         Self::ChangedPolicy,
@@ -56,9 +59,10 @@ impl Chore {
         Self::HomeBackupAlone,
         Self::SecondHome,
         Self::ReplacedNodes,
+        Self::ReturningVoter,
     ];
 
-    /// Returns the chore for a seed. Many seeds have none, because `ALL` covers 9 of the 16 remainders.
+    /// Returns the chore for a seed. Many seeds have none, because `ALL` covers 10 of the 16 remainders.
     #[must_use]
     pub fn for_seed(seed: u64) -> Option<Self> {
         Self::ALL.get(usize::try_from(seed % 16).ok()?).copied()
@@ -82,6 +86,8 @@ pub(crate) struct ChoreState {
     /// True if the home was restored without a keeper, so it cannot learn which applications were deleted
     /// since.
     pub(crate) home_is_alone: bool,
+    /// The voter that was replaced, and the node that took its place.
+    pub(crate) replaced_voter: Option<(usize, usize)>,
 }
 
 impl ChoreState {
@@ -97,7 +103,7 @@ impl World {
     pub(crate) fn prepare_chore(&mut self, kind: Option<Chore>) {
         self.chores.kind = kind;
         match kind {
-            None | Some(Chore::ChangedPolicy) => return,
+            None | Some(Chore::ChangedPolicy | Chore::ReturningVoter) => return,
             // One run in three lengthens the lease; the others start with the long lease and shorten it.
             Some(Chore::ChangedLease) if self.rng.u8(..3) == 0 => self.chores.next_lease = LONG_LEASE,
             Some(Chore::ChangedLease) => {
@@ -133,7 +139,7 @@ impl World {
                 Ok(())
             }
             Chore::ReplacedNodes => self.delete_lost_nodes(self.nodes[node].cluster),
-            Chore::ChangedPolicy | Chore::SecondHome => Ok(()),
+            Chore::ChangedPolicy | Chore::SecondHome | Chore::ReturningVoter => Ok(()),
         }
     }
 

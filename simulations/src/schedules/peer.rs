@@ -108,6 +108,9 @@ impl World {
         if self.chores.kind == Some(Chore::ReplacedNodes) {
             return self.replace_next_node();
         }
+        if self.chores.kind == Some(Chore::ReturningVoter) {
+            return self.replace_or_restart_voter();
+        }
         let (now, wall) = (self.read_clock(self.home_machine()), self.wall());
         let (Some(kind), Some(peer), Some(home)) = (self.chores.kind.take(), &mut self.peer, &self.home.home)
         else {

@@ -140,6 +140,7 @@ impl World {
         if self.draw == Draw::Manifests {
             self.tell_rules(node)?;
         }
+        self.tell_replacement(node)?;
         self.feed_elector(node, ElectorInput::Tick)
     }
 

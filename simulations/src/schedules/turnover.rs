@@ -3,14 +3,17 @@
 
 use std::collections::BTreeSet;
 
-use codeco_placement::election::elector::{ElectorConfig, ElectorInput};
+use codeco_placement::election::elector::{Elector, ElectorConfig, ElectorInput};
+use codeco_placement::election::electorate::Electorate;
 use codeco_placement::lead::LeadConfig;
 use codeco_placement::ledger::Maintenance;
 use codeco_protocol::ids::MemberId;
 use codeco_protocol::units::Micros;
 
 use crate::engine::invariant::Violation;
+use crate::oracles::Restore;
 use crate::places::Scene;
+use crate::schedules::event::Event;
 use crate::schedules::hosts::member_id;
 use crate::schedules::world::World;
 
@@ -21,6 +24,8 @@ const FAILOVERS: [Option<Micros>; 4] = [
     Some(Micros::from_millis(1_800)),
     Some(Micros::from_millis(1_800)),
 ];
+/// Time in microseconds for which a replaced voter is off, and later cut off.
+const VOTER_ABSENT_FOR: u64 = 12_000_000;
 /// The ids of new machines start here.
 const FIRST_NEW_NUMBER: u32 = 0x80;
 
@@ -65,6 +70,44 @@ impl World {
             return Ok(());
         }
         self.feed_elector(node, ElectorInput::DeletedNodes(deleted))
+    }
+
+    /// Takes the next step of [`super::Chore::ReturningVoter`]. Returns `false` if no cluster has two nodes.
+    pub(crate) fn replace_or_restart_voter(&mut self) -> Result<bool, Violation> {
+        if let Some((voter, survivor)) = self.chores.replaced_voter.take() {
+            self.chores.kind = None;
+            self.cut_both_ways(voter, survivor, VOTER_ABSENT_FOR);
+            return self.crash_elector(voter).map(|()| true);
+        }
+        let Some(cluster) = (0..self.clusters.len()).find(|it| self.hosts_of(*it).len() == 2) else {
+            return Ok(false);
+        };
+        let Some((voter, term)) = self.lead_of(cluster).map(|(at, lead)| (at, lead.term())) else {
+            return Ok(false);
+        };
+        let version = self.elector(voter).and_then(Elector::electorate).map_or(0, Electorate::version);
+        let survivor = self.hosts_of(cluster).find(|node| *node != voter).unwrap_or(voter);
+        self.reboot(voter)?;
+        self.drop_messages_of(self.nodes[voter].config.id);
+        self.nodes[voter].life += 1;
+        self.electors[voter].life += 1;
+        self.after(VOTER_ABSENT_FOR, Event::AgentStart { node: voter, life: self.nodes[voter].life });
+        self.after(VOTER_ABSENT_FOR, Event::ElectorStart { node: voter, life: self.electors[voter].life });
+        self.shared.oracles.history.note_gone(self.now, voter);
+        self.shared.oracles.leaders.forget(cluster);
+        // The survivor's journal is as old as its last vote.
+        self.shared.oracles.single.note_restore(Restore::Cluster(cluster));
+        self.chores.disk_restored = true;
+        self.chores.replaced_voter = Some((voter, survivor));
+        self.feed_elector(survivor, ElectorInput::Impose { version, term }).map(|()| true)
+    }
+
+    /// Lets a replaced voter hear of that as it returns. Until then it would lead too, as the command warns.
+    pub(crate) fn tell_replacement(&mut self, node: usize) -> Result<(), Violation> {
+        let survivor = self.chores.replaced_voter.filter(|(voter, _)| *voter == node).map(|(_, it)| it);
+        let Some(elector) = survivor.and_then(|survivor| self.elector(survivor)) else { return Ok(()) };
+        let Some(electorate) = elector.electorate().cloned() else { return Ok(()) };
+        self.feed_elector(node, ElectorInput::GossipedElectorate { term: elector.lead().term(), electorate })
     }
 
     /// Takes the next step in replacing the nodes of the first cluster: cordons one, or puts a new machine of the
