@@ -106,6 +106,9 @@ fn main() -> ExitCode {
         if arguments.draw == Draw::Manifests {
             print!("{}", survey.drawn);
         }
+        for invariant in survey.drawn.checks.too_often_exempted() {
+            println!("exempted in more than a tenth of its checks: {invariant}");
+        }
         return print_survey(&survey, seed_count);
     }
     match arguments.draw.run_seeds(arguments.seeds, threads, &|_| {}) {

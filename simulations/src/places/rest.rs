@@ -11,7 +11,7 @@ use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::objects::Need;
 use codeco_protocol::workload::{Workload, WorkloadSpec};
 
-use super::room::has_unjudged_demands;
+use super::room::{has_unjudged_demands, has_unjudged_needs};
 use super::sources::has_further_sources;
 use super::{Place, Room, Scene, Spot, has_data};
 use crate::engine::exemption::Exemption;
@@ -185,6 +185,7 @@ impl<S: Scene> Judged<'_, S> {
             }
             let accepted = assignment_of(app, &replica).and_then(|held| held.accepted.as_ref());
             let is_behind = accepted.is_none_or(|(generation, ..)| *generation < service.spec.generation);
+            let unjudged = unjudged.filter(|_| is_behind || has_unjudged_needs(app, service));
             let exemption = unjudged.or(Exemption::StoppedRollout.when(is_behind && is_any_blocked));
             let missed = oracles.runs.owed_at(&replica).filter(|due| Some(*due) <= scene.setup().ended_at);
             check_unless(exemption, missed.is_none(), Invariant::Owed, || {

@@ -216,9 +216,16 @@ pub(crate) fn beyond_promises<'a>(entries: impl Iterator<Item = &'a Entry>) -> U
 
 /// Returns `true` if a service has a demand that [`Room::can_run`] does not judge, and may thus wait anywhere.
 pub(crate) fn has_unjudged_demands(app: &App, service: &ServiceSpec) -> bool {
+    // A replica that has finished keeps its share of a cluster, although it has no copy.
+    let has_spread = service.spread.per_cluster.or(service.spread.per_zone).is_some();
+    has_unjudged_needs(app, service) || (service.spec.is_job() && has_spread)
+}
+
+/// Like [`has_unjudged_demands`], for a replica that a cluster has accepted.
+pub(super) fn has_unjudged_needs(app: &App, service: &ServiceSpec) -> bool {
     let context = &app.spec.context;
+    let exceeds = |limit: u32| app.wanted(service).count() > limit as usize;
     context.channels.iter().any(|channel| channel.assured && channel.other_end(&service.name).is_some())
         || context.demands.energy_limit_percent.is_some()
-        // A replica that has finished keeps its share of a cluster, although it has no copy.
-        || (service.spec.is_job() && service.spread.per_cluster.or(service.spread.per_zone).is_some())
+        || (service.spec.is_job() && service.spread.per_zone.is_some_and(exceeds))
 }
