@@ -20,7 +20,7 @@ use crate::engine::runtime::Process;
 use crate::generator::sites::CANARY;
 use crate::operations::Weather;
 use crate::oracles::Oracles;
-use crate::places::{Outlook, assignment_of};
+use crate::places::{Outlook, assignment_of, mandate_of};
 
 /// The state of a wanted place.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -333,10 +333,23 @@ impl<S: Scene> Judged<'_, S> {
         own.map(|(_, mandate)| mandate).filter(move |it| !self.is_up_to_date(cluster, &it.spec))
     }
 
-    /// Returns `true` if a place of a service with `each` has a replica of an earlier version.
+    /// Returns `true` if a replica's earlier version cannot start, because the node with its data is cordoned.
+    fn is_tied_to_closed_node(&self, index: u32) -> bool {
+        let Self { scene, app, service, .. } = *self;
+        let replica = ReplicaId { app: app.spec.context.uid, service: service.name.clone(), index };
+        (0..scene.cluster_count()).any(|cluster| {
+            let mandate = scene.lead(cluster).and_then(|lead| mandate_of(lead, &replica));
+            let node =
+                mandate.filter(|it| !self.is_up_to_date(cluster, &it.spec)).and_then(Mandate::data_node);
+            let host = node.and_then(|node| scene.host_of(node.id));
+            host.is_some_and(|host| scene.maintenance_of(host) != Some(Maintenance::Open))
+        })
+    }
+
+    /// Returns `true` if a place has a replica of an earlier version that only its update could start.
     fn has_outdated_mandate(&self, place: &Place) -> bool {
         match place.spot {
-            Spot::Index(_) => false,
+            Spot::Index(index) => self.is_tied_to_closed_node(index),
             Spot::Source(..) => (0..self.scene.cluster_count())
                 .flat_map(|cluster| self.outdated_mandates(cluster))
                 .any(|mandate| super::sources::spot_of(&mandate.spec) == place.spot),
