@@ -69,6 +69,7 @@ mod restart;
 mod rollout;
 mod rules;
 mod runs;
+mod same_node;
 mod scaling;
 mod second_hub;
 mod services;
@@ -201,6 +202,7 @@ fn main() -> ExitCode {
             runs::STORIES,
             reasons::STORIES,
             rollout::STORIES,
+            same_node::STORIES,
             waves::STORIES,
             walls::STORIES,
             watching::STORIES,

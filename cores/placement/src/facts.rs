@@ -178,12 +178,27 @@ impl PublishedCopies {
         let mut facts = CopyUpdates::new();
         let mut removals = CopyUpdates::new();
         for replica in due {
-            let entry = ledger.entry(&replica);
+            let entry = ledger.serving_entry(&replica);
             let Some((entry, (token, held, spec))) = entry.zip(entry.and_then(Entry::copy)) else {
                 removals.extend(self.digests.remove(&replica).map(|_| (FactKey::Replica(replica), None)));
                 continue;
             };
-            let details = run_of(&replica, token).unwrap_or_default();
+            let mut details = run_of(&replica, token).unwrap_or_default();
+            // A node publishes one fact for each replica, so that of the old copy tells of the new one.
+            if let Some((next, _, spec)) = ledger.entry(&replica).and_then(Entry::copy)
+                && next != token
+            {
+                let problem = run_of(&replica, next).and_then(|run| run.message);
+                let problem = problem.map(|text| format!(": {text}")).unwrap_or_default();
+                details.message = Some(format!(
+                    "serves until generation {} is ready on this node{problem}",
+                    spec.generation
+                ));
+            }
+            if details.message.is_none() && ledger.predecessor(&replica).is_some_and(|old| !old.holds(token))
+            {
+                details.message = Some("its old copy on this node has yet to stop".to_owned());
+            }
             let digest = (token, held, entry.run, spec.generation, details, spec.in_place_version());
             if self.digests.get(&replica) != Some(&digest) {
                 facts.push((FactKey::Replica(replica.clone()), Some(copy_fact(&replica, spec, &digest))));
@@ -201,7 +216,7 @@ impl PublishedCopies {
     fn agrees_with(&self, ledger: &Ledger) -> bool {
         let held = ledger.entries().filter_map(|(replica, entry)| {
             let (token, held, _) = entry.copy()?;
-            Some((replica, token, held, entry.run))
+            ledger.serving_entry(replica)?.holds(token).then_some((replica, token, held, entry.run))
         });
         held.eq(self.digests.iter().map(|(replica, (token, held, run, ..))| (replica, *token, *held, *run)))
     }

@@ -35,6 +35,7 @@ pub mod facts;
 pub mod home;
 pub mod lead;
 pub mod ledger;
+pub mod node_sharing;
 pub mod pods;
 pub mod presence;
 pub mod ranking;

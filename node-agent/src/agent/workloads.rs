@@ -245,8 +245,7 @@ impl Workloads {
         Some(RunDetails { message, pid: run.pid, restarts: run.restarts, since: run.since })
     }
 
-    /// Applies `change` to the copy's status. A missing status, or one with another token, is first replaced
-    /// by a fresh one.
+    /// Applies `change` to the copy's status. A missing one is created first.
     fn update_run(&self, replica: &ReplicaId, token: Token, change: impl FnOnce(&mut RunStatus)) {
         let mut runs = self.runs();
         if runs.get(replica, token).is_none() {
@@ -351,6 +350,14 @@ impl Workloads {
             }
             // A copy with a newer token has superseded this one.
             Err(StartError::Stale { .. }) => None,
+            // The old copy serves until this one is ready, so waiting for its end would be in vain.
+            Err(StartError::StillRunning { running, .. }) if !self.is_stopping(&replica, *running) => {
+                self.wanted.remove(&replica, token);
+                self.forget(&replica, token);
+                self.runtime.release_rejected(&replica, token).await;
+                self.report_to_ledger(&replica, token, RuntimeFact::Occupied).await;
+                None
+            }
             Err(StartError::Rejected { reason, .. }) => {
                 self.record_workload_event(
                     &replica,

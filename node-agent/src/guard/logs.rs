@@ -88,9 +88,17 @@ fn tail_of(file: &Path, len: usize) -> io::Result<Option<Vec<u8>>> {
 pub(super) struct Output {
     /// Disconnected once the last run's output is in the log.
     copied: Option<mpsc::Receiver<()>>,
+    container: String,
+    log: writer::SharedLog,
 }
 
 impl Output {
+    /// Returns the output of a new copy's container. It shares its log with the same container of the old copy.
+    pub(super) fn beside<'a>(mut others: impl Iterator<Item = &'a Self>, container: &str) -> Self {
+        let log = others.find(|other| other.container == container).map(|other| other.log.clone());
+        Self { copied: None, container: container.to_owned(), log: log.unwrap_or_default() }
+    }
+
     /// Returns the pipe for a new run. A thread of its own copies it into the log, so that a slow disk cannot block
     /// the guard. `running` names the log folders that must not be pruned.
     pub(super) fn begin_run(
@@ -104,7 +112,8 @@ impl Output {
             || io::Error::new(io::ErrorKind::InvalidInput, "the container's name is not an RFC 1123 label");
         let files = files(state_folder, &workload.replica, container).ok_or_else(invalid)?;
         let (from, pipe) = io::pipe()?;
-        let writer = Writer::new(state_folder, files, journald::Forwarder::new(workload, container));
+        let writer = Writer::new(state_folder, files, journald::Forwarder::new(workload, container))
+            .sharing(self.log.clone());
         let logs_folder = logs_folder(state_folder);
         let (copying, copied) = mpsc::channel();
         let earlier_run = self.copied.replace(copied);

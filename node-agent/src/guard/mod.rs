@@ -104,6 +104,7 @@ pub(crate) use setup::{
 };
 pub use shim::{lean_shim, shim};
 pub(crate) use spawn::ENV_REPLICA;
+pub(crate) use spawn::is_of_other_copy;
 pub use spawn::replica_label;
 pub(crate) use spawn::replica_mark;
 
@@ -140,8 +141,12 @@ pub(crate) fn mark_of(folder: &std::path::Path) -> std::io::Result<uuid::Uuid> {
 }
 
 /// Kills the inits of a replica. The guard with `mark` then kills what they leave, and proves the end as usual.
-pub(crate) fn kill_inits(mark: uuid::Uuid, replica: &codeco_protocol::ids::ReplicaId) {
-    procfs::kill_marked(&[spawn::init_mark(mark), replica_mark(replica)]);
+pub(crate) fn kill_inits(mark: uuid::Uuid, (replica, token): &crate::replica::copies::CopyId) {
+    let mut marks = vec![spawn::init_mark(mark), replica_mark(replica)];
+    if procfs::marked(&marks).iter().any(|init| is_of_other_copy(init, *token)) {
+        marks.push(spawn::token_mark(*token));
+    }
+    procfs::kill_marked(&marks);
 }
 
 fn serve<E: engine::Engine>(options: GuardOptions) -> ExitCode {

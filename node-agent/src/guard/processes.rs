@@ -91,7 +91,9 @@ impl Engine for Processes {
         let is_restart = self.outputs.contains_key(slot);
         let running =
             self.outputs.keys().chain([slot]).map(|slot| logs::folder_name(&slot.replica)).collect();
-        let output = self.outputs.entry(slot.clone()).or_default();
+        let siblings = self.outputs.iter().filter(|(other, _)| other.replica == slot.replica);
+        let fresh = logs::Output::beside(siblings.map(|(_, output)| output), &spec.name);
+        let output = self.outputs.entry(slot.clone()).or_insert(fresh);
         let output = &output
             .begin_run(&self.options.state_folder, workload, &spec.name, running)
             .map_err(transient("no log"))?;
@@ -119,8 +121,8 @@ impl Engine for Processes {
 
     fn observe(&mut self, event: &RuntimeEvent) {
         if event.kind.is_terminal() {
-            self.outputs.retain(|slot, _| slot.replica != event.replica);
-            self.scratch.remove(&self.options.state_folder, &event.replica);
+            self.outputs.retain(|slot, _| (&slot.replica, slot.token) != (&event.replica, event.token));
+            self.scratch.remove(&self.options.state_folder, &(event.replica.clone(), event.token));
         }
     }
 

@@ -7,12 +7,12 @@ use std::sync::mpsc;
 use std::time::Duration;
 use std::{fs, thread};
 
-use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::workload::Workload;
 use rustix::mount::{UnmountFlags, unmount};
 use uuid::Uuid;
 
 use super::image;
+use crate::replica::copies::{self, CopyId};
 
 const FOLDER: &str = "scratch";
 /// Time for which a guard that exits waits for its removals.
@@ -22,7 +22,7 @@ const LAST_REMOVALS_MAX: Duration = Duration::from_secs(1);
 /// run's folder is still being removed.
 #[derive(Debug)]
 pub(super) struct Scratch {
-    names: BTreeMap<ReplicaId, Uuid>,
+    names: BTreeMap<CopyId, Uuid>,
     /// Each thread that removes folders holds a clone. Nothing is ever sent.
     removing: mpsc::Sender<()>,
     removed: mpsc::Receiver<()>,
@@ -44,13 +44,12 @@ impl Scratch {
         let runs_images =
             workload.spec.containers.iter().any(|container| image::is_marked(&container.command));
         let is_needed = runs_images || workload.spec.pod_spec_json.contains("emptyDir");
-        let name =
-            is_needed.then(|| *self.names.entry(workload.replica.clone()).or_insert_with(Uuid::new_v4));
+        let name = is_needed.then(|| *self.names.entry(copies::id_of(workload)).or_insert_with(Uuid::new_v4));
         name.map(|name| state_folder.join(FOLDER).join(name.to_string()))
     }
 
-    pub(super) fn remove(&mut self, state_folder: &Path, replica: &ReplicaId) {
-        let folder = self.names.remove(replica).map(|name| state_folder.join(FOLDER).join(name.to_string()));
+    pub(super) fn remove(&mut self, state_folder: &Path, copy: &CopyId) {
+        let folder = self.names.remove(copy).map(|name| state_folder.join(FOLDER).join(name.to_string()));
         self.remove_in_background(folder.into_iter().collect());
     }
 

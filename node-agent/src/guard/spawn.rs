@@ -15,6 +15,7 @@ use codeco_protocol::api::{ENV_NAMESPACE, all_containers};
 use codeco_protocol::checkpoint::ENV_CHECKPOINT_FRESH;
 use codeco_protocol::ids::{ReplicaId, ServiceName};
 use codeco_protocol::settings::ENV_PEERS;
+use codeco_protocol::token::Token;
 use codeco_protocol::units::BootTime;
 use codeco_protocol::workload::{ContainerSpec, PartitionPolicy, Workload};
 use rustix::fs::{MemfdFlags, memfd_create};
@@ -45,6 +46,8 @@ pub(crate) const ENV_REPLICA: &str = "CODECO_REPLICA";
 pub(super) const ENV_GUARD: &str = "CODECO_GUARD";
 pub(super) const ENV_CONTAINER: &str = "CODECO_CONTAINER";
 pub(super) const ENV_NODE: &str = "CODECO_NODE";
+/// Environment variable that tells the inits of two copies of a replica apart.
+const ENV_INIT_TOKEN: &str = "CODECO_INIT_TOKEN";
 /// Variables that the guard always sets, overriding the manifest. These are in addition to the names that
 /// manifests may not use.
 pub(super) const GUARD_VARIABLES: [&str; 4] = [ENV_GUARD, ENV_REPLICA, ENV_CONTAINER, ENV_NODE];
@@ -53,6 +56,17 @@ pub(super) const GUARD_VARIABLES: [&str; 4] = [ENV_GUARD, ENV_REPLICA, ENV_CONTA
 #[must_use]
 pub fn replica_label(replica: &ReplicaId) -> String {
     format!("{}/{}-{}", replica.app, replica.service, replica.index)
+}
+
+pub(crate) fn token_mark(token: Token) -> String {
+    format!("{ENV_INIT_TOKEN}={token}")
+}
+
+/// Returns `true` if an init has the mark of another token. Those of a guard of 0.3.0 have none.
+pub(crate) fn is_of_other_copy(init: impl std::fmt::Display, token: Token) -> bool {
+    let environment = std::fs::read(format!("/proc/{init}/environ")).unwrap_or_default();
+    let mut entries = environment.split(|byte| *byte == 0);
+    entries.any(|entry| entry.starts_with(ENV_INIT_TOKEN.as_bytes()) && entry != token_mark(token).as_bytes())
 }
 
 /// Returns the environment entry that identifies the workload processes of a guard. `mark` is the uuid of its
@@ -143,6 +157,7 @@ pub(super) fn spawn(
         .env_clear()
         .env(ENV_INIT, settings.mark.to_string())
         .env(ENV_INIT_FOR, replica_label(&workload.replica))
+        .env(ENV_INIT_TOKEN, workload.token.to_string())
         .env(ENV_INIT_IN_ORDER, "true")
         .env(ENV_INIT_MAY_EVICT, "true")
         .stdin(OwnedFd::from(init_end))

@@ -1,6 +1,7 @@
 //! The life cycle of replicas on a node: states, errors and the state machine that guard and runtimes share.
 
 pub(crate) mod containers;
+pub(crate) mod copies;
 mod error;
 mod lease;
 pub(crate) mod supervisor;

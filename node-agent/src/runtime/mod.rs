@@ -114,8 +114,8 @@ pub trait Runtime: Send + Sync {
         0
     }
 
-    /// Stops the run of `replica` under `token` or an older token, forgets it, and returns once the stop is
-    /// confirmed. An unknown replica counts as stopped.
+    /// Stops the run of `replica` under `token`, forgets it, and returns once the stop is confirmed. A run under an
+    /// older token stops too, unless it may overlap with its successor. An unknown replica counts as stopped.
     ///
     /// # Errors
     /// [`StopError`]. Except for [`StopError::Stale`], the stop continues and the call may be repeated.

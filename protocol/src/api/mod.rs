@@ -102,6 +102,7 @@ pub use placement::{
 pub use pod::{
     CONTAINER_ITEMS_MAX, CONTAINERS_MAX, CPU_REQUEST_DEFAULT, Container, ContainerPort, EnvVar,
     GRACE_SECONDS_DEFAULT, GRACE_SECONDS_MAX, MEMORY_REQUEST_DEFAULT, PodSpec, ResourceDemands,
+    is_stateful_volume,
 };
 pub use pod_security::beyond_baseline;
 pub use probe::{Probe, ProbeAction, ProbeKind};

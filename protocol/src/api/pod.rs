@@ -28,6 +28,14 @@ pub const MEMORY_REQUEST_DEFAULT: &str = "64Mi";
 /// Volume types that hold no data that would be lost by a restart on another node.
 const STATELESS_VOLUMES: [&str; 5] = ["emptyDir", "configMap", "secret", "downwardAPI", "projected"];
 
+/// Returns `true` for a volume whose content outlives its pod.
+#[must_use]
+pub fn is_stateful_volume(volume: &Value) -> bool {
+    // A volume's type is its key other than `name`.
+    let mut keys = volume.as_object().into_iter().flat_map(serde_json::Map::keys);
+    keys.any(|key| key != "name" && !STATELESS_VOLUMES.contains(&key.as_str()))
+}
+
 /// Pod spec of a replica.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
@@ -67,10 +75,7 @@ impl PodSpec {
     /// Returns `true` if a volume holds state that two copies must not write at the same time.
     #[must_use]
     pub fn has_state(&self) -> bool {
-        // A volume's type is its key other than `name`.
-        self.volumes.iter().filter_map(Value::as_object).any(|volume| {
-            volume.keys().any(|key| key != "name" && !STATELESS_VOLUMES.contains(&key.as_str()))
-        })
+        self.volumes.iter().any(is_stateful_volume)
     }
 
     /// Returns the default partition policy: `fence` if the pod has state.

@@ -104,7 +104,7 @@ fn outdated_copy_is_updated_and_a_rollback_still_leaves_it_alone() {
     let spared = usize::from(fleet.touched("bad").contains(&0));
     fleet.edit(&digest("a"), &digest("b"));
     fleet.run(4);
-    assert_eq!(contents(&fleet), "bb");
+    assert_eq!(contents(&fleet), "bbb", "also the old copy that serves beside the broken one");
     fleet.apply_text(&good.replace(&digest("a"), &digest("c")), false);
     fleet.run(100);
     assert_eq!((contents(&fleet).as_str(), fleet.running("v1").len()), ("cc", 2));

@@ -24,6 +24,7 @@ fn with_waiting_change_of_policy(lost_after: &str) -> (Fleet, usize) {
 /// Returns a site whose second node is off, and whose change from `v1` to `v2` waits for that node.
 fn with_change_that_waits_for_a_node() -> Fleet {
     let mut fleet = Fleet::new(1, 2);
+    fleet.uses_host_network = true;
     fleet.switch_node_off(0, 1);
     fleet.run(40);
     fleet.apply("v1", NEVER_STOP_FIRST);

@@ -81,6 +81,8 @@ pub(super) struct Fleet {
     pub(super) second: u64,
     /// Bytes of the extensions in all specifications that the home has offered.
     pub(super) offered_bytes: usize,
+    /// True if `apply` asks for the node's network, so that an old and a new copy never share a node.
+    pub(super) uses_host_network: bool,
     /// The copies that were told to stop, with their site and member; `None` while copies stop at once.
     stopping: Option<Vec<(usize, usize, ReplicaId, Token)>>,
     rules: Option<Arc<FleetRules>>,
@@ -138,6 +140,7 @@ impl Fleet {
             starts: Vec::new(),
             events: Vec::new(),
             offered_bytes: 0,
+            uses_host_network: false,
             second: 0,
             stopping: None,
             rules: None,
@@ -271,10 +274,11 @@ impl Fleet {
     /// Like `apply`; with `restart`, as `codeco restart` does.
     pub(super) fn apply_renewing(&mut self, image: &str, placement: &str, restart: bool) {
         let restart_policy = if image == "job" { "OnFailure" } else { "Always" };
+        let network = if self.uses_host_network { "hostNetwork: true, " } else { "" };
         let text = format!(
             "apiVersion: codeco.he-codeco.eu/v1alpha1\nkind: CodecoApp\nmetadata: {{name: shop}}\nspec:\n  \
              placement: {{{placement}}}\n  codecoapp-msspec:\n  - serviceName: web\n    podspec: \
-             {{restartPolicy: {restart_policy}, containers: [{{name: c, image: {image}}}]}}\n"
+             {{{network}restartPolicy: {restart_policy}, containers: [{{name: c, image: {image}}}]}}\n"
         );
         self.apply_text(&text, restart);
     }

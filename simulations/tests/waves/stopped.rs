@@ -8,9 +8,10 @@ use super::{installed, is_in};
 
 const WAVES: &str = "rollout: {waves: [1], soak: 10s, progressDeadline: 10s}";
 
-/// Returns a fleet whose update from `v1` to `hang` has stalled.
+/// Returns a fleet whose update from `v1` to `hang` has stalled. At a site of one node, that has cost a good copy.
 fn stalled(sites: usize, nodes: usize, placement: &str) -> Fleet {
     let mut fleet = Fleet::new(sites, nodes);
+    fleet.uses_host_network = true;
     fleet.apply("v1", placement);
     fleet.run(30);
     fleet.apply("hang", placement);
@@ -46,6 +47,22 @@ fn added_replicas_get_the_last_good_version_and_later_the_fix() {
         fleet.apply("v2", &format!("replicas: 4, {rollout}"));
         fleet.run_until(|fleet| count(fleet, "v2") == 4 && fleet.app().last_good_versions().next().is_none());
     }
+}
+
+#[test]
+fn stalled_update_that_shares_its_node_costs_no_good_copy_through_scaling_and_a_drain() {
+    let mut fleet = installed(2, 1, "replicas: 2");
+    for replicas in [2, 4] {
+        fleet.apply("hang", &format!("replicas: {replicas}"));
+        fleet.run(30);
+        assert_eq!((count(&fleet, "v1"), count(&fleet, "hang")), (replicas, 1));
+    }
+    let good = 1 - fleet.touched("hang").first().unwrap();
+    fleet.maintain_site(good, Draining);
+    fleet.run(60);
+    assert_eq!((fleet.copies()[good], count(&fleet, "v1"), count(&fleet, "hang")), (0, 4, 1));
+    fleet.apply("v2", "replicas: 4");
+    fleet.run_until(|fleet| count(fleet, "v2") == 4 && fleet.ledger_specs().count() == 4);
 }
 
 #[test]

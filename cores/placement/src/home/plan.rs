@@ -376,7 +376,7 @@ fn plan_change(
     bidding: &Bidding,
 ) -> PlanEntry {
     let line = bidding.line(&held.cluster, &replica);
-    // Two copies of a replica never share a node, so one that stays with its data stops first.
+    // Two copies never use the same data, so one that stays with it stops first.
     let overlaps = |node: &NodeName| {
         newest.partition == PartitionPolicy::Autonomous
             && (newest.local_data().is_none() || held.node() != Some(node))

@@ -84,7 +84,7 @@ impl fmt::Display for RolloutWait {
             Self::Relapse => "until the copies of the new version are ready again",
             Self::Budget => "until maxUnavailable allows it to stop",
             Self::Successor => {
-                "for a ready successor on another node, because maxUnavailable forbids stopping first"
+                "for a ready successor, because maxUnavailable forbids stopping first"
             }
             Self::Retry => "because the new version did not become ready; roll back, or retry with `codeco restart`",
             Self::Room => "for a place that can take its successor",

@@ -16,6 +16,7 @@ use codeco_protocol::workload::PartitionPolicy;
 use super::jobs::PlacedRun;
 use super::ports::Ports;
 use super::{Lead, LeadNote, LeadOutput, LeadRecord, MANDATES_MAX};
+use crate::node_sharing::NodeSharing;
 use crate::rules::attempt::{Placement, Stage};
 
 impl Lead {
@@ -97,6 +98,7 @@ impl Lead {
             mandate.placed.resources = copy.spec.resources.clone();
             mandate.placed.requested = copy.spec.requested();
             mandate.placed.ports = Ports::of(&copy.spec);
+            mandate.placed.sharing = NodeSharing::of(&copy.spec);
             mandate.set_sources(copy.spec.bound_sources());
             if !mandate.placed.sources.is_empty() {
                 self.following.look_soon();
@@ -182,7 +184,7 @@ impl Lead {
     /// Returns `true` if `node` has a committed copy that this lead wants but does not count as held, and
     /// that may be adopted.
     pub(super) fn has_adoptable_copy(&self, node: NodeId) -> bool {
-        self.members.get(&node).into_iter().flat_map(|member| member.held.values()).any(|brief| {
+        self.members.get(&node).into_iter().flat_map(super::Member::listed).any(|brief| {
             brief.phase == HeldPhase::Committed
                 && self.mandates.get(&brief.replica).is_some_and(|m| {
                     let is_same_mandate = (m.epoch, m.mandate) == (brief.token.epoch, brief.token.mandate);

@@ -337,6 +337,8 @@ impl Lead {
         let of_app: Vec<Occupant<'a>> = if uses_network { copies_of_app().collect() } else { Vec::new() };
         let loads = match free_by_node {
             Some(cache) => cache.loads().map(Cow::Borrowed),
+            // A copy that runs on beside its successor keeps its load.
+            None if request.overlaps => self.node_loads(None).map(Cow::Owned),
             None => self.node_loads(Some(request.replica)).map(Cow::Owned),
         };
         let mut occupants = Occupants {

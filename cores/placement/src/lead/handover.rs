@@ -87,8 +87,7 @@ impl Lead {
         });
         // A lead elected since then may know of this copy only from the node's own report.
         let reported_member = self.members.get(&from).filter(|member| member.reported.is_some());
-        let is_listed = reported_member
-            .is_some_and(|member| member.held.get(&replica).is_some_and(|brief| brief.token == token));
+        let is_listed = reported_member.is_some_and(|member| member.copy(&replica, token).is_some());
         // A copy is owed if the lead has given it up and its node has not yet confirmed closing it.
         let is_owed = self.is_owed(from, &replica, token);
         if !is_latest_copy && !(self.ready && (is_owed || reported_member.is_some())) {

@@ -29,7 +29,7 @@ const UPDATES_MAX: usize = 64;
 /// The delivery of in-place updates to one process of one node.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Delivery {
-    acknowledged: BTreeMap<ReplicaId, (Token, Option<InPlaceVersion>)>,
+    acknowledged: BTreeMap<(ReplicaId, Token), Option<InPlaceVersion>>,
     /// `None` while no update is known to be outstanding.
     retry: Option<Retry>,
 }
@@ -45,36 +45,30 @@ impl Delivery {
         self.retry.is_some_and(|retry| retry.backoff <= TIMER_MAX)
     }
 
-    pub(super) fn handle_acknowledgement(
-        &mut self,
-        now: BootTime,
-        answer: &UpdatedInPlace,
-        held: &BTreeMap<ReplicaId, HeldBrief>,
-    ) {
-        let Some((replica, token)) = answer.copy.read() else { return };
-        if held.get(&replica).is_some_and(|copy| copy.token == token) {
-            self.acknowledged.insert(replica, (token, answer.version));
-            self.retry = Some(Retry { at: now + BACKOFF_MIN, backoff: BACKOFF_MIN });
-        }
+    fn acknowledge(&mut self, now: BootTime, copy: (ReplicaId, Token), version: Option<InPlaceVersion>) {
+        self.acknowledged.insert(copy, version);
+        self.retry = Some(Retry { at: now + BACKOFF_MIN, backoff: BACKOFF_MIN });
     }
 
-    /// Returns the updates that are due for the copies that the node lists as `held`.
-    fn poll(
+    /// Returns the updates that are due for the copies that the node has `listed`.
+    fn poll<'a>(
         &mut self,
         now: BootTime,
-        held: &BTreeMap<ReplicaId, HeldBrief>,
+        listed: impl Iterator<Item = &'a HeldBrief>,
         mandates: &Mandates,
     ) -> Vec<UpdateInPlace> {
         let Retry { at, backoff } = self.retry.unwrap_or_default();
         if now < at {
             return Vec::new();
         }
-        self.acknowledged
-            .retain(|replica, (token, _)| held.get(replica).is_some_and(|it| it.token == *token));
+        // Only the acknowledgements of listed copies are kept.
+        let mut earlier = std::mem::take(&mut self.acknowledged);
         let mut updates = Vec::new();
-        for HeldBrief { replica, token, .. } in held.values().filter(|it| it.phase == HeldPhase::Committed) {
+        for HeldBrief { replica, token, .. } in listed.filter(|it| it.phase == HeldPhase::Committed) {
+            let entry = earlier.remove_entry(&(replica.clone(), *token));
+            let acknowledged = entry.as_ref().and_then(|(_, version)| *version);
+            self.acknowledged.extend(entry);
             let Some(mandate) = mandates.get(replica) else { continue };
-            let acknowledged = self.acknowledged.get(replica).and_then(|(_, version)| *version);
             if acknowledged < mandate.spec.in_place_version() && updates.len() < UPDATES_MAX {
                 updates.push(UpdateInPlace {
                     copy: CopyId::new(replica, *token),
@@ -132,6 +126,15 @@ impl Lead {
         }
     }
 
+    pub(super) fn handle_updated_in_place(&mut self, now: BootTime, from: NodeId, answer: &UpdatedInPlace) {
+        let Some((member, (replica, token))) = self.members.get_mut(&from).zip(answer.copy.read()) else {
+            return;
+        };
+        if member.copy(&replica, token).is_some() {
+            member.in_place.acknowledge(now, (replica, token), answer.version);
+        }
+    }
+
     /// Sends the updates whose timers have expired.
     pub(super) fn retry_in_place_updates(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
         let waiting = self.members.iter().filter(|(_, member)| member.in_place.has_timer());
@@ -142,7 +145,8 @@ impl Lead {
 
     pub(super) fn send_in_place_updates(&mut self, now: BootTime, node: NodeId, out: &mut Vec<LeadOutput>) {
         let Some(member) = self.members.get_mut(&node) else { return };
-        for update in member.in_place.poll(now, &member.held, &self.mandates) {
+        let listed = member.predecessors.values().chain(member.held.values());
+        for update in member.in_place.poll(now, listed, &self.mandates) {
             self.send(node, ControlMessage::Extension(Extension::of(&update)), out);
         }
     }

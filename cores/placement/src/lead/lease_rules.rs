@@ -105,7 +105,7 @@ impl Lead {
         // lead has given up and the node must still close.
         let possible_hosts = self.members.iter().filter(|(node, member)| {
             !self.takeover.has_reported(**node)
-                || member.held.get(replica).is_some_and(|brief| Some(brief.token) != held)
+                || member.copies_of(replica).any(|brief| Some(brief.token) != held)
                 || self.owed.get(node).is_some_and(|owed| owed.contains_key(replica))
         });
         possible_hosts.map(|(node, _)| *node).collect()

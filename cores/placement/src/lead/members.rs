@@ -209,8 +209,8 @@ impl Lead {
         out: &mut Vec<LeadOutput>,
     ) {
         let Some(member) = self.members.get_mut(&node) else { return };
-        let copies_unchanged = held.len() == member.held.len()
-            && held.iter().all(|brief| member.held.get(&brief.replica) == Some(brief));
+        let copies_unchanged = held.len() == member.held.len() + member.predecessors.len()
+            && held.iter().all(|brief| member.copy(&brief.replica, brief.token) == Some(brief));
         // A reconcile pass is needed if the facts or copies have changed, the node has refused a copy since
         // its last message, or it was lost.
         self.needs_reconcile |=
@@ -241,20 +241,18 @@ impl Lead {
         member.last_report = Some(now);
         member.free_at_refusal = None;
         if !copies_unchanged {
-            let held = held.into_iter().map(|h| (h.replica.clone(), h)).collect();
-            let before = std::mem::replace(&mut member.held, held);
-            let is_still_listed = |previous: &HeldBrief| {
-                member.held.get(&previous.replica).is_some_and(|h| h.token == previous.token)
-            };
+            let before = [std::mem::take(&mut member.held), std::mem::take(&mut member.predecessors)];
+            member.set_listed(held);
             // Wake the mandates whose copies have vanished from the list, so that the next pass looks at
             // them.
             before
-                .values()
-                .filter(|previous| !is_still_listed(previous))
+                .iter()
+                .flat_map(std::collections::BTreeMap::values)
+                .filter(|previous| member.copy(&previous.replica, previous.token).is_none())
                 .for_each(|previous| self.mandates.wake(&previous.replica));
         }
-        for (replica, brief) in &member.held {
-            self.mandates.update_in_place(replica, |mandate| {
+        for brief in member.listed() {
+            self.mandates.update_in_place(&brief.replica, |mandate| {
                 if mandate.stage.placement().is_some_and(|p| p.token == brief.token) {
                     mandate.update_run_phase(now, brief.run, order);
                 }
@@ -307,7 +305,7 @@ impl Lead {
         // A copy without a mandate stops. Any other stops if:
         // - it needs a lease;
         // - its mandate is recalled or parked;
-        // - its replacement is ready;
+        // - its replacement is ready, or was and now serves as the outgoing copy;
         // - it is the outgoing copy of what has become a job, and that needs no copy now;
         // - it belongs to another mandate;
         // - another copy has been given its exclusive source; or
@@ -317,6 +315,7 @@ impl Lead {
             self.needs_lease(m, token)
                 || m.recalled
                 || m.is_parked()
+                || m.change.outgoing.as_ref().is_some_and(|it| it.placement.token > token)
                 || (matches!(m.stage, Stage::Held(_)) && super::is_available(m.placed.run))
                 || (m.has_ended() && m.change.outgoing.as_ref().is_some_and(|it| it.placement.token == token))
                 || (m.epoch, m.mandate) != (token.epoch, token.mandate)
@@ -333,7 +332,7 @@ impl Lead {
         out: &mut Vec<LeadOutput>,
     ) -> Vec<(ReplicaId, Token)> {
         let Some(member) = self.members.get(&node) else { return Vec::new() };
-        let held: Vec<HeldBrief> = member.held.values().cloned().collect();
+        let held: Vec<HeldBrief> = member.listed().cloned().collect();
         self.recheck_unlisted(now, node);
         let mut revoke = self.owed_and_unlisted(node);
         for brief in held {
@@ -376,7 +375,7 @@ impl Lead {
         let (Some(member), Some(owed)) = (self.members.get(&node), self.owed.get(&node)) else {
             return Vec::new();
         };
-        let is_listed = |replica, token| member.held.get(replica).is_some_and(|h| h.token == token);
+        let is_listed = |replica, token| member.copy(replica, token).is_some();
         let unlisted = owed
             .iter()
             .filter(|(replica, token)| !is_listed(*replica, **token) && self.should_stop(replica, **token));
@@ -391,7 +390,7 @@ impl Lead {
         self.mandates.for_each_awake(|replica, mandate| {
             if let Stage::Held(p) = mandate.stage
                 && p.node == node
-                && member.held.get(replica).is_none_or(|h| h.token != p.token)
+                && member.copy(replica, p.token).is_none()
             {
                 if p.token.term < self.term {
                     // A Commit of an older term would be answered with `Stale`, which proves nothing, so

@@ -478,8 +478,8 @@ impl Lead {
             M::Extension(kind) => {
                 self.handle_successor(from, &kind, out);
                 self.handle_images_state(now, from, &kind, out);
-                if let (Ok(Some(answer)), Some(member)) = (kind.get(), self.members.get_mut(&from)) {
-                    member.in_place.handle_acknowledgement(now, &answer, &member.held);
+                if let Ok(Some(answer)) = kind.get() {
+                    self.handle_updated_in_place(now, from, &answer);
                 }
             }
             M::Watched { nonce, term, lost } => self.handle_watched(now, from, (nonce, term), lost, out),
@@ -653,7 +653,7 @@ impl Lead {
 fn is_stable_on_node(members: &BTreeMap<NodeId, Member>, replica: &ReplicaId, m: &Mandate) -> bool {
     m.stage.placement().is_none_or(|p| {
         let member = members.get(&p.node).filter(|member| !member.is_draining());
-        member.and_then(|member| member.held.get(replica)).is_some_and(|held| held.token == p.token)
+        member.is_some_and(|member| member.copy(replica, p.token).is_some())
     })
 }
 

@@ -658,7 +658,7 @@ impl Lead {
             && self.owed.iter().any(|(node, list)| {
                 list.get(replica).is_some_and(|token| {
                     self.members.get(node).is_some_and(|member| {
-                        member.lost || member.held.get(replica).is_some_and(|h| h.token == *token)
+                        member.lost || member.copy(replica, *token).is_some()
                     })
                 })
             })

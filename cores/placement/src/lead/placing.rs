@@ -21,6 +21,7 @@ use super::jobs::PlacedRun;
 use super::preempt::EarmarkedNodes;
 use super::replace::is_available;
 use super::{Cause, Lead, LeadNote, LeadOutput, LeadRecord, Mandate, Member, data};
+use crate::node_sharing::NodeSharing;
 use crate::ranking::decision::{Decision, FailedFilters, Level, describe_intents};
 use crate::ranking::score;
 use crate::ranking::score::{Ranking, ScoreWeights, Site};
@@ -237,6 +238,7 @@ impl Lead {
         m.placed.requested = m.spec.resources.clone();
         m.placed.channels = m.context.channels.clone();
         m.placed.ports = m.ports.clone();
+        m.placed.sharing = m.sharing;
         m.set_sources(sources);
         m.placed.run = RunPhase::Waiting;
         m.change.replace = ReplacePolicy::Keep;
@@ -546,9 +548,7 @@ impl Lead {
         .then(|| self.free_before_unlisted(from, free, token));
         if let Some(member) = self.members.get_mut(&from) {
             member.free_at_refusal = free.or(member.free_at_refusal.take());
-            if member.held.get(replica).is_some_and(|h| h.token == token) {
-                member.held.remove(replica);
-            }
+            member.unlist(replica, token);
         }
         // The lead had given up this copy (it was owed), and its end is now confirmed.
         if self.owed.get(&from).and_then(|list| list.get(replica)) == Some(&token) {
@@ -561,6 +561,12 @@ impl Lead {
         }
         let Some(m) = self.mandates.get_mut(replica) else { return };
         let Some(p) = m.stage.placement().filter(|p| p.node == from && p.token == token) else { return };
+        // The node knows better than the specifications, or is of 0.3.0. The old copy must stop first.
+        if *reason == ClosedReason::Occupied
+            && let Some(old) = m.change.outgoing.as_mut().filter(|old| old.placement.node == from)
+        {
+            old.sharing = NodeSharing::Never;
+        }
         let rejected = matches!(reason, ClosedReason::Rejected(_));
         // A node without the replica's volume or objects has made no pod, so the others are asked without a pause.
         // Only the first such answer of a round counts as a rejection, which makes the rounds back off.
@@ -658,9 +664,8 @@ impl Lead {
         let Some(member) = self.members.get_mut(&from).filter(|member| !order.is_before(member.order)) else {
             return;
         };
-        if let Some(brief) = member.held.get_mut(replica)
-            && brief.token == token
-        {
+        let mut copies = member.predecessors.get_mut(replica).into_iter().chain(member.held.get_mut(replica));
+        if let Some(brief) = copies.find(|brief| brief.token == token) {
             brief.run = run;
         }
     }

@@ -85,7 +85,7 @@ impl Lead {
         };
         // A node lists no ports, and a stray may be of any version. So it counts as having the wanted ones.
         let has_stray = |member: &Member| {
-            member.held.values().any(|copy| copy.replica != *request.replica && self.is_stray(copy))
+            member.listed().any(|copy| copy.replica != *request.replica && self.is_stray(copy))
         };
         let with_strays = self.members.iter().filter(|(_, member)| has_stray(member)).map(|(node, _)| *node);
         let in_bid = tentative.map(|copy| copy.node).chain(request.summed_siblings().map(|(node, _)| node));

@@ -1,8 +1,9 @@
 //! Replacement of a copy whose specification is outdated or whose node is being drained.
 //!
 //! A serving copy that needs no lease is replaced by overlap: it keeps running as the outgoing copy, a new
-//! copy is placed elsewhere, and the old one is closed once the new one is ready. A `fence` copy must stop
-//! first, because two must never run. So must a copy for which no other node has room. Stopping first costs
+//! copy is placed elsewhere, and the old one is closed once the new one is ready. If no other node fits, a new version
+//! starts on the same node, as far as [`NodeSharing`] allows. A `fence` copy must stop first, because two must never
+//! run. So must a copy whose successor has no room beside it. Stopping first costs
 //! availability, and only the home knows all copies of a service, so it needs the home's permission
 //! ([`ReplacePolicy::StopFirst`]).
 
@@ -23,6 +24,7 @@ use super::ports::Ports;
 use super::transfer::MOVE_TIMEOUT;
 use super::waits::WaitReason;
 use super::{Cause, Lead, LeadNote, LeadOutput, LeadRecord, Mandate, Member};
+use crate::node_sharing::NodeSharing;
 use crate::ranking::score;
 use crate::rules::attempt::{Placement, Stage};
 
@@ -47,6 +49,9 @@ pub(super) struct OutgoingCopy {
     /// The channels it was placed with.
     channels: Vec<ChannelSpec>,
     pub(super) ports: Ports,
+    pub(super) sharing: NodeSharing,
+    /// True if no other node could take the new version, which may therefore start on this one.
+    offers_its_node: bool,
     pub(super) sources: Vec<BoundSource>,
     /// The time at which Close is next sent to its node.
     next_close: BootTime,
@@ -83,6 +88,8 @@ enum ReplaceStep {
     StopFirst,
     /// Leave it running, and place another one.
     Overlap(Placement),
+    /// Leave it running, and start the new version beside it.
+    OverlapOnItsNode,
 }
 
 impl Lead {
@@ -151,6 +158,12 @@ impl Lead {
                 }
             }
             ReplaceStep::Overlap(p) => self.overlap(now, replica, p, cause, out),
+            ReplaceStep::OverlapOnItsNode => {
+                self.overlap(now, replica, p, cause, out);
+                if let Some(old) = self.mandates.get_mut(replica).and_then(|m| m.change.outgoing.as_mut()) {
+                    old.offers_its_node = true;
+                }
+            }
         }
     }
 
@@ -177,6 +190,8 @@ impl Lead {
             requested: m.placed.requested.clone(),
             channels: m.placed.channels.clone(),
             ports: m.placed.ports.clone(),
+            sharing: m.placed.sharing,
+            offers_its_node: false,
             sources: m.placed.sources.clone(),
             next_close: now,
             since: now,
@@ -226,7 +241,10 @@ impl Lead {
         if is_serving && m.holds.unleased && !self.nodes_with_possible_copy(replica).is_empty() {
             return ReplaceStep::Wait(WaitReason::UnleasedCopyMayRun);
         }
-        if m.change.outgoing.is_some() {
+        // A leader that did not begin an update knows the old copy only from its node's list.
+        let has_predecessor =
+            self.members.get(&p.node).is_some_and(|it| it.predecessors.contains_key(replica));
+        if m.change.outgoing.is_some() || has_predecessor {
             // The copy in `stage` is itself a replacement. Until it is ready the outgoing copy serves, so
             // this one may be stopped. Once it is ready, the outgoing copy stops first.
             return if is_serving {
@@ -257,6 +275,9 @@ impl Lead {
             } else {
                 ReplaceStep::Overlap(p)
             };
+        }
+        if can_overlap && outdated && self.fits_beside(now, replica, m, p) {
+            return ReplaceStep::OverlapOnItsNode;
         }
         // A serving copy stops only if there will be room for its successor, if it is preempted, or if its only
         // node is drained.
@@ -324,6 +345,22 @@ impl Lead {
         refused.insert(node);
         let sites = self.sites(now, &NodeRequest { overlaps, ..m.node_request(replica, &refused) });
         score::rank(&sites, &m.spec.resources, &m.node_selector, m.context.profile).best().is_some()
+    }
+
+    /// Returns `true` if the copy's node can run the next copy at the same time.
+    fn fits_beside(&self, now: BootTime, replica: &ReplicaId, m: &Mandate, p: Placement) -> bool {
+        if self.must_leave_node(replica) || !self.may_share_node(p.node, [m.placed.sharing, m.sharing]) {
+            return false;
+        }
+        let refused = m.excluded_nodes(&self.earmarked_nodes(now));
+        let site =
+            self.site(now, &NodeRequest { overlaps: true, ..m.node_request(replica, &refused) }, p.node);
+        score::rank(site.as_slice(), &m.spec.resources, &m.node_selector, m.context.profile).best().is_some()
+    }
+
+    fn may_share_node(&self, node: NodeId, copies: [NodeSharing; 2]) -> bool {
+        let facts = self.members.get(&node).and_then(|member| member.facts.as_ref());
+        facts.is_some_and(|facts| copies.iter().all(|copy| copy.allows(&facts.labels)))
     }
 
     /// Returns `true` if the copy's node will have room for the next copy once this one is gone.
@@ -439,6 +476,7 @@ impl Lead {
         m.placed.requested = outgoing.requested;
         m.placed.channels = outgoing.channels;
         m.placed.ports = outgoing.ports;
+        m.placed.sharing = outgoing.sharing;
         m.set_sources(outgoing.sources);
         if !m.placed.sources.is_empty() {
             self.following.look_soon();
@@ -450,8 +488,7 @@ impl Lead {
         m.placed.run = self
             .members
             .get(&node)
-            .and_then(|member| member.held.get(replica))
-            .filter(|brief| brief.token == token)
+            .and_then(|member| member.copy(replica, token))
             .map_or(RunPhase::Waiting, |brief| brief.run);
         self.record(LeadRecord::Settled { node, replica: replica.clone() }, out);
         true
@@ -523,9 +560,14 @@ impl Lead {
         }
     }
 
-    /// Returns the node of the replica's outgoing copy.
+    /// Returns the node of the replica's outgoing copy, unless the next copy may start there too.
     pub(super) fn outgoing_node(&self, replica: &ReplicaId) -> Option<NodeId> {
-        self.mandates.get(replica)?.change.outgoing.as_ref().map(|outgoing| outgoing.placement.node)
+        let m = self.mandates.get(replica)?;
+        let old = m.change.outgoing.as_ref()?;
+        let is_shared = old.offers_its_node
+            && old.generation < m.spec.generation
+            && self.may_share_node(old.placement.node, [old.sharing, m.sharing]);
+        (!is_shared).then_some(old.placement.node)
     }
 }
 

@@ -28,6 +28,7 @@ use super::replace;
 use super::rest::NodeRest;
 use super::waits::WaitReason;
 use crate::extensions::JournalledExtensions;
+use crate::node_sharing::NodeSharing;
 use crate::rules::attempt::{Placement, Stage};
 use crate::rules::lease::LeadLease;
 
@@ -46,6 +47,8 @@ pub struct Member {
     pub reported: Option<Incarnation>,
     /// The copies it last listed.
     pub held: BTreeMap<ReplicaId, HeldBrief>,
+    /// The old copies that it listed beside their successors in `held`.
+    pub(super) predecessors: BTreeMap<ReplicaId, HeldBrief>,
     /// The copies in its last report that were started as `fence`, regardless of their current policy.
     pub(super) fenced: BTreeSet<Token>,
     /// The sources of the copies in its last report, and of those that were given up on it since.
@@ -95,6 +98,7 @@ pub struct Mandate {
     pub rules: PlaceRules,
     /// The host ports it needs exclusively.
     pub(super) ports: Ports,
+    pub(super) sharing: NodeSharing,
     /// The claims that its node must have.
     pub(super) claims: Vec<String>,
     /// The claims from templates. Its node must have those that exist in the cluster.
@@ -149,6 +153,7 @@ pub struct PlacedCopy {
     /// Its channels, which may be reserved on links.
     pub(super) channels: Vec<ChannelSpec>,
     pub(super) ports: Ports,
+    pub(super) sharing: NodeSharing,
     /// The sources that it is bound to.
     pub(super) sources: Vec<BoundSource>,
     /// The reason why it stays without one of them.
@@ -261,6 +266,38 @@ pub(super) struct HandedBack {
 }
 
 impl Member {
+    /// Returns all copies that it last listed.
+    pub(super) fn listed(&self) -> impl Iterator<Item = &HeldBrief> {
+        self.predecessors.values().chain(self.held.values())
+    }
+
+    pub(super) fn copies_of(&self, replica: &ReplicaId) -> impl Iterator<Item = &HeldBrief> {
+        self.predecessors.get(replica).into_iter().chain(self.held.get(replica))
+    }
+
+    pub(super) fn copy(&self, replica: &ReplicaId, token: Token) -> Option<&HeldBrief> {
+        self.copies_of(replica).find(|copy| copy.token == token)
+    }
+
+    /// Replaces its list of copies. A node lists an old copy before its successor.
+    pub(super) fn set_listed(&mut self, copies: Vec<HeldBrief>) {
+        self.held.clear();
+        self.predecessors.clear();
+        for copy in copies {
+            if let Some(old) = self.held.insert(copy.replica.clone(), copy) {
+                self.predecessors.insert(old.replica.clone(), old);
+            }
+        }
+    }
+
+    pub(super) fn unlist(&mut self, replica: &ReplicaId, token: Token) {
+        if self.copy(replica, token).is_some() {
+            let copies =
+                self.predecessors.remove_entry(replica).into_iter().chain(self.held.remove_entry(replica));
+            self.held.extend(copies.filter(|(_, copy)| copy.token != token));
+        }
+    }
+
     pub(super) fn new(name: NodeName, now: BootTime) -> Self {
         Self {
             name,
@@ -269,6 +306,7 @@ impl Member {
             lease: LeadLease::assumed(now),
             reported: None,
             held: BTreeMap::new(),
+            predecessors: BTreeMap::new(),
             fenced: BTreeSet::new(),
             bound: BTreeMap::new(),
             free_at_refusal: None,
@@ -314,6 +352,7 @@ impl Mandate {
             data: ReplicaData::take_from(&mut spec),
             checkpoint: StoredCheckpoint::from_spec(&spec),
             ports: Ports::of(&spec),
+            sharing: NodeSharing::of(&spec),
             claims: spec.needed_claims(),
             own_claims: super::claims::own_claims_of(&spec),
             needs: spec.needs(),

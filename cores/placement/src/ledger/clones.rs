@@ -63,9 +63,10 @@ impl Ledger {
     pub(super) fn stop_former_copies(&mut self, out: &mut Vec<LedgerOutput>) {
         let Some((former, _)) = self.former_owner else { return };
         out.push(LedgerOutput::Note(LedgerNote::ForeignJournal(former)));
-        for (replica, entry) in self.entries.all_mut() {
+        for copy in self.held_briefs() {
+            let entry = self.entries.of_copy_or_default(&copy.replica, copy.token);
             entry.checkpoint = None;
-            stop(replica, entry, out);
+            stop(&copy.replica, entry, out);
         }
         self.reopen_if_empty(out);
     }

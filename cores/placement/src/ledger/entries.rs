@@ -1,5 +1,8 @@
 //! The entries of a ledger, with a log of those that may have changed. A node holds hundreds of copies, and most steps
 //! change one, so readers of the ledger visit only what the log names.
+//!
+//! A replica has one entry. While an update overlaps on this node, its old copy has a second one, the *predecessor*, so
+//! that each slot still holds one token.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
@@ -7,6 +10,8 @@ use std::hash::{Hash, Hasher};
 use std::ops::Deref;
 
 use codeco_protocol::ids::ReplicaId;
+use codeco_protocol::messages::{HeldPhase, RunPhase};
+use codeco_protocol::token::Token;
 
 use super::{Entry, Ledger};
 
@@ -24,6 +29,7 @@ pub(crate) struct TouchMark {
 #[derive(Clone, Default)]
 pub(super) struct Entries {
     by_replica: BTreeMap<ReplicaId, Entry>,
+    predecessors: BTreeMap<ReplicaId, Entry>,
     touches: VecDeque<ReplicaId>,
     touch_count: u64,
 }
@@ -39,8 +45,59 @@ impl Entries {
         self.by_replica.entry(replica.clone()).or_default()
     }
 
+    /// Returns the entry that answers for `token`.
+    pub(super) fn of_copy(&self, replica: &ReplicaId, token: Token) -> Option<&Entry> {
+        self.predecessors.get(replica).filter(|old| old.holds(token)).or_else(|| self.by_replica.get(replica))
+    }
+
+    pub(super) fn of_copy_mut(&mut self, replica: &ReplicaId, token: Token) -> Option<&mut Entry> {
+        self.by_replica.contains_key(replica).then(|| self.of_copy_or_default(replica, token))
+    }
+
+    pub(super) fn of_copy_or_default(&mut self, replica: &ReplicaId, token: Token) -> &mut Entry {
+        self.touch(replica);
+        let predecessor = self.predecessors.get_mut(replica).filter(|old| old.holds(token));
+        predecessor.unwrap_or_else(|| self.by_replica.entry(replica.clone()).or_default())
+    }
+
+    /// Returns all entries, each predecessor before its successor. A leader of 0.3.0 keeps the last one that a node lists.
+    pub(super) fn with_predecessors(&self) -> impl Iterator<Item = (&ReplicaId, &Entry)> {
+        self.by_replica
+            .iter()
+            .flat_map(|pair| self.predecessors.get_key_value(pair.0).into_iter().chain([pair]))
+    }
+
+    /// Frees a replica's entry for `successor`, if it holds an earlier copy and has no predecessor.
+    pub(super) fn make_way_for(&mut self, replica: &ReplicaId, successor: Token) {
+        if let Some(entry) = self.by_replica.get_mut(replica)
+            && entry.copy().is_some_and(|(token, ..)| token < successor)
+            && !self.predecessors.contains_key(replica)
+        {
+            let mut old = std::mem::take(entry);
+            entry.slot.closed = old.slot.closed.take();
+            self.predecessors.insert(replica.clone(), old);
+        }
+    }
+
+    /// Joins the two entries of each replica that has only one token left.
+    pub(super) fn end_overlaps(&mut self) {
+        self.predecessors.retain(|replica, old| {
+            let Some(entry) = self.by_replica.get_mut(replica) else { return false };
+            if entry.slot.held.is_some() && old.slot.held.is_some() {
+                return true;
+            }
+            let closed = entry.slot.closed.max(old.slot.closed);
+            if entry.slot.held.is_none() {
+                *entry = std::mem::take(old);
+            }
+            entry.slot.closed = closed;
+            false
+        });
+    }
+
     /// Returns the whole map, after which readers read all of it.
     pub(super) fn all_mut(&mut self) -> &mut BTreeMap<ReplicaId, Entry> {
+        self.end_overlaps();
         self.touches.clear();
         self.touch_count += 1;
         &mut self.by_replica
@@ -65,7 +122,7 @@ impl Deref for Entries {
 
 impl PartialEq for Entries {
     fn eq(&self, other: &Self) -> bool {
-        self.by_replica == other.by_replica
+        self.by_replica == other.by_replica && self.predecessors == other.predecessors
     }
 }
 
@@ -74,12 +131,13 @@ impl Eq for Entries {}
 impl Hash for Entries {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.by_replica.hash(state);
+        self.predecessors.hash(state);
     }
 }
 
 impl fmt::Debug for Entries {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.by_replica.fmt(f)
+        f.debug_map().entries(self.with_predecessors()).finish()
     }
 }
 
@@ -88,6 +146,24 @@ impl Ledger {
     #[must_use]
     pub fn entry(&self, replica: &ReplicaId) -> Option<&Entry> {
         self.entries.get(replica)
+    }
+
+    /// The entry of a replica's old copy, while its new one is on this node too.
+    #[must_use]
+    pub fn predecessor(&self, replica: &ReplicaId) -> Option<&Entry> {
+        self.entries.predecessors.get(replica)
+    }
+
+    /// The entry of the copy that gets a replica's traffic: the old one until the new one is ready.
+    #[must_use]
+    pub fn serving_entry(&self, replica: &ReplicaId) -> Option<&Entry> {
+        let is_committed = |entry: &Entry| matches!(entry.slot.held, Some((_, HeldPhase::Committed)));
+        let entry = self.entry(replica)?;
+        let is_ready = is_committed(entry) && entry.run == RunPhase::Ready;
+        match self.predecessor(replica) {
+            Some(old) if entry.copy().is_none() || (is_committed(old) && !is_ready) => Some(old),
+            _ => Some(entry),
+        }
     }
 
     pub(crate) fn touch_mark(&self) -> TouchMark {

@@ -20,7 +20,7 @@ impl Ledger {
         reference: &Reference,
         out: &mut Vec<LedgerOutput>,
     ) {
-        let Some(entry) = self.entries.get_mut(replica) else { return };
+        let Some(entry) = self.entries.of_copy_mut(replica, token) else { return };
         if entry.slot.held == Some((token, HeldPhase::Committed)) {
             // The copy was stopped from outside, and will not run here again.
             entry.slot.held = Some((token, HeldPhase::Stopping));
@@ -42,8 +42,7 @@ impl Ledger {
         only: Option<&ReplicaId>,
         out: &mut Vec<LedgerOutput>,
     ) {
-        for (replica, entry) in
-            self.entries.iter().filter(|(replica, _)| only.is_none_or(|only| only == *replica))
+        for (replica, entry) in self.entries().filter(|(replica, _)| only.is_none_or(|only| only == *replica))
         {
             if let (Some((token, _)), Some(reference)) = (entry.slot.held, entry.checkpoint.clone()) {
                 // `Left` means that the copy has left this checkpoint.
@@ -63,14 +62,18 @@ impl Ledger {
         token: Token,
         out: &mut Vec<LedgerOutput>,
     ) {
-        let held = self.entries.get(replica).and_then(|entry| entry.slot.held);
+        let held = self.entries.of_copy(replica, token).and_then(|entry| entry.slot.held);
         let holds_token = held.is_some_and(|(held, _)| held == token);
         // Three cases are answered as a Close would be: the sender does not own the term; the term is stale;
         // or the token is not held and is of the current term or a later one.
         if term.owner != from || term < self.term || (!holds_token && token.term >= self.term) {
             return self.handle_close(from, term, replica, token, out);
         }
-        match self.entries.get_mut(replica).filter(|_| holds_token).and_then(|entry| entry.checkpoint.take())
+        match self
+            .entries
+            .of_copy_mut(replica, token)
+            .filter(|_| holds_token)
+            .and_then(|entry| entry.checkpoint.take())
         {
             Some(_) => {
                 // Raise the term now: a repeated acknowledgement finds no checkpoint, and must not be the

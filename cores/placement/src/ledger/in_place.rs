@@ -32,7 +32,7 @@ impl Ledger {
     ) {
         let UpdateInPlace { copy, parts } = update;
         let Some((replica, token)) = copy.read() else { return };
-        let Some(entry) = self.entries.get_mut(&replica) else { return };
+        let Some(entry) = self.entries.of_copy_mut(&replica, token) else { return };
         let Some((_, _, spec)) = entry.copy().filter(|(held, ..)| *held == token) else { return };
         let known = spec.in_place_version();
         if known < parts.version {

@@ -18,6 +18,8 @@ pub(super) struct Before {
     outputs: usize,
     /// The replica that the input names, and its slot.
     touched: Option<(ReplicaId, Slot)>,
+    /// The old copy of that replica, which takes the slot back if the new one ends.
+    predecessor: Option<Token>,
 }
 
 impl Ledger {
@@ -35,8 +37,17 @@ impl Ledger {
             } => Some((replica.clone(), self.slot(replica))),
             _ => None,
         };
+        let predecessor =
+            touched.as_ref().and_then(|(replica, _)| Some(self.predecessor(replica)?.slot.held?.0));
         let slots = self.entries.len();
-        Before { term: self.term, lease_until: self.lease.until(), slots, outputs: out.len(), touched }
+        Before {
+            term: self.term,
+            lease_until: self.lease.until(),
+            slots,
+            outputs: out.len(),
+            touched,
+            predecessor,
+        }
     }
 
     pub(super) fn check_step(&self, now: BootTime, before: &Before, out: &[LedgerOutput]) {
@@ -60,7 +71,11 @@ impl Ledger {
             self.entries.len() <= before.slots.max(SLOTS_MAX),
             "no step adds slots beyond the bound"
         );
-        if let Some((replica, slot)) = &before.touched {
+        if let Some((replica, slot)) = &before.touched
+            && before
+                .predecessor
+                .is_none_or(|old| self.slot(replica).held.is_none_or(|(held, _)| held != old))
+        {
             self.check_slot(replica, *slot, out);
         }
         out.iter().for_each(|output| self.check_output(now, output));
@@ -123,7 +138,12 @@ impl Ledger {
 
     /// Returns the phase of `token`, if it is held.
     fn phase(&self, replica: &ReplicaId, token: Token) -> Option<HeldPhase> {
-        self.slot(replica).held.filter(|(held, _)| *held == token).map(|(_, phase)| phase)
+        self.entries
+            .of_copy(replica, token)?
+            .slot
+            .held
+            .filter(|(held, _)| *held == token)
+            .map(|(_, phase)| phase)
     }
 }
 

@@ -90,6 +90,8 @@ pub enum RuntimeFact {
     Leaving,
     /// It is proven not to run, and the container runtime refuses it for the given reason.
     Rejected(Rejection),
+    /// It was not started, because it cannot run beside its predecessor.
+    Occupied,
 }
 
 /// An input of a ledger.
@@ -236,6 +238,12 @@ impl Entry {
         Some((token, held, self.spec.as_ref()?))
     }
 
+    /// Returns `true` if it has this copy or reservation.
+    #[must_use]
+    pub fn holds(&self, token: Token) -> bool {
+        self.slot.held.is_some_and(|(held, _)| held == token)
+    }
+
     /// Returns `true` for a reservation, and for a copy that runs or may run again. Only those occupy resources and
     /// exclusive sources.
     fn is_occupying(&self) -> bool {
@@ -354,6 +362,7 @@ impl Ledger {
                 self.reopen_if_empty(out);
             }
         }
+        self.entries.end_overlaps();
         self.wake_if_changed(now, out);
         debug_assert!(
             was_overcommitted || is_list || self.is_within_capacity(),
@@ -473,10 +482,12 @@ impl Ledger {
             *entry = Entry { slot: entry.slot, ..Entry::default() };
             out.push(LedgerOutput::Journal(LedgerRecord::Closed { replica: replica.clone(), token }));
         }
+        self.entries.end_overlaps();
     }
 
     /// Drops closed tokens that the current term refuses anyway.
     fn prune(&mut self) {
+        self.entries.end_overlaps();
         let term = self.term;
         let is_pruned =
             |slot: &Slot| slot.is_worth_keeping(term) && slot.closed.is_none_or(|closed| closed.term >= term);
@@ -543,7 +554,7 @@ impl Ledger {
     /// Returns the resources held by reservations and copies.
     #[must_use]
     pub fn allocated(&self) -> Resources {
-        let held = self.entries.values().filter(|entry| entry.is_occupying());
+        let held = self.entries().map(|(_, entry)| entry).filter(|entry| entry.is_occupying());
         Resources::of_replicas(held.map(|entry| &entry.resources), &self.capacity)
     }
 
@@ -556,8 +567,7 @@ impl Ledger {
     /// Returns the held reservations and copies, without specifications.
     #[must_use]
     pub fn held_briefs(&self) -> Vec<HeldBrief> {
-        self.entries
-            .iter()
+        self.entries()
             .filter_map(|(replica, entry)| {
                 let (token, phase) = entry.slot.held?;
                 Some(HeldBrief { replica: replica.clone(), token, phase, run: entry.run })
@@ -573,16 +583,16 @@ impl Ledger {
         self.held_briefs()
             .into_iter()
             .filter_map(|brief| {
-                let mut spec = self.entries.get(&brief.replica)?.spec.clone()?;
+                let mut spec = self.entries.of_copy(&brief.replica, brief.token)?.spec.clone()?;
                 spec.mark_checkpoint_stale();
                 Some(HeldReplica { brief, spec })
             })
             .collect()
     }
 
-    /// The replicas known, held or closed.
+    /// The replicas known, held or closed. One whose update overlaps on this node appears twice, the old copy first.
     pub fn entries(&self) -> impl Iterator<Item = (&ReplicaId, &Entry)> {
-        self.entries.iter()
+        self.entries.with_predecessors()
     }
 
     /// The incarnation of the journal.

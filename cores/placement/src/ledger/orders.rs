@@ -11,6 +11,7 @@ use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::workload::WorkloadSpec;
 
 use super::{Entry, Ledger, LedgerNote, LedgerOutput, LedgerRecord, Maintenance, SLOTS_MAX};
+use crate::node_sharing::NodeSharing;
 use crate::rules::slot::OrderOutcome;
 
 /// Lower bound on the lease duration that sets the request interval, so that a very short grant cannot cause
@@ -170,7 +171,7 @@ impl Ledger {
     ) -> bool {
         // Refuse an order for another incarnation, unless its token is held. After losing its journal, the
         // node may have taken that copy over, and must not report it closed.
-        let held = self.entries.get(replica).and_then(|entry| entry.slot.held);
+        let held = self.entries.of_copy(replica, token).and_then(|entry| entry.slot.held);
         if incarnation != self.incarnation && held.is_none_or(|(held, _)| held != token) {
             self.send_closed(from, replica, token, ClosedReason::OtherIncarnation, out);
             return false;
@@ -203,7 +204,14 @@ impl Ledger {
         ttl: Micros,
         out: &mut Vec<LedgerOutput>,
     ) {
-        let before = self.entries.get(&replica).cloned().unwrap_or_default();
+        let present = self.entries.get(&replica).and_then(Entry::copy);
+        if present.is_some_and(|(held, phase, spec)| {
+            (held.epoch, held.mandate, phase) == (token.epoch, token.mandate, HeldPhase::Committed)
+                && NodeSharing::of(spec).allows(&self.config.labels)
+        }) {
+            self.entries.make_way_for(&replica, token);
+        }
+        let before = self.entries.of_copy(&replica, token).cloned().unwrap_or_default();
         let as_replica = |resources: &Resources| resources.as_replica_of(&self.capacity);
         // A newer attempt takes over the replica's old reservation, so that counts as free.
         let replaced_reservation =
@@ -212,7 +220,7 @@ impl Ledger {
         let is_cordoned = self.maintenance != Maintenance::Open;
         // The slot may raise this copy of the term; `raise_term` then adopts and journals it.
         let mut term = self.term;
-        let entry = self.entries.get_or_default(&replica);
+        let entry = self.entries.of_copy_or_default(&replica, token);
         let verdict = entry.slot.reserve(&mut term, token, shortage.is_none() && !is_cordoned);
         match verdict {
             OrderOutcome::Done => {
@@ -273,15 +281,23 @@ impl Ledger {
     ) {
         // A lead of 0.2.0 passes the failure of an earlier copy on to the next.
         super::jobs::take_failure(&mut spec);
-        let held = self.entries.get(&replica).and_then(|entry| entry.slot.held);
+        let held = self.entries.of_copy(&replica, token).and_then(|entry| entry.slot.held);
         let is_reserved = held == Some((token, HeldPhase::Reserved));
+        if is_reserved
+            && let Some((.., old)) = self.predecessor(&replica).and_then(Entry::copy)
+            && !(old.generation < spec.generation && NodeSharing::of(&spec).allows(&self.config.labels))
+        {
+            self.close_token(&replica, token, out);
+            self.send_closed(from, &replica, token, ClosedReason::Occupied, out);
+            return;
+        }
         if is_reserved && let Some(shortage) = self.source_shortage(&replica, &spec) {
             self.close_token(&replica, token, out);
             self.send_closed(from, &replica, token, ClosedReason::NoRoom(shortage), out);
             return;
         }
         let mut term = self.term;
-        let entry = self.entries.get_or_default(&replica);
+        let entry = self.entries.of_copy_or_default(&replica, token);
         if is_reserved && !spec.resources.fits_in(&entry.resources) {
             // A Commit for more than was reserved would allocate unchecked resources. That is a fault and is
             // not answered. An already committed token is still answered, because a lead that rechecks it
@@ -303,7 +319,7 @@ impl Ledger {
                     to: from,
                     message: ControlMessage::Committed { replica: replica.clone(), token },
                 });
-                self.start(now, &replica, out);
+                self.start(now, &replica, token, out);
             }
             OrderOutcome::Duplicate => {
                 out.push(LedgerOutput::Send {
@@ -337,7 +353,7 @@ impl Ledger {
             return;
         }
         let mut term = self.term;
-        let entry = self.entries.get_or_default(replica);
+        let entry = self.entries.of_copy_or_default(replica, token);
         // A vanished copy (not found at startup, and perhaps running on a clone's original) is stopped only
         // after a wait: see `close_vanished`.
         let stop = (!entry.vanished).then(|| LedgerOutput::Stop { replica: replica.clone(), token });

@@ -55,7 +55,7 @@ impl Ledger {
     /// Brings the promise of a running copy as near to `need` as its consent and the free resources allow.
     pub(super) fn resize(&mut self, now: BootTime, need: &CopyNeed, out: &mut Vec<LedgerOutput>) {
         let free = self.free();
-        let Some(entry) = self.entries.get_mut(&need.replica) else { return };
+        let Some(entry) = self.entries.of_copy_mut(&need.replica, need.token) else { return };
         // The record below would undo the end of a job.
         let is_running = entry.slot.held == Some((need.token, HeldPhase::Committed))
             && matches!(entry.run, RunPhase::Starting | RunPhase::Ready);
@@ -78,7 +78,7 @@ impl Ledger {
 
     /// Repeats the change of a promise that a crash has kept from the runtime, which lists the copy as `running`.
     pub(super) fn missed_resize(&self, running: &Workload) -> Option<LedgerOutput> {
-        let spec = self.entries.get(&running.replica)?.spec.as_ref()?;
+        let spec = self.entries.of_copy(&running.replica, running.token)?.spec.as_ref()?;
         let is_missed = spec.admission().allows_trimming() && spec.resources != running.spec.resources;
         is_missed.then(|| LedgerOutput::Resize(Workload { spec: spec.clone(), ..running.clone() }))
     }
@@ -87,7 +87,7 @@ impl Ledger {
     #[must_use]
     pub fn free_by_requests(&self) -> Resources {
         let free = self.free();
-        let occupying = self.entries.values().filter(|entry| entry.is_occupying());
+        let occupying = self.entries().map(|(_, entry)| entry).filter(|entry| entry.is_occupying());
         let trimmed = occupying.filter_map(|entry| {
             let spec = entry.spec.as_ref().filter(|spec| spec.is_trimmed())?;
             Some(Use::of(&spec.requested()).beyond(Use::of(&spec.resources)))
@@ -106,7 +106,7 @@ impl Ledger {
     /// Returns the fields of a lease request that lists `held`, and has the node's facts.
     pub(super) fn promise_fields(&self, held: &[HeldBrief]) -> Extensions {
         let promise_of = |(position, brief): (u32, &HeldBrief)| {
-            let spec = self.entries.get(&brief.replica)?.spec.as_ref()?;
+            let spec = self.entries.of_copy(&brief.replica, brief.token)?.spec.as_ref()?;
             let outgrown =
                 self.trimming.outgrown.get(&brief.replica).filter(|(token, _)| *token == brief.token);
             spec.admission().allows_trimming().then(|| CopyPromise {

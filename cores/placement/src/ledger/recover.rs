@@ -74,18 +74,21 @@ impl Ledger {
                 self.former_owner = (*node != self.config.id).then_some((*node, fresh));
                 (self.incarnation, self.admitted, self.term) = (*incarnation, false, Term::default());
                 self.entries.all_mut().clear();
+                self.entries.end_overlaps();
             }
             LedgerRecord::Admitted => self.admitted = true,
             LedgerRecord::Term(term) => self.term = self.term.max(*term),
             LedgerRecord::Maintenance(maintenance) => self.maintenance = *maintenance,
             LedgerRecord::Reserved { replica, token, resources } => {
-                let entry = self.entries.get_or_default(replica);
+                self.entries.make_way_for(replica, *token);
+                let entry = self.entries.of_copy_or_default(replica, *token);
                 entry.slot.held = Some((*token, HeldPhase::Reserved));
                 entry.resources = resources.clone();
                 entry.extensions = JournalledExtensions::default();
             }
             LedgerRecord::Committed { replica, token, spec } => {
-                let entry = self.entries.get_or_default(replica);
+                self.entries.make_way_for(replica, *token);
+                let entry = self.entries.of_copy_or_default(replica, *token);
                 entry.slot.held = Some((*token, HeldPhase::Committed));
                 entry.resources = spec.resources.clone();
                 // The copy may have run before this restart, so the checkpoint it was given may no longer be
@@ -95,7 +98,7 @@ impl Ledger {
                 entry.run = if take_failure(spec) { RunPhase::Failed } else { RunPhase::Waiting };
             }
             LedgerRecord::Stopping { replica, token } => {
-                if let Some(entry) = self.entries.get_mut(replica)
+                if let Some(entry) = self.entries.of_copy_mut(replica, *token)
                     && entry.slot.held.is_some_and(|(held, _)| held == *token)
                 {
                     entry.slot.held = Some((*token, HeldPhase::Stopping));
@@ -105,29 +108,30 @@ impl Ledger {
                 }
             }
             LedgerRecord::Checkpoint { replica, token, reference } => {
-                if let Some(entry) = self.entries.get_mut(replica)
+                if let Some(entry) = self.entries.of_copy_mut(replica, *token)
                     && entry.slot.held == Some((*token, HeldPhase::Stopping))
                 {
                     entry.checkpoint = Some(reference.clone());
                 }
             }
             LedgerRecord::Finished { replica, token } => {
-                if let Some(entry) = self.entries.get_mut(replica)
+                if let Some(entry) = self.entries.of_copy_mut(replica, *token)
                     && entry.slot.held == Some((*token, HeldPhase::Committed))
                 {
                     entry.run = RunPhase::Finished;
                 }
             }
             LedgerRecord::Closed { replica, token } => {
-                let entry = self.entries.get_or_default(replica);
+                let entry = self.entries.of_copy_or_default(replica, *token);
                 if entry.slot.held.is_some_and(|(held, _)| held == *token) {
                     *entry = Entry { slot: Slot { held: None, ..entry.slot }, ..Entry::default() };
                 }
                 entry.slot.closed = entry.slot.closed.max(Some(*token));
+                self.entries.end_overlaps();
             }
             LedgerRecord::Extended { copy: None, change } => self.extensions.apply(change),
             LedgerRecord::Extended { copy: Some((replica, token)), change } => {
-                if let Some(entry) = self.entries.get_mut(replica)
+                if let Some(entry) = self.entries.of_copy_mut(replica, *token)
                     && entry.slot.held.is_some_and(|(held, _)| held == *token)
                 {
                     entry.replay_extension(change);
@@ -164,7 +168,7 @@ impl Ledger {
             records.push(LedgerRecord::Maintenance(self.maintenance));
         }
         records.extend(self.extensions.changes().map(|change| LedgerRecord::Extended { copy: None, change }));
-        for (replica, entry) in &*self.entries {
+        for (replica, entry) in self.entries() {
             if let Some(token) = entry.slot.closed {
                 records.push(LedgerRecord::Closed { replica: replica.clone(), token });
             }

@@ -7,14 +7,21 @@ use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::workload::{Workload, WorkloadSpec};
 
 use super::{Entry, Ledger, LedgerNote, LedgerOutput, LedgerRecord, RuntimeFact, SLOTS_MAX};
+use crate::node_sharing::NodeSharing;
 
 /// Maximum delay before the room freed by a copy is reported. Copies that end within it are reported together.
 const FREED_ROOM_REPORT_DELAY: Micros = Micros::from_millis(100);
 
 impl Ledger {
     /// Starts a committed copy if it may run and is not running.
-    pub(super) fn start(&mut self, now: BootTime, replica: &ReplicaId, out: &mut Vec<LedgerOutput>) {
-        let Some(entry) = self.entries.get(replica) else { return };
+    pub(super) fn start(
+        &mut self,
+        now: BootTime,
+        replica: &ReplicaId,
+        token: Token,
+        out: &mut Vec<LedgerOutput>,
+    ) {
+        let Some(entry) = self.entries.of_copy(replica, token) else { return };
         let (Some((token, HeldPhase::Committed)), Some(spec)) = (entry.slot.held, &entry.spec) else {
             return;
         };
@@ -24,7 +31,7 @@ impl Ledger {
             return;
         }
         let workload = Workload { replica: replica.clone(), token, spec: spec.clone() };
-        if let Some(entry) = self.entries.get_mut(replica) {
+        if let Some(entry) = self.entries.of_copy_mut(replica, token) {
             entry.run = RunPhase::Starting;
             // Any later start under this token follows this run, so the checkpoint in the specification is no
             // longer the latest state.
@@ -34,26 +41,29 @@ impl Ledger {
     }
 
     pub(super) fn start_runnable(&mut self, now: BootTime, out: &mut Vec<LedgerOutput>) {
-        let waiting: Vec<ReplicaId> = self
-            .entries
-            .iter()
-            .filter(|(_, entry)| entry.run == RunPhase::Waiting && entry.spec.is_some())
-            .map(|(replica, _)| replica.clone())
-            .collect();
-        for replica in waiting {
-            self.start(now, &replica, out);
+        let waiting = self.entries().filter(|(_, entry)| entry.run == RunPhase::Waiting);
+        let waiting: Vec<_> =
+            waiting.filter_map(|(replica, entry)| Some((replica.clone(), entry.copy()?.0))).collect();
+        for (replica, token) in waiting {
+            self.start(now, &replica, token, out);
         }
     }
 
     /// Reconciles the workloads found running at startup with the journal.
     pub(super) fn handle_listed(&mut self, now: BootTime, running: &[Workload], out: &mut Vec<LedgerOutput>) {
         self.mark_vanished(running);
+        let mut running: Vec<&Workload> = running.iter().collect();
+        running.sort_by_key(|workload| (&workload.replica, workload.token));
         for workload in running {
             let (replica, token) = (&workload.replica, workload.token);
-            let held = self.entries.get(replica).and_then(|entry| entry.slot.held);
+            if !self.admitted && NodeSharing::of(&workload.spec) != NodeSharing::Never {
+                self.entries.make_way_for(replica, token);
+            }
+            let held = self.entries.of_copy(replica, token).and_then(|entry| entry.slot.held);
             match held {
                 Some((held, HeldPhase::Committed)) if held == token => {
-                    if let Some(entry) = self.entries.get_mut(replica).filter(|e| e.run == RunPhase::Waiting)
+                    if let Some(entry) =
+                        self.entries.of_copy_mut(replica, token).filter(|e| e.run == RunPhase::Waiting)
                     {
                         entry.run = RunPhase::Starting;
                     }
@@ -71,8 +81,7 @@ impl Ledger {
             }
         }
         let stopping: Vec<_> = self
-            .entries
-            .iter()
+            .entries()
             .filter_map(|(replica, entry)| match entry.slot.held {
                 Some((token, HeldPhase::Stopping)) if entry.checkpoint.is_none() && !entry.vanished => {
                     Some((replica.clone(), token))
@@ -113,7 +122,7 @@ impl Ledger {
         fact: &RuntimeFact,
         out: &mut Vec<LedgerOutput>,
     ) {
-        let Some(entry) = self.entries.get_mut(replica) else { return };
+        let Some(entry) = self.entries.of_copy_mut(replica, token) else { return };
         let Some((held, phase)) = entry.slot.held else { return };
         // Ignore reports about other copies, and about one that has already ended with a checkpoint.
         if held != token || entry.checkpoint.is_some() {
@@ -133,6 +142,7 @@ impl Ledger {
             (RuntimeFact::Stopped | RuntimeFact::Rejected(_), HeldPhase::Stopping) => {
                 Some(ClosedReason::Stopped)
             }
+            (RuntimeFact::Occupied, _) => Some(ClosedReason::Occupied),
             // The runtime will never run it here, so close it and let the lead place it elsewhere.
             (RuntimeFact::Rejected(why), _) => Some(ClosedReason::Rejected(why.clone())),
             _ => None,
@@ -150,7 +160,7 @@ impl Ledger {
         }
         let before = entry.run;
         match (fact, phase) {
-            (RuntimeFact::Rejected(_) | RuntimeFact::Checkpointed(_), _) => return,
+            (RuntimeFact::Rejected(_) | RuntimeFact::Occupied | RuntimeFact::Checkpointed(_), _) => return,
             // The end of a run is final, even if its pod is removed. Other copies may have its resources by now.
             _ if entry.has_finished() || entry.has_failed() => return,
             (RuntimeFact::Leaving, _) => entry.run = RunPhase::Leaving,
@@ -171,7 +181,7 @@ impl Ledger {
             out.push(LedgerOutput::Send { to: lead, message });
         }
         // Restart the copy if it was stopped by a lease expiry and the lease has since been renewed.
-        self.start(now, replica, out);
+        self.start(now, replica, token, out);
     }
 
     /// Brings the next report forward. Until it has that, the lead takes the room for used and bids with a worse node.

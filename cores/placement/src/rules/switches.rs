@@ -146,6 +146,8 @@ pub enum Rule {
     CrashLoopFailsItsWave,
     /// `home/waves/run.rs`: a rollout is complete only after its last wave has soaked.
     LastWaveSoaks,
+    /// A new copy starts beside the old one if no other node can take it.
+    UpdateOverlapsOnItsNode,
 }
 
 #[cfg(debug_assertions)]

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use codeco_actors::netma::channels::{PodCheck, Receivers};
-use codeco_placement::ledger::{Entry, Ledger};
+use codeco_placement::ledger::Ledger;
 use codeco_protocol::channels::{ChannelEnds, FlowKind, FlowRequest, Outlet, ServiceKey, Serving};
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::services::{Catalog, Inbound};
@@ -19,6 +19,7 @@ use tokio::sync::watch;
 use super::Ground;
 use crate::agent::workloads::{RunStatus, Workloads};
 use crate::guard::replica_label;
+use crate::replica::copies::{self, CopyId};
 use crate::runtime::containers::network::is_in_host_network;
 
 #[derive(Debug)]
@@ -68,7 +69,7 @@ impl LocalCopy {
 pub(super) struct Copies {
     ground: Arc<Ground>,
     workloads: Arc<Workloads>,
-    all: Mutex<BTreeMap<ReplicaId, LocalCopy>>,
+    all: Mutex<BTreeMap<CopyId, LocalCopy>>,
     /// Marked for each new copy.
     added: watch::Sender<()>,
 }
@@ -78,7 +79,7 @@ impl Copies {
         Self { ground, workloads, all: Mutex::default(), added: watch::Sender::new(()) }
     }
 
-    fn all(&self) -> MutexGuard<'_, BTreeMap<ReplicaId, LocalCopy>> {
+    fn all(&self) -> MutexGuard<'_, BTreeMap<CopyId, LocalCopy>> {
         self.all.lock()
     }
 
@@ -86,7 +87,7 @@ impl Copies {
     pub(super) fn add(&self, replica: &ReplicaId, token: Token, spec: &WorkloadSpec) -> bool {
         let mut all = self.all();
         let catalog = spec.catalog();
-        let known = all.get(replica).filter(|copy| copy.token == token);
+        let known = all.get(&(replica.clone(), token));
         if known.is_some_and(|copy| *copy.catalog == catalog) {
             return false;
         }
@@ -97,7 +98,7 @@ impl Copies {
             ..LocalCopy::new(replica, token, spec, shared.unwrap_or_else(|| catalog.into()))
         };
         let has_changed =
-            copy.sends() | all.insert(replica.clone(), copy).as_ref().is_some_and(LocalCopy::sends);
+            copy.sends() | all.insert((replica.clone(), token), copy).as_ref().is_some_and(LocalCopy::sends);
         self.added.send_replace(());
         has_changed
     }
@@ -106,21 +107,23 @@ impl Copies {
     pub(super) fn follow(&self, ledger: &Ledger, changed: &[&ReplicaId]) -> bool {
         let mut has_changed = false;
         let mut is_any_gone = false;
+        let entries_of =
+            |replica: &ReplicaId| ledger.predecessor(replica).into_iter().chain(ledger.entry(replica));
+        let is_held = |replica: &ReplicaId, token| entries_of(replica).any(|entry| entry.holds(token));
         for replica in changed {
-            let entry = ledger.entry(replica);
-            let Some((entry, (token, phase, spec))) = entry.zip(entry.and_then(Entry::copy)) else {
-                is_any_gone = true;
-                continue;
-            };
-            has_changed |= self.add(replica, token, spec);
-            if let Some(copy) = self.all().get_mut(*replica) {
-                copy.serving = Serving::of(phase, entry.run);
+            for entry in entries_of(replica) {
+                let Some((token, phase, spec)) = entry.copy() else { continue };
+                has_changed |= self.add(replica, token, spec);
+                if let Some(copy) = self.all().get_mut(&((*replica).clone(), token)) {
+                    copy.serving = Serving::of(phase, entry.run);
+                }
             }
+            is_any_gone |= copies::of(&self.all(), replica).any(|(token, _)| !is_held(replica, token));
         }
         if is_any_gone {
             // All are checked, because a late start may have added a copy after its end.
-            self.all().retain(|replica, copy| {
-                let is_held = ledger.entry(replica).and_then(Entry::copy).is_some();
+            self.all().retain(|(replica, token), copy| {
+                let is_held = is_held(replica, *token);
                 has_changed |= !is_held && copy.sends();
                 is_held
             });
@@ -137,7 +140,7 @@ impl Copies {
     ) -> Result<Vec<SocketAddr>, String> {
         let (service, target) = {
             let all = self.all();
-            let copy = all.get(replica).filter(|copy| copy.token == token).ok_or("it does not run there")?;
+            let copy = all.get(&(replica.clone(), token)).ok_or("it does not run there")?;
             (copy.service.clone(), copy.as_target(replica))
         };
         let ips = self.ground.addresses_of(&[target]);
@@ -154,12 +157,12 @@ impl Copies {
     }
 
     pub(super) fn for_each(&self, mut visit: impl FnMut(&ReplicaId, &LocalCopy)) {
-        self.all().iter().for_each(|(replica, copy)| visit(replica, copy));
+        self.all().iter().for_each(|((replica, _), copy)| visit(replica, copy));
     }
 
     /// Visits each channel that begins at a copy, with its position among those of the copy.
     pub(super) fn for_each_outlet(&self, mut visit: impl FnMut(&ReplicaId, &LocalCopy, usize, &Outlet)) {
-        for (replica, copy) in self.all().iter() {
+        for ((replica, _), copy) in self.all().iter() {
             copy.ends
                 .outlets
                 .iter()
@@ -172,7 +175,7 @@ impl Copies {
     fn choose(&self, request: &FlowRequest, is_meant: impl Fn(&CopyBound) -> bool) -> Result<Chosen, String> {
         let FlowRequest { from, to, port, .. } = request;
         let (mut labels, mut open, mut is_any_running) = (BTreeSet::new(), Vec::new(), false);
-        for (replica, copy) in self.all().iter() {
+        for ((replica, _), copy) in self.all().iter() {
             if copy.service != *to
                 || !is_meant(&copy.bound)
                 || copy.inbound.wanted_replica(request).is_some_and(|index| index != replica.index)
@@ -261,7 +264,7 @@ impl Receivers for Copies {
         let copies: Vec<_> = {
             let all = self.all();
             let copies = all.iter().filter(|(_, copy)| copy.service == *service);
-            copies.map(|(replica, copy)| (replica.clone(), copy.token)).collect()
+            copies.map(|((replica, _), copy)| (replica.clone(), copy.token)).collect()
         };
         let check = copies.iter().find_map(|(replica, token)| self.ground.pod_check(replica, *token, ip));
         Some(check.unwrap_or_else(|| Box::new(|| false)))

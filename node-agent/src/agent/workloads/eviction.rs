@@ -21,13 +21,12 @@ const GRACE_MAX: Micros = Micros::from_secs(3);
 /// An entry outlasts its eviction. The ledger may have ordered another start before it has heard of the end, and
 /// then closes the copy, so that start must not happen.
 #[derive(Debug, Default)]
-pub(super) struct Evictions(Mutex<BTreeMap<ReplicaId, (Token, String)>>);
+pub(super) struct Evictions(Mutex<BTreeMap<(ReplicaId, Token), String>>);
 
 impl Evictions {
     /// Returns the reason for the eviction of a copy, if it was evicted.
     pub(super) fn reason_of(&self, replica: &ReplicaId, token: Token) -> Option<String> {
-        let evictions = self.0.lock();
-        evictions.get(replica).filter(|(evicted, _)| *evicted == token).map(|(_, reason)| reason.clone())
+        self.0.lock().get(&(replica.clone(), token)).cloned()
     }
 
     fn add(&self, replica: &ReplicaId, token: Token, reason: String) {
@@ -35,7 +34,7 @@ impl Evictions {
         if evictions.len() >= REPLICA_COUNT_MAX {
             evictions.pop_first();
         }
-        evictions.insert(replica.clone(), (token, reason));
+        evictions.insert((replica.clone(), token), reason);
     }
 }
 

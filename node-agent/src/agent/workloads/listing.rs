@@ -147,7 +147,7 @@ fn probation_end(replica: &RunningReplica, span: Micros, default_span: Micros) -
 }
 
 fn committed_spec<'a>(ledger: &'a Ledger, replica: &ReplicaId, token: Token) -> Option<&'a WorkloadSpec> {
-    let (_, entry) = ledger.entries().find(|(known, _)| *known == replica)?;
+    let (_, entry) = ledger.entries().find(|(known, entry)| *known == replica && entry.holds(token))?;
     entry.spec.as_ref().filter(|_| entry.slot.held == Some((token, HeldPhase::Committed)))
 }
 

@@ -16,11 +16,10 @@ use crate::replica::ResizeError;
 
 /// The present promise of each copy that is admitted by use.
 #[derive(Debug, Default)]
-pub(super) struct Promises(Mutex<BTreeMap<ReplicaId, Promise>>);
+pub(super) struct Promises(Mutex<BTreeMap<(ReplicaId, Token), Promise>>);
 
 #[derive(Debug)]
 struct Promise {
-    token: Token,
     amount: Use,
     /// True while a task passes the promise on. There is one at most.
     is_being_applied: bool,
@@ -35,8 +34,8 @@ impl Promises {
         }
         let amount = Use::of(&spec.resources);
         if self.update(replica, token, |promise| promise.amount = amount).is_none() {
-            let promise = Promise { token, amount, is_being_applied: false, is_refusal_reported: false };
-            self.0.lock().insert(replica.clone(), promise);
+            let promise = Promise { amount, is_being_applied: false, is_refusal_reported: false };
+            self.0.lock().insert((replica.clone(), token), promise);
         }
     }
 
@@ -45,10 +44,7 @@ impl Promises {
     }
 
     pub(super) fn remove(&self, replica: &ReplicaId, token: Token) {
-        let mut promises = self.0.lock();
-        if promises.get(replica).is_some_and(|promise| promise.token == token) {
-            promises.remove(replica);
-        }
+        self.0.lock().remove(&(replica.clone(), token));
     }
 
     /// Returns `true` if the caller is to apply the promise, because no other task does.
@@ -77,7 +73,7 @@ impl Promises {
         token: Token,
         change: impl FnOnce(&mut Promise) -> T,
     ) -> Option<T> {
-        self.0.lock().get_mut(replica).filter(|promise| promise.token == token).map(change)
+        self.0.lock().get_mut(&(replica.clone(), token)).map(change)
     }
 }
 

@@ -8,59 +8,74 @@ use codeco_protocol::token::Token;
 use codeco_protocol::units::BootTime;
 
 use super::RunStatus;
+use crate::replica::copies::{self, CopyId};
 
 #[derive(Debug, Default)]
 pub(super) struct Runs {
-    by_replica: BTreeMap<ReplicaId, RunStatus>,
+    by_copy: BTreeMap<CopyId, RunStatus>,
     /// The replicas whose status may differ from the published one.
     changed: BTreeSet<ReplicaId>,
-    probation_ends: BTreeSet<(BootTime, ReplicaId)>,
+    probation_ends: BTreeSet<(BootTime, CopyId)>,
     is_private: bool,
 }
 
 impl Runs {
     pub(super) fn get(&self, replica: &ReplicaId, token: Token) -> Option<&RunStatus> {
-        self.by_replica.get(replica).filter(|run| run.token == token)
+        self.by_copy.get(&(replica.clone(), token))
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (&ReplicaId, &RunStatus)> {
-        self.by_replica.iter()
+        self.by_copy.iter().map(|((replica, _), run)| (replica, run))
     }
 
-    /// Adds a status, in place of that of the replica's earlier copy.
     pub(super) fn insert(&mut self, replica: &ReplicaId, run: RunStatus) {
         let end = run.probation.until;
-        let former_end = self.by_replica.insert(replica.clone(), run).and_then(|run| run.probation.until);
-        self.note_change(replica, former_end, end);
+        let token = run.token;
+        // A late event may have brought back the status of a copy that has ended. No start has filled that one in.
+        let ended = copies::of(&self.by_copy, replica)
+            .find(|(_, other)| other.container_count == 0)
+            .map(|(ended, _)| ended);
+        if let Some(ended) = ended {
+            self.remove(replica, ended);
+        }
+        let former_end =
+            self.by_copy.insert((replica.clone(), token), run).and_then(|run| run.probation.until);
+        self.note_change(replica, token, former_end, end);
     }
 
     /// Changes the status of a copy, if it has one.
     pub(super) fn update(&mut self, replica: &ReplicaId, token: Token, change: impl FnOnce(&mut RunStatus)) {
-        let Some(run) = self.by_replica.get_mut(replica).filter(|run| run.token == token) else { return };
+        let Some(run) = self.by_copy.get_mut(&(replica.clone(), token)) else { return };
         let former_end = run.probation.until;
         change(run);
         let end = run.probation.until;
-        self.note_change(replica, former_end, end);
+        self.note_change(replica, token, former_end, end);
     }
 
     pub(super) fn remove(&mut self, replica: &ReplicaId, token: Token) {
         let Some(former_end) = self.get(replica, token).map(|run| run.probation.until) else { return };
-        self.by_replica.remove(replica);
-        self.note_change(replica, former_end, None);
+        self.by_copy.remove(&(replica.clone(), token));
+        self.note_change(replica, token, former_end, None);
     }
 
-    fn note_change(&mut self, replica: &ReplicaId, former_end: Option<BootTime>, end: Option<BootTime>) {
+    fn note_change(
+        &mut self,
+        replica: &ReplicaId,
+        token: Token,
+        former_end: Option<BootTime>,
+        end: Option<BootTime>,
+    ) {
         if let Some(former_end) = former_end {
-            self.probation_ends.remove(&(former_end, replica.clone()));
+            self.probation_ends.remove(&(former_end, (replica.clone(), token)));
         }
-        self.probation_ends.extend(end.map(|end| (end, replica.clone())));
+        self.probation_ends.extend(end.map(|end| (end, (replica.clone(), token))));
         self.changed.insert(replica.clone());
     }
 
     /// Notes the cluster's privacy, on which the published message of every copy depends.
     pub(super) fn set_private(&mut self, is_private: bool) {
         if std::mem::replace(&mut self.is_private, is_private) != is_private {
-            self.changed.extend(self.by_replica.keys().cloned());
+            self.changed.extend(self.by_copy.keys().map(|(replica, _)| replica.clone()));
         }
     }
 
@@ -76,14 +91,14 @@ impl Runs {
     pub(super) fn finish_probations(&mut self, now: BootTime) -> Vec<(ReplicaId, Token)> {
         let mut passed = Vec::new();
         while self.next_probation_end().is_some_and(|end| end <= now)
-            && let Some((_, replica)) = self.probation_ends.pop_first()
+            && let Some((_, copy)) = self.probation_ends.pop_first()
         {
-            if let Some(run) = self.by_replica.get_mut(&replica)
+            if let Some(run) = self.by_copy.get_mut(&copy)
                 && run.probation.passes(now)
             {
                 run.message = None;
-                passed.push((replica.clone(), run.token));
-                self.changed.insert(replica);
+                self.changed.insert(copy.0.clone());
+                passed.push(copy);
             }
         }
         passed

@@ -11,46 +11,39 @@ use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::token::Token;
 use parking_lot::{Mutex, MutexGuard};
 
+use crate::replica::copies::CopyId;
+
 /// The gate of a copy: a lock that is held while the copy is being started. All its starts share it.
 pub(super) type StartGate = Arc<tokio::sync::Mutex<()>>;
 
-/// The wanted copies, each with its token and start gate.
+/// The wanted copies, each with its start gate.
 #[derive(Debug, Default)]
-pub(super) struct DesiredCopies(Mutex<BTreeMap<ReplicaId, (Token, StartGate)>>);
+pub(super) struct DesiredCopies(Mutex<BTreeMap<CopyId, StartGate>>);
 
 impl DesiredCopies {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<ReplicaId, (Token, StartGate)>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<CopyId, StartGate>> {
         self.0.lock()
     }
 
     /// Marks a copy as wanted. Call before handling any later order for it.
     pub(super) fn add(&self, replica: &ReplicaId, token: Token) {
-        let mut copies = self.lock();
-        if copies.get(replica).is_none_or(|(wanted, _)| *wanted != token) {
-            copies.insert(replica.clone(), (token, StartGate::default()));
-        }
+        self.lock().entry((replica.clone(), token)).or_default();
     }
 
     /// Returns the gate of a copy that is still wanted. Call again after locking the gate, because a stop may
     /// have come in between.
     pub(super) fn gate_of(&self, replica: &ReplicaId, token: Token) -> Option<StartGate> {
-        self.lock().get(replica).filter(|(wanted, _)| *wanted == token).map(|(_, gate)| Arc::clone(gate))
+        self.lock().get(&(replica.clone(), token)).cloned()
     }
 
     /// Lists the wanted copies.
     pub(super) fn copies(&self) -> Vec<(ReplicaId, Token)> {
-        self.lock().iter().map(|(replica, (token, _))| (replica.clone(), *token)).collect()
+        self.lock().keys().cloned().collect()
     }
 
-    /// Marks the copy with `token`, or an older one, as no longer wanted. The caller must lock the returned
-    /// gate before stopping the copy.
+    /// Marks a copy as no longer wanted. The caller must lock the returned gate before stopping it.
     pub(super) fn remove(&self, replica: &ReplicaId, token: Token) -> Option<StartGate> {
-        let mut copies = self.lock();
-        copies
-            .get(replica)
-            .is_some_and(|(wanted, _)| *wanted <= token)
-            .then(|| copies.remove(replica))?
-            .map(|(_, gate)| gate)
+        self.lock().remove(&(replica.clone(), token))
     }
 }
 
@@ -88,12 +81,13 @@ mod tests {
     }
 
     #[test]
-    fn order_to_stop_an_older_copy_leaves_the_newer_one_wanted() {
+    fn order_to_stop_a_copy_leaves_the_other_one_wanted() {
         let replica = ReplicaId { app: AppUid(1), service: ServiceName::new("s").unwrap(), index: 0 };
         let wanted = DesiredCopies::default();
         wanted.add(&replica, token(2));
         assert!(wanted.remove(&replica, token(1)).is_none());
         assert!(wanted.gate_of(&replica, token(2)).is_some() && wanted.gate_of(&replica, token(1)).is_none());
-        assert!(wanted.remove(&replica, token(3)).is_some());
+        assert!(wanted.remove(&replica, token(3)).is_none());
+        assert!(wanted.remove(&replica, token(2)).is_some());
     }
 }

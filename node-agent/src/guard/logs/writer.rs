@@ -4,9 +4,11 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use codeco_fabric::clock::{boot_now, wall_now};
 use codeco_protocol::units::{Micros, WallTime};
+use parking_lot::Mutex;
 
 use super::journald::Forwarder;
 use super::marks::{self, MARK_LEN, Mark, Marks, file_id};
@@ -24,13 +26,25 @@ pub(super) enum Beginning {
 }
 
 /// The current file of a log, and its marks.
+#[derive(Debug)]
 struct OpenFile {
     file: File,
     len: u64,
     marks: Marks,
-    /// The time of the last mark that this run has put there.
+    /// The time of the last mark that the latest run has put there.
     marked_at: Option<WallTime>,
 }
+
+/// The end of a log. During an update the old and the new copy both write there, and readers rely on ordered marks. So
+/// all output counts as that of the run that began last.
+#[derive(Debug, Default)]
+pub(super) struct LogEnd {
+    open: Option<OpenFile>,
+    /// The pattern of the marks.
+    run: Mark,
+}
+
+pub(super) type SharedLog = Arc<Mutex<LogEnd>>;
 
 pub(super) struct Writer {
     state_folder: PathBuf,
@@ -38,9 +52,7 @@ pub(super) struct Writer {
     older: PathBuf,
     forwarder: Forwarder,
     settings: LogSettings,
-    open: Option<OpenFile>,
-    /// The pattern of this run's marks.
-    run: Mark,
+    log: SharedLog,
     /// The output that could not be written since the last that could.
     lost_bytes: usize,
 }
@@ -54,16 +66,11 @@ impl Writer {
     ) -> Self {
         let state_folder = state_folder.to_owned();
         let settings = LogSettings::default();
-        Self {
-            state_folder,
-            current,
-            older,
-            forwarder,
-            settings,
-            open: None,
-            run: Mark::default(),
-            lost_bytes: 0,
-        }
+        Self { state_folder, current, older, forwarder, settings, log: SharedLog::default(), lost_bytes: 0 }
+    }
+
+    pub(super) fn sharing(self, log: SharedLog) -> Self {
+        Self { log, ..self }
     }
 
     /// Copies `from` until all its writers have closed it.
@@ -99,12 +106,14 @@ impl Writer {
 
     pub(super) fn begin(&mut self, beginning: Beginning, now: WallTime) -> io::Result<()> {
         self.settings = LogSettings::read(&self.state_folder);
+        let mut end = self.log.lock();
         let last_of =
             |log: &PathBuf| Marks::open(&marks::path_of(log), file_id(&fs::metadata(log).ok()?))?.last();
         let last = [&self.current, &self.older].into_iter().find_map(last_of).unwrap_or_default();
         let run = last.run.saturating_add(1);
         let first_run = if beginning == Beginning::Restart { last.first_run } else { run };
-        self.run = Mark { run, first_run, ..Mark::default() };
+        *end = LogEnd { open: None, run: Mark { run, first_run, ..Mark::default() } };
+        drop(end);
         self.append(&[], now)
     }
 
@@ -121,7 +130,8 @@ impl Writer {
 
     /// After a failure, the next call opens the file anew and so learns its length.
     pub(super) fn append(&mut self, bytes: &[u8], now: WallTime) -> io::Result<()> {
-        let mut open = self.open.take().map_or_else(|| open_file(&self.current), Ok)?;
+        let mut end = self.log.lock();
+        let mut open = end.open.take().map_or_else(|| open_file(&self.current), Ok)?;
         let added = bytes.len() as u64;
         if open.len + open.marks.size() + added + MARK_LEN > self.settings.size_bytes / 2 {
             fs::rename(&self.current, &self.older)?;
@@ -130,12 +140,12 @@ impl Writer {
         }
         // The mark comes first, so that no reader finds bytes without theirs.
         if open.marked_at != Some(now) {
-            open.marks.push(Mark { offset: open.len, at: now, ..self.run })?;
+            open.marks.push(Mark { offset: open.len, at: now, ..end.run })?;
             open.marked_at = Some(now);
         }
         open.file.write_all(bytes)?;
         open.len += added;
-        self.open = Some(open);
+        end.open = Some(open);
         Ok(())
     }
 }

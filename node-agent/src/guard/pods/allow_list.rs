@@ -156,7 +156,11 @@ mod tests {
 
     fn slot(index: u32) -> Slot {
         let service = ServiceName::new("web").unwrap();
-        Slot { replica: ReplicaId { app: AppUid(1), service, index }, container: 0 }
+        Slot {
+            replica: ReplicaId { app: AppUid(1), service, index },
+            token: Default::default(),
+            container: 0,
+        }
     }
 
     fn pod(name: &str) -> PodName {

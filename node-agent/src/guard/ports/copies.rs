@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::{fs, io};
 
+use super::listeners::{ANY_PORT, listeners_on};
 use crate::guard::spawn::{ENV_INIT_FOR, ENV_REPLICA};
+use codeco_protocol::channels::FlowKind;
 
 /// The processes below one guard.
 #[derive(Debug, Clone)]
@@ -37,6 +39,17 @@ impl ProcessTree {
         tree.guard = tree.parent_of(init)?;
         let label = tree.label_of(init)?;
         Some((tree, label))
+    }
+
+    /// Returns `false` if the copies with this label surely listen on no port of the node.
+    pub(crate) fn may_listen(&self, label: &str) -> bool {
+        let (Ok(tcp), Ok(udp)) =
+            (listeners_on(FlowKind::Tcp, ANY_PORT), listeners_on(FlowKind::Udp, ANY_PORT))
+        else {
+            return true;
+        };
+        let found = self.search(&tcp.iter().chain(&udp).map(|listener| listener.inode).collect());
+        found.holders.values().chain(&found.unreadable).any(|holder| holder == label)
     }
 
     /// Searches the copies for the sockets with these inodes.

@@ -23,6 +23,8 @@ const IPV6: u8 = 10;
 const PART_LEN: usize = 8_192;
 /// Maximum number of parts of an answer. Each holds dozens of sockets.
 const PARTS_MAX: usize = 256;
+/// The port with which the kernel lists the sockets of every port.
+pub(super) const ANY_PORT: u16 = 0;
 
 /// A socket that takes new connections, or datagrams from anyone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -116,7 +118,11 @@ fn read_listener(body: &[u8], port: u16) -> Option<Listener> {
     };
     let word = |offset| bytes_at(body, offset).map(u32::from_ne_bytes);
     let cookie = u64::from(word(44)?) | (u64::from(word(48)?) << 32);
-    (bytes_at(body, 4)? == port.to_be_bytes()).then_some(Listener { ip, inode: word(68)?, cookie })
+    (port == ANY_PORT || bytes_at(body, 4)? == port.to_be_bytes()).then_some(Listener {
+        ip,
+        inode: word(68)?,
+        cookie,
+    })
 }
 
 #[cfg(test)]

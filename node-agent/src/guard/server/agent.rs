@@ -271,9 +271,12 @@ impl<E: Engine> Server<E> {
     fn list(&mut self, id: u64, after: Option<ReplicaId>) {
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
         let (mut len, mut more) = (0, false);
-        let mut page = Vec::new();
+        let mut page: Vec<crate::replica::RunningReplica> = Vec::new();
         for replica in self.supervisor.list_from(from) {
-            if len > PAGE_LEN {
+            // The next page begins after a replica, so its copies must stay together.
+            if len > PAGE_LEN
+                && page.last().is_some_and(|last| last.workload.replica != replica.workload.replica)
+            {
                 more = true;
                 break;
             }

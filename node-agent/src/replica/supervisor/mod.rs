@@ -28,6 +28,7 @@ use codeco_protocol::usage::Use;
 use codeco_protocol::workload::{PartitionPolicy, Workload};
 
 use super::containers::{self, Role};
+use super::copies::{self, CopyId};
 use super::{
     Exit, Lease, REPLICA_COUNT_MAX, RunningReplica, RuntimeEvent, StartError, StopError, Unavailable,
 };
@@ -39,14 +40,19 @@ pub(crate) const CONTAINER_COUNT_MAX: usize = 32;
 /// Maximum number of callers waiting for the stop of one replica.
 const WAITER_COUNT_MAX: usize = 64;
 
-/// Identifies one container of one replica. It needs no fencing token, because a node runs one copy of a
-/// replica at a time.
+/// Identifies one container of one copy.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Slot {
-    /// The replica.
     pub(crate) replica: ReplicaId,
+    pub(crate) token: Token,
     /// Index of the container in [`containers::all`].
     pub(crate) container: usize,
+}
+
+impl Slot {
+    fn copy(&self) -> CopyId {
+        (self.replica.clone(), self.token)
+    }
 }
 
 /// The signal that stops a container.
@@ -105,9 +111,9 @@ pub(crate) struct Supervisor {
     lease: Lease,
     lease_end: LeaseEnd,
     init_containers: InitContainers,
-    replicas: BTreeMap<ReplicaId, Replica>,
+    replicas: BTreeMap<CopyId, Replica>,
     /// The replicas that time may change. Most wait for nothing, and the shell passes the time after every event.
-    timed: BTreeSet<ReplicaId>,
+    timed: BTreeSet<CopyId>,
 }
 
 impl Supervisor {
@@ -140,12 +146,17 @@ impl Supervisor {
 
     /// Like `list`, but starts at `from`.
     pub(crate) fn list_from(&self, from: Bound<ReplicaId>) -> impl Iterator<Item = RunningReplica> + '_ {
-        self.replicas.range((from, Bound::Unbounded)).map(|(_, replica)| replica.describe())
+        let first = from.clone().map(|replica| (replica, Token::default()));
+        let is_excluded = move |replica: &ReplicaId| from.as_ref() == Bound::Excluded(replica);
+        self.replicas
+            .range((first, Bound::Unbounded))
+            .skip_while(move |((replica, _), _)| is_excluded(replica))
+            .map(|(_, replica)| replica.describe())
     }
 
     /// Returns the workload of `slot`'s replica.
     pub(crate) fn workload(&self, slot: &Slot) -> Option<&Workload> {
-        self.replicas.get(&slot.replica).map(|replica| &replica.workload)
+        self.replicas.get(&slot.copy()).map(|replica| &replica.workload)
     }
 
     /// Returns `true` if any replica is running or will be started.
@@ -161,18 +172,19 @@ impl Supervisor {
         out: &mut Vec<Action>,
     ) -> Result<(), StartError> {
         let replica = workload.replica.clone();
-        if let Some(existing) = self.replicas.get(&replica) {
-            let token = existing.workload.token;
-            if token == workload.token {
-                return Ok(());
+        if self.replicas.contains_key(&copies::id_of(&workload)) {
+            return Ok(());
+        }
+        let mut replaced = None;
+        for (token, other) in copies::of(&self.replicas, &replica) {
+            match copies::check_beside(&workload, &other.workload) {
+                Err(StartError::StillRunning { .. }) if other.is_over() => {
+                    replaced = Some((replica.clone(), token))
+                }
+                outcome => outcome?,
             }
-            if token > workload.token {
-                return Err(StartError::Stale { replica, known: Box::new(token) });
-            }
-            if !existing.is_over() {
-                return Err(StartError::StillRunning { replica, running: Box::new(token) });
-            }
-        } else if self.replicas.len() >= REPLICA_COUNT_MAX {
+        }
+        if replaced.is_none() && self.replicas.len() >= REPLICA_COUNT_MAX {
             let count = u32::try_from(self.replicas.len()).unwrap_or(u32::MAX);
             return Err(StartError::TooMany { replica, count });
         }
@@ -193,6 +205,9 @@ impl Supervisor {
         if has_fence_policy(&workload) && now >= self.lease.until {
             return Err(StartError::NoLease { replica, lease_until: self.lease.until });
         }
+        if let Some(replaced) = replaced {
+            self.replicas.remove(&replaced);
+        }
         self.insert(Replica::start(now, workload, containers, out));
         Ok(())
     }
@@ -205,8 +220,8 @@ impl Supervisor {
     }
 
     fn insert(&mut self, replica: Replica) {
-        self.timed.insert(replica.workload.replica.clone());
-        self.replicas.insert(replica.workload.replica.clone(), replica);
+        self.timed.insert(copies::id_of(&replica.workload));
+        self.replicas.insert(copies::id_of(&replica.workload), replica);
     }
 
     /// See [`crate::runtime::Runtime::stop`]. `waiter` is a number that identifies the caller, and comes back
@@ -219,16 +234,11 @@ impl Supervisor {
         waiter: u64,
         out: &mut Vec<Action>,
     ) -> Result<(), StopError> {
-        let Some(existing) = self.replicas.get_mut(replica) else {
+        let copy = copies::to_stop(copies::of(&self.replicas, replica).map(|(_, it)| &it.workload), token)?;
+        let Some((existing, copy)) = copy.and_then(|copy| Some((self.replicas.get_mut(&copy)?, copy))) else {
             out.push(Action::StopProven(waiter));
             return Ok(());
         };
-        if existing.workload.token > token {
-            return Err(StopError::Stale {
-                replica: replica.clone(),
-                running: Box::new(existing.workload.token),
-            });
-        }
         if existing.waiters.len() >= WAITER_COUNT_MAX {
             return Err(Unavailable::new(format!(
                 "{WAITER_COUNT_MAX} callers are already waiting for this stop"
@@ -237,20 +247,20 @@ impl Supervisor {
         }
         existing.waiters.push(waiter);
         existing.stop(now, out);
-        self.after_change(replica, out);
+        self.after_change(&copy, out);
         Ok(())
     }
 
     /// See [`crate::runtime::Runtime::resize`].
     pub(crate) fn handle_resize(&mut self, replica: &ReplicaId, token: Token, promise: Use) {
-        if let Some(existing) = self.replicas.get_mut(replica).filter(|it| it.workload.token == token) {
+        if let Some(existing) = self.replicas.get_mut(&(replica.clone(), token)) {
             existing.workload.spec.set_promise(promise);
         }
     }
 
     /// Stops every replica, each with its grace period.
     pub(crate) fn handle_stop_all(&mut self, now: BootTime, out: &mut Vec<Action>) {
-        let ids: Vec<ReplicaId> = self.replicas.keys().cloned().collect();
+        let ids: Vec<CopyId> = self.replicas.keys().cloned().collect();
         for replica in ids {
             if let Some(existing) = self.replicas.get_mut(&replica) {
                 existing.stop(now, out);
@@ -368,14 +378,14 @@ impl Supervisor {
         out: &mut Vec<Action>,
         change: impl FnOnce(&mut Replica, &mut Vec<Action>),
     ) {
-        if let Some(replica) = self.replicas.get_mut(&slot.replica) {
+        if let Some(replica) = self.replicas.get_mut(&slot.copy()) {
             change(replica, out);
-            self.after_change(&slot.replica, out);
+            self.after_change(&slot.copy(), out);
         }
     }
 
     /// Follows a change of a replica, which may have a new deadline, or be stopped and so forgotten.
-    fn after_change(&mut self, replica: &ReplicaId, out: &mut Vec<Action>) {
+    fn after_change(&mut self, replica: &CopyId, out: &mut Vec<Action>) {
         self.timed.insert(replica.clone());
         if self.replicas.get(replica).is_some_and(Replica::is_stopped)
             && let Some(stopped) = self.replicas.remove(replica)

@@ -486,7 +486,7 @@ impl Replica {
     }
 
     fn slot(&self, container: usize) -> Slot {
-        Slot { replica: self.workload.replica.clone(), container }
+        Slot { replica: self.workload.replica.clone(), token: self.workload.token, container }
     }
 
     fn name(&self, index: usize) -> String {

@@ -80,7 +80,7 @@ impl Harness {
     }
 
     fn slot(&self, container: usize) -> Slot {
-        Slot { replica: self.replica.clone(), container }
+        Slot { replica: self.replica.clone(), token: token(1), container }
     }
 
     fn feed(&mut self, input: impl FnOnce(&mut Supervisor, &mut Vec<Action>)) -> Vec<Action> {
@@ -461,4 +461,29 @@ fn failed_init_container_fails_a_replica_that_is_never_restarted() {
         matches!(&kinds[..], [RuntimeEventKind::Failed { message }] if message.contains("first")),
         "{kinds:?}"
     );
+}
+
+#[test]
+fn new_version_runs_beside_the_old_one_and_no_order_about_it_stops_that() {
+    let mut old = workload(PartitionPolicy::Autonomous, RestartPolicy::Always, 1);
+    old.spec.pod_spec_json = "{}".to_owned();
+    let new =
+        Workload { token: token(2), spec: WorkloadSpec { generation: 2, ..old.spec.clone() }, ..old.clone() };
+    let mut harness = Harness::running(old.clone());
+    let slot = Slot { token: new.token, ..harness.slot(0) };
+
+    let mut fenced = new.clone();
+    fenced.spec.partition = PartitionPolicy::Fence;
+    let refused = harness.supervisor.handle_start(T0, fenced, &mut Vec::new());
+    assert!(matches!(refused, Err(StartError::StillRunning { .. })));
+    let stop = |s: &mut Supervisor, out: &mut Vec<Action>| {
+        s.handle_stop(T0, &old.replica, token(2), 7, out).unwrap()
+    };
+    assert_eq!(harness.feed(stop), [Action::StopProven(7)]);
+
+    assert_eq!(harness.feed(|s, out| s.handle_start(T0, new, out).unwrap()), [Action::Spawn(slot.clone())]);
+    harness.feed(|s, out| s.handle_spawned(T0, &slot, Some(11), out));
+    assert_eq!(harness.supervisor.list().count(), 2);
+    assert_eq!(harness.supervisor.list_from(Bound::Excluded(old.replica.clone())).count(), 0);
+    assert_eq!(harness.feed(stop), [Action::Signal(slot, Signal::Terminate)]);
 }

@@ -15,6 +15,7 @@ use super::fenced::is_fenced;
 use super::objects::Provided;
 use super::{Shared, pods, references, ways};
 use crate::kubernetes::call::{CallError, call};
+use crate::replica::copies;
 use crate::replica::{RuntimeEventKind, StartError, Unavailable};
 
 /// Time for which the uid of a namespace is remembered. A pod that names the uid of a deleted namespace is
@@ -76,7 +77,7 @@ impl Shared {
         if is_fenced(workload)
             && let Err(error) = self.admit(workload, &pods::name_of(workload)).await
         {
-            self.state().runs.retain(|known, run| *known != workload.replica || run.pod_confirmed);
+            self.state().runs.retain(|known, run| *known != copies::id_of(workload) || run.pod_confirmed);
             return Err(error);
         }
         let result = self.apply_pod(workload, &objects).await;
@@ -121,7 +122,7 @@ impl Shared {
                 (None, NotCreated::Rejected(reason)) => (reason, false),
                 (Some(run), NotCreated::Rejected(reason)) => {
                     let may_have_pod = run.may_have_pod;
-                    state.runs.remove(replica);
+                    state.runs.remove(&(replica.clone(), token));
                     (reason, may_have_pod)
                 }
             }

@@ -24,6 +24,7 @@ use tokio::sync::{Notify, mpsc, watch};
 
 use super::pod_watch::State;
 use super::{Shared, pod_status, pods};
+use crate::replica::copies;
 use crate::replica::supervisor::BackOff;
 use crate::replica::{
     KillCause, ReplicaPhase, RunningReplica, RuntimeEvent, RuntimeEventKind, StartError, StopError,
@@ -251,7 +252,7 @@ impl Shared {
             Some((registered, may_run)) if *registered == token => *may_run = false,
             _ => return,
         }
-        if let Some(run) = state.runs.get_mut(&replica).filter(|run| run.replica.workload.token == token) {
+        if let Some(run) = state.runs.get_mut(&(replica.clone(), token)) {
             run.replica.phase = ReplicaPhase::LeaseExpired;
             // The end of a pod that is being stopped needs no explanation.
             killed = (is_unknown_to_guard && !run.stopping).then(|| RuntimeEventKind::Killed {
@@ -274,7 +275,7 @@ impl Shared {
         let (replica, token) = (workload.replica.clone(), workload.token);
         let (delay, run_length) = {
             let mut state = self.state();
-            let Some(run) = state.runs.get_mut(&replica) else { return };
+            let Some(run) = state.run_mut(workload) else { return };
             run.is_retried = true;
             let run_length = boot_now().since(run.replica.started_at);
             let entry = state.guarded.back_offs.entry(replica.clone()).or_insert((token, BackOff::default()));
@@ -295,7 +296,7 @@ impl Shared {
             tokio::time::sleep(pause.to_duration()).await;
             let is_same_pod_present = || {
                 let state = shared.state();
-                state.runs.get(&workload.replica).is_some_and(|run| run.uid == uid && !run.stopping)
+                state.runs.get(&copies::id_of(&workload)).is_some_and(|run| run.uid == uid && !run.stopping)
             };
             let namespace = workload.spec.namespace.as_str();
             while is_same_pod_present() {

@@ -121,7 +121,9 @@ impl Shared {
         let text = self.kubelet.metrics(address).await?;
         let samples = pod_meter::samples_of(&text);
         let mut readings = Vec::new();
-        for (replica, run) in self.state().runs.iter_mut().filter(|(_, run)| !run.replica.phase.is_ended()) {
+        for ((replica, _), run) in
+            self.state().runs.iter_mut().filter(|(_, run)| !run.replica.phase.is_ended())
+        {
             let workload = &run.replica.workload;
             let sample = samples.get(&(workload.spec.namespace.as_str(), run.pod.as_str()));
             let reading = sample.and_then(|sample| run.meter.read(sample, boot_now(), wall_now()));

@@ -103,6 +103,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Semaphore, mpsc, watch};
 
 use crate::kubernetes::call::{CallError, call};
+use crate::replica::copies;
 use crate::replica::{
     LogsError, ResizeError, RunningReplica, RuntimeEvent, StartError, StopError, Unavailable,
 };
@@ -353,7 +354,7 @@ impl KubernetesRuntime {
     #[must_use]
     pub fn pod_of(&self, replica: &ReplicaId, token: Token) -> Option<PodIdentity> {
         let state = self.shared.state();
-        state.runs.get(replica).filter(|run| run.replica.workload.token == token)?.identity.clone()
+        state.runs.get(&(replica.clone(), token))?.identity.clone()
     }
 
     /// Returns the node's address.
@@ -490,17 +491,11 @@ impl Runtime for KubernetesRuntime {
             state.late.retain(|late| *late != (replica.clone(), token));
             state.checkpoints.remove(&replica);
             let fresh = || PodRun::new(workload.clone(), pods::name_of(&workload));
-            let run = state.runs.entry(replica.clone()).or_insert_with(fresh);
-            let existing = run.replica.workload.token;
-            match existing.cmp(&token) {
-                std::cmp::Ordering::Equal if run.pod_confirmed => return Ok(()),
-                std::cmp::Ordering::Equal => {}
-                std::cmp::Ordering::Greater => {
-                    return Err(StartError::Stale { replica, known: Box::new(existing) });
-                }
-                std::cmp::Ordering::Less => {
-                    return Err(StartError::StillRunning { replica, running: Box::new(existing) });
-                }
+            for (_, other) in copies::of(&state.runs, &replica).filter(|(known, _)| *known != token) {
+                copies::check_beside(&workload, &other.replica.workload)?;
+            }
+            if state.runs.entry((replica, token)).or_insert_with(fresh).pod_confirmed {
+                return Ok(());
             }
         }
         self.shared.create_pod(&workload).await
@@ -534,17 +529,14 @@ impl Runtime for KubernetesRuntime {
         let mut watch_events = self.shared.watch_events.subscribe();
         let found = {
             let mut state = self.shared.state();
-            match state.runs.get_mut(replica) {
-                Some(run) if run.replica.workload.token > token => {
-                    let running = Box::new(run.replica.workload.token);
-                    return Err(StopError::Stale { replica: replica.clone(), running });
-                }
-                Some(run) => {
-                    run.stopping = true;
-                    Some((run.replica.workload.clone(), run.pod.clone(), run.uid.clone(), run.pod_confirmed))
-                }
-                None => None,
-            }
+            let copy = copies::to_stop(
+                copies::of(&state.runs, replica).map(|(_, run)| &run.replica.workload),
+                token,
+            )?;
+            copy.and_then(|copy| state.runs.get_mut(&copy)).map(|run| {
+                run.stopping = true;
+                (run.replica.workload.clone(), run.pod.clone(), run.uid.clone(), run.pod_confirmed)
+            })
         };
         let Some((workload, pod, uid, was_confirmed)) = found else {
             return self.shared.unregister(replica, token).await;
@@ -555,7 +547,7 @@ impl Runtime for KubernetesRuntime {
             // The pod is already gone, so the watch may send no further event.
             Err(error) if error.is_missing() => {
                 self.shared.unregister(replica, token).await?;
-                self.shared.state().runs.remove(replica);
+                self.shared.state().runs.remove(&copies::id_of(&workload));
                 // An unanswered create request may still take effect later.
                 if !was_confirmed {
                     self.shared.expect_late_pod(replica, workload.token);
@@ -568,8 +560,7 @@ impl Runtime for KubernetesRuntime {
         // Resolves once the watch has removed the run. If the watch has ended, only the timeout is left.
         let gone = async {
             loop {
-                let is_stop_target = |run: &PodRun| run.replica.workload.token <= token;
-                if !self.shared.state().runs.get(replica).is_some_and(is_stop_target) {
+                if !self.shared.state().runs.contains_key(&copies::id_of(&workload)) {
                     return;
                 }
                 if watch_events.changed().await.is_err() {
@@ -596,12 +587,12 @@ impl Runtime for KubernetesRuntime {
     }
 
     fn created_at(&self, replica: &ReplicaId) -> Option<WallTime> {
-        self.shared.state().runs.get(replica)?.created_at
+        self.shared.state().newest_run(replica)?.created_at
     }
 
     fn log_id(&self, replica: &ReplicaId) -> u64 {
         let state = self.shared.state();
-        let uid = state.runs.get(replica).and_then(|run| run.uid.as_ref());
+        let uid = state.newest_run(replica).and_then(|run| run.uid.as_ref());
         uid.map_or(0, |uid| crc32fast::hash(uid.as_bytes()).into())
     }
 
@@ -612,8 +603,11 @@ impl Runtime for KubernetesRuntime {
         tail_bytes: usize,
     ) -> Result<Vec<u8>, LogsError> {
         let missing = || LogsError::NotFound { replica: replica.clone(), container: container.to_owned() };
-        let run =
-            self.shared.state().runs.get(replica).map(|run| (run.replica.workload.clone(), run.pod.clone()));
+        let run = self
+            .shared
+            .state()
+            .newest_run(replica)
+            .map(|run| (run.replica.workload.clone(), run.pod.clone()));
         let (workload, pod) = run.ok_or_else(missing)?;
         output::log_tail(&self.shared.pods(&workload), &pod, container, tail_bytes).await.map_err(|error| {
             if error.is_missing() {
@@ -635,8 +629,11 @@ impl Runtime for KubernetesRuntime {
     ) -> Result<LogPage, LogsError> {
         let container = selection.container.clone().unwrap_or_default();
         let missing = || LogsError::NotFound { replica: replica.clone(), container: container.clone() };
-        let run =
-            self.shared.state().runs.get(replica).map(|run| (run.replica.workload.clone(), run.pod.clone()));
+        let run = self
+            .shared
+            .state()
+            .newest_run(replica)
+            .map(|run| (run.replica.workload.clone(), run.pod.clone()));
         let (workload, pod) = run.ok_or_else(missing)?;
         let now = codeco_fabric::clock::wall_now();
         let read =

@@ -31,6 +31,7 @@ use super::pod_meter::PodMeter;
 use super::{Shared, node, pod_resources, pod_status, pods, requests};
 use crate::kubernetes::binding::VolumeBinding;
 use crate::kubernetes::read;
+use crate::replica::copies::{self, CopyId};
 use crate::replica::{REPLICA_COUNT_MAX, ReplicaPhase, RunningReplica, RuntimeEvent, RuntimeEventKind};
 
 /// Maximum back-off for re-establishing a watch. The agents of all nodes retry at the same time.
@@ -42,7 +43,7 @@ const LATE_MAX: usize = 1_024;
 
 #[derive(Debug, Default)]
 pub(super) struct State {
-    pub(super) runs: BTreeMap<ReplicaId, PodRun>,
+    pub(super) runs: BTreeMap<CopyId, PodRun>,
     /// Resource usage that the ledger has not reserved, by pod uid: all of a foreign pod, and any amount that
     /// a managed pod holds beyond its promise.
     foreign: BTreeMap<String, Resources>,
@@ -111,12 +112,17 @@ pub(super) struct PodRun {
 impl State {
     /// Returns the run of this workload, and not another run of its replica.
     pub(super) fn run_mut(&mut self, workload: &Workload) -> Option<&mut PodRun> {
-        self.runs.get_mut(&workload.replica).filter(|run| run.replica.workload.token == workload.token)
+        self.runs.get_mut(&copies::id_of(workload))
+    }
+
+    /// Returns the run whose log is the replica's. During an update, that of the new version tells why it is not ready.
+    pub(super) fn newest_run(&self, replica: &ReplicaId) -> Option<&PodRun> {
+        copies::of(&self.runs, replica).map(|(_, run)| run).last()
     }
 
     /// Counts as foreign whatever the pod of a replica's run holds beyond the run's present promise.
-    pub(super) fn count_excess(&mut self, replica: &ReplicaId) {
-        let Some(run) = self.runs.get(replica) else { return };
+    pub(super) fn count_excess(&mut self, copy: &CopyId) {
+        let Some(run) = self.runs.get(copy) else { return };
         // A pod that is gone has no entry, though its run may still wait for the guard.
         let entry = run.uid.as_ref().and_then(|uid| self.foreign.get_mut(uid));
         if let Some((entry, held)) = entry.zip(run.held.as_ref()) {
@@ -364,7 +370,12 @@ impl Shared {
             self.delete_in_background(pod, None);
             return;
         }
-        if state.runs.get(&replica).is_some_and(|run| run.replica.workload.token > token) {
+        let mut others = copies::of(&state.runs, &replica).filter(|(other, _)| *other != token);
+        let rival = others
+            .find(|(_, run)| copies::check_beside(&workload, &run.replica.workload).is_err())
+            .map(|(rival, _)| rival);
+        drop(others);
+        if rival > Some(token) {
             // The pod belongs to an earlier run, which is being stopped.
             return;
         }
@@ -377,10 +388,10 @@ impl Shared {
             run.may_be_resized = pod.metadata.generation.is_some_and(|generation| generation > 1);
             run
         };
-        let run = state.runs.entry(replica.clone()).or_insert_with(fresh);
-        if run.replica.workload.token < token {
-            *run = fresh();
+        if let Some(earlier) = rival {
+            state.runs.remove(&(replica.clone(), earlier));
         }
+        let run = state.runs.entry((replica.clone(), token)).or_insert_with(fresh);
         (run.uid, run.pod_confirmed) = (Some(uid), true);
         run.held = Some(held);
         run.meter.follow(pod);
@@ -469,7 +480,9 @@ impl Shared {
         let mut events = Vec::new();
         {
             let State { runs, taints, .. } = &mut *self.state();
-            for (replica, run) in runs.iter_mut().filter(|(_, run)| !run.stopping && run.rejected.is_none()) {
+            for ((replica, _), run) in
+                runs.iter_mut().filter(|(_, run)| !run.stopping && run.rejected.is_none())
+            {
                 let taint = run.evicting_taint(taints);
                 // Skips a run whose `leaving` flag does not change.
                 if std::mem::replace(&mut run.leaving, taint.is_some()) == taint.is_some() {
@@ -497,7 +510,7 @@ impl Shared {
         state.kepler_pods.remove(uid);
         state.placeholders.remove(uid);
         let run = state.runs.iter_mut().find(|(_, run)| run.uid.as_deref() == Some(uid));
-        let Some((replica, run)) = run else { return };
+        let Some(((replica, _), run)) = run else { return };
         if !is_fenced(&run.replica.workload) {
             let replica = replica.clone();
             drop(state);
@@ -529,13 +542,13 @@ impl Shared {
             // A placeholder for the pod's uid, which is no longer known.
             let uid = format!("{replica}/{token}");
             let mut state = self.state();
-            if state.runs.contains_key(&replica) {
+            if state.newest_run(&replica).is_some() {
                 continue;
             }
             let mut run = PodRun::new(orphan.workload.clone(), guarded_pod_name(&orphan.workload));
             orphan.phase = ReplicaPhase::Stopping;
             (run.replica, run.uid, run.pod_confirmed) = (orphan, Some(uid.clone()), true);
-            state.runs.insert(replica.clone(), run);
+            state.runs.insert((replica.clone(), token), run);
             drop(state);
             self.remove_run_when_confirmed(replica, token, uid);
         }
@@ -544,10 +557,9 @@ impl Shared {
     /// Removes a run of which nothing is left, and emits the matching event.
     fn remove_run(&self, replica: &ReplicaId, uid: &str) {
         let mut state = self.state();
-        if state.runs.get(replica).is_none_or(|run| run.uid.as_deref() != Some(uid)) {
-            return;
-        }
-        let Some(mut run) = state.runs.remove(replica) else { return };
+        let found = copies::of(&state.runs, replica).find(|(_, run)| run.uid.as_deref() == Some(uid));
+        let copy = found.map(|(token, _)| (replica.clone(), token));
+        let Some(mut run) = copy.and_then(|copy| state.runs.remove(&copy)) else { return };
         if run.is_over() {
             return;
         }
@@ -588,10 +600,7 @@ impl Shared {
         let namespace = pod.namespace().unwrap_or_default();
         self.cleanups.spawn(async move {
             loop {
-                let should_retry = run.as_ref().is_none_or(|(replica, token)| {
-                    let state = shared.state();
-                    state.runs.get(replica).is_some_and(|run| run.replica.workload.token == *token)
-                });
+                let should_retry = run.as_ref().is_none_or(|copy| shared.state().runs.contains_key(copy));
                 // A refusal means that the pod is gone, or that another pod has its name.
                 match shared.delete(&namespace, &name, uid.clone(), None).await {
                     Err(error) if should_retry && !error.is_refusal() => {

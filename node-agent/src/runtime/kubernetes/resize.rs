@@ -50,7 +50,7 @@ impl Shared {
         promise: Use,
     ) -> Result<Option<Workload>, Unavailable> {
         let mut state = self.state();
-        let run = state.runs.get_mut(replica).filter(|run| run.replica.workload.token == token);
+        let run = state.runs.get_mut(&(replica.clone(), token));
         let Some(run) = run else { return Ok(None) };
         let spec = &mut run.replica.workload.spec;
         let earlier = Use::of(&spec.resources);
@@ -63,7 +63,7 @@ impl Shared {
             (true, false) => Err(Unavailable::new("its pod is not created yet")),
             (false, _) => Ok(None),
         };
-        state.count_excess(replica);
+        state.count_excess(&(replica.clone(), token));
         drop(state);
         self.publish_capacity();
         result

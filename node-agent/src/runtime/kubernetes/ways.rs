@@ -139,14 +139,13 @@ impl KubernetesRuntime {
     pub(super) async fn await_rerouting(&self, replica: &ReplicaId, token: Token) {
         let workload = {
             let state = self.shared.state();
-            let Some(run) = state.runs.get(replica).filter(|run| run.pod_confirmed && !run.stopping) else {
+            let Some(run) =
+                state.runs.get(&(replica.clone(), token)).filter(|run| run.pod_confirmed && !run.stopping)
+            else {
                 return;
             };
-            let Workload { spec, token: running, .. } = &run.replica.workload;
-            if *running != token
-                || spec.partition == PartitionPolicy::Fence
-                || spec.catalog().services.is_empty()
-            {
+            let Workload { spec, .. } = &run.replica.workload;
+            if spec.partition == PartitionPolicy::Fence || spec.catalog().services.is_empty() {
                 return;
             }
             ServiceKey {

@@ -40,6 +40,7 @@ use crate::guard::{
     HOSTS_FOLDER, checkpoint_files, enter, grant_devices, image, kill_inits, logs, mark_of, name_contents,
     revoke_devices,
 };
+use crate::replica::copies::{self, CopyId};
 use crate::replica::{
     LogsError, REPLICA_COUNT_MAX, ResizeError, RunningReplica, RuntimeEvent, StartError, StopError,
     Unavailable,
@@ -124,7 +125,7 @@ pub struct ProcessRuntime {
     link: Arc<tokio::sync::Mutex<Option<Link>>>,
     guard_pid: Arc<AtomicU32>,
     /// The grace period of each known replica.
-    graces: Mutex<BTreeMap<ReplicaId, Micros>>,
+    graces: Mutex<BTreeMap<CopyId, Micros>>,
     /// `None` for the guard of pods, whose groups belong to the kubelet.
     usage: Option<Usage>,
     calls: Arc<call_log::CallLog>,
@@ -265,7 +266,26 @@ impl ProcessRuntime {
         tokio::task::spawn_blocking(move || change(&folder)).await?
     }
 
-    fn graces(&self) -> parking_lot::MutexGuard<'_, BTreeMap<ReplicaId, Micros>> {
+    /// Refuses a new copy while its predecessor listens in the node's network. A manifest need not declare that port, and
+    /// the new copy would fail to bind it for as long as the old one waits for it.
+    async fn check_predecessor_holds_no_port(
+        &self,
+        replica: &ReplicaId,
+        token: Token,
+    ) -> Result<(), StartError> {
+        let newest = copies::of(&self.graces(), replica).map(|(known, _)| known).last();
+        let Some(old) = newest.filter(|known| *known < token) else { return Ok(()) };
+        let tree = crate::guard::ports::ProcessTree::below(
+            self.guard_pid.load(std::sync::atomic::Ordering::Relaxed),
+        );
+        let label = crate::guard::replica_label(replica);
+        if tokio::task::spawn_blocking(move || tree.may_listen(&label)).await.unwrap_or(true) {
+            return Err(StartError::StillRunning { replica: replica.clone(), running: Box::new(old) });
+        }
+        Ok(())
+    }
+
+    fn graces(&self) -> parking_lot::MutexGuard<'_, BTreeMap<CopyId, Micros>> {
         self.graces.lock()
     }
 }
@@ -326,6 +346,8 @@ impl Runtime for ProcessRuntime {
 
     async fn start(&self, mut workload: Workload) -> Result<(), StartError> {
         let (replica, grace) = (workload.replica.clone(), workload.spec.stop_grace);
+        let token = workload.token;
+        self.check_predecessor_holds_no_port(&replica, token).await?;
         if let Some(usage) = &self.usage {
             if let Some(state) = self.state_folder.parent() {
                 claims::create_all(state, &workload)
@@ -351,7 +373,7 @@ impl Runtime for ProcessRuntime {
         }
         match self.ask(RequestBody::Start(Box::new(workload)), ANSWER_TIME_MAX).await?.answer {
             Answer::Started(Ok(())) => {
-                self.graces().insert(replica, grace);
+                self.graces().insert((replica, token), grace);
                 Ok(())
             }
             Answer::Started(Err(error)) => Err(error),
@@ -361,12 +383,12 @@ impl Runtime for ProcessRuntime {
     }
 
     async fn stop(&self, replica: &ReplicaId, token: Token) -> Result<(), StopError> {
-        let grace = self.graces().get(replica).copied();
+        let grace = self.graces().get(&(replica.clone(), token)).copied();
         let grace = match grace {
             Some(grace) => grace,
             None => {
                 self.list().await?;
-                self.graces().get(replica).copied().unwrap_or_default()
+                copies::of(&self.graces(), replica).map(|(_, grace)| *grace).max().unwrap_or_default()
             }
         };
         let time_max = grace + PROOF_TIME_MAX;
@@ -378,7 +400,7 @@ impl Runtime for ProcessRuntime {
         };
         match response.answer {
             Answer::Stopped(Ok(())) => {
-                self.graces().remove(replica);
+                self.graces().remove(&(replica.clone(), token));
                 if let Some(containers) = &self.containers {
                     containers.release(replica, token).await;
                 }
@@ -409,7 +431,7 @@ impl Runtime for ProcessRuntime {
         if let Some(mark) = self.usage.as_ref().map(|usage| usage.mark) {
             let replica = replica.clone();
             // Without this kill, the guard's follows at the end of the grace period.
-            let _ = tokio::task::spawn_blocking(move || kill_inits(mark, &replica)).await;
+            let _ = tokio::task::spawn_blocking(move || kill_inits(mark, &(replica, token))).await;
         }
         stop.await
     }
@@ -418,6 +440,10 @@ impl Runtime for ProcessRuntime {
         if let Some(containers) = &self.containers {
             containers.release(replica, token).await;
         }
+        if let Some(usage) = &self.usage {
+            usage.remove(replica, token).await;
+        }
+        self.graces().remove(&(replica.clone(), token));
     }
 
     async fn resize(&self, replica: &ReplicaId, token: Token, promise: Use) -> Result<(), ResizeError> {
@@ -460,7 +486,7 @@ impl Runtime for ProcessRuntime {
                 return Err(Unavailable::new("its guard's list does not come to an end"));
             }
         }
-        let grace = |r: &RunningReplica| (r.workload.replica.clone(), r.workload.spec.stop_grace);
+        let grace = |r: &RunningReplica| (copies::id_of(&r.workload), r.workload.spec.stop_grace);
         *self.graces() = replicas.iter().map(grace).collect();
         if let Some(usage) = &self.usage {
             usage.follow(&mut replicas, asked_at).await;

@@ -1,31 +1,28 @@
 //! Tracks the state reported to the agent for each replica, and computes the events that it has missed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use codeco_protocol::ids::ReplicaId;
-use codeco_protocol::token::Token;
-
+use crate::replica::copies::{self, CopyId};
 use crate::replica::{ReplicaPhase, RunningReplica, RuntimeEvent, RuntimeEventKind};
 
-/// The token and phase of each replica, as last reported to the agent.
+/// The phase of each copy, as last reported to the agent.
 #[derive(Debug, Default)]
-pub(super) struct ReportedPhases(BTreeMap<ReplicaId, (Token, ReplicaPhase)>);
+pub(super) struct ReportedPhases(BTreeMap<CopyId, ReplicaPhase>);
 
 impl ReportedPhases {
     /// Sets the initial state from a listing, the guard's list of all replicas. It needs no events, because
     /// the agent fetches that listing itself.
     pub(super) fn begin_with(&mut self, listed: &[RunningReplica]) {
-        let entry = |r: &RunningReplica| (r.workload.replica.clone(), (r.workload.token, r.phase.clone()));
+        let entry = |r: &RunningReplica| (copies::id_of(&r.workload), r.phase.clone());
         self.0 = listed.iter().map(entry).collect();
     }
 
     /// Records an event that was delivered to the agent.
     pub(super) fn record(&mut self, event: &RuntimeEvent) {
+        let copy = (event.replica.clone(), event.token);
         let phase = match &event.kind {
-            RuntimeEventKind::Started { .. } => match self.0.get(&event.replica) {
-                Some((token, _)) if *token == event.token => return,
-                _ => ReplicaPhase::Starting,
-            },
+            RuntimeEventKind::Started { .. } if self.0.contains_key(&copy) => return,
+            RuntimeEventKind::Started { .. } => ReplicaPhase::Starting,
             RuntimeEventKind::Ready => ReplicaPhase::Running,
             RuntimeEventKind::Finished => ReplicaPhase::Finished,
             RuntimeEventKind::Failed { message } => ReplicaPhase::Failed { message: message.clone() },
@@ -35,22 +32,21 @@ impl ReportedPhases {
             | RuntimeEventKind::Killed { .. }
             | RuntimeEventKind::Leaving { .. } => return,
             RuntimeEventKind::Stopped | RuntimeEventKind::Lost { .. } | RuntimeEventKind::Rejected { .. } => {
-                self.0.remove(&event.replica);
+                self.0.remove(&copy);
                 return;
             }
         };
-        self.0.insert(event.replica.clone(), (event.token, phase));
+        self.0.insert(copy, phase);
     }
 
     /// Returns the events that the agent has missed, given the current listing. `same_guard` is true if the
     /// guard that started the replicas is still the current one.
     pub(super) fn missing(&self, listed: &[RunningReplica], same_guard: bool) -> Vec<RuntimeEvent> {
-        let runs: BTreeMap<&ReplicaId, &RunningReplica> =
-            listed.iter().map(|listed| (&listed.workload.replica, listed)).collect();
+        let runs: BTreeSet<CopyId> = listed.iter().map(|listed| copies::id_of(&listed.workload)).collect();
         // Replicas that were last reported as live, and are no longer listed. They were stopped, or lost with
         // their guard.
-        let lost = self.0.iter().filter_map(|(replica, (token, phase))| {
-            let is_listed = runs.get(replica).is_some_and(|listed| listed.workload.token == *token);
+        let lost = self.0.iter().filter_map(|(copy @ (replica, token), phase)| {
+            let is_listed = runs.contains(copy);
             let kind = match (is_listed || phase.is_ended(), same_guard) {
                 (true, _) => return None,
                 (false, true) => RuntimeEventKind::Stopped,
@@ -64,7 +60,7 @@ impl ReportedPhases {
         // Listed replicas whose phase differs from the reported one.
         let changed = listed.iter().filter_map(|listed| {
             let (replica, token) = (&listed.workload.replica, listed.workload.token);
-            let reported = self.0.get(replica).filter(|(known, _)| *known == token).map(|(_, phase)| phase);
+            let reported = self.0.get(&(replica.clone(), token));
             let kind = match &listed.phase {
                 phase if reported == Some(phase) => return None,
                 ReplicaPhase::Finished => RuntimeEventKind::Finished,

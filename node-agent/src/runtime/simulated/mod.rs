@@ -73,7 +73,7 @@ struct State {
     waiters: BTreeMap<u64, oneshot::Sender<()>>,
     waiter_count: u64,
     /// Events that found the queue full: the newest one of each replica.
-    unsent: BTreeMap<ReplicaId, RuntimeEvent>,
+    unsent: BTreeMap<(ReplicaId, Token), RuntimeEvent>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -232,11 +232,11 @@ impl Shared {
     fn emit(&self, state: &mut State, event: RuntimeEvent) {
         self.send_unsent(state);
         // An event must not overtake an unsent one of the same replica.
-        let has_unsent = state.unsent.contains_key(&event.replica);
+        let has_unsent = state.unsent.contains_key(&(event.replica.clone(), event.token));
         // The event is kept for later if an earlier one is waiting, or if the queue is full.
         if has_unsent || self.events.try_send(event.clone()).is_err() && !self.events.is_closed() {
             // Keep only the newest event of each replica, because only the latest phase matters.
-            state.unsent.insert(event.replica.clone(), event);
+            state.unsent.insert((event.replica.clone(), event.token), event);
         }
     }
 
@@ -317,8 +317,8 @@ impl Runtime for SimulatedRuntime {
 
     async fn phase(&self, replica: &ReplicaId, token: Token) -> Result<Option<ReplicaPhase>, Unavailable> {
         let state = self.shared.state();
-        let found = state.supervisor.list_from(Bound::Included(replica.clone())).next();
-        let found = found.filter(|r| r.workload.replica == *replica && r.workload.token == token);
+        let from = state.supervisor.list_from(Bound::Included(replica.clone()));
+        let found = from.take_while(|r| r.workload.replica == *replica).find(|r| r.workload.token == token);
         Ok(found.map(|replica| replica.phase))
     }
 

@@ -39,7 +39,7 @@ impl World {
                     RuntimeFact::Stopped | RuntimeFact::Checkpointed(_) => {
                         RunEvent::Stopped(StopCause::Ordered)
                     }
-                    RuntimeFact::Rejected(_) => RunEvent::Stopped(StopCause::Evicted),
+                    RuntimeFact::Rejected(_) | RuntimeFact::Occupied => RunEvent::Stopped(StopCause::Evicted),
                 };
                 list.handle(Seen::At(wall), replica, *token, event);
             }

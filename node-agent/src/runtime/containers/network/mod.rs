@@ -162,9 +162,9 @@ impl Network {
         Ok(Some(network))
     }
 
-    /// Removes the networks of a replica up to this token. No process of it may be left.
+    /// Removes the network of a copy. No process of it may be left.
     pub(crate) async fn remove(&self, replica: &ReplicaId, token: Token) {
-        self.remove_if(|record| record.replica == *replica && record.token <= token).await;
+        self.remove_if(|record| record.replica == *replica && record.token == token).await;
     }
 
     /// Removes all networks, and makes no further one. No process of any copy may be left.

@@ -19,16 +19,12 @@ use std::net::{SocketAddr, SocketAddrV4};
 use std::sync::OnceLock;
 
 use codeco_protocol::channels::FlowKind;
-use codeco_protocol::ids::ReplicaId;
-use codeco_protocol::token::Token;
 use codeco_protocol::workload::Workload;
 use parking_lot::Mutex;
 
 use crate::guard::groups::SocketGroup;
+pub(crate) use crate::replica::copies::CopyId;
 use table::{Call, Reader, Table};
-
-/// A copy, by its replica and its token.
-pub(crate) type CopyId = (ReplicaId, Token);
 
 /// Returns the entrances of a workload's channels.
 pub(crate) type Entrances = Box<dyn Fn(&Workload) -> Vec<SocketAddr> + Send + Sync>;

@@ -114,7 +114,7 @@ impl Usage {
     pub(super) async fn remove(&self, replica: &ReplicaId, token: Token) {
         let replica = replica.clone();
         let remove = move |runs: &mut Runs| {
-            runs.remove_if(|id, _| id.0 == replica && id.1 <= token);
+            runs.remove_if(|id, _| id.0 == replica && id.1 == token);
             runs.all.is_empty()
         };
         // A node without copies is not read.
@@ -188,7 +188,7 @@ impl Usage {
                 if parts.len() < run.requests.len() {
                     let inits = inits.get_or_insert_with(|| Inits::of_guard(guard_pid));
                     let programs = match inits {
-                        Ok(inits) => inits.programs_of(&workload.replica),
+                        Ok(inits) => inits.programs_of(&workload.replica, workload.token),
                         Err(reason) if !self.has_working_groups => return Err(reason.clone()),
                         Err(_) => continue,
                     };

@@ -53,9 +53,15 @@ impl Inits {
         Ok(Self(inits))
     }
 
-    pub(super) fn programs_of(&self, replica: &ReplicaId) -> Vec<Program> {
+    pub(super) fn programs_of(
+        &self,
+        replica: &ReplicaId,
+        token: codeco_protocol::token::Token,
+    ) -> Vec<Program> {
         let inits = self.0.get(replica_mark(replica).as_bytes()).into_iter().flatten();
-        let programs = inits.map(|init| Program { init: *init, children: children_of(*init) });
+        let programs = inits
+            .filter(|init| !crate::guard::is_of_other_copy(init, token))
+            .map(|init| Program { init: *init, children: children_of(*init) });
         programs.filter(|program| !program.children.is_empty()).collect()
     }
 }

@@ -40,9 +40,10 @@ impl NodeTracker {
             RuntimeFact::Starting | RuntimeFact::Fenced => None,
             RuntimeFact::Ready | RuntimeFact::Finished => Some(Outcome::Done),
             RuntimeFact::Failed => outcome_of(RunPhase::Failed),
-            RuntimeFact::Stopped | RuntimeFact::Checkpointed(_) | RuntimeFact::Leaving => {
-                Some(stopped_early())
-            }
+            RuntimeFact::Occupied
+            | RuntimeFact::Stopped
+            | RuntimeFact::Checkpointed(_)
+            | RuntimeFact::Leaving => Some(stopped_early()),
             RuntimeFact::Rejected(rejection) => Some(rejected(rejection)),
         };
         if let Some(outcome) = outcome {
