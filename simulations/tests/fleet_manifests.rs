@@ -32,6 +32,14 @@ fn slow_fleet_with_drawn_manifests_keeps_all_invariants_and_is_replayed_from_its
 }
 
 #[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
+fn slow_fleets_of_regression_seeds_keep_all_invariants() {
+    for seed in [9_300_053, 9_300_199, 9_300_317] {
+        run(&manifests(), seed, SimulationOptions::default()).unwrap_or_else(|failure| panic!("{failure}"));
+    }
+}
+
+#[test]
 #[ignore = "full tier: .ci/run full"]
 fn fleets_with_drawn_manifests_keep_all_invariants_for_24_seeds() {
     let counts = assert_invariants_hold(0..24);

@@ -74,13 +74,13 @@ fn second_home_stays_forever_unless_the_later_home_yields() {
 #[test]
 #[ignore = "slow; `.ci/run` runs it for every change"]
 fn restored_home_revives_deleted_apps_unless_it_asks_its_keepers() {
-    assert_rule_is_needed(Rule::HomeAsksKeepers, Chore::HomeBackup, Invariant::Deleted, 149);
+    assert_rule_is_needed(Rule::HomeAsksKeepers, Chore::HomeBackup, Invariant::Deleted, 165);
 }
 
 #[test]
 #[ignore = "slow; `.ci/run` runs it for every change"]
 fn restored_home_without_keepers_runs_twice_unless_it_hears_the_leads() {
-    assert_rule_is_needed(Rule::HomeHearsLeads, Chore::HomeBackupAlone, Invariant::Single, 662);
+    assert_rule_is_needed(Rule::HomeHearsLeads, Chore::HomeBackupAlone, Invariant::Single, 710);
 }
 
 #[test]
@@ -99,7 +99,7 @@ fn returning_voter_leads_too_unless_it_stays_replaced() {
 /// passes with it. The search starts at the seed `first`, and keeps to that seed's focus.
 fn assert_manifests_need(rule: Rule, invariant: Invariant, first: u64) {
     let seeds =
-        (first..1_000).chain(0..first).filter(|seed| Focus::for_seed(*seed) == Focus::for_seed(first));
+        (first..2_000).chain(0..first).filter(|seed| Focus::for_seed(*seed) == Focus::for_seed(first));
     let mut failures = seeds.filter_map(|seed| rule.with_disabled(|| Draw::Manifests.search(seed)).err());
     let failure = failures
         .find(|failure| {
@@ -136,7 +136,7 @@ fn cordon_blocks_a_rollout_unless_it_takes_no_slot() {
 #[test]
 #[ignore = "slow; `.ci/run` runs it for every change"]
 fn lead_keeps_a_withdrawn_version_unless_the_rollback_reaches_it() {
-    assert_manifests_need(Rule::RollbackReachesLead, Invariant::Agreement, 19);
+    assert_manifests_need(Rule::RollbackReachesLead, Invariant::Agreement, 104);
 }
 
 #[test]
@@ -173,7 +173,7 @@ fn controller_repeats_a_bad_version_unless_the_withdrawn_manifest_stays_out() {
 #[test]
 #[ignore = "slow; `.ci/run` runs it for every change"]
 fn scheduled_run_is_skipped_unless_only_its_copy_ends_it() {
-    assert_manifests_need(Rule::OnlyItsCopyEndsARun, Invariant::Owed, 407);
+    assert_manifests_need(Rule::OnlyItsCopyEndsARun, Invariant::Owed, 457);
 }
 
 #[test]
@@ -227,7 +227,7 @@ fn replica_leaves_its_data_unless_that_holds_its_cluster() {
 #[test]
 #[ignore = "slow; `.ci/run` runs it for every change"]
 fn replica_never_reaches_its_claim_unless_declining_clusters_rank_last() {
-    assert_manifests_need(Rule::DecliningClusterRanksLast, Invariant::Converges, 433);
+    assert_manifests_need(Rule::DecliningClusterRanksLast, Invariant::Converges, 1_538);
 }
 
 #[test]
@@ -309,7 +309,7 @@ fn spare_takes_an_untried_version_unless_it_awaits_proof() {
 #[test]
 #[ignore = "slow; `.ci/run` runs it for every change"]
 fn lead_that_misses_most_nodes_scales_down_unless_its_brake_parks_nothing() {
-    assert_scaling_needs(Rule::BrakeParksNothing, Invariant::Brakes, 1_595);
+    assert_scaling_needs(Rule::BrakeParksNothing, Invariant::Brakes, 22);
 }
 
 #[test]

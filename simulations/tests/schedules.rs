@@ -94,6 +94,8 @@ fn schedules_with_pulls_keep_a_copy_until_the_images_of_the_next_are_there() {
 fn schedules_of_regression_seeds_keep_invariants() {
     for seed in [
         323,
+        361,
+        1_545,
         6_005_844,
         6_013_783,
         7_003_538,
@@ -124,7 +126,29 @@ fn schedules_of_regression_seeds_keep_invariants() {
 #[test]
 #[ignore = "slow; `.ci/run` runs it for every change"]
 fn schedules_with_manifests_of_regression_seeds_keep_invariants() {
-    for seed in [284, 1_185, 3_140, 3_252, 3_901, 5_670, 9_403_181, 84_001_017, 84_002_448, 84_002_985] {
+    for seed in [
+        284,
+        1_185,
+        3_140,
+        3_252,
+        3_901,
+        5_670,
+        9_401_128,
+        9_403_181,
+        83_000_771,
+        84_001_017,
+        84_002_332,
+        84_002_448,
+        84_002_980,
+        84_002_985,
+        90_000_716,
+        90_001_571,
+        91_000_023,
+        91_000_683,
+        91_000_716,
+        91_001_243,
+        1_798_976_398_006_340,
+    ] {
         Draw::Manifests.search(seed).unwrap_or_else(|failure| panic!("{failure}"));
     }
 }
