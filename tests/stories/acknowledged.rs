@@ -39,14 +39,14 @@ struct User {
 }
 
 impl User {
-    fn new(clusters: usize) -> Self {
+    fn new(clusters: u32) -> Self {
         let seed = std::env::var("CODECO_TEST_SEED").ok().and_then(|text| text.parse().ok()).unwrap_or(1);
         println!("seed {seed}; another one: CODECO_TEST_SEED=N");
         let fleet = Fleet::start_with(FleetShape { clusters, nodes: 2, lease: Lease::Short }, true).unwrap();
         std::fs::write(fleet.state().join("server.sh"), "trap exit TERM\nsleep 3600 & wait\n").unwrap();
         Self {
             fleet,
-            agents: 2 * clusters,
+            agents: 2 * clusters as usize,
             rng: fastrand::Rng::with_seed(seed),
             version: 0,
             app: String::new(),

@@ -85,10 +85,10 @@ impl Acknowledged {
     pub(super) fn observe(&mut self, seen: Observation<'_>) {
         match seen {
             Observation::HomeNote(HomeNote::ChangeConflict { app, .. }) => {
-                self.0.entry(*app).or_default().is_conflict_reported = true
+                self.0.entry(*app).or_default().is_conflict_reported = true;
             }
             Observation::HomeNote(HomeNote::LostNameConflict(app, ..)) => {
-                self.0.entry(*app).or_default().loss = Some(Exemption::Namesake)
+                self.0.entry(*app).or_default().loss = Some(Exemption::Namesake);
             }
             _ => {}
         }

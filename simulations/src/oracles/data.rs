@@ -48,7 +48,7 @@ impl Data {
                 self.reported.insert(replica.clone());
             }
             Observation::Started { host, copy } if has_data(&copy.spec) => {
-                self.check_start(evidence, host, copy)?
+                self.check_start(evidence, host, copy)?;
             }
             Observation::Started { host, copy } => _ = self.last_ready.remove(&scene.place_of(host, copy)),
             Observation::Poll => self.note_ready_copies(scene),

@@ -75,7 +75,7 @@ impl Runs {
         match seen {
             Observation::HomeRecord { record, .. } => self.note_home_record(scene.wall(), record),
             Observation::LeadRecord { host, record } => {
-                self.check_lead_record(scene.cluster_of(host), record)?
+                self.check_lead_record(scene.cluster_of(host), record)?;
             }
             Observation::Started { host, copy } if copy.spec.is_job() => {
                 self.unserved

@@ -270,7 +270,7 @@ impl World {
                     self.observe(Observation::LeadMessage { host: node, message: &message })?;
                     match &message {
                         ControlMessage::Taken { replica, token, .. } => {
-                            self.checkpoints.on_taken(replica, *token)
+                            self.checkpoints.on_taken(replica, *token);
                         }
                         ControlMessage::Commit { replica, token, .. } => {
                             self.checkpoints.on_commit(&self.shared.oracles, replica, *token);
@@ -390,7 +390,7 @@ impl World {
                             self.home.offered.remove(&(replica.clone(), *mandate));
                         }
                         HomeRecord::Retired { common, .. } => {
-                            self.home.offered.retain(|offer, _| !common.contains(offer))
+                            self.home.offered.retain(|offer, _| !common.contains(offer));
                         }
                         HomeRecord::Recalling { .. } => self.counts.recalls += 1,
                         HomeRecord::Removed { .. } => self.counts.removed += 1,

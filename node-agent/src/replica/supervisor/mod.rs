@@ -179,7 +179,7 @@ impl Supervisor {
         for (token, other) in copies::of(&self.replicas, &replica) {
             match copies::check_beside(&workload, &other.workload) {
                 Err(StartError::StillRunning { .. }) if other.is_over() => {
-                    replaced = Some((replica.clone(), token))
+                    replaced = Some((replica.clone(), token));
                 }
                 outcome => outcome?,
             }

@@ -477,7 +477,7 @@ fn new_version_runs_beside_the_old_one_and_no_order_about_it_stops_that() {
     let refused = harness.supervisor.handle_start(T0, fenced, &mut Vec::new());
     assert!(matches!(refused, Err(StartError::StillRunning { .. })));
     let stop = |s: &mut Supervisor, out: &mut Vec<Action>| {
-        s.handle_stop(T0, &old.replica, token(2), 7, out).unwrap()
+        s.handle_stop(T0, &old.replica, token(2), 7, out).unwrap();
     };
     assert_eq!(harness.feed(stop), [Action::StopProven(7)]);
 

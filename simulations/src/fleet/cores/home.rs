@@ -172,7 +172,7 @@ impl World {
         self.observe(Observation::HomeRecord { home: host, record })?;
         match record {
             HomeRecord::Mandated { replica, cluster, .. } if self.draws_manifests() => {
-                self.check_mandate(host, replica, cluster)?
+                self.check_mandate(host, replica, cluster)?;
             }
             HomeRecord::HandedBack { replica, mandate } => {
                 self.counts.handed_back += 1;
