@@ -147,6 +147,7 @@ fn schedules_with_manifests_of_regression_seeds_keep_invariants() {
         91_000_683,
         91_000_716,
         91_001_243,
+        93_001_128,
         1_798_976_398_006_340,
     ] {
         Draw::Manifests.search(seed).unwrap_or_else(|failure| panic!("{failure}"));

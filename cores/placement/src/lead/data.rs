@@ -2,9 +2,9 @@
 //!
 //! The lead journals the node before it sends the first Commit there, and again once a copy was ready. From then
 //! on the replica is *tied*: it gets no other node, and its mandate is not handed back, however long it waits.
-//! Only an owner's word unties it: `dataPolicy: leaveBehind`, the removal of the node, or, in a drain, a checkpoint
-//! by which the application hands over its state. A replica that is not tied still prefers the node, and any
-//! other start raises an event.
+//! Only an owner's word unties it: `dataPolicy: leaveBehind`, the removal of the node, or, in a drain, a fresh
+//! checkpoint by which the application hands over its state. A replica that is not tied still prefers the node, and
+//! any other start raises an event.
 //!
 //! The node is a field of the specification in the record `Mandated`, which a lead repeats when the node
 //! changes. Unlike `Extended`, that record is one that voters of 0.2.0 can store.
@@ -172,9 +172,11 @@ impl Lead {
         let (local, node) = m.data.placed()?;
         let member = self.members.get(&node.id)?;
         // The copy on the drained node is stopped in any case, since only then can it leave a checkpoint.
+        // A checkpoint that is not fresh may be older than the data.
+        let copy = m.stage.placement();
         let has_handed_over = member.is_draining()
-            && m.checkpoint.is_some()
-            && m.stage.placement().is_none_or(|p| p.node != node.id);
+            && copy.is_none_or(|p| p.node != node.id)
+            && m.checkpoint.as_ref().is_some_and(|stored| stored.is_fresh_for(copy.map(|p| p.token)));
         if local.policy == DataPolicy::LeaveBehind || !node.has_served || has_handed_over {
             return None;
         }

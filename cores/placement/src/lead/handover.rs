@@ -44,12 +44,14 @@ impl StoredCheckpoint {
         LeadRecord::Checkpoint { replica, home, reference, given_to: self.given_to }
     }
 
+    /// Returns `true` if no copy but the one with `token` can have run since the checkpoint was made.
+    pub(super) fn is_fresh_for(&self, token: Option<Token>) -> bool {
+        self.given_to.is_none() || self.given_to == token
+    }
+
     /// Returns the checkpoint to give to the copy with `token`.
     fn checkpoint(&self, token: Option<Token>) -> Checkpoint {
-        Checkpoint {
-            reference: self.reference.clone(),
-            fresh: self.given_to.is_none() || self.given_to == token,
-        }
+        Checkpoint { reference: self.reference.clone(), fresh: self.is_fresh_for(token) }
     }
 }
 

@@ -329,6 +329,25 @@ fn drain_moves_a_replica_that_hands_over_a_checkpoint() {
 }
 
 #[test]
+fn drain_does_not_move_a_replica_that_has_run_since_its_checkpoint() {
+    let mut site = Site::serving(with_volume(HOST_PATH));
+    site.drain(N1);
+    site.step();
+    let (_, token) = site.copy.unwrap();
+    let reference = Reference::read(b"7").unwrap();
+    site.harness.receive(N1, M::Left { replica: replica(), token, reference });
+    assert_eq!(site.start_next(), Some(N2));
+    site.nodes.insert(N1, facts(N1, 900));
+    site.step();
+
+    // This copy writes newer data, and stops without a checkpoint of its own.
+    site.drain(N2);
+    assert_eq!(site.start_next(), None);
+    site.nodes.insert(N2, facts(N2, 300));
+    assert_eq!(site.start_next(), Some(N2));
+}
+
+#[test]
 fn owners_word_lets_a_waiting_replica_start_elsewhere_with_an_event() {
     let words: [fn(&mut Site); 2] = [
         |site| forget_node(&mut site.harness, N1, false).unwrap(),
