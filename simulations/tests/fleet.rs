@@ -57,6 +57,19 @@ fn duplicate_copies_are_reconciled_after_a_cut_beyond_lost_after() {
 }
 
 #[test]
+fn cluster_converges_with_a_voter_that_never_returns() {
+    let text = r#"
+        fleet = { clusters = 1, nodes = 3 }
+        users = { apps = 0, requests_per_minute = 0.0 }
+        acts = [
+            { at_s = 5.0, act = { fail-nodes = { percent = 34.0, lot = 0 } } },
+            { at_s = 15.0, act = "converged" },
+        ]
+    "#;
+    assert_invariants_hold(&Scenario::parse("dead-voter", text).unwrap(), 1..2);
+}
+
+#[test]
 #[ignore = "full tier: .ci/run full"]
 fn fleets_under_chaos_keep_all_invariants_for_24_seeds() {
     let counts = assert_invariants_hold(&scenario("chaos"), 0..24).counts;

@@ -75,7 +75,8 @@ pub(crate) fn unsettled_cluster(scene: &impl Scene) -> Option<String> {
         if voters.len() < if nodes >= 3 { 3 } else { 1 } {
             return Some(format!("{name} has {nodes} nodes, and {voters:?} vote"));
         }
-        voters.iter().find_map(|(voter, _, stored)| {
+        // A dead voter keeps its seat for 30 times the failover time, and longer if no node can replace it.
+        voters.iter().filter(|(voter, ..)| !scene.is_gone(voter.member)).find_map(|(voter, _, stored)| {
             let life = scene.elector(scene.host_of(voter.member)?).map(Elector::incarnation);
             let is_behind = life != Some(voter.incarnation) || *stored != Some(elector.last().sequence);
             is_behind
