@@ -280,7 +280,10 @@ impl Home {
     /// Records that `from` claims an application of this home, so that it is sent a backup.
     fn note_former_home(&mut self, app: AppUid, from: MemberId, out: &mut Vec<HomeOutput>) {
         let Some(local) = self.apps.get(&app) else { return };
-        if local.former_home != Some(from) {
+        // A possible adopter gets the backup anyway while it is connected. If it displaced an unreachable former home,
+        // nothing would open a session to that home on its return, and both homes would go on.
+        let must_keep_former = local.former_home.is_some() && local.possible_adopters.contains_key(&from);
+        if local.former_home != Some(from) && !must_keep_former {
             self.record(HomeRecord::FormerHome { app, former: Some(from) }, out);
         }
     }

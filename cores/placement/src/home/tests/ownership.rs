@@ -163,6 +163,24 @@ fn home_steps_down_after_two_successive_adoptions() {
 }
 
 #[test]
+fn winner_of_two_adopters_still_connects_to_the_first_home() {
+    for winner in [1, 2] {
+        let mut members = Members::split();
+        members.run(&[2]);
+        members.apply(winner, version(2), 10);
+        members.run(&[1, 2]);
+        members.apply(0, version(3), 20);
+        assert_eq!(members.homes(ALL), [(0, 3), (winner, 2)]);
+
+        // Gossip shows the first home again. Without a session the two would never meet.
+        members.0[winner].feed_peers(&[id(0), id(1), id(2)], &[]);
+        assert_eq!(members.0[winner].home.awaited_members(), [id(0)].into());
+        members.run(ALL);
+        assert_eq!(members.homes(ALL), [(0, 3)]);
+    }
+}
+
+#[test]
 fn take_over_stands_against_a_change_that_its_backup_lacked_and_reports_it() {
     let mut members = Members::new();
     members.apply(0, version(2), 10);
