@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use codeco_protocol::api::AppPhase;
-use codeco_tests::{Fleet, FleetShape, Lease, Story, processes_mentioning, story};
+use codeco_tests::{Fleet, FleetShape, Lease, Story, never, processes_mentioning, story};
 
 pub(crate) const STORIES: &[Story] = &[
     story!(last_acknowledged_request_runs_after_each_kind_of_fault, members: 5),
@@ -138,7 +138,9 @@ spec:
                 _ => Err(format!("{running:?} runs, and the fleet reports {apps:#?}")),
             }
         });
-        println!("settled on {:?}", running.unwrap());
+        // A rerun would make other requests at other moments, so passing it would prove nothing.
+        never("an acknowledged request is not in force", running.as_ref().err());
+        println!("settled on {running:?}");
     }
 
     fn live_through(&mut self, fault: Fault) {
@@ -188,7 +190,7 @@ spec:
             }
             if homes.len() <= 1 { Ok(()) } else { Err(format!("{homes:?}")) }
         });
-        agreed.unwrap();
+        never("two homes remain", agreed.err());
     }
 }
 
