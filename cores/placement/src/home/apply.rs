@@ -233,11 +233,12 @@ impl Home {
         };
         if !app.deleting {
             self.record(HomeRecord::Deleting { app: uid }, out);
-            self.log_change(uid, self.wall.at(now).unwrap_or(WallTime(0)), out);
             if let Some(app) = self.apps.get_mut(&uid) {
                 app.bidding = None;
             }
         }
+        // A repeated deletion counts too, because another home may have accepted an apply since the first.
+        self.log_change(uid, self.wall.at(now).unwrap_or(WallTime(0)), out);
         self.run_pass_for_user(now, uid, out);
         Ok(uid)
     }

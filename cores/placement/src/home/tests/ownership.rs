@@ -67,6 +67,11 @@ impl Members {
         fixture.carry_out(out);
     }
 
+    fn delete(&mut self, member: usize, time: u64) {
+        self.0[member].feed(HomeInput::Wall(WallTime(time)));
+        self.0[member].delete();
+    }
+
     /// Returns those of `members` that have the application, each with its version.
     fn homes(&self, members: &[usize]) -> Vec<(usize, u32)> {
         let home = |member: &usize| {
@@ -105,10 +110,22 @@ fn change_at_either_home_survives_the_reconnect_and_keeps_its_generation() {
 fn deletion_at_either_home_survives_the_reconnect_and_leaves_no_backup() {
     for deleting in [0, 1] {
         let mut members = Members::split();
-        members.0[deleting].delete();
+        members.delete(deleting, 10);
         members.run(ALL);
         assert_eq!((members.homes(ALL), members.conflicts()), (vec![], vec![]));
         assert!(members.0.iter().all(|fixture| fixture.home.backup(APP).is_none()));
+    }
+}
+
+#[test]
+fn repeated_deletion_outranks_an_apply_made_since_the_first() {
+    for (deleting, applying) in [(0, 1), (1, 0)] {
+        let mut members = Members::split();
+        members.delete(deleting, 10_000);
+        members.apply(applying, version(2), 20_000);
+        members.delete(deleting, 30_000);
+        members.run(ALL);
+        assert_eq!((members.homes(ALL), members.conflicts()), (vec![], vec![id(applying)]));
     }
 }
 
