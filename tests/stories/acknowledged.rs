@@ -9,6 +9,7 @@ use codeco_tests::{Fleet, FleetShape, Lease, Story, never, processes_mentioning,
 pub(crate) const STORIES: &[Story] = &[
     story!(last_acknowledged_request_runs_after_each_kind_of_fault, members: 5),
     story!(agent_creates_no_second_application_under_a_name_that_it_shows, members: 7),
+    story!(first_home_meets_the_second_adopter, members: 5),
     story!(long_last_acknowledged_request_runs_through_thirty_minutes_of_faults, members: 5),
 ];
 
@@ -68,17 +69,19 @@ impl User {
         outcome.map_err(|error| error.to_string())
     }
 
-    fn request(&mut self, member: usize, arguments: &[&str], outcome: Versions) {
+    fn request(&mut self, member: usize, arguments: &[&str], outcome: Versions) -> bool {
         let answer = self.run_at(member, arguments);
         println!("{} {outcome:?} at member {member}, acknowledged: {}", arguments[0], answer.is_ok());
-        match answer {
+        match &answer {
             Ok(_) => self.allowed = vec![outcome],
             Err(error) if ["[app-elsewhere]", "[app-deleting]"].iter().any(|code| error.contains(code)) => {}
             Err(_) => self.allowed.push(outcome),
         }
+        answer.is_ok()
     }
 
-    fn apply(&mut self, member: usize) {
+    /// Returns `true` if the member has acknowledged the new version.
+    fn apply(&mut self, member: usize) -> bool {
         self.version += 1;
         let (app, server, version) = (&self.app, self.server(), self.version);
         let replicas = self.rng.usize(1..=3);
@@ -97,7 +100,7 @@ spec:
 "
         );
         let file = self.fleet.write_manifest("app", &text).unwrap();
-        self.request(member, &["apply", "-f", &file, "--timeout", "5s"], vec![version; replicas]);
+        self.request(member, &["apply", "-f", &file, "--timeout", "5s"], vec![version; replicas])
     }
 
     /// Makes requests at random members for the length of a fault.
@@ -141,6 +144,19 @@ spec:
         // A rerun would make other requests at other moments, so passing it would prove nothing.
         never("an acknowledged request is not in force", running.as_ref().err());
         println!("settled on {running:?}");
+    }
+
+    /// Waits until exactly one of `members` accepts an apply, and returns that one.
+    fn await_only_home(&mut self, members: &[usize]) -> usize {
+        let began = Instant::now();
+        loop {
+            let homes: Vec<_> = members.iter().copied().filter(|member| self.apply(*member)).collect();
+            if let [home] = homes[..] {
+                return home;
+            }
+            assert!(began.elapsed() < Duration::from_mins(2), "members {homes:?} accept applies");
+            std::thread::sleep(Duration::from_secs(1));
+        }
     }
 
     fn live_through(&mut self, fault: Fault) {
@@ -222,4 +238,27 @@ fn agent_creates_no_second_application_under_a_name_that_it_shows() {
         user.apply(member);
         assert_eq!(user.allowed, accepted, "at member {member}");
     }
+}
+
+fn first_home_meets_the_second_adopter() {
+    let mut user = User::new(2);
+    let hub = user.agents;
+    user.app = "till".to_owned();
+    user.apply(hub);
+    user.settle();
+
+    let agents = Vec::from_iter(0..user.agents);
+    user.fleet.local.kill_hub();
+    let first = user.await_only_home(&agents);
+    user.fleet.local.kill_agent(first);
+    user.await_only_home(&Vec::from_iter(agents.iter().copied().filter(|agent| *agent != first)));
+    user.fleet.local.start_agent(first).unwrap();
+    user.fleet.local.wait_agent(first).unwrap();
+    user.await_only_home(&agents);
+
+    user.fleet.local.start_hub().unwrap();
+    user.fleet.local.wait_hub().unwrap();
+    user.fleet.write_context().unwrap();
+    user.await_only_home(&Vec::from_iter(0..=hub));
+    user.settle();
 }

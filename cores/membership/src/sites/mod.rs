@@ -62,7 +62,7 @@ pub struct Needs {
     pub clusters: BTreeSet<ClusterName>,
     /// Its keepers, and the homes whose backups it keeps.
     pub members: BTreeSet<MemberId>,
-    /// The keepers for whose answer a deletion waits, and former homes that have yet to retire.
+    /// The keepers for whose answer a deletion waits, and other homes of its applications.
     pub awaited: BTreeSet<MemberId>,
     /// Set while it looks for further clusters. A new value begins the search afresh.
     pub search: Option<u64>,

@@ -182,16 +182,14 @@ impl Home {
     }
 
     /// Returns the members for whose acknowledgement a deletion or retirement waits, those that still keep a
-    /// deleted application, and the former homes that are back and have yet to retire. The shell must open a session
-    /// to each: one that has restarted, and leads no longer, opens none.
+    /// deleted application, and the other homes of this one's applications. The shell must open a session to each: one
+    /// that is not a leader opens none.
     #[must_use]
     pub fn awaited_members(&self) -> BTreeSet<MemberId> {
         let waiting =
             self.peers.waiting_deletions.keys().filter(|_| Rule::DeletionCallsItsKeepers.is_enabled());
         let keepers =
             waiting.filter_map(|uid| self.app(*uid)).flat_map(|app| self.unacknowledged_members(app));
-        let former = self.index.with_former_home.iter().filter_map(|uid| self.app(*uid)?.former_home);
-        let former = former.filter(|member| self.peers.overview.alive.contains(member));
         let strays = self
             .peers
             .stray_holders()
@@ -199,7 +197,7 @@ impl Home {
         let undropped = strays
             .filter(|stray| self.pending_backup_deletions.contains_key(stray))
             .map(|(_, member)| member);
-        keepers.chain(former).chain(undropped).collect()
+        keepers.chain(self.other_homes()).chain(undropped).collect()
     }
 
     /// Remembers that a backup was dropped at its home's request.

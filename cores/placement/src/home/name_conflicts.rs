@@ -194,11 +194,10 @@ impl Home {
         out.extend(notes.into_iter().map(HomeOutput::Note));
     }
 
-    /// Returns the claims of other members to names that this home has for another application.
+    /// Returns the claims of other members to names that this home has too, for the same application or another.
     fn contested_claims(&mut self) -> Vec<Claim> {
         let changes = self.index.change_count;
-        let is_contested =
-            |claim: &&Claim| self.index.named(&claim.namespace, &claim.name).any(|uid| uid != claim.uid);
+        let is_contested = |claim: &&Claim| self.index.named(&claim.namespace, &claim.name).next().is_some();
         let claims = match self.peers.contested.take() {
             Some((selected_at, claims)) if selected_at == changes => claims,
             _ => self.peers.overview.claims.iter().filter(is_contested).cloned().collect(),

@@ -11,7 +11,7 @@ use std::cmp::Ordering;
 
 use codeco_protocol::change_log::ChangeLog;
 use codeco_protocol::extension::Extension;
-use codeco_protocol::ids::{AppUid, ReplicaId, ServiceName};
+use codeco_protocol::ids::{AppUid, MemberId, ReplicaId, ServiceName};
 use codeco_protocol::in_place::InPlaceVersion;
 use codeco_protocol::token::{Epoch, MandateId};
 use codeco_protocol::units::WallTime;
@@ -127,6 +127,23 @@ impl Home {
         let Some(mut log) = self.app(uid).map(App::change_log) else { return };
         log.note_change(self.config.id, wall);
         self.record(log_record(uid, &log), out);
+    }
+
+    /// Returns the members that may act as the home of one of this home's applications.
+    ///
+    /// Neither source is enough alone. An adopter knows only its direct predecessor, and an agent hears few members of
+    /// other clusters, so it may never learn that this predecessor is back.
+    pub(super) fn other_homes(&self) -> impl Iterator<Item = MemberId> {
+        let members = &self.peers.overview;
+        let former = self.index.with_former_home.iter().filter_map(|uid| {
+            let app = self.app(*uid)?;
+            // An operator takes over from a home that is not expected to return.
+            let may_return = |home: &MemberId| !app.taken_over && !members.forgotten.contains(home);
+            app.former_home.filter(|home| members.alive.contains(home) || may_return(home))
+        });
+        let claims = self.peers.contested.iter().flat_map(|(_, claims)| claims);
+        let shared = claims.filter(|claim| self.app(claim.uid).is_some_and(|app| !app.retired));
+        former.chain(shared.map(|claim| claim.epoch.owner))
     }
 
     /// Handles a backup that another member has sent as the home of one of this home's applications.

@@ -189,12 +189,38 @@ fn winner_of_two_adopters_still_connects_to_the_first_home() {
         members.apply(0, version(3), 20);
         assert_eq!(members.homes(ALL), [(0, 3), (winner, 2)]);
 
-        // Gossip shows the first home again. Without a session the two would never meet.
-        members.0[winner].feed_peers(&[id(0), id(1), id(2)], &[]);
+        // Without a session the two would never meet.
         assert_eq!(members.0[winner].home.awaited_members(), [id(0)].into());
         members.run(ALL);
         assert_eq!(members.homes(ALL), [(0, 3)]);
     }
+}
+
+#[test]
+fn adopter_calls_a_former_home_that_gossip_shows_as_dead_until_it_is_forgotten() {
+    let mut members = Members::split();
+    let adopter = &mut members.0[1];
+    assert_eq!(adopter.home.awaited_members(), [id(0)].into());
+    adopter.feed(HomeInput::Peers(PeerOverview { forgotten: [id(0)].into(), ..PeerOverview::default() }));
+    assert_eq!(adopter.home.awaited_members(), [].into());
+}
+
+#[test]
+fn second_adopter_connects_to_the_first_home_when_gossip_shows_its_claim() {
+    let mut members = Members::split();
+    members.run(&[1, 3]);
+    members.run(&[3]);
+    members.run(&[1, 3]);
+    assert_eq!(members.homes(&[0, 1, 3]), [(0, 1), (3, 1)]);
+    assert!(!members.0[3].home.awaited_members().contains(&id(0)));
+
+    let mut overview = PeerOverview { alive: [id(0)].into(), ..PeerOverview::default() };
+    overview.add_app(id(0), &crate::facts::app_facts(&members.0[0].home, |_| true)[0]);
+    members.0[3].feed(HomeInput::Peers(overview));
+    assert!(members.0[3].home.awaited_members().contains(&id(0)));
+    members.run(&[0, 1, 2, 3]);
+    assert_eq!(members.homes(&[0, 1, 2, 3]), [(3, 1)]);
+    assert_eq!(members.0[3].home.awaited_members(), [].into());
 }
 
 #[test]
