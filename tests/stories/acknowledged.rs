@@ -9,6 +9,7 @@ use codeco_tests::{Fleet, FleetShape, Lease, Story, never, processes_mentioning,
 pub(crate) const STORIES: &[Story] = &[
     story!(last_acknowledged_request_runs_after_each_kind_of_fault, members: 5),
     story!(agent_creates_no_second_application_under_a_name_that_it_shows, members: 7),
+    story!(agent_with_an_outdated_view_of_the_home_creates_no_second_application, members: 5),
     story!(first_home_meets_the_second_adopter, members: 5),
     story!(long_last_acknowledged_request_runs_through_thirty_minutes_of_faults, members: 5),
 ];
@@ -35,6 +36,7 @@ struct User {
     /// The last version that was requested.
     version: u32,
     app: String,
+    adopt_after: &'static str,
     /// The outcome of the last acknowledged request, and of those that have failed since and may still take effect.
     allowed: Vec<Versions>,
 }
@@ -45,12 +47,18 @@ impl User {
         println!("seed {seed}; another one: CODECO_TEST_SEED=N");
         let fleet = Fleet::start_with(FleetShape { clusters, nodes: 2, lease: Lease::Short }, true).unwrap();
         std::fs::write(fleet.state().join("server.sh"), "trap exit TERM\nsleep 3600 & wait\n").unwrap();
+        let agents = 2 * clusters as usize;
+        for agent in 0..agents {
+            let list = |fleet: &Fleet| fleet.codeco_at(agent, &["get", "apps"]).map_err(|e| e.to_string());
+            fleet.until("the agent knows the user's token", list).unwrap();
+        }
         Self {
             fleet,
-            agents: 2 * clusters as usize,
+            agents,
             rng: fastrand::Rng::with_seed(seed),
             version: 0,
             app: String::new(),
+            adopt_after: "3s",
             allowed: vec![],
         }
     }
@@ -84,7 +92,7 @@ impl User {
     fn apply(&mut self, member: usize) -> bool {
         self.version += 1;
         let (app, server, version) = (&self.app, self.server(), self.version);
-        let replicas = self.rng.usize(1..=3);
+        let (adopt_after, replicas) = (self.adopt_after, self.rng.usize(1..=3));
         let rollout = if self.rng.bool() { "waves: [1], soak: 1s" } else { "" };
         let text = format!(
             "apiVersion: codeco.he-codeco.eu/v1alpha1
@@ -96,7 +104,7 @@ spec:
       podspec:
         terminationGracePeriodSeconds: 1
         containers: [{{name: main, command: [sh, {server}, '{version}'], resources: {{requests: {{cpu: 10m}}}}}}]
-  placement: {{replicas: {replicas}, adoptAfter: 3s, rollout: {{{rollout}}}}}
+  placement: {{replicas: {replicas}, adoptAfter: {adopt_after}, rollout: {{{rollout}}}}}
 "
         );
         let file = self.fleet.write_manifest("app", &text).unwrap();
@@ -238,6 +246,53 @@ fn agent_creates_no_second_application_under_a_name_that_it_shows() {
         user.apply(member);
         assert_eq!(user.allowed, accepted, "at member {member}");
     }
+}
+
+fn agent_with_an_outdated_view_of_the_home_creates_no_second_application() {
+    let mut user = User::new(2);
+    let (agent, home) = (1, 2);
+    user.adopt_after = "1h";
+    // An application of its own makes the agent connect to the other cluster.
+    user.app = "earlier".to_owned();
+    user.apply(agent);
+    user.settle();
+    assert!(user.request(agent, &["delete", "app/earlier"], vec![]));
+    user.settle();
+
+    let partition = "fault partition cluster/edge-2 --from edge-1/node-1 --from edge-1/node-2 --for 10m";
+    user.fleet.codeco(&Vec::from_iter(partition.split(' '))).unwrap();
+    let lost_home = user.fleet.until("the agent has lost the future home", |fleet| {
+        let log = std::fs::read_to_string(fleet.state().join("logs/edge-1-node-2.log")).unwrap();
+        if log.contains(r#""MemberChanged" object=member/edge-2/node-1"#) { Ok(()) } else { Err(log) }
+    });
+    lost_home.unwrap();
+    user.app = "till".to_owned();
+    assert!(user.apply(home));
+    let accepted = user.allowed.clone();
+    let backed_up = user.fleet.until("both reachable members have a backup", |_| {
+        let app = user.run_at(home, &["get", "app/till", "-o", "json"])?;
+        if serde_json::from_str::<serde_json::Value>(&app).unwrap()["durableOn"] == 3 {
+            Ok(())
+        } else {
+            Err(app)
+        }
+    });
+    backed_up.unwrap();
+
+    // From now on only the hub's gossip can tell the agent of the application.
+    user.fleet.local.kill_agent(home);
+    user.fleet.local.kill_agent(home + 1);
+    let get = |user: &User| user.run_at(agent, &["get", "app/till"]);
+    user.fleet.until("the agent shows the hub's backup", |_| get(&user)).unwrap();
+
+    user.fleet.local.kill_hub();
+    let unlisted = user.fleet.until("the agent shows nothing", |_| match get(&user) {
+        Err(error) if error.contains("[not-found]") => Ok(()),
+        other => Err(format!("{other:?}")),
+    });
+    unlisted.unwrap();
+    user.apply(agent);
+    assert_eq!(user.allowed, accepted);
 }
 
 fn first_home_meets_the_second_adopter() {

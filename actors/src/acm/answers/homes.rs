@@ -6,7 +6,9 @@
 use std::time::{Duration, Instant};
 
 use codeco_api::fleet::{ApiError, Filter};
+use codeco_fabric::clock::boot_now;
 use codeco_fabric::cores::shell::ask;
+use codeco_membership::Liveness;
 use codeco_placement::home::{Home, INQUIRY_MAX};
 use codeco_protocol::api::{ActorState, codes};
 use codeco_protocol::ids::{AppName, AppUid, MemberId, Namespace};
@@ -86,14 +88,19 @@ impl MemberFleet {
     }
 
     async fn ensure_no_gossiped_home(&self, namespace: &Namespace, name: &AppName) -> Result<(), ApiError> {
-        let (own_id, began) = (self.member.shared_state.own.id, Instant::now());
-        let claims: Vec<_> = Directory::read(&self.member.shared_state, |entries, views| {
-            let named = entries.named(Some(namespace), name);
-            // A claim counts if the home itself makes it. A keeper's claim counts only if the application is
-            // not being deleted and there is no view of the home: the backup may have outlived a deletion.
-            let has_view = |home| views.get(home).is_some();
-            let valid = named.filter(|(claimant, app)| {
-                *claimant == app.epoch.owner || !(app.deleting || has_view(app.epoch.owner))
+        let shared_state = &self.member.shared_state;
+        let (own_id, began, now) = (shared_state.own.id, Instant::now(), boot_now());
+        let claims: Vec<_> = Directory::read(shared_state, |entries, views| {
+            // A backup may have outlived a deletion, so the view of the home overrules a standby's claim. An older
+            // view of an unreachable home does not: it may predate the application, or its adoption.
+            let age = |member| views.get(member).map(|view| view.age(now));
+            let overrules = |home, standby| {
+                let is_alive =
+                    matches!(shared_state.liveness(home), Some(Liveness::Alive | Liveness::Suspect));
+                age(home).is_some() && (is_alive || age(home) <= age(standby))
+            };
+            let valid = entries.named(Some(namespace), name).filter(|(claimant, app)| {
+                *claimant == app.epoch.owner || !(app.deleting || overrules(app.epoch.owner, *claimant))
             });
             valid.map(|(_, app)| (app.uid, app.epoch)).collect()
         });
