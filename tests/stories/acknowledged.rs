@@ -176,6 +176,7 @@ spec:
         println!("{fault:?}");
         match fault {
             Fault::Partition => {
+                self.await_all_nodes();
                 let cluster = format!("cluster/edge-{}", self.rng.u8(1..=2));
                 let span = format!("{}s", FAULT_DURATION.as_secs());
                 self.fleet.codeco(&["fault", "partition", &cluster, "--for", &span]).unwrap();
@@ -198,6 +199,16 @@ spec:
         }
         self.await_one_home();
         self.settle();
+    }
+
+    /// The hub delivers a network fault, and may have restarted a moment ago.
+    fn await_all_nodes(&self) {
+        let connected = self.fleet.until("every node is ready", |fleet| {
+            let nodes = fleet.nodes().map_err(|error| error.to_string())?;
+            let ready = nodes.iter().filter(|node| node.ready).count();
+            if ready == self.agents { Ok(()) } else { Err(format!("{ready} are ready")) }
+        });
+        connected.unwrap();
     }
 
     /// A second home could still undo the request, so nothing counts until it has stepped down.
