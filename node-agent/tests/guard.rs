@@ -163,10 +163,11 @@ async fn container_that_ended_without_agent_is_reported_by_the_list() {
 #[tokio::test]
 async fn killed_guard_leaves_no_process_behind() {
     let node = Node::new();
-    let (runtime, events) = node.connect().await;
+    let (runtime, mut events) = node.connect().await;
     let id = replica("web");
     runtime.extend_lease(boot_now() + Micros::from_secs(600)).await.unwrap();
     runtime.start(fenced("web", "setsid sleep 1000 & sleep 1000 & wait")).await.unwrap();
+    wait_for_kind(&mut events, &id, &RuntimeEventKind::Ready).await;
     until("the shell and its children run", || node.processes_of(&id).len() == 3).await;
     let main = i32::try_from(runtime.list().await.unwrap()[0].pid.unwrap()).unwrap();
     let before = node.processes();
