@@ -184,8 +184,7 @@ impl Lead {
     ) -> ControlMessage {
         let term = self.term;
         // The checkpoint is stored under the home that gave the mandate, which another may have succeeded.
-        let homes = (replica.clone(), MemberId(0))..=(replica.clone(), MemberId(u128::MAX));
-        let entries = self.handed_back.range(homes).map(|(_, entry)| entry);
+        let entries = self.returns_of(&replica);
         let entry =
             entries.filter(|it| it.mandate == mandate && it.checkpoint.is_some()).max_by_key(|it| it.epoch);
         let stored = entry.and_then(|entry| entry.checkpoint.as_ref());

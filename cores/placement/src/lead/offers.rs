@@ -153,8 +153,20 @@ impl Lead {
             return;
         }
         self.rehome(now, replica, *epoch, *mandate, out);
+        // Any member can recall an unknown assignment, so those of other homes count only if they may adopt.
+        let is_adoptable = offer.context.demands.adopt_after.is_some();
+        let returns = || self.returns_of(replica).filter(|it| is_adoptable || it.epoch.owner == from);
         // `held` is the home's epoch and the id of the mandate that this cluster holds for the replica.
         match self.mandates.get(replica).map(|held| (held.home, held.mandate)) {
+            // An adopter's backup may lack the return, and the replica may run elsewhere by now.
+            None if returns().any(|it| it.mandate == *mandate) => {
+                self.handle_recall(now, from, *epoch, *mandate, replica, out);
+            }
+            // Nodes would refuse the lower tokens. The home repeats its offer under a higher epoch if it prevails.
+            None if returns().any(|it| it.epoch > *epoch) => {
+                let reason = format!("{replica}: offered under {epoch}, returned under a higher epoch");
+                out.push(LeadOutput::Note(LeadNote::Ignored(reason)));
+            }
             None => self.accept_mandate(now, from, offer, out),
             Some(held) if held == (*epoch, *mandate) => {
                 self.merge_in_place_parts(&mut offer, out);
@@ -386,7 +398,10 @@ impl Lead {
         }
         self.rehome(now, replica, epoch, mandate, out);
         let hand_back_message = self.handed_back_message(replica.clone(), epoch, mandate, None);
+        let is_recorded = self.was_handed_back(replica, Token { epoch, mandate, ..Token::default() });
         match self.mandates.get_mut(replica) {
+            // A former home that has missed the answer waits for it, and its successor's deletion waits for that home.
+            Some(held) if is_recorded && held.mandate > mandate => self.send(from, hand_back_message, out),
             // Ignore a recall by the previous home. It will give up once it learns of the new home.
             Some(held) if held.home > epoch && held.mandate >= mandate && held.home.owner != from => {}
             Some(held) if (held.home, held.mandate) == (epoch, mandate) => {
@@ -402,10 +417,6 @@ impl Lead {
             // An older mandate is still held, so the recalled one cannot be confirmed as returned.
             Some(_) => {}
             None => {
-                let is_recorded = self
-                    .handed_back
-                    .get(&(replica.clone(), epoch.owner))
-                    .is_some_and(|entry| (entry.epoch, entry.mandate) >= (epoch, mandate));
                 if !is_recorded {
                     // The mandate is unknown here. Record it, so that a late offer is refused and a late copy
                     // is stopped.

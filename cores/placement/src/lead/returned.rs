@@ -7,12 +7,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use codeco_protocol::ids::ReplicaId;
+use codeco_protocol::ids::{MemberId, ReplicaId};
 use codeco_protocol::run::RunProgress;
 use codeco_protocol::token::MandateId;
 use codeco_protocol::workload::WorkloadSpec;
 
-use super::{Lead, LeadRecord, Mandate};
+use super::{HandedBack, Lead, LeadRecord, Mandate};
 
 /// The mandates that were handed back with data on a node or with a job's progress, without their workloads.
 pub(super) type Returned = BTreeMap<ReplicaId, Mandate>;
@@ -38,6 +38,12 @@ impl Lead {
         kept.data = data.unwrap_or_default();
         kept.holds.finished = m.holds.finished;
         self.returned.insert(replica.clone(), kept);
+    }
+
+    /// Returns the last assignment of a replica that was handed back to each of its homes.
+    pub(super) fn returns_of(&self, replica: &ReplicaId) -> impl Iterator<Item = &HandedBack> + use<'_> {
+        let homes = (replica.clone(), MemberId(0))..=(replica.clone(), MemberId(u128::MAX));
+        self.handed_back.range(homes).map(|(_, entry)| entry)
     }
 
     /// Returns the progress with which a job's mandate was handed back.

@@ -31,6 +31,27 @@ fn only_a_newer_assignment_of_the_same_epoch_stops_the_running_copy() {
 }
 
 #[test]
+fn returned_assignment_is_followed_only_by_another_one_with_higher_tokens() {
+    for (mut offered, is_placed, is_confirmed_as_returned) in [
+        (assigned(3, HUB, 6), true, false),
+        // The node has closed a token of epoch 2, and would refuse every attempt.
+        (assigned(1, HUB, 6), false, false),
+        // These homes have adopted from a backup that lacks the return.
+        (assigned(3, HUB, 5), false, true),
+        (assigned(3, HOME, 5), false, true),
+    ] {
+        let mut harness = Harness::with_nodes();
+        let (node, token) = assigned(2, HOME, 5).run(&mut harness).unwrap();
+        assigned(2, HOME, 5).recall(&mut harness);
+        harness.send_closed(node, token, ClosedReason::Stopped);
+        offered.context.demands.adopt_after = Some(Micros::from_secs(60));
+        let sent = offered.offer(&mut harness);
+        assert_eq!(find_reserve(&sent).is_some(), is_placed, "{sent:?}");
+        assert_eq!(is_returned(&sent), is_confirmed_as_returned, "{sent:?}");
+    }
+}
+
+#[test]
 fn recall_stops_the_current_assignment_and_confirms_only_those_that_have_ended() {
     for (recalled, stops, is_confirmed) in [
         (assigned(2, HOME, 5), true, false),
@@ -45,6 +66,15 @@ fn recall_stops_the_current_assignment_and_confirms_only_those_that_have_ended()
         let sent = recalled.recall(&mut harness);
         assert_eq!((orders_close(&sent), is_returned(&sent)), (stops, is_confirmed), "{sent:?}");
     }
+}
+
+#[test]
+fn former_home_learns_that_its_assignment_was_returned_although_a_later_one_runs() {
+    let mut harness = Harness::with_nodes();
+    assigned(1, HUB, 5).recall(&mut harness);
+    assigned(2, HOME, 1_005).run(&mut harness).unwrap();
+    let sent = assigned(1, HUB, 5).recall(&mut harness);
+    assert!(is_returned(&sent) && !orders_close(&sent), "{sent:?}");
 }
 
 #[test]
