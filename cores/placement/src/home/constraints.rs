@@ -175,7 +175,7 @@ impl Home {
         PlaceRules {
             spread: service.spread,
             regions: service.regions.clone(),
-            zones_elsewhere: self.zones_elsewhere(app, service, &facts.name),
+            zones_elsewhere: self.zones_elsewhere(app, key, service, &facts.name),
             power_max: self.power_share(app, service, &facts.name),
             cluster_region: facts.labels.get(REGION_LABEL).cloned(),
             uplink: app.uplink_need(&key.0, &facts.name, None).max(requested),
@@ -184,14 +184,21 @@ impl Home {
         }
     }
 
-    /// Counts the service's copies per zone in the other clusters. Empty if the service has no limit per
+    /// Counts the service's other replicas per zone in the other clusters. Empty if the service has no limit per
     /// zone.
-    fn zones_elsewhere(&self, app: &App, service: &ServiceSpec, here: &ClusterName) -> Vec<(String, u32)> {
+    fn zones_elsewhere(
+        &self,
+        app: &App,
+        own: &Key,
+        service: &ServiceSpec,
+        here: &ClusterName,
+    ) -> Vec<(String, u32)> {
         let mut zones = BTreeMap::<String, u32>::new();
         if service.spread.per_zone.is_none() {
             return Vec::new();
         }
-        for (_, held) in app.mandates_of(&service.name).filter(|(_, held)| held.cluster != *here) {
+        let others = app.mandates_of(&service.name).filter(|(key, _)| *key != own);
+        for (_, held) in others.filter(|(_, held)| held.cluster != *here) {
             let node = held.accepted.as_ref().map(|(_, node, _)| node);
             let traits = self.clusters.get(&held.cluster).map(|facts| &facts.traits);
             let zone =

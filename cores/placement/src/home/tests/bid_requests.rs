@@ -43,6 +43,17 @@ fn limit_per_zone_comes_with_the_replica_counts_of_other_clusters() {
 }
 
 #[test]
+fn replica_that_leaves_its_cluster_does_not_count_against_itself_in_its_zone() {
+    let mut fixture = Fixture::new();
+    describe_clusters(&mut fixture, |facts| facts.traits.zones = vec![("n".parse().unwrap(), "hall".into())]);
+    let mut spec = app(2, 100);
+    spec.services[0].spread.per_zone = Some(2);
+    place_where(&mut fixture, spec, |lead, _| lead == EAST);
+    let asked = [fixture.begin_to_drain_east(), fixture.advance(Micros(0))].concat();
+    assert_eq!(demands_to(WEST, &asked)[0].rules.zones_elsewhere, [("hall".to_owned(), 1)]);
+}
+
+#[test]
 fn bid_request_carries_the_usage_profile_of_its_service() {
     let (mut fixture, spec) = (Fixture::new(), app(1, 100));
     let ServiceSpec { name, spec: workload, .. } = &spec.services[0];
