@@ -17,6 +17,7 @@ mod apply;
 mod backups;
 mod bidding;
 mod brake;
+mod budget;
 mod colocation;
 mod constraints;
 mod contact;

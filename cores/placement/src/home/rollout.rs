@@ -1,9 +1,9 @@
 //! Rolling updates within a service's disruption budget, and moving copies off drained nodes and clusters.
 //!
 //! A lead knows only its own cluster's copies, so the home decides the order of replacement. It *picks* a few
-//! replicas of a service, journals the picks, and lets their leads replace them. Each pick takes a *slot*;
-//! there are `max_unavailable` slots, at least one. The next replicas are picked once the new copies are
-//! serving. A copy not known to be serving counts as not serving.
+//! replicas of a service, journals the picks, and lets their leads replace them. Each pick takes a *slot* of the
+//! budget (`budget.rs`). The next replicas are picked once the new copies are serving. A copy not known to be serving
+//! counts as not serving.
 //!
 //! If a new copy never becomes ready, its replica stays picked and the rollout stops until a newer
 //! specification (*generation*) arrives. The rollout also stops if a new copy has *relapsed*: it was ready
@@ -25,8 +25,8 @@ use codeco_protocol::ids::{ClusterName, ReplicaId, ServiceName};
 use codeco_protocol::messages::{DrainOutlook, ReplacePolicy, RunPhase};
 use codeco_protocol::token::{MandateId, Token};
 use codeco_protocol::units::BootTime;
-use codeco_protocol::workload::PartitionPolicy;
 
+use super::budget::{Budget, Candidate, Health, Slot, Unproven};
 use super::constraints::leaders_of;
 use super::progress::AwaitedCopy;
 use super::source_ties::idle_record;
@@ -58,72 +58,6 @@ pub(super) struct RolloutStep {
     awaited: Option<u32>,
     /// The replicas that lose the permission to stop their old copies.
     withdrawn: Vec<u32>,
-}
-
-/// A replica to be replaced.
-#[derive(Clone, Copy)]
-struct Candidate {
-    index: u32,
-    mandate: MandateId,
-    pick: Option<Pick>,
-    /// The generation for its pick.
-    generation: u64,
-    is_serving: bool,
-    /// True if the copy is a job that has ended, so that stopping it costs nothing.
-    has_ended: bool,
-    /// True if the copy is to be updated; false if it only has to leave its node or cluster.
-    is_outdated: bool,
-    is_to_move: bool,
-}
-
-/// A copy of the newest generation that is starting or has failed.
-struct Unproven {
-    index: u32,
-    is_picked: bool,
-}
-
-/// The state of the replicas that share one disruption budget.
-#[derive(Default)]
-struct Budget {
-    slots_taken: u32,
-    /// Number of those slots that only the repair of a broken copy can free.
-    slots_awaiting_budget: u32,
-    /// Number of those slots whose update is stuck, and may never free them.
-    slots_stuck: u32,
-    /// Number of those slots whose replica moves in the version that it has.
-    slots_moving: u32,
-    /// Number of replicas that are not known to be serving, or are permitted to stop.
-    unavailable: u32,
-    unproven: Vec<Unproven>,
-    /// True if a copy of the newest generation is serving.
-    is_proven: bool,
-    candidates: Vec<Candidate>,
-    /// The replicas to take from their deselected places.
-    removals: Vec<u32>,
-}
-
-impl Budget {
-    /// Returns the reason why no further replica gets a slot, if all are taken.
-    fn lack_of_slot(&self, service: &ServiceSpec) -> Option<RolloutWait> {
-        (self.slots_taken >= service.max_unavailable.max(1)).then_some(RolloutWait::Slot)
-    }
-
-    /// Returns the slots that remain taken if `ignored` of them do not count.
-    fn without_slots(&self, ignored: u32) -> Self {
-        Self { slots_taken: self.slots_taken.saturating_sub(ignored), ..Self::default() }
-    }
-
-    /// Like `lack_of_slot`, for an update. Each of the `relapsed` copies takes a slot from it.
-    fn lack_of_slot_for_update(&self, service: &ServiceSpec, relapsed: u32) -> Option<RolloutWait> {
-        let is_blocked = self.slots_taken.saturating_add(relapsed) >= service.max_unavailable.max(1);
-        self.lack_of_slot(service).or(is_blocked.then_some(RolloutWait::Relapse))
-    }
-
-    /// Like `lack_of_slot_for_update`, for a copy that does not serve. A pick that awaits the budget is not in its
-    /// way, because only such repairs can free the budget.
-    fn lack_of_slot_for_repair(&self, service: &ServiceSpec, relapsed: u32) -> Option<RolloutWait> {
-        self.without_slots(self.slots_awaiting_budget).lack_of_slot_for_update(service, relapsed)
-    }
 }
 
 /// Works out one step of a service's rollout. It changes nothing.
@@ -179,10 +113,7 @@ impl Planner<'_> {
         let Self { home, app, service, .. } = *self;
         let entry = app.replica(&service.name, index);
         if let Some(entry) = entry.filter(|entry| entry.is_between_clusters_for_update(service)) {
-            budget.slots_taken += 1;
-            if entry.waiting.is_some() {
-                budget.slots_stuck += 1;
-            }
+            budget.slots.push(Slot { is_stuck: entry.waiting.is_some(), ..Slot::default() });
         }
         let Some((entry, held)) = entry.and_then(|entry| Some((entry, entry.mandate.as_ref()?))) else {
             // Pinned replicas do not substitute for each other, so a missing one does not count as
@@ -194,7 +125,9 @@ impl Planner<'_> {
         let is_reachable = home.is_reachable(&held.cluster);
         if entry.was_deselected(service) || (service.is_per_source() && entry.active_tie().is_none()) {
             // A removal keeps its slot until the copy has ended.
-            budget.slots_taken += u32::from(is_reachable);
+            if is_reachable {
+                budget.slots.push(Slot::default());
+            }
             return;
         }
         let is_outdated =
@@ -205,9 +138,9 @@ impl Planner<'_> {
         let lacks_source = entry.is_held_up_by_source(is_outdated) && !home.is_leaving(held);
         if !is_removal && !is_cordoned && !lacks_source {
             if home.is_moving_out(entry) {
-                budget.slots_taken += 1;
                 // A broken successor ends the move only once it is repaired, so the move must not block that.
-                budget.slots_awaiting_budget += u32::from(is_outdated && held.is_stuck(&service.spec));
+                let awaits_repair = is_outdated && held.is_stuck(&service.spec);
+                budget.slots.push(Slot { awaits_repair, ..Slot::default() });
             }
             return self.count_copy(index, held, budget);
         }
@@ -300,22 +233,27 @@ impl Planner<'_> {
         let is_off = !is_reachable && app.has_waves(service);
         let awaits_wave = matches!(clearance, Clearance::Withheld(_)) && !home.is_leaving(held);
 
-        if pick.is_some() && !is_off && !awaits_wave {
-            budget.slots_taken += 1;
-            if self.is_update_stuck(index, held) {
-                budget.slots_stuck += 1;
-            } else if pick.is_some_and(|pick| pick.generation == KEEP_VERSION) {
-                budget.slots_moving += 1;
-            }
+        if let Some(pick) = pick
+            && !is_off
+            && !awaits_wave
+        {
+            let is_stuck = self.is_update_stuck(index, held);
+            budget.slots.push(Slot {
+                moving: (pick.generation == KEEP_VERSION && !is_stuck).then_some(index),
+                is_stuck,
+                awaits_repair: is_outdated && is_serving && !pick.stop_first,
+            });
         }
         // A permission that is withdrawn may be on its way.
         let is_withdrawn = is_outdated && pick.is_none() && held.rolling.is_some_and(|pick| pick.stop_first);
-        self.step.withdrawn.extend(is_withdrawn.then_some(index));
+        if is_withdrawn {
+            self.step.withdrawn.push(index);
+        }
         let may_stop =
             is_withdrawn || held.withdrawn_at.is_some() || pick.is_some_and(|pick| pick.stop_first);
-        budget.unavailable += u32::from(may_stop || !is_serving);
-        budget.slots_awaiting_budget +=
-            u32::from(is_outdated && is_serving && pick.is_some_and(|pick| !pick.stop_first));
+        if may_stop || !is_serving {
+            budget.unavailable += 1;
+        }
 
         let keeps_version_for = match clearance {
             _ if self.moves_without_update(index, held, pick) => Some(RolloutWait::Halt),
@@ -342,12 +280,19 @@ impl Planner<'_> {
         if is_due {
             let generation = if keeps_version_for.is_some() { KEEP_VERSION } else { newest };
             let mandate = held.id;
+            let health = match held.phase {
+                _ if is_serving => Health::Serving,
+                Some(RunPhase::Failed) => Health::Broken,
+                Some(RunPhase::Starting) if held.is_stuck(&service.spec) => Health::Broken,
+                Some(RunPhase::Waiting) if !home.has_just_arrived(held) => Health::Broken,
+                _ => Health::Starting,
+            };
             budget.candidates.push(Candidate {
                 index,
                 mandate,
                 pick,
                 generation,
-                is_serving,
+                health,
                 // A parked replica may be woken before its lead hears of the pick.
                 has_ended: (held.phase == Some(RunPhase::Finished) && !held.is_parked())
                     || (held.phase == Some(RunPhase::Failed) && service.spec.is_job()),
@@ -421,18 +366,15 @@ impl Planner<'_> {
     /// Picks and removes as many replicas as a budget allows.
     fn spend(&mut self, mut budget: Budget) {
         let service = self.service;
-        // A new copy that is no longer picked has served once, and no longer does.
-        let relapsed = budget.unproven.iter().filter(|copy| !copy.is_picked).count();
-        let relapsed = u32::try_from(relapsed).unwrap_or(u32::MAX);
         let mut candidates = std::mem::take(&mut budget.candidates);
         let has_outdated = candidates.iter().any(|it| it.is_outdated) || !budget.removals.is_empty();
         // Those already picked come first. Then those that are not serving, which cost no availability.
-        candidates.sort_unstable_by_key(|it| (it.pick.is_none(), it.is_serving, it.index));
+        candidates.sort_unstable_by_key(|it| (it.pick.is_none(), it.health == Health::Serving, it.index));
         for candidate in &candidates {
-            let mut outcome = self.try_pick(candidate, relapsed, &mut budget);
+            let mut outcome = budget.try_pick(service, candidate, self.must_overlap);
             if outcome.is_err() && candidate.is_outdated && candidate.is_to_move {
                 let as_it_is = Candidate { generation: KEEP_VERSION, is_outdated: false, ..*candidate };
-                outcome = self.try_pick(&as_it_is, relapsed, &mut budget).or(outcome);
+                outcome = budget.try_pick(service, &as_it_is, self.must_overlap).or(outcome);
             }
             match outcome {
                 Ok(pick) if candidate.pick == Some(pick) => {}
@@ -446,72 +388,15 @@ impl Planner<'_> {
             }
         }
         for index in std::mem::take(&mut budget.removals) {
-            if let Some(reason) = budget.lack_of_slot_for_update(service, relapsed) {
-                self.wait(index, reason);
-            } else {
-                budget.slots_taken += 1;
-                self.remove(index);
+            match budget.try_removal(service) {
+                Ok(()) => self.remove(index),
+                Err(reason) => self.wait(index, reason),
             }
         }
         // The rollout waits for a new copy that is picked, or for a relapsed one that holds up outdated
         // copies.
         let awaited = budget.unproven.iter().find(|copy| copy.is_picked || has_outdated);
         self.step.awaited = self.step.awaited.or(awaited.map(|copy| copy.index));
-    }
-
-    /// Returns a candidate's pick and charges it to the budget, or the reason why it gets none.
-    fn try_pick(
-        &self,
-        candidate: &Candidate,
-        relapsed: u32,
-        budget: &mut Budget,
-    ) -> Result<Pick, RolloutWait> {
-        let service = self.service;
-        let must_overlap = self.must_overlap && candidate.is_outdated && candidate.is_serving;
-        let was_stopping_first = candidate.pick.is_some_and(|pick| pick.stop_first);
-        let counts_as_unavailable = was_stopping_first || !candidate.is_serving;
-        let may_stop = candidate.has_ended
-            || (!must_overlap
-                && budget.unavailable - u32::from(counts_as_unavailable) < service.max_unavailable);
-        // A move may have got its slot beside a stuck update, and must not turn into a second one.
-        let was_move = candidate.pick.is_some_and(|pick| pick.generation == KEEP_VERSION);
-        if was_move && candidate.is_outdated {
-            let updates = budget.without_slots(budget.slots_moving);
-            let awaiting = if candidate.is_serving { 0 } else { budget.slots_awaiting_budget };
-            if let Some(reason) = updates.without_slots(awaiting).lack_of_slot_for_update(service, relapsed) {
-                return Err(reason);
-            }
-            budget.slots_moving = budget.slots_moving.saturating_sub(1);
-        }
-        if candidate.pick.is_none() {
-            // The newest version is trusted if one of its copies serves and none is starting or has failed.
-            let is_trusted = budget.is_proven && budget.unproven.is_empty();
-            let needs_slot = candidate.is_serving || (candidate.is_outdated && !is_trusted);
-            // Relapsed copies hold up an update, but no drain.
-            let lack = if candidate.is_outdated && (!candidate.is_serving || candidate.has_ended) {
-                budget.lack_of_slot_for_repair(service, relapsed)
-            } else if candidate.is_outdated {
-                budget.lack_of_slot_for_update(service, relapsed)
-            } else {
-                budget.without_slots(budget.slots_stuck).lack_of_slot(service)
-            };
-            if let Some(reason) = lack.filter(|_| needs_slot) {
-                return Err(reason);
-            }
-            // The copy may just be starting in the last good version.
-            if self.must_overlap && candidate.is_outdated && !candidate.is_serving {
-                return Err(RolloutWait::Retry);
-            }
-            // A `fence` copy cannot overlap with its replacement.
-            if candidate.is_serving && service.spec.partition == PartitionPolicy::Fence && !may_stop {
-                return Err(if must_overlap { RolloutWait::Retry } else { RolloutWait::Budget });
-            }
-            budget.slots_taken += 1;
-        }
-        // A serving copy counts as unavailable from the moment it is first permitted to stop.
-        budget.unavailable += u32::from(may_stop && !counts_as_unavailable);
-        let keeps_permission = was_stopping_first && !must_overlap;
-        Ok(Pick { generation: candidate.generation, stop_first: keeps_permission || may_stop })
     }
 
     /// Takes a replica from its deselected place. The next pass recalls its mandate.

@@ -80,7 +80,7 @@ fn broken_copy_that_uses_up_the_budget_is_repaired_ahead_of_its_wave() {
 }
 
 #[test]
-fn repair_takes_a_slot_although_a_pick_awaits_the_budget() {
+fn only_a_broken_copy_takes_a_slot_while_a_pick_awaits_the_budget() {
     let mut spec = app(2, 100);
     spec.services[0].spec.partition = PartitionPolicy::Autonomous;
     let mut fixture = Fixture::in_east_and_west(&spec);
@@ -90,6 +90,8 @@ fn repair_takes_a_slot_although_a_pick_awaits_the_budget() {
     assert_eq!(fixture.updating(), [0]);
     fixture.terms.insert(WEST, 1);
     fixture.feed_clusters();
+    assert_eq!(fixture.updating(), [0], "the copy may just be starting");
+    break_copy(&mut fixture, 1);
     assert_eq!(fixture.updating(), [0, 1]);
 }
 

@@ -314,7 +314,12 @@ impl Home {
             run.spared_groups = &run.spared_groups - &groups_of(&facts);
         }
         let before = run.phase;
-        run.awaits_placement = self.is_placing(now, app, service);
+        // A rollout that has lost all its replicas has nothing left to update, but has proven nothing.
+        let has_lost_all = app.last_good.contains_key(service.name.as_str())
+            && app.count_wanted(service) > 0
+            && app.mandates_of(&service.name).next().is_none()
+            && facts.is_empty();
+        run.awaits_placement = has_lost_all || self.is_placing(app, service);
         run.has_soaked_before = app.has_soaked_before(service);
         let admitted = run.advance(now, policy, &facts);
         run.awaits_repair = self.awaits_repair(app, service, run);

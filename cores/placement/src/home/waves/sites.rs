@@ -89,18 +89,22 @@ impl Default for Site {
 
 impl Home {
     /// Returns `true` if a replica leaves its cluster for another, has yet to ask for one, or has just arrived.
-    pub(super) fn is_placing(&self, now: BootTime, app: &App, service: &ServiceSpec) -> bool {
+    pub(super) fn is_placing(&self, app: &App, service: &ServiceSpec) -> bool {
         let wanted = app.wanted(service).filter_map(|index| app.replica(&service.name, index));
         let mut counted = wanted.filter(|entry| entry.pin.is_none());
         counted.any(|entry| match &entry.mandate {
             Some(held) => {
-                let has_just_arrived =
-                    held.unstarted_since.is_some_and(|since| now.since(since) < REPORT_WAIT_MAX)
-                        && held.reported_generation() >= Some(service.spec.generation);
-                (held.recalling || has_just_arrived) && self.is_reachable(&held.cluster)
+                let brings_version = self.has_just_arrived(held)
+                    && held.reported_generation() >= Some(service.spec.generation);
+                (held.recalling || brings_version) && self.is_reachable(&held.cluster)
             }
             None => entry.waiting.is_none(),
         })
+    }
+
+    /// Returns `true` if the first copy under an assignment is about to start.
+    pub(in crate::home) fn has_just_arrived(&self, held: &HomeMandate) -> bool {
+        held.unstarted_since.is_some_and(|since| self.wall.last_pass.since(since) < REPORT_WAIT_MAX)
     }
 
     /// Counts the replicas of a service by site.
