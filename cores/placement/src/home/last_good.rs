@@ -147,13 +147,15 @@ impl App {
             Some(_) => newest.spec.local_data().is_some(),
             None => self.data_of(key).is_some_and(|(with_data, _)| with_data == cluster),
         };
+        // The change may be the fix for whatever keeps the earlier version from starting.
+        let was_declined =
+            entry.declined.contains_key(cluster) && entry.declined_generation < Some(newest.spec.generation);
         let is_usable = good.can_stand_in_for(newest)
             && !self.is_up_to_date_in(newest, cluster, good.service.spec.generation)
             && (newest.spec.each().is_none() || good.has_places_of(newest))
             && !may_find_data
             && !entry.is_idle_spare()
-            // The change may be the fix for whatever keeps the earlier version from starting.
-            && !entry.declined.contains_key(cluster);
+            && !was_declined;
         is_usable.then_some(good)
     }
 }
@@ -212,9 +214,11 @@ impl Home {
         };
         let is_updated =
             |held: &HomeMandate| app.running_generation(service, held) >= Some(service.spec.generation);
+        // After a rollback, the good copies are the updated ones.
+        let is_under_way = app.last_good.contains_key(key.0.as_str());
         let can_cover = |held: &HomeMandate| {
             matches!(held.phase, None | Some(RunPhase::Ready))
-                && !is_updated(held)
+                && (is_under_way || !is_updated(held))
                 && held.rolling.is_none()
                 && !held.recalling
                 && !self.is_leaving(held)
@@ -226,6 +230,7 @@ impl Home {
             Some(RunPhase::Starting | RunPhase::Failed) => held.rolling.is_some() || is_updated(held),
             // An update that waits may need the capacity that scaling down frees.
             _ if held.waits_for.is_some() || held.leaving == DrainOutlook::MustLeaveCluster => false,
+            Some(RunPhase::Waiting | RunPhase::Leaving) if is_updated(held) => true,
             _ => held.rolling.is_some_and(|pick| pick.stop_first),
         };
         let count = app.counted(service);

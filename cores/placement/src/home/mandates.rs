@@ -437,6 +437,7 @@ impl Home {
             return;
         }
         let recalled = held.recalling;
+        let generation = held.reported_generation().max(held.rolling.map(|pick| pick.generation));
         if recalled && held.node().is_some() {
             self.note_recalled_copy(replica, cluster);
         }
@@ -462,6 +463,7 @@ impl Home {
                     entry.release_data(cluster);
                 }
                 entry.declined.insert(cluster.clone(), (paused_until, reason));
+                entry.declined_generation = generation;
             }
         }
     }

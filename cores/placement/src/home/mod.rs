@@ -276,6 +276,8 @@ pub struct HomeReplica {
     data: data::DataCluster,
     // Clusters that declined the replica since it last served, each with the end of its pause and its reason.
     declined: BTreeMap<ClusterName, (BootTime, Refusal)>,
+    /// The generation that the last of them had, or was permitted to start.
+    declined_generation: Option<u64>,
     /// The checkpoint that a copy left for the next one, and the mandate it was returned with.
     checkpoint: Option<(MandateId, Checkpoint)>,
     /// The progress of a job's runs, for the next lead that accepts the replica: see `jobs.rs`.

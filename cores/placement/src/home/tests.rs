@@ -602,6 +602,7 @@ mod inquiry;
 mod invariants;
 mod jobs;
 mod journal;
+mod last_good;
 mod lifecycle;
 mod mandates;
 mod moving_out;

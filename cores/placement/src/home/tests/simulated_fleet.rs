@@ -222,6 +222,14 @@ impl Fleet {
         }
     }
 
+    /// Lets a cluster give the first assignment of a replica back.
+    pub(super) fn decline(&mut self, cluster: usize, index: u32) {
+        let (replica, mandate) = (replica(index), MandateId(1));
+        self.assignments.remove(&(replica.clone(), mandate));
+        let (term, epoch) = (self.clusters[cluster].term, self.app().epoch);
+        self.feed(self.input(cluster, M::Declined { term, epoch, mandate, replica, reason: "full".into() }));
+    }
+
     /// Sets the phase that the present and future replicas of a version have in a cluster.
     pub(super) fn set_phase(&mut self, cluster: usize, version: u32, phase: RunPhase) {
         self.phases.insert((cluster, version), phase);

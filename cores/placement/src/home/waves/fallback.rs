@@ -7,11 +7,12 @@
 //! `withdrawn.rs` keeps the failed manifest from coming back.
 
 use codeco_protocol::api::{CodecoApp, FleetRules, RolledBack, RolloutPhase, SiteState, Usage};
-use codeco_protocol::ids::AppUid;
+use codeco_protocol::ids::{AppUid, ClusterName};
 use codeco_protocol::units::BootTime;
 
 use super::policy::Policy;
 use super::run::{Halt, Run};
+use super::sites::Survey;
 use crate::home::apply::Trigger;
 use crate::home::{
     App, AppSpec, Binding, ClusterFacts, Elsewhere, Home, HomeMandate, HomeNote, HomeOutput, HomeRecord,
@@ -184,10 +185,13 @@ impl Home {
         // Scaling down to nothing, or to clusters whose overrides spare them, proves nothing about a version.
         let is_interrupted =
             app.last_good.contains_key(service.name.as_str()) && app.generation > service.spec.generation;
-        self.survey(app, service)
-            .values()
-            .any(|site| site.serving > 0 && (site.is_changed || !is_interrupted))
-            || (app.count_wanted(service) == 0 && !is_interrupted)
+        let sites = self.survey(app, service);
+        let has_work = sites.values().any(Survey::has_work);
+        let is_proof = |(cluster, site): (&&ClusterName, &Survey)| {
+            let is_spared = app.unchanged_since(service, cluster) < service.spec.generation;
+            site.serving > 0 && (site.is_changed || !is_interrupted) && !(is_spared && has_work)
+        };
+        sites.iter().any(is_proof) || (app.count_wanted(service) == 0 && !is_interrupted)
     }
 
     fn roll_back(&mut self, now: BootTime, uid: AppUid, reason: String, out: &mut Vec<HomeOutput>) {

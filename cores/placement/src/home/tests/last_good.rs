@@ -1,0 +1,77 @@
+//! Tests of rollouts whose version `v2` never becomes ready.
+
+use codeco_protocol::api::RolloutPhase;
+
+use super::simulated_fleet::{Fleet, manifest};
+use super::*;
+
+fn with_bad_version(clusters: usize, placement: &str) -> Fleet {
+    let mut fleet = Fleet::running(clusters as u128, manifest(1, placement));
+    fleet.run(12);
+    for cluster in 0..clusters {
+        fleet.set_phase(cluster, 2, RunPhase::Starting);
+    }
+    fleet.apply(manifest(2, placement));
+    fleet
+}
+
+fn is_recalled(fleet: &Fleet, index: u32) -> bool {
+    let entry = fleet.app().replica(&replica(0).service, index);
+    entry.and_then(|entry| entry.mandate.as_ref()).is_none_or(|held| held.recalling)
+}
+
+#[test]
+fn rollout_that_loses_all_its_replicas_is_not_complete() {
+    let mut fleet = with_bad_version(1, "replicas: 2, rollout: {waves: [1], soak: 10s}");
+    let name = fleet.clusters[0].name.clone();
+    fleet.disconnect(0);
+    fleet.call(|home, now, out| home.cluster_lost(now, &name, out));
+    fleet.run(2);
+    assert_eq!(fleet.rollout().phase, RolloutPhase::Waiting);
+}
+
+#[test]
+fn cluster_that_the_change_spares_proves_nothing_while_another_has_yet_to_get_it() {
+    let spared = "replicas: 3, overrides: [{clusters: [edge-1], containers: [{name: c, image: v9}]}]";
+    let mut fleet = with_bad_version(3, spared);
+    assert_eq!(fleet.versions(), [2, 9, 1]);
+    fleet.run(12);
+    fleet.full = vec![2];
+    let name = fleet.clusters[0].name.clone();
+    fleet.call(|home, now, out| home.drain_cluster(now, &name, true, out));
+    fleet.run(2);
+    assert_eq!((fleet.versions(), fleet.app().last_good_versions().count()), (vec![9, 9, 1], 1));
+}
+
+#[test]
+fn surplus_replica_covers_a_broken_one_during_its_rollback() {
+    let mut fleet = with_bad_version(1, "replicas: 2");
+    fleet.apply(manifest(2, "replicas: 1"));
+    fleet.mute = vec![0];
+    fleet.apply(manifest(1, "replicas: 1"));
+    assert!(!is_recalled(&fleet, 1));
+    fleet.mute.clear();
+    fleet.run(4);
+    fleet.set_phase(0, 2, RunPhase::Ready);
+    assert!(is_recalled(&fleet, 1));
+}
+
+#[test]
+fn surplus_replica_covers_a_broken_one_that_changes_its_node() {
+    let placement = |replicas| format!("replicas: {replicas}, disruptionBudget: {{maxUnavailable: 0}}");
+    let mut fleet = with_bad_version(1, &placement(2));
+    fleet.apply(manifest(2, &placement(1)));
+    for phase in [RunPhase::Leaving, RunPhase::Waiting] {
+        fleet.set_phase(0, 2, phase);
+        fleet.run(2);
+        assert!(!is_recalled(&fleet, 1), "{phase:?}");
+    }
+}
+
+#[test]
+fn replica_whose_update_was_declined_gets_the_last_good_version_there() {
+    let mut fleet = with_bad_version(1, "replicas: 2");
+    fleet.decline(0, 0);
+    fleet.run(40);
+    assert_eq!(fleet.versions().iter().filter(|version| **version == 2).count(), 1, "{:?}", fleet.versions());
+}
