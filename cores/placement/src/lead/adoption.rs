@@ -94,7 +94,7 @@ impl Lead {
             mandate.placed.fenced = copy.spec.partition == PartitionPolicy::Fence;
             mandate.placed.lost_after = copy.spec.lost_after;
             mandate.placed.job = PlacedRun::adopted(&copy.spec);
-            mandate.placed.adopted_with_data = copy.spec.local_data().map(|_| token);
+            mandate.placed.with_data = copy.spec.local_data().map(|_| token);
             mandate.placed.resources = copy.spec.resources.clone();
             mandate.placed.requested = copy.spec.requested();
             mandate.placed.ports = Ports::of(&copy.spec);

@@ -236,12 +236,12 @@ impl Lead {
         }
         let member = self.members.get(&id)?;
         let has_served_before = m.data.node.as_ref().is_some_and(|known| known.id == id && known.has_served);
-        let has_served = has_served_before || is_available(m.placed.run);
+        // The version of an outdated copy may have had no volumes.
+        let has_volumes = !m.is_outdated() || m.placed.with_data == Some(copy.token);
+        let has_served = has_served_before || (has_volumes && is_available(m.placed.run));
         let is_news = match &m.data.node {
             Some(known) if known.id == id => has_served != known.has_served || known.name != member.name,
-            // The version of an outdated copy may have had no volumes. One that had some is news if a lead of
-            // 0.2.0 has placed it.
-            _ if m.is_outdated() && m.placed.adopted_with_data != Some(copy.token) => false,
+            _ if !has_volumes => false,
             // A copy that has not served may yet fail, and the replica then goes back to its data.
             Some(known) => has_served || !known.has_served,
             None => true,

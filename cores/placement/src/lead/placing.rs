@@ -234,6 +234,7 @@ impl Lead {
         m.placed.fenced = m.spec.partition == PartitionPolicy::Fence;
         m.placed.lost_after = m.spec.lost_after;
         m.placed.job = PlacedRun::of(&m.spec);
+        m.placed.with_data = m.spec.local_data().map(|_| token);
         m.placed.resources = promise.clone();
         m.placed.requested = m.spec.resources.clone();
         m.placed.channels = m.context.channels.clone();

@@ -144,8 +144,8 @@ pub struct PlacedCopy {
     pub(super) lost_after: Option<Micros>,
     /// Its run, if it was placed as a job, regardless of the current specification.
     pub(super) job: Option<PlacedRun>,
-    /// Its token, if it was adopted and its own specification keeps data on the node.
-    pub(super) adopted_with_data: Option<Token>,
+    /// Its token, if its own specification keeps data on the node.
+    pub(super) with_data: Option<Token>,
     /// Its node's promise to it.
     pub resources: Resources,
     /// Its request; more than `resources` if it is trimmed.

@@ -394,6 +394,22 @@ fn node_on_which_no_copy_has_served_does_not_hold_the_replica() {
 }
 
 #[test]
+fn copy_without_volumes_ties_its_replica_to_no_node() {
+    let mut site = Site::starting(with_volume(CLAIM), |_| {});
+    site.facts_of(N2).cordoned = true;
+    site.spec = spec(2, PartitionPolicy::Fence);
+    site.copy = None;
+    site.step();
+    site.copy = site.harness.stage().placement().map(|copy| (copy.node, copy.token));
+    assert_eq!(site.start_next(), Some(N1));
+    site.step();
+    site.facts_of(N2).cordoned = false;
+    site.facts_of(N1).cordoned = true;
+    site.spec = WorkloadSpec { generation: 3, ..with_volume(CLAIM) };
+    assert_eq!(site.start_next(), Some(N2));
+}
+
+#[test]
 fn claim_on_kubernetes_may_follow_its_pod_but_not_out_of_the_cluster() {
     let serving_on_kubernetes = |source| {
         let mut site = Site::starting(with_volume(source), |facts| {
