@@ -40,8 +40,8 @@ impl Home {
         self.drained.contains(&held.cluster)
             && service.spec.partition == PartitionPolicy::Autonomous
             && !service.spec.is_job()
-            // The predecessor of a failed version may still serve.
-            && (self.is_serving(held) || app.has_failed_version(service))
+            // Until a new version has proved itself, the copy that it replaces may still serve.
+            && (self.is_serving(held) || app.last_good.contains_key(key.0.as_str()))
             // A copy of any other version may have been started as `fence`.
             && (app.running_generation(service, held) >= Some(service.spec.generation) || runs_last_good())
             && !held.follows_source()

@@ -421,9 +421,10 @@ impl Lead {
             return DrainOutlook::NotDraining;
         }
         let fits_in_place = !must_leave && self.fits_in_its_place(now, replica, p);
-        // A replica that its data ties to this cluster waits here, whether or not it fits.
+        // A replica waits here, whether or not it fits, if its data is here or its old copy still serves.
         let may_stay = fits_in_place
             || self.tie(m).is_some()
+            || m.change.outgoing.is_some()
             || self.awaits_reports()
             || self.fits_elsewhere(now, replica, p.node, false);
         match may_stay {

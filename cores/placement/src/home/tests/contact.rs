@@ -37,7 +37,7 @@ impl Fixture {
         self.report_copy(lead, mandate, attempt, 1, RunPhase::Ready)
     }
 
-    fn report_copy(
+    pub(super) fn report_copy(
         &mut self,
         lead: MemberId,
         mandate: u64,

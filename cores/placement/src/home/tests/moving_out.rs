@@ -28,3 +28,14 @@ fn successor_is_recalled_if_the_service_becomes_fence_during_the_move() {
     fixture.apply(spec(PartitionPolicy::Fence, KeepOriginal));
     assert_eq!(fixture.recalls_after(Micros::from_secs(1)), [(WEST, MandateId(2))]);
 }
+
+#[test]
+fn old_copy_that_serves_during_an_update_outlasts_the_start_of_the_successor() {
+    let mut fixture = in_the_east(PartitionPolicy::Autonomous, KeepOriginal);
+    let mut update = spec(PartitionPolicy::Autonomous, KeepOriginal);
+    update.services[0].spec.resources = app(1, 200).services[0].spec.resources.clone();
+    fixture.apply(update);
+    fixture.report_copy(EAST, 1, 2, 2, RunPhase::Starting);
+    assert!(offers(&drain_to_the_west(&mut fixture)).contains(&(WEST, term(1, WEST), MandateId(2))));
+    assert_eq!(fixture.recalls_after(Micros::from_secs(1)), []);
+}

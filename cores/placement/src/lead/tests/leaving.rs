@@ -5,6 +5,7 @@ use codeco_protocol::messages::DrainOutlook;
 use codeco_protocol::resources::PODS;
 use codeco_protocol::taints::{Taint, TaintEffect, Toleration, UNSCHEDULABLE};
 
+use super::workloads::{Workload, cluster_of, facts_of, start_reserved};
 use super::*;
 
 /// Sends a lease request of `node`, with its facts altered by `change`.
@@ -299,4 +300,20 @@ fn planned_absence_is_no_failure_whichever_tool_drained_the_node_and_whoever_led
         assert!(!has_failed(None, marked), "{marked:?}");
         assert!(!has_failed(Some(marked), &open), "{marked:?}");
     }
+}
+
+#[test]
+fn drain_of_a_starting_update_keeps_the_replica_in_the_cluster_where_its_old_copy_serves() {
+    let mut harness = cluster_of(&[1_000, 1_000]);
+    let old = Workload::of_app(1);
+    let (serving, _) = old.run(&mut harness).unwrap();
+    facts_of(&mut harness, serving).free = Resources::default();
+    let new = old.next_version(ReplacePolicy::Overlap);
+    let sent = new.offer(&mut harness);
+    let (starting, _) = find_reserve(&sent).unwrap();
+    assert_ne!(starting, serving);
+    start_reserved(&mut harness, &sent, RunPhase::Starting);
+    let facts = facts_of(&mut harness, starting);
+    (facts.cordoned, facts.draining) = (true, true);
+    assert_eq!(harness.lead.leaving_status(harness.now, &new.replica), DrainOutlook::MovableInCluster);
 }
