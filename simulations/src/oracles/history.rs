@@ -223,7 +223,10 @@ impl History {
 
     fn note_lead_event(&mut self, scene: &impl Scene, host: usize, note: &LeadNote) {
         match note {
-            LeadNote::NodeSilent(name) => self.note_given_up(scene, host, |config| config.name == *name),
+            // The record `WaitedOut` is written only for a node's first loss in a term.
+            LeadNote::NodeSilent(name) | LeadNote::NodeLost(name) => {
+                self.note_given_up(scene, host, |config| config.name == *name);
+            }
             LeadNote::HomeLost(replica) | LeadNote::AwaitsHome(replica) => {
                 self.note_cause_for_all(replica, StopCause::HomeUnreachable);
             }
