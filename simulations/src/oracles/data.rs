@@ -85,6 +85,10 @@ impl Data {
         self.hosts.insert((replica.app, replica.service.clone(), host));
         let place = scene.place_of(host, copy);
         let Some((last_host, last)) = self.last_ready.get(&place).cloned() else { return Ok(()) };
+        // The place of a copy was checked at its first start. An older one may have been reported since.
+        if copy.token > last.token && history.has_started_again(replica, copy.token) {
+            return Ok(());
+        }
         // A node that was given up starts its old copy again when it boots, until its leader says otherwise.
         let is_stray = history.is_given_up(host, copy) && last.token > copy.token;
         let exemption = Exemption::GivenUp.when(is_stray).or(ownership.exemption(replica));
