@@ -69,9 +69,9 @@ fn check_order(
     let copy = &process.workload;
     let mandate = scene.mandate_on(leader, replica);
     let placed = mandate.and_then(|it| it.stage.placement());
-    // A newer `fence` copy is dead once its lease has been waited out, so an older one may be the only one left.
-    let is_replaced =
-        placed.is_some_and(|it| it.token > token || (process.needs_lease() && it.token != token));
+    // A leader goes back to an older copy if it has lost the newer one's node, or waited its lease out.
+    let may_go_back = process.needs_lease() || history.is_given_up(host, copy);
+    let is_replaced = placed.is_some_and(|it| it.token > token || (may_go_back && it.token != token));
     let is_decided_by_home = history.is(Fate::Recalled, replica, token.mandate)
         || history.is(Fate::Returned, replica, token.mandate)
         || history.is_any_since(Fate::ReturnedByLeader, replica, token.mandate)
