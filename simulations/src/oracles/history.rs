@@ -26,7 +26,6 @@ pub(crate) enum Fate {
     Recalled,
     /// Its copy is not missed when it stops.
     Unwanted,
-    ReturnedByLeader,
     Returned,
     /// Its cluster was given up.
     Lost,
@@ -65,6 +64,8 @@ pub(crate) enum StopCause {
     Preempted,
     SourceLost,
     HomeUnreachable,
+    /// The leader has returned the copy's assignment, or a later one.
+    Returned,
 }
 
 #[derive(Debug, Default)]
@@ -120,7 +121,10 @@ impl History {
                 }
             }
             Observation::LeadRecord { record: LeadRecord::HandedBack { replica, mandate, .. }, .. } => {
-                self.note_fates(replica, *mandate, &[Fate::ReturnedByLeader]);
+                let copies = self.copies.get_mut(replica).into_iter().flatten();
+                for (_, copy) in copies.filter(|(token, _)| token.mandate <= *mandate) {
+                    copy.causes.insert(StopCause::Returned);
+                }
             }
             Observation::LeadRecord { host, record: LeadRecord::WaitedOut { node, .. } } => {
                 self.note_given_up(scene, host, |config| config.id == *node);

@@ -74,7 +74,6 @@ fn check_order(
     let is_replaced = placed.is_some_and(|it| it.token > token || (may_go_back && it.token != token));
     let is_decided_by_home = history.is(Fate::Recalled, replica, token.mandate)
         || history.is(Fate::Returned, replica, token.mandate)
-        || history.is_any_since(Fate::ReturnedByLeader, replica, token.mandate)
         || history.may_update(copy)
         // A leader that had no copy has taken the newest version without a permission.
         || (history.is_given_up(host, copy)
@@ -83,7 +82,8 @@ fn check_order(
     let holds_up_drain = !process.serves(replica)
         && processes()
             .any(|(host, it)| it.workload.token < token && history.was_node_drained(host, &it.workload));
-    let causes = [StopCause::Preempted, StopCause::SourceLost, StopCause::HomeUnreachable];
+    let causes =
+        [StopCause::Preempted, StopCause::SourceLost, StopCause::HomeUnreachable, StopCause::Returned];
     let has_reason = is_replaced
         || is_decided_by_home
         || holds_up_drain
