@@ -57,19 +57,11 @@ pub(crate) fn plan_random_moves(world: &mut impl Environment) -> Result<bool, Vi
         in_favour_of: String::new(),
         class: Priority::Gold,
     };
-    let mut preemptions: Vec<_> = transfers.into_iter().map(preemption).collect();
-    let preempted = world.command_lead(host, |lead, now, out| {
-        lead.preempt(now, &preemptions, out);
-        preemptions.retain(|copy| {
-            out.iter()
-                .any(|it| matches!(it, LeadOutput::Note(LeadNote::Preempted(id, ..)) if *id == copy.replica))
-        });
-        preemptions
-    })?;
-    for copy in preempted.iter().flatten() {
+    let preemptions: Vec<_> = transfers.into_iter().map(preemption).collect();
+    for copy in &preemptions {
         world.shared().oracles.history.note_cause(&copy.replica, copy.token, StopCause::Preempted);
     }
-    Ok(preempted.is_some())
+    Ok(world.command_lead(host, |lead, now, out| lead.preempt(now, &preemptions, out))?.is_some())
 }
 
 /// Has the leader on `host` forget a node that it has waited out, which joins again when it returns. Returns that node if
