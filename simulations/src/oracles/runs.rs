@@ -296,8 +296,12 @@ impl Runs {
 
         let Some(schedule) = spec.schedule() else { return Ok(()) };
         let name_ms = spec.run().name_ms;
-        let completed: BTreeSet<_> =
-            earlier.iter().filter(|run| run.schedule == Some(schedule)).map(|run| run.name_ms).collect();
+        // A schedule that is removed and added again begins anew.
+        let unscheduled = history.versions(replica).filter(|it| it.schedule().is_none());
+        let removed_in = unscheduled.map(|it| it.generation).filter(|it| *it < spec.generation).max();
+        let is_counted =
+            |run: &&&EndedRun| run.schedule == Some(schedule) && Some(run.generation) > removed_in;
+        let completed: BTreeSet<_> = earlier.iter().filter(is_counted).map(|run| run.name_ms).collect();
         // Each change of the schedule may carry over a run that was owed.
         let mut schedules: Vec<_> =
             history.versions(replica).map(WorkloadSpec::schedule).skip_while(Option::is_none).collect();
