@@ -106,9 +106,9 @@ impl<S: Scene> Judged<'_, S> {
                 format!("{place:?} is parked in cluster {cluster}")
             })?;
         }
-        self.check_last_orders(
-            standings.iter().all(|(it, _)| matches!(it, Standing::Settled | Standing::Spare)),
-        )
+        // Without a wanted place, the old replicas stay until the new version serves somewhere.
+        let is_settled = standings.iter().all(|(it, _)| matches!(it, Standing::Settled | Standing::Spare));
+        self.check_last_orders(is_settled && !standings.is_empty())
     }
 
     /// Checks that each lead has obeyed its last order, and has a range only for a service that is scaled.
