@@ -138,7 +138,9 @@ impl World {
                     (other.app, &other.service) == (replica.app, &replica.service)
                         && !(m.is_parked() && m.role() == Some(Role::Spare))
                 };
-                if !self.counts_as_up_to_date(replica) || !lead.mandates().any(is_in_use) {
+                // A leader refuses a version that newer rules forbid, and its home does not wait for a spare.
+                let may_be_refused = mandate.is_parked() && self.shared.setup.rules.is_some();
+                if !self.counts_as_up_to_date(replica) || !lead.mandates().any(is_in_use) || may_be_refused {
                     continue;
                 }
                 let key = (replica.clone(), service.spec.generation);
