@@ -86,6 +86,11 @@ impl World {
         };
         if let Some(at_rest) = self.services_at_rest(target.home, target.uid).pop()
             && habit.suits(&target.manifest)
+            // If overrides spare every replica, neither version has ever served in the other clusters.
+            && at_rest.serving.iter().any(|(_, cluster)| {
+                let [own, common] = [&*self.workload_in(*cluster, &at_rest.service), &at_rest.service.spec];
+                own.containers[0].image == common.containers[0].image
+            })
         {
             self.shared.oracles.bad_version = Some(BadVersion::new(target.uid, at_rest.service.name));
             self.shared.drawn.count_sight(Sight::BadVersionLeftInPlace);
