@@ -313,7 +313,7 @@ impl<S: Scene> Judged<'_, S> {
                 && scene.can_run(host, app, service, place)
                 && (copies.len() >= wanted || has_further_sources(scene, host, &service.spec, place))
         };
-        let has_room = service.spread.per_cluster.is_none()
+        let has_room = service.spread.per_cluster.or(service.spread.per_zone).is_none()
             && service.max_unavailable > 0
             && !self.outlook.has_unheard_rival
             && scene.hosts().any(is_spare);
