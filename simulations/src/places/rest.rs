@@ -12,7 +12,7 @@ use codeco_protocol::objects::Need;
 use codeco_protocol::workload::{Workload, WorkloadSpec};
 
 use super::room::{has_unjudged_demands, has_unjudged_needs};
-use super::sources::has_further_sources;
+use super::sources::{has_further_sources, has_sources};
 use super::{Place, Room, Scene, Spot, has_data};
 use crate::engine::exemption::Exemption;
 use crate::engine::invariant::{Invariant, Violation, check, check_unless};
@@ -106,6 +106,7 @@ impl<S: Scene> Judged<'_, S> {
         let mut current = copies.iter().filter(|(host, copy)| {
             let place = scene.place_of(*host, copy);
             !scene.awaits_survivor(&copy.replica, copy.token.mandate)
+                && has_sources(scene, *host, &copy.spec, &place)
                 && !standings.contains(&(Standing::Cordoned, place))
         });
         // A wave needs one healthy cluster, so a group without any waits.
