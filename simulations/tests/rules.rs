@@ -50,7 +50,7 @@ fn shortened_lease_runs_twice_unless_the_longest_lease_applies() {
 #[test]
 #[ignore = "slow; `.ci/run` runs it for every change"]
 fn shortened_lease_makes_two_leads_unless_the_longest_vote_counts() {
-    assert_rule_is_needed(Rule::LongestVoteCounts, Chore::ChangedLease, Invariant::OneLead, 321);
+    assert_rule_is_needed(Rule::LongestVoteCounts, Chore::ChangedLease, Invariant::OneLead, 465);
 }
 
 #[test]
@@ -333,7 +333,7 @@ fn scaling_down_keeps_a_broken_copy_unless_a_surplus_one_covers_it() {
 #[test]
 #[ignore = "slow; `.ci/run` runs it for every change"]
 fn drain_hangs_unless_a_stuck_update_yields_its_slot() {
-    assert_some_seed_needs(Rule::StuckUpdateBlocksNoDrain, Invariant::Contained, 349..2_000);
+    assert_some_seed_needs(Rule::StuckUpdateBlocksNoDrain, Invariant::Contained, 1_185..2_000);
 }
 
 #[test]
@@ -346,6 +346,12 @@ fn crash_loop_is_never_rolled_back_unless_it_fails_its_wave() {
 #[ignore = "slow; `.ci/run` runs it for every change"]
 fn crash_loop_is_called_complete_unless_the_last_wave_soaks() {
     assert_some_seed_needs(Rule::LastWaveSoaks, Invariant::Contained, 40..2_000);
+}
+
+#[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
+fn bad_version_stops_a_one_node_site_unless_the_update_overlaps_there() {
+    assert_some_seed_needs(Rule::UpdateOverlapsOnItsNode, Invariant::Contained, 1_429..2_000);
 }
 
 /// Like `assert_manifests_need`, for the schedules that scale: `first` and every thirteenth from there.

@@ -128,11 +128,17 @@ fn schedules_of_regression_seeds_keep_invariants() {
 fn schedules_with_manifests_of_regression_seeds_keep_invariants() {
     for seed in [
         284,
+        349,
         1_185,
+        1_332,
+        1_708,
+        1_780,
         3_140,
         3_252,
         3_901,
         5_670,
+        6_003_285,
+        6_005_972,
         9_401_128,
         9_403_181,
         83_000_771,
@@ -149,6 +155,15 @@ fn schedules_with_manifests_of_regression_seeds_keep_invariants() {
         91_001_243,
         93_001_128,
         1_798_976_398_006_340,
+        1_799_042_980_000_355,
+        1_799_042_980_002_507,
+        1_799_042_980_002_587,
+        1_799_042_980_004_591,
+        1_799_042_980_004_768,
+        1_799_042_980_006_246,
+        1_799_042_980_006_502,
+        1_799_071_478_004_403,
+        1_799_071_478_004_584,
     ] {
         Draw::Manifests.search(seed).unwrap_or_else(|failure| panic!("{failure}"));
     }

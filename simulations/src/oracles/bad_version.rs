@@ -13,8 +13,9 @@ use crate::engine::exemption::Exemption;
 use crate::engine::invariant::{Invariant, Violation, check, check_unless};
 use crate::engine::runtime::Process;
 use crate::generator::{is_broken, is_crashing};
+use crate::operations::Weather;
 use crate::oracles::Observation;
-use crate::places::{Room, Scene, has_unjudged_demands};
+use crate::places::{Place, Room, Scene, Spot, has_unjudged_demands};
 
 /// Time within which a drain has moved its copies, also those of an update that had to be found stuck first.
 const DRAINS_WITHIN: u64 = 25_000_000;
@@ -36,7 +37,8 @@ impl BadVersion {
     pub(super) fn observe(&self, scene: &impl Scene, seen: Observation<'_>) -> Result<(), Violation> {
         match seen {
             Observation::Started { .. } => self.check_spread(scene),
-            Observation::Stopping { process, .. } if process.runs() => {
+            Observation::Stopping { host, process } if process.runs() => {
+                self.check_overlap(scene, host, process)?;
                 self.check_stop(scene, &process.workload)
             }
             Observation::HomeNote(HomeNote::Wave(wave)) if wave.phase == RolloutPhase::Complete => {
@@ -93,6 +95,23 @@ impl BadVersion {
         check(!(is_scaled_away && is_needed), Invariant::Contained, || {
             format!("{} is scaled away, although only {serving:?} serve", stopped.replica)
         })
+    }
+
+    /// Checks that a replica keeps its only serving copy if the node could run the bad version beside it.
+    fn check_overlap(&self, scene: &impl Scene, host: usize, stopped: &Process) -> Result<(), Violation> {
+        let Workload { replica, spec, .. } = &stopped.workload;
+        let Some(((_, app), service)) = scene.home_of(self.app).zip(scene.service_of(replica)) else {
+            return Ok(());
+        };
+        let further = Place { spot: Spot::Index(u32::MAX), ..scene.place_of(host, &stopped.workload) };
+        let can_overlap = !stopped.needs_lease()
+            && !spec.pod_spec_json.contains("containerPort")
+            && scene.setup().weather == Weather::Calm
+            && scene.can_run(host, app, service, &further);
+        let is_last =
+            stopped.serves(replica) && self.copies(scene).filter(|(_, it)| it.serves(replica)).count() == 1;
+        let is_lost = can_overlap && is_last && replica.index < service.replicas && is_broken(&service.spec);
+        check(!is_lost, Invariant::Contained, || format!("{replica} stops before its successor serves"))
     }
 
     /// Checks the event that calls a rollout complete.

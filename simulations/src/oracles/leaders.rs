@@ -1,11 +1,12 @@
-//! A cluster has one acting leader, which knows every assignment that its predecessors have accepted.
+//! A cluster has one acting leader, which knows every assignment that its predecessors have accepted. The tokens that
+//! it gives to a replica never fall, because a node refuses all below one that it has closed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use codeco_placement::lead::{LeadNote, LeadRecord};
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::messages::ControlMessage;
-use codeco_protocol::token::MandateId;
+use codeco_protocol::token::{MandateId, Term, Token};
 
 use crate::engine::invariant::{Invariant, Violation, check};
 use crate::oracles::Observation;
@@ -16,12 +17,20 @@ pub(crate) struct Leaders {
     /// The assignments that each cluster has accepted and not returned.
     accepted: BTreeMap<usize, BTreeSet<(ReplicaId, MandateId)>>,
     last_leaders: BTreeMap<usize, usize>,
+    last_tokens: BTreeMap<(ReplicaId, Term), Token>,
 }
 
 impl Leaders {
     pub(super) fn observe(&mut self, scene: &impl Scene, seen: Observation<'_>) -> Result<(), Violation> {
         match seen {
             Observation::LeadMessage { host, message } => {
+                if let ControlMessage::Reserve { replica, token, .. } = message.plain()
+                    && let Some(last) = self.last_tokens.insert((replica.clone(), token.term), *token)
+                {
+                    check(last <= *token, Invariant::Tokens, || {
+                        format!("{replica} gets {token} after {last}")
+                    })?;
+                }
                 // The answer may be about an assignment that has been returned since.
                 if let ControlMessage::Accepted { replica, mandate, .. } = message.plain()
                     && scene.mandate_on(host, replica).is_some()

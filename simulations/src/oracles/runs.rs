@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use codeco_placement::extensions::ExtensionChange;
 use codeco_placement::home::{App, HomeRecord, ServiceSpec};
-use codeco_placement::lead::LeadRecord;
+use codeco_placement::lead::{LeadNote, LeadRecord};
 use codeco_protocol::ids::{AppUid, ReplicaId};
 use codeco_protocol::messages::RunPhase;
 use codeco_protocol::schedule::Schedule;
@@ -62,6 +62,8 @@ pub(crate) struct Runs {
     unserved: BTreeMap<ReplicaId, u64>,
     /// The generation that each application had when it was last restarted.
     restarted_in: BTreeMap<AppUid, u64>,
+    /// The replicas for which a leader has found no node since their last start.
+    unplaced: BTreeSet<ReplicaId>,
     has_clock_jumped: bool,
 }
 
@@ -77,7 +79,11 @@ impl Runs {
             Observation::LeadRecord { host, record } => {
                 self.check_lead_record(scene.cluster_of(host), record)?;
             }
+            Observation::LeadNote { note: LeadNote::Unplaceable(replica, _), .. } => {
+                self.unplaced.insert(replica.clone());
+            }
             Observation::Started { host, copy } if copy.spec.is_job() => {
+                self.unplaced.remove(&copy.replica);
                 self.unserved
                     .retain(|it, order| *it != copy.replica || copy.spec.run_ordered_in() < Some(*order));
                 check_overlap(evidence, host, copy)?;
@@ -111,6 +117,10 @@ impl Runs {
 
     pub(crate) fn owes_ordered_run(&self, replica: &ReplicaId) -> bool {
         self.unserved.contains_key(replica)
+    }
+
+    pub(crate) fn lacks_node(&self, replica: &ReplicaId) -> bool {
+        self.unplaced.contains(replica)
     }
 
     pub(crate) fn note_restart(&mut self, app: AppUid, generation: u64) {

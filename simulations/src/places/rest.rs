@@ -102,7 +102,7 @@ impl<S: Scene> Judged<'_, S> {
         let is_wanted = |(host, copy): &(usize, &Workload)| spots.contains(&scene.place_of(*host, copy).spot);
         // After a change of `each`, an old copy may hold the index of a place until its turn comes.
         let is_converting = copies.iter().any(|(_, copy)| copy.spec.each() != service.spec.each());
-        // A copy under a lost mandate gets no new version, nor does one that is pinned to a cordoned node.
+        // A copy under a lost mandate proves no version, nor does one without its sources or on a cordoned node.
         let mut current = copies.iter().filter(|(host, copy)| {
             let place = scene.place_of(*host, copy);
             !scene.awaits_survivor(&copy.replica, copy.token.mandate)
@@ -186,7 +186,9 @@ impl<S: Scene> Judged<'_, S> {
             }
             let accepted = assignment_of(app, &replica).and_then(|held| held.accepted.as_ref());
             let is_behind = accepted.is_none_or(|(generation, ..)| *generation < service.spec.generation);
-            let unjudged = unjudged.filter(|_| is_behind || has_unjudged_needs(app, service));
+            let may_wait =
+                is_behind || (oracles.runs.lacks_node(&replica) && has_unjudged_needs(app, service));
+            let unjudged = unjudged.filter(|_| may_wait);
             let exemption = unjudged.or(Exemption::StoppedRollout.when(is_behind && is_any_blocked));
             let missed = oracles.runs.owed_at(&replica).filter(|due| Some(*due) <= scene.setup().ended_at);
             check_unless(exemption, missed.is_none(), Invariant::Owed, || {
