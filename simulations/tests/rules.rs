@@ -6,7 +6,7 @@
 #![cfg(debug_assertions)]
 
 use codeco_placement::rules::Rule;
-use codeco_simulations::schedules::{Chore, Draw, run};
+use codeco_simulations::schedules::{Chore, Draw};
 use codeco_simulations::{Focus, Invariant};
 
 /// Asserts that without `rule`, some schedule with `chore` violates `invariant`.
@@ -15,12 +15,14 @@ use codeco_simulations::{Focus, Invariant};
 /// only saves time.
 fn assert_rule_is_needed(rule: Rule, chore: Chore, invariant: Invariant, first: u64) {
     let seeds = (first..10_000).chain(0..first).filter(|seed| Chore::for_seed(*seed) == Some(chore));
-    let mut failures = seeds.filter_map(|seed| rule.with_disabled(|| run(seed, false)).err());
+    let mut failures = seeds.filter_map(|seed| rule.with_disabled(|| Draw::Workloads.run(seed, false)).err());
     let failure = failures
         .find(|failure| failure.violation.invariant == invariant)
         .expect("a violation without the rule");
     println!("without {rule:?}: {failure}");
-    run(failure.seed, false).unwrap_or_else(|failure| panic!("also with the rule: {failure}"));
+    Draw::Workloads
+        .run(failure.seed, false)
+        .unwrap_or_else(|failure| panic!("also with the rule: {failure}"));
 }
 
 #[test]

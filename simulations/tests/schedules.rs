@@ -5,12 +5,12 @@
 
 use std::path::Path;
 
-use codeco_simulations::schedules::{Draw, run, run_seeds};
+use codeco_simulations::schedules::Draw;
 
 #[test]
 #[ignore = "slow; `.ci/run` runs it for every change"]
 fn schedules_of_100_seeds_keep_invariants_and_cover_every_event() {
-    let batch = run_seeds(0..100, 2, &|_| {}).unwrap_or_else(|failure| panic!("{failure}"));
+    let batch = Draw::Workloads.run_seeds(0..100, 2, &|_| {}).unwrap_or_else(|failure| panic!("{failure}"));
     assert_eq!(batch.counts.missing(), Vec::<&str>::new(), "nothing is proven about what never happened");
 }
 
@@ -118,7 +118,7 @@ fn schedules_of_regression_seeds_keep_invariants() {
         1_798_272_353_141_013,
         1_798_288_149_000_099,
     ] {
-        run(seed, false).unwrap_or_else(|failure| panic!("{failure}"));
+        Draw::Workloads.run(seed, false).unwrap_or_else(|failure| panic!("{failure}"));
     }
 }
 
@@ -172,15 +172,17 @@ fn schedules_with_manifests_of_regression_seeds_keep_invariants() {
 #[test]
 #[ignore = "slow; `.ci/run` runs it for every change"]
 fn schedules_are_identical_for_any_thread_count() {
-    let one_thread = run_seeds(200..204, 1, &|_| {}).unwrap_or_else(|failure| panic!("{failure}"));
-    let three_threads = run_seeds(200..204, 3, &|_| {}).unwrap_or_else(|failure| panic!("{failure}"));
+    let one_thread =
+        Draw::Workloads.run_seeds(200..204, 1, &|_| {}).unwrap_or_else(|failure| panic!("{failure}"));
+    let three_threads =
+        Draw::Workloads.run_seeds(200..204, 3, &|_| {}).unwrap_or_else(|failure| panic!("{failure}"));
     assert_eq!(one_thread, three_threads);
 }
 
 #[test]
 #[ignore = "slow; `.ci/run` runs it for every change"]
 fn schedules_of_different_seeds_differ() {
-    let digest = |seed| run(seed, false).unwrap_or_else(|failure| panic!("{failure}")).digest;
+    let digest = |seed| Draw::Workloads.run(seed, false).unwrap_or_else(|failure| panic!("{failure}")).digest;
     assert_eq!(digest(1), digest(1));
     assert_ne!(digest(1), digest(2));
 }

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use codeco_placement::ledger::RuntimeFact;
+use codeco_placement::ledger::{LedgerInput, RuntimeFact};
 use codeco_protocol::checkpoint::Reference;
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::token::Token;
@@ -166,6 +166,24 @@ impl Runtime {
             self.processes.remove(key);
         }
         dead
+    }
+
+    /// Returns what an agent that has just started learns from the runtime.
+    pub(crate) fn listing(&self) -> Vec<LedgerInput> {
+        let mut inputs = vec![LedgerInput::Listed(self.processes().map(|it| it.workload.clone()).collect())];
+        for Process { workload, state, exit, .. } in self.processes() {
+            let fact = match (exit, state) {
+                (Some(exit), _) => exit.fact(),
+                (None, State::Ready) => RuntimeFact::Ready,
+                (None, _) => continue,
+            };
+            inputs.push(LedgerInput::Runtime {
+                replica: workload.replica.clone(),
+                token: workload.token,
+                fact,
+            });
+        }
+        inputs
     }
 
     pub(crate) fn reboot(&mut self) {

@@ -4,8 +4,6 @@
 //! that removing one act changes no other. A `host` is the index of a machine; the hubs come first. Times are
 //! in microseconds, unless their name ends in `_s`.
 
-use codeco_placement::election::elector::RecoveredJournal;
-use codeco_placement::election::electorate::Voter;
 use codeco_placement::home::{Home, HomeOutput};
 use codeco_placement::ledger::{LedgerInput, Maintenance};
 use codeco_protocol::resources::Resources;
@@ -16,6 +14,7 @@ use super::net::{MILLION, MachineSet};
 use super::scenario::{Act, FaultKind};
 use super::world::{Core, Event, World};
 use crate::engine::invariant::{Invariant, Violation};
+use crate::operations::leaders;
 use crate::oracles::Fate;
 use crate::places::Scene;
 
@@ -335,37 +334,11 @@ impl World {
         }
     }
 
-    /// Returns `true` if the cluster's records and votes survive the loss of this machine's disk.
-    ///
-    /// A voter can be spared only if the electorate has at least three voters, and each of them has journaled
-    /// that electorate.
     fn can_spare(&self, host: usize) -> bool {
         let Some(cluster) = self.machines[host].cluster() else { return false };
-        let journals: Vec<_> = self
-            .nodes_of(cluster)
-            .filter_map(|host| {
-                RecoveredJournal::read(&self.machines[host].disk.election.records)
-                    .ok()
-                    .map(|journal| (host, journal))
-            })
-            .collect();
-        // A node counts as a voter if the electorate in its own journal includes it.
-        let voters = journals.iter().filter_map(|(host, journal)| {
-            let voter = Voter { member: self.machines[*host].id(), incarnation: journal.incarnation? };
-            let electorate = journal.electorate.as_ref()?;
-            electorate.contains(voter).then_some((*host, electorate))
-        });
-        let voters: Vec<_> = voters.collect();
-        let Some((_, newest)) = voters.iter().max_by_key(|(_, electorate)| electorate.version()) else {
-            return false;
-        };
-        // This machine is no voter, but it may be about to become the second one, and an electorate of two
-        // can spare neither. In a cluster of three or more nodes, wait until the electorate has three voters.
-        if !voters.iter().any(|(voter, _)| *voter == host) {
-            return self.scenario.fleet.nodes < 3 || newest.size() >= 3;
-        }
-        let agreed = voters.iter().filter(|(_, electorate)| electorate == newest).count();
-        newest.size() >= 3 && agreed == newest.size()
+        let journals =
+            self.machines[self.nodes_of(cluster)].iter().map(|it| (it.id(), &it.disk.election.records[..]));
+        leaders::can_spare(self.machines[host].id(), journals, self.scenario.fleet.nodes < 3)
     }
 
     /// An operator declares a cluster lost. If the cluster still runs copies, a replica may run twice.

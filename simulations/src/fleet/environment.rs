@@ -9,13 +9,14 @@ use codeco_placement::lead::{Lead, LeadOutput};
 use codeco_placement::ledger::LedgerInput;
 use codeco_protocol::ids::{ClusterName, MemberId, ServiceName};
 use codeco_protocol::units::{BootTime, WallTime};
+use codeco_protocol::workload::{PartitionPolicy, Workload};
 use fastrand::Rng;
 
-use super::world::World;
+use super::world::{Event, World};
 use crate::engine::invariant::Violation;
 use crate::engine::runtime::Runtime;
 use crate::generator::Order;
-use crate::operations::{Effect, Environment, Setup, Shared, Target, requests};
+use crate::operations::{Effect, Environment, ProcessEvent, Setup, Shared, Target, requests};
 use crate::places::{Outlook, Scene, SceneNode};
 
 impl Scene for World {
@@ -112,12 +113,9 @@ impl Scene for World {
         &self.clusters[cluster]
     }
 
-    fn labels_of(&self, cluster: usize) -> BTreeMap<String, String> {
-        let mut labels = self.cluster_labels(cluster);
-        if let Some(rules) = &self.shared.setup.rules {
-            rules.correct_labels(&self.clusters[cluster], &mut labels);
-        }
-        labels
+    fn declared_labels(&self, cluster: usize) -> BTreeMap<String, String> {
+        let node = self.machines[self.nodes_of(cluster).start].node.iter();
+        node.flat_map(|node| node.cluster_labels.iter().cloned()).collect()
     }
 
     fn stays_drained(&self, cluster: usize) -> bool {
@@ -126,6 +124,8 @@ impl Scene for World {
 }
 
 impl Environment for World {
+    const HAS_CHECKPOINTS: bool = false;
+
     fn shared(&mut self) -> &mut Shared {
         &mut self.shared
     }
@@ -163,6 +163,25 @@ impl Environment for World {
 
     fn runtime(&mut self, host: usize) -> Option<&mut Runtime> {
         Some(&mut self.machines[host].node.as_mut()?.runtime)
+    }
+
+    fn schedule(&mut self, delay: Range<u64>, host: usize, event: ProcessEvent) {
+        let delay = self.rng.u64(delay);
+        self.after(delay, Event::Process { host, boot: self.machines[host].boot, event });
+    }
+
+    /// A guard watches its lease only while it has a `fence` copy.
+    fn note_start(&mut self, host: usize, copy: &Workload) -> Result<(), Violation> {
+        if copy.spec.partition == PartitionPolicy::Fence
+            && let Some(until) = self.runtime(host).map(|runtime| runtime.lease_until())
+        {
+            self.extend_lease(host, until);
+        }
+        Ok(())
+    }
+
+    fn count_guard_kill(&mut self) {
+        self.counts.guard_kills += 1;
     }
 
     fn is_elector_idle(&self, host: usize) -> bool {

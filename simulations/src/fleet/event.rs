@@ -2,12 +2,11 @@
 
 use codeco_membership::DisconnectReason;
 use codeco_protocol::gossip::{GossipMessage, Probe};
-use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::messages::ControlMessage;
-use codeco_protocol::token::Token;
 
 use super::scenario::Act;
 use super::world::Core;
+use crate::operations::ProcessEvent;
 
 /// An event at one point in true time. The fields `life`, `boot` and `link` name the process, boot or
 /// connection that it is for, so that it is ignored if that has ended.
@@ -123,35 +122,10 @@ pub(crate) enum Event {
         life: u64,
         core: Core,
     },
-    // The four `Process…` events concern the process of a copy, not that of the agent.
-    ProcessStarts {
+    Process {
         host: usize,
         boot: u64,
-        process: u64,
-    },
-    ProcessReady {
-        host: usize,
-        boot: u64,
-        process: u64,
-    },
-    ProcessEnds {
-        host: usize,
-        boot: u64,
-        process: u64,
-    },
-    ProcessStops {
-        host: usize,
-        boot: u64,
-        copy: Box<(ReplicaId, Token)>,
-    },
-    // The guard checks whether its lease has expired.
-    GuardFires {
-        host: usize,
-        boot: u64,
-    },
-    GuardKills {
-        host: usize,
-        boot: u64,
+        event: ProcessEvent,
     },
     // A fault, a user request or an operator command.
     Act(Box<Act>),

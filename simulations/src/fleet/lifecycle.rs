@@ -6,19 +6,16 @@
 use codeco_membership::{MembershipInput, Ring};
 use codeco_placement::election::elector::{Elector, ElectorInput};
 use codeco_placement::home::{Home, HomeConfig, HomeInput};
-use codeco_placement::ledger::{Ledger, LedgerInput, RuntimeFact};
+use codeco_placement::ledger::{Ledger, LedgerInput};
 use codeco_protocol::gossip::{Fact, FactKey};
 use codeco_protocol::ids::{Identity, Incarnation};
-use codeco_protocol::messages::HeldPhase;
-use codeco_protocol::workload::Workload;
 
 use super::machine::{Machine, machine_of};
 use super::netma::SimNetworkMonitor;
 use super::process::Process;
 use super::world::{Core, Event, World};
 use crate::engine::clock::Clock;
-use crate::engine::invariant::{Invariant, Violation, check};
-use crate::engine::runtime::{Exit, State};
+use crate::engine::invariant::{Invariant, Violation};
 use crate::oracles::journals;
 use crate::places::Scene;
 
@@ -167,34 +164,14 @@ impl World {
         }
         node.ledger.first_nonce = first_nonce;
         let (ledger, out) = Ledger::recover(node.ledger.clone(), &machine.disk.ledger.records, fresh);
-        // Every commit that the node has reported must have survived.
-        for (replica, token) in &node.reported_commits {
-            let survived = ledger.entries().any(|(id, entry)| {
-                id == replica
-                    && matches!(entry.slot.held, Some((held, HeldPhase::Committed | HeldPhase::Stopping)) if held == *token)
-            });
-            check(survived, Invariant::Durable, || {
-                format!("{} sent Committed for {replica} {token}; after a restart: {ledger:?}", machine.name)
-            })?;
-        }
+        journals::check_commits(&ledger, &node.reported_commits)?;
         process.ledger = Some(ledger);
         let lead = process.lead;
         let (capacity, foreign) = (node.capacity.clone(), node.foreign.clone());
-        let running: Vec<Workload> =
-            node.runtime.processes().map(|process| process.workload.clone()).collect();
-        let mut reports = Vec::new();
-        for process in node.runtime.processes() {
-            let ready = (process.state == State::Ready).then_some(RuntimeFact::Ready);
-            let Some(fact) = process.exit.map(Exit::fact).or(ready) else { continue };
-            let Workload { replica, token, .. } = &process.workload;
-            reports.push(LedgerInput::Runtime { replica: replica.clone(), token: *token, fact });
-        }
+        let listing = node.runtime.listing();
         self.execute_ledger_outputs(host, out, false)?;
         self.feed_ledger(host, LedgerInput::Capacity { capacity, foreign })?;
-        self.feed_ledger(host, LedgerInput::Listed(running))?;
-        for report in reports {
-            self.feed_ledger(host, report)?;
-        }
+        listing.into_iter().try_for_each(|input| self.feed_ledger(host, input))?;
         if let Some(lead) = lead {
             self.feed_ledger(host, LedgerInput::LeadIs(lead))?;
         }
@@ -240,26 +217,9 @@ impl World {
         // The first revision grows with the time, so a later start numbers its revisions higher.
         let config = home_config(&machine.identity, seed, (now / 1_000) << 16);
         let home = Home::recover(config, &machine.disk.home.records);
-        // Every mandate that the home has offered must have survived.
-        for ((replica, mandate), term) in &machine.offered {
-            let survived = home.apps().any(|(uid, app)| {
-                let key = (replica.service.clone(), replica.index);
-                let entry = app.replicas.get(&key);
-                // The replica's current mandate, and those in clusters that the home has lost.
-                let held = entry.into_iter().flat_map(|r| r.mandate.iter().chain(&r.lost));
-                uid == replica.app
-                    && held.into_iter().any(|m| m.id == *mandate && m.offers.offered_to >= Some(*term))
-            });
-            // A mandate need not survive if the home no longer has the application, or has given it up to
-            // another home.
-            let retired = home.apps().all(|(uid, app)| uid != replica.app || app.retired);
-            check(survived || retired, Invariant::Durable, || {
-                format!(
-                    "{} offered {replica} mandate {} to {term}; after a restart: {home:?}",
-                    machine.name, mandate.0
-                )
-            })?;
-        }
+        // A home forgets the assignments of an application that it has removed, or given up to another home.
+        machine.offered.retain(|(replica, _), _| home.app(replica.app).is_some_and(|app| !app.retired));
+        journals::check_offers(&home, &machine.offered)?;
         process.home = Some(home);
         self.feed_home(host, HomeInput::Tick)?;
         // A hub's keepers may hold applications that its journal lacks.

@@ -26,7 +26,6 @@
 //! | `netma` | network measurements of a process |
 //! | `direct`, `home_feed` | a hub's applications as direct facts; a home's view of the fleet |
 //! | `reconcile` | deriving lead, voters and connections from a process's views |
-//! | `workloads` | running copies, and the guard |
 //! | `acts`, `users` | faults, operators, users |
 //! | `manifests` | users who write drawn manifests, operators who give every order, and their invariants |
 //! | `endpoints` | users who apply manifests and move |
@@ -50,7 +49,7 @@ mod environment;
 mod event;
 mod gossip;
 mod home_feed;
-pub(crate) mod invariants;
+mod invariants;
 mod kpis;
 mod lifecycle;
 mod links;
@@ -71,7 +70,6 @@ mod speed;
 mod topology;
 mod traffic;
 mod users;
-mod workloads;
 mod world;
 
 pub use batch::{Batch, Progress, RunSummary, Times, run_seeds};

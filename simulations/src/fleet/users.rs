@@ -1,29 +1,18 @@
 //! Random user requests: new applications, changes and deletions. A `host` is the index of a machine; the
 //! hubs come first.
 
-use codeco_placement::home::{AppSpec, ServiceSpec};
+use codeco_placement::home::AppSpec;
 use codeco_placement::ledger::Maintenance;
-use codeco_protocol::demands::Demands;
-use codeco_protocol::ids::{AppName, AppUid, Namespace, ServiceName};
-use codeco_protocol::messages::{AppContext, Profile};
 use codeco_protocol::resources::Resources;
-use codeco_protocol::units::{BitsPerSecond, Bytes, Micros, MilliCpu};
-use codeco_protocol::workload::{ChannelSpec, PartitionPolicy, RestartPolicy, WorkloadSpec};
+use codeco_protocol::units::{Bytes, Micros, MilliCpu};
+use codeco_protocol::workload::PartitionPolicy;
 
 use super::world::World;
 use crate::engine::invariant::Violation;
+use crate::generator::{Dice, SERVICE_NAMES, plain};
 use crate::operations::Environment;
 use crate::oracles::Observation;
 use crate::places::Scene;
-
-fn namespace() -> Namespace {
-    Namespace::new("default").unwrap_or_else(|_| unreachable!("an RFC 1123 label"))
-}
-
-/// Returns `true` with the given probability in per cent.
-fn chance(rng: &mut fastrand::Rng, percent: u32) -> bool {
-    rng.u32(0..100) < percent
-}
 
 impl World {
     /// Performs one random request of a user or an operator.
@@ -98,7 +87,7 @@ impl World {
             return self.create_first_app(rng);
         }
         let hubs = self.scenario.fleet.hubs;
-        let at_agent = hubs == 0 || chance(rng, self.scenario.users.at_agents_percent);
+        let at_agent = hubs == 0 || rng.chance(self.scenario.users.at_agents_percent);
         let host = if at_agent { rng.usize(hubs..self.machines.len()) } else { rng.usize(0..hubs) };
         let spec = self.random_app(rng);
         self.counts.applied += 1;
@@ -127,77 +116,31 @@ impl World {
 
     fn random_app(&mut self, rng: &mut fastrand::Rng) -> AppSpec {
         self.apps_created += 1;
-        let users = self.scenario.users.clone();
-        // Generated uids start with the hex digit `a`, followed by a serial number.
-        let uid = AppUid(u128::from(0xa000_0000 + self.apps_created) << 96);
+        let users = &self.scenario.users;
         // Few names, so that deleted applications come back under another uid.
         let name_count = 4 * u32::try_from(users.apps.max(1)).unwrap_or(u32::MAX / 4);
-        let name = AppName::new(format!("app-{}", self.apps_created % name_count))
-            .unwrap_or_else(|_| unreachable!("an RFC 1123 label"));
-        let profiles = [Profile::Balanced, Profile::Resilience, Profile::Greenness, Profile::Cost];
-        let is_fence = chance(rng, users.fenced_percent);
-        // One or two services, named `s` and `t`.
-        let services: Vec<ServiceSpec> = ["s", "t"]
-            .iter()
-            .take(rng.usize(1..=2))
-            .map(|service| ServiceSpec {
-                name: ServiceName::new(*service).unwrap_or_else(|_| unreachable!("an RFC 1123 label")),
-                replicas: rng.u32(users.replicas.0..=users.replicas.1),
-                spec: WorkloadSpec {
-                    namespace: namespace(),
-                    app: name.clone(),
-                    generation: 0,
-                    containers: Vec::new(),
-                    restart: RestartPolicy::Always,
-                    stop_grace: Micros::from_secs(1),
-                    resources: self.random_resources(rng),
-                    partition: if is_fence { PartitionPolicy::Fence } else { PartitionPolicy::Autonomous },
-                    pod_spec_json: String::new(),
-                    lost_after: chance(rng, users.lost_after_percent)
-                        .then(|| Micros::from_secs(users.lost_after_s)),
-                    settings: Default::default(),
-                    checkpoint: None,
-                    extensions: Default::default(),
-                },
-                // One service in six needs a node with an SSD.
-                node_selector: if rng.u8(0..6) == 0 {
-                    vec![("disk".into(), "ssd".into())]
-                } else {
-                    Vec::new()
-                },
-                cluster_selector: Vec::new(),
-                max_unavailable: rng.u32(1..=2),
-                on_reconnect: Default::default(),
-                spread: Default::default(),
-                regions: Vec::new(),
-            })
-            .collect();
-        let channel = (services.len() == 2 && rng.bool()).then(|| ChannelSpec {
-            name: "link".into(),
-            from: services[0].name.clone(),
-            to_app: None,
-            to: services[1].name.clone(),
-            port: None,
-            assured: true,
-            bandwidth: Some(BitsPerSecond(40)),
-            delay_max: None,
-        });
-        let is_adoptable = !is_fence && chance(rng, users.adopt_percent);
-        AppSpec {
-            context: AppContext {
-                uid,
-                namespace: namespace(),
-                name,
-                profile: profiles[rng.usize(0..profiles.len())],
-                channels: channel.into_iter().collect(),
-                demands: Demands {
-                    copies: services.iter().map(|s| (s.name.clone(), s.replicas)).collect(),
-                    adopt_after: is_adoptable.then(|| Micros::from_secs(users.adopt_after_s)),
-                    ..Demands::default()
-                },
-            },
-            services,
-            manifest_json: String::new(),
+        let name = plain::label(&format!("app-{}", self.apps_created % name_count));
+        let is_fence = rng.chance(users.fenced_percent);
+        let partition = if is_fence { PartitionPolicy::Fence } else { PartitionPolicy::Autonomous };
+        let mut services = Vec::new();
+        for service in &SERVICE_NAMES[..rng.usize(1..=2)] {
+            let replicas = rng.u32(users.replicas.0..=users.replicas.1);
+            let mut spec = plain::workload(&name, self.random_resources(rng), partition);
+            if rng.chance(users.lost_after_percent) {
+                spec.lost_after = Some(Micros::from_secs(users.lost_after_s));
+            }
+            services.push(plain::service(service, replicas, spec, 6, rng));
         }
+        let has_channel = services.len() == 2 && rng.bool();
+        let is_adoptable = !is_fence && rng.chance(users.adopt_percent);
+        let profile = rng.pick(&plain::PROFILES);
+        let mut app = plain::app(plain::uid(self.apps_created), name, profile, services);
+        if has_channel {
+            app.context.channels.push(plain::channel());
+        }
+        if is_adoptable {
+            app.context.demands.adopt_after = Some(Micros::from_secs(users.adopt_after_s));
+        }
+        app
     }
 }

@@ -36,7 +36,6 @@ use crate::engine::queue::Queue;
 use crate::engine::runtime::Runtime;
 use crate::operations::{Shared, processes};
 use crate::places::Scene;
-use crate::usage::Learning;
 
 pub(crate) use super::event::Event;
 
@@ -89,8 +88,6 @@ pub(crate) struct World {
     pub(crate) traffic: super::traffic::TrafficMeter,
     pub(crate) profiler: Profiler,
     pub(crate) setting: Setting,
-    /// `None` unless the fleet draws manifests and learns.
-    pub(crate) learning: Option<Learning>,
     pub(crate) shared: Shared,
     /// The random numbers of the latest operation. They come from its act, so that shrinking keeps its meaning.
     pub(crate) operation_rng: fastrand::Rng,
@@ -156,7 +153,6 @@ impl World {
             traffic: super::traffic::TrafficMeter::default(),
             profiler: Profiler::default(),
             setting: Setting::default(),
-            learning: None,
             shared: Shared::default(),
             operation_rng: fastrand::Rng::with_seed(seed),
         };
@@ -288,24 +284,9 @@ impl World {
                 self.start_core(host, core)
             }
             Event::Synced { host, life, core } if self.is_alive(host, life) => self.on_synced(host, core),
-            Event::ProcessStarts { host, boot, process } if self.machines[host].boot == boot => {
-                self.process_starts(host, process)
+            Event::Process { host, boot, event } if self.machines[host].boot == boot => {
+                processes::handle(self, host, event)
             }
-            Event::ProcessReady { host, boot, process } if self.machines[host].boot == boot => {
-                self.process_ready(host, process)
-            }
-            Event::ProcessEnds { host, boot, process } if self.machines[host].boot == boot => {
-                processes::end(self, host, process)
-            }
-            Event::ProcessStops { host, boot, copy } if self.machines[host].boot == boot => {
-                let (replica, token) = *copy;
-                self.process_stops(host, replica, token)
-            }
-            Event::GuardFires { host, boot } if self.machines[host].boot == boot => {
-                self.guard_fires(host);
-                Ok(())
-            }
-            Event::GuardKills { host, boot } if self.machines[host].boot == boot => self.guard_kills(host),
             Event::Act(act) => self.execute_act(&act),
             Event::Heal { cut } => {
                 if self.net.heal(cut) {

@@ -15,6 +15,7 @@ mod habits;
 mod manifest;
 mod orders;
 mod overrides;
+pub(crate) mod plain;
 mod residency;
 mod scaling;
 pub(crate) mod sites;

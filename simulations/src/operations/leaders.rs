@@ -1,8 +1,10 @@
 //! The commands that operators, the rebalancer and the autoscaler give to a cluster's leader.
 
-use codeco_placement::election::elector::{Elector, ElectorInput};
-use codeco_placement::election::electorate::Electorate;
-use codeco_placement::lead::{Lead, LeadNote, LeadOutput, Preemption, Transfer};
+use std::collections::BTreeMap;
+
+use codeco_placement::election::elector::{ElectionRecord, Elector, ElectorInput, RecoveredJournal};
+use codeco_placement::election::electorate::{Electorate, Voter};
+use codeco_placement::lead::{Lead, Preemption, Transfer};
 use codeco_placement::rebalance::evacuate;
 use codeco_protocol::demands::Priority;
 use codeco_protocol::ids::MemberId;
@@ -99,6 +101,29 @@ pub(crate) fn replace_voters<E: Environment>(
     world.shared().setup.impositions.insert(survivor, (version, term));
     world.tell_elector(survivor, ElectorInput::Impose { version, term })?;
     Ok(Effect::Given)
+}
+
+/// Returns `true` if a cluster's records and votes survive the loss of the disk of `spared`, given the journals of all
+/// its nodes. `has_one_voter` is `true` for a cluster that is too small for three, and is not changing its voter.
+pub(crate) fn can_spare<'a>(
+    spared: MemberId,
+    journals: impl Iterator<Item = (MemberId, &'a [ElectionRecord])>,
+    has_one_voter: bool,
+) -> bool {
+    // A node counts as a voter if its own journal says so.
+    let voters = journals.filter_map(|(member, records)| {
+        let journal = RecoveredJournal::read(records).ok()?;
+        let voter = Voter { member, incarnation: journal.incarnation? };
+        Some((member, journal.electorate.filter(|voters| voters.contains(voter))?))
+    });
+    let voters: BTreeMap<MemberId, Electorate> = voters.collect();
+    let Some(newest) = voters.values().max_by_key(|it| it.version()) else { return false };
+    if voters.contains_key(&spared) {
+        newest.size() >= 3 && voters.values().filter(|it| *it == newest).count() == newest.size()
+    } else {
+        // The node may be about to become the second voter, and two can spare neither.
+        newest.size() >= 3 || (has_one_voter && newest.size() == 1)
+    }
 }
 
 /// Repeats each replacement of voters that a crash has swallowed, as its operator would.

@@ -6,12 +6,15 @@ pub(crate) mod processes;
 pub(crate) mod requests;
 mod setup;
 
+use std::ops::Range;
+
 use codeco_placement::election::elector::ElectorInput;
 use codeco_placement::home::{Home, HomeOutput};
 use codeco_placement::lead::{Lead, LeadOutput};
 use codeco_placement::ledger::{LedgerInput, Maintenance};
 use codeco_protocol::ids::ServiceName;
 use codeco_protocol::units::{BootTime, WallTime};
+use codeco_protocol::workload::Workload;
 use fastrand::Rng;
 
 use crate::engine::invariant::Violation;
@@ -19,7 +22,9 @@ use crate::engine::runtime::Runtime;
 use crate::generator::{Dice, Drawn, Order};
 use crate::oracles::{Observation, Oracles};
 use crate::places::{Room, Scene};
+use crate::usage::Learning;
 
+pub(crate) use processes::ProcessEvent;
 pub(crate) use requests::Target;
 pub(crate) use setup::{CLOCK_ERROR_MAX_MS, Setup, UNSET_CLOCK_MS, Weather, describe_node};
 
@@ -40,15 +45,25 @@ pub(crate) struct Shared {
     pub(crate) setup: Setup,
     pub(crate) oracles: Oracles,
     pub(crate) drawn: Drawn,
+    /// `None` unless the run learns.
+    pub(crate) learning: Option<Learning>,
 }
 
 /// A world in which operations are carried out. The worlds differ in how a command reaches a core.
 pub(crate) trait Environment: Scene + Sized {
+    /// True if a `fence` copy that stops leaves a checkpoint.
+    const HAS_CHECKPOINTS: bool;
+
     fn shared(&mut self) -> &mut Shared;
     /// Returns the random numbers for the operation that is under way.
     fn rng(&mut self) -> &mut Rng;
     fn trace(&mut self, text: std::fmt::Arguments<'_>);
     fn runtime(&mut self, host: usize) -> Option<&mut Runtime>;
+    /// Queues an event after a random delay. A reboot of the machine cancels it.
+    fn schedule(&mut self, delay: Range<u64>, host: usize, event: ProcessEvent);
+    fn note_start(&mut self, host: usize, copy: &Workload) -> Result<(), Violation>;
+    fn note_crash(&mut self, _host: usize, _copy: &Workload) {}
+    fn count_guard_kill(&mut self);
     fn tell_ledger(&mut self, host: usize, input: LedgerInput) -> Result<(), Violation>;
     fn tell_elector(&mut self, host: usize, input: ElectorInput) -> Result<(), Violation>;
 
@@ -81,6 +96,13 @@ pub(crate) trait Environment: Scene + Sized {
         let result = oracles.observe(self, seen);
         self.shared().oracles = oracles;
         result?;
+        if let Some(mut learning) = self.shared().learning.take() {
+            let mut drawn = std::mem::take(&mut self.shared().drawn);
+            let result = learning.oracle.observe(self, seen, &mut drawn);
+            self.shared().learning = Some(learning);
+            self.shared().drawn = drawn;
+            result?;
+        }
         let Shared { setup, oracles, .. } = self.shared();
         setup.ranges.as_mut().map_or(Ok(()), |ranges| ranges.observe(seen, oracles))
     }

@@ -1,4 +1,4 @@
-//! The events that the process of a copy causes by itself. Each world decides when they happen.
+//! The life of a copy's process, and the guard that ends it. Delays are in microseconds.
 
 use codeco_placement::ledger::{LedgerInput, RuntimeFact};
 use codeco_protocol::ids::ReplicaId;
@@ -9,10 +9,61 @@ use codeco_protocol::workload::{RestartPolicy, Workload};
 use crate::engine::invariant::Violation;
 use crate::engine::ports::check_ports;
 use crate::engine::runtime::{Exit, Process, State};
-use crate::generator::{Dice, Sight, is_broken, sites};
+use crate::generator::{Dice, Sight, is_broken, is_crashing, sites};
 use crate::operations::Environment;
 use crate::oracles::Observation;
 use crate::places::{has_claim, has_data};
+
+/// Something that happens on a machine without its agent. A number names a process.
+#[derive(Debug, Clone)]
+pub(crate) enum ProcessEvent {
+    Starts(u64),
+    Ready(u64),
+    /// A server exits, and its runtime restarts it.
+    Crashes(u64),
+    /// A job ends by itself.
+    Ends(u64),
+    Stops(Box<(ReplicaId, Token)>),
+    /// The guard checks its lease.
+    GuardFires,
+    GuardKills,
+}
+
+pub(crate) fn handle<E: Environment>(
+    world: &mut E,
+    host: usize,
+    event: ProcessEvent,
+) -> Result<(), Violation> {
+    let clock = world.clock(host);
+    let Some(runtime) = world.runtime(host) else { return Ok(()) };
+    match event {
+        ProcessEvent::Starts(id) => start(world, host, id)?,
+        ProcessEvent::Ready(id) => become_ready(world, host, id)?,
+        ProcessEvent::Crashes(id) => crash(world, host, id)?,
+        ProcessEvent::Ends(id) => end(world, host, id)?,
+        ProcessEvent::Stops(copy) => {
+            let (replica, token) = *copy;
+            let fact = match runtime.stopped(&replica, token) {
+                Some(checkpoint) if E::HAS_CHECKPOINTS => RuntimeFact::Checkpointed(checkpoint),
+                _ => RuntimeFact::Stopped,
+            };
+            world.trace(format_args!("node {host} has stopped {replica} {token}"));
+            world.tell_ledger(host, LedgerInput::Runtime { replica, token, fact })?;
+        }
+        ProcessEvent::GuardFires | ProcessEvent::GuardKills if runtime.lease_holds(clock) => {}
+        // The delay is within the safety margin of leases.
+        ProcessEvent::GuardFires => world.schedule(0..400_000, host, ProcessEvent::GuardKills),
+        ProcessEvent::GuardKills => {
+            for (replica, token) in runtime.kill_fenced() {
+                world.count_guard_kill();
+                world.trace(format_args!("the guard on node {host} kills {replica}"));
+                world
+                    .tell_ledger(host, LedgerInput::Runtime { replica, token, fact: RuntimeFact::Fenced })?;
+            }
+        }
+    }
+    Ok(())
+}
 
 fn report(
     world: &mut impl Environment,
@@ -27,29 +78,24 @@ fn process(world: &mut impl Environment, host: usize, id: u64) -> Option<&mut Pr
     world.runtime(host)?.by_id(id)
 }
 
-/// Starts a pending process and returns its copy. A runtime refuses one whose claim is missing, and the guard a `fence`
-/// copy without a lease.
-pub(crate) fn start(
-    world: &mut impl Environment,
-    host: usize,
-    id: u64,
-) -> Result<Option<Workload>, Violation> {
+/// Starts a pending process. A runtime refuses one whose claim is missing, and the guard a `fence` copy without a lease.
+fn start(world: &mut impl Environment, host: usize, id: u64) -> Result<(), Violation> {
     let clock = world.clock(host);
     let lacks_claim = world.draws_manifests() && !world.setup().claims.contains(&host);
-    let Some(runtime) = world.runtime(host) else { return Ok(None) };
+    let Some(runtime) = world.runtime(host) else { return Ok(()) };
     let has_lease = runtime.lease_holds(clock);
-    let Some(process) = runtime.by_id(id).filter(|it| it.state == State::Pending) else { return Ok(None) };
+    let Some(process) = runtime.by_id(id).filter(|it| it.state == State::Pending) else { return Ok(()) };
     let copy = process.workload.clone();
     if has_claim(&copy.spec) && lacks_claim {
         runtime.remove(&copy.replica, copy.token);
         world.shared().drawn.count_sight(Sight::ClaimRefused);
         world.trace(format_args!("node {host} lacks the claim of {}", copy.replica));
         let rejection = Rejection::NoVolume(format!("no claim {}", sites::CLAIM));
-        return report(world, host, copy, RuntimeFact::Rejected(rejection)).map(|()| None);
+        return report(world, host, copy, RuntimeFact::Rejected(rejection));
     }
     if process.needs_lease() && !has_lease {
         runtime.remove(&copy.replica, copy.token);
-        return report(world, host, copy, RuntimeFact::Fenced).map(|()| None);
+        return report(world, host, copy, RuntimeFact::Fenced);
     }
     process.state = State::Running;
     if let Some(name) = world.node(host).map(|node| node.config.name.clone()) {
@@ -67,27 +113,42 @@ pub(crate) fn start(
     {
         check_ports(node.config, node.runtime, &copy)?;
     }
-    Ok(Some(copy))
+    if world.draws_manifests() && copy.spec.is_job() {
+        world.schedule(300_000..5_000_000, host, ProcessEvent::Ends(id));
+    }
+    world.note_start(host, &copy)?;
+    world.schedule(1_000..800_000, host, ProcessEvent::Ready(id));
+    report(world, host, copy, RuntimeFact::Starting)
 }
 
-/// Makes a process ready and returns its copy, unless its version is broken.
-pub(crate) fn become_ready(
-    world: &mut impl Environment,
-    host: usize,
-    id: u64,
-) -> Result<Option<Workload>, Violation> {
+/// Makes a process ready, unless its version is broken.
+fn become_ready(world: &mut impl Environment, host: usize, id: u64) -> Result<(), Violation> {
     let process = process(world, host, id).filter(|it| it.runs() && !is_broken(&it.workload.spec));
-    let Some(process) = process else { return Ok(None) };
+    let Some(process) = process else { return Ok(()) };
     process.state = State::Ready;
     let copy = process.workload.clone();
     let cluster = world.cluster_of(host);
     world.shared().setup.ranges.iter_mut().for_each(|ranges| ranges.note_ready(cluster, &copy));
     world.observe(Observation::Ready(&copy.replica))?;
-    Ok(Some(copy))
+    if is_crashing(&copy.spec) && !copy.spec.is_job() {
+        // This is shorter than every generated soak.
+        world.schedule(300_000..1_200_000, host, ProcessEvent::Crashes(id));
+    }
+    report(world, host, copy, RuntimeFact::Ready)
+}
+
+fn crash(world: &mut impl Environment, host: usize, id: u64) -> Result<(), Violation> {
+    let Some(process) = process(world, host, id).filter(|it| !it.stopping) else { return Ok(()) };
+    process.state = State::Running;
+    let copy = process.workload.clone();
+    world.note_crash(host, &copy);
+    world.shared().drawn.count_sight(Sight::ServerCrashed);
+    world.schedule(500_000..2_000_000, host, ProcessEvent::Ready(id));
+    report(world, host, copy, RuntimeFact::Starting)
 }
 
 /// Ends a job's process, unless it is being stopped. With `OnFailure` and no limit, it is retried until it succeeds.
-pub(crate) fn end(world: &mut impl Environment, host: usize, id: u64) -> Result<(), Violation> {
+fn end(world: &mut impl Environment, host: usize, id: u64) -> Result<(), Violation> {
     let running = process(world, host, id).filter(|it| it.runs() && !it.stopping);
     let Some(copy) = running.map(|it| it.workload.clone()) else { return Ok(()) };
     let fails = copy.spec.restart_policy_after(u32::MAX) == RestartPolicy::Never

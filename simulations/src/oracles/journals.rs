@@ -1,12 +1,16 @@
-//! A snapshot recovers to the same state as the journal that it replaces.
+//! A snapshot recovers to the same state as the journal that it replaces, and a restart keeps what a member has told
+//! others.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 
 use codeco_placement::election::elector::{ElectionRecord, Elector, ElectorConfig, RecoveredJournal};
 use codeco_placement::home::{Home, HomeConfig, HomeRecord};
 use codeco_placement::lead::Lead;
 use codeco_placement::ledger::{Ledger, LedgerConfig, LedgerRecord};
-use codeco_protocol::ids::Incarnation;
+use codeco_protocol::ids::{Incarnation, ReplicaId};
+use codeco_protocol::messages::HeldPhase;
+use codeco_protocol::token::{MandateId, Term, Token};
 use codeco_protocol::units::BootTime;
 
 use crate::engine::invariant::{Invariant, Violation, check};
@@ -77,4 +81,35 @@ pub(crate) fn check_home(
     let snapshot = live.unwrap_or(&recovered).snapshot();
     compare(&recovered, &Home::recover(config.clone(), &snapshot))?;
     Ok(snapshot)
+}
+
+/// Checks that a recovered ledger has every commit that it has reported.
+pub(crate) fn check_commits(
+    ledger: &Ledger,
+    reported: &BTreeSet<(ReplicaId, Token)>,
+) -> Result<(), Violation> {
+    reported.iter().try_for_each(|(replica, token)| {
+        let mut entries =
+            ledger.entries().filter(|(id, _)| *id == replica).filter_map(|(_, it)| it.slot.held);
+        let has_survived = entries.any(|(held, phase)| held == *token && phase != HeldPhase::Reserved);
+        check(has_survived, Invariant::Durable, || {
+            format!("a node sent Committed for {replica} {token}; after a restart: {ledger:?}")
+        })
+    })
+}
+
+/// Checks that a recovered home has every assignment that it has offered, with the highest term that got the offer.
+pub(crate) fn check_offers(
+    home: &Home,
+    offered: &BTreeMap<(ReplicaId, MandateId), Term>,
+) -> Result<(), Violation> {
+    offered.iter().try_for_each(|((replica, mandate), term)| {
+        let entry =
+            home.app(replica.app).and_then(|app| app.replicas.get(&(replica.service.clone(), replica.index)));
+        let mut held = entry.into_iter().flat_map(|it| it.mandate.iter().chain(&it.lost));
+        let has_survived = held.any(|it| it.id == *mandate && it.offers.offered_to >= Some(*term));
+        check(has_survived, Invariant::Durable, || {
+            format!("a home offered {replica} mandate {} to {term}; after a restart: {home:?}", mandate.0)
+        })
+    })
 }

@@ -6,6 +6,7 @@
 mod acknowledged;
 mod bad_version;
 mod budget;
+mod capacity;
 mod data;
 mod history;
 pub(crate) mod journals;
@@ -29,6 +30,7 @@ use crate::places::Scene;
 
 pub(crate) use acknowledged::{Answer, Request};
 pub(crate) use bad_version::BadVersion;
+pub(crate) use capacity::{check_links, check_promises, check_reservations};
 pub(crate) use history::{Fate, StopCause};
 pub(crate) use leaders::check_one_lead;
 
@@ -116,6 +118,9 @@ impl Oracles {
             self.runs.observe(&evidence, seen)?;
             self.data.observe(&evidence, seen)?;
             self.requests.observe(seen);
+            if let Observation::LeadRecord { record, .. } = seen {
+                crate::usage::check_mandate(record)?;
+            }
         }
         self.bad_version.as_ref().map_or(Ok(()), |oracle| oracle.observe(scene, seen))
     }

@@ -14,8 +14,7 @@ use codeco_protocol::workload::Workload;
 
 use crate::engine::invariant::{Invariant, Violation, check};
 use crate::engine::runtime::State;
-use crate::operations::Weather;
-use crate::oracles::Oracles;
+use crate::operations::{Shared, Weather};
 use crate::places::{Judged, Room, Scene, assignment_of, mandate_of};
 
 /// A copy of a plain workload: its node, token, generation and state.
@@ -26,11 +25,8 @@ pub(crate) fn require_none(problem: Option<String>) -> Result<(), Violation> {
 }
 
 /// Checks that everything of the generated applications runs that can, and that nothing has started for `quiet_for`.
-pub(crate) fn check_manifests(
-    scene: &impl Scene,
-    oracles: &Oracles,
-    quiet_for: u64,
-) -> Result<(), Violation> {
+pub(crate) fn check_manifests(scene: &impl Scene, shared: &Shared, quiet_for: u64) -> Result<(), Violation> {
+    let Shared { oracles, learning, .. } = shared;
     for (index, uid, app) in scene.owned_apps() {
         require_none(app.deleting.then(|| format!("{uid:?} is still being deleted")))?;
         let homes = scene.owned_apps().filter(|(_, other, _)| *other == uid).count();
@@ -49,6 +45,9 @@ pub(crate) fn check_manifests(
     // A crash amid the outputs of a step may swallow an event.
     if scene.setup().weather != Weather::Storm {
         oracles.data.check_moves_are_reported()?;
+    }
+    if let Some(learning) = learning {
+        learning.oracle.check_known_promises(scene.now(), scene)?;
     }
     let recent = oracles.history.last_start().filter(|(_, at)| scene.now() < at + quiet_for);
     check(recent.is_none(), Invariant::Rest, || format!("{recent:?} is started again and again"))

@@ -133,8 +133,16 @@ pub(crate) trait Scene {
 
     fn cluster_name(&self, cluster: usize) -> &ClusterName;
 
+    fn declared_labels(&self, cluster: usize) -> BTreeMap<String, String>;
+
     /// Returns the labels of a cluster, as the fleet's rules correct them.
-    fn labels_of(&self, cluster: usize) -> BTreeMap<String, String>;
+    fn labels_of(&self, cluster: usize) -> BTreeMap<String, String> {
+        let mut labels = self.declared_labels(cluster);
+        if let Some(rules) = &self.setup().rules {
+            rules.correct_labels(self.cluster_name(cluster), &mut labels);
+        }
+        labels
+    }
 
     /// Returns `true` if a cluster's drain outlasts the faults.
     fn stays_drained(&self, cluster: usize) -> bool;

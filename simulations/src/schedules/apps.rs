@@ -2,17 +2,17 @@
 //!
 //! A schedule is one simulated run. Its chore, if it has one, is a special operator action that it tests.
 
-use codeco_placement::home::{AppSpec, ServiceSpec};
+use codeco_placement::home::AppSpec;
 use codeco_placement::ledger::{LedgerInput, Maintenance};
-use codeco_protocol::demands::Demands;
 use codeco_protocol::extension::{Extension, Extensions, numbers};
-use codeco_protocol::ids::{AppName, AppUid, Namespace, ServiceName};
-use codeco_protocol::messages::{AppContext, Profile};
+use codeco_protocol::ids::AppName;
+use codeco_protocol::messages::Profile;
 use codeco_protocol::resources::Resources;
-use codeco_protocol::units::{BitsPerSecond, Bytes, Micros, MilliCpu};
-use codeco_protocol::workload::{ChannelSpec, ContainerSpec, PartitionPolicy, RestartPolicy, WorkloadSpec};
+use codeco_protocol::units::{Bytes, MilliCpu};
+use codeco_protocol::workload::{ContainerSpec, PartitionPolicy, WorkloadSpec};
 
 use crate::engine::invariant::Violation;
+use crate::generator::{Dice, NAMESPACE, SERVICE_NAMES, plain};
 use crate::operations::leaders;
 use crate::places::Scene;
 use crate::schedules::chores::Chore;
@@ -21,12 +21,6 @@ use crate::schedules::world::World;
 
 /// Application names. There are few, so that deleted applications come back under another uid.
 const NAMES: [&str; 5] = ["alpha", "beta", "gamma", "delta", "epsilon"];
-
-#[derive(Debug, Default)]
-pub(crate) struct Users {
-    // Number of applications created so far.
-    apps_created: u32,
-}
 
 impl World {
     /// Performs one user request and schedules the next.
@@ -50,13 +44,11 @@ impl World {
         let now = self.read_clock(self.home_machine());
         // A schedule with a chore uses only two names, so that more requests change a running application.
         let name_count = if self.chores.kind.is_some() { 2 } else { NAMES.len() };
-        let name = AppName::new(NAMES[self.rng.usize(0..name_count)])
-            .unwrap_or_else(|_| unreachable!("a literal RFC 1123 label"));
-        let namespace =
-            Namespace::new("default").unwrap_or_else(|_| unreachable!("a literal RFC 1123 label"));
+        let name: AppName = plain::label(NAMES[self.rng.usize(0..name_count)]);
+        let namespace = plain::label(NAMESPACE);
         let wall = self.wall();
         let choice = self.rng.u8(0..8);
-        let fresh = self.new_app(&namespace, &name);
+        let fresh = self.new_app(&name);
         let Some(home) = &mut self.home.home else { return Ok(()) };
         let mut out = Vec::new();
         let existing = home.find(&namespace, &name).map(|(_, app)| app.spec.clone());
@@ -150,69 +142,28 @@ impl World {
     }
 
     /// Builds a random application with a new uid.
-    fn new_app(&mut self, namespace: &Namespace, name: &AppName) -> AppSpec {
-        self.users.apps_created += 1;
-        // The uid starts with the hex digit `a`, followed by a serial number.
-        let uid = AppUid(u128::from(0xa000_0000 + self.users.apps_created) << 96);
-        let profiles = [Profile::Balanced, Profile::Resilience, Profile::Greenness, Profile::Cost];
-        // Two applications in three are `fence`. Each has one or two services, and one service in four needs
-        // an SSD.
+    fn new_app(&mut self, name: &AppName) -> AppSpec {
+        self.setting.apps_created += 1;
+        let rng = &mut self.rng;
         let avoids_fence = self.detector.as_ref().is_some_and(|detector| detector.avoids_fence);
-        let partition = if self.rng.u8(0..3) < 2 && !avoids_fence {
-            PartitionPolicy::Fence
-        } else {
-            PartitionPolicy::Autonomous
-        };
-        let services = ["s", "t"].iter().take(self.rng.usize(1..=2)).map(|service| ServiceSpec {
-            name: ServiceName::new(*service).unwrap_or_else(|_| unreachable!("a literal RFC 1123 label")),
-            replicas: self.rng.u32(1..=3),
-            spec: WorkloadSpec {
-                namespace: namespace.clone(),
-                app: name.clone(),
-                generation: 0,
+        let is_fence = rng.u8(0..3) < 2 && !avoids_fence;
+        let partition = if is_fence { PartitionPolicy::Fence } else { PartitionPolicy::Autonomous };
+        let mut services = Vec::new();
+        for service in &SERVICE_NAMES[..rng.usize(1..=2)] {
+            let replicas = rng.u32(1..=3);
+            let spec = WorkloadSpec {
                 containers: vec![ContainerSpec { name: "c".into(), ..ContainerSpec::default() }],
-                restart: RestartPolicy::Always,
-                stop_grace: Micros::from_secs(1),
-                resources: random_resources(&mut self.rng),
-                partition,
-                pod_spec_json: String::new(),
-                lost_after: None,
-                settings: Default::default(),
-                checkpoint: None,
                 extensions: extensions_of(name),
-            },
-            node_selector: if self.rng.u8(0..4) == 0 {
-                vec![("disk".into(), "ssd".into())]
-            } else {
-                Vec::new()
-            },
-            cluster_selector: Vec::new(),
-            max_unavailable: self.rng.u32(1..=2),
-            on_reconnect: Default::default(),
-            spread: Default::default(),
-            regions: Vec::new(),
-        });
-        let services: Vec<ServiceSpec> = services.collect();
-        let profile = profiles[self.rng.usize(0..profiles.len())];
-        // Half of the applications with two services have a channel between them. Not every link has room for
-        // it.
-        let has_channel = services.len() == 2 && matches!(profile, Profile::Resilience | Profile::Cost);
-        let channels = has_channel.then(|| channel(&services)).into_iter().collect();
-        AppSpec {
-            context: AppContext {
-                uid,
-                namespace: namespace.clone(),
-                name: name.clone(),
-                profile,
-                channels,
-                demands: Demands {
-                    copies: services.iter().map(|s| (s.name.clone(), s.replicas)).collect(),
-                    ..Demands::default()
-                },
-            },
-            services,
-            manifest_json: String::new(),
+                ..plain::workload(name, random_resources(rng), partition)
+            };
+            services.push(plain::service(service, replicas, spec, 4, rng));
         }
+        let profile = rng.pick(&plain::PROFILES);
+        let mut app = plain::app(plain::uid(self.setting.apps_created), name.clone(), profile, services);
+        if app.services.len() == 2 && matches!(profile, Profile::Resilience | Profile::Cost) {
+            app.context.channels.push(plain::channel());
+        }
+        app
     }
 }
 
@@ -225,19 +176,6 @@ pub(crate) fn extensions_of(name: &AppName) -> Extensions {
         extensions.insert(extension).unwrap_or_else(|_| unreachable!("an empty list has room"));
     }
     extensions
-}
-
-fn channel(services: &[ServiceSpec]) -> ChannelSpec {
-    ChannelSpec {
-        name: "link".into(),
-        from: services[0].name.clone(),
-        to_app: None,
-        to: services[1].name.clone(),
-        port: None,
-        assured: true,
-        bandwidth: Some(BitsPerSecond(40)),
-        delay_max: None,
-    }
 }
 
 fn random_resources(rng: &mut fastrand::Rng) -> Resources {

@@ -11,15 +11,13 @@ use codeco_placement::ledger::{LedgerInput, LedgerOutput, LedgerRecord};
 use codeco_protocol::messages::ControlMessage;
 
 use crate::engine::invariant::Violation;
-use crate::fleet::invariants::{check_links, check_promises, check_reservations};
-use crate::operations::{Environment, processes};
-use crate::oracles::{Observation, check_one_lead};
+use crate::operations::{Environment, ProcessEvent, processes};
+use crate::oracles::{Observation, check_links, check_one_lead, check_promises, check_reservations};
 use crate::places::Scene;
 use crate::schedules::environment::FIRST_HOME;
 use crate::schedules::event::Event;
 use crate::schedules::schedule::Draw;
 use crate::schedules::world::World;
-use crate::usage::check_mandate;
 
 /// Probability that a process crashes partway through the outputs of a step, while faults are enabled.
 const CRASH_AMID_OUTPUTS: f64 = 0.001;
@@ -83,23 +81,6 @@ impl World {
         out: Vec<LedgerOutput>,
     ) -> Result<(), Violation> {
         for output in out {
-            if let Some(learning) = &mut self.learning {
-                let host = (node, self.nodes[node].ledger.as_ref());
-                match &output {
-                    LedgerOutput::Journal(record) => {
-                        learning.oracle.check_ledger_record(
-                            self.now,
-                            host,
-                            record,
-                            &mut self.shared.drawn,
-                        )?;
-                    }
-                    LedgerOutput::Send { message, .. } => {
-                        learning.oracle.note_message(self.now, node, message);
-                    }
-                    _ => {}
-                }
-            }
             match output {
                 LedgerOutput::Journal(record) => {
                     self.observe(Observation::LedgerRecord { host: node, record: &record })?;
@@ -109,6 +90,9 @@ impl World {
                 LedgerOutput::Send { to, message } => {
                     if let ControlMessage::Committed { replica, token } = &message {
                         self.nodes[node].reported_commits.insert((replica.clone(), *token));
+                    }
+                    if let Some(learning) = &mut self.shared.learning {
+                        learning.oracle.note_message(self.now, node, &message);
                     }
                     self.send(node, to, &message);
                 }
@@ -120,9 +104,8 @@ impl World {
                             self.nodes[node].config.id, workload.replica, workload.token
                         ),
                     );
-                    if let Some(process) = self.nodes[node].runtime.start(workload) {
-                        let delay = self.rng.u64(1_000..300_000);
-                        self.after(delay, Event::ProcessStarts { node, process });
+                    if let Some(id) = self.nodes[node].runtime.start(workload) {
+                        self.schedule(1_000..300_000, node, ProcessEvent::Starts(id));
                     }
                 }
                 LedgerOutput::Stop { replica, token } => {
@@ -140,7 +123,8 @@ impl World {
                         Some(true) => self.rng.u64(1_000..1_500_000),
                         Some(false) => 100,
                     };
-                    self.after(delay, Event::ProcessStops { node, replica, token });
+                    let event = ProcessEvent::Stops(Box::new((replica, token)));
+                    self.after(delay, Event::Process { node, boot: self.nodes[node].boot, event });
                 }
                 LedgerOutput::Resize(workload) => self.nodes[node].runtime.resize(&workload),
                 LedgerOutput::FetchImages { lead, replica, needs } => {
@@ -149,7 +133,8 @@ impl World {
                 LedgerOutput::LeaseUntil(until) => {
                     self.nodes[node].runtime.extend_lease(until);
                     let (when, boot) = (self.clocks[node].true_time_of(until), self.nodes[node].boot);
-                    self.queue.push(when, Box::new(Event::GuardFires { node, boot }));
+                    self.queue
+                        .push(when, Box::new(Event::Process { node, boot, event: ProcessEvent::GuardFires }));
                 }
                 LedgerOutput::Note(note) => {
                     self.log.line(self.now, format_args!("{:?} notes {note:?}", self.nodes[node].config.id));
@@ -257,9 +242,6 @@ impl World {
                         if let LeadRecord::Checkpoint { replica, reference, given_to: next, .. } = record {
                             self.checkpoints.on_checkpoint_journalled(replica, reference.as_str(), *next);
                         }
-                        if self.draw == Draw::Manifests {
-                            check_mandate(record)?;
-                        }
                         if !matches!(record, LeadRecord::Mandated { .. }) {
                             self.log.line(self.now, format_args!("lead {own_id:?} journals {record:?}"));
                         }
@@ -283,7 +265,6 @@ impl World {
                     self.observe(Observation::LeadNote { host: node, note: &note })?;
                     self.count_lead_note(node, cluster, &note);
                     if self.draw == Draw::Manifests {
-                        self.check_move_for_use(&note)?;
                         self.check_following(cluster, &note)?;
                     }
                     self.log.line(self.now, format_args!("lead {own_id:?} notes {note:?}"));
@@ -314,6 +295,8 @@ impl World {
                 self.counts.takeovers += u64::from(knows_nodes);
                 self.counts.successions += u64::from(self.shared.oracles.leaders.note_leader(cluster, node));
             }
+            // A move for usage is no part of the change that may be watched meanwhile.
+            LeadNote::Outgrown(..) => self.note_disturbance(),
             LeadNote::NodeLost(_) => self.counts.nodes_lost += 1,
             LeadNote::NodeSilent(_) => self.counts.nodes_silent += 1,
             LeadNote::NodeDeleted(_) => self.counts.nodes_deleted += 1,
@@ -420,9 +403,7 @@ impl World {
         }
         Ok(())
     }
-}
 
-impl World {
     /// Returns `true` for one step in eight, at random.
     pub(crate) fn should_replay(&mut self) -> bool {
         self.rng.u8(..) < 32

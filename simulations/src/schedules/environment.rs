@@ -9,14 +9,16 @@ use codeco_placement::lead::{Lead, LeadOutput};
 use codeco_placement::ledger::LedgerInput;
 use codeco_protocol::ids::{ClusterName, MemberId, ServiceName};
 use codeco_protocol::units::{BootTime, WallTime};
+use codeco_protocol::workload::Workload;
 use fastrand::Rng;
 
 use crate::engine::invariant::Violation;
 use crate::engine::runtime::Runtime;
 use crate::generator::Order;
-use crate::operations::{Effect, Environment, Setup, Shared, Target};
+use crate::operations::{Effect, Environment, ProcessEvent, Setup, Shared, Target};
 use crate::places::{Outlook, Scene, SceneNode};
 use crate::schedules::Draw;
+use crate::schedules::event::Event;
 use crate::schedules::world::World;
 use crate::sources::Sources;
 
@@ -117,12 +119,8 @@ impl Scene for World {
         &self.clusters[cluster].name
     }
 
-    fn labels_of(&self, cluster: usize) -> BTreeMap<String, String> {
-        let mut labels = self.setting.cluster_labels[cluster].clone();
-        if let Some(rules) = &self.shared.setup.rules {
-            rules.correct_labels(&self.clusters[cluster].name, &mut labels);
-        }
-        labels
+    fn declared_labels(&self, cluster: usize) -> BTreeMap<String, String> {
+        self.setting.cluster_labels[cluster].clone()
     }
 
     /// Every drain of a cluster ends with the faults.
@@ -136,6 +134,8 @@ impl Scene for World {
 }
 
 impl Environment for World {
+    const HAS_CHECKPOINTS: bool = true;
+
     fn shared(&mut self) -> &mut Shared {
         &mut self.shared
     }
@@ -173,6 +173,23 @@ impl Environment for World {
 
     fn runtime(&mut self, host: usize) -> Option<&mut Runtime> {
         Some(&mut self.nodes[host].runtime)
+    }
+
+    fn schedule(&mut self, delay: Range<u64>, node: usize, event: ProcessEvent) {
+        let delay = self.rng.u64(delay);
+        self.after(delay, Event::Process { node, boot: self.nodes[node].boot, event });
+    }
+
+    fn note_start(&mut self, host: usize, copy: &Workload) -> Result<(), Violation> {
+        self.check_start(host, copy)
+    }
+
+    fn note_crash(&mut self, host: usize, copy: &Workload) {
+        self.end_watch_of_crashed(host, copy);
+    }
+
+    fn count_guard_kill(&mut self) {
+        self.counts.guard_kills += 1;
     }
 
     fn is_home_idle(&self, _: usize) -> bool {

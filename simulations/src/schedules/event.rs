@@ -2,9 +2,11 @@
 
 use codeco_placement::election::electorate::Electorate;
 use codeco_placement::home::ClusterFacts;
-use codeco_protocol::ids::{MemberId, ReplicaId};
+use codeco_protocol::ids::MemberId;
 use codeco_protocol::messages::ControlMessage;
-use codeco_protocol::token::{Term, Token};
+use codeco_protocol::token::Term;
+
+use crate::operations::ProcessEvent;
 
 /// An event at one point in simulated time. `life` and `boot` name the process or the machine boot that it is
 /// for, so that it is ignored if that has ended.
@@ -37,36 +39,10 @@ pub(crate) enum Event {
     HomeStart {
         life: u64,
     },
-    ProcessStarts {
-        node: usize,
-        process: u64,
-    },
-    ProcessReady {
-        node: usize,
-        process: u64,
-    },
-    // A server exits, and its runtime restarts it.
-    ProcessCrashes {
-        node: usize,
-        process: u64,
-    },
-    // A job's process ends by itself.
-    ProcessEnds {
-        node: usize,
-        process: u64,
-    },
-    ProcessStops {
-        node: usize,
-        replica: ReplicaId,
-        token: Token,
-    },
-    GuardFires {
+    Process {
         node: usize,
         boot: u64,
-    },
-    GuardKills {
-        node: usize,
-        boot: u64,
+        event: ProcessEvent,
     },
     // A lead announces its term and electorate, in place of gossip.
     Announce {

@@ -3,15 +3,13 @@
 //! Machines are numbered by node, and the one after the last node is the home's. An elector is a node's
 //! election core.
 
-use codeco_placement::election::elector::RecoveredJournal;
-use codeco_placement::election::electorate::Voter;
 use codeco_placement::ledger::LedgerInput;
 use codeco_protocol::resources::Resources;
 use codeco_protocol::units::{Bytes, MilliCpu};
 
 use crate::engine::clock::Clock;
 use crate::engine::invariant::Violation;
-use crate::operations::Weather;
+use crate::operations::{Weather, leaders};
 use crate::places::Scene;
 use crate::schedules::event::Event;
 use crate::schedules::schedule::Draw;
@@ -63,8 +61,6 @@ impl World {
         self.counts.reboots += 1;
         self.log.line(self.now, format_args!("{:?} reboots", self.nodes[node].config.id));
         self.nodes[node].runtime.reboot();
-        // Cancel the node's pending stops; the reboot has ended those processes.
-        self.queue.retain(|event| !matches!(**event, Event::ProcessStops { node: stopping_node, .. } if stopping_node == node));
         self.nodes[node].boot += 1;
         self.crash_agent(node)?;
         self.crash_elector(node)?;
@@ -90,39 +86,12 @@ impl World {
         Ok(())
     }
 
-    /// Returns `true` if the cluster's records and votes survive the loss of this node's disk.
-    ///
-    /// A voter can be spared only if the electorate has at least three voters, and each of them has journaled
-    /// that electorate.
     pub(crate) fn can_spare(&self, node: usize) -> bool {
-        let cluster = self.nodes[node].cluster;
-        let cluster_nodes = (0..self.nodes.len()).filter(|other| self.nodes[*other].cluster == cluster);
-        let journals: Vec<_> = cluster_nodes
-            .filter_map(|other| {
-                RecoveredJournal::read(&self.electors[other].disk).ok().map(|journal| (other, journal))
-            })
-            .collect();
-        // A node counts as a voter if the electorate in its own journal includes it.
-        let voters = journals.iter().filter_map(|(other, journal)| {
-            let voter =
-                Voter { member: self.electors[*other].config.lead.id, incarnation: journal.incarnation? };
-            let electorate = journal.electorate.as_ref()?;
-            electorate.contains(voter).then_some((*other, electorate))
-        });
-        let voters: Vec<_> = voters.collect();
-        let Some((_, newest)) = voters.iter().max_by_key(|(_, electorate)| electorate.version()) else {
-            return false;
-        };
-        // A node that is no voter may be about to become the second one, and an electorate of two can spare
-        // neither. Unless the cluster is small, wait until the electorate has three voters.
+        let hosts = self.hosts_of(self.nodes[node].cluster);
         // In a small cluster, a cordon has the other node become the second voter for a moment.
-        let is_moving = newest.size() == 2 || journals.iter().any(|(other, _)| self.is_cordoned(*other));
-        let is_small_cluster = journals.len() < 3 && !is_moving;
-        if !voters.iter().any(|(other, _)| *other == node) {
-            return is_small_cluster || newest.size() >= 3;
-        }
-        let agreed = voters.iter().filter(|(_, electorate)| electorate == newest).count();
-        newest.size() >= 3 && agreed == newest.size()
+        let has_one_voter = hosts.len() < 3 && !hosts.clone().any(|host| self.is_cordoned(host));
+        let journals = hosts.map(|host| (self.nodes[host].config.id, &self.electors[host].disk[..]));
+        leaders::can_spare(self.nodes[node].config.id, journals, has_one_voter)
     }
 
     fn cut_a_link(&mut self) {

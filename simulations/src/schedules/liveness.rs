@@ -27,12 +27,8 @@ impl World {
     pub(crate) fn check_converged(&self, quiet_for: u64) -> Result<(), Violation> {
         settled::require_none(self.unconverged_members())?;
         if self.draws_manifests() {
-            settled::check_manifests(self, &self.shared.oracles, quiet_for)?;
-            self.check_run_lists()?;
-            return self
-                .learning
-                .as_ref()
-                .map_or(Ok(()), |it| it.oracle.check_known_promises(self.now, self));
+            settled::check_manifests(self, &self.shared, quiet_for)?;
+            return self.check_run_lists();
         }
         let problem = settled::unsettled_workload(self, |app, service, replica, copies| {
             waits_for_links(app, service, copies)

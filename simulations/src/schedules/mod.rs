@@ -1,6 +1,6 @@
 //! Schedules of faults: simulations that run homes, leads and nodes without gossip.
 //!
-//! [`run`] executes one schedule, which is one seeded run. Users apply, change, scale and delete
+//! [`Draw::run`] executes one schedule, which is one seeded run. Users apply, change, scale and delete
 //! applications. Meanwhile processes crash at any point in their outputs, machines reboot and disks are lost.
 //! The network loses, repeats and delays messages, and cuts links.
 //!
@@ -34,5 +34,5 @@ mod world;
 
 pub use chores::Chore;
 pub use counts::Counts;
-pub use schedule::{Draw, Failure, Outcome, run};
-pub use seeds::{Batch, Finding, Survey, run_seeds};
+pub use schedule::{Draw, Failure, Outcome};
+pub use seeds::{Batch, Finding, Survey};

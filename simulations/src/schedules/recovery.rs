@@ -5,13 +5,10 @@
 
 use codeco_placement::election::elector::{Elector, ElectorInput};
 use codeco_placement::home::{Home, HomeInput};
-use codeco_placement::ledger::{Ledger, LedgerInput, Maintenance, RuntimeFact};
+use codeco_placement::ledger::{Ledger, LedgerInput, Maintenance};
 use codeco_protocol::ids::Incarnation;
-use codeco_protocol::messages::HeldPhase;
-use codeco_protocol::workload::Workload;
 
-use crate::engine::invariant::{Invariant, Violation, check};
-use crate::engine::runtime::{Exit, Process, State};
+use crate::engine::invariant::{Invariant, Violation};
 use crate::oracles::journals;
 use crate::schedules::event::Event;
 use crate::schedules::schedule::Draw;
@@ -56,37 +53,14 @@ impl World {
         let host = &mut self.nodes[node];
         host.config.first_nonce = first_nonce;
         let (ledger, out) = Ledger::recover(host.config.clone(), &host.disk, fresh);
-        // Every commit that the node has reported must have survived.
-        for (replica, token) in &host.reported_commits {
-            let survived = ledger.entries().any(|(id, entry)| {
-                id == replica
-                    && matches!(entry.slot.held, Some((held, HeldPhase::Committed | HeldPhase::Stopping)) if held == *token)
-            });
-            check(survived, Invariant::Durable, || {
-                format!(
-                    "{:?} said Committed of {replica} {token}; after a restart: {ledger:?}",
-                    host.config.id
-                )
-            })?;
-        }
+        journals::check_commits(&ledger, &host.reported_commits)?;
         host.ledger = Some(ledger);
         let (capacity, foreign) = (host.capacity.clone(), host.foreign.clone());
-        let running: Vec<Workload> =
-            host.runtime.processes().map(|process| process.workload.clone()).collect();
-        let report_of = |process: &Process| {
-            let ready = (process.state == State::Ready).then_some(RuntimeFact::Ready);
-            let fact = process.exit.map(Exit::fact).or(ready)?;
-            let Workload { replica, token, .. } = &process.workload;
-            Some(LedgerInput::Runtime { replica: replica.clone(), token: *token, fact })
-        };
-        let reports: Vec<_> = host.runtime.processes().filter_map(report_of).collect();
+        let listing = host.runtime.listing();
         self.log.line(self.now, format_args!("{:?} agent starts", self.nodes[node].config.id));
         self.execute_ledger_outputs(node, out)?;
         self.feed_ledger(node, LedgerInput::Capacity { capacity, foreign })?;
-        self.feed_ledger(node, LedgerInput::Listed(running))?;
-        for report in reports {
-            self.feed_ledger(node, report)?;
-        }
+        listing.into_iter().try_for_each(|input| self.feed_ledger(node, input))?;
         if !self.faults_active {
             self.set_maintenance(node, Maintenance::Open)?;
         }
@@ -172,19 +146,7 @@ impl World {
         // The first revision grows with the time, so a later start numbers its revisions higher.
         self.home.config.first_revision = self.now << 16;
         let home = Home::recover(self.home.config.clone(), &self.home.disk);
-        // Every mandate that the home has offered must have survived.
-        for ((replica, mandate), term) in &self.home.offered {
-            let survived = home.apps().any(|(uid, app)| {
-                let key = (replica.service.clone(), replica.index);
-                // The replica's current mandate, and those in clusters that the home has lost.
-                let mut held =
-                    app.replicas.get(&key).into_iter().flat_map(|r| r.mandate.iter().chain(&r.lost));
-                uid == replica.app && held.any(|m| m.id == *mandate && m.offers.offered_to >= Some(*term))
-            });
-            check(survived, Invariant::Durable, || {
-                format!("home offered {replica} mandate {} to {term}; after a restart: {home:?}", mandate.0)
-            })?;
-        }
+        journals::check_offers(&home, &self.home.offered)?;
         self.home.home = Some(home);
         self.log.line(self.now, format_args!("home starts"));
         if !self.faults_active {

@@ -92,14 +92,6 @@ pub struct Failure {
     pub tail: Vec<String>,
 }
 
-/// Runs the schedule of `seed` in the family [`Draw::Workloads`]. With `trace`, every event is printed.
-///
-/// # Errors
-/// [`Failure`] with the violated invariant and the last events.
-pub fn run(seed: u64, trace: bool) -> Result<Outcome, Box<Failure>> {
-    Draw::Workloads.run(seed, trace)
-}
-
 fn run_with(draw: Draw, seed: u64, log: EventLog) -> Result<Outcome, Box<Failure>> {
     let mut world = World::new(draw, seed, log);
     world.draw_failovers(seed);

@@ -118,15 +118,3 @@ impl Draw {
         survey
     }
 }
-
-/// Runs `seeds` of the family [`Draw::Workloads`], as [`Draw::run_seeds`] does.
-///
-/// # Errors
-/// As [`Draw::run_seeds`].
-pub fn run_seeds(
-    seeds: Range<u64>,
-    threads: usize,
-    progress: &(dyn Fn(u64) + Sync),
-) -> Result<Batch, Box<Failure>> {
-    Draw::Workloads.run_seeds(seeds, threads, progress)
-}

@@ -9,14 +9,14 @@ use codeco_placement::election::elector::{ElectorConfig, ElectorInput, founding_
 use codeco_placement::election::electorate::{Electorate, Voter};
 use codeco_placement::home::{ClusterFacts, HomeConfig, HomeInput};
 use codeco_placement::lead::LeadConfig;
-use codeco_placement::ledger::{LedgerConfig, LedgerInput, RuntimeFact};
+use codeco_placement::ledger::{LedgerConfig, LedgerInput};
 use codeco_placement::rules::lease::LeaseConfig;
 use codeco_protocol::api::ColdStart;
 use codeco_protocol::demands::NodeTraits;
-use codeco_protocol::ids::{ClusterName, Incarnation, MemberId, NodeName, ReplicaId};
+use codeco_protocol::ids::{ClusterName, Incarnation, MemberId, NodeName};
 use codeco_protocol::messages::{Addressee, ControlMessage};
 use codeco_protocol::resources::Resources;
-use codeco_protocol::token::{MandateId, ORIGIN, Term, Token};
+use codeco_protocol::token::{MandateId, ORIGIN, Term};
 use codeco_protocol::units::{BitsPerSecond, BootTime, Bytes, Micros, MilliCpu, WallTime};
 use codeco_protocol::workload::{PartitionPolicy, Workload};
 
@@ -26,12 +26,11 @@ use crate::engine::invariant::{Invariant, Violation, check};
 use crate::engine::log::EventLog;
 use crate::engine::placements::LastPlacements;
 use crate::engine::queue::Queue;
-use crate::engine::runtime::{Runtime, State};
-use crate::generator::{Sight, is_crashing};
+use crate::engine::runtime::Runtime;
+use crate::generator::plain;
 use crate::operations::{Shared, leaders, processes};
 use crate::oracles::Fate;
 use crate::places::Scene;
-use crate::schedules::apps::Users;
 use crate::schedules::checkpoints::Checkpoints;
 use crate::schedules::chores::ChoreState;
 use crate::schedules::counts::Counts;
@@ -42,7 +41,6 @@ use crate::schedules::manifests::{History, Setting};
 use crate::schedules::network::Network;
 use crate::schedules::peer::PeerHome;
 use crate::schedules::schedule::Draw;
-use crate::usage::Learning;
 
 /// The age at which a summary no longer shows that its lead is reachable.
 const SUMMARY_AGE_MAX: u64 = 3_000_000;
@@ -63,7 +61,6 @@ pub(crate) struct World {
     pub(crate) electors: Vec<ElectorHost>,
     pub(crate) clusters: Vec<ClusterHost>,
     pub(crate) home: HomeHost,
-    pub(crate) users: Users,
     pub(crate) started_at: WallTime,
     pub(crate) shared: Shared,
     pub(crate) checkpoints: Checkpoints,
@@ -80,11 +77,9 @@ pub(crate) struct World {
     pub(crate) detector: Option<Detector>,
     // The machine of each member.
     pub(crate) machines: BTreeMap<MemberId, usize>,
-    // The next three fields are in use only with `Draw::Manifests`.
+    // The next two fields are in use only with `Draw::Manifests`.
     pub(crate) setting: Setting,
     pub(crate) history: History,
-    /// `None` unless the schedule's fleet learns.
-    pub(crate) learning: Option<Learning>,
 }
 
 impl World {
@@ -139,7 +134,6 @@ impl World {
             electors,
             clusters,
             home,
-            users: Users::default(),
             // About a day after the time from which epochs are counted.
             started_at: WallTime(ORIGIN.0 + 100_000_000),
             shared: Shared::default(),
@@ -154,7 +148,6 @@ impl World {
             detector: Detector::for_seed(seed),
             setting: Setting::default(),
             history: History::default(),
-            learning: None,
         }
     }
 
@@ -209,6 +202,13 @@ impl World {
         }
     }
 
+    /// Drops the messages in flight from and to `member`.
+    pub(crate) fn drop_messages_of(&mut self, member: MemberId) {
+        self.queue.retain(
+            |event| !matches!(**event, Event::Deliver { from, to, .. } if [from, to].contains(&member)),
+        );
+    }
+
     fn member_of(&self, machine: usize) -> MemberId {
         self.nodes.get(machine).map_or(self.home.config.id, |node| node.config.id)
     }
@@ -248,14 +248,9 @@ impl World {
                 self.start_elector(node)
             }
             Event::HomeStart { life } if self.home.life == life => self.start_home(),
-            Event::AgentStart { .. } | Event::ElectorStart { .. } | Event::HomeStart { .. } => Ok(()),
-            Event::ProcessStarts { node, process } => self.process_starts(node, process),
-            Event::ProcessReady { node, process } => self.process_ready(node, process),
-            Event::ProcessCrashes { node, process } => self.process_crashes(node, process),
-            Event::ProcessEnds { node, process } => processes::end(self, node, process),
-            Event::ProcessStops { node, replica, token } => self.process_stops(node, replica, token),
-            Event::GuardFires { node, boot } => self.guard_fires(node, boot),
-            Event::GuardKills { node, boot } => self.guard_kills(node, boot),
+            Event::Process { node, boot, event } if self.nodes[node].boot == boot => {
+                processes::handle(self, node, event)
+            }
             Event::Announce { node } => self.announce(node),
             Event::LeadAnnounced { node, term, electorate } => self.on_lead_announced(node, term, electorate),
             Event::Summarize { node } => self.summarize(node),
@@ -286,7 +281,11 @@ impl World {
                 Ok(())
             }
             Event::FaultsEnd => self.end_faults(),
-            Event::Inspect => Ok(()),
+            Event::AgentStart { .. }
+            | Event::ElectorStart { .. }
+            | Event::HomeStart { .. }
+            | Event::Process { .. }
+            | Event::Inspect => Ok(()),
         }
     }
 
@@ -317,15 +316,13 @@ impl World {
         }
     }
 
-    fn process_starts(&mut self, node: usize, id: u64) -> Result<(), Violation> {
-        let Some(copy) = processes::start(self, node, id)? else { return Ok(()) };
+    /// Checks the sources, the extensions and the checkpoint that a copy starts with.
+    pub(crate) fn check_start(&mut self, node: usize, copy: &Workload) -> Result<(), Violation> {
         if copy.spec.is_job() {
-            self.note_run_start(node, &copy);
-            let duration = self.rng.u64(300_000..5_000_000);
-            self.after(duration, Event::ProcessEnds { node, process: id });
+            self.note_run_start(node, copy);
         }
         if self.draws_manifests() {
-            self.check_sources_of_copy(node, &copy)?;
+            self.check_sources_of_copy(node, copy)?;
         } else {
             check(
                 copy.spec.extensions == super::apps::extensions_of(&copy.spec.app),
@@ -336,75 +333,16 @@ impl World {
         let Workload { replica, token, spec } = copy;
         let oracles = &self.shared.oracles;
         // The indices of a job, or of a service with `each`, do not name one line of copies.
-        let is_one_line = oracles.history.versions(&replica).all(|it| !it.is_job() && it.each().is_none());
+        let is_one_line = oracles.history.versions(replica).all(|it| !it.is_job() && it.each().is_none());
         if spec.partition == PartitionPolicy::Fence && is_one_line {
             let starts_alone = spec.settings.cold_start == ColdStart::Alone
-                && oracles.history.is_any_since(Fate::Lost, &replica, MandateId(0));
+                && oracles.history.is_any_since(Fate::Lost, replica, MandateId(0));
             let exemption = Exemption::RestoredDisk
                 .when(self.chores.disk_restored)
                 .or(Exemption::StartsAlone.when(starts_alone))
-                .or(oracles.ownership.exemption(&replica));
+                .or(oracles.ownership.exemption(replica));
             self.counts.handed_over += u64::from(spec.checkpoint.as_ref().is_some_and(|it| it.fresh));
-            self.checkpoints.check_checkpoint(&replica, token, spec.checkpoint.as_ref(), exemption)?;
-        }
-        let delay = self.rng.u64(1_000..800_000);
-        self.after(delay, Event::ProcessReady { node, process: id });
-        self.feed_ledger(node, LedgerInput::Runtime { replica, token, fact: RuntimeFact::Starting })
-    }
-
-    fn process_ready(&mut self, node: usize, id: u64) -> Result<(), Violation> {
-        let Some(Workload { replica, token, spec }) = processes::become_ready(self, node, id)? else {
-            return Ok(());
-        };
-        if is_crashing(&spec) && !spec.is_job() {
-            // This is shorter than every drawn soak.
-            let uptime = self.rng.u64(300_000..1_200_000);
-            self.after(uptime, Event::ProcessCrashes { node, process: id });
-        }
-        self.feed_ledger(node, LedgerInput::Runtime { replica, token, fact: RuntimeFact::Ready })
-    }
-
-    fn process_crashes(&mut self, node: usize, id: u64) -> Result<(), Violation> {
-        let Some(process) = self.nodes[node].runtime.by_id(id).filter(|process| !process.stopping) else {
-            return Ok(());
-        };
-        process.state = State::Running;
-        let copy = process.workload.clone();
-        self.end_watch_of_crashed(node, &copy);
-        let (replica, token) = (copy.replica, copy.token);
-        self.shared.drawn.count_sight(Sight::ServerCrashed);
-        let back_off = self.rng.u64(500_000..2_000_000);
-        self.after(back_off, Event::ProcessReady { node, process: id });
-        self.feed_ledger(node, LedgerInput::Runtime { replica, token, fact: RuntimeFact::Starting })
-    }
-
-    fn process_stops(&mut self, node: usize, replica: ReplicaId, token: Token) -> Result<(), Violation> {
-        let checkpoint = self.nodes[node].runtime.stopped(&replica, token);
-        self.log.line(self.now, format_args!("{:?} stopped {replica} {token}", self.nodes[node].config.id));
-        let fact = checkpoint.map_or(RuntimeFact::Stopped, RuntimeFact::Checkpointed);
-        self.feed_ledger(node, LedgerInput::Runtime { replica, token, fact })
-    }
-
-    /// Checks whether the guard's lease has expired. If so, schedules the kill within the margin that leases
-    /// allow for.
-    fn guard_fires(&mut self, node: usize, boot: u64) -> Result<(), Violation> {
-        let now = self.read_clock(node);
-        if self.nodes[node].boot == boot && !self.nodes[node].runtime.lease_holds(now) {
-            let delay = self.rng.u64(0..400_000);
-            self.after(delay, Event::GuardKills { node, boot });
-        }
-        Ok(())
-    }
-
-    fn guard_kills(&mut self, node: usize, boot: u64) -> Result<(), Violation> {
-        let now = self.read_clock(node);
-        if self.nodes[node].boot != boot || self.nodes[node].runtime.lease_holds(now) {
-            return Ok(());
-        }
-        for (replica, token) in self.nodes[node].runtime.kill_fenced() {
-            self.counts.guard_kills += 1;
-            self.log.line(self.now, format_args!("{:?} guard kills {replica}", self.nodes[node].config.id));
-            self.feed_ledger(node, LedgerInput::Runtime { replica, token, fact: RuntimeFact::Fenced })?;
+            self.checkpoints.check_checkpoint(replica, *token, spec.checkpoint.as_ref(), exemption)?;
         }
         Ok(())
     }
@@ -522,8 +460,7 @@ impl World {
 }
 
 fn cluster_name(cluster: u32) -> ClusterName {
-    let name = ["east", "west", "north"][cluster as usize];
-    ClusterName::new(name).unwrap_or_else(|_| unreachable!("a literal RFC 1123 label"))
+    plain::label(["east", "west", "north"][cluster as usize])
 }
 
 fn elector_host(config: ElectorConfig, founds: bool) -> ElectorHost {
@@ -558,14 +495,5 @@ fn node_host(number: u32, cluster: u32, lease: LeaseConfig, rng: &mut fastrand::
         tick_at: None,
         reported_commits: std::collections::BTreeSet::new(),
         known_term: Term::default(),
-    }
-}
-
-impl World {
-    /// Drops the messages in flight from and to `member`.
-    pub(crate) fn drop_messages_of(&mut self, member: MemberId) {
-        self.queue.retain(
-            |event| !matches!(**event, Event::Deliver { from, to, .. } if [from, to].contains(&member)),
-        );
     }
 }

@@ -25,6 +25,7 @@ use codeco_protocol::units::{BootTime, Bytes, WallTime};
 use codeco_protocol::usage::{ServiceKey, UsageProfile};
 
 use crate::generator::Dice;
+use crate::places::Scene;
 use beliefs::Belief;
 use node::LearningNode;
 pub(crate) use node::{Agent, is_eviction};
@@ -46,6 +47,13 @@ pub(crate) struct Moment {
     pub(crate) wall: WallTime,
     /// True until the faults and orders end.
     pub(crate) is_eventful: bool,
+}
+
+impl Moment {
+    pub(crate) fn on(host: usize, scene: &impl Scene) -> Self {
+        let is_eventful = scene.are_faults_active();
+        Self { now: scene.now(), clock: scene.clock(host), wall: scene.wall_of(host), is_eventful }
+    }
 }
 
 /// A core that is given profiles.

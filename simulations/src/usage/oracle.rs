@@ -15,6 +15,7 @@ use codeco_protocol::workload::{Workload, WorkloadSpec};
 
 use crate::engine::invariant::{Invariant, Violation, check};
 use crate::generator::{Drawn, Sight};
+use crate::oracles::Observation;
 use crate::places::{Room, Scene, beyond_promises};
 
 /// Time within which a lead has heard of a resize. Promises follow use, so they may change in a fleet at rest.
@@ -104,15 +105,19 @@ impl PromiseOracle {
         }
     }
 
-    /// Checks a record of the ledger on `host`, which `ledger` has already applied.
-    pub(crate) fn check_ledger_record(
+    /// Checks the promise of each commit, after its ledger has applied it, and the moves of leaders.
+    pub(crate) fn observe(
         &mut self,
-        now: u64,
-        (host, ledger): (usize, Option<&Ledger>),
-        record: &LedgerRecord,
+        scene: &impl Scene,
+        seen: Observation<'_>,
         drawn: &mut Drawn,
     ) -> Result<(), Violation> {
-        let LedgerRecord::Committed { replica, token, spec } = record else { return Ok(()) };
+        let Observation::LedgerRecord { host, record: LedgerRecord::Committed { replica, token, spec } } =
+            seen
+        else {
+            return self.check_move(seen, drawn);
+        };
+        let now = scene.now();
         check_consent(replica, spec)?;
         let promise = Use::of(&spec.resources);
         if let Some((_, before)) = self.copies.insert((replica.clone(), *token), (spec.admission(), promise))
@@ -132,7 +137,7 @@ impl PromiseOracle {
             let beyond = beyond_promises(ledger.entries().map(|(_, entry)| entry));
             beyond.beyond(Use::of(&ledger.free())) != Use::default()
         };
-        if ledger.is_some_and(is_overbooked) {
+        if scene.node(host).and_then(|node| node.ledger).is_some_and(is_overbooked) {
             drawn.count_sight(Sight::PlacedBeyondRequests);
         }
         let word = self.words.get(&host);
@@ -178,7 +183,8 @@ impl PromiseOracle {
     }
 
     /// Checks that a lead moves a copy for its use only with consent.
-    pub(crate) fn check_lead_note(&mut self, note: &LeadNote, drawn: &mut Drawn) -> Result<(), Violation> {
+    fn check_move(&mut self, seen: Observation<'_>, drawn: &mut Drawn) -> Result<(), Violation> {
+        let Observation::LeadNote { note, .. } = seen else { return Ok(()) };
         if let LeadNote::Overlaps(replica, _, token) = note {
             self.outgoing.insert(replica.clone(), *token);
         }

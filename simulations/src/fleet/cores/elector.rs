@@ -12,13 +12,13 @@ use codeco_protocol::messages::ControlMessage;
 use codeco_protocol::units::{Micros, WallTime};
 
 use super::super::disks::SyncOutcome;
-use super::super::invariants::{BrakeOracle, NodeReportSummary, check_links};
+use super::super::invariants::{BrakeOracle, NodeReportSummary};
 use super::super::machine::Machine;
 use super::super::world::{Core, Event, World};
 use super::StepExtent;
 use crate::engine::invariant::Violation;
 use crate::operations::Environment;
-use crate::oracles::{Observation, check_one_lead};
+use crate::oracles::{Observation, check_links, check_one_lead};
 use crate::places::Scene;
 
 /// Interval at which a lead publishes the non-urgent facts about its cluster.
@@ -125,7 +125,6 @@ impl World {
                 self.counts.handed_back += u64::from(matches!(record, LeadRecord::HandedBack { .. }));
                 self.observe(Observation::LeadRecord { host, record })?;
             }
-            self.check_journalled_mandate(&record)?;
             self.machines[host].disk.election.records.push(record);
         }
         match self.sync(host, Core::Elector, step, wrote) {
@@ -272,9 +271,6 @@ impl World {
     fn on_lead_note(&mut self, host: usize, note: &LeadNote) -> Result<(), Violation> {
         let cluster = self.machines[host].cluster().unwrap_or(0);
         self.observe(Observation::LeadNote { host, note })?;
-        if let Some(learning) = &mut self.learning {
-            learning.oracle.check_lead_note(note, &mut self.shared.drawn)?;
-        }
         match note {
             LeadNote::TermStarted(term) => {
                 let knows_nodes = self.machines[host]

@@ -9,14 +9,13 @@ use codeco_protocol::messages::{ControlMessage, NodeFacts};
 use codeco_protocol::units::{BootTime, MilliCpu};
 
 use super::super::disks::SyncOutcome;
-use super::super::invariants::{check_promises, check_reservations};
 use super::super::machine::Machine;
 use super::super::planted::PlantedDefect;
 use super::super::world::{Core, Event, World};
 use super::StepExtent;
 use crate::engine::invariant::Violation;
-use crate::operations::Environment;
-use crate::oracles::Observation;
+use crate::operations::{Environment, ProcessEvent, processes};
+use crate::oracles::{Observation, check_promises, check_reservations};
 
 /// Time after a pause, in microseconds, during which a process may still have overdue work.
 const PAUSE_GRACE: u64 = 200_000;
@@ -72,7 +71,6 @@ impl World {
         for record in records {
             self.observe(Observation::LedgerRecord { host, record: &record })?;
             self.oracles.closed.on_ledger_record(self.now, host, &record);
-            self.check_promise(host, &record)?;
             self.note_ledger_record(host, &record);
             self.machines[host].disk.ledger.records.push(record);
         }
@@ -117,17 +115,27 @@ impl World {
                     {
                         node.reported_commits.insert((replica.clone(), *token));
                     }
-                    if let Some(learning) = &mut self.learning {
+                    if let Some(learning) = &mut self.shared.learning {
                         learning.oracle.note_message(self.now, host, &message);
                     }
                     let message = self.inflate_capacity(host, message);
                     messages.extend(self.machine(to).map(|to| (to, message)));
                 }
-                LedgerOutput::Start(workload) => self.start_workload(host, workload),
-                LedgerOutput::Stop { replica, token } => self.stop_workload(host, replica, token)?,
+                LedgerOutput::Start(workload) => {
+                    if let Some(id) = self.runtime(host).and_then(|runtime| runtime.start(workload)) {
+                        self.schedule(1_000..200_000, host, ProcessEvent::Starts(id));
+                    }
+                }
+                LedgerOutput::Stop { replica, token } => {
+                    processes::check_stop(self, host, &replica, token)?;
+                    if let Some(runs) = self.runtime(host).and_then(|runtime| runtime.stop(&replica, token)) {
+                        let delay = if runs { 1_000..1_000_000 } else { 1_000..20_000 };
+                        self.schedule(delay, host, ProcessEvent::Stops(Box::new((replica, token))));
+                    }
+                }
                 LedgerOutput::Resize(workload) => {
-                    if let Some(node) = &mut self.machines[host].node {
-                        node.runtime.resize(&workload);
+                    if let Some(runtime) = self.runtime(host) {
+                        runtime.resize(&workload);
                     }
                 }
                 // No simulated node says that it pulls images.
@@ -229,7 +237,7 @@ impl World {
         node.runtime.extend_lease(until);
         // Without a `fence` copy there is nothing to guard.
         if node.runtime.has_fenced() {
-            self.queue.push(when, Event::GuardFires { host, boot });
+            self.queue.push(when, Event::Process { host, boot, event: ProcessEvent::GuardFires });
         }
     }
 }

@@ -23,11 +23,7 @@ impl World {
         settled::require_none(self.unconverged_members())?;
         if self.draws_manifests() {
             self.check_words_are_followed()?;
-            settled::check_manifests(self, &self.shared.oracles, QUIET_FOR)?;
-            return self
-                .learning
-                .as_ref()
-                .map_or(Ok(()), |it| it.oracle.check_known_promises(self.now, self));
+            return settled::check_manifests(self, &self.shared, QUIET_FOR);
         }
         settled::require_none(settled::unsettled_workload(self, |app, service, replica, copies| {
             self.waits_for_room(app, service, replica, copies)

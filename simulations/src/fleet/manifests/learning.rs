@@ -1,12 +1,10 @@
 //! Learning in a fleet: the shell between [`Learning`] and the cores. A `host` is the index of a machine.
 
-use codeco_placement::election::elector::{ElectionRecord, ElectorInput, Entry};
-use codeco_placement::ledger::LedgerRecord;
+use codeco_placement::election::elector::ElectorInput;
 
 use super::super::world::World;
 use super::orders::NAMES;
 use crate::engine::invariant::Violation;
-use crate::places::Scene;
 use crate::usage;
 use crate::usage::{Agent, Learning, Moment, Reader};
 
@@ -17,24 +15,19 @@ impl World {
             node.capacity.memory = usage::draw_memory(&mut rng);
         }
         // Amid faults, a lead may miss a node's word for any time.
-        self.learning = Some(Learning::draw(&NAMES, u64::MAX, rng));
+        self.shared.learning = Some(Learning::draw(&NAMES, u64::MAX, rng));
     }
 
     /// Lets a node measure its copies, and gives the lead and the home of a machine their profiles.
     pub(super) fn learn(&mut self, host: usize) -> Result<(), Violation> {
-        if self.learning.is_none() {
+        if self.shared.learning.is_none() {
             return Ok(());
         }
-        let moment = Moment {
-            now: self.now,
-            clock: self.read_clock(host),
-            wall: self.wall_of(host),
-            is_eventful: self.faults_active,
-        };
+        let moment = Moment::on(host, self);
         self.tend_copies(host, moment)?;
         let machine = &mut self.machines[host];
         let process = machine.process.as_mut().filter(|_| machine.paused_until <= self.now);
-        let (Some(learning), Some(process)) = (&mut self.learning, process) else { return Ok(()) };
+        let (Some(learning), Some(process)) = (&mut self.shared.learning, process) else { return Ok(()) };
         if let Some(home) = process.home.as_mut().filter(|home| home.apps().next().is_some())
             && let Some(profiles) = learning.profiles_for(Reader::Home(host), machine.life, moment)
         {
@@ -49,7 +42,7 @@ impl World {
     fn tend_copies(&mut self, host: usize, moment: Moment) -> Result<(), Violation> {
         let machine = &mut self.machines[host];
         let node = machine.node.as_mut().filter(|_| machine.paused_until <= self.now);
-        let (Some(learning), Some(node)) = (&mut self.learning, node) else { return Ok(()) };
+        let (Some(learning), Some(node)) = (&mut self.shared.learning, node) else { return Ok(()) };
         let ledger = machine.process.as_ref().and_then(|process| process.ledger.as_ref());
         let agent = ledger.map(|ledger| Agent { ledger, life: machine.life });
         for input in learning.tend(host, agent, &mut node.runtime, moment, &mut self.shared.drawn)? {
@@ -57,22 +50,5 @@ impl World {
             self.feed_ledger(host, input)?;
         }
         Ok(())
-    }
-
-    /// Checks the promise in a record of a ledger.
-    pub(crate) fn check_promise(&mut self, host: usize, record: &LedgerRecord) -> Result<(), Violation> {
-        let Some(learning) = &mut self.learning else { return Ok(()) };
-        let ledger = self.machines[host].process.as_ref().and_then(|process| process.ledger.as_ref());
-        learning.oracle.check_ledger_record(self.now, (host, ledger), record, &mut self.shared.drawn)
-    }
-
-    /// Checks the request in a record of an elector.
-    pub(crate) fn check_journalled_mandate(&self, record: &ElectionRecord) -> Result<(), Violation> {
-        match record {
-            ElectionRecord::Appended { entry: Entry::Lead(record), .. } if self.learning.is_some() => {
-                usage::check_mandate(record)
-            }
-            _ => Ok(()),
-        }
     }
 }

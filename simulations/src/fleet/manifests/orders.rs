@@ -9,7 +9,6 @@ use codeco_placement::election::elector::ElectorInput;
 use codeco_placement::home::Home;
 use codeco_placement::lead::Lead;
 use codeco_protocol::api::{FleetRules, WINDOW_LABEL};
-use codeco_protocol::ids::AppUid;
 use codeco_protocol::units::WallTime;
 use fastrand::Rng;
 
@@ -17,7 +16,7 @@ use super::super::machine::machine_of;
 use super::super::world::{Event, World};
 use super::every_home::HomeOrder;
 use crate::engine::invariant::Violation;
-use crate::generator::{Dice, Order, sites};
+use crate::generator::{Dice, Order, plain, sites};
 use crate::operations::{Effect, Environment, Target, give_any, give_common, leaders, requests};
 use crate::places::Scene;
 
@@ -61,7 +60,7 @@ impl World {
         let (Some(name), true) = (rng.choice(free), self.is_home_idle(home)) else { return Ok(Effect::Void) };
         self.apps_created += 1;
         self.counts.applied += 1;
-        let uid = AppUid(u128::from(0xa000_0000 + self.apps_created) << 96);
+        let uid = plain::uid(self.apps_created);
         let manifest = self.shared.setup.generator.manifest(name, rng);
         self.put_home_to_use(home)?;
         self.apply_target(&Target { home, uid, manifest }, &[])
@@ -221,7 +220,7 @@ impl World {
                 self.give_word(0, cluster, HomeOrder::Drain)?;
             }
             for cluster in 0..self.clusters.len() {
-                let mut labels = self.cluster_labels(cluster);
+                let mut labels = self.declared_labels(cluster);
                 if labels.remove(WINDOW_LABEL).is_some() {
                     self.relabel(cluster, &labels)?;
                 }

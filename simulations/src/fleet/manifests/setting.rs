@@ -52,12 +52,6 @@ impl World {
         }
     }
 
-    /// Returns the labels that a cluster's agents declare, before the rules correct them.
-    pub(crate) fn cluster_labels(&self, cluster: usize) -> BTreeMap<String, String> {
-        let node = self.machines[self.nodes_of(cluster).start].node.iter();
-        node.flat_map(|node| node.cluster_labels.iter().cloned()).collect()
-    }
-
     pub(super) fn set_cluster_labels(&mut self, cluster: usize, labels: &BTreeMap<String, String>) {
         for host in self.nodes_of(cluster) {
             if let Some(node) = &mut self.machines[host].node {

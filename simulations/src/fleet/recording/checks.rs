@@ -104,7 +104,7 @@ pub(super) fn invariants(world: &World, violated: Option<Invariant>) -> Vec<Inva
     let applies = |scope| match scope {
         Scope::Always => true,
         Scope::Manifests => world.draws_manifests(),
-        Scope::Learning => world.learning.is_some(),
+        Scope::Learning => world.shared.learning.is_some(),
         Scope::Scaling => world.shared.setup.ranges.is_some(),
         Scope::Forbidding => !world.scenario.ends.never.is_empty(),
         Scope::Judged => !world.scenario.kpis.is_empty(),

@@ -1,12 +1,10 @@
 //! Learning in a schedule: the shell between [`Learning`] and the cores.
 
 use codeco_placement::election::elector::ElectorInput;
-use codeco_placement::lead::LeadNote;
 
 use super::orders::NAMES;
 use crate::engine::invariant::Violation;
 use crate::operations::{Environment, Weather};
-use crate::places::Scene;
 use crate::schedules::environment::{FIRST_HOME, SECOND_HOME};
 use crate::schedules::event::Event;
 use crate::schedules::world::World;
@@ -24,17 +22,8 @@ impl World {
             host.capacity.memory = usage::draw_memory(&mut rng);
         }
         let heard_within = if self.shared.setup.weather == Weather::Storm { u64::MAX } else { HEARD_WITHIN };
-        self.learning = Some(Learning::draw(&NAMES, heard_within, rng));
+        self.shared.learning = Some(Learning::draw(&NAMES, heard_within, rng));
         self.after(usage::PERIOD, Event::Learn);
-    }
-
-    fn moment_of(&self, machine: usize) -> Moment {
-        Moment {
-            now: self.now,
-            clock: self.read_clock(machine),
-            wall: self.wall_of(machine),
-            is_eventful: self.faults_active,
-        }
     }
 
     /// Lets every node measure its copies, and gives the leads and homes their profiles.
@@ -44,8 +33,8 @@ impl World {
             self.tend_copies(node)?;
             self.tell_weeks(node)?;
         }
-        let moment = self.moment_of(self.home_machine());
-        let Some(learning) = &mut self.learning else { return Ok(()) };
+        let moment = Moment::on(self.home_machine(), self);
+        let Some(learning) = &mut self.shared.learning else { return Ok(()) };
         let first = self.home.home.as_mut().map(|home| (FIRST_HOME, home, self.home.life));
         let second = self.peer.as_mut().map(|peer| (SECOND_HOME, &mut peer.home, 0));
         for (seat, home, life) in first.into_iter().chain(second) {
@@ -57,8 +46,8 @@ impl World {
     }
 
     fn tend_copies(&mut self, node: usize) -> Result<(), Violation> {
-        let moment = self.moment_of(node);
-        let Some(learning) = &mut self.learning else { return Ok(()) };
+        let moment = Moment::on(node, self);
+        let Some(learning) = &mut self.shared.learning else { return Ok(()) };
         let host = &mut self.nodes[node];
         let agent = host.ledger.as_ref().map(|ledger| Agent { ledger, life: host.life });
         let inputs = learning.tend(node, agent, &mut host.runtime, moment, &mut self.shared.drawn)?;
@@ -73,23 +62,14 @@ impl World {
     }
 
     fn tell_weeks(&mut self, node: usize) -> Result<(), Violation> {
-        let moment = self.moment_of(node);
+        let moment = Moment::on(node, self);
         let host = &self.electors[node];
         let is_lead = host.elector.as_ref().is_some_and(|elector| elector.elected_lead().is_some());
-        let learning = self.learning.as_mut().filter(|_| is_lead);
+        let learning = self.shared.learning.as_mut().filter(|_| is_lead);
         let Some(weeks) = learning.and_then(|learning| learning.weeks_for(node, host.life, moment)) else {
             return Ok(());
         };
         self.log.line(self.now, format_args!("lead {:?} expects {weeks:?}", self.nodes[node].config.id));
         self.feed_elector(node, ElectorInput::Weeks(weeks))
-    }
-
-    /// Checks a lead's event. A move for use is no part of the change that may be watched meanwhile.
-    pub(crate) fn check_move_for_use(&mut self, note: &LeadNote) -> Result<(), Violation> {
-        if matches!(note, LeadNote::Outgrown(..)) {
-            self.note_disturbance();
-        }
-        let Some(learning) = &mut self.learning else { return Ok(()) };
-        learning.oracle.check_lead_note(note, &mut self.shared.drawn)
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use codeco_placement::ledger::Maintenance;
 use codeco_protocol::api::{FleetRules, WINDOW_LABEL};
-use codeco_protocol::ids::{AppUid, ServiceName};
+use codeco_protocol::ids::ServiceName;
 
 use crate::engine::invariant::Violation;
 use crate::generator;
@@ -147,7 +147,7 @@ impl World {
             return Ok(Effect::Void);
         }
         self.setting.apps_created += 1;
-        let uid = AppUid(u128::from(0xa000_0000 + self.setting.apps_created) << 96);
+        let uid = generator::plain::uid(self.setting.apps_created);
 
         let mut manifest = self.shared.setup.generator.manifest(name, &mut self.rng);
         for _ in 0..MANIFESTS_MAX {

@@ -36,7 +36,7 @@ pub(crate) struct Setting {
     pub(super) steps_taken: usize,
     /// The time by which the habit prolongs the orders.
     pub(crate) extra_time: u64,
-    pub(super) apps_created: u32,
+    pub(crate) apps_created: u32,
     /// The labels of each cluster, before the rules correct them.
     pub(crate) cluster_labels: Vec<BTreeMap<String, String>>,
     /// The devices and streams, if the fleet has classes of them.
@@ -141,10 +141,7 @@ impl World {
             let Some(cluster) = self.clusters.iter().position(|host| host.name == facts.name) else {
                 continue;
             };
-            facts.labels = self.setting.cluster_labels[cluster].clone();
-            if let Some(rules) = &self.shared.setup.rules {
-                rules.correct_labels(&facts.name, &mut facts.labels);
-            }
+            facts.labels = self.labels_of(cluster);
             facts.carbon = Some(Arc::new(CarbonForecast::constant([600, 300, 50][cluster % 3])));
         }
     }
