@@ -139,6 +139,7 @@ fn schedules_with_manifests_of_regression_seeds_keep_invariants() {
         5_670,
         6_003_285,
         6_005_972,
+        7_007_501,
         9_401_128,
         9_403_181,
         83_000_771,

@@ -339,7 +339,10 @@ impl Home {
         let is_changing = held.rolling.is_some() || held.withdrawn_at.is_some() || held.follows_source();
         held.in_place.handle_digest(report.order.0, report.in_place_digest);
         let lacks_update = held.in_place.handle_report(report.in_place, in_place);
-        held.ask_again = if is_changing || awaits_offer || lacks_update {
+        held.ask_again = if held.ask_again == BootTime(0) {
+            // The home has news for the lead, which the offer that this report answers did not carry.
+            BootTime(0)
+        } else if is_changing || awaits_offer || lacks_update {
             now + ASK_SOON
         } else if is_available(report.run) {
             next_poll

@@ -543,3 +543,11 @@ fn stuck_copy_gives_way_against_the_reconnect_policy_only_if_it_blocks_a_change_
         }
     }
 }
+
+#[test]
+fn answer_to_an_earlier_offer_does_not_postpone_news_for_the_leader() {
+    let mut fixture = in_the_east(PartitionPolicy::Autonomous, OnReconnect::KeepOriginal);
+    fixture.home.mandate_mut(&replica(0), MandateId(1)).unwrap().ask_again = BootTime(0);
+    let sent = [fixture.report_ready(EAST, 1, 1), fixture.advance(Micros::from_secs(1))].concat();
+    assert_eq!(offers(&sent).len(), 1);
+}
