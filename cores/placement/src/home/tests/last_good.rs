@@ -75,3 +75,16 @@ fn replica_whose_update_was_declined_gets_the_last_good_version_there() {
     fleet.run(40);
     assert_eq!(fleet.versions().iter().filter(|version| **version == 2).count(), 1, "{:?}", fleet.versions());
 }
+
+#[test]
+fn new_copy_in_a_spared_cluster_does_not_let_a_second_replica_take_the_version() {
+    let spared = "replicas: 3, overrides: [{clusters: [edge-1], containers: [{name: c, image: v9}]}]";
+    let mut fleet = Fleet::running(3, manifest(1, spared));
+    fleet.run(12);
+    fleet.full = vec![0];
+    fleet.apply(manifest(2, spared));
+    fleet.change(1, |held| held.generation = 2);
+    fleet.set_phase(2, 1, RunPhase::Starting);
+    fleet.run(2);
+    assert_eq!(fleet.versions(), [1, 9, 1]);
+}
