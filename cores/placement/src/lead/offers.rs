@@ -252,8 +252,13 @@ impl Lead {
             || matches!(mandate.stage, Stage::Held(_) | Stage::Committing(_));
         // The successor of a lost copy keeps the old version, unless that fits nowhere or the job has
         // finished.
-        let replaces_lost_copy = mandate.search.cause.keeps_its_version()
-            && !mandate.search.unplaceable_reported
+        let search = &mandate.search;
+        // One rejection, such as an eviction, does not show that the old version cannot run.
+        let is_retried = search.cause == Cause::Rejected
+            && search.rejections == 1
+            && search.idle_since.is_none_or(|since| now.since(since) < self.config.hand_back_after);
+        let replaces_lost_copy = (is_retried
+            || (search.cause.keeps_its_version() && !search.unplaceable_reported))
             && !mandate.needs_no_copy();
         let is_permitted =
             replace != ReplacePolicy::Keep || only_orders_runs(&offer.spec, mandate.spec.generation);

@@ -199,9 +199,13 @@ fn old_copy_still_counts_as_ready_after_its_successor_is_refused() {
 }
 
 #[test]
-fn successor_of_a_rejected_copy_takes_a_new_version_without_permission() {
+fn replica_takes_a_new_version_without_permission_only_after_a_second_rejection() {
     let (mut harness, token) = serving(fence(1));
-    harness.send_closed(N1, token, ClosedReason::Rejected(Rejection::Other("no image".into())));
+    let sent = harness.send_closed(N1, token, ClosedReason::Rejected("evicted".into()));
+    offer_spec(&mut harness, fence(2), ReplacePolicy::Keep);
+    assert_eq!(mandate(&harness).spec.generation, 1);
+    let token = commit(&mut harness, &sent);
+    harness.send_closed(N2, token, ClosedReason::Rejected(Rejection::Other("no image".into())));
     offer_spec(&mut harness, fence(2), ReplacePolicy::Keep);
     assert_eq!(mandate(&harness).spec.generation, 2);
 }
