@@ -36,6 +36,10 @@ impl Data {
             Observation::HomeRecord { record: HomeRecord::Applied { spec, .. }, .. } => {
                 self.last_ready.retain(|place, _| place.outlasts(spec));
             }
+            Observation::HomeRecord { record: HomeRecord::Reconciled { replica, keep }, .. } => {
+                self.last_ready
+                    .retain(|_, (_, copy)| copy.replica != *replica || copy.token.mandate == *keep);
+            }
             // A version without volumes may go anywhere, and a later one with volumes begins there.
             Observation::HomeRecord { record: HomeRecord::Mandated { replica, .. }, .. }
                 if scene.service_of(replica).is_some_and(|service| !has_data(&service.spec)) =>
@@ -93,8 +97,7 @@ impl Data {
         let is_stray = history.is_given_up(host, copy) && last.token > copy.token;
         let exemption = Exemption::GivenUp.when(is_stray).or(ownership.exemption(replica));
         let is_lost = history.is_declared_gone(last_host, &last)
-            || history.is_any_since(Fate::Lost, &last.replica, last.token.mandate)
-            || history.is(Fate::Dropped, &last.replica, last.token.mandate);
+            || history.is_any_since(Fate::Lost, &last.replica, last.token.mandate);
         if last_host != host && !is_stray {
             self.last_ready.remove(&place);
             if exemption.is_none() && !is_lost && !history.is_given_up(last_host, &last) {
