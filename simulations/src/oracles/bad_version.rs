@@ -106,6 +106,7 @@ impl BadVersion {
         let further = Place { spot: Spot::Index(u32::MAX), ..scene.place_of(host, &stopped.workload) };
         let can_overlap = !stopped.needs_lease()
             && !spec.pod_spec_json.contains("containerPort")
+            && spec.needs().is_empty()
             && scene.setup().weather == Weather::Calm
             && scene.can_run(host, app, service, &further);
         let is_last =
