@@ -155,12 +155,15 @@ pub(crate) trait Room: Scene {
             let others = node.ledger.into_iter().flat_map(Ledger::entries).filter(|(id, _)| !is_own(id));
             free.cpu = free.cpu.saturating_sub(beyond_promises(others.map(|(_, entry)| entry)).cpu);
         }
+        let runs_once = service.spec.is_job() && service.spec.schedule().is_none();
         let meets =
             |declared: Option<Level>, demanded| declared.unwrap_or_default().max(Level::Low) >= demanded;
         self.maintenance_of(host) == Some(Maintenance::Open)
             && !self.stays_drained(node.cluster)
             && self.is_selected(host, service)
             && self.workload_in(node.cluster, service).resources.fits_in(&free)
+            // A job that runs once keeps the overrides that it has begun with in a cluster.
+            && (!runs_once || app.requests_in(service, self.cluster_name(node.cluster).as_str()).fits_in(&free))
             && meets(node.config.traits.security, demands.security)
             && meets(node.config.traits.compliance, demands.compliance)
             && (!has_claim(&service.spec) || node.has_claim)
