@@ -56,7 +56,7 @@ impl World {
             Act::NewApp { lot } => self.new_app(&mut fastrand::Rng::with_seed(*lot)),
             Act::CutClusters { clusters, for_s } => {
                 let inside: Vec<usize> =
-                    clusters.iter().flat_map(|cluster| self.nodes_of(*cluster)).collect();
+                    clusters.iter().flat_map(|cluster| self.hosts_of(*cluster)).collect();
                 self.cut_off(&inside, micros(*for_s));
                 Ok(())
             }
@@ -75,13 +75,13 @@ impl World {
             Act::ClusterLost { .. } => Ok(()),
             Act::CutShare { percent, for_s, lot } => {
                 let clusters = self.share_of_clusters(*percent, *lot).into_iter();
-                let inside: Vec<usize> = clusters.flat_map(|cluster| self.nodes_of(cluster)).collect();
+                let inside: Vec<usize> = clusters.flat_map(|cluster| self.hosts_of(cluster)).collect();
                 self.cut_off(&inside, micros(*for_s));
                 Ok(())
             }
             Act::LoseClusters { percent, declared_after_s, lot } => {
                 for cluster in self.share_of_clusters(*percent, *lot) {
-                    self.nodes_of(cluster).try_for_each(|host| self.lose_machine(host))?;
+                    self.hosts_of(cluster).try_for_each(|host| self.lose_machine(host))?;
                     self.after(micros(*declared_after_s), Event::Act(Box::new(Act::ClusterLost { cluster })));
                 }
                 Ok(())
@@ -177,7 +177,7 @@ impl World {
                 Ok(())
             }
             FaultKind::CutCluster => {
-                let inside: Vec<usize> = self.nodes_of(cluster).collect();
+                let inside: Vec<usize> = self.hosts_of(cluster).collect();
                 self.cut_off(&inside, 2 * span);
                 Ok(())
             }
@@ -187,7 +187,7 @@ impl World {
                 Ok(())
             }
             FaultKind::Flap => {
-                let inside: Vec<usize> = self.nodes_of(cluster).collect();
+                let inside: Vec<usize> = self.hosts_of(cluster).collect();
                 self.flap(&inside, rng);
                 Ok(())
             }
@@ -195,7 +195,7 @@ impl World {
                 // Every message to these nodes arrives a second time, `lag` later. The lag exceeds a
                 // reservation's lifetime, so that attempts closed in the meantime are requested again.
                 let lag = rng.u64(1_500_000..10_000_000);
-                for host in self.nodes_of(cluster) {
+                for host in self.hosts_of(cluster) {
                     self.machines[host].echo = (self.now + span, lag);
                 }
                 Ok(())
@@ -212,7 +212,7 @@ impl World {
             FaultKind::HubCrash => Ok(()),
             FaultKind::RollingRestart => {
                 let pause = rng.u64(200_000..3_000_000);
-                for (index, machine) in self.nodes_of(cluster).enumerate() {
+                for (index, machine) in self.hosts_of(cluster).enumerate() {
                     let act = Act::Crash { machine, for_s: 0.3 };
                     self.after(pause * index as u64, Event::Act(Box::new(act)));
                 }
@@ -337,14 +337,14 @@ impl World {
     fn can_spare(&self, host: usize) -> bool {
         let Some(cluster) = self.machines[host].cluster() else { return false };
         let journals =
-            self.machines[self.nodes_of(cluster)].iter().map(|it| (it.id(), &it.disk.election.records[..]));
+            self.machines[self.hosts_of(cluster)].iter().map(|it| (it.id(), &it.disk.election.records[..]));
         leaders::can_spare(self.machines[host].id(), journals, self.scenario.fleet.nodes < 3)
     }
 
     /// An operator declares a cluster lost. If the cluster still runs copies, a replica may run twice.
     fn cluster_lost(&mut self, cluster: usize) -> Result<(), Violation> {
         let name = self.clusters[cluster].clone();
-        let nodes = self.machines[self.nodes_of(cluster)].iter().filter_map(|machine| machine.node.as_ref());
+        let nodes = self.machines[self.hosts_of(cluster)].iter().filter_map(|machine| machine.node.as_ref());
         for copy in nodes.flat_map(|node| node.runtime.processes()).map(|process| &process.workload) {
             self.shared.oracles.history.note_fates(
                 &copy.replica,
@@ -381,7 +381,7 @@ impl World {
         mut command: impl FnMut(&mut Home, BootTime, &mut Vec<HomeOutput>),
     ) -> Result<(), Violation> {
         for host in 0..self.machines.len() {
-            let now = self.read_clock(host);
+            let now = self.clock(host);
             let process = self.machines[host].process.as_mut().filter(|it| it.home_feed.fed_at.is_some());
             let Some(home) = process.and_then(|process| process.home.as_mut()) else { continue };
             let mut out = Vec::new();

@@ -12,6 +12,7 @@ use codeco_protocol::ids::{AppUid, MemberId};
 use super::machine::machine_of;
 use super::process::SimGossipState;
 use super::world::World;
+use crate::places::Scene;
 
 /// A hub tells all its applications to all members while their product is at most this.
 const APPS_TIMES_MEMBERS_MAX: usize = 65_536;
@@ -24,7 +25,7 @@ impl SimGossipState {
 
 impl World {
     fn send_direct(&mut self, host: usize, to: MemberId, update: DirectUpdate) {
-        let (now, peer) = (self.read_clock(host), machine_of(to));
+        let (now, peer) = (self.clock(host), machine_of(to));
         let Some(process) = &mut self.machines[host].process else { return };
         let has_news = update.replaces || !update.facts.is_empty();
         let Some(link) = process.links.get_mut(&peer).filter(|_| has_news) else { return };
@@ -34,7 +35,7 @@ impl World {
 
     /// Publishes facts about applications of which the process is the home or a keeper; `None` withdraws one.
     pub(super) fn publish_apps(&mut self, host: usize, changes: Vec<(AppUid, Option<AppFact>)>) {
-        let now = self.read_clock(host);
+        let now = self.clock(host);
         for (uid, fact) in changes {
             let Some(process) = &mut self.machines[host].process else { return };
             let (key, fact) = (FactKey::App(uid), fact.map(|fact| Fact::App(Box::new(fact))));

@@ -54,7 +54,7 @@ impl World {
         // The home is the first node of the named cluster (numbered from 1), or else the first machine.
         let host = match template.home {
             // If shrinking a failed scenario removed that cluster, use the last one.
-            Some(cluster) => self.nodes_of(cluster.min(self.clusters.len()) - 1).start,
+            Some(cluster) => self.hosts_of(cluster.min(self.clusters.len()) - 1).start,
             None => 0,
         };
         let to_violation = |error: String| Violation::of(Invariant::Panic, error);
@@ -63,7 +63,7 @@ impl World {
         let resolved = manifest.resolve(1).map_err(|errors| to_violation(format!("{errors:?}")))?;
         let spec = app_spec(resolved, &manifest, uid_of(app, instance));
         self.put_home_to_use(host)?;
-        let (now, wall) = (self.read_clock(host), self.wall());
+        let (now, wall) = (self.clock(host), self.wall());
         let mut out = Vec::new();
         let home = self.machines[host].process.as_mut().and_then(|process| process.home.as_mut());
         let applied = home.map(|home| home.apply(now, wall, spec, &mut out));

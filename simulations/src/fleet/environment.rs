@@ -12,6 +12,7 @@ use codeco_protocol::units::{BootTime, WallTime};
 use codeco_protocol::workload::{PartitionPolicy, Workload};
 use fastrand::Rng;
 
+use super::machine::machine_of;
 use super::world::{Event, World};
 use crate::engine::invariant::Violation;
 use crate::engine::runtime::Runtime;
@@ -25,7 +26,7 @@ impl Scene for World {
     }
 
     fn clock(&self, host: usize) -> BootTime {
-        self.read_clock(host)
+        self.machines[host].clock.read(self.now)
     }
 
     fn are_faults_active(&self) -> bool {
@@ -34,10 +35,6 @@ impl Scene for World {
 
     fn setup(&self) -> &Setup {
         &self.shared.setup
-    }
-
-    fn wall(&self) -> WallTime {
-        WallTime(self.started_at.0 + self.now / 1_000)
     }
 
     /// An agent tells its leader only of larger changes.
@@ -50,15 +47,16 @@ impl Scene for World {
     }
 
     fn host_of(&self, member: MemberId) -> Option<usize> {
-        self.machine(member)
+        Some(machine_of(member)).filter(|host| *host < self.machines.len())
     }
 
     fn hosts_of(&self, cluster: usize) -> Range<usize> {
-        self.nodes_of(cluster)
+        let first = self.scenario.fleet.hubs + cluster * self.scenario.fleet.nodes;
+        first..first + self.scenario.fleet.nodes
     }
 
     fn is_gone(&self, member: MemberId) -> bool {
-        self.machine(member).is_some_and(|host| self.machines[host].is_gone())
+        self.host_of(member).is_some_and(|host| self.machines[host].is_gone())
     }
 
     fn elector(&self, host: usize) -> Option<&Elector> {
@@ -114,7 +112,7 @@ impl Scene for World {
     }
 
     fn declared_labels(&self, cluster: usize) -> BTreeMap<String, String> {
-        let node = self.machines[self.nodes_of(cluster).start].node.iter();
+        let node = self.machines[self.hosts_of(cluster).start].node.iter();
         node.flat_map(|node| node.cluster_labels.iter().cloned()).collect()
     }
 
@@ -200,7 +198,7 @@ impl Environment for World {
         if !self.is_home_idle(host) {
             return Ok(None);
         }
-        let now = self.read_clock(host);
+        let now = self.clock(host);
         let home = self.machines[host].process.as_mut().and_then(|process| process.home.as_mut());
         let mut out = Vec::new();
         let answer = home.map(|home| command(home, now, &mut out));
@@ -220,7 +218,7 @@ impl Environment for World {
         if self.idle_lead(host).is_none() {
             return Ok(None);
         }
-        let now = self.read_clock(host);
+        let now = self.clock(host);
         let elector = self.machines[host].process.as_mut().and_then(|process| process.elector.as_mut());
         let mut out = Vec::new();
         let answer = elector.and_then(|elector| elector.command(now, &mut out, command));

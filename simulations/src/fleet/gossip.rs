@@ -14,6 +14,7 @@ use super::planted::PlantedDefect;
 use super::process::Link;
 use super::world::{Event, World};
 use crate::engine::invariant::{Invariant, Violation};
+use crate::places::Scene;
 
 /// Delay before resending data that hit a network cut.
 const RESEND: Backoff = Backoff { first: Micros::from_millis(60), max: Micros::from_secs(1) };
@@ -74,7 +75,7 @@ impl World {
 
     /// Handles a connection's send alarm: sends the pending gossip if the alarm is due.
     pub(crate) fn send_gossip(&mut self, host: usize, peer: usize, link_id: u64) {
-        let (now, clock) = (self.now, self.read_clock(host));
+        let (now, clock) = (self.now, self.clock(host));
         let Some(process) = &mut self.machines[host].process else { return };
         let Some(connection) = process.links.get_mut(&peer).filter(|connection| connection.id == link_id)
         else {
@@ -149,7 +150,7 @@ impl World {
         }
         connection.resend = 0;
         connection.received += 1;
-        let clock = self.read_clock(to);
+        let clock = self.clock(to);
         let Some(process) = &mut self.machines[to].process else { return Ok(()) };
         // Remember the change counters, to see afterwards what this message changed: any knowledge, the facts
         // of this cluster's members (`relayed`), or members' addresses (`roster`).
@@ -308,7 +309,7 @@ impl World {
     }
 
     pub(crate) fn publish_member(&mut self, host: usize) {
-        let now = self.read_clock(host);
+        let now = self.clock(host);
         let Some(process) = &mut self.machines[host].process else { return };
         let fact = Fact::Member(Box::new(process.fact.clone()));
         if process.knowledge.publish_fact(now, &FactKey::Member, fact) {

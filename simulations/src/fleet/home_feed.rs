@@ -71,7 +71,7 @@ impl World {
 
     /// Feeds a home the current clusters and keepers, and the changes of other members.
     pub(super) fn inform_home(&mut self, host: usize) -> Result<(), Violation> {
-        let (now, clock, wall) = (self.now, self.read_clock(host), self.wall_of(host));
+        let (now, clock, wall) = (self.now, self.clock(host), self.wall_of(host));
         let Some(process) = &mut self.machines[host].process else { return Ok(()) };
         process.home_feed.fed_at = Some(now);
         // The changes are read against what the home has, so they cannot wait in its queue.
@@ -116,7 +116,7 @@ impl World {
     /// Returns the nodes that a process believes to be alive, with the facts that they report.
     pub(super) fn reported_nodes(&self, host: usize) -> Vec<ReportedNode> {
         let Some(process) = &self.machines[host].process else { return Vec::new() };
-        let own = process.knowledge.own_view(self.read_clock(host));
+        let own = process.knowledge.own_view(self.clock(host));
         let is_alive = |view: &&View| {
             matches!(process.ring.liveness(view.identity.id), Some(Liveness::Alive | Liveness::Suspect))
         };

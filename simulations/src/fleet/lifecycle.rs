@@ -33,7 +33,7 @@ impl World {
 
     /// Kills a machine's process and restarts it after `downtime` microseconds.
     pub(crate) fn crash_for(&mut self, host: usize, downtime: u64) -> Result<(), Violation> {
-        let clock = self.read_clock(host);
+        let clock = self.clock(host);
         if self.machines[host].process.is_none() {
             return Ok(());
         }
@@ -97,7 +97,7 @@ impl World {
             self.queue.push(when, Event::Start { host, life });
             return Ok(());
         }
-        let (now, clock) = (self.now, self.read_clock(host));
+        let (now, clock) = (self.now, self.clock(host));
         let seed = self.rng.u64(..);
         let machine = &self.machines[host];
         // The start time serves as the number of this life, so a later life has a higher one.
@@ -185,7 +185,7 @@ impl World {
         if self.draws_manifests() {
             self.set_boot_time(host);
         }
-        let now = self.read_clock(host);
+        let now = self.clock(host);
         let fresh = Incarnation(u128::from(self.rng.u32(..)) << 96);
         let first_nonce = self.rng.u64(..);
         let machine = &mut self.machines[host];

@@ -17,6 +17,7 @@ use super::world::{Event, World};
 use crate::engine::alarm::Alarm;
 use crate::engine::invariant::Violation;
 use crate::engine::probes::{ProbeLane, RESET_DELAY};
+use crate::places::Scene;
 
 /// Timeout of an unanswered dial.
 const DIAL_TIMEOUT: u64 = 5_000_000;
@@ -49,7 +50,7 @@ impl World {
 
     /// Feeds the ring one input, and schedules its next tick.
     pub(crate) fn feed_ring(&mut self, host: usize, input: MembershipInput) -> Result<(), Violation> {
-        let now = self.read_clock(host);
+        let now = self.clock(host);
         let machine = &mut self.machines[host];
         let Some(process) = &mut machine.process else { return Ok(()) };
         let mut out = Vec::new();
@@ -75,7 +76,7 @@ impl World {
             MembershipOutput::Send { to, probe } => self.send_probe(host, machine_of(to), probe),
             MembershipOutput::SendRumor { to, rumor } => {
                 let peer = machine_of(to);
-                let now = self.read_clock(host);
+                let now = self.clock(host);
                 let Some(process) = &mut self.machines[host].process else { return Ok(()) };
                 if let Some(link) = process.links.get_mut(&peer) {
                     link.sender.handle(now, Outgoing::Rumor(rumor), &process.knowledge);
@@ -238,7 +239,7 @@ impl World {
         for (host, peer) in [(from, to), (to, from)] {
             self.traffic.handshake(&mut self.sent[host]);
             let identity = self.machines[peer].identity.clone();
-            let now = self.read_clock(host);
+            let now = self.clock(host);
             let in_same_cluster =
                 |a: &Identity, b: &Identity| a.cluster().is_some() && a.cluster() == b.cluster();
             let same_cluster = in_same_cluster(&identity, &self.machines[host].identity);

@@ -18,6 +18,7 @@ use super::net::Net;
 use super::process::{Link, interval_since_change};
 use super::world::{Event, World};
 use crate::engine::invariant::Violation;
+use crate::places::Scene;
 
 /// Shortest interval between samples in microseconds, as in `codeco_actors::netma`.
 const SAMPLE_PAUSE: u64 = 250_000;
@@ -86,7 +87,7 @@ impl SimNetworkMonitor {
 impl World {
     /// Samples a process's connections and publishes changed measurements.
     pub(crate) fn measure(&mut self, host: usize) -> Result<(), Violation> {
-        let clock = self.read_clock(host);
+        let clock = self.clock(host);
         let (net, rng) = (&self.net, &mut self.rng);
         let Some(process) = &mut self.machines[host].process else { return Ok(()) };
         let Some(monitor) = &mut process.network_monitor else { return Ok(()) };

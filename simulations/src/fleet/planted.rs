@@ -14,6 +14,7 @@ use super::process::SimGossipState;
 use super::world::{Event, World};
 use crate::engine::invariant::Violation;
 use crate::engine::runtime::State;
+use crate::places::Scene;
 
 /// A planted defect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -91,7 +92,7 @@ impl World {
         if self.planted != Some(PlantedDefect::ClosedIsForgotten) {
             return;
         }
-        let now = self.read_clock(host);
+        let now = self.clock(host);
         let machine = &mut self.machines[host];
         let (Some(process), Some(node)) = (&mut machine.process, &mut machine.node) else { return };
         // Leave a ledger alone while it is down or syncing.
@@ -145,7 +146,7 @@ impl World {
     /// Plants `LeaseFromReceipt`: extends the guard's lease to a full duration from now.
     pub(crate) fn lease_from_receipt(&mut self, host: usize, duration: Micros) {
         if self.planted == Some(PlantedDefect::LeaseFromReceipt) {
-            let until = self.read_clock(host) + duration;
+            let until = self.clock(host) + duration;
             self.extend_lease(host, until);
         }
     }
@@ -187,7 +188,7 @@ impl World {
     }
 
     pub(crate) fn release_brake(&mut self, host: usize) -> Result<(), Violation> {
-        let now = self.read_clock(host);
+        let now = self.clock(host);
         let Some(elector) = self.machines[host].process.as_mut().and_then(|process| process.elector.as_mut())
         else {
             return Ok(());

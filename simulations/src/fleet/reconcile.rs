@@ -12,6 +12,7 @@ use super::machine::machine_of;
 use super::process::{Link, SimGossipState};
 use super::world::World;
 use crate::engine::invariant::Violation;
+use crate::places::Scene;
 
 /// Longest interval between reconciliations of a process that plans connections to other clusters.
 const INTERVAL_MAX: u64 = 8_000_000;
@@ -110,7 +111,7 @@ impl World {
 
     /// Decides which members of other clusters to dial and to let go.
     fn plan_sites(&mut self, host: usize) -> SitePlan {
-        let clock = self.read_clock(host);
+        let clock = self.clock(host);
         let Some(process) = &mut self.machines[host].process else { return SitePlan::default() };
         let SimGossipState { own, views, sites: Some(sites), sites_wanted, .. } = &mut process.knowledge
         else {

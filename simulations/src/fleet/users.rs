@@ -55,7 +55,7 @@ impl World {
         let service = rng.usize(0..spec.services.len());
         match choice {
             1 => {
-                let now = self.read_clock(host);
+                let now = self.clock(host);
                 let Some(home) = self.machines[host].process.as_mut().and_then(|p| p.home.as_mut()) else {
                     return Ok(());
                 };
@@ -96,7 +96,7 @@ impl World {
     }
 
     fn apply(&mut self, host: usize, spec: AppSpec) -> Result<(), Violation> {
-        let (now, wall) = (self.read_clock(host), self.wall());
+        let (now, wall) = (self.clock(host), self.wall());
         let name = spec.context.name.clone();
         let Some(home) = self.machines[host].process.as_mut().and_then(|process| process.home.as_mut())
         else {

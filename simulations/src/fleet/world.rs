@@ -14,13 +14,13 @@ use codeco_placement::lead::LeadConfig;
 use codeco_placement::ledger::{LedgerConfig, LedgerInput};
 use codeco_placement::rules::lease::LeaseConfig;
 use codeco_protocol::demands::NodeTraits;
-use codeco_protocol::ids::{ClusterName, Incarnation, MemberId, NodeName};
+use codeco_protocol::ids::{ClusterName, Incarnation, NodeName};
 use codeco_protocol::resources::Resources;
 use codeco_protocol::units::{BitsPerSecond, BootTime, Bytes, Micros, MilliCpu, MilliWatts, WallTime};
 
 use super::counts::Counts;
 use super::invariants::FleetOracles;
-use super::machine::{Disk, Machine, NodePart, machine_of, member_id};
+use super::machine::{Disk, Machine, NodePart, member_id};
 use super::manifests::Setting;
 use super::net::Net;
 use super::planted::PlantedDefect;
@@ -57,8 +57,6 @@ pub(crate) struct World {
     pub(crate) planted: Option<PlantedDefect>,
     pub(crate) rng: fastrand::Rng,
     pub(crate) now: u64,
-    /// The time of day at which the run has begun.
-    pub(crate) started_at: WallTime,
     pub(crate) queue: Queue<Event>,
     pub(crate) log: EventLog,
     pub(crate) net: Net,
@@ -132,7 +130,6 @@ impl World {
             planted,
             rng,
             now: 0,
-            started_at: WALL_START,
             queue: Queue::new(),
             log: EventLog::new(trace),
             ring,
@@ -153,7 +150,7 @@ impl World {
             traffic: super::traffic::TrafficMeter::default(),
             profiler: Profiler::default(),
             setting: Setting::default(),
-            shared: Shared::default(),
+            shared: Shared::new(WALL_START),
             operation_rng: fastrand::Rng::with_seed(seed),
         };
         if world.draws_manifests() {
@@ -167,10 +164,6 @@ impl World {
         self.queue.push(self.now + delay, event);
     }
 
-    pub(crate) fn read_clock(&self, host: usize) -> BootTime {
-        self.machines[host].clock.read(self.now)
-    }
-
     /// Returns the true time at which a machine's clock reads `when`, but no earlier than now.
     pub(crate) fn true_time_of(&self, host: usize, when: BootTime) -> u64 {
         self.machines[host].clock.true_time_of(when).max(self.now)
@@ -181,12 +174,6 @@ impl World {
             .iter()
             .enumerate()
             .filter_map(|(host, machine)| Some((host, machine, machine.node.as_ref()?)))
-    }
-
-    /// Returns the indices of a cluster's machines.
-    pub(crate) fn nodes_of(&self, cluster: usize) -> std::ops::Range<usize> {
-        let first = self.scenario.fleet.hubs + cluster * self.scenario.fleet.nodes;
-        first..first + self.scenario.fleet.nodes
     }
 
     /// Logs a line about a machine.
@@ -335,11 +322,6 @@ impl World {
             *timer = None;
         }
         due
-    }
-
-    /// Returns the machine of a member.
-    pub(crate) fn machine(&self, member: MemberId) -> Option<usize> {
-        Some(machine_of(member)).filter(|host| *host < self.machines.len())
     }
 }
 

@@ -49,6 +49,12 @@ pub(crate) struct Shared {
     pub(crate) learning: Option<Learning>,
 }
 
+impl Shared {
+    pub(crate) fn new(started_at: WallTime) -> Self {
+        Self { setup: Setup { started_at, ..Setup::default() }, ..Self::default() }
+    }
+}
+
 /// A world in which operations are carried out. The worlds differ in how a command reaches a core.
 pub(crate) trait Environment: Scene + Sized {
     /// True if a `fence` copy that stops leaves a checkpoint.

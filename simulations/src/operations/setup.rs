@@ -59,6 +59,7 @@ pub(crate) struct Setup {
     pub(crate) rules: Option<Arc<FleetRules>>,
     /// The error of each machine's wall clock that has one.
     pub(crate) clock_errors_ms: BTreeMap<usize, i64>,
+    pub(crate) started_at: WallTime,
     /// The last time for which a scheduled run is owed. It is set when the faults and operations end.
     pub(crate) ended_at: Option<WallTime>,
 }

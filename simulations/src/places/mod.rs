@@ -110,8 +110,6 @@ pub(crate) fn has_data(spec: &WorkloadSpec) -> bool {
 pub(crate) trait Scene {
     /// Returns the true time in microseconds.
     fn now(&self) -> u64;
-    /// Returns the time that a right wall clock shows.
-    fn wall(&self) -> WallTime;
     fn clock(&self, host: usize) -> BootTime;
     /// Returns the most by which a leader's time may differ from its machine's wall clock.
     fn clock_drift_ms(&self) -> u64;
@@ -199,6 +197,11 @@ pub(crate) trait Scene {
 
     fn assignment(&self, replica: &ReplicaId) -> Option<&HomeMandate> {
         assignment_of(self.home_of(replica.app)?.1, replica)
+    }
+
+    /// Returns the time that a right wall clock shows.
+    fn wall(&self) -> WallTime {
+        WallTime(self.setup().started_at.0 + self.now() / 1_000)
     }
 
     /// Returns the time that a machine's wall clock shows.

@@ -41,7 +41,7 @@ impl World {
             }
             _ => {}
         }
-        let now = self.read_clock(self.home_machine());
+        let now = self.clock(self.home_machine());
         // A schedule with a chore uses only two names, so that more requests change a running application.
         let name_count = if self.chores.kind.is_some() { 2 } else { NAMES.len() };
         let name: AppName = plain::label(NAMES[self.rng.usize(0..name_count)]);
@@ -130,7 +130,7 @@ impl World {
     }
 
     pub(crate) fn set_cluster_drained(&mut self, cluster: usize, drained: bool) -> Result<(), Violation> {
-        let now = self.read_clock(self.home_machine());
+        let now = self.clock(self.home_machine());
         let name = self.clusters[cluster].name.clone();
         let Some(home) = &mut self.home.home else { return Ok(()) };
         let mut out = Vec::new();

@@ -35,7 +35,7 @@ impl World {
         {
             self.note_in_run_list(node, &input);
         }
-        let now = self.read_clock(node);
+        let now = self.clock(node);
         let replayed = self.should_replay().then(|| input.clone());
         // A listing tells the ledger which copies already run. Those need not fit, so they skip the capacity
         // check.
@@ -165,7 +165,7 @@ impl World {
     }
 
     pub(crate) fn feed_elector(&mut self, node: usize, input: ElectorInput) -> Result<(), Violation> {
-        let now = self.read_clock(node);
+        let now = self.clock(node);
         let replayed = self.should_replay().then(|| input.clone());
         let Some(elector) = &mut self.electors[node].elector else { return Ok(()) };
         let mut out = Vec::new();
@@ -325,7 +325,7 @@ impl World {
     }
 
     pub(crate) fn feed_home(&mut self, input: HomeInput) -> Result<(), Violation> {
-        let now = self.read_clock(self.home_machine());
+        let now = self.clock(self.home_machine());
         let replayed = self.should_replay().then(|| input.clone());
         let Some(home) = &mut self.home.home else { return Ok(()) };
         let mut out = Vec::new();
@@ -351,7 +351,7 @@ impl World {
             return self.crash_home();
         }
         self.execute_home_outputs(out)?;
-        let now = self.read_clock(self.home_machine());
+        let now = self.clock(self.home_machine());
         let Some(home) = &self.home.home else { return Ok(()) };
         let when = self.clocks[self.home_machine()].true_time_of(home.next_tick(now)).max(self.now + 1_000);
         if self.home.tick_at.is_none_or(|scheduled| when < scheduled) {

@@ -167,7 +167,7 @@ impl World {
         if !self.nodes[node].runtime.has_fenced() || current == next {
             return self.restart_with_next_lease(node);
         }
-        let mut others = self.nodes_of(cluster);
+        let mut others = Vec::from_iter(self.hosts_of(cluster));
         others.retain(|other| *other != node);
         let mut to_restart = others.clone();
         to_restart.retain(|other| Some(*other) != lead && self.nodes[*other].config.lease != next);
@@ -224,13 +224,9 @@ impl World {
         Ok(())
     }
 
-    pub(crate) fn nodes_of(&self, cluster: usize) -> Vec<usize> {
-        self.hosts_of(cluster).collect()
-    }
-
     /// Reboots all nodes of a cluster. Their connections close, so messages in flight are dropped.
     fn switch_off(&mut self, cluster: usize) -> Result<(), Violation> {
-        for node in self.nodes_of(cluster) {
+        for node in self.hosts_of(cluster) {
             self.reboot(node)?;
             self.drop_messages_of(self.nodes[node].config.id);
         }
@@ -242,11 +238,11 @@ impl World {
         if self.rng.bool() {
             // The site's power returns before its uplink does.
             let span = self.rng.u64(8_000_000..20_000_000);
-            for node in self.nodes_of(cluster) {
+            for node in self.hosts_of(cluster) {
                 self.cut_both_ways(node, self.home_machine(), span);
             }
         }
-        let (now, mut out) = (self.read_clock(self.home_machine()), Vec::new());
+        let (now, mut out) = (self.clock(self.home_machine()), Vec::new());
         let Some(home) = &mut self.home.home else { return Ok(()) };
         self.counts.lost_sites += 1;
         home.cluster_lost(now, &self.clusters[cluster].name, &mut out);
@@ -255,7 +251,7 @@ impl World {
 
     /// Takes a snapshot of the first cluster's disks, or restores it if there is one.
     fn snapshot_or_restore(&mut self) -> Result<(), Violation> {
-        let (nodes, snapshot) = (self.nodes_of(0), std::mem::take(&mut self.chores.snapshot));
+        let (nodes, snapshot) = (self.hosts_of(0), std::mem::take(&mut self.chores.snapshot));
         if snapshot.is_empty() {
             let disks = |node: usize| (self.nodes[node].disk.clone(), self.electors[node].disk.clone());
             self.chores.snapshot = nodes.into_iter().map(disks).collect();

@@ -10,6 +10,7 @@ use codeco_protocol::ids::MemberId;
 use codeco_protocol::units::Micros;
 
 use crate::engine::invariant::Violation;
+use crate::places::Scene;
 use crate::schedules::event::Event;
 use crate::schedules::world::World;
 
@@ -52,7 +53,7 @@ impl Detector {
 impl World {
     /// Revises some verdicts of a node, and tells its cores.
     pub(crate) fn detect(&mut self, node: usize) -> Result<(), Violation> {
-        let peers = self.nodes_of(self.nodes[node].cluster);
+        let peers = self.hosts_of(self.nodes[node].cluster);
         let is_stormy = self.is_stormy();
         let Some(detector) = &mut self.detector else { return Ok(()) };
         let seen = detector.seen.entry(node).or_default();

@@ -33,7 +33,7 @@ impl Scene for World {
     }
 
     fn clock(&self, host: usize) -> BootTime {
-        self.read_clock(host)
+        self.clocks[host].read(self.now)
     }
 
     fn are_faults_active(&self) -> bool {
@@ -42,10 +42,6 @@ impl Scene for World {
 
     fn setup(&self) -> &Setup {
         &self.shared.setup
-    }
-
-    fn wall(&self) -> WallTime {
-        WallTime(self.started_at.0 + self.now / 1_000)
     }
 
     /// A boot clock drifts between two readings of the wall clock.
@@ -209,7 +205,7 @@ impl Environment for World {
         home: usize,
         command: impl FnOnce(&mut Home, BootTime, &mut Vec<HomeOutput>) -> T,
     ) -> Result<Option<T>, Violation> {
-        let now = self.read_clock(self.home_machine());
+        let now = self.clock(self.home_machine());
         let mut out = Vec::new();
         match (home, &mut self.home.home, &mut self.peer) {
             (FIRST_HOME, Some(home), _) => {
@@ -232,7 +228,7 @@ impl Environment for World {
         host: usize,
         command: impl FnOnce(&mut Lead, BootTime, &mut Vec<LeadOutput>) -> T,
     ) -> Result<Option<T>, Violation> {
-        let now = self.read_clock(host);
+        let now = self.clock(host);
         let Some(elector) = &mut self.electors[host].elector else { return Ok(None) };
         let mut out = Vec::new();
         let answer = elector.command(now, &mut out, command);

@@ -58,7 +58,7 @@ impl World {
     }
 
     pub(crate) fn feed_peer(&mut self, input: HomeInput) -> Result<(), Violation> {
-        let (now, mut out) = (self.read_clock(self.home_machine()), Vec::new());
+        let (now, mut out) = (self.clock(self.home_machine()), Vec::new());
         let Some(PeerHome { id, home, .. }) = &mut self.peer else { return Ok(()) };
         let id = *id;
         home.handle(now, input, &mut out);
@@ -111,7 +111,7 @@ impl World {
         if self.chores.kind == Some(Chore::ReturningVoter) {
             return self.replace_or_restart_voter();
         }
-        let (now, wall) = (self.read_clock(self.home_machine()), self.wall());
+        let (now, wall) = (self.clock(self.home_machine()), self.wall());
         let (Some(kind), Some(peer), Some(home)) = (self.chores.kind.take(), &mut self.peer, &self.home.home)
         else {
             return Ok(false);
@@ -156,7 +156,7 @@ impl World {
         let restored = Home::recover(self.home.config.clone(), &self.home.disk);
         let cluster = self.nodes[self.rng.usize(..self.nodes.len())].cluster;
         let span = self.rng.u64(..LATE_BY_MAX);
-        let nodes = self.nodes_of(cluster);
+        let nodes = Vec::from_iter(self.hosts_of(cluster));
         // The cluster is delayed only if the backup knows that it has had a lead.
         if restored.is_founded(&self.electors[nodes[0]].config.lead.cluster) {
             self.log.line(self.now, format_args!("cluster {cluster} is late by {span} µs"));

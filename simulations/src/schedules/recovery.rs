@@ -10,6 +10,7 @@ use codeco_protocol::ids::Incarnation;
 
 use crate::engine::invariant::{Invariant, Violation};
 use crate::oracles::journals;
+use crate::places::Scene;
 use crate::schedules::event::Event;
 use crate::schedules::schedule::Draw;
 use crate::schedules::world::World;
@@ -69,7 +70,7 @@ impl World {
 
     /// Kills a node's elector, including its lead if it leads, and schedules its restart.
     pub(crate) fn crash_elector(&mut self, node: usize) -> Result<(), Violation> {
-        let now = self.read_clock(node);
+        let now = self.clock(node);
         let Some(elector) = self.electors[node].elector.take() else { return Ok(()) };
         self.counts.elector_crashes += 1;
         self.counts.lead_crashes += u64::from(elector.is_in_charge(now));
@@ -93,7 +94,7 @@ impl World {
         if self.electors[node].elector.is_some() {
             return Ok(());
         }
-        let now = self.read_clock(node);
+        let now = self.clock(node);
         let fresh = Incarnation(u128::from(self.rng.u32(..)) << 96);
         let first_nonce = self.rng.u64(..);
         // Term numbers are seeded from the clock. Elections take almost no time here, so the unit is only 10

@@ -114,7 +114,7 @@ impl World {
     /// same name in its place. Returns `false` once all are new.
     pub(crate) fn replace_next_node(&mut self) -> Result<bool, Violation> {
         let is_old = |node: &usize| self.nodes[*node].config.id < member_id(FIRST_NEW_NUMBER);
-        let Some(node) = self.nodes_of(0).into_iter().find(is_old) else { return Ok(false) };
+        let Some(node) = self.hosts_of(0).into_iter().find(is_old) else { return Ok(false) };
         if !self.is_cordoned(node) {
             return self.set_maintenance(node, Maintenance::Cordoned).map(|()| true);
         }
@@ -148,7 +148,7 @@ impl World {
             return Some(format!("{gone:?} is gone, and still a member or a voter"));
         }
         let (cordoned, open): (Vec<usize>, Vec<usize>) =
-            self.nodes_of(cluster).into_iter().partition(|node| self.is_cordoned(*node));
+            self.hosts_of(cluster).into_iter().partition(|node| self.is_cordoned(*node));
         let votes = |node: &usize| voters.contains(&self.nodes[*node].config.id);
         if cordoned.contains(&leader) && !open.is_empty() {
             return Some(format!("node {leader} is cordoned and leads, while {open:?} are open"));

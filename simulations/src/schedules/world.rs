@@ -17,7 +17,7 @@ use codeco_protocol::ids::{ClusterName, Incarnation, MemberId, NodeName};
 use codeco_protocol::messages::{Addressee, ControlMessage};
 use codeco_protocol::resources::Resources;
 use codeco_protocol::token::{MandateId, ORIGIN, Term};
-use codeco_protocol::units::{BitsPerSecond, BootTime, Bytes, Micros, MilliCpu, WallTime};
+use codeco_protocol::units::{BitsPerSecond, Bytes, Micros, MilliCpu, WallTime};
 use codeco_protocol::workload::{PartitionPolicy, Workload};
 
 use crate::engine::clock::Clock;
@@ -61,7 +61,6 @@ pub(crate) struct World {
     pub(crate) electors: Vec<ElectorHost>,
     pub(crate) clusters: Vec<ClusterHost>,
     pub(crate) home: HomeHost,
-    pub(crate) started_at: WallTime,
     pub(crate) shared: Shared,
     pub(crate) checkpoints: Checkpoints,
     pub(crate) placements: LastPlacements,
@@ -135,8 +134,7 @@ impl World {
             clusters,
             home,
             // About a day after the time from which epochs are counted.
-            started_at: WallTime(ORIGIN.0 + 100_000_000),
-            shared: Shared::default(),
+            shared: Shared::new(WallTime(ORIGIN.0 + 100_000_000)),
             checkpoints: Checkpoints::default(),
             placements: LastPlacements::default(),
             counts: Counts::default(),
@@ -178,10 +176,6 @@ impl World {
     /// Returns the home's machine, which is the last one.
     pub(crate) fn home_machine(&self) -> usize {
         self.nodes.len()
-    }
-
-    pub(crate) fn read_clock(&self, machine: usize) -> BootTime {
-        self.clocks[machine].read(self.now)
     }
 
     /// Hands a message to the network.
@@ -351,7 +345,7 @@ impl World {
     fn summarize(&mut self, node: usize) -> Result<(), Violation> {
         self.after(500_000, Event::Summarize { node });
         self.counts.plans += u64::from(leaders::plan_for_drained_nodes(self, node)?);
-        let now = self.read_clock(node);
+        let now = self.clock(node);
         let host = &mut self.electors[node];
         let Some(lead) = host.elector.as_ref().filter(|e| e.is_in_charge(now)).and_then(|e| e.elected_lead())
         else {
@@ -402,7 +396,7 @@ impl World {
     /// Announces a lead to the nodes of its cluster, in place of gossip.
     fn announce(&mut self, node: usize) -> Result<(), Violation> {
         self.after(200_000, Event::Announce { node });
-        let now = self.read_clock(node);
+        let now = self.clock(node);
         let Some(elector) = self.electors[node].elector.as_ref().filter(|e| e.is_in_charge(now)) else {
             return Ok(());
         };

@@ -41,7 +41,7 @@ impl World {
         let inputs: Vec<ElectorInput> = inputs.into_iter().filter_map(pass_or_queue).collect();
         // One input of the batch may be delivered again afterwards, to check that a repeat changes nothing.
         let Some(sample) = self.pick_random(&inputs) else { return Ok(()) };
-        let now = self.read_clock(host);
+        let now = self.clock(host);
         let replayed =
             (matches!(sample, ElectorInput::Message { .. }) && self.should_replay()).then(|| sample.clone());
         let cluster = self.machines[host].cluster().unwrap_or_default();
@@ -170,7 +170,7 @@ impl World {
                     if !is_plain_renewal {
                         self.observe(Observation::LeadMessage { host, message: &message })?;
                     }
-                    messages.extend(self.machine(to).map(|to| (to, message)));
+                    messages.extend(self.host_of(to).map(|to| (to, message)));
                 }
                 ElectorOutput::Lead(LeadOutput::Note(note)) => {
                     self.on_lead_note(host, &note)?;
@@ -197,7 +197,7 @@ impl World {
     }
 
     fn schedule_elector_tick(&mut self, host: usize) {
-        let now = self.read_clock(host);
+        let now = self.clock(host);
         let elector = self.machines[host].process.as_ref().and_then(|process| process.elector.as_ref());
         if let Some(next) = elector.map(|elector| elector.next_tick(now)) {
             self.schedule_tick(host, next, |ticks| &mut ticks.elector, |life| Event::Elector { host, life });
@@ -212,7 +212,7 @@ impl World {
 
     /// Publishes the cluster's facts if this process leads it.
     fn publish_elector(&mut self, host: usize) {
-        let now = self.read_clock(host);
+        let now = self.clock(host);
         let machine = &mut self.machines[host];
         let (Some(process), Some(node)) = (&mut machine.process, &machine.node) else { return };
         let Some(elector) = &process.elector else { return };

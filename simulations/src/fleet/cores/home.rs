@@ -29,7 +29,7 @@ impl World {
         let inputs: Vec<HomeInput> = inputs.into_iter().filter_map(pass_or_queue).collect();
         // One input of the batch may be delivered again afterwards, to check that a repeat changes nothing.
         let Some(sample) = self.pick_random(&inputs) else { return Ok(()) };
-        let now = self.read_clock(host);
+        let now = self.clock(host);
         let is_message = matches!(sample, HomeInput::Message { .. } | HomeInput::Backup { .. });
         let replayed = (is_message && self.should_replay_to_home(host)).then(|| sample.clone());
         let Some(process) = &mut self.machines[host].process else { return Ok(()) };
@@ -104,7 +104,7 @@ impl World {
                         let highest_term = offered.entry((replica.clone(), *mandate)).or_insert(*term);
                         *highest_term = (*highest_term).max(*term);
                     }
-                    messages.extend(self.machine(to).map(|to| (to, message)));
+                    messages.extend(self.host_of(to).map(|to| (to, message)));
                 }
                 HomeOutput::Note(note) => {
                     self.observe(Observation::HomeNote(&note))?;
@@ -129,7 +129,7 @@ impl World {
     }
 
     fn schedule_home_tick(&mut self, host: usize) {
-        let now = self.read_clock(host);
+        let now = self.clock(host);
         let process = self.machines[host].process.as_ref();
         let Some(process) = process.filter(|process| process.home_feed.fed_at.is_some()) else { return };
         if let Some(next) = process.home.as_ref().map(|home| home.next_tick(now)) {

@@ -16,6 +16,7 @@ use super::StepExtent;
 use crate::engine::invariant::Violation;
 use crate::operations::{Environment, ProcessEvent, processes};
 use crate::oracles::{Observation, check_promises, check_reservations};
+use crate::places::Scene;
 
 /// Time after a pause, in microseconds, during which a process may still have overdue work.
 const PAUSE_GRACE: u64 = 200_000;
@@ -25,7 +26,7 @@ impl World {
         let Some(process) = &mut self.machines[host].process else { return Ok(()) };
         // While the journal is being synced, the input is queued instead of passed on.
         let Some(input) = process.syncing.ledger.pass_or_queue(input) else { return Ok(()) };
-        let now = self.read_clock(host);
+        let now = self.clock(host);
         let replayed =
             (matches!(input, LedgerInput::Message { .. }) && self.should_replay()).then(|| input.clone());
         // A listing tells the ledger which copies already run. Those need not fit, so they skip the capacity
@@ -119,7 +120,7 @@ impl World {
                         learning.oracle.note_message(self.now, host, &message);
                     }
                     let message = self.inflate_capacity(host, message);
-                    messages.extend(self.machine(to).map(|to| (to, message)));
+                    messages.extend(self.host_of(to).map(|to| (to, message)));
                 }
                 LedgerOutput::Start(workload) => {
                     if let Some(id) = self.runtime(host).and_then(|runtime| runtime.start(workload)) {
@@ -203,7 +204,7 @@ impl World {
 
     /// Publishes the node's facts. After a routine step, does so only if the term or the readiness changed.
     fn publish_ledger(&mut self, host: usize, is_routine: bool) {
-        let now = self.read_clock(host);
+        let now = self.clock(host);
         let Some(process) = &mut self.machines[host].process else { return };
         let Some(ledger) = &process.ledger else { return };
         let ready = ledger.is_admitted() && ledger.is_in_touch(now);

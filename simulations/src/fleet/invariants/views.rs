@@ -9,6 +9,7 @@ use codeco_protocol::ids::MemberId;
 use super::super::machine::machine_of;
 use super::super::world::World;
 use crate::engine::invariant::{Invariant, Violation, check};
+use crate::places::Scene;
 
 impl World {
     /// Describes the first difference between a view and the truth, if there is one.
@@ -70,9 +71,9 @@ impl World {
     /// Describes the first member that is wrong about another's liveness, if there is one.
     pub(crate) fn members_differ(&self) -> Option<String> {
         for cluster in 0..self.clusters.len() {
-            for observer in self.nodes_of(cluster) {
+            for observer in self.hosts_of(cluster) {
                 let Some(process) = &self.machines[observer].process else { continue };
-                for subject in self.nodes_of(cluster).filter(|subject| *subject != observer) {
+                for subject in self.hosts_of(cluster).filter(|subject| *subject != observer) {
                     let seen = process.ring.liveness(self.machines[subject].id());
                     let expected =
                         if self.machines[subject].is_gone() { Liveness::Dead } else { Liveness::Alive };
@@ -101,8 +102,8 @@ impl World {
     /// Describes the first member or hub that lacks published facts, if there is one.
     pub(crate) fn facts_differ(&self) -> Option<String> {
         for cluster in 0..self.clusters.len() {
-            for observer in self.nodes_of(cluster) {
-                for owner in self.nodes_of(cluster).filter(|owner| *owner != observer) {
+            for observer in self.hosts_of(cluster) {
+                for owner in self.hosts_of(cluster).filter(|owner| *owner != observer) {
                     if self.lags_behind(observer, owner) {
                         let (a, b) = (&self.machines[observer].name, &self.machines[owner].name);
                         return Some(format!("{a} does not know all that {b} has told"));

@@ -66,7 +66,7 @@ impl World {
     fn recipients(&self, entry: usize, cluster: usize, order: HomeOrder) -> Vec<usize> {
         let Some(process) = self.awake(entry) else { return Vec::new() };
         let views = &process.knowledge.views;
-        let own = process.knowledge.own_view(self.read_clock(entry));
+        let own = process.knowledge.own_view(self.clock(entry));
         let owners = views.iter().chain([&own]).flat_map(View::apps).map(|app| app.epoch.owner);
         let peers: Vec<MemberId> = process.links.values().map(|link| link.identity.id).collect();
         let except = matches!(order, HomeOrder::Lost | HomeOrder::Forget(_)).then(|| &self.clusters[cluster]);
@@ -144,7 +144,7 @@ impl World {
             let is_agent = self.machines[host].node.is_some();
             self.counts.drains_heard += u64::from(is_agent && changed == Some(true));
         }
-        let now = self.read_clock(host);
+        let now = self.clock(host);
         let machine = &mut self.machines[host];
         let is_published = machine.identity.is_hub() && !drains.orders.is_empty();
         if let Some(process) = machine.process.as_mut().filter(|_| is_published) {

@@ -79,7 +79,7 @@ impl World {
     pub(crate) fn carry_out(&mut self, order: Order) -> Result<Effect, Violation> {
         let rng = &mut self.operation_rng.fork();
         let cluster = rng.usize(..self.clusters.len());
-        let host = rng.usize(self.nodes_of(cluster));
+        let host = rng.usize(self.hosts_of(cluster));
         let entry = self.draw_entry(rng);
         self.log.line(self.now, format_args!("order {order:?}; drawn are c{cluster} and n{host}"));
         match order {
@@ -111,7 +111,7 @@ impl World {
     fn relabel(&mut self, cluster: usize, labels: &BTreeMap<String, String>) -> Result<(), Violation> {
         self.log.line(self.now, format_args!("c{cluster} has the labels {labels:?}"));
         self.set_cluster_labels(cluster, labels);
-        self.nodes_of(cluster).try_for_each(|host| self.crash_for(host, RESTART_TAKES))
+        self.hosts_of(cluster).try_for_each(|host| self.crash_for(host, RESTART_TAKES))
     }
 
     /// Gives the fleet's rules to all members at once.
@@ -138,7 +138,7 @@ impl World {
         };
         self.oracles.brakes.overruled.insert(cluster);
         if let Some(member) = leaders::forget_node(self, host)? {
-            for peer in self.nodes_of(cluster).filter(|peer| *peer != machine_of(member)) {
+            for peer in self.hosts_of(cluster).filter(|peer| *peer != machine_of(member)) {
                 self.obey(peer, cluster, HomeOrder::Forget(member))?;
             }
             if entry != machine_of(member) {
@@ -158,7 +158,7 @@ impl World {
     /// Switches a cluster off, and tells the homes that nothing runs there. Its power returns by itself.
     fn declare_lost(&mut self, entry: usize, cluster: usize, rng: &mut Rng) -> Result<(), Violation> {
         let span = rng.u64(GONE_FOR);
-        self.nodes_of(cluster).try_for_each(|host| self.switch_off(host, span))?;
+        self.hosts_of(cluster).try_for_each(|host| self.switch_off(host, span))?;
         self.order_every_home(entry, cluster, HomeOrder::Lost)?;
         Ok(())
     }

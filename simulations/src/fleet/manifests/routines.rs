@@ -76,7 +76,7 @@ impl World {
 
     /// Publishes the claims and the carbon intensity of a node that has just started.
     pub(crate) fn publish_surroundings(&mut self, host: usize) {
-        let now = self.read_clock(host);
+        let now = self.clock(host);
         let machine = &mut self.machines[host];
         let (Some(process), Some(node)) = (&mut machine.process, &machine.node) else { return };
         let forecast = CarbonForecast::constant(INTENSITIES[node.cluster % INTENSITIES.len()]);
@@ -91,7 +91,7 @@ impl World {
 
     /// Returns the time of a machine's boot, by its wall clock.
     fn booted(&self, host: usize) -> WallTime {
-        WallTime(self.wall_of(host).0 - self.read_clock(host).0 / 1_000)
+        WallTime(self.wall_of(host).0 - self.clock(host).0 / 1_000)
     }
 
     /// Gives an elector that is about to start the time of its machine's boot, as its agent does.
@@ -121,7 +121,7 @@ impl World {
 
     /// Tells a lead the claims that its nodes have published.
     fn tell_claims(&mut self, host: usize) -> Result<(), Violation> {
-        let now = self.read_clock(host);
+        let now = self.clock(host);
         let process = self.machines[host].process.as_mut();
         let Some(process) = process.filter(|process| process.leader_rank().is_some()) else { return Ok(()) };
         let own = process.knowledge.own_view(now);

@@ -9,6 +9,7 @@ use super::super::world::{Event, World};
 use super::every_home::Word;
 use crate::generator::{Dice, Generator, Order, Requests, sites};
 use crate::operations::{CLOCK_ERROR_MAX_MS, UNSET_CLOCK_MS, describe_node};
+use crate::places::Scene;
 use crate::ranges::Ranges;
 
 /// The surroundings of one run. Without `users.manifests` they are empty.
@@ -25,7 +26,7 @@ pub(crate) struct Setting {
 impl World {
     /// Draws the surroundings, before any process starts.
     pub(crate) fn draw_setting(&mut self, seed: u64) {
-        let node = self.machines[self.nodes_of(0).start].name.clone();
+        let node = self.machines[self.hosts_of(0).start].name.clone();
         let mut rng = self.rng.fork();
         let setup = &mut self.shared.setup;
         setup.generator = Generator::for_seed(seed, self.clusters[0].to_string(), node);
@@ -33,7 +34,7 @@ impl World {
         self.setting.keeps_drains = rng.chance(25);
         // The evening, at which schedules are due and windows change, comes amid the faults.
         let begin_ms = micros(self.scenario.faults.begin_s) / 1_000;
-        self.started_at = WallTime(sites::EVENING.0 - begin_ms - rng.u64(2_000..18_000));
+        self.shared.setup.started_at = WallTime(sites::EVENING.0 - begin_ms - rng.u64(2_000..18_000));
         for cluster in 0..self.clusters.len() {
             self.set_cluster_labels(cluster, &sites::cluster_labels(cluster, &mut rng));
         }
@@ -53,7 +54,7 @@ impl World {
     }
 
     pub(super) fn set_cluster_labels(&mut self, cluster: usize, labels: &BTreeMap<String, String>) {
-        for host in self.nodes_of(cluster) {
+        for host in self.hosts_of(cluster) {
             if let Some(node) = &mut self.machines[host].node {
                 node.cluster_labels = labels.clone().into_iter().collect();
             }
@@ -67,7 +68,7 @@ impl World {
         let cluster = self.machines[host].cluster();
         let error = if cluster.is_some() { rng.pick(&[0, small, small, UNSET_CLOCK_MS]) } else { small };
         let hosts =
-            cluster.filter(|_| rng.chance(70)).map_or(host..host + 1, |cluster| self.nodes_of(cluster));
+            cluster.filter(|_| rng.chance(70)).map_or(host..host + 1, |cluster| self.hosts_of(cluster));
         self.counts.clock_jumps += 1;
         self.log.line(self.now, format_args!("the clocks of machines {hosts:?} are off by {error} ms"));
         self.shared.setup.clock_errors_ms.extend(hosts.map(|host| (host, error)));

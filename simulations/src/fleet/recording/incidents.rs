@@ -12,6 +12,7 @@ use super::wording::Telling;
 use crate::fleet::acts::seconds;
 use crate::fleet::scenario::{Act, FaultKind};
 use crate::fleet::world::{Event, World};
+use crate::places::Scene;
 
 /// Number of incidents kept. The latest stay, because they explain a violation.
 const INCIDENTS_MAX: usize = 500;
@@ -216,7 +217,7 @@ impl World {
             has_ledger: process.is_some_and(|process| process.ledger.is_some()),
             has_elector: elector.is_some(),
             has_home: process.is_some_and(|process| process.home.is_some()),
-            is_lead: elector.is_some_and(|elector| elector.is_in_charge(self.read_clock(host))),
+            is_lead: elector.is_some_and(|elector| elector.is_in_charge(self.clock(host))),
             paused_until: machine.paused_until,
             slow_until: machine.slow_until,
             echo_until: machine.echo.0,

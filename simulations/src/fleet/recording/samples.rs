@@ -151,7 +151,7 @@ fn share_seen(world: &World) -> Option<f64> {
         let machine = &world.machines[observer];
         let (Some(process), Some(cluster)) = (&machine.process, machine.cluster()) else { continue };
         let others =
-            world.nodes_of(cluster).filter(|host| *host != observer).map(|host| &world.machines[host]);
+            world.hosts_of(cluster).filter(|host| *host != observer).map(|host| &world.machines[host]);
         for subject in others.filter(|subject| subject.process.is_some()) {
             pairs += 1;
             seen += u32::from(process.ring.liveness(subject.id()) == Some(Liveness::Alive));

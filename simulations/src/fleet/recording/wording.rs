@@ -5,6 +5,7 @@ use crate::fleet::acts::seconds;
 use crate::fleet::net::MILLION;
 use crate::fleet::scenario::{Act, FaultKind};
 use crate::fleet::world::World;
+use crate::places::Scene;
 
 pub(super) const DURING_AN_ORDER: &str = "during an operator's order";
 pub(super) const AMID_A_STEP: &str = "in the middle of a step";
@@ -138,7 +139,7 @@ pub(super) fn of_act(world: &World, act: &Act, effect: &Effect<'_>) -> Option<Te
             let words = format!("an operator declares cluster {} lost", world.clusters.get(*cluster)?);
             Some(Telling {
                 topic: Topic::Declaration,
-                ..Telling::order(words, world.nodes_of(*cluster).collect())
+                ..Telling::order(words, world.hosts_of(*cluster).collect())
             })
         }
         Act::Apply { .. } | Act::Move { .. } | Act::Converged => {

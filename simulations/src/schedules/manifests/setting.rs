@@ -79,7 +79,7 @@ impl World {
         self.setting.cluster_labels =
             (0..self.clusters.len()).map(|index| sites::cluster_labels(index, rng)).collect();
         self.setting.do_clocks_jump = rng.chance(30);
-        self.started_at = WallTime(sites::EVENING.0 - rng.u64(8_000..24_000));
+        self.shared.setup.started_at = WallTime(sites::EVENING.0 - rng.u64(8_000..24_000));
         let claim_percent = rng.pick(&[25, 60, 100]);
         for (node, host) in self.nodes.iter_mut().enumerate() {
             describe_node(node, &mut host.config, &mut host.capacity, rng);
@@ -125,8 +125,7 @@ impl World {
 
     /// Gives an elector that is about to start the time of its machine's boot, as its agent would.
     pub(crate) fn set_boot_time(&mut self, node: usize) {
-        self.electors[node].config.lead.booted =
-            WallTime(self.wall_of(node).0 - self.read_clock(node).0 / 1_000);
+        self.electors[node].config.lead.booted = WallTime(self.wall_of(node).0 - self.clock(node).0 / 1_000);
     }
 
     /// Gives an elector that has just started the fleet's rules and classes.
@@ -175,7 +174,7 @@ impl World {
         self.shared.oracles.runs.note_clock_jump();
         let small = self.rng.i64(-CLOCK_ERROR_MAX_MS..=CLOCK_ERROR_MAX_MS);
         let cluster = self.rng.usize(..=self.clusters.len());
-        let mut machines = self.nodes_of(cluster);
+        let mut machines = Vec::from_iter(self.hosts_of(cluster));
         let mut error = self.rng.pick(&[0, small, UNSET_CLOCK_MS]);
         if machines.is_empty() {
             machines.push(self.home_machine());
@@ -208,7 +207,7 @@ impl World {
     /// Cuts a cluster off from the homes for `span`.
     pub(super) fn cut_off(&mut self, cluster: usize, span: u64) {
         self.log.line(self.now, format_args!("cluster {cluster} is cut off for {span} µs"));
-        let nodes = self.nodes_of(cluster);
+        let nodes = Vec::from_iter(self.hosts_of(cluster));
         if !nodes.iter().all(|node| self.network.is_cut(*node, self.home_machine())) {
             self.history.cut_off_at.insert(cluster, self.now);
         }

@@ -38,7 +38,7 @@ impl World {
     /// from it.
     pub(super) fn sources_seen_by(&self, reader: usize, cluster: usize) -> SourcesByNode {
         let Some(sources) = &self.setting.sources else { return SourcesByNode::new() };
-        let mut live = self.nodes_of(cluster);
+        let mut live = Vec::from_iter(self.hosts_of(cluster));
         live.retain(|node| self.nodes[*node].ledger.is_some());
         let watcher = live.first().copied();
         let heard = live.into_iter().filter(|node| *node == reader || !self.network.is_cut(*node, reader));
@@ -160,7 +160,7 @@ impl World {
         self.shared.drawn.count_sight(Sight::SourceFollowed);
 
         let host_of = |name: &NodeName| {
-            self.nodes_of(cluster).into_iter().find(|node| self.nodes[*node].config.name == *name)
+            self.hosts_of(cluster).into_iter().find(|node| self.nodes[*node].config.name == *name)
         };
         let Some((from, to)) = host_of(from).zip(host_of(to)) else { return Ok(()) };
         self.history.sources.check_move(self.now, (from, lost), (to, next_id))
