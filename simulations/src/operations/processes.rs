@@ -123,8 +123,8 @@ fn start(world: &mut impl Environment, host: usize, id: u64) -> Result<(), Viola
 
 /// Makes a process ready, unless its version is broken.
 fn become_ready(world: &mut impl Environment, host: usize, id: u64) -> Result<(), Violation> {
-    let process = process(world, host, id).filter(|it| it.runs() && !is_broken(&it.workload.spec));
-    let Some(process) = process else { return Ok(()) };
+    let can_serve = |it: &&mut Process| it.runs() && !it.stopping && !is_broken(&it.workload.spec);
+    let Some(process) = process(world, host, id).filter(can_serve) else { return Ok(()) };
     process.state = State::Ready;
     let copy = process.workload.clone();
     let cluster = world.cluster_of(host);
