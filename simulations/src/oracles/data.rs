@@ -36,6 +36,9 @@ impl Data {
             Observation::HomeRecord { record: HomeRecord::Applied { spec, .. }, .. } => {
                 self.last_ready.retain(|place, _| place.outlasts(spec));
             }
+            Observation::HomeRecord { record: HomeRecord::Deleting { app }, .. } => {
+                self.last_ready.retain(|place, _| place.app != *app);
+            }
             Observation::HomeRecord { record: HomeRecord::Reconciled { replica, keep }, .. } => {
                 self.last_ready
                     .retain(|_, (_, copy)| copy.replica != *replica || copy.token.mandate == *keep);
