@@ -140,6 +140,8 @@ fn schedules_with_manifests_of_regression_seeds_keep_invariants() {
         6_003_285,
         6_005_972,
         7_007_501,
+        8_001_554,
+        8_004_479,
         9_401_128,
         9_403_181,
         83_000_771,

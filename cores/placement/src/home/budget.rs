@@ -82,7 +82,9 @@ impl Budget {
         let counts_as_unavailable = was_stopping_first || !is_serving;
         let others_unavailable = self.unavailable - u32::from(counts_as_unavailable);
         let may_stop = candidate.has_ended || (!must_overlap && others_unavailable < service.max_unavailable);
-        let is_repair = candidate.health == Health::Broken || candidate.has_ended;
+        // Without a budget no pick may ever stop first, whatever is repaired.
+        let is_repair =
+            candidate.has_ended || (candidate.health == Health::Broken && service.max_unavailable > 0);
         let holds_up_update = |slot: &Slot| !(is_repair && slot.awaits_repair);
         match candidate.pick {
             // A move may have got its slot beside a stuck update, and must not turn into a second one.

@@ -42,6 +42,11 @@ impl HomeMandate {
     pub(super) fn is_stuck(&self, spec: &WorkloadSpec) -> bool {
         self.unready.is_some_and(|spell| spell.last.since(spell.first) >= stuck_after(spec))
     }
+
+    /// Returns `true` if the copy has failed or is stuck.
+    pub(super) fn is_broken(&self, spec: &WorkloadSpec) -> bool {
+        self.phase == Some(RunPhase::Failed) || self.is_stuck(spec)
+    }
 }
 
 impl ServiceSpec {

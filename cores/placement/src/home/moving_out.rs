@@ -80,8 +80,7 @@ impl Home {
                 return !lets_run_end;
             }
             // Stopping a broken copy costs nothing, and only its successor can free the budget.
-            let is_broken = held.phase == Some(RunPhase::Failed)
-                || app.service(&key.0).is_some_and(|service| held.is_stuck(&service.spec));
+            let is_broken = app.service(&key.0).is_some_and(|service| held.is_broken(&service.spec));
             held.rolling.is_some_and(|pick| {
                 pick.stop_first
                     || is_broken

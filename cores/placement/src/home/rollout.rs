@@ -281,8 +281,7 @@ impl Planner<'_> {
             let mandate = held.id;
             let health = match held.phase {
                 _ if is_serving => Health::Serving,
-                Some(RunPhase::Failed) => Health::Broken,
-                Some(RunPhase::Starting) if held.is_stuck(&service.spec) => Health::Broken,
+                _ if held.is_broken(&service.spec) => Health::Broken,
                 Some(RunPhase::Waiting) if !home.has_just_arrived(held) => Health::Broken,
                 _ => Health::Starting,
             };
@@ -306,7 +305,7 @@ impl Planner<'_> {
         let Self { app, service, .. } = *self;
         let newest = service.spec.generation;
         let is_stuck = if app.running_generation(service, held) >= Some(newest) {
-            held.is_stuck(&service.spec) || held.phase == Some(RunPhase::Failed)
+            held.is_broken(&service.spec)
         } else {
             held.rolling.is_some_and(|pick| pick.generation == newest)
                 && app.replica(&service.name, index).is_some_and(|entry| entry.waiting.is_some())

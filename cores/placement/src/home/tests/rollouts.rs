@@ -80,6 +80,25 @@ fn broken_copy_that_uses_up_the_budget_is_repaired_ahead_of_its_wave() {
 }
 
 #[test]
+fn failed_copy_that_uses_up_the_budget_is_repaired_ahead_of_its_wave() {
+    let mut fixture = Fixture::in_east_and_west(&in_waves());
+    fixture.report_accepted_as(WEST, 1, 1, RunPhase::Failed);
+    fixture.apply_next_version(in_waves());
+    assert_eq!(fixture.updating(), [1]);
+}
+
+#[test]
+fn broken_copy_takes_no_second_slot_if_no_copy_may_ever_stop_first() {
+    let mut spec = app(2, 100);
+    spec.services[0].spec.partition = PartitionPolicy::Autonomous;
+    spec.services[0].max_unavailable = 0;
+    let mut fixture = Fixture::in_east_and_west(&spec);
+    fixture.apply_next_version(spec);
+    break_copy(&mut fixture, 1);
+    assert_eq!(fixture.updating(), [0]);
+}
+
+#[test]
 fn only_a_broken_copy_takes_a_slot_while_a_pick_awaits_the_budget() {
     let mut spec = app(2, 100);
     spec.services[0].spec.partition = PartitionPolicy::Autonomous;

@@ -191,7 +191,10 @@ impl Home {
             Clearance::Given
         } else if self.awaits_window(app, service, held) {
             Clearance::Withheld(RolloutWait::Window)
-        } else if run.is_some_and(|run| run.awaits_repair) && held.is_stuck(&service.spec) {
+        } else if run.is_some_and(|run| run.awaits_repair)
+            && held.is_broken(&service.spec)
+            && !service.has_failed(held)
+        {
             Clearance::Given
         } else if run.is_some_and(|run| !is_admitted(run)) {
             Clearance::Withheld(if is_halted { RolloutWait::Halt } else { RolloutWait::Wave })
