@@ -191,6 +191,8 @@ pub mod numbers {
         LAST_GOOD_VERSION = 1301;
         /// Kind of record of an application at its home: [`crate::data::RecalledWithData`].
         RECALLED_WITH_DATA = 1302;
+        /// Kind of record of an application at its home: [`crate::workload::FailedRollout`].
+        FAILED_ROLLOUT = 1303;
 
         /// Never given a meaning, so that tests can play a later version.
         UNASSIGNED = 65535;

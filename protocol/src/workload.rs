@@ -222,3 +222,18 @@ impl std::fmt::Debug for LastGoodVersion {
 impl crate::extension::Content for LastGoodVersion {
     const NUMBER: u16 = crate::extension::numbers::LAST_GOOD_VERSION;
 }
+
+/// A rollout that has stalled or failed. Its key in the journal is the service's name.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct FailedRollout {
+    /// The generation that it has rolled out.
+    #[prost(uint64, tag = "1")]
+    pub generation: u64,
+    /// The clusters whose broken copies have stopped its waves.
+    #[prost(string, repeated, tag = "2")]
+    pub clusters: Vec<String>,
+}
+
+impl crate::extension::Content for FailedRollout {
+    const NUMBER: u16 = crate::extension::numbers::FAILED_ROLLOUT;
+}

@@ -10,7 +10,7 @@ use codeco_protocol::extension::{Extension, numbers};
 use codeco_protocol::ids::{AppUid, ClusterName, ServiceName};
 use codeco_protocol::messages::{DrainOutlook, RunPhase};
 use codeco_protocol::units::BootTime;
-use codeco_protocol::workload::{LastGoodVersion, WorkloadSpec};
+use codeco_protocol::workload::{FailedRollout, LastGoodVersion, WorkloadSpec};
 
 use super::overrides::Overrides;
 use super::{App, AppSpec, Home, HomeMandate, HomeOutput, HomeRecord, KEEP_VERSION, ServiceSpec};
@@ -19,14 +19,14 @@ use crate::rules::Rule;
 
 type Key = (ServiceName, u32);
 
+/// Maximum number of clusters in the record of a failed rollout.
+const FAILED_CLUSTERS_MAX: usize = 100;
+
 /// The last good version of one service.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct LastGood {
     service: ServiceSpec,
     overrides: Option<Overrides>,
-    /// The generation whose rollout has stalled or failed, until it serves. It outlasts the copy that showed the
-    /// failure, but is not journalled.
-    failed_generation: Option<u64>,
 }
 
 impl LastGood {
@@ -34,7 +34,7 @@ impl LastGood {
         let LastGoodVersion { service } = extension.get().ok()??;
         let config = bincode::config::standard().with_limit::<EXTENSION_BYTES_MAX>();
         let (service, _): (ServiceSpec, _) = bincode::decode_from_slice(&service, config).ok()?;
-        Some(Self { overrides: Overrides::of(&service.spec), service, failed_generation: None })
+        Some(Self { overrides: Overrides::of(&service.spec), service })
     }
 
     pub(super) fn service(&self) -> &ServiceSpec {
@@ -84,9 +84,16 @@ pub(super) fn is_kept_by(record: &HomeRecord) -> bool {
     extension.number == numbers::LAST_GOOD_VERSION
 }
 
-fn forget_record(app: AppUid, service: &str) -> HomeRecord {
-    let change = ExtensionChange::Remove { key: service.to_owned(), number: numbers::LAST_GOOD_VERSION };
-    HomeRecord::Extended { app: Some(app), change }
+fn removal(app: &App, service: &str, number: u16) -> HomeRecord {
+    let change = ExtensionChange::Remove { key: service.to_owned(), number };
+    HomeRecord::Extended { app: Some(app.spec.context.uid), change }
+}
+
+/// Returns the records that forget a service's unfinished rollout.
+fn forget_records(app: &App, service: &str) -> impl Iterator<Item = HomeRecord> {
+    let failure = app.extensions.get::<FailedRollout>(service);
+    let failure = failure.map(|_| removal(app, service, numbers::FAILED_ROLLOUT));
+    failure.into_iter().chain([removal(app, service, numbers::LAST_GOOD_VERSION)])
 }
 
 /// Returns the records that must precede the specification `next`.
@@ -103,7 +110,7 @@ pub(super) fn records_before(app: &App, next: &AppSpec) -> Vec<HomeRecord> {
         // An offer has only the newest channels, which an earlier version may not work with.
         if app.spec.context.channels != next.context.channels {
             if is_kept {
-                records.push(forget_record(uid, present.name.as_str()));
+                records.extend(forget_records(app, present.name.as_str()));
             }
             continue;
         }
@@ -134,8 +141,14 @@ impl App {
 
     /// Returns `true` if the rollout of the service's newest version has stalled or failed.
     pub(super) fn has_failed_version(&self, service: &ServiceSpec) -> bool {
-        let good = self.last_good.get(service.name.as_str());
-        good.is_some_and(|good| good.failed_generation == Some(service.spec.generation))
+        self.failed_rollout(service).is_some()
+    }
+
+    /// Returns the failure of the newest version. It outlasts the copy that showed it, until that version serves.
+    pub(super) fn failed_rollout(&self, service: &ServiceSpec) -> Option<FailedRollout> {
+        self.last_good.get(service.name.as_str())?;
+        let failure: FailedRollout = self.extensions.get(service.name.as_str())?;
+        (failure.generation == service.spec.generation).then_some(failure)
     }
 
     /// Returns the last good version, if a replica could run it in `cluster` in place of the newest one.
@@ -226,7 +239,11 @@ impl Home {
         if app.deleting || !can_cover(held) || !Rule::SurplusCoversBrokenReplicas.is_enabled() {
             return false;
         }
+        let has_failed = app.has_failed_version(service);
         let is_broken = |held: &HomeMandate| match held.phase {
+            // A home that has just started has no report, and a copy in a crash loop is ready now and then.
+            None if has_failed => true,
+            Some(RunPhase::Ready) if has_failed && is_updated(held) && held.readiness.relapses() > 0 => true,
             Some(RunPhase::Starting | RunPhase::Failed) => held.rolling.is_some() || is_updated(held),
             // An update that waits may need the capacity that scaling down frees.
             _ if held.waits_for.is_some() || held.leaving == DrainOutlook::MustLeaveCluster => false,
@@ -245,34 +262,34 @@ impl Home {
         let Some(app) = self.app(uid).filter(|app| !app.deleting && !app.is_awaiting_keepers()) else {
             return;
         };
-        let mut finished = Vec::new();
-        let mut verdicts = Vec::new();
+        let mut records = Vec::new();
         for (name, good) in &app.last_good {
             match app.service(&good.service.name).filter(|it| !it.spec.is_job()) {
                 Some(service) if !self.is_rolled_out(app, service) => {
-                    if app.has_rollout_failed(service) {
-                        if !app.has_failed_version(service) {
-                            verdicts.push((name.clone(), Some(service.spec.generation)));
-                        }
-                    } else if good.failed_generation.is_some() && self.is_change_serving(app, service) {
-                        verdicts.push((name.clone(), None));
-                    }
+                    records.extend(self.verdict_record(app, service));
                 }
-                _ => finished.push(forget_record(uid, name)),
+                _ => records.extend(forget_records(app, name)),
             }
         }
-        let has_news = !verdicts.is_empty() || !finished.is_empty();
-        for (name, failed_generation) in verdicts {
-            if let Some(good) = self.apps.get_mut(&uid).and_then(|app| app.last_good.get_mut(&name)) {
-                good.failed_generation = failed_generation;
-            }
-        }
-        for record in finished {
+        let has_news = !records.is_empty();
+        for record in records {
             self.record(record, out);
         }
         if has_news {
             // The rollout has just been planned without this knowledge.
             self.advance_rollouts(now, (Bound::Included(uid), Bound::Included(uid)), out);
         }
+    }
+
+    /// Returns the record of a rollout's failure or recovery, if the journal lacks it.
+    fn verdict_record(&self, app: &App, service: &ServiceSpec) -> Option<HomeRecord> {
+        let (name, known) = (service.name.as_str(), app.failed_rollout(service));
+        if !app.has_rollout_failed(service) && (known.is_none() || self.is_change_serving(app, service)) {
+            return known.map(|_| removal(app, name, numbers::FAILED_ROLLOUT));
+        }
+        let clusters = app.failed_clusters(service).take(FAILED_CLUSTERS_MAX).map(ToString::to_string);
+        let failure = FailedRollout { generation: service.spec.generation, clusters: clusters.collect() };
+        let change = ExtensionChange::Set { key: name.to_owned(), extension: Extension::of(&failure) };
+        (known != Some(failure)).then_some(HomeRecord::Extended { app: Some(app.spec.context.uid), change })
     }
 }

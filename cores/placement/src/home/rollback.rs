@@ -137,6 +137,8 @@ impl Home {
             (Some(running), None) if app.is_up_to_date_in(service, &held.cluster, running) => {
                 running.min(newest)
             }
+            // A lead whose replica fits nowhere would take the failed version unasked.
+            (Some(_), None) if app.has_failed_version(service) => KEEP_VERSION,
             _ => newest,
         }
     }

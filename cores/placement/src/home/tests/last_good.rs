@@ -88,3 +88,60 @@ fn new_copy_in_a_spared_cluster_does_not_let_a_second_replica_take_the_version()
     fleet.run(2);
     assert_eq!(fleet.versions(), [1, 9, 1]);
 }
+
+const CANARY: &str = "replicas: 2, rollout: {waves: [1, 100%], soak: 10s, progressDeadline: 15s}";
+
+fn drain_first_cluster(fleet: &mut Fleet) {
+    let name = fleet.clusters[0].name.clone();
+    fleet.call(|home, now, out| home.drain_cluster(now, &name, true, out));
+    fleet.run(12);
+}
+
+fn wait_for_verdict(fleet: &mut Fleet) {
+    fleet.run(30);
+    assert_eq!(fleet.rollout().phase, RolloutPhase::Stopped);
+}
+
+#[test]
+fn failed_wave_stays_stopped_if_its_cluster_is_drained_after_a_restart_of_the_home() {
+    let mut fleet = with_bad_version(2, CANARY);
+    wait_for_verdict(&mut fleet);
+    fleet.restart_home();
+    fleet.run(1);
+    drain_first_cluster(&mut fleet);
+    assert_eq!((fleet.versions(), fleet.rollout().phase), (vec![1, 1], RolloutPhase::Stopped));
+}
+
+#[test]
+fn canary_that_is_drained_while_it_crashes_stops_the_rollout() {
+    let mut fleet = with_bad_version(2, CANARY);
+    for phase in [RunPhase::Ready, RunPhase::Starting, RunPhase::Ready, RunPhase::Starting] {
+        fleet.set_phase(0, 2, phase);
+        fleet.run(1);
+    }
+    drain_first_cluster(&mut fleet);
+    assert_eq!((fleet.versions(), fleet.rollout().phase), (vec![1, 1], RolloutPhase::Stopped));
+}
+
+#[test]
+fn surplus_replica_covers_a_crashing_one_also_after_a_restart_of_the_home() {
+    let placement = |replicas| CANARY.replace("replicas: 2", &format!("replicas: {replicas}"));
+    let mut fleet = with_bad_version(2, &placement(2));
+    for phase in [RunPhase::Ready, RunPhase::Starting] {
+        fleet.set_phase(0, 2, phase);
+    }
+    wait_for_verdict(&mut fleet);
+    fleet.apply(manifest(2, &placement(1)));
+    fleet.restart_home();
+    fleet.run(2);
+    assert!(!is_recalled(&fleet, 1));
+}
+
+#[test]
+fn leader_outside_a_stopped_wave_is_not_offered_the_failed_version() {
+    let mut fleet = with_bad_version(2, CANARY);
+    wait_for_verdict(&mut fleet);
+    fleet.set_phase(1, 1, RunPhase::Waiting);
+    fleet.run(2);
+    assert_eq!(fleet.each(|held| held.offered.0), [2, crate::home::KEEP_VERSION]);
+}

@@ -151,7 +151,7 @@ fn failed_cluster_halts_the_rollout_while_it_is_unreachable_also_after_a_restart
     assert_eq!(fleet.status(), (Stopped, 1, vec![0]));
     fleet.restart_home();
     fleet.run(12);
-    assert_eq!((fleet.status(), fleet.versions()), ((Waiting, 1, vec![0]), vec![2, 1, 1]));
+    assert_eq!((fleet.status(), fleet.versions()), ((Stopped, 1, vec![0]), vec![2, 1, 1]));
 }
 
 #[test]

@@ -145,9 +145,13 @@ impl App {
     /// Returns `true` if a broken copy has stopped a service's rollout. A cluster that is merely slow, unreachable or full
     /// says nothing about the version.
     pub(super) fn has_rollout_failed(&self, service: &ServiceSpec) -> bool {
-        let run = self.waves.runs.get(&service.name);
-        self.stalled(&service.name).is_some()
-            || run.is_some_and(|run| run.sites.values().any(|site| site.has_shown_failure))
+        self.stalled(&service.name).is_some() || self.failed_clusters(service).next().is_some()
+    }
+
+    /// Returns the clusters whose broken copies have stopped a service's waves.
+    pub(super) fn failed_clusters(&self, service: &ServiceSpec) -> impl Iterator<Item = &ClusterName> {
+        let sites = self.waves.runs.get(&service.name).into_iter().flat_map(|run| &run.sites);
+        sites.filter(|(_, site)| site.has_shown_failure).map(|(cluster, _)| cluster)
     }
 
     /// Returns `true` if a pinned replica's first copy must wait for its wave, because no earlier version can stand in.
@@ -280,7 +284,12 @@ impl Home {
         for service in app.spec.services.iter().filter(|s| !waves.is_empty() && !s.spec.is_job()) {
             let generation = service.spec.generation;
             let going_on = before.runs.remove(&service.name).filter(|run| run.generation == generation);
-            let mut run = going_on.unwrap_or(Run { generation, ..Run::default() });
+            let mut run = going_on.unwrap_or_else(|| {
+                let failed = app.failed_rollout(service).into_iter().flat_map(|it| it.clusters);
+                let sites =
+                    failed.filter_map(|name| Some((ClusterName::new(name).ok()?, sites::Site::failed())));
+                Run { generation, sites: sites.collect(), ..Run::default() }
+            });
             if are_waves_new {
                 (run.wave, run.announced, run.soaking_since) = (0, None, None);
             }
@@ -300,7 +309,7 @@ impl Home {
         policy: &Policy,
         run: &mut Run,
     ) -> Option<WaveNote> {
-        let failed = run.sites.iter().filter(|(_, site)| site.has_shown_failure);
+        let failed = run.sites.iter().filter(|(_, site)| site.tells_against_version());
         let failed: Vec<ClusterName> = failed.map(|(cluster, _)| cluster.clone()).collect();
         let group = |cluster| self.clusters.get(cluster).and_then(|facts| facts.labels.get(GROUP_LABEL));
         let mut surveys = self.survey(app, service);

@@ -231,8 +231,22 @@ impl Survey {
 }
 
 impl Site {
+    /// Returns a site whose broken copies have stopped the rollout.
+    pub(super) fn failed() -> Self {
+        Self { state: SiteState::Failed, has_shown_failure: true, ..Self::default() }
+    }
+
+    /// Returns `true` if the site must count as failed once its new copies are gone.
+    pub(super) fn tells_against_version(&self) -> bool {
+        self.has_shown_failure || self.crash_loop.is_relapsing()
+    }
+
     /// Brings the site's state up to date.
     pub(super) fn observe(&mut self, now: BootTime, policy: &Policy, survey: &Survey) {
+        // Copies that were crashing when they left will never reach the deadline.
+        if self.crash_loop.is_relapsing() && survey.serving + survey.unready == 0 {
+            *self = Self { was_admitted: self.was_admitted, ..Self::failed() };
+        }
         self.state =
             if survey.is_reachable { self.judge(now, policy, survey) } else { self.judge_off(survey) };
         if !survey.is_reachable {

@@ -41,7 +41,7 @@ impl ReadinessHistory {
         self.has_served
     }
 
-    pub(super) fn relapses(self) -> u32 {
+    pub(in crate::home) fn relapses(self) -> u32 {
         self.relapses
     }
 }
@@ -72,6 +72,11 @@ pub(super) struct CrashLoopDetector {
 }
 
 impl CrashLoopDetector {
+    /// Returns `true` if a copy has relapsed more than once, without a whole soak since.
+    pub(super) fn is_relapsing(&self) -> bool {
+        self.streak.is_some_and(|streak| streak.last_relapse > streak.first_relapse)
+    }
+
     /// `relapses` is the highest count of any one copy, so that restarting the nodes in turn is no crash loop.
     pub(super) fn observe(
         &mut self,
