@@ -9,8 +9,8 @@ use codeco_fabric::clock::boot_now;
 use codeco_fabric::cores::shell::ask;
 use codeco_fabric::process::{Member, Metric, MetricSpec, catalog};
 use codeco_membership::{Liveness, View};
+use codeco_placement::facts::leaders;
 use codeco_placement::home::{App, Home};
-use codeco_protocol::ids::ClusterName;
 use codeco_protocol::messages::RunPhase;
 use codeco_protocol::units::BootTime;
 
@@ -48,22 +48,12 @@ fn power_of_own_cluster(member: &Member, now: BootTime) -> Option<(Vec<(&'static
 
 /// Returns the metrics of each cluster whose lead is among `views`; only a lead publishes a cluster fact.
 fn of_clusters<'a>(views: impl IntoIterator<Item = &'a View>, now: BootTime) -> Vec<Metric> {
-    // If two members claim to lead, the higher term wins.
-    let mut leads: BTreeMap<&ClusterName, &View> = BTreeMap::new();
-    for view in views {
-        let Some(fact) = view.cluster() else { continue };
-        let before = leads.get(&fact.cluster).and_then(|known| known.cluster());
-        if view.identity.cluster() == Some(&fact.cluster)
-            && before.is_none_or(|before| before.term < fact.term)
-        {
-            leads.insert(&fact.cluster, view);
-        }
-    }
+    let leads = leaders(views);
     let gauge = |spec: MetricSpec, read: fn(&View, BootTime) -> f64| {
         spec.with(
             leads
                 .iter()
-                .map(|(cluster, view)| (vec![("cluster", cluster.to_string())], read(view, now)))
+                .map(|(cluster, (view, _))| (vec![("cluster", cluster.to_string())], read(view, now)))
                 .collect(),
         )
     };
@@ -84,8 +74,8 @@ fn of_clusters<'a>(views: impl IntoIterator<Item = &'a View>, now: BootTime) -> 
         gauge(catalog::CLUSTER_HEARD_SECONDS, |view, now| view.age(now).as_f64() / 1e6),
         gauge(catalog::CLUSTER_BRAKE_ENGAGED, |view, _| if view.brake().is_some() { 1.0 } else { 0.0 }),
     ];
-    let lost = leads.iter().flat_map(|(cluster, view)| {
-        let lost = view.cluster().map_or(&[][..], |fact| fact.nodes_lost.as_slice());
+    let lost = leads.iter().flat_map(|(cluster, (_, fact))| {
+        let lost = fact.nodes_lost.as_slice();
         lost.iter().map(|node| (vec![("cluster", cluster.to_string()), ("lost_node", node.to_string())], 1.0))
     });
     metrics.push(catalog::CLUSTER_NODE_LOST.with(lost.collect()));

@@ -14,9 +14,9 @@ use codeco_fabric::cores::shell::ask;
 use codeco_fabric::process::{Cadence, IntervalBounds, Member, Routine, routine_child};
 use codeco_fabric::supervision::{ChildSpec, Policy};
 use codeco_membership::{Liveness, View};
+use codeco_placement::facts::leaders;
 use codeco_protocol::gossip::FactKey;
 use codeco_protocol::ids::{ClusterName, MemberId};
-use codeco_protocol::token::Term;
 
 use super::home::HomeRef;
 use super::home_orders::forget;
@@ -35,19 +35,11 @@ pub(super) fn removals_child(member: &Arc<Member>, home: &HomeRef, policy: Polic
     routine_child("removals", policy, cadence, move || follower.clone())
 }
 
-/// Returns the lists of the leads with the highest terms. That of an earlier lead may name a node that is back.
+/// Returns the lists of the present leaders. That of an earlier one may name a node that is back.
 fn published<'a>(views: impl Iterator<Item = &'a View>) -> Removed {
-    let mut leads: BTreeMap<&ClusterName, (Term, &View)> = BTreeMap::new();
-    for view in views {
-        let Some((cluster, fact)) = view.identity.cluster().zip(view.cluster()) else { continue };
-        if fact.term.owner == view.identity.id && leads.get(cluster).is_none_or(|(term, _)| *term < fact.term)
-        {
-            leads.insert(cluster, (fact.term, view));
-        }
-    }
-    let lists = leads
+    let lists = leaders(views)
         .into_iter()
-        .filter_map(|(name, (_, view))| Some((name.clone(), view.forgotten_nodes()?.read())));
+        .filter_map(|(name, (view, _))| Some((name.clone(), view.forgotten_nodes()?.read())));
     lists.collect()
 }
 

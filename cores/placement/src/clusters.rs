@@ -1,15 +1,17 @@
 //! A home's inputs, derived from gossip: clusters as their leads report them, possible keepers, and other
 //! homes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use codeco_membership::sites::{NEIGHBOURS_DEFAULT, position};
 use codeco_membership::{Liveness, View, Views};
 use codeco_protocol::coordinate::Coordinate;
 use codeco_protocol::demands::CLUSTER_LABEL;
-use codeco_protocol::ids::{ClusterName, Identity, MemberId};
+use codeco_protocol::gossip::ClusterFact;
+use codeco_protocol::ids::{Identity, MemberId};
 use codeco_protocol::units::{BootTime, Micros};
 
+use crate::facts::leaders;
 use crate::home::{AppsVersion, ClusterFacts, Home, PeerChanges, PeerOverview};
 
 /// A member's knowledge of its connections to other members.
@@ -24,8 +26,7 @@ pub trait PeerConnectivity {
     fn coordinate(&self, other: MemberId) -> Option<Coordinate>;
 }
 
-/// Returns the clusters sorted by name, each as described by its lead with the highest term. A description is
-/// valid only from a member of that cluster, and only under that member's own term.
+/// Returns the clusters sorted by name, each as its leader describes it.
 #[must_use]
 pub fn clusters_of(
     views: &Views,
@@ -33,41 +34,28 @@ pub fn clusters_of(
     connectivity: &impl PeerConnectivity,
     now: BootTime,
 ) -> Vec<ClusterFacts> {
-    let mut clusters: BTreeMap<ClusterName, ClusterFacts> = BTreeMap::new();
-    for view in views.cluster_publishers().chain(std::iter::once(own)) {
-        let Some(fact) = view.cluster() else { continue };
+    let describe = |(view, fact): (&View, &ClusterFact)| {
         let lead = view.identity.id;
-        // Skip a member that describes another cluster, or uses another member's term.
-        if view.identity.cluster() != Some(&fact.cluster) || fact.term.owner != lead {
-            continue;
-        }
-        // Skip a description whose term is not above the highest seen so far for this cluster.
-        if clusters.get(&fact.cluster).is_some_and(|known| known.term >= fact.term) {
-            continue;
-        }
         let is_own_view = view.identity == own.identity;
         let is_alive = matches!(connectivity.liveness(lead), Some(Liveness::Alive | Liveness::Suspect));
         let name_label = (CLUSTER_LABEL.to_owned(), fact.cluster.to_string());
-        clusters.insert(
-            fact.cluster.clone(),
-            ClusterFacts {
-                name: fact.cluster.clone(),
-                lead,
-                term: fact.term,
-                capacity: fact.capacity.clone(),
-                free: fact.free.clone(),
-                labels: fact.labels.iter().cloned().chain([name_label]).collect(),
-                round_trip: if is_own_view { Some(Micros(0)) } else { connectivity.round_trip(lead) },
-                coordinate: connectivity.coordinate(lead),
-                age: view.age(now),
-                traits: fact.traits.clone(),
-                carbon: view.carbon().cloned().map(std::sync::Arc::new),
-                taint: None,
-                reachable: is_own_view || (is_alive && connectivity.has_session(&view.identity)),
-            },
-        );
-    }
-    clusters.into_values().collect()
+        ClusterFacts {
+            name: fact.cluster.clone(),
+            lead,
+            term: fact.term,
+            capacity: fact.capacity.clone(),
+            free: fact.free.clone(),
+            labels: fact.labels.iter().cloned().chain([name_label]).collect(),
+            round_trip: if is_own_view { Some(Micros(0)) } else { connectivity.round_trip(lead) },
+            coordinate: connectivity.coordinate(lead),
+            age: view.age(now),
+            traits: fact.traits.clone(),
+            carbon: view.carbon().cloned().map(std::sync::Arc::new),
+            taint: None,
+            reachable: is_own_view || (is_alive && connectivity.has_session(&view.identity)),
+        }
+    };
+    leaders(views.cluster_publishers().chain([own])).into_values().map(describe).collect()
 }
 
 /// Returns the members connected to `own` that could store backups. Members of its own cluster come last.

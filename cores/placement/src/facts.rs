@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use codeco_membership::{OwnState, Views};
+use codeco_membership::{OwnState, View, Views};
 use codeco_protocol::demands::ClusterTraits;
 use codeco_protocol::extension::{Extensions, numbers};
 use codeco_protocol::gossip::{
@@ -343,16 +343,34 @@ fn app_fact(uid: AppUid, app: &App) -> AppFact {
     }
 }
 
+/// Returns the rank in which a member claims to lead. It may do so only for its own cluster, and under its own term.
+#[must_use]
+pub fn claimed_rank(view: &View) -> Option<LeaderRank> {
+    let fact = view.cluster()?;
+    let is_valid = view.identity.cluster() == Some(&fact.cluster) && fact.term.owner == view.identity.id;
+    is_valid.then(|| LeaderRank::new(view.electorate().map_or(0, |voters| voters.version), fact.term))
+}
+
+/// Returns the leader of each cluster: the member that claims the highest rank. Terms alone would favour a replaced
+/// voter, which takes its term from the clock.
+pub fn leaders<'a>(
+    views: impl IntoIterator<Item = &'a View>,
+) -> BTreeMap<&'a ClusterName, (&'a View, &'a ClusterFact)> {
+    let mut leaders: BTreeMap<&ClusterName, (&View, &ClusterFact)> = BTreeMap::new();
+    for view in views {
+        let Some(fact) = view.cluster() else { continue };
+        if claimed_rank(view) > leaders.get(&fact.cluster).and_then(|(known, _)| claimed_rank(known)) {
+            leaders.insert(&fact.cluster, (view, fact));
+        }
+    }
+    leaders
+}
+
 /// Returns the highest rank in which any member claims, by gossip, to lead `cluster`.
 #[must_use]
 pub fn gossiped_leader(views: &Views, cluster: &ClusterName) -> Option<LeaderRank> {
-    let ranks = views.cluster_publishers().filter_map(|view| {
-        let fact = view.cluster().filter(|fact| fact.cluster == *cluster)?;
-        let is_in_cluster = view.identity.cluster() == Some(cluster);
-        let rank = LeaderRank::new(view.electorate().map_or(0, |voters| voters.version), fact.term);
-        (is_in_cluster && fact.term.owner == view.identity.id).then_some(rank)
-    });
-    ranks.max()
+    let members = views.cluster_publishers().filter(|view| view.identity.cluster() == Some(cluster));
+    members.filter_map(claimed_rank).max()
 }
 
 /// Returns the electorate of `cluster`, as published by its leader of the highest rank.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use codeco_fabric::peers::LinksObserver;
 use codeco_fabric::process::Member;
 use codeco_membership::Liveness;
+use codeco_placement::facts::gossiped_leader;
 use codeco_protocol::ids::{Identity, MemberId};
 
 pub(super) struct HubObserver {
@@ -30,18 +31,9 @@ impl LinksObserver for HubObserver {
 
     fn on_peer_addresses(&self, _: Vec<SocketAddr>) {}
 }
-/// Returns `true` if the hub's views show a member as the lead of its cluster: it publishes the cluster's
-/// summary under its own term, and no other member does so under a higher one.
+/// Returns `true` if the hub's views show a member as the leader of its cluster.
 pub(super) fn leads_its_cluster(shared_state: &codeco_fabric::peers::SharedState, member: &Identity) -> bool {
     let Some(cluster) = member.cluster() else { return false };
-    shared_state.with_views(|views| {
-        // Collect the term and id of each member that publishes this cluster's summary under its own term.
-        let claimants =
-            views.iter().filter(|view| view.identity.cluster() == Some(cluster)).filter_map(|view| {
-                let fact = view.cluster()?;
-                (fact.cluster == *cluster && fact.term.owner == view.identity.id)
-                    .then_some((fact.term, view.identity.id))
-            });
-        claimants.max().is_some_and(|(_, lead)| lead == member.id)
-    })
+    let leader = shared_state.with_views(|views| gossiped_leader(views, cluster));
+    leader.is_some_and(|rank| rank.term.owner == member.id)
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use codeco_fabric::clock::{boot_now, wall_now};
 use codeco_fabric::peers::SharedState;
 use codeco_membership::{Liveness, View};
+use codeco_placement::facts::leaders;
 use codeco_protocol::api::ClusterEnergy;
 use codeco_protocol::api::{
     ClusterStatus, ClusterView, ComplianceView, Condition, ConditionStatus, ElectorateView, NodeStatus,
@@ -208,15 +209,7 @@ pub(super) fn cluster_views(
             let view = if id == own_view.identity.id { Some(&own_view) } else { views.get(id) };
             view.and_then(|view| view.member()?.node.as_ref()).is_some_and(NodeFacts::is_leaving)
         };
-        for view in views.cluster_publishers().chain(std::iter::once(&own_view)) {
-            let Some(fact) = view.cluster() else { continue };
-            // Only leads publish a cluster fact. Skip it if it is about another cluster than the publisher's
-            // own, or if a lead with the same or a higher term is already listed.
-            if view.identity.cluster() != Some(&fact.cluster)
-                || rows.get(&fact.cluster).is_some_and(|row| row.term >= fact.term.number)
-            {
-                continue;
-            }
+        for (view, fact) in leaders(views.cluster_publishers().chain([&own_view])).into_values() {
             let alive = matches!(liveness(shared_state, view), Some(Liveness::Alive | Liveness::Suspect));
             let status = match (alive, fact.ready && fact.nodes_ready == fact.nodes) {
                 (false, _) => ClusterStatus::NoLead,

@@ -3,6 +3,7 @@
 use codeco_api::fleet::{ApiError, Filter};
 use codeco_fabric::peers::{InspectError, InspectRequest};
 use codeco_membership::Liveness;
+use codeco_placement::facts::leaders;
 use codeco_protocol::api::{NodeStatus, codes};
 use codeco_protocol::ids::{ClusterName, MemberId, NodeName};
 
@@ -186,12 +187,8 @@ impl MemberFleet {
         let voters = shared_state.with_views(|views| {
             let cluster_views =
                 views.iter().chain([&own_view]).filter(|view| view.identity.cluster() == Some(cluster));
-            let facts = cluster_views.filter_map(|view| {
-                let fact = view.electorate()?;
-                // Only the lead of a term speaks for the electorate; the highest term wins.
-                (fact.term.owner == view.identity.id).then_some(fact)
-            });
-            let voters = facts.max_by_key(|fact| fact.term).map(|fact| fact.voters.clone());
+            let leader = leaders(cluster_views).remove(cluster);
+            let voters = leader.and_then(|(view, _)| view.electorate()).map(|fact| fact.voters.clone());
             voters.unwrap_or_default().into_iter().map(|voter| voter.member).collect::<Vec<_>>()
         });
         let alive =

@@ -5,6 +5,8 @@ use codeco_protocol::gossip::{AppFact, ClusterFact, Fact, FactKey};
 use codeco_protocol::ids::{AppName, AppUid, Namespace, NodeName, Role};
 use codeco_protocol::token::{Epoch, Term};
 
+use codeco_protocol::ids::ClusterName;
+
 use super::*;
 use crate::home::{HomeConfig, HomeInput};
 
@@ -112,6 +114,19 @@ fn cluster_is_described_by_its_own_leader_with_the_highest_term() {
     let [east] = &clusters[..] else { panic!("{clusters:?}") };
     assert_eq!((east.lead, east.term.number), (MemberId(3), 5));
     assert_eq!(east.labels[CLUSTER_LABEL], "east");
+}
+
+#[test]
+fn leader_of_replaced_voters_outranks_a_former_voter_with_a_higher_term() {
+    let mut views = views_of([(node(2, "east"), summary("east", 9, 2))]);
+    let (mut state, (key, fact)) = (OwnState::new(1), summary("east", 5, 3));
+    let term = Term { number: 5, owner: MemberId(3) };
+    let voters = codeco_protocol::gossip::ElectorateFact { term, version: 1_000_000, voters: vec![] };
+    state.set(&key, fact);
+    state.set(&FactKey::Electorate, Fact::Electorate(Box::new(voters)));
+    views.apply(NOW, &node(3, "east"), state.delta(0)).unwrap();
+    let own = OwnState::new(1).as_view(&hub(1), NOW);
+    assert_eq!(clusters_of(&views, &own, &Links::default(), NOW)[0].lead, MemberId(3));
 }
 
 #[test]

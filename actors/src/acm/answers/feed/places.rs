@@ -8,6 +8,7 @@ use codeco_fabric::clock::{boot_now, wall_now};
 use codeco_fabric::peers::SharedState;
 use codeco_fabric::process::Member;
 use codeco_membership::{Liveness, View, Views};
+use codeco_placement::facts::leaders;
 use codeco_protocol::api::{NodeStatus, ReplicaPhase};
 use codeco_protocol::gossip::{ClusterFact, MemberFact, ReplicaFact};
 use codeco_protocol::ids::{AppUid, ClusterName, MemberId, NodeName};
@@ -361,9 +362,7 @@ impl Places {
 
     fn judge_cluster(&mut self, sight: &Sight<'_>, log: &mut ChangeLog, name: &ClusterName) {
         let views: Vec<&View> = self.members_of(name).filter_map(|id| sight.view(id)).collect();
-        let claims =
-            views.iter().filter_map(|view| Some((*view, view.cluster().filter(|it| it.cluster == *name)?)));
-        let last_lead = claims.max_by_key(|(_, fact)| fact.term.number);
+        let last_lead = leaders(views.iter().copied()).remove(name);
         let lead = last_lead.filter(|(view, _)| sight.is_heard(view));
         let nodes = self.nodes_of(sight, log, name, lead.map(|(_, fact)| fact));
         if nodes.is_empty() {
