@@ -148,7 +148,7 @@ impl World {
             return Some(format!("{gone:?} is gone, and still a member or a voter"));
         }
         let (cordoned, open): (Vec<usize>, Vec<usize>) =
-            self.hosts_of(cluster).into_iter().partition(|node| self.is_cordoned(*node));
+            self.hosts_of(cluster).partition(|node| self.is_cordoned(*node));
         let votes = |node: &usize| voters.contains(&self.nodes[*node].config.id);
         if cordoned.contains(&leader) && !open.is_empty() {
             return Some(format!("node {leader} is cordoned and leads, while {open:?} are open"));
