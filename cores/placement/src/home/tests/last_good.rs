@@ -114,13 +114,17 @@ fn failed_wave_stays_stopped_if_its_cluster_is_drained_after_a_restart_of_the_ho
 
 #[test]
 fn canary_that_is_drained_while_it_crashes_stops_the_rollout() {
-    let mut fleet = with_bad_version(2, CANARY);
-    for phase in [RunPhase::Ready, RunPhase::Starting, RunPhase::Ready, RunPhase::Starting] {
-        fleet.set_phase(0, 2, phase);
-        fleet.run(1);
+    // A restarted container may never again count as ready.
+    for (crashes, unready_s) in [(2, 0), (1, 6)] {
+        let mut fleet = with_bad_version(2, CANARY);
+        for phase in [RunPhase::Ready, RunPhase::Starting].repeat(crashes) {
+            fleet.set_phase(0, 2, phase);
+            fleet.run(1);
+        }
+        fleet.run(unready_s);
+        drain_first_cluster(&mut fleet);
+        assert_eq!((fleet.versions(), fleet.rollout().phase), (vec![1, 1], RolloutPhase::Stopped));
     }
-    drain_first_cluster(&mut fleet);
-    assert_eq!((fleet.versions(), fleet.rollout().phase), (vec![1, 1], RolloutPhase::Stopped));
 }
 
 #[test]

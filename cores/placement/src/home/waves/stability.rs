@@ -10,6 +10,9 @@ use super::policy::Policy;
 use crate::lead::is_available;
 use crate::rules::Rule;
 
+/// Time within which a copy is ready again after a restart that is not its own fault.
+const RECOVERS_WITHIN: Micros = Micros::from_secs(5);
+
 /// The changes of readiness in the reports about one assignment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(in crate::home) struct ReadinessHistory {
@@ -72,9 +75,12 @@ pub(super) struct CrashLoopDetector {
 }
 
 impl CrashLoopDetector {
-    /// Returns `true` if a copy has relapsed more than once, without a whole soak since.
+    /// Returns `true` if a copy has relapsed more than once or has not recovered, without a whole soak since.
     pub(super) fn is_relapsing(&self) -> bool {
-        self.streak.is_some_and(|streak| streak.last_relapse > streak.first_relapse)
+        self.streak.is_some_and(|streak| {
+            streak.last_relapse > streak.first_relapse
+                || streak.last_unready.since(streak.first_relapse) >= RECOVERS_WITHIN
+        })
     }
 
     /// `relapses` is the highest count of any one copy, so that restarting the nodes in turn is no crash loop.
