@@ -38,7 +38,6 @@ impl Profiler {
         }
         let kind = event.kind();
         self.seen += 1;
-        // Count the event.
         self.kinds.entry(kind).or_default().0 += 1;
         self.seen.is_multiple_of(MEASURED_EVERY).then(|| (kind, Instant::now()))
     }
@@ -46,7 +45,6 @@ impl Profiler {
     pub(crate) fn after(&mut self, begun: Option<(&'static str, Instant)>) {
         let Some((kind, begun)) = begun else { return };
         let totals = self.kinds.entry(kind).or_default();
-        // Count it as timed, and add its duration.
         totals.1 += 1;
         totals.2 += begun.elapsed();
     }
