@@ -306,7 +306,7 @@ impl Runs {
 
         let Some(schedule) = spec.schedule() else { return Ok(()) };
         let name_ms = spec.run().name_ms;
-        // A schedule that is removed and added again begins anew.
+        // A schedule that is removed and added again starts over.
         let unscheduled = history.versions(replica).filter(|it| it.schedule().is_none());
         let removed_in = unscheduled.map(|it| it.generation).filter(|it| *it < spec.generation).max();
         let is_counted =

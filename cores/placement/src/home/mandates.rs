@@ -340,7 +340,7 @@ impl Home {
         held.in_place.handle_digest(report.order.0, report.in_place_digest);
         let lacks_update = held.in_place.handle_report(report.in_place, in_place);
         held.ask_again = if held.ask_again == BootTime(0) {
-            // The home has news for the lead, which the offer that this report answers did not carry.
+            // An offer is due with a newer change. A reply to the previous offer must not delay it.
             BootTime(0)
         } else if is_changing || awaits_offer || lacks_update {
             now + ASK_SOON

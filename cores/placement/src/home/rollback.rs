@@ -137,7 +137,7 @@ impl Home {
             (Some(running), None) if app.is_up_to_date_in(service, &held.cluster, running) => {
                 running.min(newest)
             }
-            // A lead whose replica fits nowhere would take the failed version unasked.
+            // A leader whose replica fits nowhere would take the failed version without permission.
             (Some(_), None) if app.has_failed_version(service) => KEEP_VERSION,
             _ => newest,
         }
