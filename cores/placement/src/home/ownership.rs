@@ -11,7 +11,7 @@ use std::cmp::Ordering;
 
 use codeco_protocol::change_log::ChangeLog;
 use codeco_protocol::extension::Extension;
-use codeco_protocol::ids::{AppUid, MemberId, ReplicaId, ServiceName};
+use codeco_protocol::ids::{AppUid, ClusterName, MemberId, ReplicaId, ServiceName};
 use codeco_protocol::in_place::InPlaceVersion;
 use codeco_protocol::token::{Epoch, MandateId};
 use codeco_protocol::units::WallTime;
@@ -61,11 +61,17 @@ fn ambiguous_services(winner: &App, loser: &App) -> Vec<ServiceName> {
                     || !theirs.has_selectors_of(ours)
             }
             Ordering::Less => {
-                // A restart makes a generation without an entry in the log.
-                let renumbered = WorkloadSpec { generation: ours.spec.generation, ..theirs.spec.clone() };
-                accepts_earlier
-                    || (winner.is_restored(ours, theirs.spec.generation)
-                        && !renumbered.has_same_template(&ours.spec))
+                // A restart makes a generation without an entry in the log, so only the workloads show a difference.
+                let is_mistaken = |cluster: &ClusterName| {
+                    let expected = winner.workload_in(ours, cluster);
+                    let actual = WorkloadSpec {
+                        generation: expected.generation,
+                        ..loser.workload_in(theirs, cluster)
+                    };
+                    winner.is_up_to_date_in(ours, cluster, theirs.spec.generation)
+                        && !actual.has_same_template(&expected)
+                };
+                accepts_earlier || loser.holders(&ours.name).into_iter().any(is_mistaken)
             }
         }
     };

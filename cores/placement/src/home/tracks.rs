@@ -79,9 +79,9 @@ fn selecting_labels(entries: &[Override], labels: &Labels) -> Labels {
 
 impl App {
     /// Returns the clusters that hold a mandate of a service, also a lost one.
-    fn holders(&self, service: &ServiceName) -> BTreeSet<&str> {
+    pub(super) fn holders(&self, service: &ServiceName) -> BTreeSet<&ClusterName> {
         let mandates = self.entries(service).flat_map(|(_, entry)| entry.mandate.iter().chain(&entry.lost));
-        mandates.map(|held| held.cluster.as_str()).collect()
+        mandates.map(|held| &held.cluster).collect()
     }
 
     /// Returns a cluster's track under the present specification, also if the service has had none so far.
@@ -155,7 +155,8 @@ impl Home {
         }
         let mut present =
             app.and_then(|app| Some((app, Version::of(&app.spec, app.service(&service.name)?))));
-        let holders = app.map(|app| app.holders(&service.name)).unwrap_or_default();
+        let holders: BTreeSet<&str> =
+            app.iter().flat_map(|app| app.holders(&service.name)).map(ClusterName::as_str).collect();
         let known: BTreeMap<&str, &Labels> =
             self.clusters.values().map(|facts| (facts.name.as_str(), &facts.labels)).collect();
         let mut names: BTreeSet<String> = next.entries.iter().flat_map(|it| it.clusters.clone()).collect();
@@ -245,7 +246,7 @@ impl Home {
             let mut version = Version::of(&app.spec, service);
             relabelled.retain(|name| {
                 let present = app.present_track(&mut version, name.as_str()).hash;
-                holders.contains(name.as_str())
+                holders.contains(name)
                     && version.hash_in(name.as_str(), &self.clusters[*name].labels) != present
             });
             // A new generation would have a job without a schedule run again, in every cluster.

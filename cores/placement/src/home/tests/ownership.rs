@@ -67,6 +67,14 @@ impl Members {
         fixture.carry_out(out);
     }
 
+    fn restart(&mut self, member: usize) {
+        let (fixture, mut out) = (&mut self.0[member], vec![]);
+        let spec = fixture.home.app(APP).unwrap().spec.clone();
+        let services = [spec.services[0].name.clone()];
+        fixture.home.apply_renewing(fixture.now, WallTime(0), spec, &services, &mut out).unwrap();
+        fixture.carry_out(out);
+    }
+
     fn delete(&mut self, member: usize, time: u64) {
         self.0[member].feed(HomeInput::Wall(WallTime(time)));
         self.0[member].delete();
@@ -254,6 +262,39 @@ fn rollback_after_a_conflict_trusts_no_generation_that_both_homes_have_used() {
     members.apply(0, version(3), 40);
     let app = members.0[0].home.app(APP).unwrap();
     assert_eq!([2, 3].map(|generation| app.is_up_to_date(&app.spec.services[0], generation)), [false, true]);
+}
+
+#[test]
+fn copy_that_the_other_home_has_restarted_is_not_taken_for_a_later_version() {
+    let with_override = |common: u32, other: u32| {
+        let entry = format!("{{clusters: [other], containers: [{{name: c, image: v{other}}}]}}");
+        manifest(common, &format!("adoptAfter: 10s, overrides: [{entry}]"))
+    };
+    for is_restarted in [false, true] {
+        let mut members = Members::new();
+        members.apply(0, with_override(2, 8), 10);
+        let cluster: ClusterName = "east".parse().unwrap();
+        let assigned =
+            HomeRecord::Mandated { replica: replica(0), mandate: MandateId(1), cluster: cluster.clone() };
+        members.0[0].home.record(assigned, &mut vec![]);
+        members.run(ALL);
+        if is_restarted {
+            members.run(&[1]);
+            members.restart(1);
+        }
+        members.apply(0, with_override(3, 8), 20);
+        if !is_restarted {
+            members.run(&[0, 1]);
+            members.run(&[1]);
+        }
+        members.apply(0, with_override(3, 9), 30);
+        members.run(ALL);
+
+        // Generation 3 is this home's version 3, unless the other home has used that number for version 2.
+        let app = members.0[0].home.app(APP).unwrap();
+        let is_trusted = app.is_up_to_date_in(&app.spec.services[0], &cluster, 3);
+        assert_eq!(is_trusted, !is_restarted);
+    }
 }
 
 #[test]
