@@ -154,6 +154,7 @@ impl Lead {
         self.update_member(now, from, Some(facts), briefs, order, out);
         self.update_fenced_copies(from, &held);
         self.update_bound_copies(from, &held);
+        self.note_reported_ports(from, &held);
         self.end_unreported_copies(from, &held, now, out);
         for copy in held {
             self.adopt_unknown(now, from, incarnation, copy, out);
@@ -490,6 +491,7 @@ impl Lead {
         for (replica, token, may_run) in copies {
             if may_run {
                 self.keep_sources_of_lost_copy(node, &replica, token);
+                self.keep_ports_of_lost_copy(node, &replica, token);
                 self.record(LeadRecord::Owed { node, replica: replica.clone(), token }, out);
             }
             if let Some(mandate) = self.mandates.get_mut(&replica) {

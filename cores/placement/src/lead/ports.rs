@@ -7,7 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use codeco_protocol::demands::HOST_NETWORK_LABEL;
 use codeco_protocol::ids::{NodeId, ReplicaId};
-use codeco_protocol::messages::{HeldBrief, HeldPhase, RunPhase};
+use codeco_protocol::messages::{HeldBrief, HeldPhase, HeldReplica, RunPhase};
+use codeco_protocol::token::Token;
 use codeco_protocol::workload::WorkloadSpec;
 
 use super::constraints::{NodeRequest, label};
@@ -83,14 +84,29 @@ impl Lead {
         let conflict = |(node, ports): (NodeId, &Ports)| {
             Some((node, wanted.shared_with(ports, self.members.get(&node)?.network())?))
         };
-        // A node lists no ports, and a stray may be of any version. So it counts as having the wanted ones.
-        let has_stray = |member: &Member| {
-            member.listed().any(|copy| copy.replica != *request.replica && self.is_stray(copy))
-        };
-        let with_strays = self.members.iter().filter(|(_, member)| has_stray(member)).map(|(node, _)| *node);
+        // A stray may be of any version, so one whose ports are unknown counts as having the wanted ones.
+        let strays = self.members.iter().flat_map(|(node, member)| {
+            let strays =
+                member.listed().filter(|copy| copy.replica != *request.replica && self.is_stray(copy));
+            strays.map(|copy| (*node, member.ports.get(&copy.token).unwrap_or(wanted)))
+        });
         let in_bid = tentative.map(|copy| copy.node).chain(request.summed_siblings().map(|(node, _)| node));
-        let assumed = with_strays.chain(in_bid).map(|node| (node, wanted));
-        assumed.chain(placed).filter_map(conflict).collect()
+        strays.chain(in_bid.map(|node| (node, wanted))).chain(placed).filter_map(conflict).collect()
+    }
+
+    pub(super) fn note_reported_ports(&mut self, node: NodeId, held: &[HeldReplica]) {
+        if let Some(member) = self.members.get_mut(&node) {
+            member.ports = held.iter().map(|copy| (copy.brief.token, Ports::of(&copy.spec))).collect();
+        }
+    }
+
+    /// Notes the ports of a copy that is given up on an unreachable node. It may come back, and then runs until its
+    /// replacement is ready.
+    pub(super) fn keep_ports_of_lost_copy(&mut self, node: NodeId, replica: &ReplicaId, token: Token) {
+        if let Some((mandate, member)) = self.mandates.get(replica).zip(self.members.get_mut(&node)) {
+            member.ports.retain(|known, _| member.held.values().any(|copy| copy.token == *known));
+            member.ports.insert(token, mandate.placed.ports.clone());
+        }
     }
 
     /// Returns `true` for a copy that was given up and may still run, such as one on a node that has just returned.

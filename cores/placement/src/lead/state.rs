@@ -53,6 +53,8 @@ pub struct Member {
     pub(super) fenced: BTreeSet<Token>,
     /// The sources of the copies in its last report, and of those that were given up on it since.
     pub(super) bound: BTreeMap<ReplicaId, (Token, Vec<BoundSource>)>,
+    /// The ports of the copies in its last report, and of those that were given up on it since.
+    pub(super) ports: BTreeMap<Token, Ports>,
     /// The free resources it stated in its last refusal. Cleared by its next report or lease request.
     pub free_at_refusal: Option<Resources>,
     /// It was silent for the failover time and has not answered since.
@@ -309,6 +311,7 @@ impl Member {
             predecessors: BTreeMap::new(),
             fenced: BTreeSet::new(),
             bound: BTreeMap::new(),
+            ports: BTreeMap::new(),
             free_at_refusal: None,
             lost: false,
             may_hold_lease: false,

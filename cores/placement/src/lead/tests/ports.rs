@@ -168,3 +168,14 @@ fn copy_without_an_assignment_blocks_ports_only_if_it_is_unwanted_and_may_run() 
         );
     }
 }
+
+#[test]
+fn replaced_copy_that_its_node_has_reported_blocks_only_its_own_ports() {
+    for (reported, blocks) in [(with_host_port(1), true), (Workload::of_app(1), false)] {
+        let mut harness = cluster_of(&[1_000]);
+        harness.send_recall(1);
+        let token = Token { epoch: EPOCH, mandate: MandateId(1), ..Token::default() };
+        harness.send_report(N1, 900, vec![HeldReplica { brief: brief(token), spec: reported.spec }]);
+        assert_eq!(with_host_port(2).run(&mut harness).is_none(), blocks);
+    }
+}
