@@ -8,7 +8,6 @@ use std::ops::Bound;
 
 use codeco_protocol::extension::{Extension, numbers};
 use codeco_protocol::ids::{AppUid, ClusterName, ServiceName};
-use codeco_protocol::messages::{DrainOutlook, RunPhase};
 use codeco_protocol::units::BootTime;
 use codeco_protocol::workload::{FailedRollout, LastGoodVersion, WorkloadSpec};
 
@@ -216,45 +215,6 @@ impl Home {
                 && app.running_generation(service, held) >= Some(newest)
                 && app.unchanged_since(service, &held.cluster) >= newest
         })
-    }
-
-    /// Returns `true` if a replica beyond the service's count must go on serving, because a rollout has taken one of
-    /// the remaining replicas out of service.
-    pub(super) fn covers_broken_replica(&self, app: &App, key: &Key, held: &HomeMandate) -> bool {
-        let Some(service) = app.service(&key.0).filter(|it| it.spec.each().is_none() && !it.spec.is_job())
-        else {
-            return false;
-        };
-        let is_updated =
-            |held: &HomeMandate| app.running_generation(service, held) >= Some(service.spec.generation);
-        // After a rollback, the good copies are the updated ones.
-        let is_under_way = app.last_good.contains_key(key.0.as_str());
-        let can_cover = |held: &HomeMandate| {
-            matches!(held.phase, None | Some(RunPhase::Ready))
-                && (is_under_way || !is_updated(held))
-                && held.rolling.is_none()
-                && !held.recalling
-                && !self.is_leaving(held)
-        };
-        if app.deleting || !can_cover(held) || !Rule::SurplusCoversBrokenReplicas.is_enabled() {
-            return false;
-        }
-        let has_failed = app.has_failed_version(service);
-        let is_broken = |held: &HomeMandate| match held.phase {
-            // A home that has just started has no report, and a copy in a crash loop is ready now and then.
-            None if has_failed => true,
-            Some(RunPhase::Ready) if has_failed && is_updated(held) && held.readiness.relapses() > 0 => true,
-            Some(RunPhase::Starting | RunPhase::Failed) => held.rolling.is_some() || is_updated(held),
-            // An update that waits may need the capacity that scaling down frees.
-            _ if held.waits_for.is_some() || held.leaving == DrainOutlook::MustLeaveCluster => false,
-            Some(RunPhase::Waiting | RunPhase::Leaving) if is_updated(held) => true,
-            _ => held.rolling.is_some_and(|pick| pick.stop_first),
-        };
-        let count = app.counted(service);
-        let lower = || app.mandates_of(&key.0).take_while(|(other, _)| other.1 < key.1);
-        let broken =
-            lower().take_while(|(other, _)| other.1 < count).filter(|(_, held)| is_broken(held)).count();
-        lower().filter(|(other, held)| other.1 >= count && can_cover(held)).take(broken).count() < broken
     }
 
     /// Notes the rollouts that have failed, and forgets the last good version of those that are finished.

@@ -74,6 +74,7 @@ mod source_limits;
 mod source_ties;
 mod sources;
 mod successors;
+mod surplus;
 mod take_over;
 mod tombstones;
 mod tracks;

@@ -138,7 +138,7 @@ pub enum Rule {
     LatestChangePrevails,
     /// `home/last_good.rs`: a replica that is placed outside the admitted waves gets the last good version.
     LastGoodVersionStandsIn,
-    /// `home/last_good.rs`: scaling down keeps a serving copy for each replica that a rollout has broken.
+    /// `home/surplus.rs`: scaling down keeps a serving copy for each replica that a rollout has broken.
     SurplusCoversBrokenReplicas,
     /// `home/rollout.rs`: an update that is stuck takes no slot from a drain.
     StuckUpdateBlocksNoDrain,

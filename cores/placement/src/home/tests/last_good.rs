@@ -149,3 +149,22 @@ fn leader_outside_a_stopped_wave_is_not_offered_the_failed_version() {
     fleet.run(2);
     assert_eq!(fleet.each(|held| held.offered.0), [2, crate::home::KEEP_VERSION]);
 }
+
+#[test]
+fn surplus_replica_that_covers_a_broken_one_survives_its_failover() {
+    let mut fleet = with_bad_version(2, "replicas: 2");
+    fleet.apply(manifest(2, "replicas: 1"));
+    for phase in [RunPhase::Waiting, RunPhase::Starting, RunPhase::Ready] {
+        fleet.set_phase(1, 1, phase);
+        fleet.run(2);
+        assert!(!is_recalled(&fleet, 1), "{phase:?}");
+    }
+}
+
+#[test]
+fn serving_replica_is_preferred_as_the_cover_of_a_broken_one() {
+    let mut fleet = with_bad_version(3, "replicas: 3");
+    fleet.set_phase(1, 1, RunPhase::Starting);
+    fleet.apply(manifest(2, "replicas: 1"));
+    assert_eq!([1, 2].map(|index| is_recalled(&fleet, index)), [true, false]);
+}
