@@ -28,6 +28,7 @@ fn rollout_that_loses_all_its_replicas_is_not_complete() {
     fleet.call(|home, now, out| home.cluster_lost(now, &name, out));
     fleet.run(2);
     assert_eq!(fleet.rollout().phase, RolloutPhase::Waiting);
+    assert_eq!(fleet.rollout().message, "waiting for replicas to be placed");
 }
 
 #[test]

@@ -30,6 +30,8 @@ pub(super) enum Halt {
     Unready,
     /// A site has yet to report, and may have the version already.
     Unreported,
+    /// A replica has no cluster yet, and may get the version there whatever the wave.
+    Unplaced,
 }
 
 /// The state of a rollout. A restarted home derives it again from the copies and their picks.
@@ -183,8 +185,12 @@ impl Run {
             Some(Halt::Silenced)
         } else if failed + self.count(SiteState::Unready) > policy.failures_max {
             Some(Halt::Unready)
+        } else if self.count(SiteState::Unknown) > 0 {
+            Some(Halt::Unreported)
+        } else if self.awaits_placement {
+            Some(Halt::Unplaced)
         } else {
-            (self.count(SiteState::Unknown) > 0 || self.awaits_placement).then_some(Halt::Unreported)
+            None
         }
     }
 
@@ -205,7 +211,8 @@ impl Run {
         // Sites that a later wave would take may have got the version with their first replicas.
         let is_everywhere = !facts.is_empty() && self.count(SiteState::Updated) == facts.len();
         let is_needed = self.owes_soak() || !(is_last || is_everywhere);
-        let is_healthy = self.halt.is_none_or(|halt| halt == Halt::Unreported) && self.is_proven(wave, facts);
+        let is_healthy = matches!(self.halt, None | Some(Halt::Unreported | Halt::Unplaced))
+            && self.is_proven(wave, facts);
         let is_settled =
             is_healthy && self.count(SiteState::Updating) == 0 && self.is_full(policy, wave, facts);
         if !is_needed || !(is_everywhere || is_settled) {

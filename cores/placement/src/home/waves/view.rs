@@ -55,6 +55,7 @@ impl Run {
             (Some(Halt::Unreported), ..) => {
                 format!("waiting for reports from {}", self.names_in(SiteState::Unknown))
             }
+            (Some(Halt::Unplaced), ..) => "waiting for replicas to be placed".to_owned(),
             (_, RolloutPhase::Complete, _) => "every cluster has it".to_owned(),
             (_, RolloutPhase::Updating, _) => format!("updating {}", self.names_in(SiteState::Updating)),
             (_, RolloutPhase::Soaking, _) => {
