@@ -402,13 +402,16 @@ impl Lead {
             return;
         }
         self.rehome(now, replica, epoch, mandate, out);
+        // A home may have raised its epoch while its recall was on the way.
+        let held_epoch = self.mandates.get(replica).map(|held| held.home).filter(|home| home.owner == from);
+        let epoch = held_epoch.map_or(epoch, |held| held.max(epoch));
         let hand_back_message = self.handed_back_message(replica.clone(), epoch, mandate, None);
         let is_recorded = self.was_handed_back(replica, Token { epoch, mandate, ..Token::default() });
         match self.mandates.get_mut(replica) {
             // A former home that has missed the answer waits for it, and its successor's deletion waits for that home.
             Some(held) if is_recorded && held.mandate > mandate => self.send(from, hand_back_message, out),
             // Ignore a recall by the previous home. It will give up once it learns of the new home.
-            Some(held) if held.home > epoch && held.mandate >= mandate && held.home.owner != from => {}
+            Some(held) if held.home > epoch && held.mandate >= mandate => {}
             Some(held) if (held.home, held.mandate) == (epoch, mandate) => {
                 if !held.recalled {
                     self.record(LeadRecord::Recalled { replica: replica.clone() }, out);

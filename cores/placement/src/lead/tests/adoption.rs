@@ -67,6 +67,17 @@ fn lead_follows_a_new_home_without_touching_the_copy() {
 }
 
 #[test]
+fn late_recall_from_a_home_that_has_since_raised_its_epoch_stops_the_copy_before_it_is_confirmed() {
+    let (mut harness, token) = Harness::placed_adoptable();
+    for epoch in [NEW_HOME_EPOCH, Epoch { number: 3, ..EPOCH }] {
+        let offer = harness.adoptable_offer(epoch, 1, 1);
+        harness.receive(epoch.owner, offer);
+    }
+    let sent = harness.send_recall(1);
+    assert!(matches!(sent[..], [(N1, M::Close { token: closed, .. })] if closed == token), "{sent:?}");
+}
+
+#[test]
 fn lead_ignores_a_new_home_if_adoption_is_not_allowed() {
     let mut harness = Harness::with_nodes();
     let (_, token) = harness.place_replica(PartitionPolicy::Autonomous);

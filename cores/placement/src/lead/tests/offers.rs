@@ -56,7 +56,8 @@ fn recall_stops_the_current_assignment_and_confirms_only_those_that_have_ended()
     for (recalled, stops, is_confirmed) in [
         (assigned(2, HOME, 5), true, false),
         (assigned(2, HOME, 4), false, true),
-        (assigned(1, HOME, 5), false, true),
+        // The home has raised its epoch since, and would take the answer for one about this assignment.
+        (assigned(1, HOME, 5), true, false),
         (assigned(2, HOME, 6), false, false),
         // The previous home must not conclude that the replica has stopped.
         (assigned(1, HUB, 5), false, false),
