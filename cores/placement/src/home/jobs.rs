@@ -252,7 +252,9 @@ impl Home {
         let owes = if progress.is_ordered { SchedulePoint::OwesOrder } else { SchedulePoint::Owes };
         let owed = progress.owed_ms.map(WallTime).map(owes);
         let point = owed.or(progress.waits_since_ms.map(WallTime).map(SchedulePoint::WaitsSince));
-        let reached = point.map(|point| (*mandate, point));
+        // After a reconnect the returned assignment need not be the latest one that was given.
+        let latest = MandateId(entry.next_mandate.saturating_sub(1)).max(*mandate);
+        let reached = point.map(|point| (latest, point));
         let is_news = entry.schedule_reached != reached;
         entry.run_progress = Some(Box::new(progress));
         if let Some((mandate, point)) = reached.filter(|_| is_news) {

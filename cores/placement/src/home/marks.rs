@@ -50,7 +50,7 @@ pub enum Mark {
         service: ServiceName,
         /// The replica's index.
         index: u32,
-        /// The mandate that was handed back.
+        /// The latest assignment that had been given by then.
         mandate: MandateId,
         /// The point that its runs had reached.
         point: SchedulePoint,

@@ -283,7 +283,7 @@ pub struct HomeReplica {
     checkpoint: Option<(MandateId, Checkpoint)>,
     /// The progress of a job's runs, for the next lead that accepts the replica: see `jobs.rs`.
     run_progress: Option<Box<RunProgress>>,
-    /// The point that a job's schedule has reached, and the mandate that it was returned with. Unlike
+    /// The point that a job's schedule had reached when it was returned, and the latest assignment by then. Unlike
     /// `run_progress`, it outlasts a restart.
     schedule_reached: Option<(MandateId, SchedulePoint)>,
     /// True once the roll call has shown that no cluster holds a mandate missing from the journal.

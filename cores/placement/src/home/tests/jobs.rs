@@ -94,6 +94,17 @@ fn run_that_a_returned_job_owes_outlasts_a_restart_of_the_home() {
 }
 
 #[test]
+fn owed_run_outlasts_a_restart_also_if_a_later_assignment_was_dropped_before_the_return() {
+    let mut fixture = Fixture::with_job(job(HOURLY), RunPhase::Waiting);
+    fixture.home.replica_mut(&replica(0)).unwrap().next_mandate = 3;
+    fixture.return_job(&RunProgress { generation: 1, owed_ms: Some(3_600_000), ..RunProgress::default() });
+    let mut restarted = Fixture::from_journal(fixture.home.snapshot());
+    let entry = restarted.home.replica_mut(&replica(0)).unwrap();
+    let progress = entry.progress_for(MandateId(3), &job(HOURLY).services[0].spec);
+    assert_eq!(progress.and_then(|it| it.owed_ms), Some(3_600_000));
+}
+
+#[test]
 fn job_of_each_cluster_leaves_a_drained_one_after_its_run() {
     assert_needs(Rule::RunEndsByItself, || {
         let mut spec = job(None);
