@@ -68,6 +68,13 @@ pub(super) fn weight(app: AppUid, member: MemberId) -> u64 {
     mixed
 }
 
+impl App {
+    /// Returns the members that could adopt the application, and are not known to have its newest generation.
+    pub(super) fn outdated_adopters(&self) -> impl Iterator<Item = MemberId> {
+        self.possible_adopters.keys().copied().filter(|member| !self.keepers().any(|it| it == *member))
+    }
+}
+
 impl Home {
     /// Adopts the applications whose home has been silent long enough, if this member is next in line.
     pub(super) fn adopt_orphans(&mut self, now: BootTime, out: &mut Vec<HomeOutput>) {
@@ -135,7 +142,8 @@ impl Home {
         let stored = self.backups.get(&uid).filter(|it| it.epoch.owner != epoch.owner && it.epoch < epoch);
         let Some(stored) = stored else { return false };
         let Some((ours, theirs)) = stored.app(uid).zip(App::from_backup(uid, records)) else { return false };
-        if ours.possible_adopters.is_empty() || ours.change_log().rank() <= theirs.change_log().rank() {
+        let is_newer = ours.change_log().rank() > theirs.change_log().rank();
+        if ours.possible_adopters.is_empty() || !is_newer || !Rule::NewestBackupPrevails.is_enabled() {
             return false;
         }
         let is_orphan =
@@ -182,8 +190,8 @@ impl Home {
     }
 
     /// Returns the members for whose acknowledgement a deletion or retirement waits, those that still keep a
-    /// deleted application, and the other homes of this one's applications. The shell must open a session to each: one
-    /// that is not a leader opens none.
+    /// deleted application or could adopt an outdated one, and the other homes of this one's applications. The shell must
+    /// open a session to each: one that is not a leader opens none.
     #[must_use]
     pub fn awaited_members(&self) -> BTreeSet<MemberId> {
         let waiting =
@@ -197,7 +205,12 @@ impl Home {
         let undropped = strays
             .filter(|stray| self.pending_backup_deletions.contains_key(stray))
             .map(|(_, member)| member);
-        keepers.chain(self.other_homes()).chain(undropped).collect()
+        let changed = self.index.with_outdated_adopter.iter().filter_map(|uid| self.app(*uid));
+        let outdated = changed
+            .filter(|app| !app.deleting && Rule::NewestBackupPrevails.is_enabled())
+            .flat_map(App::outdated_adopters)
+            .filter(|member| *member != self.config.id && self.peers.overview.alive.contains(member));
+        keepers.chain(self.other_homes()).chain(undropped).chain(outdated).collect()
     }
 
     /// Remembers that a backup was dropped at its home's request.

@@ -16,6 +16,7 @@ use super::{
     APPS_MAX, App, AppSpec, Home, HomeMandate, HomeNote, HomeOutput, HomeRecord, HomeReplica, Scope,
     ServiceSpec,
 };
+use crate::rules::Rule;
 
 /// The cause of a new specification.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -346,6 +347,7 @@ impl App {
             if !was_per_source
                 && self.copies_by_cluster(&service.name).len() > 1
                 && super::waves::has_waves(next)
+                && Rule::PerSourceChangeKeepsToWaves.is_enabled()
             {
                 return Err(ApplyError::SkipsWaves { service: service.name.clone() });
             }

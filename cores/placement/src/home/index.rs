@@ -68,6 +68,8 @@ pub(super) struct Index {
     pub(super) with_lost: BTreeSet<AppUid>,
     /// The applications whose former home had yet to retire at their last pass.
     pub(super) with_former_home: BTreeSet<AppUid>,
+    /// The applications of which a possible adopter lacked the newest generation at their last pass.
+    pub(super) with_outdated_adopter: BTreeSet<AppUid>,
     /// Applications with a service that has one replica for each cluster, node or source.
     pub(super) pinning: BTreeSet<AppUid>,
     /// Those of them with one for each node.
@@ -130,6 +132,8 @@ impl Index {
         include(&mut self.pinning_nodes, uid, kinds().any(|each| each == Each::Node));
         include(&mut self.needing, uid, app.is_some_and(App::has_needs));
         include(&mut self.with_former_home, uid, app.is_some_and(|app| app.former_home.is_some()));
+        let has_outdated_adopter = app.is_some_and(|app| app.outdated_adopters().next().is_some());
+        include(&mut self.with_outdated_adopter, uid, has_outdated_adopter);
         include(&mut self.with_lost, uid, replicas().any(|replica| !replica.lost.is_empty()));
         let count = replicas().filter(|replica| replica.mandate.is_some()).count();
         let before = match count {

@@ -14,6 +14,7 @@ use codeco_protocol::units::{BootTime, Micros};
 use super::adoption::weight;
 use super::pacing::SMALL_FLEET_MAX;
 use super::{App, Home, KEEPERS};
+use crate::rules::Rule;
 
 /// Maximum number of candidates among which the first ones keep everything.
 const FEW_CANDIDATES_MAX: usize = 8;
@@ -113,7 +114,8 @@ impl Home {
         // After an operator's take-over the former home may never return, so send only while it is available.
         let former = app.former_home.iter().filter(|member| !app.taken_over || is_available(member));
         // A former standby can still adopt the application, so its backup must not fall behind.
-        let adopters = app.possible_adopters.keys().filter(is_available);
+        let is_owed = app.deleting || Rule::NewestBackupPrevails.is_enabled();
+        let adopters = app.possible_adopters.keys().filter(|member| is_owed && is_available(member));
         let is_outdated = |member: &&MemberId| {
             progress.acked.get(member).is_none_or(|(revision, _)| *revision < progress.revision)
         };

@@ -146,6 +146,12 @@ pub enum Rule {
     CrashLoopFailsItsWave,
     /// `home/waves/run.rs`: a rollout is complete only after its last wave has soaked.
     LastWaveSoaks,
+    /// `home/waves/run.rs`: replicas that are added during a soak do not restart it.
+    ScalingKeepsTheSoak,
+    /// `home/apply.rs`: a change to `each: source` is refused if it would bypass the waves.
+    PerSourceChangeKeepsToWaves,
+    /// `home/keepers.rs`, `home/adoption.rs`: a former standby gets new backups too, and no backup replaces a newer one.
+    NewestBackupPrevails,
     /// A new copy starts beside the old one if no other node can take it.
     UpdateOverlapsOnItsNode,
 }

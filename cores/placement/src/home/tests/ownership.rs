@@ -170,6 +170,19 @@ fn former_standby_is_kept_up_to_date() {
 }
 
 #[test]
+fn home_connects_to_a_former_standby_only_until_it_has_the_change() {
+    let mut members = Members::new();
+    members.run(&[0, 1, 3]);
+    members.apply(0, version(2), 10);
+    members.run(&[0, 1, 3]);
+    assert_eq!(members.0[0].home.awaited_members(), [].into(), "it is down");
+    members.0[0].feed_peers(&[id(1), id(2), id(3)], &[]);
+    assert_eq!(members.0[0].home.awaited_members(), [id(2)].into());
+    members.run(&[0, 1, 2, 3]);
+    assert_eq!(members.0[0].home.awaited_members(), [].into());
+}
+
+#[test]
 fn change_survives_on_a_standby_that_was_off_during_the_adoption() {
     let mut members = Members::split();
     members.apply(0, version(2), 10);

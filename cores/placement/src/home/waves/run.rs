@@ -253,6 +253,7 @@ impl Run {
         !matches!(self.halt, Some(Halt::Failed | Halt::Silenced))
             && unsettled.peek().is_some()
             && unsettled.all(|(_, (survey, _))| survey.is_scaling_up())
+            && Rule::ScalingKeepsTheSoak.is_enabled()
     }
 
     /// Admits the due sites of the groups so far, and others up to the size of the wave.
