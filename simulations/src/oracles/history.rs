@@ -347,7 +347,9 @@ impl History {
     /// Returns `true` if the fleet has given a copy up, with its node or with its cluster.
     pub(crate) fn is_given_up(&self, host: usize, copy: &Workload) -> bool {
         self.was_placed_by(copy, self.given_up_at.get(&host).copied())
-            || self.is(Fate::Lost, &copy.replica, copy.token.mandate)
+            || [Fate::Lost, Fate::Dropped]
+                .iter()
+                .any(|fate| self.is(*fate, &copy.replica, copy.token.mandate))
     }
 
     pub(super) fn is_declared_gone(&self, host: usize, copy: &Workload) -> bool {
