@@ -269,7 +269,9 @@ impl World {
         let sharing =
             watch.serving.iter().filter(|(_, other)| !limits.is_budget_per_cluster || *other == cluster);
         let places = sharing.map(|(spot, _)| Place { spot: *spot, ..place.clone() });
-        let down: Vec<Place> = places.filter(|other| self.is_down(other, workload)).collect();
+        let mut down: Vec<Place> = places.filter(|other| self.is_down(other, workload)).collect();
+        // A place that loses several replicas in turn is listed for each, also for those that are gone.
+        down.dedup_by(|one, other| one == other && self.copies_at(one).count() == 1 && !self.is_wanted(one));
         // A place that the change takes away has no successor to wait for.
         let budget = if self.is_wanted(&place) { limits.budget } else { limits.budget.max(1) };
         check(down.len() <= budget, Invariant::Budget, || {
