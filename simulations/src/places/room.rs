@@ -203,6 +203,15 @@ pub(crate) trait Room: Scene {
                 in_zone += u32::from(zone_of(other_host) == zone_of(host));
             }
         }
+        // A job that has ended keeps its share of a cluster, although it has no copy.
+        if let Some((_, lead)) =
+            self.lead_of(node.cluster).filter(|_| service.spec.is_job() && service.spec.each().is_none())
+        {
+            let assigned =
+                lead.mandates().filter(|(it, _)| (it.app, &it.service) == (place.app, &place.service));
+            let siblings = assigned.filter(|(it, _)| place.spot != Spot::Index(it.index));
+            in_cluster = in_cluster.max(u32::try_from(siblings.count()).unwrap_or(u32::MAX));
+        }
         service.spread.per_node.is_none_or(|limit| on_node < limit)
             && service.spread.per_cluster.is_none_or(|limit| in_cluster < limit)
             && service.spread.per_zone.is_none_or(|limit| in_zone < limit)
@@ -219,8 +228,8 @@ pub(crate) fn beyond_promises<'a>(entries: impl Iterator<Item = &'a Entry>) -> U
 
 /// Returns `true` if a service has a demand that [`Room::can_run`] does not judge, and may thus wait anywhere.
 pub(crate) fn has_unjudged_demands(app: &App, service: &ServiceSpec) -> bool {
-    // A replica that has finished keeps its share of a cluster, although it has no copy.
-    let has_spread = service.spread.per_cluster.or(service.spread.per_zone).is_some();
+    let by_place = service.spread.per_cluster.filter(|_| service.spec.each().is_some());
+    let has_spread = by_place.or(service.spread.per_zone).is_some();
     has_unjudged_needs(app, service) || (service.spec.is_job() && has_spread)
 }
 
