@@ -3,6 +3,7 @@
 
 use codeco_placement::home::AppSpec;
 use codeco_placement::ledger::Maintenance;
+use codeco_protocol::messages::AppContext;
 use codeco_protocol::resources::Resources;
 use codeco_protocol::units::{Bytes, Micros, MilliCpu};
 use codeco_protocol::workload::PartitionPolicy;
@@ -55,16 +56,12 @@ impl World {
         let service = rng.usize(0..spec.services.len());
         match choice {
             1 => {
-                let now = self.clock(host);
-                let Some(home) = self.machines[host].process.as_mut().and_then(|p| p.home.as_mut()) else {
-                    return Ok(());
-                };
-                let mut out = Vec::new();
-                if home.delete(now, &spec.context.namespace, &spec.context.name, &mut out).is_ok() {
-                    self.counts.deleted += 1;
-                }
-                self.note(host, format_args!("user deletes {}", spec.context.name));
-                return self.execute_home_outputs(host, out);
+                let AppContext { namespace, name, .. } = &spec.context;
+                self.note(host, format_args!("user deletes {name}"));
+                let answer =
+                    self.command_home(host, |home, now, out| home.delete(now, namespace, name, out))?;
+                self.counts.deleted += u64::from(matches!(answer, Some(Ok(_))));
+                return Ok(());
             }
             2..=4 => {
                 self.counts.scaled += 1;
@@ -96,16 +93,10 @@ impl World {
     }
 
     fn apply(&mut self, host: usize, spec: AppSpec) -> Result<(), Violation> {
-        let (now, wall) = (self.clock(host), self.wall());
-        let name = spec.context.name.clone();
-        let Some(home) = self.machines[host].process.as_mut().and_then(|process| process.home.as_mut())
-        else {
-            return Ok(());
-        };
-        let mut out = Vec::new();
-        let applied = home.apply(now, wall, spec, &mut out);
-        self.note(host, format_args!("user applies {name}: {applied:?}"));
-        self.execute_home_outputs(host, out)
+        let (wall, name) = (self.wall(), spec.context.name.clone());
+        let answer = self.command_home(host, |home, now, out| home.apply(now, wall, spec, out))?;
+        self.note(host, format_args!("user applies {name}: {answer:?}"));
+        Ok(())
     }
 
     fn random_resources(&self, rng: &mut fastrand::Rng) -> Resources {

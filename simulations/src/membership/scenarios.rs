@@ -165,6 +165,13 @@ fn idle(nodes: usize, config: RingConfig, seed: u64) -> Row {
     row
 }
 
+/// Kills a member, and returns the seconds until all others know.
+fn kill_and_detect(world: &mut World, nodes: usize, victim: usize) -> Option<f64> {
+    world.kill(victim);
+    let knows = |world: &World, at| at == victim || world.liveness(at, victim) == Some(Liveness::Dead);
+    run_until(world, |world| (0..nodes).all(|at| knows(world, at))).map(seconds)
+}
+
 /// Kills and restarts random members, with `loss` packets per million lost.
 fn kills(nodes: usize, config: RingConfig, seed: u64, effort: Effort, loss: u32) -> Row {
     let mut row = Row::new(if loss == 0 { KILL } else { KILL_LOSS });
@@ -174,11 +181,7 @@ fn kills(nodes: usize, config: RingConfig, seed: u64, effort: Effort, loss: u32)
     for _ in 0..effort.kills {
         world.run_for(Micros(rng.u64(0..2_000_000)));
         let victim = rng.usize(..nodes);
-        world.kill(victim);
-        let all_detected = |world: &World| {
-            (0..nodes).filter(|at| *at != victim).all(|at| world.liveness(at, victim) == Some(Liveness::Dead))
-        };
-        row.seconds.extend(run_until(&mut world, all_detected).map(seconds));
+        row.seconds.extend(kill_and_detect(&mut world, nodes, victim));
         world.restart(victim);
         run_until(&mut world, all_see_all);
         world.run_for(Micros::from_secs(6));
@@ -197,11 +200,7 @@ fn churn(nodes: usize, config: RingConfig, seed: u64, effort: Effort) -> Row {
     let mut row = Row::new("churn");
     let mut world = converged_world(nodes, config, seed);
     for victim in (0..nodes).cycle().take(effort.kills * CHURN) {
-        world.kill(victim);
-        let all_detected = |world: &World| {
-            (0..nodes).filter(|at| *at != victim).all(|at| world.liveness(at, victim) == Some(Liveness::Dead))
-        };
-        row.seconds.extend(run_until(&mut world, all_detected).map(seconds));
+        row.seconds.extend(kill_and_detect(&mut world, nodes, victim));
         let changes = world.take_liveness_changes();
         row.false_deaths +=
             changes.iter().filter(|b| b.liveness == Liveness::Dead && b.subject != victim).count();

@@ -84,7 +84,7 @@ pub(crate) fn unsettled_cluster(scene: &impl Scene) -> Option<String> {
     })
 }
 
-pub(crate) fn running_copies(scene: &impl Scene) -> BTreeMap<ReplicaId, Vec<RunningCopy>> {
+fn running_copies(scene: &impl Scene) -> BTreeMap<ReplicaId, Vec<RunningCopy>> {
     let mut running: BTreeMap<ReplicaId, Vec<RunningCopy>> = BTreeMap::new();
     for (host, process) in scene.copies() {
         let Workload { replica, token, spec } = &process.workload;
@@ -93,13 +93,34 @@ pub(crate) fn running_copies(scene: &impl Scene) -> BTreeMap<ReplicaId, Vec<Runn
     running
 }
 
-/// Returns `true` if a node has room for a plain workload, once the copy `replaced` has stopped on its node.
-pub(crate) fn fits_on(
+/// Returns `true` if a plain replica is missing or outdated because its next copy fits nowhere, or because such
+/// replicas use up the budget of its rollout. `has_links` tells the nodes that its channels allow.
+pub(crate) fn waits_for_room(
     scene: &impl Scene,
-    host: usize,
     service: &ServiceSpec,
-    replaced: Option<(usize, Token)>,
+    replica: &ReplicaId,
+    has_links: impl Fn(usize) -> bool,
 ) -> bool {
+    let running = running_copies(scene);
+    let copies_of =
+        |index| running.get(&ReplicaId { index, ..replica.clone() }).map_or(&[][..], Vec::as_slice);
+    let outdated = |index| match *copies_of(index) {
+        [(host, token, generation, State::Ready)] if generation < service.spec.generation => {
+            Some((host, token))
+        }
+        _ => None,
+    };
+    let is_stuck = |index: &u32| {
+        (copies_of(*index).is_empty() || outdated(*index).is_some())
+            && !scene.hosts().any(|host| fits_on(scene, host, service, outdated(*index)) && has_links(host))
+    };
+    let stuck = (0..service.replicas).filter(is_stuck).count();
+    is_stuck(&replica.index)
+        || (outdated(replica.index).is_some() && stuck >= service.max_unavailable.max(1) as usize)
+}
+
+/// Returns `true` if a node has room for a plain workload, once the copy `replaced` has stopped on its node.
+fn fits_on(scene: &impl Scene, host: usize, service: &ServiceSpec, replaced: Option<(usize, Token)>) -> bool {
     let Some(node) = scene.node(host).filter(|node| node.ledger.is_some()) else { return false };
     let others = node.runtime.processes().filter(|it| replaced != Some((host, it.workload.token)));
     let used = Resources::of_replicas(others.map(|it| &it.workload.spec.resources), node.capacity);

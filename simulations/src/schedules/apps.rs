@@ -13,9 +13,10 @@ use codeco_protocol::workload::{ContainerSpec, PartitionPolicy, WorkloadSpec};
 
 use crate::engine::invariant::Violation;
 use crate::generator::{Dice, NAMESPACE, SERVICE_NAMES, plain};
-use crate::operations::leaders;
+use crate::operations::{Environment, leaders};
 use crate::places::Scene;
 use crate::schedules::chores::Chore;
+use crate::schedules::environment::FIRST_HOME;
 use crate::schedules::event::Event;
 use crate::schedules::world::World;
 
@@ -130,15 +131,14 @@ impl World {
     }
 
     pub(crate) fn set_cluster_drained(&mut self, cluster: usize, drained: bool) -> Result<(), Violation> {
-        let now = self.clock(self.home_machine());
         let name = self.clusters[cluster].name.clone();
-        let Some(home) = &mut self.home.home else { return Ok(()) };
-        let mut out = Vec::new();
-        if home.drain_cluster(now, &name, drained, &mut out) {
+        let answer =
+            self.command_home(FIRST_HOME, |home, now, out| home.drain_cluster(now, &name, drained, out))?;
+        if answer == Some(true) {
             self.counts.cluster_drains += u64::from(drained);
             self.log.line(self.now, format_args!("operator drains cluster {name}: {drained}"));
         }
-        self.execute_home_outputs_or_crash(out)
+        Ok(())
     }
 
     /// Builds a random application with a new uid.

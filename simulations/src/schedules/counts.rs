@@ -26,9 +26,7 @@ macro_rules! counts {
             /// never occurred in it.
             #[must_use]
             pub fn missing(&self) -> Vec<&'static str> {
-                let mut missing = Vec::new();
-                $(if self.$name == 0 { missing.push($label); })*
-                missing
+                self.lines().into_iter().filter(|(_, count)| *count == 0).map(|(label, _)| label).collect()
             }
         }
 

@@ -1,13 +1,12 @@
 //! Invariant I8: the convergence conditions that must hold some time after faults have stopped.
 
 use codeco_placement::home::{App, ServiceSpec};
-use codeco_protocol::ids::ReplicaId;
 
 use crate::engine::invariant::Violation;
 use crate::engine::runtime::State;
 use crate::oracles::settled;
 use crate::oracles::settled::RunningCopy;
-use crate::places::{Room, Scene};
+use crate::places::Scene;
 use crate::schedules::world::World;
 
 impl World {
@@ -31,40 +30,9 @@ impl World {
             return self.check_run_lists();
         }
         let problem = settled::unsettled_workload(self, |app, service, replica, copies| {
-            waits_for_links(app, service, copies)
-                || self.waits_for_budget(service, replica, copies)
-                || self.waits_for_room(service, copies)
+            waits_for_links(app, service, copies) || settled::waits_for_room(self, service, replica, |_| true)
         });
         settled::require_none(problem.or_else(|| self.unconverged_homes()))
-    }
-
-    /// Returns `true` if an outdated copy is serving and the rollout budget (`max_unavailable`) forbids
-    /// replacing it.
-    ///
-    /// The budget is used up by other replicas of the service that are missing, or have no room for the new
-    /// generation. Those replicas are checked separately.
-    fn waits_for_budget(&self, service: &ServiceSpec, replica: &ReplicaId, copies: &[RunningCopy]) -> bool {
-        let running = settled::running_copies(self);
-        let blocked = (0..service.replicas).filter(|index| *index != replica.index).filter(|index| {
-            let other = ReplicaId { index: *index, ..replica.clone() };
-            running.get(&other).is_none_or(|copies| match copies.as_slice() {
-                [] => true,
-                [(_, _, generation, _)] if *generation == service.spec.generation => false,
-                old => self.waits_for_room(service, old),
-            })
-        });
-        let blocked = u32::try_from(blocked.count()).unwrap_or(u32::MAX);
-        matches!(copies, [(.., State::Ready)]) && blocked >= service.max_unavailable
-    }
-
-    /// Returns `true` if a replica is missing or outdated because its next copy fits nowhere, not even in its place.
-    fn waits_for_room(&self, service: &ServiceSpec, copies: &[RunningCopy]) -> bool {
-        let replaced = match *copies {
-            [] => None,
-            [(node, token, _, State::Ready)] => Some((node, token)),
-            _ => return false,
-        };
-        !self.hosts().any(|host| settled::fits_on(self, host, service, replaced))
     }
 }
 

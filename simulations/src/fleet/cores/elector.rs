@@ -198,8 +198,7 @@ impl World {
 
     fn schedule_elector_tick(&mut self, host: usize) {
         let now = self.clock(host);
-        let elector = self.machines[host].process.as_ref().and_then(|process| process.elector.as_ref());
-        if let Some(next) = elector.map(|elector| elector.next_tick(now)) {
+        if let Some(next) = self.elector(host).map(|elector| elector.next_tick(now)) {
             self.schedule_tick(host, next, |ticks| &mut ticks.elector, |life| Event::Elector { host, life });
         }
     }
@@ -273,11 +272,7 @@ impl World {
         self.observe(Observation::LeadNote { host, note })?;
         match note {
             LeadNote::TermStarted(term) => {
-                let knows_nodes = self.machines[host]
-                    .process
-                    .as_ref()
-                    .and_then(|process| process.elector.as_ref())
-                    .is_some_and(|elector| elector.lead().members().next().is_some());
+                let knows_nodes = self.elector(host).is_some_and(|it| it.lead().members().next().is_some());
                 self.counts.takeovers += u64::from(knows_nodes);
                 self.counts.successions += u64::from(self.shared.oracles.leaders.note_leader(cluster, host));
                 // `skip_the_wait` and `take_the_brake_off` below are deliberate defects. They do nothing

@@ -5,14 +5,11 @@
 
 use codeco_placement::home::{App, ServiceSpec};
 use codeco_protocol::ids::ReplicaId;
-use codeco_protocol::token::Token;
 
 use super::super::world::World;
 use crate::engine::invariant::Violation;
-use crate::engine::runtime::State;
 use crate::oracles::settled;
-use crate::oracles::settled::RunningCopy;
-use crate::places::{Room, Scene};
+use crate::places::Scene;
 
 /// Time for which no copy but a scheduled run may have started, in microseconds.
 const QUIET_FOR: u64 = 3_000_000;
@@ -25,8 +22,8 @@ impl World {
             self.check_words_are_followed()?;
             return settled::check_manifests(self, &self.shared, QUIET_FOR);
         }
-        settled::require_none(settled::unsettled_workload(self, |app, service, replica, copies| {
-            self.waits_for_room(app, service, replica, copies)
+        settled::require_none(settled::unsettled_workload(self, |app, service, replica, _| {
+            settled::waits_for_room(self, service, replica, |host| self.has_links_for(app, service, host))
         }))
     }
 
@@ -46,49 +43,6 @@ impl World {
             return Some(format!("a core of {} is down", machine.name));
         }
         settled::unsettled_cluster(self)
-    }
-
-    /// Returns `true` if a replica is missing or outdated for lack of room: either for itself, or for other
-    /// replicas of its service that block the rollout.
-    fn waits_for_room(
-        &self,
-        app: &App,
-        service: &ServiceSpec,
-        replica: &ReplicaId,
-        copies: &[RunningCopy],
-    ) -> bool {
-        match copies {
-            [] => !self.fits_somewhere(app, service, None),
-            [(.., generation, State::Ready)] if *generation < service.spec.generation => {
-                let running = settled::running_copies(self);
-                // A replica is stuck if it is missing or outdated and a new copy fits nowhere.
-                let is_stuck = |index: u32| {
-                    let id = ReplicaId { index, ..replica.clone() };
-                    match running.get(&id).map_or(&[][..], Vec::as_slice) {
-                        [] => !self.fits_somewhere(app, service, None),
-                        [(host, token, generation, _)] => {
-                            *generation < service.spec.generation
-                                && !self.fits_somewhere(app, service, Some((*host, *token)))
-                        }
-                        _ => false,
-                    }
-                };
-                let blocked = (0..service.replicas).filter(|index| is_stuck(*index)).count();
-                // This replica waits if it is stuck itself, if stuck replicas use up the rollout's budget, or
-                // if another service has a newer generation.
-                blocked > 0 && (is_stuck(replica.index) || blocked >= service.max_unavailable as usize)
-                    || app.spec.services.iter().any(|other| other.spec.generation > service.spec.generation)
-            }
-            _ => false,
-        }
-    }
-
-    /// Returns `true` if some node has room for a copy of the service, counting the resources of the copy
-    /// `replaced` (its machine and token) as free.
-    fn fits_somewhere(&self, app: &App, service: &ServiceSpec, replaced: Option<(usize, Token)>) -> bool {
-        self.hosts().any(|host| {
-            settled::fits_on(self, host, service, replaced) && self.has_links_for(app, service, host)
-        })
     }
 
     /// Returns `true` if link capacities are declared between this node and all other ends of the service's
