@@ -6,6 +6,7 @@
 #![cfg(debug_assertions)]
 
 use codeco_placement::rules::Rule;
+use codeco_simulations::fleet::{self, SimulationOptions};
 use codeco_simulations::schedules::{Chore, Draw};
 use codeco_simulations::{Focus, Invariant};
 
@@ -354,6 +355,44 @@ fn crash_loop_is_called_complete_unless_the_last_wave_soaks() {
 #[ignore = "slow; `.ci/run` runs it for every change"]
 fn bad_version_stops_a_one_node_site_unless_the_update_overlaps_there() {
     assert_some_seed_needs(Rule::UpdateOverlapsOnItsNode, Invariant::Contained, 1_429..2_000);
+}
+
+#[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
+fn added_replica_cancels_a_soak_unless_scaling_keeps_it() {
+    assert_some_seed_needs(Rule::ScalingKeepsTheSoak, Invariant::Waves, 250..2_000);
+}
+
+#[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
+fn change_to_each_source_skips_the_waves_unless_it_is_refused() {
+    assert_some_seed_needs(Rule::PerSourceChangeKeepsToWaves, Invariant::Waves, (1_838..2_000).step_by(7));
+}
+
+#[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
+fn deleted_application_returns_unless_the_latest_change_prevails() {
+    let weakened = |seed| Rule::LatestChangePrevails.with_disabled(|| Draw::Manifests.search(seed)).err();
+    let failure = (1_053..2_000)
+        .filter_map(weakened)
+        .find(|failure| failure.violation.detail.contains("Delete,"))
+        .expect("a violation without the rule");
+    println!("without the rule: seed {}: {}", failure.seed, failure.violation);
+    assert_eq!(failure.violation.invariant, Invariant::Acknowledged);
+    Draw::Manifests.search(failure.seed).unwrap_or_else(|failure| panic!("also with the rule: {failure}"));
+}
+
+/// A schedule has only two homes, so this needs whole fleets.
+#[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
+fn former_standby_keeps_an_old_version_unless_the_newest_backup_prevails() {
+    let scenario = fleet::builtin_by_name("manifests").unwrap().unwrap();
+    let run = |seed| fleet::run(&scenario, seed, SimulationOptions::default());
+    let failure = (0..2_000)
+        .filter_map(|seed| Rule::NewestBackupPrevails.with_disabled(|| run(seed)).err())
+        .find(|failure| failure.violation.invariant == Invariant::Acknowledged && run(failure.seed).is_ok())
+        .expect("a violation without the rule");
+    println!("without the rule: seed {}: {}", failure.seed, failure.violation);
 }
 
 /// Like `assert_manifests_need`, for the schedules that scale: `first` and every thirteenth from there.

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use codeco_placement::home::{App, Home, ServiceSpec};
 use codeco_protocol::api::{
-    Choice, CodecoApp, DisruptionBudget, ListedObject, Override, Partition, PinnedObject, Placement,
-    PlacementRules, Restart, load_manifests,
+    Choice, CodecoApp, DisruptionBudget, Each, ListedObject, Override, Partition, PinnedObject, Placement,
+    PlacementRules, Restart, SourceNeed, load_manifests,
 };
 use codeco_protocol::ids::AppUid;
 use codeco_protocol::workload::WorkloadSpec;
@@ -226,8 +226,19 @@ pub(crate) fn is_broken(spec: &WorkloadSpec) -> bool {
 }
 
 /// Gives the first service a version that crashes after it has become ready.
-pub(crate) fn make_crashing(manifest: &mut CodecoApp, rng: &mut fastrand::Rng) {
-    manifest.spec.services[0].pod_spec.containers[0].image = Some(format!("{CRASHING_IMAGE}{}", rng.u16(..)));
+pub(super) fn make_crashing(manifest: &mut CodecoApp) {
+    manifest.spec.services[0].pod_spec.containers[0].image = Some(format!("{CRASHING_IMAGE}1"));
+}
+
+pub(super) fn add_replica(manifest: &mut CodecoApp) {
+    let name = manifest.spec.services[0].service_name.clone();
+    rules(manifest, 0).replicas = placement(manifest).rules_for(&name).replicas.map(|count| count + 1);
+}
+
+pub(super) fn make_per_source(manifest: &mut CodecoApp) {
+    placement(manifest).all.replicas = None;
+    let needs = Some(vec![SourceNeed { source: "meter".to_owned(), ..SourceNeed::default() }]);
+    *rules(manifest, 0) = PlacementRules { each: Some(Each::Source), needs, ..PlacementRules::default() };
 }
 
 pub(crate) fn is_crashing(spec: &WorkloadSpec) -> bool {

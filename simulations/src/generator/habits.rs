@@ -6,17 +6,17 @@
 
 use codeco_protocol::api::{CodecoApp, Partition, Restart};
 
+use super::changes::{add_replica, make_crashing, make_per_source};
 use super::{Change, Dice, Focus, Order, Variety};
 
 /// One step of a habit.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy)]
 pub(crate) enum Step {
     Give(Order),
     Make(Change),
     /// Every cluster loses its way to the homes.
     CutOff,
-    /// A version that crashes after becoming ready is applied.
-    Crash,
+    Edit(fn(&mut CodecoApp)),
     Wait,
 }
 
@@ -61,6 +61,10 @@ pub(crate) enum Habit {
     Neglecting(Order),
     /// A crash-looping version is rolled out in waves, and left in place.
     Crashing,
+    /// Replicas are added all through a staged rollout, as by an autoscaler.
+    Growing,
+    /// A service with waves is changed to `each: source`.
+    Regrouping,
 }
 
 impl Habit {
@@ -95,6 +99,8 @@ impl Habit {
             (Self::Reopening | Self::Ruling, _) => true,
             (Self::Neglecting(_), _) => is_plain_server && rules.replicas > Some(1),
             (Self::Crashing, rollout) => is_plain_server && rollout.is_some(),
+            (Self::Growing, rollout) => is_plain_server && rollout.is_some() && rules.replicas > Some(1),
+            (Self::Regrouping, rollout) => is_plain_server && rollout.is_some() && rules.needs.is_none(),
             (Self::Slipping, rollout) => rules.each.is_some() && rollout.is_none(),
             (Self::Stranding, _) => is_fenced && rules.lost_after.is_some(),
             (Self::Withdrawing(Change::Policy), Some(_)) => is_fenced,
@@ -107,7 +113,7 @@ impl Habit {
     /// Returns the step at `position`, and the pause after it. The steps repeat.
     pub(crate) fn step(self, position: usize) -> (Step, Pause) {
         use Pause::{Long, Moment, Short};
-        use Step::{CutOff, Give, Make};
+        use Step::{CutOff, Edit, Give, Make, Wait};
         let steps: &[(Step, Pause)] = match self {
             Self::Reopening => &[(Give(Order::DrainCluster), Moment), (Give(Order::UncordonCluster), Short)],
             Self::Ruling => &[(Give(Order::SetRules), Long)],
@@ -125,9 +131,13 @@ impl Habit {
             Self::Neglecting(order) => match position {
                 0 => &[(Make(Change::BadVersion), Long)],
                 1 | 3 => &[(Give(order), Long)],
-                _ => &[(Step::Wait, Long)],
+                _ => &[(Wait, Long)],
             },
-            Self::Crashing => &[(if position == 0 { Step::Crash } else { Step::Wait }, Long)],
+            Self::Crashing if position == 0 => &[(Edit(make_crashing), Long)],
+            Self::Growing if position == 0 => &[(Make(Change::Version), Short)],
+            Self::Growing if position < 6 => &[(Edit(add_replica), Short)],
+            Self::Regrouping if position == 0 => &[(Edit(make_per_source), Long)],
+            Self::Crashing | Self::Growing | Self::Regrouping => &[(Wait, Long)],
         };
         steps[position % steps.len()]
     }

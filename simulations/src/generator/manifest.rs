@@ -110,6 +110,7 @@ pub(crate) struct Generator {
     pub(crate) variety: Variety,
     pub(crate) sourcing: Sourcing,
     pub(crate) sizing: Sizing,
+    pub(crate) flaps: bool,
     /// A cluster and one of its nodes, which `values` and `overrides` name.
     pub(crate) cluster: String,
     pub(crate) node: String,
@@ -129,6 +130,7 @@ impl Generator {
             variety: Variety::for_seed(seed),
             sourcing: Sourcing::None,
             sizing: Sizing::for_seed(seed),
+            flaps: seed % 19 >= 16,
             cluster,
             node,
         }
@@ -315,6 +317,8 @@ fn pod(shape: &Shape, requests: Requests, rng: &mut fastrand::Rng) -> Mapping {
     container.draw(rng, 20, "env", &variables);
     let ports = ["[{containerPort: 80, name: web}]", "[{containerPort: 80, hostPort: 8080}]"];
     container.draw(rng, 20, "ports", &ports);
+    let probes = ["{exec: {command: [check]}}", "{tcpSocket: {port: 80}}"];
+    container.draw(&mut fastrand::Rng::with_seed(!rng.get_seed()), 20, "readinessProbe", &probes);
     let kind = rng.pick(&["requests", "requests", "limits"]);
     container.set("resources", format_args!("{{{kind}: {}}}", requests.draw(rng)));
     if shape.has_data {
@@ -440,6 +444,7 @@ mod tests {
         let mut rng = fastrand::Rng::with_seed(1);
         let mut drawn = Drawn::default();
         let generator = Generator {
+            flaps: false,
             focus: Focus::Anything,
             requests: Requests::Generous,
             variety: Variety::Overridden,

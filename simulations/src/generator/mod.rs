@@ -5,8 +5,8 @@
 //! it never drew.
 //!
 //! The seed's remainder selects optional features: learning (2 modulo 3), overrides (2 modulo 4), sources (4
-//! modulo 7), autoscaling (9 modulo 13) and slow image pulls (5 modulo 17). Tests fail if a field of the
-//! manifest's schema is never generated, or if no schedule calls one of a core's commands.
+//! modulo 7), autoscaling (9 modulo 13), slow image pulls (5 modulo 17) and flapping servers (16 to 18 modulo 19).
+//! Tests fail if a field of the manifest's schema is never generated, or if no schedule calls one of a core's commands.
 
 mod changes;
 mod dice;
@@ -21,9 +21,7 @@ mod scaling;
 pub(crate) mod sites;
 pub(crate) mod sources;
 
-pub(crate) use changes::{
-    Change, is_broken, is_crashing, is_mistaken, make_crashing, mend, read_stored, repeated, scale,
-};
+pub(crate) use changes::{Change, is_broken, is_crashing, is_mistaken, mend, read_stored, repeated, scale};
 pub(crate) use dice::Dice;
 pub use drawn::Drawn;
 pub(crate) use drawn::Sight;

@@ -19,7 +19,7 @@ use crate::places::{has_claim, has_data};
 pub(crate) enum ProcessEvent {
     Starts(u64),
     Ready(u64),
-    /// A server exits, and its runtime restarts it.
+    /// A server exits or fails its readiness probe, and then recovers.
     Crashes(u64),
     /// A job ends by itself.
     Ends(u64),
@@ -133,6 +133,8 @@ fn become_ready(world: &mut impl Environment, host: usize, id: u64) -> Result<()
     if is_crashing(&copy.spec) && !copy.spec.is_job() {
         // This is shorter than every generated soak.
         world.schedule(300_000..1_200_000, host, ProcessEvent::Crashes(id));
+    } else if world.setup().has_flapping() && !copy.spec.is_job() && world.rng().chance(40) {
+        world.schedule(300_000..9_000_000, host, ProcessEvent::Crashes(id));
     }
     report(world, host, copy, RuntimeFact::Ready)
 }

@@ -64,6 +64,13 @@ pub(crate) struct Setup {
     pub(crate) ended_at: Option<WallTime>,
 }
 
+impl Setup {
+    /// Returns `true` while servers of a good version lose their readiness now and then.
+    pub(super) fn has_flapping(&self) -> bool {
+        self.generator.flaps && self.weather != Weather::Calm && self.ended_at.is_none()
+    }
+}
+
 /// Gives a node the labels and properties that generated manifests ask for.
 pub(crate) fn describe_node(host: usize, config: &mut LedgerConfig, capacity: &mut Resources, rng: &mut Rng) {
     config.labels.push((HOSTNAME_LABEL.to_owned(), config.name.to_string()));

@@ -105,7 +105,7 @@ impl BadVersion {
         };
         let further = Place { spot: Spot::Index(u32::MAX), ..scene.place_of(host, &stopped.workload) };
         let can_overlap = !stopped.needs_lease()
-            && !spec.pod_spec_json.contains("containerPort")
+            && !["containerPort", "tcpSocket"].iter().any(|port| spec.pod_spec_json.contains(port))
             && spec.needs().is_empty()
             && scene.setup().weather == Weather::Calm
             && scene.can_run(host, app, service, &further);

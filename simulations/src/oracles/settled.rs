@@ -31,6 +31,14 @@ pub(crate) fn check_manifests(scene: &impl Scene, shared: &Shared, quiet_for: u6
         require_none(app.deleting.then(|| format!("{uid:?} is still being deleted")))?;
         let homes = scene.owned_apps().filter(|(_, other, _)| *other == uid).count();
         require_none((homes > 1).then(|| format!("{uid:?} has two homes")))?;
+        let mut backups = scene.hosts().filter_map(|other| scene.home_at(other)?.backup(uid)?.app(uid));
+        let is_outdated = |backup: App| {
+            backup.spec.context.demands.adopt_after.is_some()
+                && backup.spec.manifest_json != app.spec.manifest_json
+        };
+        check(!backups.any(is_outdated), Invariant::Acknowledged, || {
+            format!("a standby could adopt an earlier version of {uid:?}")
+        })?;
         let Some(home) = scene.home_at(index) else { continue };
         for service in &app.spec.services {
             Judged { scene, oracles, home, outlook: scene.outlook(index, app), app, service }.check()?;

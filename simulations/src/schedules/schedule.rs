@@ -99,7 +99,7 @@ fn run_with(draw: Draw, seed: u64, log: EventLog) -> Result<Outcome, Box<Failure
         Draw::Workloads => world.prepare_chore(Chore::for_seed(seed)),
         Draw::Manifests => {
             world.draw_setting(seed);
-            world.draw_bad_version(seed);
+            world.draw_troubled_rollout(seed);
             world.draw_sources(seed);
             world.draw_residency(seed);
 

@@ -8,14 +8,16 @@ use std::collections::BTreeSet;
 
 use codeco_placement::home::ServiceSpec;
 use codeco_placement::ledger::Maintenance;
-use codeco_protocol::api::{CodecoApp, Quantity as _, SOAK_DEFAULT, WINDOW_LABEL, Wave, Window};
+use codeco_protocol::api::{
+    CodecoApp, Each, Quantity as _, RolloutPhase, SOAK_DEFAULT, SiteState, WINDOW_LABEL, Wave, Window,
+};
 use codeco_protocol::ids::{AppUid, ReplicaId};
 use codeco_protocol::units::{Micros, WallTime};
 use codeco_protocol::workload::{Workload, WorkloadSpec};
 
 use crate::engine::invariant::{Invariant, Violation, check};
-use crate::generator::Sight;
 use crate::generator::sites::{CANARY, TIER_LABEL};
+use crate::generator::{Habit, Sight};
 use crate::operations::{Environment, Weather};
 use crate::places::{Place, Room, Scene, Spot};
 use crate::schedules::world::World;
@@ -122,10 +124,15 @@ impl World {
     pub(super) fn watch_change(&mut self, uid: AppUid, manifest: &CodecoApp, at_rest: &[AtRest]) {
         self.history.watches.retain(|(app, _), _| *app != uid);
         for AtRest { service: before, has_channels, serving } in at_rest {
-            let services = self.app(uid).into_iter().flat_map(|app| &app.spec.services);
-            let mut same_kind =
-                services.filter(|after| !after.spec.is_job() && after.spec.each() == before.spec.each());
-            let Some(after) = same_kind.find(|after| after.name == before.name) else { continue };
+            let mut services = self.app(uid).into_iter().flat_map(|app| &app.spec.services);
+            let Some(after) = services.find(|it| it.name == before.name && !it.spec.is_job()) else {
+                continue;
+            };
+            // Another `each` asks for other replicas, so only `each: source` has promised to keep to the waves.
+            let is_regrouped = after.spec.each() != before.spec.each();
+            if is_regrouped && after.spec.each() != Some(Each::Source) {
+                continue;
+            }
             let mut serving = serving.clone();
             serving.retain(|(spot, _)| !matches!(spot, Spot::Index(index) if *index >= after.replicas_max()));
             let range_of = |service: &ServiceSpec| service.spec.scaling().map_or(0, |scaling| scaling.max);
@@ -140,6 +147,9 @@ impl World {
             {
                 // Removing a channel replaces its senders in every cluster.
                 limits.spared.clear();
+            }
+            if let Some(limits) = limits.as_mut().filter(|_| is_regrouped) {
+                (limits.budget, limits.closed) = (usize::MAX, BTreeSet::new());
             }
             if limits.as_ref().is_some_and(|limits| limits.first_wave_until > self.now) {
                 self.shared.drawn.count_sight(Sight::WaveWatched);
@@ -226,6 +236,22 @@ impl World {
         }
         self.note_disturbance();
         self.history.watches.extend(watches);
+    }
+
+    /// Checks that replicas which are added do not cancel a soak that users have been told of.
+    pub(super) fn check_soak(&mut self) -> Result<(), Violation> {
+        if self.setting.habit != Some(Habit::Growing) || !self.is_undisturbed() {
+            return Ok(());
+        }
+        let rollout = self.owned_apps().next().and_then(|(seat, uid, app)| {
+            self.home_at(seat)?.progress(uid, &app.spec.services[0].name).rollout
+        });
+        let before = std::mem::replace(&mut self.history.rollout, rollout.clone());
+        let Some((before, now)) = before.zip(rollout) else { return Ok(()) };
+        let is_cancelled = (before.phase, now.phase) == (RolloutPhase::Soaking, RolloutPhase::Waiting)
+            && before.wave == now.wave
+            && now.sites.iter().any(|site| site.state == SiteState::Unready);
+        check(!is_cancelled, Invariant::Waves, || format!("{now:?} follows {before:?}"))
     }
 
     /// Checks the stop of a server's copy against the limits of its change.

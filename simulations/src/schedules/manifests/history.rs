@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use codeco_placement::home::{AppSpec, HomeNote, HomeRecord, RollbackObstacle};
 use codeco_placement::run_list::RunList;
+use codeco_protocol::api::RolloutView;
 use codeco_protocol::ids::{AppUid, ClusterName, ReplicaId, ServiceName};
 
 use super::changes::Watch;
@@ -23,6 +24,8 @@ pub(crate) struct History {
     pub(super) sources: crate::sources::SourceOracle,
     pub(super) run_lists: BTreeMap<usize, RunList>,
     pub(super) watches: BTreeMap<(AppUid, ServiceName), Watch>,
+    /// The rollout that users were last shown, in a schedule with only one.
+    pub(super) rollout: Option<RolloutView>,
     /// Every specification, by application and generation.
     pub(super) specs: BTreeMap<(AppUid, u64), AppSpec>,
     /// The generations that must be rolled back if the rollout of this service stops.

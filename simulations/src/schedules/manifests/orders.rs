@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use codeco_placement::ledger::Maintenance;
 use codeco_protocol::api::{FleetRules, WINDOW_LABEL};
-use codeco_protocol::ids::ServiceName;
+use codeco_protocol::ids::{ClusterName, ServiceName};
 
 use crate::engine::invariant::Violation;
 use crate::generator;
@@ -58,9 +58,9 @@ impl World {
         }
         match step {
             Step::Wait => {}
-            Step::Crash => {
+            Step::Edit(edit) => {
                 requests::on_an_app(self, |world, mut target| {
-                    generator::make_crashing(&mut target.manifest, &mut world.rng);
+                    edit(&mut target.manifest);
                     world.apply_target(&target, &[])
                 })?;
             }
@@ -115,7 +115,7 @@ impl World {
             Order::ReplaceElectorate => return self.replace_electorate(cluster),
             Order::TakeOver => return self.take_over(),
             Order::ClusterLost => return self.declare_lost(cluster),
-            Order::DrainCluster => self.drain_cluster(cluster)?,
+            Order::DrainCluster => return self.drain_cluster(&self.clusters[cluster].name.clone(), true),
             Order::Relabel => {
                 self.note_disturbance();
                 self.setting.cluster_labels[cluster] = sites::cluster_labels(cluster, &mut self.rng);
@@ -200,28 +200,18 @@ impl World {
         requests::apply_change(self, change, &target)
     }
 
-    fn drain_cluster(&mut self, cluster: usize) -> Result<(), Violation> {
+    fn drain_cluster(&mut self, name: &ClusterName, is_drained: bool) -> Result<Effect, Violation> {
         self.note_disturbance();
-
-        let name = self.clusters[cluster].name.clone();
         for seat in [FIRST_HOME, SECOND_HOME] {
-            self.command_home(seat, |home, now, out| {
-                home.drain_cluster(now, &name, true, out);
-            })?;
+            self.command_home(seat, |home, now, out| home.drain_cluster(now, name, is_drained, out))?;
         }
-        Ok(())
+        Ok(Effect::Given)
     }
 
     fn uncordon_a_cluster(&mut self) -> Result<Effect, Violation> {
         let drained: Vec<_> = self.history.drained.iter().map(|(_, name)| name.clone()).collect();
         let Some(name) = self.rng.choice(drained) else { return Ok(Effect::Void) };
-        self.note_disturbance();
-        for seat in [FIRST_HOME, SECOND_HOME] {
-            self.command_home(seat, |home, now, out| {
-                home.drain_cluster(now, &name, false, out);
-            })?;
-        }
-        Ok(Effect::Given)
+        self.drain_cluster(&name, false)
     }
 
     fn set_rules(&mut self, rules: Option<FleetRules>) -> Result<(), Violation> {
@@ -251,9 +241,7 @@ impl World {
         }
         self.lose_site(cluster)?;
         let name = self.clusters[cluster].name.clone();
-        self.command_home(SECOND_HOME, |home, now, out| {
-            home.cluster_lost(now, &name, out);
-        })?;
+        self.command_home(SECOND_HOME, |home, now, out| home.cluster_lost(now, &name, out))?;
         Ok(Effect::Given)
     }
 
@@ -275,9 +263,7 @@ impl World {
         let Some(seat) = [FIRST_HOME, SECOND_HOME].into_iter().find(is_silent) else {
             return Ok(Effect::Void);
         };
-        self.command_home(seat, |home, now, out| {
-            home.release_brake(now, &name, out);
-        })?;
+        self.command_home(seat, |home, now, out| home.release_brake(now, &name, out))?;
         Ok(Effect::Given)
     }
 

@@ -11,7 +11,7 @@ use codeco_protocol::ids::MemberId;
 use codeco_protocol::units::WallTime;
 
 use crate::engine::invariant::Violation;
-use crate::generator::{Dice, Focus, Generator, Habit, Order, Requests, Sight, sites};
+use crate::generator::{Dice, Focus, Generator, Habit, Order, Requests, Sight, Sourcing, sites};
 use crate::operations::{CLOCK_ERROR_MAX_MS, Environment, UNSET_CLOCK_MS, Weather, describe_node, leaders};
 use crate::oracles::Observation;
 use crate::places::Scene;
@@ -105,17 +105,21 @@ impl World {
         }
     }
 
-    /// Decides whether the users of this schedule leave a bad version in place, independently of its other features.
-    pub(crate) fn draw_bad_version(&mut self, seed: u64) {
+    /// Decides whether this schedule is about one troubled rollout, independently of its other features.
+    pub(crate) fn draw_troubled_rollout(&mut self, seed: u64) {
         let rng = &mut fastrand::Rng::with_seed(!seed.rotate_left(32));
-        if !rng.chance(10) {
+        self.setting.habit = Some(if rng.chance(10) {
+            self.setting.extra_time = BAD_VERSION_STAYS_FOR;
+            let order = rng.pick(&[Order::Scale, Order::DrainNode, Order::DrainCluster, Order::ClusterLost]);
+            if rng.chance(25) { Habit::Crashing } else { Habit::Neglecting(order) }
+        } else if rng.chance(2) {
+            Habit::Growing
+        } else if Sourcing::for_seed(seed) == Sourcing::Needed && rng.chance(15) {
+            Habit::Regrouping
+        } else {
             return;
-        }
-        let order = rng.pick(&[Order::Scale, Order::DrainNode, Order::DrainCluster, Order::ClusterLost]);
-        let setting = &mut self.setting;
-        setting.habit = Some(if rng.chance(25) { Habit::Crashing } else { Habit::Neglecting(order) });
+        });
         self.shared.setup.generator.focus = rng.pick(&[Focus::Anything, Focus::Waves]);
-        setting.extra_time = BAD_VERSION_STAYS_FOR;
         if rng.chance(75) {
             self.shared.setup.weather = Weather::Calm;
             self.network.end_faults();
@@ -158,6 +162,7 @@ impl World {
         self.inform_homes()?;
         leaders::scale_ranges(self)?;
         self.observe(Observation::Poll)?;
+        self.check_soak()?;
         self.check_owed_rollbacks()?;
         self.check_specs_of_leads()?;
         self.check_silence_limits()

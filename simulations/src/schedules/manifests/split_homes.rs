@@ -5,7 +5,7 @@ use codeco_placement::home::ClusterFacts;
 use codeco_protocol::api::{CodecoApp, Partition};
 use codeco_protocol::ids::MemberId;
 
-use crate::generator::Dice;
+use crate::generator::{Dice, Order};
 use crate::schedules::event::Event;
 use crate::schedules::world::World;
 
@@ -42,6 +42,7 @@ impl World {
             return;
         }
         self.setting.splits_homes = true;
+        self.shared.setup.orders.push(Order::Delete);
         if self.peer.is_none() {
             self.start_peer();
         }
