@@ -5,12 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use codeco_fabric::clock::boot_now;
+use codeco_placement::facts::leaders;
 use codeco_placement::home::NO_REGION;
 use codeco_placement::residency::{End, Forbidden, check_passage};
 use codeco_protocol::api::FleetRules;
 use codeco_protocol::channels::{FlowKind, FlowRequest, Host, ServiceKey, Standing};
 use codeco_protocol::demands::REGION_LABEL;
-use codeco_protocol::gossip::{ClusterFact, Fact, FactKey};
+use codeco_protocol::gossip::{Fact, FactKey};
 use codeco_protocol::ids::{Identity, MemberId};
 use codeco_protocol::sources::residency::{Borders, CopyBound, Regions};
 use parking_lot::Mutex;
@@ -198,16 +200,12 @@ impl Channels {
             Some(Fact::Member(member)) => member.node.as_ref().and_then(|node| region_among(&node.labels)),
             _ => None,
         };
-        let read = |fact: &ClusterFact| (fact.term, region_among(&fact.labels));
-        let mut of_leads: Vec<_> = shared_state.with_views(|views| {
-            let leads =
-                views.cluster_publishers().filter(|it| it.identity.cluster() == shared_state.own.cluster());
-            leads.filter_map(|view| view.cluster().map(read)).collect()
+        let own_view = shared_state.own_view(boot_now());
+        let of_cluster = shared_state.with_views(|views| {
+            let candidates = views.cluster_publishers().chain([&own_view]);
+            let (_, fact) = leaders(candidates).remove(shared_state.own.cluster()?)?;
+            region_among(&fact.labels)
         });
-        if let Some(Fact::Cluster(fact)) = shared_state.own_fact(&FactKey::Cluster) {
-            of_leads.push(read(&fact));
-        }
-        let of_cluster = of_leads.into_iter().max().and_then(|(_, region)| region);
         of_node.or(of_cluster).or_else(|| self.border.cluster_region.clone())
     }
 
