@@ -240,7 +240,9 @@ impl World {
 
     /// Checks that replicas which are added do not cancel a soak that users have been told of.
     pub(super) fn check_soak(&mut self) -> Result<(), Violation> {
-        if self.setting.habit != Some(Habit::Growing) || !self.is_undisturbed() {
+        let is_only_scaled =
+            self.shared.setup.weather == Weather::Calm && self.history.disturbed_at.is_none();
+        if self.setting.habit != Some(Habit::Growing) || !is_only_scaled {
             return Ok(());
         }
         let rollout = self.owned_apps().next().and_then(|(seat, uid, app)| {

@@ -75,6 +75,18 @@ fn rollout_stops_if_more_clusters_fail_than_max_failures_or_a_whole_wave_does() 
 }
 
 #[test]
+fn parked_replica_that_is_woken_does_not_restart_the_soak() {
+    let mut fleet = Fleet::running(2, staged(1, "waves: [1]"));
+    fleet.run(12);
+    fleet.apply(staged(2, "waves: [1]"));
+    for phase in [RunPhase::Finished, RunPhase::Starting, RunPhase::Ready] {
+        fleet.set_phase(0, 2, phase);
+        fleet.run(1);
+        assert_eq!(fleet.rollout().phase, Soaking, "{phase:?}");
+    }
+}
+
+#[test]
 fn replica_that_is_no_longer_ready_cancels_the_soak() {
     let mut fleet = Fleet::running(3, per_cluster(1));
     fleet.apply(staged(2, "waves: [2]"));

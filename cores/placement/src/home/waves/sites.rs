@@ -166,7 +166,7 @@ impl Survey {
         // With overrides, a site may have had its newest workload since an earlier generation.
         let first = app.unchanged_since(service, &held.cluster);
         let is_picked = held.rolling.is_some_and(|pick| (first..=newest).contains(&pick.generation));
-        let is_added = !is_picked && !held.readiness.has_served();
+        let is_added = !is_picked && held.readiness.is_added();
         let (Some((generation, ..)), Some(phase)) = (&held.accepted, held.phase) else {
             self.unreported += 1;
             if is_added {

@@ -18,6 +18,8 @@ const RECOVERS_WITHIN: Micros = Micros::from_secs(5);
 pub(in crate::home) struct ReadinessHistory {
     /// True once any copy under this assignment has been ready.
     has_served: bool,
+    /// True from the time that autoscaling parks the replica until it is ready again.
+    was_parked: bool,
     /// True if the present copy has been ready since its last restart.
     was_ready: bool,
     /// The times that the present copy has become unready after being ready.
@@ -27,13 +29,15 @@ pub(in crate::home) struct ReadinessHistory {
 impl ReadinessHistory {
     /// Notes that the next report is about another copy.
     pub(in crate::home) fn begin_copy(&mut self) {
-        *self = Self { has_served: self.has_served, ..Self::default() };
+        *self = Self { has_served: self.has_served, was_parked: self.was_parked, ..Self::default() };
     }
 
     pub(in crate::home) fn observe(&mut self, phase: RunPhase) {
         if is_available(phase) {
             self.has_served = true;
-            self.was_ready = true;
+            // A server is reported as finished while it is parked.
+            self.was_parked = phase == RunPhase::Finished;
+            self.was_ready = !self.was_parked;
         } else if self.was_ready && matches!(phase, RunPhase::Starting | RunPhase::Failed) {
             self.was_ready = false;
             self.relapses = self.relapses.saturating_add(1);
@@ -42,6 +46,11 @@ impl ReadinessHistory {
 
     pub(in crate::home) fn has_served(self) -> bool {
         self.has_served
+    }
+
+    /// Returns `true` for a replica that scaling has added or woken, and that has not been ready since.
+    pub(super) fn is_added(self) -> bool {
+        !self.has_served || self.was_parked
     }
 
     pub(in crate::home) fn relapses(self) -> u32 {
