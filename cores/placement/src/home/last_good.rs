@@ -160,14 +160,15 @@ impl App {
             None => self.data_of(key).is_some_and(|(with_data, _)| with_data == cluster),
         };
         // The change may be the fix for whatever keeps the earlier version from starting.
-        let was_declined =
-            entry.declined.contains_key(cluster) && entry.declined_generation < Some(newest.spec.generation);
+        let may_be_fixed = entry.declined.contains_key(cluster)
+            && entry.declined_generation < Some(newest.spec.generation)
+            && !self.has_failed_version(newest);
         let is_usable = good.can_stand_in_for(newest)
             && !self.is_up_to_date_in(newest, cluster, good.service.spec.generation)
             && (newest.spec.each().is_none() || good.has_places_of(newest))
             && !may_find_data
             && !entry.is_idle_spare()
-            && !was_declined;
+            && !may_be_fixed;
         is_usable.then_some(good)
     }
 }

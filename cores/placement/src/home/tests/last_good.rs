@@ -32,6 +32,17 @@ fn rollout_that_loses_all_its_replicas_is_not_complete() {
 }
 
 #[test]
+fn first_rollout_is_not_complete_until_a_replica_is_placed() {
+    let mut fleet = Fleet::running(1, manifest(1, "replicas: 0"));
+    fleet.full = vec![0];
+    fleet.apply(manifest(2, "replicas: 1, rollout: {waves: [1], soak: 10s}"));
+    assert_eq!(fleet.rollout().phase, RolloutPhase::Waiting);
+    fleet.full.clear();
+    fleet.run(15);
+    assert_eq!(fleet.rollout().phase, RolloutPhase::Complete);
+}
+
+#[test]
 fn cluster_that_the_change_spares_proves_nothing_while_another_has_yet_to_get_it() {
     let spared = "replicas: 3, overrides: [{clusters: [edge-1], containers: [{name: c, image: v9}]}]";
     let mut fleet = with_bad_version(3, spared);
@@ -168,4 +179,13 @@ fn serving_replica_is_preferred_as_the_cover_of_a_broken_one() {
     fleet.set_phase(1, 1, RunPhase::Starting);
     fleet.apply(manifest(2, "replicas: 1"));
     assert_eq!([1, 2].map(|index| is_recalled(&fleet, index)), [true, false]);
+}
+
+#[test]
+fn replica_that_was_declined_in_the_last_good_version_does_not_get_the_failed_one() {
+    let mut fleet = with_bad_version(1, CANARY);
+    wait_for_verdict(&mut fleet);
+    fleet.decline(0, 1);
+    fleet.run(40);
+    assert_eq!(fleet.versions(), [2, 1]);
 }

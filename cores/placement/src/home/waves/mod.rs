@@ -326,12 +326,11 @@ impl Home {
             run.spared_groups = &run.spared_groups - &groups_of(&facts);
         }
         let before = run.phase;
-        // A rollout that has lost all its replicas has nothing left to update, but has proven nothing.
-        let has_lost_all = app.last_good.contains_key(service.name.as_str())
-            && app.count_wanted(service) > 0
+        // A rollout whose replicas all lack a cluster has nothing to update, but has proven nothing.
+        let has_placed_none = app.count_wanted(service) > 0
             && app.mandates_of(&service.name).next().is_none()
             && facts.is_empty();
-        run.awaits_placement = has_lost_all || self.is_placing(app, service);
+        run.awaits_placement = has_placed_none || self.is_placing(app, service);
         run.has_soaked_before = app.has_soaked_before(service);
         let admitted = run.advance(now, policy, &facts);
         run.awaits_repair = self.awaits_repair(app, service, run);
