@@ -91,7 +91,9 @@ impl World {
         // In a small cluster, a cordon has the other node become the second voter for a moment.
         let has_one_voter = hosts.len() < 3 && !hosts.clone().any(|host| self.is_cordoned(host));
         let journals = hosts.map(|host| (self.nodes[host].config.id, &self.electors[host].disk[..]));
-        leaders::can_spare(self.nodes[node].config.id, journals, has_one_voter)
+        // A node that an operator has forgotten is about to lose its vote too.
+        self.setting.forgotten.is_empty()
+            && leaders::can_spare(self.nodes[node].config.id, journals, has_one_voter)
     }
 
     fn cut_a_link(&mut self) {

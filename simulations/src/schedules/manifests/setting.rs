@@ -44,7 +44,7 @@ pub(crate) struct Setting {
     /// The time of the last change to the rules, in microseconds.
     pub(super) rules_set_at: u64,
     /// The nodes that an operator has forgotten, and that have not come back.
-    pub(super) forgotten: BTreeSet<MemberId>,
+    pub(crate) forgotten: BTreeSet<MemberId>,
     pub(super) residency: Option<super::residency::Residency>,
     pub(crate) splits_homes: bool,
     /// The latest partition between the homes.
