@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use codeco_protocol::api::AppPhase;
+use codeco_protocol::api::{AppPhase, load_manifests};
 use codeco_tests::{Fleet, FleetShape, Lease, Story, never, processes_mentioning, story};
 
 pub(crate) const STORIES: &[Story] = &[
@@ -11,6 +11,7 @@ pub(crate) const STORIES: &[Story] = &[
     story!(agent_creates_no_second_application_under_a_name_that_it_shows, members: 7),
     story!(agent_with_an_outdated_view_of_the_home_creates_no_second_application, members: 5),
     story!(first_home_meets_the_second_adopter, members: 5),
+    story!(scale_undoes_no_apply_that_comes_between_its_read_and_its_write, members: 3),
     story!(long_last_acknowledged_request_runs_through_thirty_minutes_of_faults, members: 5),
 ];
 
@@ -327,4 +328,28 @@ fn first_home_meets_the_second_adopter() {
     user.fleet.write_context().unwrap();
     user.await_only_home(&Vec::from_iter(0..=hub));
     user.settle();
+}
+
+fn scale_undoes_no_apply_that_comes_between_its_read_and_its_write() {
+    let mut user = User::new(1);
+    user.app = "app".to_owned();
+    let hub = user.agents;
+    assert!(user.apply(hub));
+    let mut refusals = 0;
+    for _ in 0..30 {
+        let scale = || user.fleet.spawn_codeco(&["scale", "app/app", "--replicas", "4"]).unwrap();
+        let others = [scale(), scale(), scale()];
+        assert!(user.apply(hub));
+        for other in others {
+            let output = other.wait_with_output().unwrap();
+            let error = String::from_utf8_lossy(&output.stderr);
+            assert!(output.status.success() || error.contains("[app-changed]"), "{error}");
+            refusals += usize::from(!output.status.success());
+        }
+        let manifest = user.fleet.codeco(&["get", "app/app", "-o", "manifest"]).unwrap();
+        let command =
+            &load_manifests("stored", &manifest).unwrap()[0].spec.services[0].pod_spec.containers[0].command;
+        never("scale has undone an apply", (command[2] != user.version.to_string()).then_some(&manifest));
+    }
+    println!("{refusals} requests were refused");
 }

@@ -18,7 +18,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use codeco_api::fleet::Filter;
-use codeco_api::{EndpointView, FILE_NAME_HEADER, MEMBER_HEADER, PATH_PREFIX};
+use codeco_api::{EndpointView, FILE_NAME_HEADER, IF_GENERATION_HEADER, MEMBER_HEADER, PATH_PREFIX};
 use codeco_fabric::http::client::{self, Proxy};
 use codeco_protocol::api::{ErrorBody, List, codes};
 use codeco_protocol::ids::{Identity, Role};
@@ -80,6 +80,8 @@ pub(crate) struct Client {
     referrals: referral::Referrals,
     /// The query of each apply and deletion.
     bypass: codeco_api::BypassQuery,
+    /// The generation that the applied manifest was derived from.
+    if_generation: Option<u64>,
 }
 
 /// The answer to a request that has succeeded.
@@ -191,6 +193,7 @@ impl Client {
             context: context.name.clone(),
             referrals,
             bypass: codeco_api::BypassQuery::default(),
+            if_generation: None,
         })
     }
 
@@ -261,6 +264,11 @@ impl Client {
     /// Makes this client change applications past their Kubernetes objects, if there is a reason.
     pub(crate) fn bypassing(self, reason: Option<String>) -> Self {
         Self { bypass: codeco_api::BypassQuery { bypass_object: reason }, ..self }
+    }
+
+    /// Makes an apply fail if the application no longer has this generation. A member of 0.3.0 ignores that.
+    pub(crate) fn expecting(self, generation: u64) -> Self {
+        Self { if_generation: Some(generation), ..self }
     }
 
     /// Returns `true` if the hub gave the last answer.
@@ -419,6 +427,9 @@ impl Client {
         request = request.header("authorization", endpoint.authorization.clone());
         if let Some(file) = file.and_then(|name| HeaderValue::from_bytes(name.as_bytes()).ok()) {
             request = request.header(FILE_NAME_HEADER, file);
+        }
+        if let Some(generation) = self.if_generation {
+            request = request.header(IF_GENERATION_HEADER, generation);
         }
         let invalid_path = |e: ureq::http::Error| {
             self.unexpected_response(endpoint, &format!("{path} is not a valid path: {e}"))

@@ -39,7 +39,8 @@ impl ApplyArgs {
         super::receivers::warn_of_missing(session, &apps)?;
         let printed = super::classes::apply(session, &classes)?;
         apps.iter_mut().for_each(|app| self.emergency.declare_in(app));
-        apply_all(session, &apps, &objects, &self.wait, &self.bypass).and(printed)
+        let client = self.bypass.client(session)?;
+        apply_all(session, &client, None, &apps, &objects, &self.wait).and(printed)
     }
 }
 
@@ -63,34 +64,23 @@ fn apply_one(
     }
 }
 
-/// Applies the applications in their order, up to the first that fails. Its error names those before it.
+/// Applies the applications in their order, up to the first that fails. Its error names those before it. `heading` is
+/// printed before the first outcome, so that a refusal follows no promise.
 pub(super) fn apply_all(
     session: &mut Session<'_>,
-    apps: &[CodecoApp],
-    objects: &[GivenObject],
-    wait: &WaitArgs,
-    bypass: &BypassArg,
-) -> Result<(), Failure> {
-    apply_under_heading(session, None, apps, objects, wait, bypass)
-}
-
-/// Does as [`apply_all`], and prints `heading` before the first outcome, so that a refusal follows no promise.
-pub(super) fn apply_under_heading(
-    session: &mut Session<'_>,
+    client: &Client,
     mut heading: Option<&str>,
     apps: &[CodecoApp],
     objects: &[GivenObject],
     wait: &WaitArgs,
-    bypass: &BypassArg,
 ) -> Result<(), Failure> {
-    let client = bypass.client(session)?;
-    let waiter = Waiter::new(&client, wait);
+    let waiter = Waiter::new(client, wait);
     let names: Vec<String> = apps.iter().map(|app| format!("app/{}", app.metadata.name)).collect();
     let mut results = Vec::new();
     // A closed output must not leave the file half applied.
     let mut printed = Ok(());
     for (index, app) in apps.iter().enumerate() {
-        let response = apply_one(session, &client, &waiter, app, objects).map_err(|mut failure| {
+        let response = apply_one(session, client, &waiter, app, objects).map_err(|mut failure| {
             note_partial_change(&mut failure.body, "applied", &names, index);
             failure
         });

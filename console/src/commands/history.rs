@@ -9,7 +9,7 @@ use codeco_protocol::ids::{AppName, Namespace};
 use serde_json::Value;
 
 use super::AppArg;
-use super::apply::apply_under_heading;
+use super::apply::apply_all;
 use super::bypass::BypassArg;
 use super::rollout::EmergencyArg;
 use super::waiting::WaitArgs;
@@ -144,18 +144,21 @@ pub(crate) struct RollbackArgs {
 impl RollbackArgs {
     pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
         let (namespace, name) = self.app.names()?;
-        let Restored { generation, mut apps, warning } =
-            restored(&session.client()?, &namespace, &name, self.to)?;
+        let client = self.bypass.client(session)?;
+        let Restored { generation, replaces, mut apps, warning } =
+            restored(&client, &namespace, &name, self.to)?;
         session.warn(warning.as_slice())?;
         apps.iter_mut().for_each(|app| self.emergency.declare_in(app));
         let heading = format!("app/{name} goes back to generation {generation}");
-        apply_under_heading(session, Some(heading.as_str()), &apps, &[], &self.wait, &self.bypass)
+        apply_all(session, &client.expecting(replaces), Some(&heading), &apps, &[], &self.wait)
     }
 }
 
 /// The manifest that a rollback applies.
 pub(crate) struct Restored {
     pub(crate) generation: u64,
+    /// The present generation.
+    replaces: u64,
     pub(crate) apps: Vec<CodecoApp>,
     /// The known trouble with that version.
     pub(crate) warning: Option<String>,
@@ -208,7 +211,8 @@ fn restored_from(versions: &[RevisionView], name: &AppName, to: Option<u64>) -> 
             app.settle_pins();
         }
     }
-    Ok(Restored { generation, apps, warning })
+    let replaces = versions.last().map_or(0, |version| version.generation);
+    Ok(Restored { generation, replaces, apps, warning })
 }
 
 /// Returns a clause about `wanted`, if the application has gone back from that version before.

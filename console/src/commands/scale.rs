@@ -1,13 +1,11 @@
 //! `codeco scale`: changes the number of replicas of a service, or the limits of a scaled one.
 
 use clap::Args;
-use codeco_hub::fleet::Filter;
 use codeco_protocol::api::{
-    AUTOSCALE_MIN_DEFAULT, Autoscale, CodecoApp, Placement, PlacementRules, REPLICAS_PER_SERVICE_MAX,
+    AUTOSCALE_MIN_DEFAULT, Autoscale, CodecoApp, Placement, PlacementRules, REPLICAS_PER_SERVICE_MAX, codes,
     load_manifests,
 };
 use codeco_protocol::ids::{AppName, Namespace};
-use serde_json::Value;
 
 use super::NamespaceArg;
 use super::apply::apply_all;
@@ -17,6 +15,9 @@ use crate::client::Client;
 use crate::failure::Failure;
 use crate::object::{Kind, name_of, parse_arg};
 use crate::session::Session;
+
+/// Maximum number of times that the manifest is read again because another change has come between.
+const RETRIES_MAX: u32 = 5;
 
 /// Arguments of `scale`.
 #[derive(Debug, Args)]
@@ -59,34 +60,44 @@ pub(crate) enum Count {
 impl ScaleArgs {
     pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
         let name = parse_arg(&name_of(&self.object, Kind::App)?)?;
-        let client = session.client()?;
         let namespace = parse_arg(&self.namespace.namespace)?;
         let count = self.replicas.map_or(Count::Limits { min: self.min, max: self.max }, Count::Replicas);
-        let apps = scaled(&client, &namespace, &name, self.service.as_deref(), count)?;
-        apply_all(session, &apps, &[], &self.wait, &self.bypass)
+        let mut retries = 0..RETRIES_MAX;
+        loop {
+            let client = self.bypass.client(session)?;
+            let (apps, generation) = scaled(&client, &namespace, &name, self.service.as_deref(), count)?;
+            match apply_all(session, &client.expecting(generation), None, &apps, &[], &self.wait) {
+                Err(failure)
+                    if failure.body.code == codes::APP_CHANGED.as_str() && retries.next().is_some() => {}
+                outcome => return outcome,
+            }
+        }
     }
 }
 
-/// Returns the stored manifest of an application.
-fn stored(client: &Client, namespace: &Namespace, name: &AppName) -> Result<Vec<CodecoApp>, Failure> {
+/// Returns the manifest of an application and its generation. Only the home has the history, whereas the list of
+/// manifests may come from an outdated backup.
+fn stored(client: &Client, namespace: &Namespace, name: &AppName) -> Result<(Vec<CodecoApp>, u64), Failure> {
     let object = format!("app/{name}");
-    let filter = Filter { namespace: Some(namespace.clone()), app: Some(name.clone()), ..Filter::default() };
-    let manifests = client.list::<Value>("manifests", &filter)?;
-    let manifest =
-        manifests.items.first().ok_or_else(|| Failure::not_found(&object).next("codeco get apps -A"))?;
-    load_manifests(&object, &manifest.to_string()).map_err(Failure::manifests)
+    let present = match client.history(namespace, name) {
+        Err(failure) if failure.body.code == codes::APP_NOT_FOUND.as_str() => None,
+        answer => answer?.items.pop(),
+    };
+    let present = present.ok_or_else(|| Failure::not_found(&object).next("codeco get apps -A"))?;
+    let apps = load_manifests(&object, &present.manifest.to_string()).map_err(Failure::manifests)?;
+    Ok((apps, present.generation))
 }
 
-/// Returns the stored manifest of an application, with a new count for one service.
+/// Returns the stored manifest of an application, with a new count for one service, and its generation.
 pub(crate) fn scaled(
     client: &Client,
     namespace: &Namespace,
     name: &AppName,
     service: Option<&str>,
     count: Count,
-) -> Result<Vec<CodecoApp>, Failure> {
+) -> Result<(Vec<CodecoApp>, u64), Failure> {
     let object = format!("app/{name}");
-    let mut apps = stored(client, namespace, name)?;
+    let (mut apps, generation) = stored(client, namespace, name)?;
     for app in &mut apps {
         let service = service_of(app, service)?;
         let placement = app.spec.placement.get_or_insert_with(Placement::default);
@@ -102,7 +113,7 @@ pub(crate) fn scaled(
             placement.all.replicas = None;
         }
     }
-    Ok(apps)
+    Ok((apps, generation))
 }
 
 /// Changes a service's `own` rules. `present` are the effective ones, and `subject` names it.

@@ -187,7 +187,7 @@ impl Preview {
                 }
                 // Manifests and plans need the role of the action itself.
                 if self.allowed {
-                    let apps = scale::scaled(
+                    let (apps, _) = scale::scaled(
                         client,
                         namespace,
                         app,

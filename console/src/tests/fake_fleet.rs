@@ -277,7 +277,12 @@ impl Fleet for FakeFleet {
         Ok(Vec::new())
     }
 
-    async fn apply(&self, apps: Vec<CodecoApp>, objects: Vec<GivenObject>) -> Result<Vec<Applied>, ApiError> {
+    async fn apply(
+        &self,
+        apps: Vec<CodecoApp>,
+        objects: Vec<GivenObject>,
+        _: Option<u64>,
+    ) -> Result<Vec<Applied>, ApiError> {
         for object in &objects {
             self.record(format!("take {}", object.name()));
         }

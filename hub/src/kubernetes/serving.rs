@@ -226,7 +226,7 @@ impl Round<'_> {
         app: CodecoApp,
         objects: Vec<GivenObject>,
     ) -> (Outcome, Option<Micros>) {
-        match as_author(AUTHOR, self.server.fleet.apply(vec![app], objects)).await {
+        match as_author(AUTHOR, self.server.fleet.apply(vec![app], objects, None)).await {
             Ok(applied) => {
                 if let Some(applied) = applied.first().filter(|_| !tracked.was_accepted()) {
                     self.recorder.record(&tracked.object, spec_warnings(&applied.warnings));

@@ -18,7 +18,9 @@ use crate::fleet::{ApiError, Applied, Filter, LogQuery, ReplicaName};
 use crate::log_tail::{LogFraming, LogTail, TailReader};
 use crate::query::{self, Selection};
 use crate::reply::{Accepted, Answer, Done, Reply};
-use crate::requests::{FILE_NAME_HEADER, RepinRequest, RestartRequest, RunRequest, TailQuery};
+use crate::requests::{
+    FILE_NAME_HEADER, IF_GENERATION_HEADER, RepinRequest, RestartRequest, RunRequest, TailQuery,
+};
 
 /// Maximum number of applications in one request: each needs a round of bids, and a request has a deadline.
 const APPS_PER_REQUEST_MAX: usize = 64;
@@ -95,13 +97,27 @@ pub(crate) async fn list(call: &Call, selection: Selection) -> Reply<List<AppVie
     query::page(call, selection, &|filter| call.fleet().apps(filter)).await
 }
 
+/// Returns the generation that the only application of a request must still have, if the request names one.
+fn expected_generation(call: &Call, apps: &[CodecoApp]) -> Reply<Option<u64>> {
+    let Some(value) = call.head.headers.get(IF_GENERATION_HEADER) else { return Ok(None) };
+    match (value.to_str().map(str::parse), apps) {
+        (Ok(Ok(generation)), [_]) => Ok(Some(generation)),
+        _ => {
+            let message =
+                format!("{IF_GENERATION_HEADER} takes a number, and a request with one application");
+            Err(ApiError::new(StatusCode::BAD_REQUEST, codes::INVALID_REQUEST, message))
+        }
+    }
+}
+
 pub(crate) async fn apply(call: &Call, bypass: BypassQuery, manifests: Manifests) -> Reply<Vec<Applied>> {
     let Submission { apps, classes, objects, mut warnings } = manifests.admit(call)?;
     let names: Vec<_> =
         apps.iter().map(|app| (app.metadata.namespace.clone(), app.metadata.name.clone())).collect();
     bypass.admit(call, &names)?;
+    let if_generation = expected_generation(call, &apps)?;
     warnings.extend(class_routes::apply_with_apps(call, classes).await?);
-    let mut applied = call.fleet().apply(apps, objects).await?;
+    let mut applied = call.fleet().apply(apps, objects, if_generation).await?;
     bypass.note(call, &names).await?;
     if let Some(first) = applied.first_mut() {
         first.warnings.extend(warnings);

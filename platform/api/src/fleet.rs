@@ -177,8 +177,14 @@ pub trait Fleet: crate::feed::Feed {
         plotted: Option<ServiceName>,
     ) -> Result<List<ScalerView>, ApiError>;
     /// Creates or updates applications, in their order. An error names those that were applied before it. Of
-    /// `objects`, each application takes those that it names or lists.
-    async fn apply(&self, apps: Vec<CodecoApp>, objects: Vec<GivenObject>) -> Result<Vec<Applied>, ApiError>;
+    /// `objects`, each application takes those that it names or lists. With `if_generation`, only an application of that
+    /// generation is updated.
+    async fn apply(
+        &self,
+        apps: Vec<CodecoApp>,
+        objects: Vec<GivenObject>,
+        if_generation: Option<u64>,
+    ) -> Result<Vec<Applied>, ApiError>;
     /// Fails if a Kubernetes object owns the application. By default there are no objects.
     fn ensure_no_object(&self, _namespace: &str, _name: &str) -> Result<(), ApiError> {
         Ok(())

@@ -102,8 +102,8 @@ pub use refusals::{REFUSED_QUEUE_MAX, RefusalReason, RefusalReport, Refusals};
 pub use reply::{Accepted, Done};
 pub use requests::{
     ApiTokenRequest, BrakeView, ElectorateRequest, EndpointView, FILE_NAME_HEADER, FaultPeers, FaultRequest,
-    FaultSpec, ForgetRequest, ForgetResponse, LostView, MEMBER_HEADER, MOVES_DEFAULT, MOVES_MAX,
-    MaintenanceMode, MaintenanceRequest, MaintenanceView, MeasureRequest, MoveView, NewApiToken,
+    FaultSpec, ForgetRequest, ForgetResponse, IF_GENERATION_HEADER, LostView, MEMBER_HEADER, MOVES_DEFAULT,
+    MOVES_MAX, MaintenanceMode, MaintenanceRequest, MaintenanceView, MeasureRequest, MoveView, NewApiToken,
     PanicRequest, PodSecurity, RebalanceQuery, RebalanceView, RepinRequest, RestartRequest, RevokeRequest,
     RunRequest, StayView, TIMES_MAX, TTL_SECONDS_MAX, TTL_SECONDS_MIN, TailQuery, TermView, TokenRequest,
     TokenView, VersionView,

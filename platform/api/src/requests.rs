@@ -6,6 +6,8 @@ use serde::{Deserialize, Serialize};
 
 /// Header with the name of the applied file, for messages.
 pub const FILE_NAME_HEADER: &str = "x-codeco-file-name";
+/// Header with the generation that an applied manifest was derived from. The apply fails if there is a later one.
+pub const IF_GENERATION_HEADER: &str = "x-codeco-if-generation";
 /// Response header with the name of the member that answered.
 pub const MEMBER_HEADER: &str = "x-codeco-member";
 /// Minimum lifetime of a join token.

@@ -57,6 +57,9 @@ codes! {
     API_TOKEN_NOT_MADE = "api-token-not-made", exit 1: "An API token could not be created";
         aftermath: "no token was created";
         remedy: "if the name is taken, choose another; send the request to a hub, not a node; at the limit of tokens, reuse one that is not needed elsewhere".
+    APP_CHANGED = "app-changed", exit 1: "Another change was accepted after this command had read the application";
+        aftermath: "nothing was changed";
+        remedy: "repeat the command; `codeco history app/NAME` shows the other change".
     APP_DELETING = "app-deleting", exit 1: "An application of this name is still being deleted";
         aftermath: "nothing was changed";
         remedy: "apply again once `codeco get apps -A` no longer lists it".

@@ -101,16 +101,26 @@ impl MemberFleet {
         needs_nodes.then(|| crate::acm::clusters::nodes(&self.member.shared_state))
     }
 
-    pub(super) async fn apply_one(&self, app: &CodecoApp, parcels: &[Parcel]) -> Result<Applied, ApiError> {
+    pub(super) async fn apply_one(
+        &self,
+        app: &CodecoApp,
+        parcels: &[Parcel],
+        if_generation: Option<u64>,
+    ) -> Result<Applied, ApiError> {
         let Some((stand_in, rollback)) = self.stand_in_for(app).await else {
-            return self.check_and_apply(app, parcels).await;
+            return self.check_and_apply(app, parcels, if_generation).await;
         };
-        let mut applied = self.check_and_apply(&stand_in, &[]).await?;
+        let mut applied = self.check_and_apply(&stand_in, &[], if_generation).await?;
         applied.warnings.push(withdrawn_warning(&rollback));
         Ok(Applied { rolled_back: Some(rollback), ..applied })
     }
 
-    async fn check_and_apply(&self, app: &CodecoApp, parcels: &[Parcel]) -> Result<Applied, ApiError> {
+    async fn check_and_apply(
+        &self,
+        app: &CodecoApp,
+        parcels: &[Parcel],
+        if_generation: Option<u64>,
+    ) -> Result<Applied, ApiError> {
         let resolved = self.resolved(app)?;
         let (namespace, name) = (resolved.namespace.clone(), resolved.name.clone());
         self.ensure_unclaimed(&namespace, &name).await?;
@@ -142,7 +152,9 @@ impl MemberFleet {
             let present = home.find(&spec.context.namespace, &spec.context.name);
             let data_warnings = present.map(|(_, app)| app.data_warnings(&spec)).unwrap_or_default();
             // The home may have given the application up since the checks above.
-            let applied = home.apply_unless_kept(now, clock.now(), spec, &ended, out);
+            let applied = home
+                .check_generation(&spec, if_generation)
+                .and_then(|()| home.apply_unless_kept(now, clock.now(), spec, &ended, out));
             if applied.is_ok() {
                 home.rebind(now, &others, out);
             }
@@ -230,6 +242,8 @@ pub(super) fn apply_error(name: &AppName, why: &ApplyError) -> ApiError {
         ApplyError::Deleting { .. } => {
             (409, codes::APP_DELETING, "`codeco get replicas` shows what is left of it")
         }
+        ApplyError::Changed { .. } => (409, codes::APP_CHANGED, "repeat the command"),
+        ApplyError::Deleted => (404, codes::NOT_FOUND, "`codeco get apps -A` lists the applications"),
         ApplyError::InDoubt => (503, codes::HOME_UNAVAILABLE, "apply again in some seconds"),
         ApplyError::Elsewhere { .. } => (409, codes::APP_ELSEWHERE, "ask that member"),
         ApplyError::SkipsWaves { .. } => (

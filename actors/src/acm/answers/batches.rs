@@ -15,6 +15,7 @@ impl MemberFleet {
         &self,
         apps: &[CodecoApp],
         objects: &[GivenObject],
+        if_generation: Option<u64>,
     ) -> Result<Vec<Applied>, ApiError> {
         let mut all = Vec::with_capacity(apps.len());
         for app in apps {
@@ -30,7 +31,7 @@ impl MemberFleet {
         let names: Vec<String> = apps.iter().map(|app| format!("app/{}", app.metadata.name)).collect();
         let mut applied = Vec::with_capacity(apps.len());
         for (Pinned { app, parcels, warnings }, shared_objects) in all.into_iter().zip(shared) {
-            match self.apply_one(&app, &parcels).await {
+            match self.apply_one(&app, &parcels, if_generation).await {
                 Ok(mut one) => {
                     one.warnings.extend(warnings);
                     applied.push(Applied { shared_objects, ..one });

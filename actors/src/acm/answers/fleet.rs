@@ -119,8 +119,13 @@ impl Fleet for MemberFleet {
         self.list_manifests(&filter).await
     }
 
-    async fn apply(&self, apps: Vec<CodecoApp>, objects: Vec<GivenObject>) -> Result<Vec<Applied>, ApiError> {
-        self.apply_all(&apps, &objects).await
+    async fn apply(
+        &self,
+        apps: Vec<CodecoApp>,
+        objects: Vec<GivenObject>,
+        if_generation: Option<u64>,
+    ) -> Result<Vec<Applied>, ApiError> {
+        self.apply_all(&apps, &objects, if_generation).await
     }
 
     fn ensure_no_object(&self, namespace: &str, name: &str) -> Result<(), ApiError> {

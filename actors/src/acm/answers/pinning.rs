@@ -95,22 +95,24 @@ impl MemberFleet {
         namespace: &Namespace,
         name: &AppName,
     ) -> Result<Vec<PinnedObject>, ApiError> {
-        let manifest = self.present_manifest(namespace, name).await?;
+        let manifest = self.present_manifest(namespace, name).await?.map(|(manifest, _)| manifest);
         Ok(manifest.and_then(|manifest| manifest.spec.contents).unwrap_or_default())
     }
 
-    /// Returns the manifest that this home has stored, unless the application is being deleted.
+    /// Returns the manifest that this home has stored and its generation, unless the application is being deleted.
     pub(super) async fn present_manifest(
         &self,
         namespace: &Namespace,
         name: &AppName,
-    ) -> Result<Option<CodecoApp>, ApiError> {
+    ) -> Result<Option<(CodecoApp, u64)>, ApiError> {
         let key = (namespace.clone(), name.clone());
         let manifest = self.read_home(move |home| {
             let (_, app) = home.find(&key.0, &key.1).filter(|(_, app)| !app.deleting)?;
-            Some(app.spec.manifest_json.clone())
+            Some((app.spec.manifest_json.clone(), app.generation))
         });
-        Ok(manifest.await?.and_then(|text| serde_json::from_str(&text).ok()))
+        Ok(manifest
+            .await?
+            .and_then(|(text, generation)| Some((serde_json::from_str(&text).ok()?, generation))))
     }
 
     pub(super) async fn with_parcels<T: Send + 'static>(

@@ -27,10 +27,10 @@ impl MemberFleet {
     ) -> Result<Applied, ApiError> {
         self.ensure_owned(namespace, name).await?;
         let unknown = || not_found(name, &format!("app {namespace}/{name}"));
-        let before = self.present_manifest(namespace, name).await?.ok_or_else(unknown)?;
+        let (before, _) = self.present_manifest(namespace, name).await?.ok_or_else(unknown)?;
         let found = self.look_up_again(namespace, &before, chosen_tags(&before, &images)?).await?;
         // The lookups take seconds, and an apply within them must not be undone.
-        let mut app = self.present_manifest(namespace, name).await?.ok_or_else(unknown)?;
+        let (mut app, generation) = self.present_manifest(namespace, name).await?.ok_or_else(unknown)?;
         let present = app.pins();
         let mut pins = present.clone();
         pins.extend(found.pins.into_iter().filter(|(image, _)| present.contains_key(image)));
@@ -43,7 +43,7 @@ impl MemberFleet {
                 self.objects.ensure_none(namespace.as_str(), name.as_str())?;
             }
         }
-        let mut applied = self.apply_one(&app, &[]).await?;
+        let mut applied = self.apply_one(&app, &[], Some(generation)).await?;
         applied.warnings.extend(found.warnings);
         Ok(applied)
     }

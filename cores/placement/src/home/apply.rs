@@ -56,6 +56,15 @@ pub enum ApplyError {
         /// Name.
         name: AppName,
     },
+    /// The manifest was derived from an earlier generation.
+    #[error("the application has been changed to generation {present} since this command read it")]
+    Changed {
+        /// The present generation.
+        present: u64,
+    },
+    /// The manifest was derived from an application that has been deleted.
+    #[error("the application has been deleted")]
+    Deleted,
     /// The home is still checking its journal against the keepers' backups.
     #[error(
         "the home has just started, and asks the keepers of its backups whether its journal is up to date"
@@ -104,6 +113,21 @@ impl Home {
         out: &mut Vec<HomeOutput>,
     ) -> Result<AppliedSpec, ApplyError> {
         self.apply_renewing(now, wall, spec, &[], out)
+    }
+
+    /// Checks that the generation which `spec` was derived from, if any, is still the present one. Otherwise applying
+    /// it would undo another change.
+    ///
+    /// # Errors
+    /// [`ApplyError::Changed`] or [`ApplyError::Deleted`].
+    pub fn check_generation(&self, spec: &AppSpec, expected: Option<u64>) -> Result<(), ApplyError> {
+        let Some(expected) = expected else { return Ok(()) };
+        match self.find(&spec.context.namespace, &spec.context.name) {
+            Some((_, app)) if app.deleting => Err(ApplyError::Deleted),
+            Some((_, app)) if app.generation == expected => Ok(()),
+            Some((_, app)) => Err(ApplyError::Changed { present: app.generation }),
+            None => Err(ApplyError::Deleted),
+        }
     }
 
     /// Like `apply`, but also replaces the copies of the services in `renew` even if they are unchanged.

@@ -77,3 +77,17 @@ fn history_keeps_earlier_manifests_up_to_one_mebibyte() {
     }
     assert_eq!(Vec::from_iter(fixture.home.versions(AppUid(1)).map(|(generation, _)| generation)), [2, 3, 4]);
 }
+
+#[test]
+fn manifest_that_was_derived_from_an_earlier_or_deleted_generation_is_refused() {
+    let spec = |version| simulated_fleet::manifest(version, "");
+    let mut fixture = Fixture::new();
+    assert_eq!(fixture.home.check_generation(&spec(1), None), Ok(()));
+    assert_eq!(fixture.home.check_generation(&spec(1), Some(1)), Err(ApplyError::Deleted));
+    fixture.apply(spec(1));
+    fixture.apply(spec(2));
+    assert_eq!(fixture.home.check_generation(&spec(3), Some(1)), Err(ApplyError::Changed { present: 2 }));
+    assert_eq!(fixture.home.check_generation(&spec(3), Some(2)), Ok(()));
+    fixture.delete();
+    assert_eq!(fixture.home.check_generation(&spec(3), Some(2)), Err(ApplyError::Deleted));
+}
