@@ -75,7 +75,7 @@ impl Runs {
     ) -> Result<(), Violation> {
         let scene = evidence.scene;
         match seen {
-            Observation::HomeRecord { record, .. } => self.note_home_record(scene.wall(), record),
+            Observation::HomeRecord { record, .. } => self.note_home_record(scene, record),
             Observation::LeadRecord { host, record } => {
                 self.check_lead_record(scene.cluster_of(host), record)?;
             }
@@ -158,12 +158,12 @@ impl Runs {
         }
     }
 
-    fn note_home_record(&mut self, wall: WallTime, record: &HomeRecord) {
+    fn note_home_record(&mut self, scene: &impl Scene, record: &HomeRecord) {
         self.owed.retain(|replica, (schedule, _)| keeps_scheduled(record, replica, |it| it == *schedule));
         self.unserved.retain(|replica, _| keeps_scheduled(record, replica, |_| true));
         match record {
             HomeRecord::Applied { app, spec, .. } => {
-                self.created.entry(*app).or_insert(wall);
+                self.created.entry(*app).or_insert(scene.wall());
                 self.forget(|run| !run.place.outlasts(spec));
             }
             // Only the success of a job without a schedule outlives its cluster.
@@ -174,6 +174,10 @@ impl Runs {
                         && run.token.mandate <= *mandate
                         && (run.schedule.is_some() || run.exit == Exit::Failure)
                 });
+            }
+            // The former home may have had the run made elsewhere since its last backup.
+            HomeRecord::Adopted { app, .. } => {
+                self.owed.retain(|replica, _| replica.app != *app || scene.assignment(replica).is_some());
             }
             // The cluster that stays does not know the other's scheduled runs.
             HomeRecord::Reconciled { replica, keep } => {
